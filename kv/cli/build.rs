@@ -1,6 +1,7 @@
-//! Records the commit in release builds and in builds of the crate package.
+//! Embeds the current git commit, which `--version` prints, in release builds and in builds from a `.crate`
+//! package.
 //!
-//! A development build records nothing, because every new commit would then recompile all programs and their
+//! A development build embeds nothing, because every new commit would then recompile all programs and their
 //! tests.
 
 #[path = "src/origin.rs"]

@@ -10,7 +10,8 @@ use anyhow::{Context, Result};
 /// Minimum contrast ratio of text.
 const LEAST: f64 = 4.5;
 
-/// The pairs of text and background colours to check. `code` is the background of code blocks.
+/// Each text colour of the book, with the background colours against which its contrast is checked. The names
+/// are those of CSS variables, except for `code`, which stands for the background of code blocks.
 const PAIRS: [(&str, &[&str]); 12] = [
     (
         "fg",

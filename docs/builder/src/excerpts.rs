@@ -16,11 +16,11 @@ use crate::links;
 
 const MARK: &str = " <!-- excerpt -->";
 
-/// Returns `text` with a code block after each line that is marked `<!-- excerpt -->`. `page` is relative to
-/// `docs/src`.
+/// Returns the Markdown `text` of a book page, with the linked source code inserted after each line that is
+/// marked `<!-- excerpt -->`. `page` is the page's path relative to `docs/src`.
 ///
-/// Students may restructure their code, so in a student's copy of the course an excerpt that cannot be found
-/// is omitted.
+/// `is_stamped` means that the book is built from a student's copy of the course. Students may restructure
+/// their code, so an excerpt that cannot be found is then omitted instead of being an error.
 pub fn expand(root: &Path, page: &Path, text: &str, is_stamped: bool) -> Result<String> {
     let mut done = String::new();
     for line in text.split_inclusive('\n') {
@@ -38,7 +38,10 @@ pub fn expand(root: &Path, page: &Path, text: &str, is_stamped: bool) -> Result<
     Ok(done)
 }
 
-/// Returns a Markdown code block with the source code that the last link in `caption` points to.
+/// Returns a Markdown code block with the source code that the last link in the line `caption` points to.
+///
+/// Fails if the code would reveal a solution on a page that students get. That check is skipped if
+/// `is_stamped` is set, which means that this is already a student's copy of the course.
 fn code_block(root: &Path, page: &Path, caption: &str, is_stamped: bool) -> Result<String> {
     let link = links::links(caption)
         .pop()

@@ -38,7 +38,8 @@ fn generate(root: &Path, what: &str) -> Result<String> {
     }
 }
 
-/// Returns the contents of a file that another command, such as `make bugs`, has written.
+/// Returns the contents of a generated file, such as the one that `make bugs` writes. If the file cannot be
+/// read, returns a Markdown note that says that it does not exist yet.
 fn file(root: &Path, path: &str) -> String {
     let missing = |_| format!("*The generated file `{path}` does not exist yet.*");
     fs::read_to_string(root.join(path)).unwrap_or_else(missing)

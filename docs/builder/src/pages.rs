@@ -16,8 +16,8 @@ const BLOCK_COLUMNS: usize = 86;
 /// Source files that the book links to; each gets a page of its own.
 pub struct Sources {
     root: PathBuf,
-    /// Whether this is a student tree. Students may move items, so links to missing items are not errors
-    /// there.
+    /// Whether the book is built from a student's copy of the course. Students may move functions and types,
+    /// so a link to one that cannot be found is then not an error.
     pub is_stamped: bool,
     files: BTreeSet<PathBuf>,
 }
@@ -84,8 +84,12 @@ fn source_page(file: &Path, text: &str) -> String {
     page.into_string()
 }
 
-/// Returns the preprocessed text of `page`, a file below `src`, which is the copy of `docs/src`. Problems
-/// with its links to source files are added to `complaints`.
+/// Preprocesses the Markdown `text` of a book page for mdBook: inserts generated sections, source excerpts
+/// and SVG images, and rewrites links to source files. `page` is the page's path inside `src`, the working
+/// copy of `docs/src`.
+///
+/// The linked source files are added to `sources`. Broken links to them, and code blocks that are too wide,
+/// are reported in `complaints`.
 pub fn prepare(
     root: &Path,
     src: &Path,
@@ -145,8 +149,8 @@ fn wide_blocks(text: &str) -> impl Iterator<Item = String> {
     })
 }
 
-/// Resolves the link `target` on page `name` to a path relative to the workspace, if it points outside
-/// `docs/src`.
+/// Returns the path, relative to the workspace root, of the file that the link `target` on the book page
+/// `name` points to. Returns `None` if that file is inside `docs/src`.
 fn source_file(name: &Path, target: &str) -> Option<PathBuf> {
     let mut parts = vec!["docs", "src"];
     parts.extend(name.parent()?.components().filter_map(|part| part.as_os_str().to_str()));
@@ -180,7 +184,8 @@ fn source_link(file: &Path, fragment: Option<&str>, sources: &mut Sources) -> Re
     }
 }
 
-/// Returns an SVG file as inline HTML, without blank lines, which would end the HTML block in Markdown.
+/// Returns an HTML figure that contains the SVG image `file` and its `caption`. Blank lines are removed,
+/// because they would end the HTML block in Markdown.
 fn picture(file: &Path, caption: &str) -> Result<String> {
     let svg =
         fs::read_to_string(file).with_context(|| format!("the picture {} does not exist", file.display()))?;

@@ -46,7 +46,7 @@ fn is_installed(program: &str) -> bool {
     std::env::split_paths(&path).any(|folder| folder.join(program).is_file())
 }
 
-/// Opens `page` in the browser, and returns the text that the page's script has written.
+/// Opens `page` in the headless `browser`, lets its script run, and returns the resulting HTML.
 fn look(browser: &str, page: &Path) -> Result<String> {
     let profile = tempfile::tempdir()?;
     let mut command = Command::new(browser);

@@ -5,7 +5,8 @@ use maud::{PreEscaped, html};
 
 const OPEN: &str = "```text,report\n";
 const CLOSE: &str = "\n```\n";
-/// Minimum indentation, in columns, at which a line of quoted terminal output continues the previous line.
+/// The indentation, in columns, from which a line of terminal output in the book is treated as the wrapped
+/// continuation of the line above it.
 const HANGING: usize = 14;
 
 /// Returns the Markdown `text` with each code block that is marked `report` converted to HTML paragraphs.

@@ -50,11 +50,11 @@ pub struct Rule {
     /// The rule's category, which determines whether a violation fails a run: `Safety`, `Contract`,
     /// `Liveness` or `Should`.
     pub strength: String,
-    /// The name of the kind of check that detects a violation of the rule.
+    /// The kind of check that detects a violation of the rule, such as `invariant` or `liveness`.
     pub layer: String,
     /// The sections of the book or the paper that state the rule.
     pub section: String,
-    /// The requirement that this rule of the Raft checker states: how every correct Raft peer must behave.
+    /// The statement of the rule: the behavior that it requires of every correct implementation.
     pub promised: String,
     /// The consequences of violating the rule.
     pub why: String,
@@ -90,7 +90,8 @@ fn parse_entries(input: syn::parse::ParseStream<'_>) -> syn::Result<Vec<Rule>> {
     Ok(found)
 }
 
-/// Turns references to sections of this book into links. References to the paper stay plain text.
+/// Formats a rule's comma-separated references as Markdown. A reference to a book page, such as
+/// `2a-election.md#terms`, becomes a link. A reference to the Raft paper, such as `§5.3`, stays plain text.
 fn linked(sections: &str) -> String {
     let link = |section: &str| match section.split_once(".md") {
         Some((page, topic)) => format!("[{page}{topic}]({section})"),

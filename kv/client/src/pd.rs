@@ -270,7 +270,8 @@ impl Pd {
         Ok(answer.map_err(|status| self.unavailable(&status))?.into_inner())
     }
 
-    /// Returns the scheduler's runtime options, which control how aggressively it moves regions.
+    /// Returns the scheduler's options that can be changed while it runs. They control how aggressively it
+    /// moves regions.
     ///
     /// # Errors
     /// See [`Error`].

@@ -29,7 +29,9 @@ impl Process {
         Process::spawn_with(command, log, |command| command)
     }
 
-    /// Like [`Process::spawn`], but `redirect` may replace any of the standard streams.
+    /// Starts `command` like [`Process::spawn`], with its output appended to the file `log`. Just before the
+    /// start, the callback `redirect` can connect standard input, output or error to something else, such as
+    /// a pipe.
     pub fn spawn_with(
         command: &mut Command,
         log: &Path,
@@ -65,8 +67,8 @@ impl Process {
         bail!("the process that logs to {} exited with {status}:\n{}", self.log.display(), self.output())
     }
 
-    /// Calls the function `probe` repeatedly until it returns `Some`, and returns that value. Fails if the
-    /// process exits first, or after 30 seconds.
+    /// Calls `probe` repeatedly until it returns `Some`, and returns that value. Fails if the process exits
+    /// first, or after 30 seconds. `what` describes the awaited condition in the timeout error.
     pub fn wait_for<T>(&mut self, what: &str, mut probe: impl FnMut(&Process) -> Option<T>) -> Result<T> {
         let found = retry(TIMEOUT, POLL_INTERVAL, || match probe(self) {
             Some(found) => Ok(Ok(found)),
@@ -119,7 +121,7 @@ impl Drop for Process {
 
 /// Sends a signal to the process `pid`.
 pub fn signal(pid: u32, kind: Signal) -> Result<()> {
-    Ok(kill_process(Pid::from_raw(pid as i32).context("0 is not a process id")?, kind)?)
+    Ok(kill_process(Pid::from_raw(pid as i32).context("cannot send a signal to process id 0")?, kind)?)
 }
 
 /// Calls `attempt` with a `pause` between calls until it succeeds. Returns its last error after `timeout`.

@@ -8,10 +8,10 @@ pub fn is_ci() -> bool {
     std::env::var_os("CI").is_some()
 }
 
-/// Reports that the current test is skipped. The caller then returns.
+/// Prints that the current test is skipped, with the reason `why`. The test must then return by itself.
 ///
 /// # Panics
-/// If [`is_ci`].
+/// If the environment variable `CI` is set ([`is_ci`]), because CI must run every test.
 #[track_caller]
 pub fn skip(why: impl Display) {
     assert!(!is_ci(), "this test must not be skipped while CI is set: {why}");

@@ -29,8 +29,8 @@ impl Growth {
         forget_peak(self.pid)
     }
 
-    /// Returns the bytes by which the process's peak resident memory exceeds its resident memory when the
-    /// measurement first began.
+    /// Returns the process's memory growth in bytes: its peak resident memory, minus its resident memory at
+    /// the time when this `Growth` was created.
     pub fn bytes(&self) -> Result<u64> {
         Ok(peak(self.pid)?.saturating_sub(self.before))
     }

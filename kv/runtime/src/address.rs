@@ -48,8 +48,8 @@ pub fn check_server(addr: &str, advertised: Option<&str>) -> Result<(), String> 
     }
 }
 
-/// Returns the address to advertise for a socket that listens on `addr`. A wildcard host is replaced by the
-/// host of `known`, which is another advertised address of the same machine.
+/// Returns the address to advertise for a socket that listens on `addr`. If `addr` has a wildcard host such
+/// as `0.0.0.0`, the host is taken from `known`, an address that this machine already advertises.
 pub fn told(addr: SocketAddr, known: &str) -> String {
     match split(known) {
         Some((host, _)) if addr.ip().is_unspecified() => format!("{host}:{}", addr.port()),

@@ -21,8 +21,8 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 
 /// The pause after `accept` has failed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// The longest time that a new connection waits for a free slot. At the connection limit, a new connection
-/// evicts an idle one, and gets its slot once that one has closed.
+/// How long a new connection waits at most for an evicted idle connection to close and free its slot, when
+/// the connection limit is reached.
 const END_MAX: Duration = Duration::from_secs(1);
 /// The time within which a client must send the HTTP/2 preface.
 const GREETING_MAX: Duration = Duration::from_secs(5);
@@ -236,7 +236,9 @@ pub fn incoming(listener: TcpListener, seats: Arc<Seats>) -> ReceiverStream<io::
     incoming_with(listener, seats, |connection, _| std::future::ready(Some(connection)))
 }
 
-/// Like [`incoming`], but passes each connection and its remote address through `open`, on a task of its own.
+/// Accepts connections like [`incoming`], but first prepares each one with `open`, for example by a TLS
+/// handshake. `open` runs on a task of its own, and gets the connection and its remote address. The stream
+/// yields its result, or skips the connection if that is `None`.
 pub(crate) fn incoming_with<T, F>(
     listener: TcpListener,
     seats: Arc<Seats>,

@@ -1,4 +1,5 @@
-//! The code that the store, the scheduler and the tools share as programs. It knows nothing of the protocol.
+//! Process infrastructure that the store, the scheduler and the tools share, such as logging, TLS and
+//! metrics. It is independent of the key-value protocol.
 //!
 //! | module | purpose |
 //! |---|---|

@@ -102,8 +102,9 @@ pub fn key_range(start: &[u8], end: &[u8]) -> Markup {
     html! { (key_bound(start, "first")) " … " (key_bound(end, "last")) }
 }
 
-/// Renders the first 24 characters of a region's start or end key, or the word `unbounded` for an empty key.
-/// A transactional key is decoded, and marked with `txn`.
+/// Renders the first 24 characters of a region's start or end key. An empty key means that there is no bound,
+/// and is shown as the text in `unbounded`. A key in the encoding that transactions use is decoded, and
+/// prefixed with `txn`.
 pub fn key_bound(key: &[u8], unbounded: &str) -> Markup {
     let decoded = transactional_key(key);
     let text = readable(decoded.as_deref().unwrap_or(key));

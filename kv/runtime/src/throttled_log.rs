@@ -22,8 +22,8 @@ struct Since {
 }
 
 impl ThrottledLog {
-    /// Records a failed attempt. Returns a line to log for the first failure, and after that at most every 30
-    /// seconds.
+    /// Records a failed attempt. `what` says what has failed, and `why` gives the cause. Returns a line to
+    /// log for the first failure, and after that at most every 30 seconds.
     pub fn on_failure(&mut self, now: Instant, what: &str, why: &str) -> Option<String> {
         let Some(since) = &mut self.0 else {
             self.0 = Some(Since { began: now, told: now, attempts: 1 });

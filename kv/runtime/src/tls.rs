@@ -47,8 +47,9 @@ impl Security {
         Ok(Security(Some(Credentials::load(Files { ca, cert, key }, Role::Client)?)))
     }
 
-    /// Calls [`Security::load`] with the values of three options, each given with its name. An empty path
-    /// means that the option is not set. If none is set, the result is plain text.
+    /// Creates the TLS settings from three options, each given as its name and its path: the CA file, the
+    /// certificate and the private key (see [`Security::load`]). An empty path means that the option is not
+    /// set. If none is set, TLS is off.
     ///
     /// # Errors
     /// Only some of the options are set, or loading fails.

@@ -89,8 +89,8 @@ impl Unit {
         whole.map_or_else(|| value.to_string(), |(suffix, size)| format!("{}{suffix}", value / size))
     }
 
-    /// Returns the suffixes with which values of this unit are printed, such as `KiB` and `MiB`, in ascending
-    /// order. Each comes with its size as a multiple of this unit.
+    /// Returns the suffixes with which values of this unit are printed, smallest first, each with its
+    /// multiplier. For a size in bytes, one of the pairs is `("KiB", 1024)`.
     pub fn suffixes(self) -> impl DoubleEndedIterator<Item = (String, u64)> {
         let (all, tail) = match self {
             Unit::Bytes => (BINARY, ""),
@@ -102,8 +102,8 @@ impl Unit {
         all.iter().map(move |(suffix, size)| (format!("{suffix}{tail}"), size / self.base().1))
     }
 
-    /// Returns this unit's name for messages, such as `number of seconds`, and its size in bytes or
-    /// milliseconds, such as 1000.
+    /// Returns the words for a plain number of this unit in messages, and the unit's size in bytes or
+    /// milliseconds. For example, seconds give `("number of seconds", 1000)`.
     fn base(self) -> (&'static str, u64) {
         match self {
             Unit::Bytes | Unit::BytesPerSecond => ("number of bytes", 1),

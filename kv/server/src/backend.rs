@@ -183,7 +183,8 @@ impl Backend {
     }
 }
 
-/// A standalone storage whose calls block on the disk. An engine error during a write stops the store.
+/// The storage of a standalone store, wrapped so that its blocking disk I/O does not stall other Tokio tasks.
+/// If the engine fails during a write, this wrapper stops the store.
 struct Blocking {
     storage: StandaloneStorage,
     board: Arc<Board>,

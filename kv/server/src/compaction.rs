@@ -28,8 +28,8 @@ use crate::metrics::CompactionMetrics;
 /// The percentage of deleted or overwritten data at which a key range is compacted, if an administrator
 /// requests a compaction or if disk space is short.
 const URGENT_GARBAGE_PERCENT: u64 = 10;
-/// The maximum amount of live data, in bytes, that one compaction step rewrites in raftdb, the database of
-/// the Raft logs. Raft's writes wait for such a step.
+/// The maximum number of live bytes that a compaction rewrites at a time in raftdb, the database of the Raft
+/// logs. Writes to the Raft logs wait during each such rewrite.
 const RAFT_STEP_BYTES_MAX: u64 = 8 << 20;
 /// After a compaction pass that found nothing to compact, the compaction thread waits at least this many
 /// times as long as the pass took.
@@ -58,7 +58,9 @@ pub(crate) struct CompactionThread {
 }
 
 impl CompactionThread {
-    /// Starts the thread that compacts one of the store's databases. `config` says when to compact.
+    /// Starts the thread that compacts one of the store's databases: the one with the Raft logs if
+    /// `is_raftdb` is set, and otherwise the one with users' data. `config` says when to compact, and
+    /// `merges` estimates the disk space that the engines need for their own LSM compactions.
     pub(crate) fn start(
         compactor: Compactor,
         is_raftdb: bool,
@@ -151,7 +153,7 @@ impl Worker {
         }
         if self.metrics.record(&report) == 0 && report.missing_bytes > 0 {
             log::warn!(
-                "a compaction of {name} waits for {} more bytes of free disk space",
+                "cannot finish compacting {name} until {} more bytes of disk space are free",
                 report.missing_bytes
             );
         }

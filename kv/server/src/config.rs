@@ -106,8 +106,8 @@ pub struct ServerConfig {
     pub shutdown_grace_ms: u64,
 }
 
-/// An upper bound on the memory that the pairs of one response need in addition to their keys and values, in
-/// bytes.
+/// An upper bound, in bytes, on the memory that one response needs on top of the keys and values that it
+/// returns.
 const ANSWER_OVERHEAD_BYTES: u64 = 16 << 20;
 
 impl Default for ServerConfig {

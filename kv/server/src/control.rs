@@ -80,8 +80,8 @@ impl Control {
         let _ = self.router.set(router);
     }
 
-    /// Sets the store's `Reporter`, which tracks the highest id that the store has seen. Before this service
-    /// proposes a split, it asks the `Reporter` whether the new region and peer ids are unused.
+    /// Gives this service the store's `Reporter`, which tracks the highest region or peer id that the store
+    /// has seen. The service uses it to check that a split's new ids are unused before it proposes the split.
     pub fn set_reporter(&self, reporter: Arc<Reporter>) {
         self.reporter.get_or_init(|| reporter);
     }
@@ -189,7 +189,11 @@ impl Control {
         let callback = Callback::new(move |result| {
             let error = result.ok().and_then(|result| result.response.header?.error);
             if let Some(error) = error {
-                log::info!("region {region_id} rejected the scheduler's operator step: {}", error.message);
+                log::info!(
+                    "region {region_id} rejected the membership change or leader transfer that \
+                     the scheduler requested: {}",
+                    error.message
+                );
             }
         });
         match (Command::parse(request), self.router()) {
@@ -203,8 +207,9 @@ impl Control {
         }
     }
 
-    /// Rejects a requested split or membership change whose new region or peer ids cannot have been allocated
-    /// by the scheduler.
+    /// Rejects a split or membership change if one of its new region or peer ids is above `ID_MAX`, the
+    /// highest id that the scheduler allocates. Also rejects a split if one of its new ids is that of a
+    /// region on this store.
     fn check_new_ids(&self, admin: &AdminCommand) -> Result<(), Status> {
         let ids: Vec<u64> = match admin {
             AdminCommand::Split(split) => split
@@ -220,7 +225,7 @@ impl Control {
         let is_split = matches!(admin, AdminCommand::Split(_));
         match ids.into_iter().find(|id| *id > ID_MAX || (is_split && self.board.peer(*id).is_some())) {
             Some(id) => Err(Status::invalid_argument(format!(
-                "{id} is not an unused id for a new region or peer: allocate a new id from the scheduler"
+                "the new region or peer id {id} is in use or too large: get a new id from the scheduler"
             ))),
             None => Ok(()),
         }

@@ -32,9 +32,11 @@ pub struct Database {
 }
 
 impl Database {
-    /// Opens the database at `path`, which may keep `open_files` data files open. Opening replays the
-    /// write-ahead log, so it runs on a blocking thread. Later failures are reported to `board`, and the
-    /// latencies of writes and fsyncs are recorded in `times`.
+    /// Opens the database at `path` with the column families `cfs`. It may keep `open_files` data files open.
+    /// Opening replays the write-ahead log, so it runs on a blocking thread.
+    ///
+    /// If the database fails later, that is reported to `board`, the store's shared status, which stops the
+    /// store. The latencies of writes and fsyncs are recorded in `times`.
     ///
     /// # Errors
     /// The directory is unusable.
@@ -58,7 +60,8 @@ impl Database {
         Ok(Database { engine, untimed, compaction: None, _watch: watch })
     }
 
-    /// Starts the database's compaction thread, which frees the disk space of deleted data.
+    /// Starts the database's compaction thread, which frees the disk space of deleted data. `is_raftdb` says
+    /// whether this database holds the Raft logs or users' data. The thread records its metrics in `board`.
     pub(crate) fn start_compaction(&mut self, is_raftdb: bool, config: &Config, board: &Board) -> Result<()> {
         let compactor = Compactor::new(self.untimed.clone());
         let metrics = if is_raftdb { &board.raft_compactions } else { &board.kv_compactions };

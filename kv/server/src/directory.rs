@@ -59,9 +59,9 @@ pub fn claim(path: &Path, is_standalone: bool) -> Result<()> {
     }
 }
 
-/// Checks that `kvdb`, the database that a standalone server has opened, was not written by a member of a
-/// cluster. The check looks for a store identity in the database itself. It does not rely on the marker file
-/// named `purpose`, which records how the data directory is used.
+/// Checks that a standalone server has not opened the data of a cluster member. `kvdb` is the database in the
+/// data directory `path`, and must not contain a store identity. This check works even if the directory lacks
+/// the marker file `purpose`, which normally says what kind of store it belongs to.
 ///
 /// # Errors
 /// The database belongs to a member of a cluster, or cannot be read.
@@ -80,8 +80,9 @@ fn in_replica(path: &Path) -> String {
     )
 }
 
-/// Writes the purpose of the directory `path` and the current format version to its file `purpose`, unless
-/// the file already has that content.
+/// Marks the data directory `path` as that of a standalone store or of a cluster member, by writing that kind
+/// and the current format version to the file `purpose` in it. Does nothing if the file already has that
+/// content.
 pub(crate) fn record(path: &Path, is_standalone: bool) -> Result<()> {
     let file = path.join(PURPOSE_FILE);
     let text = format!("{}{DIRECTORY_FORMAT}\n", if is_standalone { STANDALONE } else { CLUSTER });

@@ -51,9 +51,8 @@ pub struct Collector {
 struct Looked {
     /// The region's applied index at the last GC pass.
     applied: u64,
-    /// A timestamp that is later than all writes to the region so far: it was taken after the region had
-    /// applied them. Once garbage has been collected up to this timestamp, the region has none left until its
-    /// next write.
+    /// A timestamp that was taken after the region's last write was applied. Once garbage collection has run
+    /// with a safe point at or after this timestamp, the region has no garbage until its next write.
     before: u64,
     /// Whether the region has no garbage left. This holds until its next write.
     is_clean: bool,
@@ -121,8 +120,9 @@ impl Collector {
         format.is_ok_and(|format| format != KeyFormat::Raw)
     }
 
-    /// Advances the GC safe point to `life_ms` before now, if the current one is at least twice `life_ms`
-    /// old. First resolves the locks that are older than the new safe point.
+    /// Advances the cluster's GC safe point to `life_ms` (the retention time of old versions) before now.
+    /// First resolves the locks that are older than that. Does nothing if the safe point would advance by
+    /// less than `life_ms`.
     async fn move_on(&self) {
         let mut pd = self.pd.clone();
         // Another store may have moved it a moment ago.
@@ -158,7 +158,8 @@ impl Collector {
     }
 
     /// Deletes the versions that no transaction after `safe_point` can read, in the regions that this store
-    /// leads.
+    /// leads. `known` holds each region's state from the previous pass, by region id, so that regions without
+    /// new garbage are skipped.
     async fn clean(&self, known: &mut BTreeMap<u64, Looked>, safe_point: u64) {
         let Ok(now) = self.pd.clone().timestamp().await else { return };
         let service = View::Transactional.of(&self.service);

@@ -110,9 +110,9 @@ impl Sources {
         }
     }
 
-    /// Sends the scheduler the store's report, which reveals whether either of them was restored from an old
-    /// copy (see [`crate::reporter`]). It is sent before the heartbeats, so that a scheduler with outdated
-    /// state catches up before it acts on them.
+    /// Sends the scheduler the periodic report that detects whether this store or the scheduler was restored
+    /// from an old copy of its data (see [`crate::reporter`]). The report goes out before the heartbeats, so
+    /// that a restored scheduler can catch up before it acts on them.
     async fn report(&mut self) -> pd::Result<()> {
         match self.control.reporter() {
             Some(reporter) => reporter.report(&mut self.pd, false).await,

@@ -53,7 +53,8 @@ pub(crate) enum Rejection {
 enum Authority {
     /// In a cluster, the scheduler stores the key format.
     Scheduler(Pd),
-    /// A standalone store derives the key format from the data in this storage after every start.
+    /// A standalone store has no scheduler. After every start, it infers the key format from the data in this
+    /// storage.
     Data(Arc<dyn Storage>),
 }
 
@@ -111,8 +112,9 @@ impl KeyFormats {
         Ok(())
     }
 
-    /// Checks that the key format allows a raw write to `cf` that [conflicts with
-    /// transactions](conflicts_with_transactions). Decides the format if it is still undecided.
+    /// Checks that the cluster allows raw requests, before a raw write to `cf` that [could damage the data of
+    /// transactions](conflicts_with_transactions). If the cluster's key format (raw, transactional or mixed)
+    /// is still undecided, it is set now: to match the existing data, or to raw if there is none.
     pub(crate) async fn admit_raw_write(&self, cf: Cf) -> Result<(), Rejection> {
         if self.claim(KeyFormat::Raw).await? {
             return Ok(());

@@ -103,9 +103,8 @@ pub(crate) struct CompactionMetrics {
 }
 
 impl CompactionMetrics {
-    /// Records `report`, the outcome of a compaction pass. A report says how many bytes of free disk space
-    /// the pass lacked. Returns the value that this replaces, that is, the bytes that the pass before it
-    /// lacked.
+    /// Adds the outcome of a compaction pass to the metrics. Returns how many bytes of free disk space the
+    /// previous pass lacked, so that the caller can tell whether a shortage is new.
     pub(crate) fn record(&self, report: &CompactionReport) -> u64 {
         self.steps.add(report.steps);
         self.deleted_bytes.add(report.deleted_bytes);

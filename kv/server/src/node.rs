@@ -222,7 +222,8 @@ impl Node {
         drop(self.store);
         self.recovery.close();
         self.reporter.close(is_sound).context(
-            "cannot persist the shutdown checkpoint, by which old copies of this directory are detected",
+            "cannot record the shutdown on disk, so a restore from an earlier copy of this store's data \
+             directory may go undetected",
         )?;
         if is_sound {
             self.raft.engine().sync().context("cannot fsync the Raft log")?;
@@ -240,8 +241,8 @@ fn raftstore_config(config: &Config, has_first_release: bool) -> RaftStoreConfig
         RaftStoreConfig { disk_reserve_bytes: config.server.reserve_bytes, ..config.raftstore.clone() };
     if has_first_release && raftstore.hibernate_ticks > 0 {
         log::info!(
-            "regions do not hibernate, because the scheduler runs the first release: restart this store after \
-             the scheduler is upgraded"
+            "idle regions will not hibernate, because stores that still run TinyKV's first release do not \
+             support it: restart this store once all stores and the scheduler are upgraded"
         );
         raftstore.hibernate_ticks = 0;
     }
@@ -323,9 +324,12 @@ async fn identify(engines: &Engines, pd: &Pd, board: &Board) -> Result<u64> {
     Ok(store_id)
 }
 
-/// Obtains the store's id, registers the store with the scheduler, and checks that its directory was not
-/// restored from an old copy. Returns the store's metadata, the `Reporter` that repeats that check while the
-/// store runs, and the GC safe point.
+/// Obtains the store's id, registers the store with the scheduler, and checks that its data directory was not
+/// restored from an old copy. Returns three things:
+///
+/// - The store's metadata.
+/// - The `Reporter`, which repeats the check for an old copy while the store runs.
+/// - The GC safe point.
 async fn join(
     engines: &Engines,
     addresses: &Addresses,
@@ -356,7 +360,9 @@ async fn join(
     Ok((store, reporter, safe_point))
 }
 
-/// Retries the request `ask` while the scheduler is unavailable or not ready, for example during a failover.
+/// Calls `ask`, which sends one request to the scheduler, and retries while the scheduler is unavailable or
+/// not ready, for example during a failover. Meanwhile, `board` shows the reason for the wait as the store's
+/// status.
 async fn patiently<T, A>(board: &Board, pd: &Pd, ask: impl Fn(Pd) -> A) -> Result<T>
 where
     A: Future<Output = pd::Result<T>>,

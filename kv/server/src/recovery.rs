@@ -15,7 +15,8 @@ use crate::status::Board;
 #[doc(hidden)]
 pub use tools::recovery::{Args, run};
 
-/// The gRPC service through which a forced recovery lists and repairs the replicas on this store.
+/// The gRPC service through which `tinykv-ctl recover` lists and repairs the replicas on this store, after
+/// regions have permanently lost a majority of their replicas (forced recovery).
 pub struct RecoveryService {
     /// The handle to the store's replicas, or `None` once the store has closed its databases.
     replicas: Mutex<Option<Replicas>>,

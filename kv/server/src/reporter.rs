@@ -25,8 +25,9 @@ pub struct Reporter {
     guard: Mutex<Option<RestoreGuard>>,
     board: Arc<Board>,
     raftdb: Arc<DatabaseTimes>,
-    /// The fsync count of raftdb at the last increment of the store's generation. The generation is a counter
-    /// that is reported to the scheduler, and it is incremented again only after further fsyncs.
+    /// The number of fsyncs that the Raft log database had done when the store last incremented its
+    /// *generation*, a progress counter that it reports to the scheduler. Comparing this with the current
+    /// number shows whether the store has written since then, and must increment the generation again.
     ///
     /// The mutex also keeps the reports in order. If a lower generation arrived after a higher one, the
     /// scheduler would conclude that the store was restored from an old copy.
@@ -42,9 +43,9 @@ impl Reporter {
         Reporter { guard: Mutex::new(Some(guard)), board, raftdb, syncs: 0.into(), tombstones }
     }
 
-    /// Runs `act`, which may block on the disk, on the `RestoreGuard`, the persistent state that detects old
-    /// copies of the store. Returns `None` if the databases are closed or if `act` fails. A failure also
-    /// stops the store.
+    /// Calls `act` with the store's `RestoreGuard`, the persistent state that detects a restore from an old
+    /// copy. `act` may block on the disk. Returns `None` if the databases are closed or if `act` fails. A
+    /// failure also stops the store.
     fn with<T>(&self, act: impl FnOnce(&mut RestoreGuard) -> kv::raftstore::Result<T>) -> Option<T> {
         let result = tokio::task::block_in_place(|| {
             self.guard.lock().unwrap_or_else(PoisonError::into_inner).as_mut().map(act)
@@ -73,9 +74,12 @@ impl Reporter {
         guard.filter(|_| is_sound).map_or(Ok(()), |mut guard| guard.checkpoint())
     }
 
-    /// Sends the scheduler one report with this store's generation, a counter that grows as the store writes.
-    /// The exchange detects whether the store or the scheduler was restored from an old copy of its data. The
-    /// response contains a backup of the scheduler's state, which this method persists.
+    /// Sends the scheduler a report, which detects whether the store or the scheduler was restored from an
+    /// old copy of its data. The report carries the store's generation, a counter that grows as the store
+    /// writes. The response contains a backup of the scheduler's state, which this method persists.
+    ///
+    /// `is_starting` marks a report that is sent during start-up. Such a report does not increment the
+    /// generation.
     ///
     /// # Errors
     /// The request to the scheduler fails. Also returns [`pd::Error::Refused`] if the response has made the
@@ -103,8 +107,8 @@ impl Reporter {
             }
         }
         Err(pd::Error::NotYet(
-            "the scheduler has not yet accepted this store's copy of the scheduler's state, which is newer \
-             than the scheduler's own"
+            "the scheduler's state is older than this store's backup of it, and the scheduler has not \
+             caught up from that backup yet"
                 .to_owned(),
         ))
     }
@@ -141,7 +145,8 @@ impl Reporter {
         self.with(|guard| Ok(guard.observe(region))).unwrap_or(u64::MAX)
     }
 
-    /// Checks that the new region and peer ids of a split are unused; see [`RestoreGuard::admit_split`].
+    /// Checks that the new region and peer ids of `split` are unused. Each must be above `seen_before`, the
+    /// highest id that the store had seen when it requested them. See [`RestoreGuard::admit_split`].
     ///
     /// # Errors
     /// The reason why the split must not be proposed.

@@ -181,7 +181,8 @@ async fn serve_status(
     Ok(Some(addr))
 }
 
-/// The state that a store has in all phases, from start-up to shutdown.
+/// The configuration, TLS settings, status and metrics of a store. Unlike the storage backend, they exist
+/// from the beginning of start-up to the end of shutdown.
 struct Parts {
     config: Config,
     security: Security,
@@ -190,8 +191,9 @@ struct Parts {
 }
 
 impl Parts {
-    /// Opens the backend on its own task, because opening may block on the disk while the caller must handle
-    /// signals.
+    /// Opens the storage backend of a store that advertises `addresses`. The backend's background tasks run
+    /// until `closing` fires. Opening runs on a task of its own, because it may block on the disk while the
+    /// caller must handle signals.
     async fn open(&self, addresses: Addresses, closing: Stopping) -> Result<Backend> {
         let (config, board, metrics) = (self.config.clone(), self.board.clone(), self.metrics.clone());
         let security = self.security.clone();
@@ -363,9 +365,16 @@ async fn wait_for_the_end(
     }
 }
 
-/// Drains the store for shutdown, in an order that gives every request a response. A write that this store
-/// proposed before it transferred leadership gets its response from this store, once the new leader has
-/// committed it. The Raft streams from other stores are therefore closed last.
+/// Drains the store for shutdown within the time `grace`, in an order that gives every request a response:
+///
+/// 1. Transfers the leadership of the store's regions, and gives clients time to move to the new leaders.
+/// 2. Fires `end`, which stops the gRPC server from taking new requests, and waits for those in `work` to
+///    finish.
+/// 3. Fires `close`, which closes the Raft streams from other stores, and waits for the `server` task to
+///    exit.
+///
+/// The Raft streams are closed last, because this store can respond to a write that it proposed only after it
+/// learns that the new leader has committed the write.
 async fn wind_down(
     backend: &Backend,
     work: &Work,

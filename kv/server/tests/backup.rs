@@ -33,7 +33,8 @@ fn manifest(directory: &Path) -> Option<Value> {
     serde_json::from_str(fs::read_to_string(directory.join(MANIFEST)).ok()?.lines().nth(1)?).ok()
 }
 
-/// Waits until the backup has at least `count` chunks, and returns its manifest.
+/// Waits until the backup in `directory` has written at least `count` chunks of data. Returns the backup's
+/// manifest, the JSON record that describes its contents.
 async fn wait_for_chunks(directory: &Path, count: u64) -> Value {
     until("chunks", async || manifest(directory).filter(|found| found["chunks"].as_u64() >= Some(count)))
         .await

@@ -406,7 +406,8 @@ async fn a_damaged_log_entry_keeps_the_store_from_starting_and_is_named() {
     cluster.stop().await;
 }
 
-/// Flips a bit of the last log entry, and returns its index.
+/// Corrupts the last Raft log entry of the region `region_id` in the database at `path`, by flipping one bit.
+/// Returns the entry's index.
 fn damage_last_entry(path: &std::path::Path, region_id: u64) -> u64 {
     let engine = FjallEngine::open(path, &[Cf::Raft]).unwrap();
     let last = states::load_raft_state(&engine, region_id).unwrap().unwrap().last_index;

@@ -1,5 +1,5 @@
-//! Tests the consistency check on real processes: a corrupt leader halts, and halted replicas can be brought
-//! back.
+//! Tests the check that compares the data of a region's replicas, on real processes. A leader with corrupt
+//! data must halt, and an administrator must be able to bring halted replicas back.
 
 #![allow(clippy::unwrap_used)]
 

@@ -41,9 +41,9 @@ fn barren() -> Option<&'static Path> {
     candidates.into_iter().map(Path::new).filter(is_empty).find(is_barren)
 }
 
-/// Creates a database at `path` whose next start fails in a background flush. Its journals hold unflushed
-/// memtables, as after a crash, and its table directories link to a directory in which no file can be
-/// created. Returns `None` if this system has no such directory.
+/// Prepares a database at `path` whose background flush will fail when it is next opened. The database has
+/// unflushed writes in its write-ahead logs, as after a crash. Its table directories are links to a directory
+/// in which no file can be created. Returns `None` if this system has no such directory.
 fn unwritten_memory(path: &Path) -> Option<()> {
     let barren = barren()?;
     let engine = FjallEngine::open(path, &Cf::ALL).unwrap();

@@ -22,7 +22,8 @@ use support::cluster::Cluster;
 use support::one_store::{DEADLINE, commit, read, until, until_the_safe_point_advances};
 use tools::regions::{self, Regions};
 
-/// A value that is too long for a write record, so that it is stored in `default`.
+/// A value that is too long to be inlined in a transaction's write record, so that it is stored in the column
+/// family `default`.
 const LONG: &[u8] = &[b'x'; 1000];
 
 #[track_caller]

@@ -37,7 +37,7 @@ const CLIENTS: u64 = 4;
 const KEYS: u64 = 6;
 /// A generous timeout that only a hanging test reaches.
 const PATIENCE: Duration = Duration::from_secs(300);
-/// The linearizability checker's step budget per key.
+/// The maximum number of search steps that the linearizability checker spends on one key before it gives up.
 const BUDGET: u64 = 10_000_000;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -149,13 +149,14 @@ async fn killed_stores_neither_make_nor_lose_money() {
     fight.stop().await;
 }
 
-/// Returns the key under which the client `teller` stores the number of its last transfer.
+/// Returns the key under which the client with the id `teller` stores the sequence number of its last money
+/// transfer.
 fn receipt(teller: u64) -> Bytes {
     format!("receipt-{teller}").into()
 }
 
-/// Transfers money until the test ends, numbering the transfers from 1. Returns the sequence number of the
-/// last acknowledged transfer and that of the last attempted one.
+/// Runs the client `id`, which transfers money between random accounts until the test ends, and numbers its
+/// transfers from 1. Returns the numbers of the last acknowledged transfer and of the last attempted one.
 async fn move_money(id: u64, mut client: Client, shared: Arc<Shared>) -> (u64, u64) {
     let (mut draws, mut acknowledged, mut attempted) = (Draws(id), 0, 0);
     while !shared.done.load(Ordering::SeqCst) {
@@ -236,8 +237,9 @@ async fn execute(client: &mut Client, call: &Call) -> Outcome {
     }
 }
 
-/// Reads every key that the clients may have used, after they have stopped, so that a lost final write shows
-/// in the history.
+/// Reads every key that the clients may have used, after they have stopped, and returns these reads for the
+/// history. They reveal a lost final write. The clients switch to new keys after each store kill, so the
+/// number of `kills` determines the keys. Times are measured from `began`.
 async fn read_everything(client: &mut Client, kills: u64, began: Instant) -> Vec<Operation> {
     let mut operations = Vec::new();
     for (round, number) in (0..=kills).flat_map(|round| (0..KEYS).map(move |number| (round, number))) {

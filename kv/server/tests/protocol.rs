@@ -31,7 +31,7 @@ async fn connect(address: impl std::fmt::Display) -> Channel {
     Channel::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap()
 }
 
-/// Encodes a message whose only field is `number`, with the value 2.
+/// Encodes a protobuf message that sets only the field with the tag `number`, to the integer 2.
 fn set(number: u32) -> Vec<u8> {
     let mut encoded = Vec::new();
     uint64::encode(number, &2, &mut encoded);
@@ -45,7 +45,8 @@ fn nested(number: u32, inner: Vec<u8>) -> Vec<u8> {
     encoded
 }
 
-/// Returns the path of the RPC that takes `message`.
+/// Returns the gRPC path of the method whose request type is named `message`. For example, `GetRequest` gives
+/// `/tikvpb.Tikv/KvGet`.
 fn path_of(message: &str) -> String {
     let name = match message.trim_end_matches("Request") {
         "RawCAS" => "RawCompareAndSwap".to_owned(),

@@ -30,9 +30,9 @@ fn a_restored_scheduler_repeats_no_id_and_keeps_later_decisions() {
     assert!(site.log("scheduler").contains("the scheduler's state is outdated"));
 }
 
-/// Tests that a store does not start after one of its databases was deleted or replaced. Only stores 1 and 2
-/// have the write of the key `x`. If store 2 started without that write, it could elect store 3, which lacks
-/// the write too.
+/// Tests that a store does not start after one of its databases was deleted or replaced. In the test, only
+/// stores 1 and 2 have a committed write. If store 2 started without it, stores 2 and 3 could elect a leader
+/// that lacks the write.
 #[test]
 fn a_store_that_has_lost_writes_refuses_to_start() {
     let mut site = Site::start(3, "--manual");
@@ -67,8 +67,9 @@ fn a_store_that_has_lost_writes_refuses_to_start() {
     assert_eq!(site.ctl("get x"), "1\n");
 }
 
-/// Tests that a leader's heartbeat stops a store that was restored from an old copy. The scheduler is down
-/// between the copy and the later writes, so it cannot detect that the copy is old.
+/// Tests that a store that was restored from an old copy stops when it gets a heartbeat from the Raft leader.
+/// The scheduler cannot detect this restore, because it is down while the copy is made and the later writes
+/// happen.
 #[test]
 fn a_leader_stops_a_store_whose_copy_the_scheduler_cannot_recognise() {
     let mut site = Site::start(3, "--manual");

@@ -36,7 +36,8 @@ fn without_intervals(config: &mut Config) {
     config.raftstore.region_heartbeat_ticks = u32::MAX / 1000;
 }
 
-/// Restarts the scheduler with a different `store_dead_after`.
+/// Restarts the scheduler of a cluster of `stores` stores. `store_dead_after` is its new setting for the time
+/// without a heartbeat after which a store may register at another address.
 async fn restart_scheduler(cluster: &mut Cluster, stores: usize, store_dead_after: Duration) {
     cluster.stop_scheduler().await;
     cluster.store_dead_after = store_dead_after;

@@ -30,7 +30,8 @@ fn key(writer: usize, index: usize) -> Bytes {
     format!("{writer}/{index:04}").into()
 }
 
-/// Overwrites all keys of `writer` once per round. Every byte of a value is the number of its round.
+/// Overwrites all keys of the client `writer` `ROUNDS` times, each time in one batch. In the nth batch, every
+/// byte of every value is n, so that a reader can detect a mix of two batches.
 async fn write_rounds(addr: SocketAddr, writer: usize) {
     let mut client = connect(addr).await;
     let keys: Vec<Bytes> = (0..KEYS).map(|index| key(writer, index)).collect();

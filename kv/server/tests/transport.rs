@@ -134,8 +134,8 @@ struct Pair {
     cluster_id: u64,
     to: u64,
     pd: Pd,
-    /// Signals to the store that receives Raft messages in this test that the scheduler was upgraded. From
-    /// then on, that store rejects senders that use the old protocol version 1.
+    /// The signal that tells the receiving store that the scheduler was upgraded. After it fires, that store
+    /// rejects senders that use the old protocol version 1.
     scheduler_upgraded: stopping::Stop,
     stopping: stopping::Stopping,
     _stop: stopping::Stop,

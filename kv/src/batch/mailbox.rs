@@ -114,8 +114,9 @@ impl<F: Fsm> BasicMailbox<F> {
         Arc::ptr_eq(&self.contents, &other.contents)
     }
 
-    /// Adds a message unless the mailbox is full. Returns the FSM if it was idle and the message cannot wait
-    /// ([`Fsm::can_wait`]). The caller must then put the FSM on the ready list.
+    /// Adds a message unless the mailbox is full. If the message wakes the idle FSM, returns that FSM, which
+    /// the caller must then queue for a poller. A message for which [`Fsm::can_wait`] is true does not wake
+    /// it.
     pub(crate) fn send(&self, message: F::Message) -> Result<Option<Box<F>>, SendError<F::Message>> {
         self.add(message, Some(self.capacity))
     }
@@ -194,9 +195,11 @@ impl<F: Fsm> BasicMailbox<F> {
         }
     }
 
-    /// Puts `fsm` back into its mailbox after polling, where it stays idle, and returns `None`. If more than
-    /// `seen` messages are queued, returns the FSM instead, so that the caller polls it again. If the mailbox
-    /// is closed, nothing could wake the FSM, so it is dropped with its queued messages.
+    /// Puts `fsm` back into its mailbox as idle after polling, and returns `None`. `seen` is the number of
+    /// queued messages that the FSM has already seen and left for later. If more are queued, returns the FSM
+    /// instead, so that the caller polls it again.
+    ///
+    /// If the mailbox is closed, nothing could wake an idle FSM, so it is dropped with its queued messages.
     pub(crate) fn release(&self, fsm: Box<F>, seen: usize) -> Option<Box<F>> {
         let mut contents = lock(&self.contents);
         if contents.queue.len() > seen {

@@ -82,9 +82,9 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> ManualPoller<N, C, H> {
         self.pollers.iter().any(|one| one.open.is_none())
     }
 
-    /// Runs the first half of [`ManualPoller::poll`]: the FSMs handle their messages, but
-    /// [`PollHandler::end`] is not called yet. Returns the index of the poller, which owns these FSMs until
-    /// [`ManualPoller::finish`].
+    /// Starts polling the FSMs in `choice`, as the first half of [`ManualPoller::poll`]: they handle their
+    /// messages, but [`PollHandler::end`] is not called yet. Returns the index of the poller that holds these
+    /// FSMs until the caller passes that index to [`ManualPoller::finish`].
     ///
     /// # Panics
     /// If no poller is free.

@@ -130,8 +130,9 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
         self.begin_round()
     }
 
-    /// Finishes the batch that [`Poller::begin_once`] polled, which lets the handler write its changes.
-    /// Returns the FSMs that still have work.
+    /// Ends the polling round that [`Poller::begin_once`] started, whose result is `polled`. The handler
+    /// writes its changes, and FSMs without further work return to their mailboxes. Returns the FSMs that
+    /// still have work.
     pub(crate) fn finish_once(&mut self, polled: Polled) -> Arrivals<N, C> {
         self.end_round(polled);
         let normals = self.batch.normals.drain(..).zip(self.batch.slots.drain(..));
@@ -221,10 +222,10 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
 
     /// Lets each FSM except the control FSM handle its messages, and returns what to do with each afterwards.
     ///
-    /// An FSM that has stayed in the batch for several rounds is *hot*. Half of the hot FSMs (the second, the
-    /// fourth and so on) leave the batch for the end of the ready list. Moving all of them would only bring
-    /// them back together in another batch. If the batch is full, the first, the third and so on leave
-    /// instead, so that even a single hot FSM makes room for a waiting one.
+    /// An FSM that has stayed in the batch for several rounds is *hot*. Every second hot FSM is moved to the
+    /// end of the ready list, so that waiting FSMs get a turn. Moving all of them would only bring them back
+    /// together in another batch. The moves normally start with the second hot FSM. If the batch is full,
+    /// they start with the first, so that even a single hot FSM makes room.
     fn handle_normals(&mut self) -> Vec<Outcome> {
         let mut hot = usize::from(self.batch.normals.len() >= self.config.batch_size_max);
         let mut outcomes = Vec::with_capacity(self.batch.normals.len());
@@ -281,8 +282,9 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
     }
 }
 
-/// Decides whether to keep, release or drop an FSM that has just been polled. Puts the unhandled messages in
-/// `left` back into its mailbox, or drops them if the FSM has stopped.
+/// Decides whether to keep, release or drop an FSM that has just been polled. `wish` is the handler's result:
+/// `Some(n)` to idle until more than `n` messages are queued, or `None` to be polled again. Puts the
+/// unhandled messages in `left` back into the mailbox, or drops them if the FSM has stopped.
 fn outcome<F: Fsm>(
     fsm: &F,
     mailbox: &BasicMailbox<F>,

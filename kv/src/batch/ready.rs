@@ -19,8 +19,8 @@ impl<F: Fsm> Ready<F> {
     }
 }
 
-/// A group of FSMs that have work to do. Pollers take such groups from the shared queue of ready FSMs, and
-/// return the FSMs that need another turn in the same form.
+/// A group of FSMs that have work to do: possibly the control FSM, and any number of others. A poller
+/// receives FSMs in such groups, and also uses one to give back those that still have work.
 pub(crate) struct Arrivals<N: Fsm, C: Fsm> {
     pub(crate) control: Option<Ready<C>>,
     pub(crate) normals: Vec<Ready<N>>,

@@ -18,7 +18,7 @@ pub struct Router<N: Fsm, C: Fsm>(Arc<Shared<N, C>>);
 struct Shared<N: Fsm, C: Fsm> {
     normals: RwLock<Normals<N>>,
     /// The addresses of the FSMs that receive the next tick: all except those that are known to hibernate.
-    /// Every FSM that is awake needs every tick, so no separate set is kept for each kind of timer.
+    /// One set serves all of the FSMs' timers, because an FSM that is awake needs every tick.
     awake: Mutex<BTreeSet<u64>>,
     control: BasicMailbox<C>,
     ready: ReadyList<N, C>,
@@ -153,8 +153,8 @@ impl<N: Fsm, C: Fsm> Router<N, C> {
         self.tick_unless(|_| false, make_message);
     }
 
-    /// Like [`Router::tick`], but skips each FSM that already has `queued_max` unhandled messages for which
-    /// `is_tick` is true.
+    /// Sends each awake FSM a tick from `make_message`, like [`Router::tick`], but skips an FSM whose mailbox
+    /// already holds `queued_max` ticks. `is_tick` says which of the queued messages are ticks.
     pub fn tick_bounded(
         &self,
         queued_max: usize,

@@ -98,8 +98,8 @@ impl Leader {
         self.lock().address.clone()
     }
 
-    /// Records that a request failed with `status`. The next request searches for the leader if there are
-    /// several schedulers, or if the error was "not leader".
+    /// Records that a request to the scheduler failed with `status`, so that the next request first looks up
+    /// which scheduler leads. If only one scheduler is known, only a "not leader" error has this effect.
     pub(super) fn doubt(&self, status: &Status) {
         let mut known = self.lock();
         known.is_doubtful |= known.addresses.len() > 1 || status.message().starts_with(NOT_LEADER);

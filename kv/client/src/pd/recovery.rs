@@ -24,9 +24,10 @@ impl Pd {
         })
     }
 
-    /// Sends the scheduler a store's report, which holds the store's progress counter and its backup of the
-    /// scheduler's state. From it, the scheduler detects whether its own data or the store's was restored
-    /// from an old copy. Returns `None` if the scheduler's release does not support reports.
+    /// Sends the scheduler a store's periodic report, from which it detects whether its own data or the
+    /// store's was restored from an old copy. The report holds a counter that grows as the store writes, and
+    /// the store's backup of the scheduler's state. Returns `None` if the scheduler is too old to support
+    /// reports.
     ///
     /// # Errors
     /// See [`Error`].
@@ -54,9 +55,9 @@ impl Pd {
         self.response(self.recovery().await.forget_regions(ForgetRegionsRequest { regions }).await).map(drop)
     }
 
-    /// Places a hold called `name`: a request that keeps the safe point of garbage collection (GC) at or
-    /// below `safe_point` for `ttl` (at most a day). It replaces an earlier hold of the same name. A TTL of
-    /// zero releases the hold.
+    /// Keeps the safe point of garbage collection (GC) from advancing past `safe_point` for the time `ttl`,
+    /// which is at most a day. `name` identifies this hold: a later call with the same name replaces it, and
+    /// a `ttl` of zero releases it.
     ///
     /// # Errors
     /// [`Error::Refused`] if the safe point has passed `safe_point` already; see [`Error`].

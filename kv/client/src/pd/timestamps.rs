@@ -55,9 +55,9 @@ impl Timestamps {
     }
 }
 
-/// Serves the timestamp requests in `asked` over one gRPC stream to the scheduler, which [`stream`] runs.
-/// When that stream ends, drops the reply channels of all callers that still wait, so that their requests
-/// fail.
+/// Fetches timestamps from the scheduler for the callers that queue up in `asked`, until the gRPC stream to
+/// the scheduler ends. Then fails the requests of all callers that still wait, by dropping their reply
+/// channels.
 async fn answer(
     client: PdClient<Channel>,
     header: RequestHeader,
@@ -113,8 +113,8 @@ mod tests {
 
     use super::*;
 
-    /// A waker for tests that acts like a caller that retries immediately. When it is woken, it reports
-    /// whether a timestamp request at that moment would open a new stream to the scheduler.
+    /// A test waker that stands for a caller whose timestamp request has failed, and who retries immediately.
+    /// When it is woken, it reports whether that retry would open a new stream to the scheduler.
     struct AsksAgain {
         timestamps: Timestamps,
         begins_anew: mpsc::UnboundedSender<bool>,

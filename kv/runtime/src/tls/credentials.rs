@@ -123,8 +123,9 @@ impl Credentials {
         is_due
     }
 
-    /// Reads the certificate and key files again, and switches to their contents if those are valid. During a
-    /// renewal they are invalid while only one of the certificate and the key has been replaced.
+    /// Reads the certificate and key files again, and uses their new contents if those are valid. Otherwise
+    /// the previous certificates stay in use. That happens during a renewal, for example, when the
+    /// certificate has been replaced but its key has not.
     fn reload(&self) {
         let reloaded = self.files.read().and_then(|contents| {
             if contents != self.lock().contents {
@@ -206,7 +207,9 @@ impl Files {
         Ok(Configs { client: Arc::new(client), server: Arc::new(server) })
     }
 
-    /// Checks the program's own certificate with `verify`, which verifies it at a given time.
+    /// Checks that the program's own certificate is valid now, and logs a warning if a server's certificate
+    /// expires soon. `verify` validates the certificate as of a given time, and `role` says whether the
+    /// program is a server or only a client.
     fn check(&self, verify: impl Fn(UnixTime) -> Result<(), Error>, role: &Role) -> Result<()> {
         let (cert, now) = (self.cert.display(), UnixTime::now());
         match (verify(now), role) {

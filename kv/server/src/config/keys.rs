@@ -32,7 +32,8 @@ impl Keys {
         self.0.iter().find(|(name, _)| *name == section).map(|(_, keys)| *keys)
     }
 
-    /// Returns advice on an unknown section.
+    /// Returns a hint for the unknown configuration section `name`: a known section with a similar name, or
+    /// else the list of all sections.
     pub(super) fn suggest_section(&self, name: &str) -> String {
         let names = self.0.iter().map(|(name, _)| *name);
         match closest(name, names.clone()) {

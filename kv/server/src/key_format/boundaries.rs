@@ -15,23 +15,26 @@ use super::{KeyFormats, Rejection};
 use crate::status::Board;
 
 impl KeyFormats {
-    /// Checks that `region` may be split at `keys`. Transactional clients decode region boundaries, so a
-    /// split at a raw (unencoded) key breaks them. A split that harms transactions is allowed only if the
-    /// cluster's key format is raw or mixed. If the format is still undecided, such a split sets it to raw,
+    /// Checks that `region` may be split at `keys`.
+    ///
+    /// A split can harm transactions: for example, their clients decode region boundaries, and fail on one
+    /// that is a raw (unencoded) key. Such a split is allowed only if the cluster serves raw requests, that
+    /// is, if its key format is raw or mixed. If the format is still undecided, the split sets it to raw,
     /// unless the existing data requires another format.
     pub(crate) async fn admit_split(&self, region: &Region, keys: &[Bytes]) -> Result<(), Status> {
         let advice = "Split at a transactional key with `region split --txn`";
         self.check_split(region, keys, advice).await
     }
 
-    /// Checks that an admin command suits the cluster's key format (raw, transactional or mixed). Only splits
-    /// are checked: transactional clients decode region boundaries, and fail on a boundary that is a raw
-    /// (unencoded) key.
+    /// Rejects `command` if it is a split that would harm transactions in a cluster that is reserved for
+    /// them. An example is a split at a raw (unencoded) key, which transactional clients cannot decode. All
+    /// other commands pass. The region to split is looked up in `board`, the store's shared status.
     pub(crate) async fn admit_command(&self, command: &Command, board: &Board) -> Result<(), Status> {
         let CommandBody::Admin(AdminCommand::Split(split)) = command.body() else { return Ok(()) };
         let keys: Vec<Bytes> = split.cuts.iter().map(|cut| cut.key.clone()).collect();
         let peer = board.peer(command.header.region_id);
-        let peer = peer.ok_or_else(|| Status::not_found("this store has no peer of the region"))?;
+        let peer = peer
+            .ok_or_else(|| Status::not_found("cannot split the region: this store has no replica of it"))?;
         self.admit_split(&peer.region, &keys).await
     }
 

@@ -28,13 +28,12 @@ const FAMILIES: [Cf; 2] = [Cf::Lock, Cf::Write];
 const SAMPLE: u32 = 1024;
 /// The number of regions that are read concurrently when the cluster's data is sampled.
 const CONCURRENCY: usize = 16;
-/// The timeout for sampling one region to find out whether it holds raw or transactional data. A transaction
-/// may need that result to know whether the cluster allows it, and waits at most this long for all regions to
-/// be sampled.
+/// The timeout for sampling one region to find out whether it holds raw or transactional data. If a
+/// transaction is waiting for the result, this is also the timeout for sampling the whole cluster.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Whether a survey of the `lock` and `write` column families has found raw data, transactional data, or
-/// both.
+/// The kinds of data (raw, transactional or both) that were found by sampling the column families `lock` and
+/// `write`.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Found {
     raw: bool,
@@ -62,12 +61,12 @@ impl Found {
 }
 
 /// Samples every region of a cluster, and returns whether it found raw data, transactional data or both.
-/// `wanted` is the key format that the request that triggered the sampling needs.
+/// `wanted` says whether a raw request or a transaction is waiting for the result.
 ///
 /// # Errors
-/// A region is unavailable and `wanted` is [`KeyFormat::Raw`], because that region may hold transactional
-/// data. For a transaction, an unavailable region is no error, because admitting the transaction destroys no
-/// data.
+/// Fails if a region is unavailable and `wanted` is [`KeyFormat::Raw`], because the raw request could damage
+/// transactional data in that region. Admitting a transaction destroys no data, so for a transaction, an
+/// unavailable region counts as holding transactional data.
 pub(super) async fn cluster(pd: &Pd, wanted: KeyFormat) -> Result<Found> {
     let mut found = Found::default();
     if wanted == KeyFormat::Raw {
@@ -93,8 +92,9 @@ async fn all_regions(pd: &Pd, found: &mut Found) -> Result<()> {
     let samples = stream::iter(ranges).map(move |(start, end)| range(client.clone(), start, end));
     let mut samples = samples.buffer_unordered(CONCURRENCY);
     while let Some(sample) = samples.next().await {
-        let sample =
-            sample.map_err(|error| anyhow!("a region cannot be checked for existing data: {error}"))?;
+        let sample = sample.map_err(|error| {
+            anyhow!("cannot read a region to find out whether it holds raw or transactional data: {error}")
+        })?;
         found.raw |= sample.raw;
         found.transactional |= sample.transactional;
         // Transactions wait for the decision, and the remaining regions cannot make it go against them.

@@ -15,7 +15,8 @@ use super::bounds::{ClusterTime, check_ttl};
 use crate::key_format::{KeyFormats, Rejection, conflicts_with_transactions};
 use crate::stopping::Stopping;
 
-/// How often a store fetches the key format and the time from the scheduler.
+/// How often a store fetches the scheduler's time and the cluster's key format, which says whether raw
+/// requests, transactions or both are allowed.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The checks that a request must pass before it is executed: the cluster's key format must allow its kind
@@ -55,9 +56,10 @@ impl Admission {
         admission
     }
 
-    /// Checks whether a request may be executed. The first write can decide whether the cluster is raw or
-    /// transactional, so timestamps and TTLs are checked first: a request with invalid values must not make
-    /// that decision.
+    /// Checks whether a request that reads or stores what `access` describes may be executed.
+    ///
+    /// Timestamps and TTLs are checked before the cluster's key format (raw or transactional). That second
+    /// check sets the format if it is still undecided, and an invalid request must not do so.
     pub(super) async fn admit(&self, access: Access<'_>) -> Result<(), Rejection> {
         match access {
             Access::Harmless => return Ok(()),
@@ -125,7 +127,8 @@ pub(super) enum Access<'a> {
     /// A transactional read. Its timestamp is not checked: a future timestamp does harm only if it is stored,
     /// where it blocks later writes, and a read stores nothing.
     Read,
-    /// A request that stores a lock.
+    /// A request that stores a lock with a TTL of `ttl_ms` for the transaction that began at `start_ts`.
+    /// `for_update_ts` is the timestamp at which a pessimistic transaction locks the key, or 0.
     Lock { start_ts: u64, for_update_ts: u64, ttl_ms: u64 },
     /// A request that may release a transaction's locks and write its commit or rollback records. `commit_ts`
     /// is 0 unless the request commits the transaction.

@@ -14,8 +14,9 @@ use super::admission::Admit;
 use super::read_pools::{Keys, Way};
 use crate::metrics::TxnCounters;
 
-/// Serves one request: runs the admission checks, calls `start`, waits for the callback, and records the
-/// outcome in the metrics of the RPC `name`.
+/// Serves one request, and records the outcome in the metrics of the RPC `name`. Checks that the request is
+/// allowed, passes it to `start`, which is the `KvService` method that executes it, and waits for the result.
+/// `way` selects the threads on which the request runs.
 ///
 /// The request is abandoned after the timeout of `service`. If the client has set a shorter deadline
 /// (`grpc-timeout`), tonic drops this future at that deadline. In both cases, a write that still waits for
@@ -102,7 +103,8 @@ pub(super) async fn answer_batch_get<R: Admit + Keys + Clone, A: Answer>(
     answer(service, service.ways.scan(&request), name, request, start).await
 }
 
-/// Converts an error for which the response has no field into a gRPC status.
+/// Converts a request's error into a gRPC status. This is for errors that the response message has no field
+/// to report.
 pub(super) fn status(error: &Error) -> Status {
     match error {
         Error::Invalid(why) => Status::invalid_argument(why),

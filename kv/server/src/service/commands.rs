@@ -27,15 +27,16 @@ use super::chunks::encode_batch;
 use super::gate::{Counting, Open};
 use super::response_memory::hold;
 
-/// The total size in bytes at which a batch of responses is full and is sent. Each response counts with the
-/// amount of memory that is reserved for it.
+/// The memory in bytes that the responses in one `BatchCommands` message may reserve in total. Once they
+/// reach it, no further response is added, and the message is sent.
 const TOGETHER_BYTES: u64 = 1 << 20;
 
-/// The number of requests in one `BatchCommands` message that the store always accepts, even if its
-/// configured limit is lower. The official TiKV clients do not know the configured limit.
+/// The number of requests that one `BatchCommands` message may always hold, even if the store is configured
+/// with a lower limit. The official TiKV clients cannot know that limit, and so do not respect it.
 const TOGETHER_MAX: usize = 128;
 
-/// The responses to the requests of one stream, in order of completion.
+/// The server side of a `BatchCommands` stream. It reads the client's requests, runs them concurrently, and
+/// yields their responses in the order in which they complete.
 pub struct Commands {
     service: Service,
     messages: BoxStream<'static, Result<Checked<BatchCommandsRequest>, Status>>,
@@ -199,8 +200,9 @@ pub(super) fn outcome<A: kv::service::Response>(
     }
 }
 
-/// Returns the `Outcome` for a batched request that was rejected as invalid with `status`. The request had no
-/// effect, and a retry would fail in the same way.
+/// Returns the `Outcome` for a request on a `BatchCommands` stream that was rejected as invalid with
+/// `status`. The request had no effect, and a retry would fail in the same way. `wrap` puts the error
+/// response into the matching variant of the protobuf enum `Cmd`.
 pub(super) fn rejection<A: kv::service::Response>(status: Status, wrap: fn(A) -> Cmd) -> Outcome {
     let message = status.message().to_owned();
     // Raw scans have no error field. The Go client returns this one region error to its caller at once.

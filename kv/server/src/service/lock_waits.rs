@@ -145,9 +145,9 @@ impl LockWaits {
         Watch { waits: self, holder, released: Some(holders.entry(holder).or_default().subscribe()) }
     }
 
-    /// Makes the transaction `waiter` wait for the lock holder that `watch` observes, and returns whether
-    /// this wait is a deadlock. A deadlock ends the wait as soon as it is detected. Otherwise the wait ends
-    /// when the lock holder releases a lock or `deadline` passes.
+    /// Makes the transaction `waiter` wait until the transaction that blocks it releases a lock, which
+    /// `watch` signals, or until `deadline`. Returns `false` in both cases. Returns `true` as soon as the
+    /// wait is found to be a deadlock.
     async fn is_deadlock(&self, waiter: u64, watch: &mut Watch<'_>, deadline: Instant) -> bool {
         if watch.is_released_by(deadline.min(Instant::now() + REPORT_AFTER)).await {
             return false;

@@ -34,9 +34,9 @@ impl OffThread {
     }
 }
 
-/// Runs the callbacks of completed writes. A round of the raftstore completes many writes, often from one
-/// connection. Running them in one task lets their responses be sent together, without waking a thread for
-/// each.
+/// Runs the callbacks of completed writes as they arrive in `waiting`. The raftstore completes many writes at
+/// a time, often from one connection. Running their callbacks in one task lets the responses be sent
+/// together, without waking a thread for each.
 async fn tell(mut waiting: UnboundedReceiver<Answer>) {
     let mut round = Vec::new();
     while waiting.recv_many(&mut round, TOLD_AT_ONCE).await > 0 {

@@ -1,4 +1,4 @@
-//! Serves the requests that delete a key range and may need several calls of the key-value service to do so.
+//! Serves the requests that delete a key range. One such request may need several calls to `KvService`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,10 +19,9 @@ use super::views::View;
 impl Service {
     /// Deletes a range of raw keys.
     ///
-    /// Transactions store their values in the column family `default` too. If the cluster is, or may still
-    /// become, reserved for transactions, the deletion skips keys that look like theirs. If the cluster
-    /// allows raw data (its key format is raw or mixed), nothing is skipped. The request is never rejected
-    /// because of the key format.
+    /// Transactions store their values in the column family `default` too. The deletion therefore skips keys
+    /// that look like theirs, unless the cluster allows raw data (its key format is raw or mixed). The
+    /// request is never rejected because of the key format.
     pub(super) async fn delete_raw_range(
         &self,
         request: RawDeleteRangeRequest,

@@ -40,15 +40,16 @@ pub(super) struct Way {
     pub(super) kv: KvService,
     /// Serves the requests of transactions.
     pub(super) txn: KvService,
-    /// Whether this path is only a first attempt. If a response exceeds this path's small size limit, the
-    /// request does not fail, but is repeated on the path for scans.
+    /// Whether requests run here only as a first attempt, with a low limit on the size of the response. A
+    /// request that exceeds the limit does not fail, but is repeated on the threads for scans.
     pub(super) is_trial: bool,
     places: Option<Arc<Semaphore>>,
 }
 
 impl ReadPools {
-    /// Creates the execution paths on `storage`. Each path is derived from the `KvService` passed as
-    /// `requests`, and shares its latches and limits.
+    /// Creates the services through which each class of request (such as small lookups or scans) reads
+    /// `storage` on suitable threads. All of them are derived from the service `requests`, and share its
+    /// latches and limits.
     pub fn new(requests: &KvService, storage: Arc<dyn Storage>) -> ReadPools {
         let places = Some(Arc::new(Semaphore::new(LONG_READS_MAX)));
         let way = |kv: &KvService, places| Way {

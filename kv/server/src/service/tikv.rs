@@ -79,7 +79,8 @@ impl Service {
 }
 
 /// Returns the error response for a command in a `BatchCommands` stream that TinyKV does not implement.
-/// `method` is the name of the equivalent unary RPC.
+/// `method` is the name of the equivalent unary RPC, and `answer` builds the command's response from the
+/// error message.
 fn unsupported(method: &str, answer: impl FnOnce(String) -> Answer) -> Outcome {
     let status = rpc::unsupported::status(&format!("/tikvpb.Tikv/{method}"));
     Outcome { answer: Some(answer(status.message().to_owned())), status: Some(status), charge: None }

@@ -14,9 +14,9 @@ use proto::kvrpcpb::Context;
 use super::bounds::LOCK_TTL_LIMIT_MS;
 use crate::key_format::is_transactional_key;
 
-/// The TTL, in milliseconds, that transactions see in place of an excessive one (24 hours or more) in a
-/// stored lock. Such a lock would otherwise hold back garbage collection until it expires. The value is the
-/// default TTL of all clients.
+/// The TTL, in milliseconds, that replaces a stored lock's TTL of 24 hours or more when a transaction reads
+/// the lock. Otherwise the lock would hold back garbage collection for that long. This value is the default
+/// TTL of all clients.
 const REPLACEMENT_TTL_MS: u64 = 3_000;
 
 /// A filter on the stored records, which hides raw records from transactions or transactional records from

@@ -44,8 +44,8 @@ pub(crate) struct PeerSummary {
     pub(crate) count: usize,
     /// The number of peers that are installing a snapshot.
     pub(crate) applying_snapshots: usize,
-    /// Of all regions that the store has held since it started, the one that contains the highest id (its own
-    /// or a peer's).
+    /// The region with the highest region id or peer id, among all regions that the store has held since it
+    /// started.
     pub(crate) with_highest_id: Option<Arc<Region>>,
 }
 

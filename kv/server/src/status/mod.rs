@@ -46,8 +46,8 @@ impl axum::serve::Listener for Listener {
     type Io = Accepted;
     type Addr = SocketAddr;
 
-    /// Waits for the next connection. It returns the listener's own address in place of the client's, which
-    /// no handler needs.
+    /// Waits for the next connection. The HTTP server expects the client's address with it, but no handler
+    /// uses that, so the listener's own address is returned instead.
     async fn accept(&mut self) -> (Accepted, SocketAddr) {
         match self.incoming.next().await {
             Some(Ok(connection)) => (connection, self.addr),

@@ -121,7 +121,8 @@ fn region(peer: &PeerStatus) -> Markup {
     }
 }
 
-/// Draws the log as a bar of three parts: applied, committed and only appended entries.
+/// Draws a peer's Raft log, from index `first` to `last`, as a bar of three parts: the applied entries, those
+/// that are committed but not applied, and those that are not committed yet.
 fn log_bar(first: u64, applied: u64, commit: u64, last: u64) -> Markup {
     let (length, before) = ((last + 1).saturating_sub(first), first.saturating_sub(1));
     html! {

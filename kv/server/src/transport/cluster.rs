@@ -15,7 +15,8 @@ use tonic::{Request, Status};
 /// The maximum number of rejected connections that are remembered so that each is logged only once. Beyond
 /// it, a connection's rejection may be logged again.
 const STRANGERS_MAX: usize = 1024;
-/// An id that no cluster has.
+/// A cluster id that no real cluster has. Every store that checks cluster ids rejects a stream that carries
+/// it.
 pub(super) const NO_CLUSTER: u64 = 0;
 /// The advice in the error message with which a stream without a cluster id is rejected.
 pub(super) const UPGRADE_THE_SENDER: &str = "stores of the first release send no cluster id, and are \
@@ -34,12 +35,12 @@ impl ClusterGate {
         ClusterGate { cluster_id, strangers: Mutex::default() }
     }
 
-    /// Returns the stream if it belongs to this cluster and this store speaks its protocol. A rejection is
-    /// logged once for each connection.
+    /// Checks an incoming stream from another store, and returns it if the sender belongs to this cluster and
+    /// uses a protocol version that this store supports. A rejection is logged once for each connection.
     ///
     /// # Errors
     /// `FailedPrecondition`. Its metadata has this store's protocol version, so that a newer sender can fall
-    /// back.
+    /// back to that version.
     pub fn admit<S>(&self, request: Request<S>) -> Result<S, Status> {
         let Err(why) = self.check(&request) else { return Ok(request.into_inner()) };
         let mut rejection = Status::failed_precondition(why);

@@ -27,7 +27,8 @@ const RECONNECT_MIN: Duration = Duration::from_millis(20);
 /// Why a connection ended.
 type Broken = String;
 
-/// Sends what arrives in `queue` to `store_id`, until the transport is dropped.
+/// Sends the Raft messages in `queue` to the store `store_id` until the transport is dropped. Reconnects with
+/// a backoff whenever the connection fails.
 pub(super) async fn run(shared: Arc<Shared>, store_id: u64, mut queue: Receiver) {
     let mut wait = RECONNECT_MIN;
     while let Some(first) = queue.recv().await {

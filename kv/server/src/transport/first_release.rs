@@ -95,9 +95,9 @@ impl FirstReleaseGate {
         Ok(VerifiedStream { gate: self, store_id, messages })
     }
 
-    /// Sends a verification message (a challenge) to the store that the first of `messages` names as its
-    /// sender. Returns that store's id once its response arrives on `messages`, which proves that the stream
-    /// comes from it.
+    /// Verifies that the Raft stream `messages` really comes from the store that its first message names as
+    /// the sender, and returns that store's id. To do so, sends a Raft message (the challenge) to that
+    /// store's address in this cluster, and waits until the response arrives on `messages`.
     async fn challenge(&self, messages: &mut Streaming<RaftMessage>) -> Result<u64, String> {
         let mut next = async || messages.message().await.ok().flatten().ok_or("the stream was closed");
         let first = next().await?;
@@ -198,5 +198,7 @@ fn closed() -> Status {
 }
 
 fn unverified(why: &str) -> Status {
-    Status::failed_precondition(format!("the stream has no cluster id, and cannot be verified: {why}"))
+    Status::failed_precondition(format!(
+        "the stream has no cluster id, and its sender cannot be verified as a store of this cluster: {why}"
+    ))
 }

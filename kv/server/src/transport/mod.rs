@@ -59,10 +59,11 @@ pub struct ServerTransport {
     lanes: LaneThread,
 }
 
-/// A single-threaded runtime that writes to all Raft connections (lanes) to other stores, so that Raft
-/// messages do not queue behind client requests. It also avoids needless wake-ups: waking one thread of a
-/// work-stealing runtime wakes a second one, which took an eighth of a read's CPU time with one or two
-/// clients.
+/// A single-threaded Tokio runtime that writes to all Raft connections to other stores, so that Raft messages
+/// do not queue behind client requests.
+///
+/// A single thread also saves CPU time. In a work-stealing runtime, waking one thread wakes a second one.
+/// With one or two clients, those extra wake-ups took an eighth of a read's CPU time.
 struct LaneThread(Option<Runtime>);
 
 impl LaneThread {

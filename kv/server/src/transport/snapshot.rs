@@ -150,9 +150,9 @@ pub(crate) async fn receive_if(
         .ok_or_else(|| Status::invalid_argument("a snapshot stream must begin with its Raft message"))?;
     let message = PeerMessage::parse(message, store_id).map_err(|refused| refusal(&refused))?;
     admit(message.from.store_id)?;
-    let snapshot = message
-        .snapshot()
-        .ok_or_else(|| Status::invalid_argument("the message of a snapshot stream carries no snapshot"))?;
+    let snapshot = message.snapshot().ok_or_else(|| {
+        Status::invalid_argument("the Raft message that begins a snapshot stream must contain a snapshot")
+    })?;
     let mut file = snapshots.begin_receiving(snapshot).map_err(|error| status(&error))?;
     while let Some(chunk) = next(&mut chunks).await? {
         tokio::task::block_in_place(|| file.append(&chunk.data)).map_err(|error| status(&error))?;

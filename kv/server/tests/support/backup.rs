@@ -89,7 +89,7 @@ impl Cluster {
         }
     }
 
-    /// Locks `key` for a transaction whose client then dies.
+    /// Prewrites `key` with `value` and never commits it, which leaves a lock as a crashed client would.
     pub async fn abandon_lock(&mut self, key: &Bytes, value: Bytes) {
         let request = PrewriteRequest {
             mutations: vec![Mutation { key: key.clone(), value, ..Mutation::default() }],

@@ -74,8 +74,8 @@ impl Cluster {
         self.dir.path().join(format!("store{place}"))
     }
 
-    /// Starts the scheduler, at the address that it had before. Returns whether that worked: its directory or
-    /// its address may still be in use.
+    /// Starts the scheduler at the address that it had before, with `replicas` replicas per region. Returns
+    /// `false` if that fails, which happens while its directory or its address is still in use.
     pub async fn start_scheduler(&mut self, replicas: usize) -> bool {
         let options = scheduler::Options {
             addr: self.scheduler_addr.clone(),

@@ -167,8 +167,8 @@ pub async fn wait_for(shared: &Shared, progress: u64) {
     }
 }
 
-/// Chooses the store to kill: every second time the leader according to the scheduler, otherwise a random
-/// one.
+/// Returns the index of the next store to kill. `kill` is the sequence number of this kill. If it is even,
+/// the choice is the store that leads the first region, according to the scheduler. Otherwise it is random.
 async fn victim(pd: &mut Client, cluster: &LocalCluster, kill: u64, draws: &mut Draws) -> usize {
     let any = draws.below(cluster.stores().len() as u64) as usize;
     if kill % 2 == 1 {

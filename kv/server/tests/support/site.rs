@@ -176,8 +176,8 @@ impl Site {
         until("the store serves", || if starts(self) > before { Ok(()) } else { Err(self.log(&name)) });
     }
 
-    /// Restarts store 3, so that it updates its backup of the scheduler's list of stores and options
-    /// immediately, instead of at its next heartbeat.
+    /// Makes sure that a store has an up-to-date backup of the scheduler's list of stores and options. To do
+    /// so, restarts store 3, which then fetches them immediately instead of at its next heartbeat.
     pub fn spread_decisions(&mut self) {
         self.kill("store3");
         self.start_store(3);
@@ -254,9 +254,9 @@ impl Site {
         Ok(output.lines().map(|line| serde_json::from_str(line).unwrap()).collect())
     }
 
-    /// Runs the shell blocks under a heading of a page of the book, as an administrator would: in order,
-    /// answering "yes", and repeating a command that fails because a server is still starting. Returns their
-    /// output.
+    /// Runs the shell commands in the section `heading` of the book page `page`, as an administrator would.
+    /// They run in order, and prompts are answered with "yes". A block of commands that fails is retried,
+    /// because a server may still be starting. Returns the output of the commands.
     pub fn follow(&mut self, page: &str, heading: &str) -> String {
         let text =
             fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/src").join(page));

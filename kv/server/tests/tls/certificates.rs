@@ -13,7 +13,8 @@ pub const SERVER: &str = "--cacert ca.pem --cert server.pem --key server-key.pem
 /// The flags that make `tinykv-ctl` connect without TLS, ignoring the test cluster's certificates.
 pub const PLAIN: &str = "--cacert= --cert= --key=";
 
-/// Returns the flags for the CA file `ca.pem` and the certificate `name.pem`.
+/// Returns the TLS flags of a program that trusts the CA in `<ca>.pem`, and presents the certificate
+/// `<name>.pem` with the key `<name>-key.pem`.
 pub fn flags(ca: &str, name: &str) -> String {
     format!("--cacert {ca}.pem --cert {name}.pem --key {name}-key.pem")
 }

@@ -176,7 +176,8 @@ impl PollHandler<Puppet, Puppet> for Recorder {
     }
 }
 
-/// Creates a batch system of test FSMs with one poller, which the test runs one batch of FSMs at a time.
+/// Creates a batch system for test FSMs, with the given limits. Returns its router and its only poller, which
+/// polls one batch of FSMs each time that the test calls it.
 pub(super) fn single(batch_size_max: usize, messages_per_round: usize) -> (Router<Puppet, Puppet>, Stepper) {
     let config = BatchConfig {
         batch_size_max,

@@ -175,8 +175,9 @@ fn a_message_that_meets_a_release_is_not_lost() {
     assert!(runs < EXHAUSTIVE_RUNS, "there are more orders than were tried");
 }
 
-/// Runs `end`, which closes the mailbox, stops the FSM or shuts down, while other threads send. Checks that
-/// each message is handled, returned or dropped, and that no message or FSM leaks.
+/// Checks that no message or FSM leaks if an FSM is ended while other threads send to it: each message must
+/// be handled, returned to its sender or dropped. The callback `end` ends the FSM, by closing its mailbox,
+/// stopping it or shutting the system down.
 fn accounts(end: impl Fn(&Router<Puppet, Puppet>) + Send + 'static) {
     let (messages, fsms) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let (router, threads, _) = start(2, CONFIG);
