@@ -53,13 +53,13 @@ pub enum PeerContent {
     Raft(Message),
     /// A notice that the receiver has been removed from the region.
     Tombstone,
-    /// The leader's request that the receiver hibernates.
+    /// A request from the leader of an idle region, which asks the receiving peer to hibernate.
     HibernateRequest {
         /// The last index of the leader's log.
         index: u64,
     },
-    /// A message that wakes a hibernating receiver, from a peer that knows no leader. It needs no handling,
-    /// because its arrival is enough.
+    /// A message with which a peer that knows no leader wakes a hibernating peer. The receiver wakes because
+    /// a message has arrived, so the content needs no handling.
     WakeUp,
     /// The confirmation that the sender hibernates.
     HibernateResponse {

@@ -23,7 +23,7 @@ pub struct PendingProposals {
     waiting: VecDeque<Proposal>,
 }
 
-/// The callbacks whose outcome was decided by applying one entry.
+/// The callbacks of the pending proposals whose outcome becomes known when one log entry is applied.
 #[derive(Debug, Default)]
 pub struct Resolved {
     /// The callback of the proposal that became the log entry which was just applied, if this peer has one.
@@ -119,7 +119,9 @@ mod tests {
             fixture
         }
 
-        /// Applies an entry, and returns the names of the matching and of the overwritten proposals.
+        /// Resolves the pending proposals as if the entry at `index` and `term` were applied. Returns two
+        /// lists of proposal names: the proposal that became this entry, and the proposals that were
+        /// overwritten.
         fn apply(&mut self, index: u64, term: u64) -> (Vec<&'static str>, Vec<&'static str>) {
             let resolved = self.pending.resolve(index, term);
             let found = self.answered(resolved.found.into_iter().collect());

@@ -253,8 +253,8 @@ impl RestoreGuard {
         &self.decisions.tombstone_stores
     }
 
-    /// Updates the highest id that this store has seen with the ids of `region` and its peers, and returns
-    /// that id.
+    /// Records that this store has seen the ids of `region` and of its peers. Returns the highest id that the
+    /// store has seen so far.
     pub fn observe(&mut self, region: &Region) -> u64 {
         let ids = region.peers.iter().map(|peer| peer.id).chain([region.id]).filter(|id| *id <= ID_MAX);
         self.progress.highest_id = ids.fold(self.progress.highest_id, u64::max);

@@ -129,7 +129,8 @@ impl RaftRouter {
         Ok(())
     }
 
-    /// Forwards the scheduler's notice that `peer_id` is not a member of its region as of the epoch `since`.
+    /// Tells the local peer of a region that, according to the scheduler, the peer `peer_id` is not a member
+    /// of that region. `since` is the region epoch as of which this holds.
     pub fn report_gone(&self, region_id: RegionId, peer_id: u64, since: metapb::RegionEpoch) {
         let gone = PeerMsg::CasualMsg(CasualMsg::Gone { peer_id, since });
         if self.peers.send(region_id, gone).is_err() {
@@ -156,7 +157,7 @@ impl RaftRouter {
         }
     }
 
-    /// Sends the first message of the store FSM.
+    /// Starts the store FSM by sending it its first message, `Start`.
     pub(super) fn start_store(&self, store: metapb::Store) {
         if self.peers.force_send_control(StoreMsg::Start { store }).is_err() {
             log::debug!("the store was stopped before it started");

@@ -89,29 +89,31 @@ pub struct ManualStore {
 /// One unit of work that the caller can run on a [`ManualStore`], a store without threads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Job {
-    /// Lets these peer or store FSMs handle their messages, and persists their Raft state. They may be any
-    /// subset of those that [`ManualStore::jobs`] lists.
+    /// A job in which the listed peer or store FSMs handle their messages and persist their Raft state. The
+    /// list may be any subset of the FSMs that [`ManualStore::jobs`] reports for this job.
     Raft(Vec<Address>),
-    /// Lets these apply FSMs handle their messages, and writes their changes. They may be any subset of those
-    /// that [`ManualStore::jobs`] lists.
+    /// A job in which the listed apply FSMs handle their messages and write their changes. The list may be
+    /// any subset of the FSMs that [`ManualStore::jobs`] reports for this job.
     Apply(Vec<Address>),
-    /// A step of a store without threads, in which the snapshot worker runs its oldest queued task. That
-    /// worker generates snapshots and scans regions.
+    /// A job in which the snapshot worker runs its oldest queued task. That worker generates snapshots and
+    /// scans regions.
     Snapshot,
-    /// A step of a store without threads, in which the region worker runs its oldest queued task. That worker
-    /// installs snapshots and deletes key ranges.
+    /// A job in which the region worker runs its oldest queued task. That worker installs snapshots and
+    /// deletes key ranges.
     Region,
-    /// Runs the next batch of tasks of the worker that deletes compacted log entries.
+    /// A job in which the log GC worker runs its next batch of tasks. That worker deletes compacted log
+    /// entries.
     RaftLogGc,
 }
 
-/// A batch of FSMs in a [`ManualStore`] that have handled their messages, but whose changes are not written
-/// yet. It is identified by the index of its poller.
+/// A job that [`ManualStore::begin`] has started: its FSMs have handled their messages, but their changes are
+/// not written yet. It is identified by the index of the poller that holds those FSMs. A poller stands for
+/// one polling thread of a real store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenRound {
-    /// An unfinished batch of peer or store FSMs, held by the raft poller with this index.
+    /// An unfinished job of peer or store FSMs. The number is the index of the raft poller that runs it.
     Raft(usize),
-    /// An unfinished batch of apply FSMs, held by the apply poller with this index.
+    /// An unfinished job of apply FSMs. The number is the index of the apply poller that runs it.
     Apply(usize),
 }
 
@@ -400,8 +402,8 @@ offer!(ThreadStore);
 offer!(ManualStore);
 
 impl ManualStore {
-    /// Returns the steps that can run now. A raft or apply step lists all FSMs that have work for it. Empty
-    /// if the store is idle.
+    /// Returns the jobs that the caller can run on this store now, or none if the store is idle. `Job::Raft`
+    /// and `Job::Apply` list all FSMs of their kind that have work.
     pub fn jobs(&mut self) -> Vec<Job> {
         let mut jobs = Vec::new();
         let (raft, apply) = (self.raft_ready(), self.apply_ready());
@@ -418,8 +420,9 @@ impl ManualStore {
         jobs
     }
 
-    /// Returns whether a step of each kind can run now, in the order of the variants of [`Job`]. It is a
-    /// cheaper form of [`ManualStore::jobs`].
+    /// Returns, for each kind of [`Job`], whether the store has such a job to run now. The order is `Raft`,
+    /// `Apply`, `Snapshot`, `Region`, `RaftLogGc`. This is cheaper than listing the jobs with
+    /// [`ManualStore::jobs`].
     pub fn has_jobs(&mut self) -> [bool; 5] {
         [
             self.raft.has_free() && !self.raft.is_idle(),
@@ -430,19 +433,21 @@ impl ManualStore {
         ]
     }
 
-    /// Returns the peer and store FSMs that have work. Empty if all raft pollers have an unfinished batch.
+    /// Returns the peer and store FSMs that have work. Returns none if no further `Job::Raft` can begin,
+    /// because every raft poller is busy with a job that has begun but not finished.
     pub fn raft_ready(&mut self) -> Vec<Address> {
         if self.raft.has_free() { self.raft.ready() } else { Vec::new() }
     }
 
-    /// Returns the apply FSMs that have work. Empty if all apply pollers have an unfinished batch.
+    /// Returns the apply FSMs that have work. Returns none if no further `Job::Apply` can begin, because
+    /// every apply poller is busy with a job that has begun but not finished.
     pub fn apply_ready(&mut self) -> Vec<Address> {
         if self.apply.has_free() { self.apply.ready() } else { Vec::new() }
     }
 
-    /// Lets the FSMs in `job` handle their messages and fill their write batches, but does not write those
-    /// batches. Other steps may run before [`ManualStore::finish`] writes them. If `job` is a worker task
-    /// instead, runs it completely and returns `None`.
+    /// Runs the first half of `job`: its FSMs handle their messages and fill their write batches. Pass the
+    /// result to [`ManualStore::finish`], which writes those batches. Other jobs may run in between. The job
+    /// of a background worker has no halves: it runs completely, and the result is `None`.
     pub fn begin(&mut self, job: &Job) -> Option<OpenRound> {
         match job {
             Job::Raft(choice) => Some(OpenRound::Raft(self.raft.begin(choice))),
@@ -454,8 +459,8 @@ impl ManualStore {
         }
     }
 
-    /// Completes a step that [`ManualStore::begin`] started: writes the batches that its FSMs have filled,
-    /// and runs the work that waited for that write.
+    /// Completes a job that [`ManualStore::begin`] started and returned as `round`. Writes the batches that
+    /// its FSMs have filled, and runs the work that waited for that write.
     pub fn finish(&mut self, round: OpenRound) {
         match round {
             OpenRound::Raft(poller) => self.raft.finish(poller),

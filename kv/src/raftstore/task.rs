@@ -48,8 +48,9 @@ pub enum SnapshotTask {
         /// The target size in bytes of each region after the split.
         split_bytes: u64,
     },
-    /// Delete a region's generated snapshots that are too old to use, because entries that follow them were
-    /// compacted.
+    /// Delete the snapshot files that this store has generated for a region at an index below
+    /// `truncated_index`. A follower could not catch up from them, because the log entries that follow them
+    /// were compacted.
     DeleteCutOff {
         /// Id of the region whose log was compacted.
         region_id: RegionId,

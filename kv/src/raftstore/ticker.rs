@@ -1,4 +1,5 @@
-//! Timers for the periodic jobs of an FSM, counted in base ticks.
+//! Timers for the periodic jobs of an FSM. They count *base ticks*, which the store sends every
+//! `raft_base_tick_ms` milliseconds.
 //!
 //! Each timer fires once after it is scheduled, and the job's handler schedules it again if needed. So an
 //! idle region costs one addition per base tick, and a job never runs twice in one tick, however often it is
@@ -95,7 +96,7 @@ impl<J: Job> Ticker<J> {
         self.now += 1;
     }
 
-    /// Returns the number of base ticks since the ticker was created.
+    /// Returns the FSM's logical time: the number of ticks since the ticker was created.
     pub fn now(&self) -> u64 {
         self.now
     }

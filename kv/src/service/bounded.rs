@@ -28,7 +28,8 @@ pub(super) fn detach(bytes: Bytes) -> Bytes {
     if bytes.len() < COPY_BELOW_BYTES { Bytes::copy_from_slice(&bytes) } else { bytes }
 }
 
-/// Limits on the size of one response. The first pair is allowed regardless of its length.
+/// Limits on the size of one response. A response may always hold its first key-value pair, even if that pair
+/// exceeds `bytes_max`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AnswerLimits {
     /// Maximum total length of keys and values, in bytes.
@@ -119,8 +120,8 @@ impl Meter {
         self.count_bytes(key.len() + value)
     }
 
-    /// Counts a pair that adds `bytes` bytes to the response, whether or not the response includes values
-    /// ([`Kept`]).
+    /// Counts one key-value pair of `bytes` bytes against the response's size limits. Unlike `count`, it
+    /// takes the size as given, even if the response omits values ([`Kept`]).
     ///
     /// # Errors
     /// The same as [`BoundedReader::verdict`].

@@ -16,7 +16,7 @@ struct Account {
     max: u64,
 }
 
-/// The bytes that one user has reserved from a [`Budget`]. Dropping the charge releases them.
+/// A reservation of bytes from a [`Budget`], for example for one response. Dropping it releases the bytes.
 #[derive(Debug)]
 pub struct Charge {
     budget: Budget,

@@ -72,8 +72,8 @@ impl CallerState {
         matches!(*self.request(), Request::Forgotten)
     }
 
-    /// Records that the request is queued for latches as `id`. If the request is already cancelled, withdraws
-    /// it from the queue.
+    /// Records that the request has entered the latch queue, where it has the id `id`. If the client has
+    /// already cancelled the request, removes it from that queue.
     pub(super) fn is_queued(&self, id: CommandId) {
         let request = &mut *self.request();
         match request {
@@ -92,8 +92,8 @@ pub(super) fn nobody_waits() -> Error {
     Error::Undetermined("the client cancelled the request".to_owned())
 }
 
-/// Wraps `reader` so that its reads stop once `caller` cancels the request. The response limits do not bound
-/// the work, because a scan may skip any number of pairs without returning them.
+/// Wraps `reader` so that its reads stop once the client, `caller`, cancels the request. Without this, a
+/// cancelled scan could run for long: the size limits of a response do not count the pairs that a scan skips.
 pub(super) fn attended(reader: Box<dyn Reader>, caller: Option<Arc<CallerState>>) -> Box<dyn Reader> {
     match caller {
         Some(caller) => Box::new(Attended { reader, caller, looked_up: AtomicUsize::new(0) }),

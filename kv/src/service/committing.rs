@@ -92,7 +92,8 @@ impl KvService {
 
 /// A transactional request that only reads.
 pub(super) trait TxnRead: Request {
-    /// Returns those entries of `keys`, the keys that are being committed, that this request may read.
+    /// Returns those keys in `keys` that this request may read, each with its transaction's start timestamp.
+    /// `keys` holds the keys that one-phase commits are currently writing.
     fn among<'a>(&self, keys: &'a Keys) -> impl Iterator<Item = (&'a Bytes, &'a u64)>;
 }
 

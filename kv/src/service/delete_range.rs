@@ -36,8 +36,8 @@ pub(super) fn all_versions(start: &[u8], end: &[u8], max: PieceMax) -> Find {
     })
 }
 
-/// Returns deletions for the first keys of a range, up to the limits in `max`, and the next key in the range,
-/// if any.
+/// Returns one batch of deletions for the first keys of `start..end`, as many as the size limits in `max`
+/// allow. Also returns the key at which the next batch starts, or `None` if no key remains.
 fn first_deletions(
     reader: &dyn Reader,
     cf: Cf,

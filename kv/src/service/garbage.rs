@@ -76,9 +76,10 @@ impl KvService {
         self.safe_point.0.fetch_max(safe_point, Ordering::SeqCst);
     }
 
-    /// Deletes the versions that no transaction started after `safe_point` can read, in the region that
-    /// `leader` leads on this store. Pass the scheduler's previous safe point, because some stores may not
-    /// know the current one yet. Takes no latches, because concurrent transactions write only newer versions.
+    /// Garbage-collects one region: deletes the versions that no transaction started after `safe_point` can
+    /// read. `leader` is the status of the region's leader, which is on this store. Pass the scheduler's
+    /// previous safe point, because some stores may not know the current one yet. Takes no latches, because
+    /// concurrent transactions write only newer versions.
     pub fn collect_garbage(&self, leader: &PeerStatus, safe_point: u64, done: Callback<()>) {
         let context = Context {
             region_id: leader.region.id,

@@ -245,7 +245,8 @@ impl State {
         id
     }
 
-    /// Adds wait-for edges from command `id` to each command in `before`.
+    /// Records in the wait-for graph that the command `id` must wait for each command in `before` to release
+    /// its latches.
     fn wait_for(&mut self, id: CommandId, before: BTreeSet<CommandId>) {
         self.edges += before.len();
         for earlier in &before {

@@ -93,8 +93,10 @@ macro_rules! responses {
     )*};
 }
 
-/// Implements [`Response`] and [`TxnResponse`] for transactional responses. Each entry names the field that
-/// holds the key error, and the function that wraps the error for it (some responses have a list).
+/// Implements [`Response`] and [`TxnResponse`] for transactional response types. Each entry has the form
+/// `Type { field: wrap }`. `field` holds the key error, and the function `wrap` converts a `KeyError` to that
+/// field's type, such as a list. An optional second `field: wrap` puts the error into the response's pairs
+/// too.
 macro_rules! txn_responses {
     ($($name:ident { $field:ident: $told:path $(, $pairs:ident: $as_pair:path)? })*) => {$(
         impl Response for $name {
@@ -128,8 +130,8 @@ responses! { with error:
 }
 responses! { without error: RawScanResponse RawBatchGetResponse RawBatchScanResponse }
 
-/// Wraps a key error in a one-element list of pairs. The official clients look for errors only in the pairs,
-/// and would otherwise treat the response as an empty result.
+/// Returns a list with one empty key-value pair that carries `error`. TiKV's official clients look for errors
+/// only in the pairs of a response, and would otherwise treat the response as an empty result.
 fn as_pair(error: &KeyError) -> Vec<KvPair> {
     vec![KvPair { error: Some(Box::new(error.clone())), ..KvPair::default() }]
 }

@@ -108,8 +108,8 @@ impl KvService {
         KvService { storage, limits, latches, answers, safe_point, committing, oracle: None, caller: None }
     }
 
-    /// Returns a service that shares this one's latches and response budget, but accesses the data through
-    /// `storage`. Both storages must hold the same data.
+    /// Returns a service that shares this one's latches and its memory budget for responses, but accesses the
+    /// data through `storage`. Both storages must hold the same data.
     pub fn by_way_of(&self, storage: Arc<dyn Storage>) -> KvService {
         KvService { storage, ..self.clone() }
     }
@@ -262,8 +262,9 @@ impl KvService {
         });
     }
 
-    /// Takes a snapshot, runs `find` on it, and responds with the result. Skips `find` if the request has
-    /// been cancelled by then.
+    /// Serves a read request: takes a snapshot of the region in `context`, calls `find` to compute the
+    /// response from it, and passes the result to `answer`. Skips `find` if the request has been cancelled by
+    /// then.
     fn look<A: Response>(
         &self,
         context: &Context,
@@ -305,8 +306,9 @@ impl KvService {
         });
     }
 
-    /// Calls `run` once the write has acquired its latches. Responds with `ServerIsBusy` if the latch table
-    /// is full.
+    /// Queues the write `admitted`, which has passed the admission checks, for its latches. Once it has them,
+    /// calls `run` with its changes, the latch guard and the response callback `answer`. Responds with
+    /// `ServerIsBusy` if the latch table is full.
     fn queue<A: Response>(
         &self,
         admitted: Admitted,
@@ -367,7 +369,8 @@ fn read_then_write<A: Response>(
     storage.async_snapshot(&context, Box::new(callback));
 }
 
-/// Writes `modifies` in the Raft term `term`. Then drops `guard`, which holds the latches, and responds.
+/// Writes `modifies`, on the condition that the region is still in the Raft term `term`. Then drops `guard`,
+/// which holds the latches, and passes `response` or the write's error to `answer`.
 fn write_then_answer<A: Response>(
     storage: &dyn Storage,
     context: &Context,

@@ -46,8 +46,8 @@ struct Prewritten {
     response: FullPrewriteResponse,
     /// The locks and values that two-phase commit would write.
     modifies: Vec<Modify>,
-    /// The locks that the transaction already holds on the request's keys, or `None` if it must not commit in
-    /// one phase.
+    /// Whether the transaction may commit in one phase: `None` if it must not, and otherwise the kind of
+    /// locks that it already holds on the request's keys.
     may_commit: Option<OwnLocks>,
     /// The Raft term of the snapshot.
     term: u64,
@@ -127,7 +127,8 @@ impl KvService {
     }
 }
 
-/// Returns whether the transaction of `request` may commit at `commit_ts`.
+/// Returns whether the transaction of `request` may commit at `commit_ts`. That timestamp must be after the
+/// request's start timestamp and `for_update_ts`, and at most its `max_commit_ts` if that is set.
 fn allows(request: &PrewriteRequest, commit_ts: u64) -> bool {
     let is_too_late = request.max_commit_ts != 0 && commit_ts > request.max_commit_ts;
     commit_ts > request.start_version.max(request.for_update_ts) && !is_too_late

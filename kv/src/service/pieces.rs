@@ -13,8 +13,8 @@ use proto::kvrpcpb::Context;
 use super::latches::Held;
 use crate::storage::{Callback, Error, Modify, Reader, Result, Storage};
 
-/// Limits on the size of one batch of changes to a key range. The first pair is allowed regardless of its
-/// length.
+/// Limits on the size of one batch of changes to a key range. A batch may always hold its first key, even if
+/// that exceeds the limit in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PieceMax {
     /// Maximum number of keys in a batch.
@@ -63,9 +63,9 @@ pub(super) struct Pieces {
     pub go_on: Box<dyn Fn() -> bool + Send>,
 }
 
-/// The handoff that decides who starts the next batch: the loop in `run`, or the completion callback. If a
-/// batch completes synchronously, the loop must start the next one, because recursion could overflow the
-/// stack.
+/// Records who must start the next batch of writes to a key range: the loop in `Pieces::run`, or the callback
+/// of the batch that completes. If a batch completes synchronously, the loop must start the next one, because
+/// recursion could overflow the stack.
 enum Turn {
     /// The loop in `run` has called `do_piece` to start a batch, and `do_piece` has not returned yet. If the
     /// batch completes during that call, the loop starts the next one.

@@ -224,8 +224,9 @@ impl KvService {
         });
     }
 
-    /// Runs the read-only command `find` on a snapshot. Rejects the request if `ts`, the start timestamp of
-    /// the reading transaction, is before the GC safe point.
+    /// Serves a transactional read: calls `find` to compute the response from a snapshot, and passes it to
+    /// `answer`. `kept` says whether the response includes values or only keys. Rejects the request if `ts`,
+    /// the start timestamp of the reading transaction, is before the GC safe point.
     fn txn_read<Q: TxnRead, A: TxnResponse>(
         &self,
         ts: u64,
@@ -362,8 +363,9 @@ fn commit(txn: &mut MvccTxn<'_>, request: &CommitRequest) -> txn::Result<CommitR
     })
 }
 
-/// Collects the pairs of a response, and fails if they exceed the response size limits that `meter` enforces.
-/// A key error, such as a lock, becomes a pair that carries the error.
+/// Collects the key-value pairs in `found` for a response, without their values if `kept` is `Kept::Keys`.
+/// Fails if they exceed the response size limits that `meter` enforces. A key error, such as a lock, becomes
+/// a pair that carries the error.
 fn collect(
     found: impl Iterator<Item = txn::Result<(Bytes, Bytes)>>,
     meter: &Meter,

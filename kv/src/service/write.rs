@@ -31,8 +31,9 @@ pub(super) struct Admitted {
     pub modifies: Vec<Modify>,
 }
 
-/// Runs the admission checks for `modifies` in the region of `context`. Returns `None` if there is nothing to
-/// write. An empty bound of a range is replaced by the region's bound.
+/// Checks that `modifies` fits into one Raft entry, and that this store can take writes for the region of
+/// `context`. Returns the changes with the latches that they need, or `None` if there is nothing to write. An
+/// empty bound of a range is replaced by the region's bound.
 ///
 /// # Errors
 /// The errors of [`Storage::writable_range`], or the region error `RaftEntryTooLarge` if the changes do not
@@ -56,7 +57,8 @@ pub(super) fn admit(
     Ok(wanted(&modifies).map(|wanted| Admitted { wanted, bytes: memory, modifies }))
 }
 
-/// Runs the admission checks for a compare-and-swap.
+/// Checks that a compare-and-swap fits into one Raft entry, and that this store can take writes for its
+/// region. Returns the latch that it needs, and its size in memory.
 ///
 /// # Errors
 /// The errors of [`admit`], or [`Error::Invalid`] for an unknown column family.

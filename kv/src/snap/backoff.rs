@@ -70,7 +70,8 @@ impl Backoff {
 mod tests {
     use super::*;
 
-    /// Requests a snapshot at each of `ticks` ticks, and returns the ticks at which it was allowed.
+    /// Advances `backoff` by `ticks` ticks, and requests a snapshot before each tick. Returns the numbers of
+    /// the ticks, counted from 0, at which the request was allowed.
     fn made(backoff: &mut Backoff, ticks: u32) -> Vec<u32> {
         let made = (0..ticks).filter(|_| {
             let made = backoff.maybe_make();

@@ -51,8 +51,8 @@ pub enum Error {
         /// The limit on the total size, in bytes.
         max: u64,
     },
-    /// The disk lacks the space to hold the snapshot both as a file and as installed data, on top of the
-    /// reserve. Retry later.
+    /// The disk is too full to hold the snapshot both as a file and as installed data, and still have the
+    /// space that the store must keep free. Retry later.
     #[error(
         "not enough disk space for a snapshot: {free} bytes are free, but {needed} bytes are needed for the \
          incoming snapshots and the space that the store must keep free"

@@ -74,9 +74,10 @@ impl SnapManager {
         Ok(built)
     }
 
-    /// Returns the newest snapshot that this store has generated for exactly this `region` metadata, if its
-    /// index is at least `truncated`, so that a follower can continue from the log. Reusing it avoids
-    /// generating a new snapshot after a failed transfer.
+    /// Returns an existing snapshot file that can be sent again, for example after a failed transfer. It is
+    /// the newest one that this store has generated for exactly this `region` metadata. Returns `None` if its
+    /// index is below `truncated`, the index of the last compacted entry, because a follower could then not
+    /// continue from the log.
     pub fn reusable(&self, region: &Region, truncated: u64) -> Option<(SnapKey, Built)> {
         let key = self.0.state().newest_made_of(region).filter(|key| key.index >= truncated)?;
         let built = self.built(&key, &file_name(Direction::Generated, &key))?;

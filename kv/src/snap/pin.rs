@@ -5,16 +5,17 @@ use std::sync::Arc;
 use super::key::{Direction, SnapKey};
 use super::registry::Registry;
 
-/// Protects a received snapshot file from being deleted as stale. Dropping the pin does not delete the file.
-/// Pins do not survive a restart, which keeps only the files that are being installed.
+/// A guard that keeps the cleanup of unused snapshot files from deleting a received file. Dropping the guard
+/// does not delete the file. The protection ends at a restart, which keeps only the files that are being
+/// installed.
 pub struct SnapPin {
     inner: Arc<Registry>,
     key: SnapKey,
 }
 
 impl SnapPin {
-    /// Creates a guard that keeps the received snapshot file of `key` from being deleted as stale. The caller
-    /// must already have counted it as a user of the file.
+    /// Creates a guard that keeps the cleanup of unused files from deleting the received snapshot file of
+    /// `key`. The caller must already have incremented the file's `users` count for this guard.
     pub(super) fn new(inner: Arc<Registry>, key: SnapKey) -> SnapPin {
         SnapPin { inner, key }
     }

@@ -98,7 +98,8 @@ impl Registry {
         SnapReader::new(file, &name, key)
     }
 
-    /// Registers a complete file that has just been renamed to its final name.
+    /// Registers a complete snapshot file of `bytes` bytes that has just been renamed to its final name. For
+    /// a generated file, `made_of` is the region's metadata at the time of the snapshot.
     pub(super) fn add(&self, direction: Direction, key: SnapKey, bytes: u64, made_of: Option<Region>) {
         let mut state = self.state();
         let file = state.files.entry((direction, key)).or_insert_with(|| FileState::new(bytes));
@@ -290,8 +291,9 @@ impl State {
         file.is_some_and(|file| file.users > 0 || file.is_doomed)
     }
 
-    /// Returns a snapshot of the same region that takes precedence over `key`: one that is being installed,
-    /// or one that is being received and is not older.
+    /// Returns a snapshot of the same region because of which the incoming snapshot `key` must be rejected,
+    /// if there is one. That is a snapshot that is being installed, or one that is being received and is not
+    /// older than `key`.
     fn rival_of(&self, key: &SnapKey) -> Option<SnapKey> {
         let is_rival = |other: &SnapKey| other.region_id == key.region_id;
         let coming = self.receiving.keys().find(|other| is_rival(other) && *other >= key);

@@ -134,8 +134,9 @@ impl SnapReceiver {
         self.file.append(chunk).map_err(Error::io(&self.name))
     }
 
-    /// Completes the transfer: fsyncs the file, reads it back to verify it against the message, and renames
-    /// it to its final name. The peer that receives the message can then pin the file.
+    /// Completes the transfer: fsyncs the file, reads it back to verify it against the Raft message that
+    /// announced the snapshot, and renames it to its final name. The peer that receives that message can then
+    /// protect the file from deletion (`SnapManager::pin`).
     ///
     /// # Errors
     /// [`Error::Corrupt`] if the file does not match the message, [`Error::InUse`] if the same snapshot is

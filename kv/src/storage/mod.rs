@@ -93,8 +93,9 @@ impl From<engine::Error> for Error {
 }
 
 impl From<errorpb::Error> for Error {
-    /// Converts a kvproto error. One with a structured field becomes a region error, which the client's
-    /// region cache handles. One with only a message becomes [`Error::Invalid`].
+    /// Converts a protobuf `errorpb::Error` to a storage error. If it has only a message text, it becomes
+    /// [`Error::Invalid`]. If any other field is set, such as `not_leader`, it becomes a region error, which
+    /// the client's region cache handles.
     fn from(error: errorpb::Error) -> Error {
         let words = errorpb::Error { message: error.message.clone(), ..errorpb::Error::default() };
         if words == error { Error::Invalid(error.message) } else { Error::Region(Box::new(error)) }

@@ -118,9 +118,11 @@ fn from_last_change<'a>(reader: &'a dyn Reader, start: &[u8], end: &[u8]) -> Res
     Ok(Box::new(std::iter::empty()))
 }
 
-/// Returns the pointer to the last put or delete that a new lock or rollback record of the encoded `key` at
-/// `ts` should store. Returns `None` if no pointer is needed, because one of the `RUN_MAX` previous records
-/// is a put, is a delete or has a pointer, or because the key has fewer records.
+/// Computes the pointer for a new lock or rollback record of the encoded `key` at `ts`. A pointer holds the
+/// commit timestamp of the key's last put or delete, so that reads can skip the records in between.
+///
+/// Returns `None` if the record needs no pointer. That is the case if the key has fewer than `RUN_MAX`
+/// earlier records, or if one of the last `RUN_MAX` is a put, is a delete or has a pointer.
 fn new_pointer(reader: &dyn Reader, key: &[u8], ts: u64) -> Result<Option<Bytes>> {
     let mut records = reader.scan_cf(Cf::Write, &version_of(key, ts), &version_of(key, 0))?;
     for _ in 0..RUN_MAX {

@@ -62,8 +62,9 @@ pub fn own_locks(reader: MvccReader<'_>, request: &PrewriteRequest) -> Result<Ow
     })
 }
 
-/// Converts the changes of a successful prewrite into those of a commit at `commit_ts`, in which each lock
-/// becomes a write record.
+/// Converts `prewritten`, the changes of a successful prewrite, into those of a commit at `commit_ts`, in
+/// which each lock becomes a write record. If `own_locks` says that the transaction holds pessimistic locks,
+/// the changes also delete those locks.
 ///
 /// # Errors
 /// The errors of [`Lock::decode`].

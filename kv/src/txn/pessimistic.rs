@@ -119,7 +119,8 @@ fn next_lock(
 /// `current_write` would step over all versions that were committed while the transaction waited for the key.
 ///
 /// The caller need not also look for the transaction's commit record. A commit record is newer than the
-/// `for_update_ts` of all the transaction's lock requests, so a delayed one fails with a write conflict.
+/// `for_update_ts` of all the transaction's lock requests, so a lock request that arrives after the commit
+/// fails with a write conflict.
 fn is_rolled_back(txn: &MvccTxn<'_>, key: &[u8]) -> Result<bool> {
     let record = txn.reader.raw().get_cf(Cf::Write, &encode_version(key, txn.start_ts))?;
     Ok(record.map(Write::decode).transpose()?.is_some_and(|write| write.start_ts == txn.start_ts))

@@ -18,7 +18,8 @@ impl Drop for Task {
     }
 }
 
-/// A runner that reports each task to the test, and blocks until the test lets it continue.
+/// A worker's task handler that tells the test when it starts a task, and then blocks until the test lets it
+/// continue.
 struct Runner {
     started: Sender<u32>,
     go: Receiver<()>,
@@ -36,7 +37,7 @@ impl Runnable for Runner {
     }
 }
 
-/// A runner that takes batches of up to three tasks.
+/// A worker's task handler that receives its tasks in batches of up to three.
 struct Gatherer {
     started: Sender<Vec<u32>>,
     go: Receiver<()>,

@@ -1,5 +1,6 @@
-//! Tests that a request's work does not grow with the history of earlier transactions. Runs every kind of
-//! request after a short and after a ten times longer history of every kind, and compares the work.
+//! Tests that a request's work does not grow with the number of earlier transactions. For each kind of
+//! request and each kind of earlier transaction, it compares the work after a short history with the work
+//! after a history that is ten times longer.
 
 use bytes::Bytes;
 use kv::codec::encode_key;
@@ -149,8 +150,8 @@ const REQUESTS: [(&str, Request); 15] = [
     }),
 ];
 
-/// Returns a store that holds the keys which the requests read, and the earlier transactions that `history`
-/// writes for `length`. Also returns the timestamp at which to read.
+/// Creates a store with the keys that the tested requests read, and then calls `history` to add a history of
+/// earlier transactions of the given `length`. Returns the store, and the timestamp at which to read.
 fn store_with(history: History, length: usize) -> (Store, u64) {
     let mut store = Store::new(ServiceLimits::default());
     store.transact(Op::Put, &result());

@@ -16,8 +16,8 @@ use crate::store::{Store, keys};
 /// The first key of the second region.
 const SPLIT_KEY: &[u8] = b"z";
 
-/// A client's link to a single store, which pretends that the keys are divided into two regions at
-/// `SPLIT_KEY`.
+/// A client's connection to a single store. It makes the client believe that there are two regions, which
+/// meet at `SPLIT_KEY`.
 struct TwoRegions(Store);
 
 impl Link for TwoRegions {
@@ -54,8 +54,8 @@ fn run<T>(future: impl Future<Output = T>) -> T {
     output
 }
 
-/// Returns a link to a store in which a transaction has locked `keys`, and its locks have expired. If
-/// `is_committed`, it has committed its primary key.
+/// Creates a store in which a transaction has locked `keys`, and its locks have expired. If `is_committed`,
+/// the transaction has committed its primary key. Returns a client's connection to that store.
 fn abandoned(keys: &[Bytes], is_committed: bool, limits: ServiceLimits) -> TwoRegions {
     let mut store = Store::new(limits);
     let start_ts = store.prewrite(Op::Put, keys);
@@ -67,7 +67,8 @@ fn abandoned(keys: &[Bytes], is_committed: bool, limits: ServiceLimits) -> TwoRe
     TwoRegions(store)
 }
 
-/// Collects garbage, checks that no lock remains, and returns the number of writes.
+/// Resolves all locks in the store, as must be done before garbage collection, and checks that none remains.
+/// Returns the number of writes that this took.
 fn writes_of_gc(mut link: TwoRegions) -> usize {
     let safe_point = link.0.timestamp();
     assert_eq!(run(resolve_locks(&mut link, safe_point)), Ok(safe_point));

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use kv::engine::{Cf, Engine, Engines, Error, Iter, MemEngine, Read, Result, Snapshot, WriteBatch};
 use kv::snap::{SnapFile, SnapFiles};
 
-/// A countdown of the calls that modify any part of the disk. When it runs out, that call and all later ones
-/// fail.
+/// A countdown of the operations that may still modify the simulated disk. Once it reaches 0, all further
+/// modifications fail.
 #[derive(Debug)]
 pub struct Fuse(AtomicUsize);
 
@@ -38,7 +38,8 @@ impl Fuse {
     }
 }
 
-/// A simulated database: the list of its write batches, of which a prefix is synced.
+/// A simulated database that keeps the list of its write batches. The oldest batches are synced, and the
+/// others can be lost in a power loss.
 pub struct Db {
     fuse: Arc<Fuse>,
     reads: AtomicUsize,

@@ -257,8 +257,8 @@ fn a_write_that_fails_stops_the_collector() {
 /// One randomly generated operation on a log.
 #[derive(Clone, Debug)]
 enum Step {
-    /// Appends entries, starting `back` positions before the end of the log, without overwriting applied
-    /// entries.
+    /// Appends `count` entries in a new term. They replace the last `back` entries of the log, but no applied
+    /// entry. The first new entry has `bytes` bytes of data.
     Append {
         back: u64,
         count: u64,

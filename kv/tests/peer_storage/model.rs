@@ -1,5 +1,5 @@
-//! The model of the test region. Each entry sets one known key, so the expected data at any index can be
-//! computed.
+//! Test data for one region: its log entries, its snapshots and its expected contents. Each entry sets one
+//! known key, so the expected data at any log index can be computed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

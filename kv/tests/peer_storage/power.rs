@@ -152,6 +152,8 @@ fn check_promises(node: &Node, promises: &Promises) {
 }
 
 /// Checks that the data matches the applied index, and that the committed entries can be applied again.
+/// `resumed` says that the restart resumed a snapshot installation, which must have deleted the snapshot's
+/// file.
 fn check_data(node: &mut Node, resumed: bool) {
     let state = states::load_region_state(&*node.disk.kv, REGION).unwrap();
     let Some(state) = state else {

@@ -44,8 +44,8 @@ fn append(from: u64, to: u64, term: u64) -> Ready {
     }
 }
 
-/// Returns the `Ready` of a follower that has accepted `snapshot`, with the entries of `followed_by` after
-/// it.
+/// Returns the `Ready` of a follower that has accepted `snapshot`. `followed_by` supplies the log entries
+/// that follow the snapshot, and optionally the hard state.
 pub fn install(snapshot: &Snapshot, followed_by: Ready) -> Ready {
     let index = snapshot.metadata.as_ref().unwrap().index;
     let hard_state = followed_by.hard_state.unwrap_or(hard_state(9, 2, index));

@@ -160,8 +160,9 @@ fn a_range_is_deleted_with_what_was_put_just_before() {
     assert!(side.value("a").is_some());
 }
 
-/// Applies a range deletion of 100 keys in batches of 100 bytes, on a store that crashes after `batches`
-/// batches. After a crash, applies it again. Returns whether the first attempt completed.
+/// Applies a command that deletes a range of 100 keys, with write batches limited to 100 bytes. The store
+/// crashes after it has written `batches` write batches, and then applies the command again. Returns whether
+/// the first attempt completed without a crash.
 fn delete_much(batches: usize) -> bool {
     let config = RaftStoreConfig { apply_batch_bytes_max: 100, ..RaftStoreConfig::default() };
     let first = ApplySide::new();

@@ -385,7 +385,8 @@ fn a_lease_ends_with_an_offer_of_leadership_and_with_leadership() {
 }
 
 /// Checks that a leader stops serving lease reads before it sends `MsgTimeoutNow`. This also holds if the
-/// transfer is aborted in the round that started it, because that message is already queued for sending.
+/// leader transfer is aborted right after it has started, because that message is then already queued for
+/// sending.
 #[test]
 fn nobody_reads_under_a_lease_when_another_peer_is_told_to_campaign() {
     for taken_back in [false, true] {

@@ -50,7 +50,8 @@ fn halted(cluster: &Cluster) -> Vec<u64> {
     cluster.nodes.keys().copied().filter(|id| cluster.has_event(*id, differs)).collect()
 }
 
-/// Asserts that exactly the replicas on `stores` halt, also after many more checks.
+/// Asserts that the replicas on `stores` halt because they fail a consistency check, and that no other
+/// replica halts during the next 200 ticks.
 fn assert_halts(cluster: &mut Cluster, stores: &[u64]) {
     cluster.until("enough replicas halt", |cluster| halted(cluster).len() >= stores.len());
     (0..200).for_each(|_| cluster.tick());
@@ -217,8 +218,9 @@ fn all_regions_are_checked_within_the_budget_of_each_store() {
     assert!(checks.len() == 6 && checks.values().all(|count| *count >= 3), "{checks:?}");
 }
 
-/// Checks that a consistency check never logs a `ComputeHash` entry, so that it cannot halt a store of an
-/// older version. Such a store halts only if it has computed a checksum, which it does only at that entry.
+/// Checks that a consistency check never appends a `ComputeHash` entry to the Raft log. A store that runs an
+/// older release computes a checksum only when it applies such an entry. Without a checksum it cannot fail
+/// the check, and so it keeps running.
 #[test]
 fn no_entry_makes_an_older_store_compute_a_checksum() {
     let (mut cluster, _, followers) = start(3, checked(ReadMode::Index));

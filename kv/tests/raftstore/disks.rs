@@ -19,8 +19,8 @@ use proto::metapb::Peer;
 use crate::common::{Cluster, REGION, config, delete, first_region, put, take};
 
 const RESERVE: u64 = 1000;
-/// Free disk space just below the `AlmostFull` threshold. The next constant, `FULL`, is just below the
-/// `AlreadyFull` threshold.
+/// The free disk space, in bytes, at which a store reports `AlmostFull`: just below `disk_reserve_bytes`. At
+/// `FULL`, just below half of that reserve, it reports `AlreadyFull`.
 const ALMOST_FULL: Option<u64> = Some(RESERVE - 1);
 const FULL: Option<u64> = Some(RESERVE / 2 - 1);
 

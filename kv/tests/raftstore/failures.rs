@@ -116,7 +116,7 @@ fn a_leader_that_cannot_read_its_log_stops_and_makes_room_for_another() {
 }
 
 /// Partitions a follower until it needs a snapshot, lets it receive one, and returns just before the
-/// snapshot's data is installed.
+/// snapshot's data is installed. Returns the store ids of the leader and of that follower.
 fn until_installing(cluster: &mut Cluster) -> (u64, u64) {
     let leader = cluster.elect();
     let behind = (1..=3).find(|id| *id != leader).unwrap();

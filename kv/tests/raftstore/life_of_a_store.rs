@@ -112,8 +112,9 @@ fn a_region_that_was_half_bootstrapped_comes_by_a_snapshot() {
     cluster.until("the data is there", |cluster| cluster.on_disk(4, "a").is_some());
 }
 
-/// An engine that shares a countdown of calls with another engine. When it runs out, all writes and fsyncs
-/// fail, and unsynced data is lost.
+/// A test engine that simulates a power loss. `fuse` counts down the calls that may still succeed, and is
+/// shared with the store's other engine. When it runs out, all writes and fsyncs fail, and unsynced data is
+/// lost.
 struct Fused {
     synced: MemEngine,
     unsynced: std::sync::Mutex<Vec<WriteBatch>>,

@@ -198,7 +198,8 @@ fn changes_wait_for_each_other() {
     assert!(crate::common::take(&second).unwrap_err().server_is_busy.is_some());
 }
 
-/// Adds a peer on store 4 that stays uninitialized, because no store generates a snapshot for it.
+/// Adds a peer with the id `id` on store 4. The peer stays uninitialized, because no store generates a
+/// snapshot for it.
 fn with_newcomer(cluster: &mut Cluster, id: u64) {
     cluster.makes_no_snapshots = (1..4).collect();
     cluster.must_change(REGION, AddNode, Peer::voter(id, 4));
@@ -363,10 +364,10 @@ fn step_until(cluster: &mut Cluster, done: impl Fn(&Cluster) -> bool) {
     panic!("it never comes to that");
 }
 
-/// Checks that a region's last member learns from the other peer's tombstone that it is the only voter, and
-/// becomes the leader. The leader of a region with two members proposes to remove the other one, and goes
-/// offline before it learns that the change is committed. The other peer becomes the leader, commits its own
-/// removal and is destroyed. Its last messages are lost.
+/// Checks that a region's last member learns from a tombstone message that it is the only voter, and becomes
+/// the leader. The region has the members A and B. A is the leader, proposes to remove B, and goes offline
+/// before it learns that the change is committed. B becomes the leader, commits its own removal and is
+/// destroyed. Its last messages to A are lost.
 #[test]
 fn the_last_member_learns_from_a_tombstone_that_it_is_alone() {
     let mut cluster = Cluster::new(2, config(ReadMode::Log));

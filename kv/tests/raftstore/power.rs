@@ -26,8 +26,10 @@ struct Story {
 }
 
 impl Story {
-    /// Creates a cluster in which stores 1 to 3 hold the region and store 4 is empty. `victim` loses power
-    /// after `calls` disk calls, and `loss` selects the unsynced batches that survive.
+    /// Creates a cluster in which stores 1 to 3 hold the region and store 4 is empty. The store `victim`
+    /// loses power after `calls` operations that modify its disk. `loss` selects which unsynced batches
+    /// survive: it is an index into `Disk::losses`, modulo its length. Returns the scenario and the victim's
+    /// disk.
     fn begin(victim: u64, calls: usize, loss: usize) -> (Story, Rc<RefCell<Disk>>) {
         let disk = Rc::new(RefCell::new(Disk::new(usize::MAX)));
         let of = |id: u64| match id {

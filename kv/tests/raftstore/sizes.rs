@@ -1,4 +1,4 @@
-//! Tests that a leader reports its region's size without further writes.
+//! Tests that a leader reports the correct size of its region, even if the region receives no further writes.
 
 use kv::config::{RaftStoreConfig, ReadMode};
 use kv::engine::Cf;

@@ -106,7 +106,8 @@ fn has_installed(cluster: &Cluster, id: u64) -> bool {
     events(cluster, id).iter().any(|event| matches!(event, StoreEvent::SnapshotInstalled { .. }))
 }
 
-/// Runs and ticks the cluster until store `id` has taken `steps` steps.
+/// Runs and ticks the cluster until store `id` has run `steps` jobs. A job is one poll of the store's FSMs,
+/// or one run of a background worker.
 fn run_steps(cluster: &mut Cluster, id: u64, steps: usize) {
     let mut taken = 0;
     while taken < steps {

@@ -224,8 +224,8 @@ fn a_replica_with_other_data_than_its_leader_stops() {
     cluster.until("it is gone", |cluster| cluster.on_disk(wrong, "a").is_none());
 }
 
-/// Concurrent requests, in one region or in several, complete through messages alone, in any order and
-/// without a tick.
+/// Checks that concurrent reads and writes, in one region or in several, complete without a tick of the
+/// clock. Delivering the Raft messages must be enough, in whichever order the requests arrive.
 #[test]
 fn no_request_waits_for_a_tick() {
     let mut cluster = cluster();

@@ -66,8 +66,8 @@ impl Lease {
         lease
     }
 
-    /// Records the time of a base tick. Must be called before Raft is ticked, so that the recorded time
-    /// precedes all messages that the tick causes.
+    /// Records that the peer's logical clock ticks at the time `now`. Must be called before Raft is ticked,
+    /// so that the recorded time precedes all messages that the tick causes.
     pub fn on_tick(&mut self, now: Micros) {
         self.ticks.push_back(now);
         if self.ticks.len() > self.max_age {
@@ -82,9 +82,9 @@ impl Lease {
         Some(Micros(sent_after.0.saturating_add(self.length_micros)))
     }
 
-    /// Returns whether a lease that is `age` ticks old has expired by the clock, although Raft still trusts
-    /// it. That happens if ticks were delayed, as in a paused process. Raft's confirmation of a read must
-    /// then not be used.
+    /// Returns whether a lease that is `age` ticks old has expired in real time, although Raft, which only
+    /// counts ticks, still trusts it. That happens if ticks were delayed, as in a paused process. The peer
+    /// must then not serve a read just because Raft has confirmed it.
     pub fn is_overrun(&self, age: Option<Ticks>, now: Micros) -> bool {
         self.until(age).is_some_and(|until| until <= now)
     }

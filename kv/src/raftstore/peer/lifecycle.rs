@@ -144,12 +144,14 @@ pub struct LeaderContact {
 }
 
 impl LeaderContact {
-    /// Records a contact at base tick `now`.
+    /// Restarts the measurement of how long this peer has been without a leader. `now` is the current time,
+    /// in ticks of the peer's clock.
     pub fn renew(&mut self, now: u64) {
         self.at = self.at.max(now);
     }
 
-    /// Returns the number of base ticks from the last contact until `now`.
+    /// Returns for how many ticks this peer has been without a leader at the tick `now`, counted from the
+    /// last call of `renew`.
     pub fn silence(&self, now: u64) -> u64 {
         now - self.at
     }

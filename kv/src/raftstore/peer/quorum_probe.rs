@@ -54,8 +54,8 @@ pub struct QuorumProbes {
     pub(in crate::raftstore) last_change_index: u64,
     /// The leader transfer that waits until its target has shown that it is alive and up to date, if any.
     pub(in crate::raftstore) transfer: Option<Box<TransferProbe>>,
-    /// The two latest periodic samples of this peer's commit index, the older one first. They show whether
-    /// the peer lags too far in applying its log to become the leader.
+    /// The two latest periodic samples of this peer's commit index, the older one first. If the peer has not
+    /// yet applied its log up to the older sample, it lags too far to be the target of a leader transfer.
     pub(in crate::raftstore) commits: [u64; 2],
 }
 
@@ -82,7 +82,8 @@ pub struct QuorumProbe {
     /// The context of the heartbeats that check the voters for this membership change. Their responses repeat
     /// it.
     pub(in crate::raftstore) context: Bytes,
-    /// The base tick at which the change is rejected if no live quorum has responded by then.
+    /// The time at which the leader rejects the membership change if a majority of the new voters has not
+    /// responded to a heartbeat by then. The time is in ticks of the leader's clock.
     pub(in crate::raftstore) deadline: u64,
     /// For each peer's Raft id, the time at which the leader last sent it a heartbeat to check that it is
     /// alive. The time is in ticks of the leader's clock.
@@ -122,8 +123,8 @@ pub(in crate::raftstore) struct Attempt {
     /// The time by which a target of the leader transfer must have responded to a heartbeat and caught up, in
     /// ticks of the leader's clock. After that, the leader retries or gives up.
     pub ends_at: u64,
-    /// The time at which the leader last sent heartbeats to find out which voters are alive before a leader
-    /// transfer, in ticks of its clock. They go to the voters that have not responded to the earlier ones.
+    /// The time at which the leader last sent heartbeats to the targets of a leader transfer that have not
+    /// responded yet, in ticks of its clock.
     pub sent_at: Option<u64>,
     /// The voters that have responded to the heartbeats which the leader sent to prepare a leader transfer.
     /// Maps each voter's Raft id to the disk usage that it reported.

@@ -132,8 +132,8 @@ impl PendingReads {
 mod tests {
     use super::*;
 
-    /// Queues `count` reads at base tick `now`, and returns the number of the resulting `ReadIndex` request,
-    /// if any.
+    /// Queues `count` reads when the peer's clock is at the tick `now`. Returns the sequence number of the
+    /// resulting `ReadIndex` request, or `None` if no request is made.
     fn ask_after(reads: &mut PendingReads, count: usize, now: u64) -> Option<u64> {
         let read = || PendingRead {
             header: CommandHeader::default(),

@@ -44,8 +44,9 @@ impl RegionSize {
         self.written = self.written.saturating_add(bytes);
     }
 
-    /// Estimates how much data `writes` will delete. A deleted pair is assumed to be as large as the average
-    /// put, and a range to cover a quarter of the region. Locks are ignored, because they are short-lived.
+    /// Updates the estimate of the region's deleted bytes with the proposed `writes`. Deleting a key is
+    /// assumed to free as many bytes as the average put writes. Deleting a range is assumed to free a quarter
+    /// of the region. Locks are ignored, because they are short-lived.
     pub(crate) fn on_proposed(&mut self, writes: &[Modify]) {
         for write in writes {
             let deleted = match write {
@@ -91,8 +92,9 @@ impl RegionSize {
         self.measured = found.or(self.measured.take());
     }
 
-    /// Returns the split keys from the last scan. Empty unless the scan found the region too large at epoch
-    /// `version`.
+    /// Returns the keys at which the region should be split, according to the last scan of its size.
+    /// `version` is the version in the region's epoch. The result is empty if the scan saw another version,
+    /// or did not find the region too large.
     pub fn split_keys(&self, version: u64) -> &[Bytes] {
         let found = self.measured.as_ref().filter(|found| found.version == version);
         found.map_or(&[], |found| &found.split_keys)

@@ -1,4 +1,5 @@
-//! The targets of leadership transfers before a graceful shutdown.
+//! Chooses the peers to which a leader tries to transfer its leadership before a graceful shutdown, and
+//! remembers those that it has tried.
 
 /// The peers that were already tried as targets of a leader transfer. A peer is tried again only after all
 /// other voters were tried. Not persisted.

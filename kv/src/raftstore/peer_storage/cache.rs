@@ -21,7 +21,8 @@ pub(super) struct EntryCache {
 const ENTRY_OVERHEAD_BYTES: u64 = 48;
 
 impl EntryCache {
-    /// Creates an empty cache that shares `budget`.
+    /// Creates an empty entry cache. `budget` is the memory limit that it shares with the caches of other
+    /// peers.
     pub(super) fn new(budget: CacheBudget) -> EntryCache {
         budget.join();
         EntryCache { entries: VecDeque::new(), bytes: 0, budget }

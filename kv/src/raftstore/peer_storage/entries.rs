@@ -11,7 +11,8 @@ use crate::raftstore::meta::{keys, states};
 
 impl PeerStorage {
     /// Adds `entries` to the round's writes and to the entry cache. Records the index and term of the new
-    /// last entry in `ctx`. Does nothing if `entries` is empty.
+    /// last entry in `ctx`. Does nothing if `entries` is empty. The round's writes, `writes`, are the write
+    /// batches that all peers which are polled together share.
     ///
     /// The entries are consecutive, and replace the existing log from their first index on. Old entries after
     /// the last new one were never committed, and must be deleted from disk.

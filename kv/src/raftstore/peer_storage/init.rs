@@ -255,8 +255,9 @@ pub fn applying_snapshots(kvdb: &dyn Read) -> Result<BTreeSet<SnapKey>> {
     Ok(keys)
 }
 
-/// Returns the key of the snapshot that a region in state *Applying* is installing. The region's truncated
-/// state holds the snapshot's index and term.
+/// Returns the key (region id, term and index) of the snapshot that a region is installing. The caller must
+/// know that an installation is in progress, that is, that the region's stored state is *Applying*. The index
+/// and the term are then those of the truncated state in the region's apply state.
 ///
 /// # Errors
 /// Fails if the storage engine fails.
@@ -280,7 +281,8 @@ fn commit_of(state: &RaftLocalState) -> u64 {
     state.hard_state.unwrap_or_default().commit
 }
 
-/// Adds the peer's `tag` and recovery advice to a corruption error. Returns other errors unchanged.
+/// Adds `tag`, which names the region and the peer, and recovery advice to the message of a corruption error.
+/// Returns other errors unchanged.
 fn name_corruption(tag: &str, error: Error) -> Error {
     match error {
         Error::Corrupt(what) => Error::Corrupt(format!("{tag}: {what}; {AFTER_DAMAGE}")),

@@ -95,11 +95,11 @@ pub struct PeerStorage {
     // ---- volatile ----
     /// Bytes of applied entries that the log held when it was opened.
     applied_bytes_at_start: u64,
-    /// The applied index when the latest request for a snapshot was passed to the apply FSM.
+    /// The applied index at the time when this peer last asked its apply FSM to generate a snapshot.
     snapshot_wanted_at: u64,
     cache: EntryCache,
-    /// The latest error from reading the log, until the peer takes it. It is in a `RefCell`, because Raft
-    /// reads through `&self`.
+    /// The latest error from reading the log, which is kept until the peer fetches it with `take_unreadable`.
+    /// It is in a `RefCell`, because Raft reads through `&self`.
     unreadable: RefCell<Option<String>>,
     /// The state of snapshot generation or installation. It is in a `RefCell`, because Raft requests a
     /// snapshot through `&self`, and the request starts the generation.

@@ -11,6 +11,7 @@ use crate::raftstore::Result;
 impl PeerStorage {
     /// Adds everything in `ready` that must be persisted to the round's writes. Returns the states that the
     /// peer will have afterwards. The storage's own states do not change until [`PeerStorage::post_ready`].
+    /// The round's writes, `writes`, are the write batches that all peers which are polled together share.
     ///
     /// - A snapshot comes first, because it clears the log. The entries follow it, and then the hard state,
     ///   whose commit index may refer to them.

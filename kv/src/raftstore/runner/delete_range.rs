@@ -42,8 +42,8 @@ pub(super) fn delete_range(
     Ok(true)
 }
 
-/// Returns a batch that deletes the first `KEYS_PER_BATCH` keys within the bounds, and the last key in that
-/// batch.
+/// Returns a write batch that deletes the first `KEYS_PER_BATCH` keys of `cf` between `lower` and `upper`.
+/// Also returns the last key that it deletes, or `None` if the range is empty.
 fn next_batch(
     kvdb: &dyn Engine,
     cf: Cf,

@@ -28,7 +28,7 @@ pub(super) struct Replacement<'a, G: Fn() -> bool> {
     /// Returns whether to continue overwriting the region's data with the snapshot. It is called before each
     /// batch is written, and `false` cancels the installation.
     go_on: G,
-    /// Position of the current column family in `Cf::DATA`.
+    /// The index in `Cf::DATA` of the column family whose data is being replaced.
     family: usize,
     /// Lower bound of the keys in the current column family that have not been processed yet.
     lower: Bound<Bytes>,
@@ -43,8 +43,8 @@ impl<'a, G: Fn() -> bool> Replacement<'a, G> {
         Replacement { kvdb, region, go_on, family: 0, lower, batch: WriteBatch::new() }
     }
 
-    /// Merges the next block of the file into the region's data. Returns `false` if the replacement was
-    /// cancelled.
+    /// Makes the region's data match the snapshot file up to the last key of `block`, which is the file's
+    /// next block. Returns `false` if the snapshot installation was cancelled.
     ///
     /// # Errors
     /// `Corrupt` if a key is out of order, or is outside the region, where it would overwrite another
@@ -77,7 +77,9 @@ impl<'a, G: Fn() -> bool> Replacement<'a, G> {
         Ok(true)
     }
 
-    /// Deletes the region's remaining keys in the current column family, and moves on to the next one.
+    /// Finishes the replacement of the current column family: deletes the region's keys after the last one
+    /// that the snapshot has for it, and moves on to the next column family. Returns `false` if the snapshot
+    /// installation was cancelled.
     fn finish_family(&mut self) -> Result<bool> {
         let start = Bound::Included(self.region.start_key.clone());
         let (lower, region) = (std::mem::replace(&mut self.lower, start), self.region);

@@ -80,9 +80,10 @@ impl SnapshotRunner {
         }
     }
 
-    /// Writes a snapshot file, or reuses the previous one if it is still valid. Sends the snapshot's
-    /// description to the waiting peer through `notifier`, and wakes the peer. On failure the peer finds the
-    /// channel closed, and retries when Raft requests a snapshot again.
+    /// Writes the snapshot file for the region and log position in `order` from `data`, or reuses the
+    /// previous file if it is still valid. Sends the snapshot's description to the waiting peer through
+    /// `notifier`, and wakes the peer. On failure the peer finds the channel closed, and retries when Raft
+    /// requests a snapshot again.
     fn generate(&self, order: &Order, data: engine::Snapshot, notifier: SyncSender<Snapshot>) {
         if let Some((key, built)) = self.snaps.reusable(&order.region, order.truncated) {
             // The previous transfer failed, or another follower also needs a snapshot.
@@ -156,8 +157,8 @@ impl Order {
         SnapKey { region_id: self.region.id, term: self.term, index: self.index }
     }
 
-    /// Builds the Raft snapshot for the file of `key`: its log position, the region's members, and a
-    /// description of the file.
+    /// Builds the `Snapshot` that Raft sends to a follower. It holds the log position from `key`, the
+    /// region's metadata and members, and the size and checksums of the snapshot file from `built`.
     fn message(&self, key: &SnapKey, built: Built) -> Snapshot {
         let data = RaftSnapshotData {
             region: Some(Region::clone(&self.region)),

@@ -131,8 +131,9 @@ fn what_is_too_much_is_refused_at_once_and_leaves_nothing_behind() {
 #[derive(Clone, Debug)]
 struct Step {
     wanted: Vec<Wanted>,
-    /// Random choices of the commands to end after the new ones have requested their latches. A chosen
-    /// command releases its latches if it holds them, and is cancelled if it is still waiting for them.
+    /// The commands to end after the new ones have requested their latches. With `true`, the random index
+    /// picks a command that holds its latches, which then releases them. With `false`, it picks a waiting
+    /// command, which is cancelled.
     ends: Vec<(bool, prop::sample::Index)>,
 }
 
@@ -154,7 +155,8 @@ type Key = (Cf, &'static str);
 /// All running and waiting commands in arrival order, each with its id and the keys that it needs.
 type Here = BTreeMap<u64, (CommandId, BTreeSet<Key>)>;
 
-/// Returns the keys that `wanted` covers, out of the test's keys and some keys between them.
+/// Returns the keys that the latches in `wanted` cover. Only a fixed list of keys is considered: those that
+/// the test generates, and some keys between them.
 fn touches(wanted: &Wanted) -> BTreeSet<Key> {
     let universe = ["", "a", "aa", "b", "bb", "c", "cc", "d", "dd", "e", "ee"];
     let is_wanted = |key: &str| match wanted {

@@ -13,7 +13,7 @@ use crate::txn::one_phase::OwnLocks;
 
 type Done = Box<dyn FnOnce(Option<u64>) + Send>;
 
-/// An oracle that keeps each request until the test responds to it.
+/// A timestamp oracle that holds back each request until the test responds to it.
 #[derive(Default)]
 struct SlowOracle(Mutex<VecDeque<Done>>);
 
@@ -30,7 +30,7 @@ impl SlowOracle {
     }
 }
 
-/// An oracle that always gives the same response.
+/// A timestamp oracle that always returns the given timestamp, or always fails if that is `None`.
 struct FixedOracle(Option<u64>);
 
 impl TimestampOracle for FixedOracle {
@@ -147,7 +147,8 @@ fn the_store_falls_back_to_locks() {
     }
 }
 
-/// Starts a read at `version`, and returns the slot that gets the number of values that it finds.
+/// Starts a read at the timestamp `version`. `kind` names the request, such as `"get"` or `"reverse scan"`.
+/// Returns a cell that receives the number of values that the read finds.
 fn read(service: &KvService, kind: &str, version: u64) -> Slot<usize> {
     let (done, slot) = answer();
     let scan = |start: &'static str, end: &'static str, reverse| {

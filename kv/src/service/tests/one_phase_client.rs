@@ -11,7 +11,7 @@ use crate::codec::encode_key;
 use crate::engine::{Engine, WriteBatch};
 use crate::service::TimestampOracle;
 
-/// An oracle that issues the timestamps 1, 2, 3 and so on.
+/// A timestamp oracle that issues the timestamps 1, 2, 3 and so on.
 #[derive(Default)]
 struct Counter(AtomicU64);
 

@@ -8,7 +8,8 @@ use super::txn::{ask, commit, everything, prewrite, put, service};
 use super::*;
 use crate::txn::time::at_ms;
 
-/// Returns the request with which transaction 10, whose primary key is `k`, locks `keys`.
+/// Returns a request for pessimistic locks on `keys`, from a transaction with the start timestamp 10 and the
+/// primary key `k`.
 fn locking(keys: &[&'static str], for_update_ts: u64) -> PessimisticLockRequest {
     PessimisticLockRequest {
         mutations: keys.iter().map(|key| KeyToLock { key: Bytes::from(*key), assertion: 0 }).collect(),

@@ -69,12 +69,12 @@ pub fn collect_garbage(
 #[derive(Default)]
 struct Garbage {
     removals: Vec<Modify>,
-    /// Size of `removals` in a Raft entry, in bytes.
+    /// The size in bytes that the deletions found so far (`removals`) take in a Raft entry.
     bytes: u64,
     /// The encoded key whose versions are being examined.
     key: Bytes,
-    /// The commit timestamp of the put or delete that determines the key's value at the safe point, once the
-    /// scan has passed it.
+    /// The commit timestamp of the current key's newest put or delete at or before the GC safe point, or
+    /// `None` if the scan has not found one yet. That record determines the key's value at the safe point.
     decided_at: Option<u64>,
     /// The key's delete record, if the key is deleted at the safe point. Removing this record would expose
     /// older versions, so it is removed only after all of them.
@@ -85,7 +85,8 @@ impl Garbage {
     /// Returns the position at which a later garbage collection scan resumes. `next` is the key of the first
     /// write record that this scan has not examined.
     ///
-    /// The position is `next`, followed by the encoded `decided_at` if there is one. Without `decided_at`,
+    /// The position is `next`, followed by the encoded `decided_at` if there is one. `decided_at` is the
+    /// commit timestamp of the current key's newest put or delete at or before the safe point. Without it,
     /// the later scan would have to read the key's versions from the safe point again. The engine would then
     /// step over the tombstones of all versions that were removed so far.
     fn position(&self, next: &[u8]) -> Bytes {
@@ -93,7 +94,8 @@ impl Garbage {
         [next, decided_at.as_ref().map_or(&[], |bytes| &bytes[..])].concat().into()
     }
 
-    /// Restores the state of a scan from a [`Garbage::position`]. Also returns the key at which it continues.
+    /// Restores the state of a garbage collection scan from a `position` that [`Garbage::position`] returned.
+    /// Also returns the key at which the scan continues.
     fn resume<'a>(reader: MvccReader<'_>, position: &'a [u8]) -> Result<(Garbage, &'a [u8])> {
         let mut garbage = Garbage::default();
         let Some(length) = encoded_len(position) else { return Ok((garbage, position)) };
@@ -123,8 +125,9 @@ impl Garbage {
         (self.key, self.decided_at) = (key, None);
     }
 
-    /// Keeps or removes the next older version of the current key. The version is at or before the safe
-    /// point.
+    /// Decides whether `write`, the current key's next older write record, is garbage, and if so selects it
+    /// for deletion. `version` is the key under which the record is stored. Its `commit_ts` is at or before
+    /// the GC safe point.
     fn take(&mut self, version: Bytes, commit_ts: u64, write: Write) {
         let decides = self.decided_at.is_none() && matches!(write.kind, Kind::Put | Kind::Delete);
         if decides {

@@ -41,9 +41,9 @@ pub fn scan<'a>(
     Scan { reader, direction, ts, limit, returned: 0, examined: 0, scanner: None, boundary: None, unread }
 }
 
-/// The state of a scan that reads its range in segments. For each segment, it yields the pairs from
-/// `scanner`, and then reads the key `boundary` at which the segment ends. It then cuts the next segment from
-/// `unread`.
+/// The state of a scan that reads its range in consecutive parts, called *segments*. Each segment ends at a
+/// *boundary key*. The scan steps through the keys before the boundary key with `scanner`, and reads the
+/// boundary key with a seek. It then takes the next segment from `unread`, the rest of the range.
 struct Scan<'a> {
     reader: MvccReader<'a>,
     direction: Direction,
@@ -51,14 +51,17 @@ struct Scan<'a> {
     limit: usize,
     /// The number of items that the scan has yielded.
     returned: usize,
-    /// The number of keys with write records in all segments so far.
+    /// The number of keys with write records in the parts of the range (segments) that the scan has begun so
+    /// far.
     examined: usize,
-    /// The scanner for the keys before the current segment's boundary key.
+    /// The scanner for the part of the range (segment) that is being read, except for the key at which that
+    /// segment ends.
     scanner: Option<Scanner<'a>>,
-    /// The current segment's boundary key, until it has been read. The last segment has none.
+    /// The key at which the part of the range (segment) that is being read ends, or `None` once that key has
+    /// been read. The last segment has no such key.
     boundary: Option<Vec<u8>>,
-    /// The start (inclusive) and end (exclusive) of the user keys beyond the current segment. An empty bound
-    /// means unbounded.
+    /// The rest of the scan's range, beyond the part that is being read: its start (inclusive) and end
+    /// (exclusive), as user keys. An empty bound means unbounded.
     unread: Option<(Vec<u8>, Vec<u8>)>,
 }
 
@@ -149,7 +152,8 @@ mod tests {
     use crate::storage::StandaloneStorage;
     use crate::txn::mvcc::{Kind, Lock, MvccTxn, Write};
 
-    /// Generates short keys, many of which are the direct successor of another.
+    /// Generates keys of `length_min` to 3 bytes, each byte between 0 and 2. So one key often directly
+    /// follows another in key order.
     fn keys(length_min: usize) -> impl Strategy<Value = Vec<u8>> {
         prop::collection::vec(0u8..3, length_min..4)
     }

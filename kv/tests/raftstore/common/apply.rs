@@ -34,15 +34,16 @@ use proto::raft_serverpb::{RaftApplyState, RaftMessage, RaftTruncatedState};
 
 use super::{REGION, Recorder, Slot, first_region, slot};
 
-/// An engine that checks each batch of applied data, and can be made to fail.
+/// An in-memory engine that asserts that each write batch includes the region's apply state. The test can
+/// make its writes fail.
 pub struct WatchedEngine {
     engine: MemEngine,
     pub fails: AtomicBool,
     pub batches: AtomicUsize,
     /// The number of batches that can still be written before writes fail.
     pub batches_left: AtomicUsize,
-    /// Whether this test engine accepts a write batch that contains nothing but deletes. Deleting a large key
-    /// range produces such batches.
+    /// Whether a write batch that contains only deletes is exempt from the check that each batch includes the
+    /// apply state. Deleting a large key range produces such batches.
     pub deletes_ahead: AtomicBool,
     pub deleted_bytes_max: AtomicUsize,
 }
@@ -177,7 +178,7 @@ pub struct ApplySide {
 pub type Answer = Slot<Result<CmdResult, Dropped>>;
 
 impl ApplySide {
-    /// Creates the fixture for a newly bootstrapped region, in term 6.
+    /// Creates an apply FSM with its engine for a newly bootstrapped region. The test's entries have term 6.
     pub fn new() -> ApplySide {
         let engine = WatchedEngine {
             engine: MemEngine::new(),

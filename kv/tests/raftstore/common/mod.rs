@@ -28,7 +28,8 @@ use proto::raft_serverpb::RaftMessage;
 use raft::{Role, SnapshotStatus};
 
 pub const REGION: u64 = 1;
-/// Maximum number of steps in which a cluster must become idle.
+/// The maximum number of steps after which the test cluster, or a single store, must be idle. In a step, a
+/// store runs one of its pending jobs.
 const ROUNDS_MAX: usize = 20_000;
 
 /// The test network, which holds the messages that were sent but are not delivered yet.
@@ -41,7 +42,7 @@ pub struct Wire {
     pub watch: Mutex<Option<Watch>>,
 }
 
-/// The type of the hook in [`Wire::watch`].
+/// A hook that sees each Raft message before the test network queues it ([`Wire::watch`]).
 pub type Watch = Box<dyn FnMut(&RaftMessage) + Send>;
 
 impl Transport for Wire {
@@ -94,7 +95,8 @@ pub struct Node {
     pub store: Option<ManualStore>,
 }
 
-/// A hook that returns the engines with which a store restarts after it has stopped itself.
+/// A hook that restarts a store which has stopped after a fatal error. It takes the store's id, and returns
+/// the engines to restart with.
 pub type Revive = Box<dyn FnMut(u64) -> Engines>;
 
 /// A cell that holds a callback's result once the callback has been invoked.
@@ -117,7 +119,8 @@ pub struct Cluster {
     pub asleep: BTreeSet<u64>,
     /// The stores whose snapshot workers do not run.
     pub makes_no_snapshots: BTreeSet<u64>,
-    /// The hook that restarts stores which have stopped themselves.
+    /// If set, a store that has stopped after a fatal error is restarted on the engines that this hook
+    /// returns.
     pub revive: Option<Revive>,
     /// The scheduler interface that stores get when they start.
     pub placement: Arc<dyn Placement>,
@@ -156,7 +159,8 @@ impl Cluster {
         Cluster::on(stores, config, Arc::default(), memory)
     }
 
-    /// Creates a cluster on the given engines and network.
+    /// Creates and starts a cluster of `stores` stores that send their messages over the test network `wire`.
+    /// `engines` takes a store's id, and returns the databases for that store.
     pub fn on(
         stores: u64,
         config: RaftStoreConfig,
@@ -236,7 +240,8 @@ impl Cluster {
         panic!("the stores never come to rest");
     }
 
-    /// Runs one step of each store, and delivers all messages. Returns `false` if there was nothing to do.
+    /// Lets each store run one of its pending jobs, and delivers the messages that are due. Returns `false`
+    /// if there was nothing to do.
     pub fn step(&mut self) -> bool {
         let mut busy = false;
         for (id, node) in &mut self.nodes {
@@ -317,7 +322,8 @@ impl Cluster {
         self.settle();
     }
 
-    /// Sends one base tick to all stores, without running them.
+    /// Advances the clock by `raft_base_tick_ms` and sends one tick to all stores, but does not let them
+    /// handle it yet.
     pub fn tick_only(&mut self) {
         self.now += self.config.raft_base_tick_ms * 1000;
         self.clock.set(Micros(self.now));
@@ -369,7 +375,8 @@ impl Cluster {
         node.observer.peers.lock().unwrap().get(&region_id).cloned()
     }
 
-    /// Returns the store of the leader with the highest term, ignoring partitioned stores.
+    /// Returns the id of the store that leads the first region, ignoring partitioned stores. If several peers
+    /// consider themselves the leader, the one with the highest term counts.
     pub fn leader(&self) -> Option<u64> {
         let leads = |id: &&u64| {
             !self.cut.contains(id) && self.status(**id).is_some_and(|peer| peer.raft.role == Role::Leader)

@@ -28,7 +28,8 @@ pub fn is_passing(error: &errorpb::Error) -> bool {
 pub type Told = Result<AdminResponse, Box<errorpb::Error>>;
 
 impl Cluster {
-    /// Returns the store of the region's leader with the highest term, ignoring partitioned stores.
+    /// Returns the id of the store that leads the region, ignoring partitioned stores. If several peers
+    /// consider themselves the leader, the one with the highest term counts.
     pub fn leader_of(&self, region_id: u64) -> Option<u64> {
         let leads = |id: &&u64| {
             let status = self.status_of(**id, region_id);
@@ -107,7 +108,8 @@ impl Cluster {
     }
 
     /// Splits a region at `key`. The new region gets the id `new_id`, and each of its peers gets
-    /// `10 * new_id` plus its store's id.
+    /// `10 * new_id` plus its store's id. If `right_derive` is set, the right half keeps the original region
+    /// id, and otherwise the left half does.
     pub fn split(&mut self, region_id: u64, key: &str, new_id: u64, right_derive: bool) -> Told {
         let region = self.region(region_id);
         let peer_ids = region.peers.iter().map(|peer| new_id * 10 + peer.store_id).collect();

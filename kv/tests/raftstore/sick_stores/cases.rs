@@ -3,7 +3,7 @@
 /// The scheduling action that a test case makes the scheduler carry out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// Spread the leaders, which are all on store 1.
+    /// The scheduler must spread the regions' leaders, which all start on store 1.
     Transfer,
     /// Add a fourth replica to each region.
     Add,
@@ -11,7 +11,7 @@ pub enum Decision {
     Remove,
     /// Decommission store 3.
     Drain,
-    /// Spread the replicas from three stores over five.
+    /// The scheduler must spread the replicas, which start on three stores, over five stores.
     Balance,
 }
 

@@ -137,8 +137,8 @@ fn ends_well(case: Case, history: &History, world: &World) -> Result<(), String>
     Ok(())
 }
 
-/// Checks that the scheduler has spread the replicas or the leaders to the healthy stores, if `case` asks for
-/// that.
+/// Checks that the scheduler has spread the load, if `case` asks for that. After spreading replicas, store 5
+/// must hold at least one. After spreading leaders, store 3 must lead some regions, but not all.
 fn is_spread(case: Case, world: &World) -> Result<(), String> {
     let load = |id: u64| world.scheduler.load_of(id);
     match case.decision {

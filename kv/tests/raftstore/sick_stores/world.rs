@@ -44,7 +44,8 @@ pub struct History {
     pub writes: Vec<u64>,
     /// Each leader's store, with the tick at which it took over.
     pub leaders: Vec<(u64, u64)>,
-    /// Each version of the region's members, with the tick at which its leader first had it.
+    /// The region's membership history. Each element holds the tick at which the leader first had a new
+    /// member list, and the region's metadata with that list.
     pub members: Vec<(u64, Region)>,
 }
 
@@ -59,7 +60,7 @@ pub struct World {
     pub sick_since: Option<u64>,
     /// The recorded writes, leaders and members of each region, by region id.
     pub histories: BTreeMap<u64, History>,
-    /// The write in flight of each region that has one.
+    /// By region id, the cell that will receive the result of the region's write in flight, if it has one.
     writes: BTreeMap<u64, Slot<kv::storage::Result<()>>>,
     /// The regions whose leader or members have changed in this tick.
     changed: BTreeSet<u64>,

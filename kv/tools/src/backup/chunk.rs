@@ -9,7 +9,8 @@ use kv::engine::Cf;
 
 use super::manifest::Manifest;
 
-/// The kind of a record, which determines whether it is restored by a transaction or by a raw write.
+/// The kind of a key-value pair (record) in a backup, which determines whether it is restored by a
+/// transaction or by a raw write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// A pair that is restored by a transaction. Its key is the user key, without MVCC encoding.
@@ -55,7 +56,8 @@ impl Record {
     }
 }
 
-/// Returns the checksum of the chunk with this `number` and these encoded `records`.
+/// Returns the checksum of a data file (chunk) of a backup. It covers the backup's cluster id and snapshot
+/// timestamp, the file's sequence `number`, and the encoded `records` in the file.
 pub(super) fn checksum(backup: &Manifest, number: u64, records: &[u8]) -> blake3::Hash {
     let mut hasher = blake3::Hasher::new();
     for field in [backup.cluster_id, backup.snapshot_ts, number] {
@@ -64,7 +66,8 @@ pub(super) fn checksum(backup: &Manifest, number: u64, records: &[u8]) -> blake3
     hasher.update(records).finalize()
 }
 
-/// Checks the contents of a chunk file, and returns its records and its checksum.
+/// Verifies `file`, the contents of the data file (chunk) with the sequence number `number` in `backup`.
+/// Returns its records and its checksum.
 pub(super) fn decode(backup: &Manifest, number: u64, mut file: Bytes) -> Result<(Vec<Record>, blake3::Hash)> {
     let stored = file.split_off(file.len().saturating_sub(blake3::OUT_LEN));
     let computed = checksum(backup, number, &file);

@@ -163,8 +163,9 @@ impl Backoff {
     }
 }
 
-/// The number of pairs to request at once. Stores limit a response in bytes but a request can only name a
-/// count, so the count follows the size of recent pairs.
+/// The number of key-value pairs to request at once. Stores limit the size of a response in bytes, but a
+/// request can only give a number of pairs. So this number is adjusted to the size of the pairs in recent
+/// responses.
 pub(super) struct PageSize(pub usize);
 
 impl PageSize {

@@ -1,8 +1,9 @@
 //! A backup directory: its lock, its files, and the order in which they become durable.
 //!
-//! A chunk and its directory entry are synced before the manifest counts the chunk, and the manifest is
-//! replaced atomically. After a crash, the directory therefore holds a valid unfinished backup, plus at most
-//! one uncounted chunk and a temporary manifest.
+//! A backup consists of data files (*chunks*), and a *manifest* file that describes the backup and counts its
+//! chunks. A chunk and its directory entry are synced before the manifest counts the chunk, and the manifest
+//! is replaced atomically. After a crash, the directory therefore holds a valid unfinished backup, plus at
+//! most one uncounted chunk and a temporary manifest.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Read, Write};
@@ -16,8 +17,8 @@ use super::manifest::{ADVICE, Manifest, chain};
 
 const MANIFEST: &str = "backup.manifest";
 const NEW_MANIFEST: &str = "backup.manifest.tmp";
-/// The maximum size of a manifest file, in bytes. It is enough even for a manifest that records a key of the
-/// maximum length as its resume position.
+/// The maximum size in bytes of a backup's manifest, the file that describes the backup. It is enough even if
+/// the manifest records a key of the maximum length as the position at which to resume.
 const MANIFEST_BYTES_MAX: u64 = 1 << 20;
 
 /// A locked backup directory. The lock is on the directory itself, so a reader needs no write permission.
@@ -41,7 +42,8 @@ impl Directory {
         Ok((directory, manifest))
     }
 
-    /// Creates or opens a directory for writing. Returns the manifest if it holds an unfinished backup.
+    /// Creates or opens a directory to write a backup into. If the directory holds an unfinished backup, also
+    /// returns that backup's description (manifest), so that it can be resumed.
     pub fn open_for_backup(path: &Path) -> Result<(Directory, Option<Manifest>)> {
         let name = path.display();
         create_durably(path).with_context(|| format!("cannot create the directory {name}"))?;
@@ -96,7 +98,8 @@ impl Directory {
         manifest.map(Some).with_context(|| format!("cannot read {}", path.display()))
     }
 
-    /// Reads and checks one chunk. Returns its records and its checksum.
+    /// Reads and verifies the data file (chunk) with the sequence number `number`, of the backup that
+    /// `manifest` describes. Returns the file's records and its checksum.
     pub fn read_chunk(&self, manifest: &Manifest, number: u64) -> Result<(Vec<Record>, blake3::Hash)> {
         let path = self.path.join(chunk_name(number));
         // One more byte makes the checksum fail if the largest chunk was extended.

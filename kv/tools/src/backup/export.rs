@@ -135,15 +135,15 @@ fn check_no_restore(has_marker: bool) -> Result<()> {
 struct Export {
     cluster: Cluster,
     directory: Directory,
-    /// The backup's manifest. Its key counts already include the records that are buffered in the field
-    /// `chunk`, so the two must be written to disk together.
+    /// The description of the backup (its manifest). Its key counts already include the records that are
+    /// still buffered in `chunk`, so the manifest and those records must be written to disk together.
     manifest: Manifest,
     position: Position,
     /// The encoded records that are buffered for the next chunk file, and are not on disk yet.
     chunk: Vec<u8>,
     chunk_bytes: usize,
     pages_since_checkpoint: u32,
-    /// The number of keys per transactional read.
+    /// The number of keys whose values the backup reads with one transactional request.
     reads: PageSize,
     /// The start keys of the regions when this backup was started or resumed. They only serve to estimate the
     /// progress.

@@ -26,7 +26,8 @@ use super::mvcc;
 
 /// The number of batches of records that a restore writes concurrently.
 const WORKERS: usize = 4;
-/// The maximum size of a batch, in bytes. A larger record forms a batch of its own.
+/// The maximum size in bytes of a batch of records that a restore writes to the cluster. A larger record
+/// forms a batch of its own.
 const BATCH_BYTES_MAX: usize = 768 << 10;
 const BATCH_RECORDS_MAX: usize = 4096;
 
@@ -38,9 +39,9 @@ struct Marker {
     snapshot_ts: u64,
     /// The number of the backup's data files (chunks) that have been completely written to the cluster.
     chunks: u64,
-    /// A timestamp that identifies the `restore` command that owns this restore. A command that resumes the
-    /// restore stores its own timestamp here. If an older command is still running, it notices the change and
-    /// stops.
+    /// A timestamp that identifies the `tinykv-ctl restore` process that is currently in charge. A process
+    /// that resumes the restore stores its own timestamp here. If an earlier process is still running, it
+    /// notices the change and stops.
     run: u64,
 }
 
@@ -161,7 +162,9 @@ async fn write_chunk(workers: &mut [Cluster], records: &[Record]) -> Result<()> 
     try_join_all(work).await.map(drop)
 }
 
-/// Cuts `records` into batches of one kind each. The records of one kind are sorted by key.
+/// Cuts `records` into batches within the limits on their number and size. A batch holds either only
+/// transactional records, or only raw records of one column family. The records of each such kind are sorted
+/// by key.
 fn batches(records: &[Record]) -> Vec<&[Record]> {
     let mut batches = Vec::new();
     for mut left in records.chunk_by(|a, b| a.kind == b.kind) {
