@@ -92,7 +92,8 @@ async fn raw_amid_kills(scheduler: String) -> Result<()> {
     check(&format!("{} puts while stores are killed", keys.len()), found, keys.len())
 }
 
-/// Retries `ask`, because the client may give up before an election has finished.
+/// Retries the request `ask` until it succeeds, for at most `AMID_KILLS`. This is needed because
+/// `tikv-client` may give up before an election has finished.
 async fn patiently<T, F: Future<Output = tikv_client::Result<T>>>(ask: impl Fn() -> F) -> Result<T> {
     let began = Instant::now();
     loop {

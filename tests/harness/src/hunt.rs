@@ -12,11 +12,12 @@ use crate::{exact, story};
 /// Number of event log lines printed for a panic.
 const PANIC_LINES: usize = 10;
 
-/// Runs `count` seeds of a test, starting at `first`, and prints each failing seed's violation. For a single
-/// seed, also prints its event log. Prints all events that contain one of `words`.
+/// Runs the simulation `test` with `count` seeds, starting at seed `first`, and prints the rule violation of
+/// each seed that fails. If `count` is 1, also prints the failure's event log. Also prints every event whose
+/// text contains one of `words`.
 ///
-/// If `test` names a unit test or a part, runs the matching unit tests instead. Returns the number of
-/// failures, or `None` if there is no such test.
+/// If `test` names a unit test or a part of the course, runs the matching unit tests instead. Returns the
+/// number of failures, or `None` if there is no such test.
 pub fn hunt(suites: &Suites, test: &str, first: u64, count: u64, words: &[String]) -> Option<u64> {
     let exact = suites.all().filter(|one| one.part == test || one.full_name() == test);
     let exact: Vec<&Test> = exact.filter(|one| matches!(one.body, Body::Exact(_) | Body::Real(_))).collect();

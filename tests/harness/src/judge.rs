@@ -32,8 +32,9 @@ pub struct Outcome {
     pub trace: Option<Box<Trace>>,
 }
 
-/// Runs and checks the simulation that `plan` describes. If the run fails or `trace` is set, repeats it and
-/// records its events. With `audit`, a passing run is also repeated, to check that it is deterministic.
+/// Runs `simulation` with the parameters, faults and requests in `plan`, and with the checks that `layers`
+/// enables. If the run fails or `trace` is set, repeats it and records its events. With `audit`, a passing
+/// run is also repeated, to check that it is deterministic.
 pub fn run(simulation: &dyn Simulation, plan: &Plan, layers: Layers, audit: bool, trace: bool) -> Outcome {
     let played = simulation.play(plan, layers, false);
     if let Err(Wrong::Panicked(panic, _)) = &played.result

@@ -1,4 +1,5 @@
-//! The links between peers: delay, loss, duplication, reordering, cuts.
+//! The simulated network links between peers. They can delay, lose, duplicate and reorder messages, and can
+//! be cut to form a partition.
 
 use verdict::Knobs;
 

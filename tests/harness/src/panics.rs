@@ -52,7 +52,7 @@ pub fn elsewhere() -> usize {
 /// Calls `body`, and catches a panic in it. Nothing is printed.
 ///
 /// # Errors
-/// The panic.
+/// The message and source location of the panic, if `body` panics.
 pub fn catch<T>(body: impl FnOnce() -> T) -> Result<T, Panic> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {

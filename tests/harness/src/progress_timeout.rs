@@ -31,7 +31,8 @@ pub const DOWN_MS: u64 = 250;
 pub trait Progress: Copy {
     /// Returns whether any counter is higher than in `before`.
     fn grew_since(&self, before: &Self) -> bool;
-    /// Merges these progress counters with `before`, the best values so far, and returns the new best values.
+    /// Combines the current progress counters `self` with `before`, the furthest progress seen earlier.
+    /// Returns the furthest progress seen so far, which for most counters is the higher of the two values.
     fn best(&self, before: &Self) -> Self;
 }
 
@@ -44,7 +45,8 @@ pub struct ProgressTimeout<P> {
 }
 
 impl<P: Progress> ProgressTimeout<P> {
-    /// Creates the timeout at virtual time 0, for a group whose election timeout is `election_us`.
+    /// Creates the timeout at virtual time 0, for a group whose election timeout is `election_us`
+    /// microseconds. `now` holds the group's initial progress counters.
     pub fn new(election_us: u64, now: P) -> ProgressTimeout<P> {
         ProgressTimeout { since: 0, best: now, most_us: ELECTIONS * election_us }
     }
@@ -56,7 +58,8 @@ impl<P: Progress> ProgressTimeout<P> {
         (self.since, self.best) = (now_us, now);
     }
 
-    /// Records the current progress `now`, and returns whether the timeout has expired.
+    /// Returns whether the group has gone too long without progress at the virtual time `now_us`. `now` holds
+    /// its current progress counters, and the timeout restarts if they have grown.
     pub fn is_over(&mut self, now_us: u64, now: P) -> bool {
         if now.grew_since(&self.best) {
             self.since = now_us;

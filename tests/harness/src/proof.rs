@@ -110,8 +110,8 @@ pub fn of_exact_tests(suites: &Suites) {
     }
 }
 
-/// Checks that the current code passes `seed` of every simulation, and that recording a run's events does not
-/// change the run.
+/// Runs every simulation with the random seed `seed`. Checks that the code under test passes, and that
+/// recording a run's events does not change the run.
 pub fn of_runs(suites: &Suites, seed: u64) {
     for test in suites.all() {
         if let Body::Simulation(simulation, _) = test.body {

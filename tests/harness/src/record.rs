@@ -14,8 +14,8 @@ pub const STORY_LINES: usize = 25;
 #[derive(Default)]
 pub struct Recorder {
     events: Vec<Event>,
-    /// The direct causes of each event: the previous event at the same peer and, for a received message, its
-    /// sending.
+    /// For each event, the positions of its two possible direct causes: the previous event at the same peer,
+    /// and, if the event is the receipt of a message, the event that sent it.
     causes: Vec<[Option<usize>; 2]>,
     /// For each recorded event, whether it changed any state. Only such events appear in the event log of a
     /// failure report.
@@ -129,7 +129,8 @@ impl Recorder {
         self.steps.iter().enumerate().filter(|(at, _)| matters[*at]).filter_map(told).collect()
     }
 
-    /// Returns the number of events that changed something and causally precede the last event at `node`.
+    /// Returns the number of state-changing events that led to the last event at peer `node`, directly or
+    /// through messages.
     pub fn weight(&self, node: u64) -> u64 {
         self.past(node).len() as u64
     }
@@ -150,7 +151,8 @@ impl Recorder {
         lines
     }
 
-    /// Formats the final events of the run that come after position `after`, except for ticks and syncs.
+    /// Formats the last few events of the run for the event log, without ticks and disk syncs. If `after` is
+    /// set, only events recorded after that position are included.
     fn tail(&self, after: Option<usize>) -> Vec<String> {
         let idle = |event: &Event| matches!(event.kind, EventKind::Tick | EventKind::Sync);
         let last = (0..self.events.len()).rev().filter(|at| !idle(&self.events[*at]));
@@ -163,6 +165,7 @@ impl Recorder {
     }
 
     /// Converts the recorded events into the input of the trace viewer, which draws a run as a diagram.
+    /// `replay` is the command that repeats the run, and `findings` are the rule violations to mark in it.
     pub fn trace(self, title: String, replay: String, findings: Vec<Finding>) -> Trace {
         let nodes: BTreeSet<u64> =
             self.events.iter().map(|event| event.node).filter(|node| *node != 0).collect();

@@ -12,8 +12,8 @@
 pub enum Stream {
     /// The random stream that generates a run's plan: its parameters, faults and requests.
     Plan = 1,
-    /// The random stream that picks a run's second seed, from which its message delays and losses are
-    /// derived.
+    /// The random stream that derives a run's `Noise` from the test's seed. That value in turn seeds the
+    /// run's message delays and losses.
     Noise = 2,
     /// The random stream that decides the delay of a message.
     Delay = 3,
@@ -121,7 +121,8 @@ pub struct Rng {
 }
 
 impl Rng {
-    /// Creates an RNG from `seed` and `entity`. Different entities get independent sequences.
+    /// Creates an RNG from `seed`. `entity` is a number that identifies the user of the RNG, such as the hash
+    /// of a test's name. Different numbers give independent sequences for the same seed.
     pub fn new(seed: u64, entity: u64) -> Rng {
         Rng { noise: Noise(seed), entity, next: 0 }
     }

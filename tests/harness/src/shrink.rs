@@ -135,8 +135,8 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Tries to remove the faults and operations that come after the moment of the failure, and to end the
-    /// faults earlier.
+    /// Tries to shorten the failing run. First removes the faults and operations that are scheduled after the
+    /// moment of the failure, and then shortens the period in which faults are injected.
     fn truncate(&mut self) {
         let Some(played) = self.fails(&self.best.clone()) else { return };
         let end = played.now.min(self.best.knobs.chaos_ms * 1_000);
@@ -239,8 +239,9 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Removes ever smaller ranges of `items`, as long as the run still fails without them (the ddmin
-    /// algorithm).
+    /// Minimizes one list in the failing run's plan, such as its faults, with the ddmin algorithm: removes
+    /// ever smaller ranges of `items`, as long as the run still fails without them. `put` stores a shortened
+    /// list in a candidate plan.
     fn ddmin<T: Clone>(&mut self, mut items: Vec<T>, put: impl Fn(&mut Plan, Vec<T>)) {
         let mut chunk = items.len().div_ceil(2);
         while chunk > 0 && !items.is_empty() && !self.is_spent() {
@@ -300,8 +301,9 @@ impl Shrinker<'_> {
         self.drop_crash_details();
     }
 
-    /// For each peer, tries to remove all steps that involve it from the failing run. Then makes the group
-    /// smaller if possible.
+    /// Tries to remove peers from the failing run's list of steps. For each peer, it tries the run without
+    /// the steps that involve that peer. Then it renumbers the remaining peers and tries a smaller group, of
+    /// at least three.
     fn fewer_peers_in_schedule(&mut self) {
         for node in (1..=self.best.knobs.nodes).rev() {
             let mut candidate = self.best.clone();
@@ -372,7 +374,8 @@ impl Shrinker<'_> {
     }
 }
 
-/// Removes the events between the times `from` and `to`, and makes all later events earlier by that span.
+/// Cuts the time span `from..to`, in microseconds, out of the schedule `all`: removes the events in that
+/// span, and moves later events earlier by its length.
 fn cut_out<T>(all: &mut Vec<Timed<T>>, from: u64, to: u64) {
     all.retain(|timed| !(from..to).contains(&timed.at_us));
     all.iter_mut().filter(|timed| timed.at_us >= to).for_each(|timed| timed.at_us -= to - from);

@@ -53,7 +53,8 @@ pub struct Played {
 pub enum Wrong {
     /// A check found a rule violation.
     Broken(Violation),
-    /// Code panicked during the given call.
+    /// A panic occurred. The `Place` says which call to the code under test was in progress, and on which
+    /// peer.
     Panicked(Panic, Place),
 }
 
@@ -78,8 +79,8 @@ pub trait World {
     /// Records one last event after a failure: the call into the code under test that the failure
     /// interrupted.
     fn tell_last(&mut self);
-    /// Ends the run with `result`, and returns that together with the digest of its events, its resource
-    /// usage and its recorded events.
+    /// Ends the run. Returns its `result`, together with the digest of its events, its resource usage and its
+    /// recorded events.
     fn close(&mut self, result: Result<(), Wrong>) -> Played;
 }
 
@@ -103,7 +104,8 @@ pub fn play(mut world: impl World) -> Played {
 }
 
 impl Wrong {
-    /// Returns the id of the violated rule. A panic is identified by its source location.
+    /// Returns a string that identifies the kind of failure: the id of the violated rule, or `panic at`
+    /// followed by the panic's source location.
     pub fn rule(&self) -> String {
         match self {
             Wrong::Broken(violation) => violation.rule.id.to_owned(),

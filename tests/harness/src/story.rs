@@ -32,7 +32,8 @@ pub fn note(text: String) {
     note_at(0, 0, text);
 }
 
-/// Adds a line about `peer`. `from` is the sender of the message that it received, or 0.
+/// Adds `text` to the unit test's event log, as an event at `peer`. If the event is the receipt of a message,
+/// `from` is the sender's id, and otherwise 0.
 pub fn note_at(peer: u64, from: u64, text: String) {
     LINES.with_borrow_mut(|lines| {
         if lines.len() == LONGEST {

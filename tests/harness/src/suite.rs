@@ -13,8 +13,8 @@ use crate::simulation::Simulation;
 /// Wall-clock timeout of a unit test. Unit tests normally take milliseconds.
 const EXACT_LIMIT_MS: u64 = 3_000;
 
-/// The value of `Test::part` for ungraded soak tests of features beyond the course. Graded tests have their
-/// part of the course there, such as `2aa`.
+/// The name that ungraded soak tests have in `Test::part`, where graded tests name their part of the course,
+/// such as `2aa`. Soak tests cover features that the course does not.
 pub const SOAK: &str = "soak";
 
 /// The graded tests of one package.
@@ -54,8 +54,8 @@ pub enum Body {
     Real(fn() -> Check),
     /// A simulation, with its default number of seeds.
     Simulation(&'static dyn Simulation, u64),
-    /// Random walks and exhaustive search over event orders. They run in one worker process and are not split
-    /// among several.
+    /// A test that explores orders of events, by random walks and by exhaustive search. It runs in one worker
+    /// process and is not split among several.
     Search(&'static dyn Search),
 }
 

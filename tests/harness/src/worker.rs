@@ -202,8 +202,9 @@ impl Worker {
         self.send(&Record::Passed { cost: total });
     }
 
-    /// Runs the simulation that `plan` describes, and sends its result to the grading process. Returns
-    /// whether it passed.
+    /// Runs `simulation` once with the parameters, faults and requests in `plan`, and sends a failure or a
+    /// requested trace to the grading process. Adds the run's resource usage to `total`, and returns whether
+    /// it passed. `seed` is the seed that generated `plan`, if any.
     fn run_one(
         &mut self,
         simulation: &dyn Simulation,
@@ -273,7 +274,8 @@ fn seed_of(base_seed: u64, nth: u64) -> u64 {
     nth.wrapping_add(base_seed.wrapping_sub(1) << 32)
 }
 
-/// Returns the command that replays a run.
+/// Returns the `make` command with which a student can repeat a run of `test`: with `seed` if there is one,
+/// and otherwise from a saved plan file.
 fn replay(test: &str, seed: Option<u64>) -> String {
     let (part, name) = test.split_once("::").unwrap_or(("", test));
     match seed {

@@ -60,7 +60,8 @@ impl Bench {
         made.with_context(|| format!("cannot create a directory in {}", self.data.display()))
     }
 
-    /// Starts a new cluster with default settings, whose first region holds all keys that scenarios use.
+    /// Starts a new cluster in a temporary directory. Automatic splits are off, so all keys that a scenario
+    /// writes stay in the first region.
     pub fn cluster(&self) -> Result<Cluster> {
         let directory = self.directory()?;
         let cluster = Cluster::start(self, self.programs.clone(), directory.path())?;
@@ -79,8 +80,9 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a cluster of `programs` in `directory`, whose first region holds all keys that scenarios use,
-    /// and never splits.
+    /// Starts a cluster of `programs` in `directory`, with automatic splits turned off. All keys that a
+    /// scenario writes stay in the first region. If `bench.regions` is above 1, the other regions are created
+    /// empty.
     pub fn start(bench: &Bench, programs: Programs, directory: &Path) -> Result<Cluster> {
         let cluster = Cluster::start_with(bench, programs, directory, ONE_REGION)?;
         tokio::task::block_in_place(|| Handle::current().block_on(cluster.split_into(bench.regions)))?;
@@ -251,7 +253,7 @@ pub fn most_grown(growth: &[Growth]) -> Result<f64> {
     Ok(megabytes(bytes.into_iter().max().unwrap_or(0)))
 }
 
-/// Sleeps for `time`, and shows that in the progress display.
+/// Sleeps for `time`, and shows the reason `why` and the duration in the progress display.
 pub async fn pause(progress: &Progress, why: &str, time: Duration) {
     progress.step(format!("{why}, {} s", time.as_secs_f64().round()));
     tokio::time::sleep(time).await;

@@ -26,7 +26,7 @@ pub enum Failure {
     /// A region error, such as a different leader or an overloaded store. The request had no effect.
     #[error("{}: {}", kind(.0), .0.message)]
     Region(Box<errorpb::Error>),
-    /// The store rejected the request itself.
+    /// The store rejected the request with this error message, rather than with a region error.
     #[error("rejected: {0}")]
     Refused(String),
     /// A gRPC error: a timeout, a broken connection, or a response that is too large.
@@ -113,7 +113,7 @@ impl Direct {
         Ok(answer.pairs)
     }
 
-    /// Returns the pairs of the scan `request`.
+    /// Runs the raw scan `request`, and returns the key-value pairs that it finds.
     pub async fn scan(&mut self, request: RawScanRequest, timeout: Duration) -> Result<Vec<KvPair>, Failure> {
         let request = RawScanRequest { context: self.context(), ..request };
         let answer = self.tikv.raw_scan(within(request, timeout)).await?.into_inner();
@@ -149,7 +149,7 @@ pub struct CommandStream {
 }
 
 impl CommandStream {
-    /// Returns the pairs of the scan `request`.
+    /// Runs the raw scan `request` over this stream, and returns the key-value pairs that it finds.
     pub async fn scan(&mut self, request: RawScanRequest, timeout: Duration) -> Result<Vec<KvPair>, Failure> {
         let cmd = Some(Cmd::RawScan(Box::new(RawScanRequest { context: Some(self.context), ..request })));
         let batch = BatchCommandsRequest {
@@ -166,7 +166,7 @@ impl CommandStream {
             (None, Some(Answer::RawScan(answer))) => {
                 verdict(answer.region_error, String::new()).map(|()| answer.kvs)
             }
-            (None, _) => Err(Status::internal("the response to a scan is of another kind").into()),
+            (None, _) => Err(Status::internal("the response to a scan has the wrong type").into()),
         }
     }
 }

@@ -54,8 +54,8 @@ pub fn value(seed: u64, bytes: usize) -> Bytes {
     value.into()
 }
 
-/// Writes `count` keys that start with `prefix`, each with a value of `bytes` bytes. Follows the leader if the
-/// balancer moves it.
+/// Writes `count` keys that start with `prefix`, each with a value of `bytes` bytes. Follows the leader if
+/// the balancer moves it.
 pub async fn fill(cluster: &Cluster, prefix: &'static str, count: u64, bytes: usize) -> Result<()> {
     let mut first = 0;
     while first < count {
@@ -65,7 +65,8 @@ pub async fn fill(cluster: &Cluster, prefix: &'static str, count: u64, bytes: us
     Ok(())
 }
 
-/// Writes keys like `fill`, over an existing connection to the leader.
+/// Writes `count` keys that start with `prefix`, each with a value of `bytes` bytes, over `direct`, an
+/// existing connection to the leader. Fails if that store loses leadership.
 pub async fn fill_through(
     direct: &Direct,
     progress: &Progress,
@@ -113,7 +114,8 @@ async fn fill_from(
     fillers.join_all().await.into_iter().try_fold(count, |least, written| Ok(least.min(written?)))
 }
 
-/// Writes `pairs`, retrying failures. The write is idempotent. Returns `false` if the store is not the leader.
+/// Writes `pairs`, retrying failures. The write is idempotent. Returns `false` if the store is not the
+/// leader.
 async fn put_patiently(direct: &mut Direct, pairs: Vec<KvPair>) -> Result<bool> {
     let began = Instant::now();
     loop {

@@ -18,7 +18,7 @@ pub struct Saved {
 }
 
 impl Logs {
-    /// Creates an empty log directory in `data`.
+    /// Creates an empty temporary directory inside `data`, to collect the server logs of `scenario`.
     pub fn begin(data: &Path, scenario: &str) -> Result<Logs> {
         Ok(Logs(tempfile::Builder::new().prefix(&format!("limits-logs-{scenario}-")).tempdir_in(data)?))
     }

@@ -1,4 +1,5 @@
-//! The graded tests of the parts that build the store.
+//! The graded tests of the course parts in which students build the store: 1, 2b, 2c-store, 3b, 3c and 4a to
+//! 4c.
 
 mod p1;
 mod p2b;
@@ -25,7 +26,8 @@ use crate::sim::scenarios::profile::{
 };
 use crate::sim::scenarios::script::{NAMED, SWEEP};
 
-/// The suites of the parts that build the store. `2c-store` and `2c-raft` together are project2c.
+/// The graded tests and points of the course parts in which students build the store. The course's
+/// `project2c` consists of `2c-store`, which is listed here, and `2c-raft`.
 pub static SUITES: Suites = Suites {
     program: "cluster-worker",
     parts: &[

@@ -1,7 +1,7 @@
 //! Part 2c in the store: simulated clusters, 45 of 80 points.
 //!
-//! The scenarios of TinyKV's `GenericTest` family keep their names and meaning, but use this project's
-//! checkers.
+//! Scenarios taken from the `GenericTest` family of the original TinyKV course, in Go, keep their names and
+//! meaning. Their results are verified by this project's checkers.
 
 use harness::suite::{Test, simulated};
 

@@ -34,7 +34,8 @@ struct Client {
     written: BTreeMap<String, String>,
 }
 
-/// Builds a callback that passes on the response, or `None` if it has an error.
+/// Builds the callback for a request to a store. The callback converts a successful response with `$served`,
+/// and passes the result to `$answer`. It passes `None` if the request failed or got a region error.
 macro_rules! served {
     ($answer:expr, $served:expr) => {
         Box::new(move |result: StorageResult<_>| {
@@ -122,7 +123,8 @@ impl Client {
         Ok(())
     }
 
-    /// Runs a mix of puts, gets, a delete and a scan.
+    /// Sends four puts, two gets, a delete and a scan, and checks what the reads return. The number `round`
+    /// varies the written values and the deleted key.
     fn works(&mut self, round: u32) -> Check {
         for n in 0..4 {
             self.puts(&format!("k{n}"), &format!("{round}.{n}"))?;

@@ -181,8 +181,8 @@ impl Absent {
     }
 }
 
-/// The clients whose requests have been started. Their connections stay open for as long as this value
-/// exists.
+/// The clients that have started their requests and are about to go silent. Their connections stay open for
+/// as long as this value exists.
 struct Begun {
     snapshots: u64,
     _clients: Vec<Direct>,

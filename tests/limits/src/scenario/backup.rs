@@ -55,8 +55,9 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// Runs a command of `tinykv-ctl`, and adds its time and memory to the table of results. Returns the number
-/// of keys that it reports.
+/// Runs the backup or restore `command` of `tinykv-ctl` on `directory`, and adds its duration and peak memory
+/// to the results in `rows`. `size` describes the amount of data in those results. Returns the number of keys
+/// that the command reports.
 async fn measure(
     bench: &Bench,
     rows: &mut Rows,
@@ -91,7 +92,8 @@ async fn measure(
     Ok(count("txn_keys")? + count("raw_keys")?)
 }
 
-/// Calls `work` for all batches of the key numbers below `keys`, a few at a time.
+/// Divides the key numbers `0..keys` into batches, and calls `work` on each batch with a client of `cluster`.
+/// Several batches run concurrently.
 async fn for_each_batch<F>(cluster: &Cluster, keys: u64, work: fn(Client, Range<u64>) -> F) -> Result<()>
 where
     F: Future<Output = Result<Client>> + Send + 'static,

@@ -120,7 +120,8 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     leave_full_disk(bench, rows).await
 }
 
-/// Fills a small disk, deletes every second key, and waits until a quarter of the data can be written again.
+/// Checks that a store recovers from a full disk. Fills a small disk and deletes every second key. The store
+/// must then accept new keys that amount to a quarter of the original data.
 async fn leave_full_disk(bench: &Bench, rows: &mut Rows) -> Result<()> {
     let must = "full disk, every second key deleted: new writes of a quarter of the data succeed";
     let directory = bench.directory()?;
@@ -229,7 +230,8 @@ impl Trial {
         Ok(())
     }
 
-    /// Sets all keys to `value` in transactions, or deletes them.
+    /// Writes `value` to the keys numbered `0..keys`, or deletes them if `value` is `None`. Each transaction
+    /// covers `TXN_KEYS` keys.
     async fn transact(&mut self, keys: u64, value: Option<Bytes>) -> Result<()> {
         for first in (0..keys).step_by(TXN_KEYS) {
             let mut txn = Transaction::begin(&mut self.client).await?;

@@ -1,4 +1,5 @@
-//! Scripted scenarios, which are the same in every run apart from delays and timeouts.
+//! Simulation scenarios with a fixed script of faults and requests, instead of randomly generated ones.
+//! Message delays and timeouts still vary from seed to seed.
 
 use verdict::{Demand, FailPoint, Fault, Oddity, Operation, Plan, StoreFault, Timed};
 
@@ -7,8 +8,9 @@ use super::{beyond, many};
 #[doc(hidden)]
 pub use crate::sim::workloads::steady::steady;
 
-/// If the test's profile has a fixed scenario, overwrites the randomly generated `plan` with that scenario's
-/// faults and requests.
+/// Overwrites the random faults and requests in `plan` with a fixed script, if the test's settings
+/// (`profile`) name one of the scripted scenarios of this module. In scenarios that try many crash points,
+/// `seed` selects the point.
 pub fn tell(profile: &Profile, seed: u64, plan: &mut Plan) {
     match profile.story {
         Story::Random(_) => {}

@@ -1,9 +1,11 @@
 //! Generates the plan of a run from its seed: the cluster's size, its settings (*knobs*), faults and
 //! requests.
 //!
-//! As in the Raft simulations, half of the seeds of a test with all kinds of faults enable every kind, and
-//! the other half enable each kind with probability one half ("swarm testing"). Extreme settings matter more
-//! than the faults: one entry per message, one message per poller round, or workers that lag.
+//! In a test that allows all kinds of faults, half of the seeds enable every kind. The other seeds enable
+//! each kind with probability one half ("swarm testing"). The Raft simulations do the same.
+//!
+//! Extreme settings matter more than the faults. Examples are one entry per message, one message per poller
+//! iteration, and workers that lag.
 
 use harness::plan::{PLAN_VERSION, calm_knobs};
 use harness::rng::{self, Noise, Rng, Stream};
@@ -11,8 +13,8 @@ use verdict::{ClientRequest, Fault, Knobs, Oddity, Operation, Plan, Request, Sto
 
 use super::profile::{Kinds, Profile, StoreTest, Story};
 
-/// Generates the random settings, faults and requests of a run, before the test's scenario and features are
-/// added.
+/// Generates the random settings, faults and requests with which a run of `test` starts out. A scripted
+/// scenario or a feature such as transactions may later change or extend this plan.
 pub fn draw_base(test: &StoreTest, seed: u64) -> Plan {
     let entity = rng::name(test.name);
     let mut rng = Rng::new(seed, entity);
@@ -121,8 +123,9 @@ fn draw_store_knobs(profile: &Profile, kinds: Kinds, rng: &mut Rng, everything: 
     knobs
 }
 
-/// The number of fault kinds that a test with all kinds of faults chooses from. Each run enables all of them
-/// or a random subset.
+/// The number of general fault kinds, such as crashes, pauses and disk failures, that `draw_fault` generates
+/// for the `kind` values from 0 up. A test with these faults enables all of them or a random subset in each
+/// run.
 pub const CHAOS_KINDS: u64 = 10;
 
 fn draw_faults(kinds: Kinds, knobs: &Knobs, rng: &mut Rng, everything: bool) -> Vec<Timed<Fault>> {
@@ -157,7 +160,8 @@ const CUT_ONE_WAY: u64 = 11;
 const ISOLATE_LEADER: u64 = 12;
 const ALL_DOWN: u64 = 13;
 
-/// Draws a fault of the given kind for a random store.
+/// Generates a fault with a random duration and target, in a cluster of `nodes` stores. The number `kind`
+/// selects the type of fault, such as a crash, a pause or a partition.
 pub fn draw_fault(kind: u64, nodes: u64, rng: &mut Rng) -> Fault {
     let node = rng.range(1, nodes);
     let long = rng.one_in(4);

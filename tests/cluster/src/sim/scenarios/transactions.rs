@@ -56,8 +56,9 @@ pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
     plan.operations.sort_by_key(|operation| operation.at_us);
 }
 
-/// Makes some values long and some client clocks drift, and in some runs turns all transactions into bank
-/// transfers.
+/// Randomly varies the transactions in `plan`: some write long values, and some run on a client whose clock
+/// drifts. In one run of three, transactions become bank transfers, except those that append to lists or
+/// collect garbage.
 fn draw_habits(plan: &mut Plan, rng: &mut Rng) {
     let is_bank = rng.one_in(3);
     for timed in &mut plan.operations {

@@ -45,7 +45,7 @@ const BREAK_US: u64 = 20_000;
 
 /// All simulated clients of the raw (non-transactional) key-value API in a run.
 pub struct Clients {
-    /// The clients, by position.
+    /// The clients. Simulation events refer to a client by its index in this list.
     pub all: Vec<Client>,
     /// The history of requests and their outcomes.
     pub history: History,
@@ -58,14 +58,15 @@ pub struct Clients {
 
 /// One simulated raw client.
 pub struct Client {
-    /// The client's id in the history. It changes after each request of unknown outcome.
+    /// The id under which this client's requests are recorded for the linearizability check. The client takes
+    /// a new id after each request whose outcome is unknown.
     name: u64,
     /// The planned requests, each with its earliest start time.
     todo: VecDeque<(u64, ClientRequest)>,
     current: Option<Current>,
     /// The sequence number of the client's latest request.
     requests: u64,
-    /// The position of the store that the client believes to be the leader.
+    /// The store that the client believes to be the leader, as an index into the simulation's list of stores.
     believes: usize,
     /// The client's region cache, used when there are several regions.
     routing: Routing,
@@ -89,7 +90,7 @@ struct Current {
     invoked: u64,
     tries: u64,
     retry: Retry,
-    /// The number of the attempt in flight, if any.
+    /// The id of the attempt (one try of this request) whose response the client is waiting for, if any.
     attempt: Option<usize>,
 }
 
@@ -157,13 +158,13 @@ impl Clients {
         self.history.operations.len()
     }
 
-    /// Returns the position of the store that an attempt is sent to.
+    /// Returns the index of the store to which `attempt`, one try of a client's request, is sent.
     pub fn store_of(&self, attempt: usize) -> usize {
         self.attempts[attempt].store
     }
 
-    /// Returns a client's id, its current request, and the position of the store that it believes to be the
-    /// leader.
+    /// Returns the id and the current request of the client at index `at`, and the index of the store that it
+    /// believes to be the leader. Returns `None` if the client has no request in progress.
     pub fn asking(&self, at: usize) -> Option<(u64, &Call, usize)> {
         let client = &self.all[at];
         client.current.as_ref().map(|current| (client.name, &current.call, client.believes))
@@ -323,7 +324,8 @@ impl World<'_> {
         Context { region_id: region.id, region_epoch: region.region_epoch, peer, term: 0 }
     }
 
-    /// Sends a store's response back to the client.
+    /// Schedules the delivery of a store's `reply` to the client that sent the request `attempt`. `stall_us`,
+    /// the microseconds that the store has spent in slow syncs, is added to the network delay.
     pub fn reply(&mut self, attempt: usize, stall_us: u64, reply: Reply) {
         let client = self.clients.attempts[attempt].client;
         self.clients.attempts[attempt].reply = Some(reply);
@@ -410,8 +412,11 @@ impl World<'_> {
         }
     }
 
-    /// Schedules a retry of a client's request. In a cluster without a scheduler, the retry goes to the
-    /// leader that the error names, or else to the next store.
+    /// Schedules a retry of the client request whose try `attempt` has failed. In a cluster without a
+    /// scheduler, the retry goes to the leader that `failure` names, or else to the next store.
+    ///
+    /// A client that imitates the real gRPC client waits for `backoff`. Other clients wait for a random time,
+    /// which can grow with the number of `tries`.
     fn go_elsewhere(&mut self, attempt: usize, failure: &Failure, tries: u64, backoff: Duration) {
         let Attempt { client: at, store: from, .. } = self.clients.attempts[attempt];
         let leader = if let Failure::NotLeader(leader) = failure { Some(leader.store_id) } else { None };

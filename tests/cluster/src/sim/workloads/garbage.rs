@@ -30,8 +30,9 @@ pub struct SafePoint {
     moved_us: u64,
 }
 
-/// Resolves the locks of transactions that started more than `act.ttl_ms` milliseconds ago. Then advances the
-/// GC safe point to a timestamp before which all transactions have ended.
+/// Acts as the client that drives garbage collection. It resolves the locks of transactions that started more
+/// than `act.ttl_ms` milliseconds ago. Then it advances the GC safe point to a timestamp before which all
+/// transactions have ended.
 pub async fn run(mut link_slot: SimLink, act: TxnAct) {
     let Ok(now) = link_slot.timestamp().await else { return };
     let wanted = time::at_ms(time::physical_ms(now).saturating_sub(act.ttl_ms));

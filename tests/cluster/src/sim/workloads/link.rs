@@ -66,8 +66,9 @@ pub struct LinkSlot {
     pub skew_percent: i8,
     /// The number of responses that the client has received.
     pub answers: u64,
-    /// Whether the client routes and retries requests as the real gRPC client does. If not, it uses the fixed
-    /// policy of graded tests. `routing.rs` lists the differences.
+    /// Whether the client routes and retries requests as the real gRPC client does. If not, it uses the retry
+    /// policy of graded tests, which never changes so that their seeds keep producing the same runs.
+    /// `routing.rs` lists the differences.
     is_shipped: bool,
 }
 

@@ -21,8 +21,8 @@ use crate::check::rules::ALL_OR_NOTHING;
 use crate::sim::World;
 use crate::sim::world::stop::Stop;
 
-/// The lowest number that identifies a key of transactions. A run's scheduled requests refer to keys by
-/// number, and lower numbers identify keys of the raw API.
+/// The first key number that stands for a transactional key. The requests that are generated for a run name
+/// keys by number, and lower numbers stand for keys of the raw API.
 pub const TXN_KEYS: u64 = 1_000;
 /// The prefix of all transactional keys, and of no others.
 const PREFIX: &str = "t";
@@ -34,7 +34,7 @@ pub fn key(number: u64) -> Bytes {
     format!("{PREFIX}{number:03}").into()
 }
 
-/// Returns the keys whose bits are set in `set`.
+/// Returns the transactional keys that the bit mask `set` selects: bit `n` stands for key number `n`.
 fn keys(set: u64) -> impl Iterator<Item = Bytes> {
     (0..KEYS).filter(move |number| set >> number & 1 == 1).map(key)
 }
@@ -193,7 +193,8 @@ pub const NOTHING: TxnAct = TxnAct {
     one_phase: false,
 };
 
-/// Returns whether `entry` changes transactional keys, which raw clients never access.
+/// Returns whether the applied log entry `entry` changes any transactional key. Clients of the raw API never
+/// access those keys.
 pub fn is_of_transactions(entry: &Applied) -> bool {
     let is_ours = |key: &Bytes| key.starts_with(PREFIX.as_bytes());
     entry.changes.iter().any(|change| match change {
@@ -239,8 +240,9 @@ impl World<'_> {
         self.plan.operations.iter().any(|timed| matches!(&timed.what, Operation::Txn(act) if is_wanted(act)))
     }
 
-    /// Returns what each transaction read and whether it failed, as the input of the snapshot isolation
-    /// checker that searches for dependency cycles.
+    /// Returns the input for the checker that searches for dependency cycles, which would violate snapshot
+    /// isolation. For each transaction, it holds the start timestamp, the values read, and whether the
+    /// transaction failed.
     fn appenders(&self) -> Vec<Appender> {
         let appender = |notes: &Notes| {
             let Memory { seen, told, .. } = notes.lock().expect("no panic poisons this lock").clone();
@@ -251,7 +253,8 @@ impl World<'_> {
     }
 }
 
-/// Returns the commit timestamps in the log, by start timestamp and encoded key.
+/// Finds the committed MVCC write records in the applied Raft entries `log`. Returns a map from (start
+/// timestamp, encoded key) to the commit timestamp.
 fn commits(log: &[Applied]) -> BTreeMap<(u64, Vec<u8>), u64> {
     let changes = log.iter().flat_map(|entry| &entry.changes);
     let commit = |change: &Change| {

@@ -18,8 +18,8 @@ use crate::check::history::{Answer, Call, DataKey, Range};
 use crate::sim::world::reply::Reply;
 use crate::sim::world::seam::Seam;
 
-/// Returns the key with this number. Every fourth key is in the write column family, and the rest in the
-/// default one.
+/// Converts the key number `key` into the column family and key that a raw client uses. Every fourth key is
+/// in the write column family, and the rest are in the default one.
 pub fn data_key(key: u64) -> DataKey {
     let cf = if key % 4 == 3 { Cf::Write } else { Cf::Default };
     DataKey { cf, key: Bytes::from(format!("k{key:03}")) }
@@ -61,8 +61,9 @@ pub fn writes(call: &Call) -> bool {
     }
 }
 
-/// Passes `call` to a store's RPC handlers. The response returns to the simulation through the store's I/O
-/// hooks `seam`, tagged with the number `attempt`.
+/// Passes the client request `call` to a store's RPC handlers. The response goes back to the simulation
+/// through `seam`, the hooks that intercept the store's I/O. It is tagged with `attempt`, the id of this try
+/// of the request.
 pub fn put_to(service: &KvService, call: &Call, context: Context, seam: Seam, attempt: usize) {
     let context = Some(context);
     match call {

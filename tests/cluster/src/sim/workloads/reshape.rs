@@ -1,5 +1,5 @@
-//! Sends the splits, membership changes and leader transfers that are scheduled for a run to the region's
-//! leader, as far as the scheduler knows it.
+//! Starts the splits, membership changes and leader transfers that are scheduled for a simulated run. A
+//! change to a region is sent to the peer that the scheduler believes to be its leader.
 
 use bytes::Bytes;
 use kv::codec::encode_key;
@@ -36,8 +36,8 @@ impl World<'_> {
         self.at(i, "handles a leader transfer request", |running| running.router.send_command(command))
     }
 
-    /// Sends a planned change to the region's leader, if one is known. It may be rejected, because the
-    /// scheduler's information can be stale.
+    /// Sends the region change `act`, such as a split or a membership change, to the region's leader, if the
+    /// scheduler knows one. The leader may reject it, because the scheduler's information can be stale.
     pub fn change_region(&mut self, act: RegionAct) -> Result<(), Stop> {
         // A shrunk plan may name a store that it no longer has. A voter there could never respond.
         let is_absent =
@@ -117,7 +117,9 @@ fn command(scheduler: &mut Scheduler, info: &RegionInfo, act: RegionAct) -> Opti
     }
 }
 
-/// Returns the split keys for a planned split.
+/// Returns the keys at which to split `region`. `place` selects the first: key number `key`, the position
+/// just after that key, or the region's start or end. The rest are the `more` keys whose numbers follow
+/// `key`.
 fn cuts(region: &Region, key: u64, place: SplitPlace, more: u64) -> Vec<Bytes> {
     let mut keys = vec![match place {
         SplitPlace::Key => key_at(key),

@@ -79,8 +79,9 @@ impl Routing {
     }
 }
 
-/// Returns whether `error` is a rare region error, such as a full disk. The simulated clients of graded tests
-/// have special handling for eight common kinds of region error, and all other kinds count as rare.
+/// Returns whether `error` is none of the eight common kinds of region error, such as `NotLeader` and
+/// `EpochNotMatch`, for which the simulated clients of graded tests have special handling. A full disk is an
+/// example of such a rare error.
 fn is_rare(error: &errorpb::Error) -> bool {
     error.not_leader.is_none()
         && error.region_not_found.is_none()

@@ -7,8 +7,8 @@ use proto::metapb::Region;
 
 use crate::check::history::{Call, DataKey, Range};
 
-/// Returns the key by which `call` is routed, and whether to use the region just below it, as a reverse scan
-/// does.
+/// Returns the key that determines which region receives the request `call`. The flag is `true` for a reverse
+/// scan, which starts in the region that holds the keys just below the returned key.
 pub fn first_key(call: &Call) -> (Bytes, bool) {
     match call {
         Call::Get { key: DataKey { key, .. } }

@@ -2,7 +2,8 @@
 
 use verdict::{ClientRequest, Oddity, Operation, Plan, Request, Timed};
 
-/// Returns a fixed mix of requests, one per client every `gap_ms` milliseconds until `until_ms`.
+/// Returns a fixed, non-random mix of gets, puts, deletes, scans and compare-and-swaps. Each client of `plan`
+/// sends one request every `gap_ms` milliseconds, until the virtual time `until_ms`.
 pub fn steady(plan: &Plan, until_ms: u64, gap_ms: u64) -> Vec<Timed<Operation>> {
     let (clients, keys) = (plan.knobs.store.clients, plan.knobs.store.keys);
     let mut operations = Vec::new();

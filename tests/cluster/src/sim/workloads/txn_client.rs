@@ -35,7 +35,7 @@ type Program = Pin<Box<dyn Future<Output = ()> + Send>>;
 /// All transaction clients of a run.
 #[derive(Default)]
 pub struct TxnClients {
-    /// The clients, by position.
+    /// The transaction clients. Simulation events refer to a client by its index in this list.
     pub all: Vec<TxnClient>,
     /// The records of all transactions, in the order in which they started.
     pub notes: Vec<Notes>,
@@ -73,7 +73,7 @@ struct TxnMessage {
 }
 
 impl TxnClients {
-    /// Returns the transaction clients of `plan`.
+    /// Creates the transaction clients of a run, each with the transactions that `plan` schedules for it.
     pub fn new(plan: &Plan) -> TxnClients {
         let txn_client = |at| TxnClient { routing: Routing::new(plan, at), ..TxnClient::default() };
         let mut all: Vec<TxnClient> = (0..plan.knobs.store.beyond.tellers).map(txn_client).collect();
@@ -251,7 +251,9 @@ impl World<'_> {
         None
     }
 
-    /// Sends a request to the region that holds `key`, after looking the region up if it is not cached.
+    /// Sends the RPC `serve` from the client at index `at` to the region that holds `key`. If the client has
+    /// not cached that region, it first asks the scheduler. `wish` is the client's sequence number for the
+    /// request.
     fn post(&mut self, at: usize, wish: u64, key: Bytes, serve: Serve) {
         let way = 1 + self.txn_client_draw(at, WAY_US);
         let txn_client = &mut self.txn_clients.all[at];
@@ -273,7 +275,8 @@ impl World<'_> {
         self.give(at, wish, LinkResponse::Timestamp(ts))
     }
 
-    /// Caches the result of a region lookup, and continues the request that was waiting for it.
+    /// Caches `info`, the scheduler's response to a region lookup, at the client with index `at`. Then
+    /// continues the client's request number `wish`, which was waiting for the lookup.
     pub fn find_region(&mut self, at: usize, wish: u64, info: Option<RegionInfo>) -> Result<(), Stop> {
         let txn_client = &mut self.txn_clients.all[at];
         if txn_client.wish != wish || txn_client.program.is_none() {
@@ -302,7 +305,8 @@ impl World<'_> {
         }
     }
 
-    /// Passes a transaction's request to a store, even if the client has stopped waiting for the response.
+    /// Delivers a transaction client's request to its store, even if the client has stopped waiting for the
+    /// response. `slot` is the request's index in the table of requests in flight.
     fn on_letter(&mut self, slot: usize) -> Result<(), Stop> {
         let letter = self.txn_clients.letters.get_mut(slot);
         let (store, context) = (letter.store, letter.route.context());
@@ -317,7 +321,9 @@ impl World<'_> {
         })
     }
 
-    /// Sends a store's response back to the transaction client.
+    /// Schedules the delivery of a store's response to a transaction client. `slot` is the request's index in
+    /// the table of requests in flight. `stall_us`, the microseconds that the store has spent in slow syncs,
+    /// is added to the network delay.
     pub fn on_served(&mut self, slot: usize, stall_us: u64, answer: Result<Bytes, Reply>) {
         let letter = self.txn_clients.letters.get_mut(slot);
         letter.answer = answer;

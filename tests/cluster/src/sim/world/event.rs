@@ -37,9 +37,9 @@ pub enum Event {
         store: usize,
         /// The store's incarnation (start count) when it sent the message.
         life: u64,
-        /// Region of the message.
+        /// The id of the region to which the Raft message belongs.
         region: u64,
-        /// Peer that the message was for.
+        /// The id of the peer to which the Raft message was addressed.
         peer: u64,
         /// The outcome of the message.
         what: Report,
@@ -63,7 +63,7 @@ pub enum Event {
     TxnClient {
         /// The index of the transaction client in the simulation's list of transaction clients.
         txn_client: usize,
-        /// The client's event.
+        /// The event that happens to the client, such as the arrival of a response or a timeout.
         what: TxnClientEvent,
     },
     /// A client's request times out.
@@ -86,7 +86,7 @@ pub enum Event {
         store: usize,
         /// The store's incarnation (start count) when the round began.
         life: u64,
-        /// The suspended round.
+        /// The state of the poller iteration that was suspended, from which it continues.
         round: OpenRound,
     },
     /// A scheduled admin operation is due, such as a split or leader transfer.
@@ -112,8 +112,8 @@ pub enum Event {
         /// The index of the store in the simulation's list of stores.
         store: usize,
     },
-    /// The simulation checks whether the cluster makes progress, and moves the run to its next phase if
-    /// possible.
+    /// A periodic check of whether the cluster makes progress. It also starts the run's next phase when that
+    /// is due, for example the fault-free phase after the faults.
     Watch,
 }
 
@@ -190,7 +190,7 @@ pub enum End {
         /// The index of the partition in the run's list of scheduled faults.
         index: usize,
     },
-    /// A store's held-back messages are released.
+    /// The end of a fault that held back the messages to and from a store. The messages are released.
     Clog {
         /// The index of the store in the simulation's list of stores.
         store: usize,

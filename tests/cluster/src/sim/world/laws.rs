@@ -1,4 +1,5 @@
-//! The rules that the simulator itself checks: progress after faults, bounded work, and clean rejections.
+//! The rules that the cluster simulator itself checks. For example, the cluster must make progress once the
+//! faults have ended, stores must not do unbounded work, and requests must be rejected cleanly.
 
 use harness::rules;
 

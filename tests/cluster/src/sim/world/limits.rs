@@ -1,5 +1,5 @@
-//! The limits in a store's configuration that a simulated run can set low enough to be reached. Adding a
-//! limit takes one table row.
+//! Tables of store configuration limits, such as the mailbox capacity, with values that are low enough for a
+//! short simulated run to reach them. To test another limit, add a row.
 
 use kv::config::RaftStoreConfig;
 
@@ -24,7 +24,8 @@ pub const LIMITS: &[Limit] = &[
     Limit { name: "snap_bytes_max", values: &[64 << 10, 1 << 20], set: |config, value| config.snap_bytes_max = value },
 ];
 
-/// The store's byte limits, with settings low enough that a few writes of some kilobytes reach them.
+/// The store configuration limits that are measured in bytes. Their values are so low that a few writes of
+/// some kilobytes reach them.
 #[rustfmt::skip]
 pub const BYTE_LIMITS: &[Limit] = &[
     Limit { name: "raft_uncommitted_bytes_max", values: &[4_000, 10_000], set: |config, value| config.raft_uncommitted_bytes_max = value },

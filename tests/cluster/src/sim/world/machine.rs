@@ -15,7 +15,7 @@ use crate::disk::{Disk, SimEngine};
 use crate::files::FileGate;
 use crate::witness::{self, Evidence};
 
-/// Two open disks, and the process that uses them.
+/// A simulated store while it is up: its two open databases, and the process that uses them.
 pub struct Machine {
     /// The engine of raftdb.
     pub raft: Arc<SimEngine>,

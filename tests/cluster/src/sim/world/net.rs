@@ -15,11 +15,11 @@ use super::event::Event;
 pub struct Flying {
     /// The message to deliver.
     pub message: RaftMessage,
-    /// Position of the sender.
+    /// The index of the sending store in the simulation's list of stores.
     pub from: usize,
     /// The sending store's incarnation (start count) when it sent the message.
     pub life: u64,
-    /// Position of the receiver.
+    /// The index of the receiving store in the simulation's list of stores.
     pub to: usize,
     /// The message's number within the run, starting at 1. A duplicate has the number of its original.
     pub number: u64,
@@ -40,7 +40,8 @@ pub struct Net {
     flying: Slab<Flying>,
     /// Messages sent so far.
     pub count: u64,
-    /// The bytes in flight, by position of the sender. Counted only if `weighs` is set.
+    /// The total size of the messages in flight from each store, in bytes, by store index. It is tracked only
+    /// if `weighs` is set.
     bytes: Vec<u64>,
     weighs: bool,
 }
@@ -85,12 +86,13 @@ impl Net {
         flying
     }
 
-    /// Returns the bytes in flight from the store at position `from`.
+    /// Returns the total size, in bytes, of the messages in flight from the store with index `from`.
     pub fn bytes_from(&self, from: usize) -> u64 {
         self.bytes[from]
     }
 
-    /// Returns the positions of the sender and receiver of the message in `slot`.
+    /// Returns the indexes of the stores that send and receive a message. `slot` is the message's index in
+    /// the table of messages in flight.
     pub fn ends(&self, slot: usize) -> (usize, usize) {
         let flying = self.flying.get(slot);
         (flying.from, flying.to)

@@ -77,7 +77,8 @@ impl Disks {
         Ok(Disks { raft: raft.disk(), kv: kv.disk() })
     }
 
-    /// Bootstraps a store with `region`, or repeats an interrupted bootstrap.
+    /// Bootstraps these disks as store `store` with the initial `region`, or repeats an interrupted
+    /// bootstrap. Disk operations pass through `gate`, which can inject faults.
     ///
     /// # Errors
     /// The error of a failed bootstrap step.
@@ -161,8 +162,9 @@ impl Running {
         }))
     }
 
-    /// Runs one task of a background worker, or the first half of one iteration of a poller, if there is
-    /// work. `choose` selects which of the state machines with pending messages the poller handles.
+    /// Starts the work of the poller or background worker `duty`, if it has any. A worker runs one task. A
+    /// poller runs the first half of one iteration, and the caller finishes the returned iteration later.
+    /// `choose` selects which of the state machines with pending messages the poller handles.
     pub fn begin(
         &mut self,
         duty: Duty,

@@ -5,7 +5,7 @@ use proto::errorpb;
 
 use crate::check::history::Answer;
 
-/// The outcome of one attempt of a client.
+/// The result that a simulated client gets when it sends a request to a store once.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
     /// A successful response.

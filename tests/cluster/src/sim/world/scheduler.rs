@@ -56,7 +56,8 @@ impl Scheduler {
         self.core.call(Core::regions)
     }
 
-    /// Returns the position of the store that the message in `slot` is for, if it is for a store.
+    /// Returns the index of the store to which a scheduler message is addressed, or `None` if it is not
+    /// addressed to a store. `slot` is the message's index in the table of messages in flight.
     pub fn receiver(&self, slot: usize) -> Option<usize> {
         match self.words.get(slot) {
             SchedulerMsg::SplitIds { to, .. }

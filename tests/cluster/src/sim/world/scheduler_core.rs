@@ -65,7 +65,7 @@ pub struct Core {
 }
 
 impl Core {
-    /// Creates a cluster with `stores` registered stores.
+    /// Creates the scheduler of a new cluster, and registers the stores `1..=stores` with it.
     pub fn new(stores: u64, knobs: &RegionKnobs) -> Core {
         let mut cluster = Cluster::new(ClusterConfig { cluster_id: 42, replicas: knobs.replicas as usize });
         (1..FIRST_ID).for_each(|_| _ = cluster.alloc_id());
@@ -223,7 +223,9 @@ impl Core {
         Some(((stamp.physical as u64) << LOGICAL_BITS) + stamp.logical as u64)
     }
 
-    /// Returns a split of `region` at `keys`, with ids for the new regions and peers.
+    /// Allocates ids for the new regions and peers of a split of `region` at `keys`, and returns the split
+    /// command. If `right_derive` is set, the rightmost part keeps the region's id. Returns `None` if the
+    /// scheduler rejects the split.
     pub fn split(&mut self, region: &Region, keys: Vec<Bytes>, right_derive: bool) -> Option<Split> {
         let ids = self.cluster.ask_split(region, keys.len() as u32).ok()?;
         let cut = |(key, ids): (Bytes, proto::pdpb::SplitId)| Cut {
@@ -248,8 +250,9 @@ impl Core {
         self.restored_ms.map_or(clock_ms, |since_ms| self.cluster.time_ms(clock_ms, now_ms - since_ms))
     }
 
-    /// Handles the report by which the scheduler detects that a store has lost data. Returns `None` while the
-    /// scheduler is waiting for other stores to report.
+    /// Handles a store's `report` of its state, from which the scheduler can detect that the store has lost
+    /// data. Returns the response, or `None` while a restored scheduler is still waiting for other stores to
+    /// report.
     pub fn on_report(&mut self, report: &ReportRequest, now_ms: u64) -> Option<ReportResponse> {
         let age_ms = now_ms - self.restored_ms.unwrap_or_default();
         let response = if !self.cluster.learn_from(report, age_ms).expect("stores send valid reports") {

@@ -211,7 +211,8 @@ impl Shared {
         }
     }
 
-    /// Consumes disk space on `store` if enough is free. Returns `false` if too little is free.
+    /// Subtracts `bytes()` from the free disk space of `store`, or returns `false` if too little is free.
+    /// Does nothing and returns `true` if the store has crashed since its start number `life`.
     fn take_room(&mut self, store: usize, life: u64, bytes: impl FnOnce() -> u64) -> bool {
         if !self.hears(store, life) {
             return true;
@@ -252,7 +253,8 @@ impl Shared {
 }
 
 impl Seam {
-    /// Returns the hooks for incarnation `life` of the store at position `store`.
+    /// Creates the I/O hooks for the store with index `store`. They work until the store next crashes or
+    /// stops; `life` is its current start count.
     pub fn new(shared: Arc<Mutex<Shared>>, store: usize, life: u64) -> Seam {
         Seam { shared, store, life }
     }

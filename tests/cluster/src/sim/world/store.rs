@@ -31,21 +31,23 @@ pub struct Store {
     pub clogs: u32,
     /// The messages that a fault is holding back, as indexes into the network's table of messages in flight.
     pub clogged: Vec<usize>,
-    /// Whether each poller and worker already has a work event scheduled.
+    /// One flag for each of the store's pollers and background workers, which is set while the simulation's
+    /// queue holds an event that will run it.
     pub due: [bool; Duty::ALL.len()],
     /// The downtime after an injected crash or disk failure, in milliseconds.
     pub down_ms: u64,
     /// The interval between the store's ticks, in microseconds.
     pub tick_us: u64,
-    /// The tick interval that determines the speed of the store's clock, in microseconds. It stays fixed for
-    /// the whole run.
+    /// The speed of the store's clock, given as the virtual microseconds in which that clock advances by one
+    /// nominal tick (`TICK_US`). It stays fixed for the whole run.
     pub clock_us: u64,
     /// The number of poller and worker iterations since the store last received input or applied an entry.
     /// Used to detect busy loops.
     pub busy_rounds: u32,
     /// The sum of the applied indexes of the store's peers after its last poller or worker iteration.
     pub applied: u64,
-    /// The number of random draws made for the store's pollers and workers.
+    /// The number of random numbers drawn so far for the store's pollers and workers, for example for their
+    /// scheduling delays.
     pub draws: u64,
     /// The injected duration of each disk write of the Raft poller, in microseconds; 0 if the disk is not
     /// slow.

@@ -122,7 +122,8 @@ impl World<'_> {
         }
     }
 
-    /// Records a client's request (if `asks` is true) or its outcome.
+    /// Adds a line about the client at index `at` to the event log: that it sends its current request if
+    /// `asks` is set, and otherwise that request's `outcome`.
     pub fn tell_client(&mut self, at: usize, asks: bool, outcome: Option<&Outcome>) {
         if self.recorder.is_none() {
             return;
@@ -137,7 +138,8 @@ impl World<'_> {
         self.write_down((store, 0), EventKind::Client, text, true);
     }
 
-    /// Records the call that violated a rule or panicked, so that the event log always shows it.
+    /// Adds the call to a store that was in progress when the run failed to the event log, so that the log
+    /// always shows the call that violated a rule or panicked.
     pub fn tell_last(&mut self) {
         let Some(i) = (self.doing.node as usize).checked_sub(1) else { return };
         let text = self.doing.call.clone();
@@ -146,7 +148,9 @@ impl World<'_> {
         }
     }
 
-    /// Records an event. `place` holds the index of a store, and the id of one of its regions or 0.
+    /// Records an event, if the run is being recorded. `place` is the index of the store and the id of the
+    /// region, or 0 for no region. `weighty` says whether the event may appear in the event log of a failure
+    /// report.
     fn write_down(&mut self, place: (usize, u64), kind: EventKind, text: String, weighty: bool) {
         let Some(mut recorder) = self.recorder.take() else { return };
         recorder.push(self.event(place, kind, text), weighty);
@@ -405,7 +409,8 @@ fn fault_in_words(fault: &Fault) -> String {
     }
 }
 
-/// Describes a restore fault for the event log.
+/// Formats, for the event log, a fault that backs up, restores or deletes the data of a store or of the
+/// scheduler.
 fn describe_restore(fault: RestoreFault) -> String {
     let name = |part| match part {
         RestoredPart::Raftdb => "raftdb",

@@ -28,14 +28,16 @@ pub struct Transfer {
 }
 
 impl Transfer {
-    /// Returns the position of the receiving store.
+    /// Returns the index of the receiving store in the simulation's list of stores.
     pub fn to(&self) -> usize {
         self.flying.to
     }
 }
 
 impl World<'_> {
-    /// Starts transferring the file of a snapshot message that has reached its destination.
+    /// Starts transferring a snapshot's file between two stores. It is called when the network has carried
+    /// the snapshot's Raft message, `flying`, to the receiver, which sees that message only after the whole
+    /// file.
     pub fn begin_transfer(&mut self, flying: Flying) -> Result<(), Stop> {
         let Flying { from, to, life, .. } = flying;
         let snapshot = flying.message.message.as_ref().and_then(|message| message.snapshot.clone());

@@ -324,7 +324,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Delivers the message in `slot`, or holds it back or loses it, depending on the current faults.
+    /// Handles the arrival of a Raft message: delivers it, holds it back or drops it, depending on the
+    /// current faults. `slot` is the message's index in the table of messages in flight.
     pub fn on_deliver(&mut self, slot: usize) -> Result<(), Stop> {
         let (from, to) = self.net.ends(slot);
         if self.stores[from].clogs > 0 || self.stores[to].clogs > 0 {
@@ -375,7 +376,8 @@ impl World<'_> {
         self.queue.push(self.now + delay, Event::Report { store: from, life, region, peer, what });
     }
 
-    /// Tells store `i` whether the transport delivered one of its messages.
+    /// Tells store `i` the outcome `what` of a message that it sent to `peer` of `region`. Does nothing if
+    /// the store has crashed since its start number `life`, in which it sent the message.
     pub fn on_report(
         &mut self,
         i: usize,

@@ -128,8 +128,9 @@ impl Bench {
         Ok(())
     }
 
-    /// Writes `first`, and writes `second` from another thread when the first write's sync begins. Returns
-    /// every state that a power loss could leave right after the second write is acknowledged.
+    /// Runs two overlapping writes: `first` on this thread, and `second` on another thread once the engine
+    /// begins to sync the first. Returns every version of the data that a power loss could leave right after
+    /// the second write is acknowledged.
     pub fn write_two(&self, first: Vec<Modify>, second: Vec<Modify>) -> Check<Vec<Table>> {
         /// How long the first of two concurrent writes pauses in its sync to let the second one finish. The
         /// pause needs a limit, because a storage that serializes writes blocks the second write until the
@@ -181,7 +182,8 @@ impl Bench {
         table(&call(|| self.engine.image()))
     }
 
-    /// Returns the contents after a power loss, for each number of unsynced batches that can survive.
+    /// Returns every version of the data that a power loss could leave now: one for each number of unsynced
+    /// write batches that survive.
     pub fn after_power_cuts(&self) -> Vec<Table> {
         left_by_power_cuts(&self.disk())
     }
@@ -197,7 +199,8 @@ impl Bench {
         *lock(&self.gate.fault) = fault;
     }
 
-    /// Returns the contents that a reader would have seen after each batch, starting from `before`.
+    /// Replays the write batches that the storage has sent to the engine on top of the data `before`. Returns
+    /// the data after each batch, which is what a concurrent reader could have seen.
     pub fn seen_after_batches(&self, before: &Table) -> Vec<Table> {
         let mut seen = before.clone();
         let batches = call(|| lock(&self.gate.batches).clone());
@@ -220,7 +223,8 @@ impl Bench {
         call(|| self.open.pairs.load(Ordering::SeqCst))
     }
 
-    /// Checks that no snapshot and no iterator is open.
+    /// Checks that the storage has no engine snapshot or iterator open. `after` names the preceding action,
+    /// for the failure message.
     pub fn check_closed(&self, after: &str) -> Check {
         let snapshots = call(|| self.open.snapshots.load(Ordering::SeqCst));
         let iterators = call(|| self.open.iterators.load(Ordering::SeqCst));
@@ -257,13 +261,13 @@ pub fn once<T: Evidence + Send + 'static>(ask: impl FnOnce(Box<dyn FnOnce(T) + S
     Ok(answers.pop().expect("the callback was invoked once"))
 }
 
-/// Sets a key.
+/// Returns a change that sets `key` to `value` in the column family `cf`.
 pub fn put(cf: Cf, key: &str, value: &str) -> Modify {
     let (key, value) = (Bytes::copy_from_slice(key.as_bytes()), Bytes::copy_from_slice(value.as_bytes()));
     Modify::Put { cf, key, value }
 }
 
-/// Removes a key.
+/// Returns a change that deletes `key` from the column family `cf`.
 pub fn delete(cf: Cf, key: &str) -> Modify {
     Modify::Delete { cf, key: Bytes::copy_from_slice(key.as_bytes()) }
 }

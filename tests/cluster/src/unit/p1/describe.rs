@@ -11,7 +11,8 @@ pub trait Describe {
     fn describe(&self) -> String;
 }
 
-/// Joins the first 80 `words` with `between`, and appends the number of those omitted.
+/// Joins `words` with the separator `between`. If there are more than 80, the rest are replaced with
+/// `and N more`.
 pub(super) fn listed(words: impl ExactSizeIterator<Item = String>, between: &str) -> String {
     const MOST: usize = 80;
     let more = words.len().saturating_sub(MOST);
@@ -49,12 +50,14 @@ pub fn describe_fields(fields: &[(&str, Option<String>)]) -> String {
     if set.is_empty() { "an empty message".to_owned() } else { format!("{{{}}}", set.join(", ")) }
 }
 
-/// Returns a string field for [`describe_fields`], or `None` if it is empty.
+/// Formats the value of a protobuf string field, in quotes. Returns `None` if it is empty, so that
+/// [`describe_fields`] omits the field.
 pub fn text_field(text: &str) -> Option<String> {
     (!text.is_empty()).then(|| format!("\"{text}\""))
 }
 
-/// Returns a message field for [`describe_fields`], or `None` if it is not set.
+/// Formats the value of a protobuf field that holds a nested message. Returns `None` if it is not set, so
+/// that [`describe_fields`] omits the field.
 pub fn message_field<T: Describe>(message: Option<&T>) -> Option<String> {
     message.map(T::describe)
 }
@@ -91,7 +94,7 @@ impl Describe for () {
     }
 }
 
-/// Text that is already formatted.
+/// A string is shown unchanged.
 impl Describe for String {
     fn describe(&self) -> String {
         self.clone()

@@ -219,8 +219,9 @@ const POWER: Promise = Promise::new(
     "an acknowledged write would be lost",
 );
 
-/// Tests that a power loss keeps all acknowledged writes, and at most one unacknowledged write. Checks every
-/// state that a power loss could leave after each of a series of random writes.
+/// Tests that all acknowledged writes survive a power loss, and that a write whose sync failed survives
+/// completely or not at all. After each of a series of random writes, the test checks every state that a
+/// power loss could leave.
 pub fn survives_power_cuts() -> Check {
     let mut rng = Rng::new(0x7469_6e79, 2);
     let mut bench = Bench::new();

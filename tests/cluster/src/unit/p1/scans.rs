@@ -12,8 +12,8 @@ use super::table_reader::TableReader;
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::call;
 
-/// Returns a reader with the keys `a` to `f` in the default column family, and keys between them in the
-/// others.
+/// Returns a reader whose default column family holds the keys `a` to `f`. The other column families hold
+/// keys that sort between those, such as `bb`.
 fn shelf() -> TableReader {
     let key = |cf, key: &[u8]| ((cf, key.to_vec()), key.to_ascii_uppercase());
     let default = [b"a", b"b", b"c", b"d", b"e", b"f"].map(|letter| key(Cf::Default, letter));
@@ -35,7 +35,8 @@ fn scan(promise: &Promise, shelf: &TableReader, request: &RawScanRequest) -> Che
         .map_err(|error| promise.broken(format!("the scan fails: {}", error.describe())))
 }
 
-/// Checks that a scan returns the `expected` keys, one per letter, with their values.
+/// Runs the scan `request` on the keys `a` to `f`, and checks the returned keys and their values. Each letter
+/// of `expected` is one key, so `"abc"` stands for three keys.
 fn check(promise: &Promise, request: &RawScanRequest, expected: &str) -> Check {
     let answer = scan(promise, &shelf(), request)?;
     let keys: Vec<String> = answer.kvs.iter().map(|pair| show(&pair.key)).collect();
@@ -117,8 +118,8 @@ pub fn scan_stops_at_its_limit() -> Check {
     check_limit(&TableReader::of((0..7).map(long).collect::<Table>()), 7, (100, 7))
 }
 
-/// Checks that a scan with `limit` reads and returns `expected` pairs, in both directions, with and without
-/// values.
+/// Checks that a scan of `shelf` with `limit` reads and returns exactly `expected` pairs, in both directions,
+/// with and without values. `held` is the number of pairs in `shelf`, for the failure message.
 fn check_limit(shelf: &TableReader, held: usize, (limit, expected): (u32, usize)) -> Check {
     for (reverse, key_only) in [(false, false), (true, false), (false, true), (true, true)] {
         let before = shelf.taken();

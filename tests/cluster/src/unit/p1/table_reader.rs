@@ -60,7 +60,7 @@ impl TableReader {
         call(|| self.taken.load(Ordering::SeqCst))
     }
 
-    /// Returns the data with `modifies` applied.
+    /// Returns a copy of this reader's data with the changes `modifies` applied.
     pub fn after(&self, modifies: &[Modify]) -> Table {
         changed(self.table.clone(), modifies)
     }

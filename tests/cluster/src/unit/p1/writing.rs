@@ -30,8 +30,8 @@ fn check_all_or_nothing(states: &[Table], before: &Table, after: &Table, who: &s
     Ok(())
 }
 
-/// Checks that a write to three column families is atomic, for a reader after each batch and for a power loss
-/// before the sync.
+/// Tests that a write to three column families is atomic. A concurrent reader must see all of its changes or
+/// none, and a power loss before the sync must leave all of them or none.
 pub fn batch_is_whole() -> Check {
     let held = [(Cf::Default, "a", "1"), (Cf::Lock, "a", "1"), (Cf::Write, "b", "1")];
     let changes = || {

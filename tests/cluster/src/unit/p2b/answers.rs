@@ -47,7 +47,8 @@ fn bounded() -> Region {
     Region { start_key: text("a"), end_key: text("m"), ..region(3) }
 }
 
-/// Returns test entries from index 6 on: a mix of writes, reads, and commands that must be rejected.
+/// Returns the commands that the tests apply as log entries from index 6 on, each with its term and expected
+/// outcome. They are a mix of writes, reads, and commands that must be rejected.
 fn cases() -> Vec<Case> {
     use Outcome::{Done, Outside, View};
     vec![
@@ -83,8 +84,8 @@ const FIELDS: Promise = Promise::new(
      data that it has not seen",
 );
 
-/// Tests that every field of a response describes the command's own log entry. The test applies twelve
-/// entries with pending commands: all at once, three at a time, and one at a time.
+/// Tests that each client gets the response for its own log entry, with every field correct. The test applies
+/// twelve entries for which clients are waiting: all at once, three at a time, and one at a time.
 pub fn answers_match_their_entries() -> Check {
     for together in [12, 3, 1] {
         let mut side = Applying::of(bounded())?;

@@ -176,8 +176,8 @@ const NOT_TWICE: Promise = Promise::new(
     "a read would see an old state of the data, or miss acknowledged writes",
 );
 
-/// Checks that a restart rewrites no data if no write was lost, and that it reapplies the log if unsynced
-/// kvdb writes were lost.
+/// Tests that a restarted store reapplies log entries only when it must. If no write was lost, it must not
+/// write any data again. If unsynced kvdb writes were lost, it must recover them from the log.
 pub fn restart_applies_what_is_missing() -> Check {
     let mut store = Setup::new(1).serving()?;
     for n in 1..=5 {

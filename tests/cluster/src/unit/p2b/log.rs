@@ -118,8 +118,8 @@ const SAME: Promise = Promise::new(
     "overwritten entries would be sent to followers or applied",
 );
 
-/// Tests that the entry cache matches the log on disk, with a large, a small and an empty cache. The last
-/// append is of a long entry.
+/// Tests that the log reads back correctly after appends and overwrites, whether the entry cache is large,
+/// small or has size 0. The last append includes an entry of 1 MiB.
 pub fn memory_agrees_with_the_disk() -> Check {
     for cache_bytes in [0, 200, 1 << 20] {
         let mut fixture = StorageFixture::with_cache(cache_bytes)?;

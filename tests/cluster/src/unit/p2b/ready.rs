@@ -44,7 +44,8 @@ pub fn nothing_is_sent_before_it_is_durable() -> Check {
     voter.has_not_lied()
 }
 
-/// Sends a follower a vote request, entries, and their commit index, in three separate steps.
+/// Sends a follower three messages, and runs it after each: a vote request, an append of three entries, and
+/// an append that commits those and adds a fourth.
 fn follow(store: &mut Store) -> Check {
     store.hears(msg::vote(TWO, ME, 6, msg::at(5, 5)));
     store.runs()?;

@@ -24,7 +24,7 @@ use crate::unit::{Check, Promise, ensure, story};
 enum Fault {
     /// The command is addressed to store 9.
     Store,
-    /// The receiving peer is not the leader; peer 102 is.
+    /// The command is sent to a follower, whose leader is peer 102.
     NoLeader,
     /// The command is addressed to another peer.
     Peer,
@@ -143,7 +143,9 @@ const BY_RAFT: Promise = Promise::new(
     "the command's callback would wait for an entry that was never proposed, and the client would time out",
 );
 
-/// Checks that a command was either proposed or rejected. Returns whether it was rejected.
+/// Checks that the command `ask` was not silently dropped: either the log has grown beyond the index
+/// `last_before`, or the client got an error. Returns whether the client got an error. `when` starts the
+/// failure message.
 fn settled(store: &Store, last_before: u64, ask: &Ask, when: &str) -> Check<bool> {
     let proposed = store.last_index() > last_before;
     let answered = ask.response().is_some_and(|response| error_of(&response).is_some());

@@ -358,7 +358,9 @@ const PROPORTION: Promise = Promise::new(
     "a store that does everything twice has half the throughput",
 );
 
-/// Checks that a store's writes, syncs and messages for `entries` entries stay within generous limits.
+/// Checks that a store has not needed too many disk writes, syncs or messages for `entries` log entries. The
+/// limits are generous. `sent` is the number of messages that it sent, and `who` names its role in the
+/// failure message.
 fn check_proportion(store: &Store, entries: usize, sent: usize, who: &str) -> Check {
     let mut done: BTreeMap<&str, usize> = BTreeMap::new();
     for disk_op in store.disks.power.disk_ops() {

@@ -9,7 +9,8 @@ use crate::unit::fixture::words::{
 };
 use crate::unit::{Check, Fail, Promise, ensure};
 
-/// Executes a command on a single-peer leader, and checks that the response types match the requests.
+/// Executes `requests` as one command on the leader of a one-peer region. Checks that the command succeeds,
+/// and that each request gets a response of its own type.
 fn carries_out(store: &mut Store, promise: &Promise, requests: &[Request]) -> Check {
     let ask = store.is_asked(command(requests));
     store.runs()?;

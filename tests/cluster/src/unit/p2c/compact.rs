@@ -35,7 +35,7 @@ const WHEN: Promise = Promise::new(
 );
 
 /// Tests that the leader proposes log compaction at the right time and up to the right index. The test calls
-/// `compact_index` with a table of log extents and expected results.
+/// `compact_index` on a table of cases. Each gives a log's indexes and size, and the expected result.
 pub fn when_and_how_far_by_the_table() -> Check {
     let config = RaftStoreConfig {
         raft_log_gc_threshold: 10,
@@ -370,8 +370,8 @@ fn put_truncated(batch: &mut WriteBatch, index: u64) {
     );
 }
 
-/// Runs a log GC worker on tasks to delete the log up to each of the given indexes. Returns whether the
-/// worker stopped the store.
+/// Runs a log GC worker with one task for each index in `ends`, which asks it to delete the log up to that
+/// index. Returns whether the worker stopped the store with a fatal error.
 fn worker_runs(engines: Engines, ends: &[u64]) -> bool {
     call(|| {
         let fatal = Arc::new(Fatal::new(Arc::new(Deaf)));

@@ -282,7 +282,8 @@ impl LaggingFollower {
             .broken("follower 103 needs compacted entries, but was sent no snapshot in 40 ticks".to_owned()))
     }
 
-    /// Checks that a snapshot's metadata and file both match the state at its index.
+    /// Checks that the snapshot in `message` is consistent: its term, region and data must be those that the
+    /// leader had at the snapshot's log index.
     fn is_of_one_moment(&self, message: &Message) -> Check {
         let snapshot = message.snapshot.clone().unwrap_or_default();
         let at = snapshot.metadata.clone().unwrap_or_default();

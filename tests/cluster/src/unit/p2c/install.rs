@@ -132,8 +132,8 @@ pub fn nothing_is_left_behind() -> Check {
     region_is_known_as_it_is_now()
 }
 
-/// Runs an installation `job` on a separate region worker. Returns the job's status, and whether the worker
-/// stopped the store.
+/// Runs the snapshot installation `job` on a new region worker that uses `engines`, instead of on the store's
+/// own worker. Returns the job's status, and whether the worker reported a fatal error.
 fn installs(store: &Store, engines: Engines, job: &Arc<task::Job>) -> (task::JobStatus, bool) {
     store.call(|store| {
         let (snaps, router) = (store.snap_manager().clone(), Arc::new(store.router()));
@@ -324,8 +324,8 @@ const DAMAGED: Promise = Promise::new(
     "the peer has acknowledged the snapshot, and would serve half of its data",
 );
 
-/// Tests that the store stops if a fully received snapshot file is truncated, corrupted or deleted, or if the
-/// region's states are unreadable.
+/// Tests that the store stops if it cannot install a snapshot that it has fully received: because the file
+/// was truncated, corrupted or deleted, or because the region's persisted metadata cannot be read.
 pub fn damaged_file_stops_the_store() -> Check {
     for damage in ["truncated", "changed", "gone"] {
         let mut store = follower()?;
@@ -400,7 +400,8 @@ const ANYWHERE: Promise = Promise::new(
     "the store would be lost permanently or, worse, serve partial data",
 );
 
-/// A kvdb that cancels an installation job when it is written to.
+/// A kvdb wrapper that cancels the snapshot installation `job` when the region worker writes to it, so that
+/// the installation is interrupted midway.
 struct Impatient {
     kv: Arc<SimEngine>,
     job: Arc<task::Job>,

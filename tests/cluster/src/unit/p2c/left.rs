@@ -22,7 +22,8 @@ use crate::unit::fixture::words::{
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::call;
 
-/// A description of a region's log and states, from which a test populates the disks.
+/// The initial state of one region's Raft log, which a test writes to the disks: its last index, and how far
+/// it is compacted and deleted.
 struct LogSetup {
     region_id: u64,
     /// The index up to which entries are already deleted.
@@ -152,8 +153,8 @@ const STOPPED: Promise = Promise::new(
     "leaked entries would fill the disk, or a problem in one region would block log GC in all others",
 );
 
-/// The logs of four test regions: those with few, many and no entries to delete, and one that has been
-/// destroyed.
+/// The initial logs of four test regions. The log GC worker has a few entries to delete in the first, many in
+/// the second, and none in the third. The fourth region has been destroyed.
 const MANY: [LogSetup; 4] = [
     LogSetup { region_id: 6, deleted: 5, truncated: Some(9), last: 20 },
     LogSetup { region_id: REGION, deleted: 5, truncated: Some(2_500), last: 2_510 },
@@ -232,10 +233,10 @@ pub fn worker_may_be_stopped_anywhere() -> Check {
     Ok(())
 }
 
-/// Checks each region's log on disk against two persisted indexes: how far the log may be deleted (the
-/// truncated index), and how far the log GC worker claims to have deleted it. All entries after the first
-/// index must exist, and none up to the second. If the worker has finished (`is_done`), the two must be
-/// equal.
+/// Checks that the log GC worker has deleted the right entries of each region. All entries after the region's
+/// truncated index must still exist. The worker also persists how far it has deleted the log, and no entry up
+/// to that index may exist. If the worker has finished (`is_done`), that index must equal the truncated
+/// index.
 fn check_entries(disks: &Disks, is_done: bool) -> Check {
     let image = disks.raft.image();
     for LogSetup { region_id, deleted, truncated, last } in MANY {

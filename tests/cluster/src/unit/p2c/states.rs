@@ -1,5 +1,5 @@
-//! Tests of `PeerStorage::apply_snapshot`: how a snapshot changes a peer's states and log before the data is
-//! installed.
+//! Tests of `PeerStorage::apply_snapshot`: how a snapshot changes a peer's log and its Raft, apply and region
+//! states, before the snapshot's data is installed.
 
 use kv::engine::{Cf, Engine as _, WriteBatch};
 use kv::raftstore::meta::{keys, states};

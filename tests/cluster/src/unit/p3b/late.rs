@@ -51,9 +51,10 @@ fn store_with_newcomer(id: u64) -> Check<Store> {
     Ok(store)
 }
 
-/// Tests that a split correctly handles a peer of the new region that a message has already created. If that
-/// peer has the id that the split assigns, the split initializes it. If it is a later replacement, the split
-/// creates no peer, and the existing one waits for a snapshot.
+/// Tests applying a split on a store where a Raft message has already created an uninitialized peer of the
+/// new region. If that peer has the id that the split assigns, the split must initialize it. If it has a
+/// higher id, it has replaced the peer that the split assigns. The split must then create no peer, and the
+/// existing one waits for a snapshot.
 pub(super) fn peer_that_is_here_already() -> Check {
     for (id, is_born) in [(NEW * 100 + 1, true), (NEW * 100 + 51, false)] {
         let mut store = store_with_newcomer(id)?;

@@ -167,8 +167,8 @@ const KEEPS_UP: Promise = Promise::new(
      failed first",
 );
 
-/// Tests that a leader removes peer 102 only after the remaining follower, 103, has shown that it can catch
-/// up from the log. Also tests that a one-peer region can add a peer.
+/// Tests that the leader of three voters rejects the removal of one follower until the other follower has
+/// shown that it can catch up from the log. Also tests that a one-peer region can add a peer.
 fn most_must_keep_up() -> Check {
     let mut store = Setup::new(3).leader()?;
     store.replicates_to(&[TWO])?;
@@ -451,8 +451,8 @@ fn is_gone(store: &Store, when: &str) -> Check {
     Ok(())
 }
 
-/// Tests that a peer that applies its own removal, between two writes, deletes its log and data and leaves a
-/// tombstone.
+/// Tests that a peer that applies its own removal deletes its log and data, and leaves a tombstone. In the
+/// test's log, one put precedes the removal and another follows it.
 pub fn removed_peer_ends() -> Check {
     let mut store = Setup::new(3).follower()?;
     let removal = change_entry(7, 6, &change_peer(RemoveNode, Peer::voter(ME, 1)));

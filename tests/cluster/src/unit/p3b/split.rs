@@ -37,7 +37,9 @@ fn alone() -> Check<Store> {
     Ok(store)
 }
 
-/// Returns the two regions that result from a split at `m`, the left one first.
+/// Returns the two regions that result from splitting the test region at the key `m`, the left one first.
+/// Each has `peers` peers. The right one keeps the original id if `right_derive` is set, and otherwise the
+/// left one does.
 fn halves(right_derive: bool, peers: u64) -> [Region; 2] {
     let epoch = RegionEpoch { version: 2, ..region(1).region_epoch.unwrap_or_default() };
     let new: Vec<Peer> = (1..=peers).map(|n| Peer::voter(NEW * 100 + n, n)).collect();
@@ -393,7 +395,8 @@ pub fn power_cut_anywhere_in_a_split() -> Check {
     Ok(())
 }
 
-/// Checks that the store's regions cover every key exactly once and serve writes.
+/// Checks that the store's regions cover every key exactly once and serve writes. If the split was
+/// acknowledged (`was_split`), there must be two regions. `when` starts the failure message.
 fn goes_on(store: &mut Store, when: &str, was_split: bool) -> Check {
     let regions = regions_on(&store.data());
     let told: Vec<String> = regions.iter().map(describe_region).collect();
@@ -421,7 +424,8 @@ fn goes_on(store: &mut Store, when: &str, was_split: bool) -> Check {
     Ok(())
 }
 
-/// Returns the regions in state `Normal`, in key order.
+/// Returns the regions whose persisted peer state in `disk` is `Normal`, in key order. This omits peers that
+/// are destroyed or are installing a snapshot.
 fn regions_on(disk: &Image) -> Vec<Region> {
     let states = states::load_region_states(disk).unwrap_or_default();
     let living = states.into_iter().filter(|state| state.state() == PeerState::Normal);

@@ -132,7 +132,7 @@ pub fn impossible_changes_by_the_table() -> Check {
     Ok(())
 }
 
-/// Returns a split point at `key` with `peers` new peer ids.
+/// Returns a split point at `key`, which creates the region `region_id` with `peers` new peers.
 fn cut(key: &str, region_id: u64, peers: u64) -> Cut {
     let peer_ids = (1..=peers).map(|n| region_id * 10 + n).collect();
     Cut { key: text(key), region_id, peer_ids }
@@ -151,7 +151,9 @@ fn split(mut cuts: Vec<Cut>, right_derive: bool) -> Split {
     split
 }
 
-/// Returns the expected region `region_id` after a split.
+/// Returns a region that a test expects a split to produce, with the given id, key range and epoch version.
+/// Region 9 is the original region and keeps its peers. Any other region gets new peer ids on the same
+/// stores.
 fn part(region_id: u64, range: (&str, &str), version: u64) -> Region {
     let peers = if region_id == 9 {
         vec![A, B, C]

@@ -228,8 +228,9 @@ pub fn moves_under_way_count() -> Check {
     check_moves(TestCluster::new(9), 160, most, |n| [1 + n % 8, 1 + (n + 1) % 8])
 }
 
-/// Places `regions` regions on two stores each, and checks that no store takes part in more than `most` moves
-/// at once.
+/// Adds `regions` regions to `cluster`, with the peers of the `n`th on the two stores `homes(n)`, and runs
+/// the balancer once. Checks that it starts some moves, and that no store takes part in more than `most` of
+/// them.
 fn check_moves(mut cluster: TestCluster, regions: u64, most: usize, homes: fn(u64) -> [u64; 2]) -> Check {
     for n in 0..regions {
         cluster = cluster.with(&homes(n), 10);
@@ -269,8 +270,9 @@ const SAFE: Promise = Promise::new(
     "the region would be one replica short while the data is copied",
 );
 
-/// Tests that a move adds the new peer before it removes the old one. The test checks the first step of the
-/// balancer's operator, and that the operator has not already timed out.
+/// Tests that a move adds the new peer before it removes the old one. The balancer returns a move as an
+/// operator, which is a list of steps. The test checks the first step, and that the new operator has not
+/// already timed out.
 pub fn the_new_peer_comes_first() -> Check {
     let mut cluster = TestCluster::new(3).with(&[1, 2], 30).with(&[1, 2], 30);
     let Some(mut operator) = cluster.propose() else {
@@ -306,8 +308,8 @@ const SICK: Promise = Promise::new(
     "adding or removing a peer could cost the region its majority",
 );
 
-/// Tests that an unhealthy region is not moved. The test makes every region on the full stores unhealthy,
-/// each in a different way.
+/// Tests that the balancer does not move an unhealthy region. The test uses four regions: one without a
+/// leader, one with a pending peer, one with a peer that is down, and one with too few peers.
 pub fn regions_in_trouble_stay() -> Check {
     let mut cluster = TestCluster::new(3);
     for (number, change) in

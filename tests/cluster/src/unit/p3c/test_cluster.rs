@@ -29,7 +29,8 @@ pub struct TestCluster {
     liveness: Liveness,
     regions: Tested<Regions>,
     options: Options,
-    /// The operators in progress.
+    /// The scheduler's record of the operators in progress. An operator is a series of steps that changes one
+    /// region, for example to move a peer.
     pub placement: Placement,
     last_id: u64,
 }
@@ -147,7 +148,8 @@ impl TestCluster {
         found
     }
 
-    /// Returns the balancer's next move as an operator.
+    /// Asks the balancer for its next move. Returns the operator, the series of steps that performs the move,
+    /// or `None` if no region should move.
     pub fn propose(&mut self) -> Option<Tested<Operator>> {
         let (operator, last_id) = call(|| {
             let mut last_id = self.last_id;

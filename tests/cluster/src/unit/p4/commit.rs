@@ -66,8 +66,8 @@ const AGAIN: Promise = Promise::new(
     "a client that retries after a lost response would mistake its successful commit for a failure",
 );
 
-/// Tests that a repeated commit succeeds and commits the remaining keys. Covers the case in which all keys
-/// are already committed, and the case in which one of three is and another transaction has since locked or
+/// Tests that a repeated commit succeeds, and commits any keys that are still locked. In the first case, all
+/// three keys are already committed. In the second, only one is, and another transaction has since locked or
 /// written that key.
 pub fn commit_again_changes_nothing() -> Check {
     let rows = [

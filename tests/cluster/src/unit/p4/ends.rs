@@ -39,9 +39,10 @@ const RECORD: Promise = Promise::new(
     "a late prewrite would lock the key for a client that has given up, or even be committed",
 );
 
-/// Tests that a rollback removes the lock and the value, and leaves a rollback record. The test rolls back
-/// keys with a short value, a long value, a deletion, no lock, another transaction's lock, and another
-/// transaction's commit at the same timestamp.
+/// Tests that a rollback removes the transaction's lock and value, and leaves a rollback record. The test
+/// rolls back puts of a short and a long value, a deletion, a key without a lock, and a key that another
+/// transaction has locked. It also covers a key that another transaction committed at exactly this
+/// transaction's start timestamp.
 pub fn rollback_leaves_a_record() -> Check {
     let others = [
         write("a", 4, 3, Kind::Put, "old"),

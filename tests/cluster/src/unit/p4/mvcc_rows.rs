@@ -33,7 +33,8 @@ fn short(kind: Kind, value: &str) -> Option<Bytes> {
     (kind == Kind::Put && value.len() < LONG).then(|| Bytes::copy_from_slice(value.as_bytes()))
 }
 
-/// Returns a lock on `key` held by the transaction `start_ts`, whose primary key is `a`.
+/// Returns the row for a lock on `key` that is held by the transaction that started at `start_ts`. The lock
+/// names `a` as the primary key, and contains `value` if that is a short value of a put.
 pub fn lock(key: &str, start_ts: u64, kind: Kind, value: &str) -> Row {
     let lock =
         Lock { primary: "a".into(), ts: start_ts, ttl_ms: TTL_MS, kind, short_value: short(kind, value) };
@@ -52,7 +53,8 @@ pub fn endless_lock(key: &str, start_ts: u64) -> Row {
     Row { place: (Cf::Lock, encode_key(key.as_bytes())), value: lock.encode().to_vec() }
 }
 
-/// Returns an undecodable row in the place of the lock of `key`.
+/// Returns a corrupt row in the lock column family: it is stored under `key`, but cannot be decoded as a
+/// lock.
 pub fn no_lock(key: &str) -> Row {
     Row { place: (Cf::Lock, encode_key(key.as_bytes())), value: b"?".to_vec() }
 }
@@ -103,7 +105,8 @@ impl MvccRows {
         self.read_in(ReadFault::None, read).0
     }
 
-    /// Runs `read` with an injected reader fault. Also returns the number of pairs that its scans consumed.
+    /// Runs `read` with an `MvccReader` on this data, and injects the fault `trouble` into its reads. Returns
+    /// the result of `read`, and the number of key-value pairs that its scans consumed.
     pub fn read_in<T: Evidence>(
         &self,
         trouble: ReadFault,
@@ -114,7 +117,8 @@ impl MvccRows {
         (answer, shelf.taken())
     }
 
-    /// Runs `command` in the transaction `start_ts`, and returns its result and the resulting data.
+    /// Runs `command` on an `MvccTxn` with the start timestamp `start_ts`. Returns the command's result, and
+    /// a copy of this data with the command's writes applied.
     pub fn after<T: Evidence>(
         &self,
         start_ts: u64,
@@ -145,7 +149,7 @@ impl MvccRows {
     /// Checks that the data consists of exactly `rows`.
     ///
     /// # Errors
-    /// A violation of `promise`, if the data differs.
+    /// A violation of the requirement `promise`, if the data differs. Its message starts with `what`.
     pub fn check(&self, promise: &Promise, what: &str, rows: &[Row]) -> Check {
         let expected = MvccRows(rows.iter().cloned().map(|row| (row.place, row.value)).collect());
         ensure!(promise, self.0 == expected.0, "{what}: expected {expected}, but found {self}");
@@ -194,20 +198,21 @@ fn describe(cf: Cf, key: &[u8], value: &[u8]) -> Option<String> {
     Some(format!("write {}@{ts}: {what} of transaction {}", show(&key), write.start_ts))
 }
 
-/// Returns the result of a command that must succeed.
+/// Unwraps `answer`, the result of a transaction command that must succeed.
 ///
 /// # Errors
-/// A violation of `promise`, if the command failed.
+/// A violation of the requirement `promise`, if the command failed. Its message starts with `what`.
 pub fn done<T>(promise: &Promise, what: &str, answer: kv::txn::Result<T>) -> Check<T> {
     answer.map_err(|error| {
         promise.broken(format!("{what}; this should succeed, but fails with: {}", error.describe()))
     })
 }
 
-/// Returns the `KeyError` of a command that must be rejected.
+/// Returns the `KeyError` in `answer`, the result of a transaction command that must be rejected.
 ///
 /// # Errors
-/// A violation of `promise`, if the command succeeded or failed with another kind of error.
+/// A violation of the requirement `promise`, if the command succeeded or failed with another kind of error.
+/// Its message starts with `what`.
 pub fn refused<T: Describe>(promise: &Promise, what: &str, answer: kv::txn::Result<T>) -> Check<KeyError> {
     match answer {
         Err(kv::txn::Error::Key(error)) => Ok(*error),

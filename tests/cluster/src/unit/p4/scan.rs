@@ -69,7 +69,8 @@ fn pairs_of(scanner: Scanner<'_>) -> Vec<kv::txn::Result<(Bytes, Bytes)>> {
     pairs
 }
 
-/// Checks a scan in both directions.
+/// Scans `range` in the MVCC data `books` at the timestamp `ts`. Checks that a forward scan returns the
+/// `expected` pairs, and that a backward scan returns them in reverse order.
 fn check(
     promise: &Promise,
     books: &MvccRows,

@@ -125,8 +125,8 @@ pub fn living_transactions_are_left_alone() -> Check {
     nobody_ends_what_may_begin()
 }
 
-/// Checks that a transaction whose primary lock has not arrived yet is not rolled back unless the caller
-/// requests it.
+/// Tests that a status check does not roll back a transaction whose primary key has no lock or write record
+/// yet, if `rollback_if_not_exist` is not set. The check must fail with `TxnNotFound` instead.
 fn nobody_ends_what_may_begin() -> Check {
     let start_ts = at_ms(BEGAN_MS) + 5;
     let what = "the transaction has no lock or record, and rollback_if_not_exist is not set";

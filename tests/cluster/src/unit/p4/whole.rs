@@ -78,7 +78,8 @@ fn begin(rng: &mut Rng, start_ts: u64) -> Open {
     Open { seen: Seen { start_ts, writes, ..Seen::default() }, steps }
 }
 
-/// Runs a transaction's next step. Returns whether the transaction is still in progress.
+/// Runs the next step of the transaction `open`, such as a read, its prewrite or its commit at the timestamp
+/// `ts`. Returns whether the transaction is still in progress.
 fn take_step(service: &KvService, open: &mut Open, ts: u64) -> Check<bool> {
     let start_ts = open.seen.start_ts;
     match open.steps.pop() {
