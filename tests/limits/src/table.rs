@@ -44,7 +44,8 @@ impl Rows {
         self.push(must.into(), measured.into(), if holds { Verdict::Holds } else { Verdict::Fails });
     }
 
-    /// Records a check that passes if `against`, the description of any violations, is empty.
+    /// Records a check of the requirement `must`. `against` describes the violations that were found, so the
+    /// check passes if it is empty.
     pub fn nothing(&mut self, must: impl Into<String>, against: &str) {
         self.check(must, if against.is_empty() { "no violations" } else { against }, against.is_empty());
     }
@@ -84,7 +85,8 @@ impl Rows {
     }
 }
 
-/// Formats a value as a whole number from ten upwards, and with two decimals below ten.
+/// Formats a measured value for the result table: with two decimals if it is a fraction below 10, and
+/// otherwise as a whole number.
 fn figure(value: f64) -> String {
     if value.fract() == 0.0 || value >= 10.0 { format!("{value:.0}") } else { format!("{value:.2}") }
 }

@@ -105,8 +105,8 @@ fn seed(number: usize, turn: u64) -> u64 {
 }
 
 impl Account {
-    /// Describes the writers whose last acknowledged write cannot be read. Returns an empty string if there
-    /// are none.
+    /// Reads back each client's last acknowledged write, whose value is `bytes` bytes long. Returns a list of
+    /// the keys whose value is missing or wrong, or an empty string if there are none.
     pub async fn lost(&self, client: &mut Client, bytes: usize) -> Result<String> {
         let mut lost = Vec::new();
         for (number, (key, seed)) in &self.last {

@@ -18,7 +18,8 @@ use raft::{Index, LogId, NONE, RaftState, Ready, Storage, StorageError, Term, li
 pub struct Image {
     /// Term, vote and commit index.
     pub hard_state: HardState,
-    /// The last entry before the start of the log.
+    /// The index and term of the last entry that was compacted or replaced by a snapshot. The log starts
+    /// right after it.
     pub base: LogId,
     /// The log; `entries[0]` has index `base.index + 1`.
     pub entries: Vec<Entry>,
@@ -44,7 +45,7 @@ pub fn chain(before: u64, entry: &Entry) -> u64 {
     chunks.remainder().iter().fold(digest, |digest, &byte| mix(digest ^ u64::from(byte)))
 }
 
-/// Scrambles 64 bits, so that a change of any bit changes all.
+/// Hashes a 64-bit value, so that a change of any input bit affects all output bits.
 pub fn mix(bits: u64) -> u64 {
     let bits = (bits ^ (bits >> 32)).wrapping_mul(0xd6e8_feb8_6659_fd93);
     let bits = (bits ^ (bits >> 29)).wrapping_mul(0xa076_1d64_78bd_642f);
@@ -91,7 +92,8 @@ impl Image {
         }
     }
 
-    /// Applies `write`, and returns the first index of the log that may have changed.
+    /// Applies `write` to the disk's contents. Returns the lowest log index that it may have changed, or
+    /// `Index::MAX` if it wrote no entries and no snapshot.
     fn apply(&mut self, write: &Write) -> Index {
         match write {
             Write::Append(entries) => return self.append(entries),
@@ -159,14 +161,15 @@ impl Disk {
         Disk::with_conf_state(ConfState { voters: voters.to_vec(), learners: Vec::new() })
     }
 
-    /// Returns the disk of a peer in a new group with the membership `conf_state`. For a peer that joins
-    /// later, the membership is empty.
+    /// Returns a disk with an empty log and the membership `conf_state`. Pass an empty membership for a peer
+    /// that joins the group later.
     pub fn with_conf_state(conf_state: ConfState) -> Disk {
         let image = Image { conf_state: Arc::new(conf_state), ..Image::default() };
         Disk::from_image(image)
     }
 
-    /// Returns the disk of a peer that is in `term` and has uncommitted entries with the given `terms`.
+    /// Returns the disk of a peer whose current term is `term`, in a group of `voters`. Its log has one
+    /// uncommitted entry for each element of `terms`, with that term.
     pub fn with_log(voters: &[u64], term: Term, terms: &[Term]) -> Disk {
         // Give each entry some data, because empty entries do not count towards a message's size limit.
         let entry = |(index, &term): (u64, &Term)| {

@@ -155,10 +155,11 @@ impl Host {
         Ok(())
     }
 
-    /// Advances the core past `ready`, whose writes must be durable and whose messages must be sent.
+    /// Calls `advance` on the peer, to report that `ready` has been handled. The caller must already have
+    /// persisted its writes and sent its messages.
     ///
     /// # Errors
-    /// The rule that the core violates in this call.
+    /// The rule that the peer violates in this call.
     pub fn advance(&mut self, ready: Ready, checker: &mut Checker) -> Result<(), Violation> {
         let installed = ready.snapshot.as_ref().map(|snapshot| crate::disk::snapshot_id(snapshot).index);
         self.core.advance(ready);
@@ -214,7 +215,7 @@ impl Host {
         self.core.storage_mut()
     }
 
-    /// Informs the checker of the state that has become durable.
+    /// Updates the checker's copy of the peer's durable state from the disk.
     fn refresh(&mut self, checker: &mut Checker) {
         let disk = self.core.storage_mut();
         let from = disk.take_changed();

@@ -110,7 +110,7 @@ fn headings(markdown: &str) -> Vec<String> {
     ids
 }
 
-/// Returns the id of a heading with this text.
+/// Returns the anchor that mdBook generates for a heading with this text.
 pub fn slug(text: &str) -> String {
     let keep = |c: char| match c {
         c if c.is_alphanumeric() || c == '_' || c == '-' => Some(c),

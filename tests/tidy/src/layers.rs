@@ -40,7 +40,8 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("docs/builder", &["labs"]),
 ];
 
-/// The names under which the workspace's packages appear in each other's dependencies.
+/// The dependency names in a `Cargo.toml` that refer to packages of this workspace, and not to third-party
+/// crates.
 const INTERNAL: &[&str] = &[
     "proto",
     "rpc",

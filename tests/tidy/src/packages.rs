@@ -9,7 +9,7 @@ fn manifest(tree: &Tree, file: &str) -> Table {
     tree.text(file).and_then(|text| text.parse().ok()).unwrap_or_else(|| panic!("cannot read {file}"))
 }
 
-/// Returns the entries of a table that may be absent.
+/// Returns the keys and values of a TOML table, or nothing if `table` is `None` or not a table.
 fn entries(table: Option<&Value>) -> impl Iterator<Item = (&String, &Value)> {
     table.and_then(Value::as_table).into_iter().flatten()
 }

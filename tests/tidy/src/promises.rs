@@ -69,9 +69,9 @@ fn complaints(tree: &Tree, part: &str, tests: &[Test<'_>]) -> Vec<String> {
     found
 }
 
-/// Checks that the requirement of `test` is documented. `line` quotes a sentence from a book section or a doc
-/// comment, and the sentence must really appear there. Returns a description of the problem, or `None` if
-/// there is none.
+/// Checks that the requirement of the graded test `test` is documented. `line` is the test's entry in
+/// `labs/promises`, which quotes a sentence from the course book or a doc comment. Returns a description of
+/// the problem if the sentence does not appear there.
 fn unkept(tree: &Tree, test: &Test<'_>, line: &toml::Value) -> Option<String> {
     let (place, text, says) = match line {
         toml::Value::String(says) => {
@@ -99,7 +99,8 @@ fn unkept(tree: &Tree, test: &Test<'_>, line: &toml::Value) -> Option<String> {
     })
 }
 
-/// Parses the tests in a suite's source, one per line, as in `exact(PART, "name", 2, SECTION, …)`.
+/// Parses the source file that lists the graded tests of one course part. Each test is on one line, as in
+/// `exact(PART, "name", 2, SECTION, …)`.
 fn listed(source: &str) -> Vec<Test<'_>> {
     let constant = |line| str::strip_prefix(line, "const ")?.strip_suffix("\";")?.split_once(": &str = \"");
     let constants: BTreeMap<&str, &str> = source.lines().filter_map(constant).collect();

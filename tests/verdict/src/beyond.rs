@@ -14,17 +14,17 @@ use crate::timed::Timed;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BeyondKnobs {
-    /// How long one second on each store's clock really takes, in percent. For example, with 90 the clock
-    /// counts a second every 900 ms, so it runs fast. If the list is empty, each store's clock runs fast or
-    /// slow by the same factor as its Raft ticks.
+    /// For each store, the real length of one second on its clock, in percent. With 90, the clock counts a
+    /// second every 900 ms, so it runs fast. If the list is empty, each store's clock drifts as much as its
+    /// Raft ticks do.
     pub clock_percent: Vec<u64>,
     /// Probability, per million sent messages, that an old message with any sender, receiver and term is
     /// delivered again.
     pub stray_ppm: u32,
     /// Whether the network keeps old messages, so that `stray_ppm` or a fault can deliver them again.
     pub strays: bool,
-    /// Number of threads (pollers) that run a store's Raft FSMs, and also of those that run its apply FSMs. 0
-    /// is treated as 1.
+    /// Number of poller threads in each of a store's two pools: the one that runs Raft FSMs, and the one that
+    /// runs apply FSMs. 0 is treated as 1.
     pub pollers: u64,
     /// Probability, per million, that a store's poller pauses after it has collected a batch of writes and
     /// before it writes them to disk, while the rest of the store keeps running.
@@ -54,7 +54,8 @@ pub struct BeyondKnobs {
 /// A requirement that a cluster must meet by a given time, even during faults.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Demand {
-    /// A store has nearly caught up with the leader, without being sent too many snapshots.
+    /// Requires that a store lags behind the leader by at most `lag_entries` entries, and was sent at most
+    /// `snapshots_max` snapshots.
     CaughtUp {
         /// The store's id.
         node: u64,

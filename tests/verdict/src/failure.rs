@@ -86,8 +86,8 @@ pub struct Finding {
     pub title: String,
     /// The rule's severity.
     pub strength: Strength,
-    /// The kind of check that found the violation: `relation`, `invariant`, `liveness`, `budget`,
-    /// `determinism`, `exact` (a unit test) or `panic`.
+    /// The kind of check that found the violation: `relation` (the check of a single state transition),
+    /// `invariant`, `liveness`, `budget` (a resource limit), `determinism`, `exact` (a unit test) or `panic`.
     pub layer: String,
     /// The section of the Raft paper, the Raft thesis or the course book that states the rule, such as
     /// `§5.4.2`.

@@ -64,7 +64,7 @@ pub enum Job {
         rule: String,
         /// Maximum number of events to simulate while shrinking.
         events_max: u64,
-        /// The checks that are enabled.
+        /// The kinds of checks that are enabled while shrinking, such as invariants or liveness.
         layers: Layers,
     },
     /// Verify a run without the code under test, by replaying the return values that the code produced in
@@ -92,21 +92,24 @@ pub struct Run {
     pub test: String,
     /// The base seed, from which the seeds of all the test's runs are derived.
     pub base_seed: u64,
-    /// The first seed to run, of the range `first..first + count`. Ignored by tests without seeds.
+    /// The first seed to run. The worker runs `count` consecutive seeds from it. Tests without seeds ignore
+    /// it.
     pub first: u64,
     /// Number of seeds to run.
     pub count: u64,
     /// The parameters, faults and requests of one run to replay. If it is `None`, runs are generated from
     /// seeds.
     pub plan: Option<Plan>,
-    /// Record and send a [`Trace`] of the (single) run.
+    /// Whether the worker records the run's events and sends them as a [`Trace`], for the trace viewer. It is
+    /// meant for a single run.
     pub trace: bool,
     /// Whether to check determinism by running every passing seed twice. Otherwise only a sample of the seeds
     /// runs twice.
     pub audit: bool,
-    /// The checks that are enabled.
+    /// The kinds of checks that are enabled, such as invariants or liveness.
     pub layers: Layers,
-    /// Record the return values of the code under test, and send them as [`Record::Evidence`].
+    /// Whether the worker records the return values of the code under test, and sends them as
+    /// [`Record::Evidence`].
     #[serde(default)]
     pub evidence: bool,
 }
@@ -140,7 +143,8 @@ pub struct Layers {
     pub relation: bool,
     /// Check the group-wide invariants, which use ghost state (history that only the checker keeps).
     pub invariants: bool,
-    /// Check liveness and resource budgets, and run the final phases that follow the faults.
+    /// Whether to check that the group makes progress and stays within its resource limits. This includes the
+    /// checks at the end of a run, after the faults have ended.
     pub liveness: bool,
     /// Check that running a seed twice gives the same run.
     pub determinism: bool,
@@ -158,7 +162,7 @@ pub enum Record {
     Tests(Vec<TestInfo>),
     /// The worker is about to run this seed. If the process dies now, the failure is attributed to the seed.
     Seed(u64),
-    /// The number of the seeds assigned to this worker that have passed so far.
+    /// A progress report: how many of this worker's seeds have passed so far.
     Progress(u64),
     /// The digest of a passing run's events. Sent only for the first seed that the worker runs.
     TraceHash {
@@ -200,9 +204,9 @@ pub struct TestInfo {
     pub about: String,
     /// The section of the course book that explains the test, such as `2a-election.md#votes`.
     pub handout: String,
-    /// The testing technique.
+    /// Whether the test is a unit test, a simulation or a search over event orders.
     pub kind: TestKind,
-    /// Seeds run by default; 0 for tests without seeds.
+    /// Number of seeds that the test runs by default, or 0 for a test without seeds.
     pub seeds: u64,
     /// Wall-clock timeout for one worker process, in milliseconds.
     pub limit_ms: u64,
@@ -224,16 +228,18 @@ pub enum TestKind {
 pub struct Cost {
     /// Number of runs: seeds of a simulation, or random walks.
     pub runs: u64,
-    /// Events handled.
+    /// Number of simulated events, such as ticks and message deliveries, in all of the test's runs.
     pub events: u64,
-    /// Virtual time, in ticks of 10 ms.
+    /// Virtual time, in ticks of 10 ms. A search over event orders has no clock, and uses this field to count
+    /// the leaders that were elected.
     pub ticks: u64,
     /// Messages sent.
     pub messages: u64,
     /// Number of entries in the appends that leaders sent. An entry counts again each time that it is sent.
     #[serde(default)]
     pub copies: u64,
-    /// Number of committed entries. In Raft groups without a store, only proposed entries count.
+    /// Number of committed entries. A simulation of a Raft group without stores counts only client commands,
+    /// and not empty entries or membership changes.
     pub committed: u64,
     /// Number of write batches of all stores together, or 0 in a test without stores.
     #[serde(default)]
@@ -251,7 +257,8 @@ pub struct Cost {
     /// Snapshots sent over a lossless network, per follower that needed one.
     #[serde(default, skip_serializing_if = "Rate::is_unknown")]
     pub snapshots: Rate,
-    /// Key-value pairs read from the engine, per pair that scans returned.
+    /// The read amplification of scans: how many key-value pairs were read from the storage engine for each
+    /// pair that was returned.
     #[serde(default, skip_serializing_if = "Rate::is_unknown")]
     pub scanned: Rate,
 }

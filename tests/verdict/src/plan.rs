@@ -24,7 +24,7 @@ pub struct Plan {
     /// this seed and from the decision that it is used for, and not from earlier values. Removing a fault
     /// from the run therefore changes the other random decisions as little as possible.
     pub noise: u64,
-    /// Parameters of the group and its environment.
+    /// The run's parameters, such as the group size, timeouts and message loss rates.
     pub knobs: Knobs,
     /// The faults to inject, sorted by time.
     pub faults: Vec<Timed<Fault>>,
@@ -53,8 +53,8 @@ pub enum Step {
         /// Id of the affected peer or store.
         node: u64,
     },
-    /// Delivers the message that matches these fields, or a duplicate of it. If there is none, delivers the
-    /// most similar message that is still in flight.
+    /// Delivers the sent message that matches these fields, as a duplicate if it was already delivered. If no
+    /// message matches, delivers the most similar one that is still in flight.
     Deliver {
         /// Sender.
         from: u64,
@@ -106,7 +106,8 @@ pub enum Step {
         /// Number of `Ready`s that the peer still persists normally before its disk stalls.
         after: u32,
     },
-    /// The writes of a peer are synced.
+    /// A peer's stalled disk completes its fsync, so the peer can finish its `Ready`. This ends a `SlowDisk`
+    /// step.
     Synced {
         /// Id of the affected peer or store.
         node: u64,
@@ -118,7 +119,7 @@ pub enum Step {
         /// Number of batches that are still applied before the stall.
         after: u32,
     },
-    /// The committed entries of a peer are applied.
+    /// A peer's stalled state machine applies its waiting committed entries. This ends a `SlowApply` step.
     Applied {
         /// Id of the affected peer or store.
         node: u64,
@@ -139,7 +140,7 @@ pub enum Step {
         /// Number of the peer's unsynced writes that survive the crash.
         keep: u64,
     },
-    /// A peer starts, or starts again.
+    /// A peer starts from its disk, for the first time or after a crash.
     Start {
         /// Id of the affected peer or store.
         node: u64,
@@ -176,8 +177,8 @@ pub enum Step {
 }
 
 impl Step {
-    /// Returns the ids that the step refers to: the peer that takes the step, and the other peer involved, if
-    /// any.
+    /// Returns mutable references to the peer ids in this replay step: the peer that executes it, and the
+    /// other peer involved, if any, such as a message's sender.
     pub fn peers(&mut self) -> (&mut u64, Option<&mut u64>) {
         match self {
             Step::Deliver { from, to, .. } => (to, Some(from)),
@@ -236,9 +237,9 @@ pub struct Knobs {
     pub slow_disk_ppm: u32,
     /// Probability, per million, that applying is delayed by up to 30 ms.
     pub slow_apply_ppm: u32,
-    /// Number of applied entries at which a peer compacts its log. 0 disables compaction.
+    /// A peer compacts its log once it holds this many applied entries. 0 disables compaction.
     pub compact_entries: u64,
-    /// Number of entries before the applied index that compaction keeps.
+    /// Number of the most recently applied entries that a peer keeps in its log when it compacts.
     pub compact_keep: u64,
     /// The term on every disk at the start; 0 for a fresh group.
     #[serde(default)]

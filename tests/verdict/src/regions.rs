@@ -20,8 +20,8 @@ pub struct RegionKnobs {
     pub places: bool,
 }
 
-/// A requested region change. It applies to the region that contains `key`, according to the scheduler at
-/// that time.
+/// A request to split a region, change its membership or transfer its leadership during a simulation. It
+/// applies to the region that contains `key`, according to the scheduler at that time.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RegionAct {
     /// A key in the region to change, given as the number by which the simulated clients identify it.
@@ -35,7 +35,7 @@ pub struct RegionAct {
 pub enum RegionChange {
     /// Split the region.
     Split {
-        /// The first split point.
+        /// Where the region is split. If `more` is not 0, this is the first of several split points.
         place: SplitPlace,
         /// Number of additional split points. Simulated keys are numbered, and a split at key `k` also splits
         /// at keys `k + 1` to `k + more`.
@@ -53,7 +53,7 @@ pub enum RegionChange {
     },
     /// Transfer the region's leadership.
     Transfer {
-        /// The store of the transfer target.
+        /// Id of the store whose peer should become the region's leader.
         store: u64,
     },
 }
@@ -66,8 +66,8 @@ pub enum SplitPlace {
     /// The region is split immediately after the key that the request names (`RegionAct::key`), so that this
     /// key is the last one in the left part.
     Behind,
-    /// At the region's start key. One part would be empty, so the store rejects the split.
+    /// The split is requested at the region's start key. One part would be empty, so the store rejects it.
     Start,
-    /// At the region's end key. One part would be empty, so the store rejects the split.
+    /// The split is requested at the region's end key. One part would be empty, so the store rejects it.
     End,
 }

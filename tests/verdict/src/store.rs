@@ -36,8 +36,12 @@ pub struct StoreKnobs {
     pub chunk_bytes: u64,
     /// Probability, per million, that a snapshot chunk is lost, which fails the transfer.
     pub snapshot_loss_ppm: u32,
-    /// How stores serve reads: 0 through the log, 1 by read index, 2 under a lease in the peer's FSM, 3 under
-    /// a lease on the caller's thread.
+    /// How stores serve reads:
+    ///
+    /// - 0: through the Raft log;
+    /// - 1: by read index;
+    /// - 2: under the leader's lease, in the peer's FSM;
+    /// - 3: under the leader's lease, directly on the thread that submits the request.
     pub read_mode: u8,
     /// Parameters for features that students do not implement in the course.
     #[serde(default)]
@@ -85,11 +89,12 @@ pub enum StoreFault {
         /// Duration of the fault, in virtual milliseconds.
         down_ms: u64,
     },
-    /// A store loses power at a fail point in the write path.
+    /// A store loses power when a write reaches a given fail point, which is a named place in the store's
+    /// code.
     PowerLossAt {
         /// Id of the affected store.
         node: u64,
-        /// The fail point.
+        /// The place in the store's write path at which the power fails.
         point: FailPoint,
         /// Number of times that the store passes the fail point before the power loss.
         passes: u64,
@@ -209,7 +214,7 @@ pub enum RestoreFault {
     RebuildScheduler,
 }
 
-/// A part of a store's directory.
+/// Selects which of a store's two databases a simulated fault deletes or restores from a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RestoredPart {
@@ -293,7 +298,7 @@ pub enum Request {
         /// The key's number.
         key: u64,
     },
-    /// Sets a key if it has the value that this client saw last.
+    /// A compare-and-swap: sets a key only if it still has the value that this client last saw.
     Cas {
         /// The key's number.
         key: u64,

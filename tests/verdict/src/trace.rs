@@ -26,8 +26,9 @@ pub struct Event {
     pub at_us: u64,
     /// Id of the peer at which the event happened, or 0 for the environment.
     pub node: u64,
-    /// The region that the event concerns. The event's role, term and log fields describe that region's peer.
-    /// 0 means that the event concerns the whole store; those fields then describe its first region.
+    /// Id of the region that the event concerns, or 0 if it concerns the whole store. The event's role, term
+    /// and log fields describe the store's peer of that region. With 0, they describe its peer of its first
+    /// region.
     #[serde(default)]
     pub region: u64,
     /// The kind of event.

@@ -13,7 +13,7 @@ pub struct TxnAct {
     pub reads: u64,
     /// Whether the transaction scans all keys after its reads.
     pub scans: bool,
-    /// The set of keys that the transaction writes.
+    /// The keys that the transaction writes, as a bit mask. Bit `n` stands for key number `n`.
     pub writes: u64,
     /// The keys that the transaction deletes, as a bit mask in which bit `n` stands for key number `n`. They
     /// are a subset of `writes`.
@@ -26,8 +26,8 @@ pub struct TxnAct {
     /// Whether each written value is the key's current value with the transaction's name appended.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub appends: bool,
-    /// Whether keys are treated as accounts: the first written key transfers one coin to each of the other
-    /// written keys.
+    /// Whether the transaction is a bank transfer, in which values are account balances. It moves one coin
+    /// from the first key that it writes to each of the other keys that it writes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pays: bool,
     /// Whether the values are too long to be stored inline in a lock.
@@ -36,8 +36,8 @@ pub struct TxnAct {
     /// Skew of the client's clock, in percent. A positive value makes it run fast.
     #[serde(default)]
     pub skew_percent: i8,
-    /// Whether the client, instead of running a transaction, garbage-collects versions older than `ttl_ms`
-    /// virtual milliseconds.
+    /// Whether the client runs MVCC garbage collection instead of a transaction. It removes obsolete versions
+    /// that are older than `ttl_ms` virtual milliseconds.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub collects: bool,
     /// The keys on which the transaction takes pessimistic locks after its reads, as a bit mask. Bit `n`

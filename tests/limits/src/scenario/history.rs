@@ -1,8 +1,9 @@
-//! Checks that the latency of a read depends on its result, and not on the history around it.
+//! Checks that the latency of a transactional read depends on what it returns, and not on the amount of MVCC
+//! history (old versions, locks, rollback records, deleted keys) that is stored on or near those keys.
 //!
-//! Each kind of history is written twice, in two key ranges: once short, and once ten times as long. Each range
-//! has three keys in the middle, which all reads return. The reads alternate between the two ranges, so a slow
-//! period of the machine affects both, and their median latencies are compared.
+//! Each kind of history is written into two key ranges, and the second gets ten times as much. The reads ask
+//! for up to three keys in the middle of a range. They alternate between the two ranges, so that a slow
+//! period of the machine affects both. The median latencies of the two ranges are then compared.
 
 use std::time::{Duration, Instant};
 
@@ -19,25 +20,28 @@ use crate::figures::{milliseconds, quantile};
 use crate::load;
 use crate::table::Rows;
 
-/// The number of write records of each key in a short history of the result's own keys.
+/// The number of extra MVCC write records, such as old versions, on each key that is read. The key range with
+/// the long history gets `GROWTH` times as many.
 const RECORDS: u64 = 1_000;
-/// The number of keys on each side of the result in a short history of other keys.
+/// The number of locked, committed or deleted keys on each side of the keys that are read. The key range with
+/// the long history gets `GROWTH` times as many.
 const KEYS: u64 = 2_000;
-/// The factor by which the long history exceeds the short one.
+/// How many times more MVCC history (old versions, locks and so on) the second key range gets than the first.
 const GROWTH: u64 = 10;
-/// The limit on the latency after the long history, divided by that after the short one.
+/// The maximum factor by which a read may slow down if its key range has `GROWTH` times as much MVCC history
+/// (old versions, locks and so on).
 const SLOWDOWN_MAX: f64 = 2.0;
 
-/// The number of keys in a result.
+/// The number of keys in the middle of each key range that the measured reads ask for.
 const RESULT_KEYS: u64 = 3;
 /// The number of times that each read is measured.
 const ROUNDS: usize = 101;
-/// The number of keys in one transaction.
+/// The maximum number of keys in one transaction while the test data is written.
 const TXN_KEYS: usize = 2_000;
 /// The TTL of all locks, which must outlast the scenario.
 const LOCK_TTL_MS: u64 = 3_600_000;
 
-/// A kind of history.
+/// A kind of MVCC data that a read does not return, but that could slow it down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum History {
     OlderVersions,
@@ -45,7 +49,8 @@ enum History {
     LockRecords,
     RollbackRecords,
     Locks,
-    /// Keys that were written once. Each has left a tombstone in the column family `lock`.
+    /// Neighbouring keys that were each committed once. Each commit deleted a lock, which left a tombstone in
+    /// the column family `lock`.
     CommittedKeys,
     DeletedKeys,
 }
@@ -60,7 +65,7 @@ const HISTORIES: [(History, &str); 7] = [
     (History::DeletedKeys, "deleted other keys"),
 ];
 
-/// A read that is measured.
+/// A kind of read request whose latency is measured.
 #[derive(Clone, Copy)]
 enum Read {
     Get,
@@ -74,7 +79,8 @@ const READS: [(Read, &str); 4] = [
     (Read::Scan { limit: RESULT_KEYS as u32, reverse: true }, "reverse scan"),
 ];
 
-/// A key range with a history. The result's keys start with `m`, and the keys around them with `a` and `z`.
+/// A key range that is filled with one kind of MVCC history, such as old versions. After `prefix`, the keys
+/// that are read start with `m`, and their neighbours with `a` or `z`.
 struct Range {
     prefix: String,
     /// The timestamp at which the range is read.
@@ -119,8 +125,9 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// Writes the result's keys under `prefix`, and then `history`, with `records` records of each of these keys or
-/// with `keys` other keys on each side.
+/// Fills the key range under `prefix`: first with the keys that will be read, and then with MVCC history of
+/// the kind `history`. Depending on the kind, that is either `records` more write records on each of those
+/// keys, or `keys` neighbouring keys on each side of them.
 async fn write(
     mut client: Client,
     prefix: String,
@@ -171,8 +178,8 @@ async fn prewrite(client: &mut Client, op: Op, keys: &[Bytes]) -> Result<u64> {
     Ok(start_version)
 }
 
-/// Leaves a write record of the kind `op` on `keys`. It always uses two phases, so it leaves tombstones of
-/// locks too.
+/// Runs a transaction that leaves an MVCC write record of the kind `op` on each of `keys`. It prewrites and
+/// then commits or rolls back, so the deleted locks also leave tombstones.
 async fn transact(client: &mut Client, op: Op, keys: &[Bytes]) -> Result<()> {
     let start_version = prewrite(client, if op == Op::Rollback { Op::Put } else { op }, keys).await?;
     let keys = keys.to_vec();
@@ -186,8 +193,8 @@ async fn transact(client: &mut Client, op: Op, keys: &[Bytes]) -> Result<()> {
     Ok(())
 }
 
-/// Runs `read` on the result's keys in `range`, checks the response, and returns how long it took. A scan has no
-/// end key, so only its limit keeps it from the keys around the result.
+/// Sends the get or scan `read` for the keys in the middle of `range`, checks the response, and returns the
+/// latency. A scan has no end key, so only its limit stops it before the neighbouring keys.
 async fn latency(client: &mut Client, range: &Range, read: Read) -> Result<Duration> {
     let (result, version, began) = (format!("{}m", range.prefix), range.ts, Instant::now());
     match read {

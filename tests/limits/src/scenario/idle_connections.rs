@@ -107,7 +107,8 @@ fn with_few_descriptors(store: &Path, directory: &Path) -> Result<std::path::Pat
     Ok(path)
 }
 
-/// Opens as many idle connections as possible. The store may reject some.
+/// Opens up to `CONNECTIONS` idle connections of the kind `idlers` to the store with index `leader`, which
+/// may reject some. Returns those that were opened.
 async fn hold(cluster: &Cluster, leader: usize, idlers: Idlers) -> IdleConnections {
     let store = cluster.store(leader);
     let mut held = IdleConnections::default();
@@ -136,7 +137,8 @@ fn connect(address: SocketAddr) -> Option<TcpStream> {
     TcpStream::connect_timeout(&address, TIMEOUT).ok()
 }
 
-/// How long each new client needed to connect, to write and to read; `None` if it was not served.
+/// Connects `NEW_CLIENTS` clients, one after another, to the store with index `leader`. Returns the time that
+/// each needed to connect, write and read, or `None` if it was not served. Stops after three failures.
 async fn new_clients(cluster: &Cluster, leader: usize) -> Vec<Option<Duration>> {
     let mut served = Vec::new();
     for number in 0..NEW_CLIENTS {

@@ -1,4 +1,5 @@
-//! The scenarios. Each file states a guarantee, what the scenario does, and what it measures.
+//! The scenarios that `make limits` runs against real store processes. Each file states a guarantee about
+//! memory, disk space, latency or outages, and how its scenario checks it.
 
 mod absent_client;
 mod backup;
@@ -85,7 +86,7 @@ impl Scenario {
         }
     }
 
-    /// Runs the scenario, and adds its results to `rows`.
+    /// Runs the scenario, and adds a row to the result table `rows` for each requirement that it checks.
     pub async fn run(self, bench: &Bench, rows: &mut Rows) -> Result<()> {
         match self {
             Scenario::CatchUp => catch_up::run(bench, rows).await,

@@ -71,7 +71,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         return Ok(());
     }
     let Scheduler::Program(scheduler) = &bench.programs.scheduler else {
-        bail!("the path of the scheduler's executable is unknown")
+        bail!("cannot run the monitoring scenario: the path of the scheduler's executable is unknown")
     };
     let programs = Programs { scheduler: Scheduler::Elected(scheduler.clone()), ..bench.programs.clone() };
     let directory = bench.directory()?;

@@ -4,8 +4,9 @@
 //! The scenario `regions` ([`run`]) goes up to 1,000 regions. The scenario `idle-regions` ([`run_idle`]) waits
 //! for the periodic consistency checks to begin, and then goes up to 10,000 regions.
 //!
-//! Requests that are spread over regions cannot share Raft messages, so they cost more than requests to one
-//! region. At 100 regions little is shared, so that is the baseline for the cost at 1,000.
+//! Requests to different regions cannot be batched into the same Raft messages, so they cost more than
+//! requests to one region. With 100 regions, little batching is left. The cost with 1,000 regions is
+//! therefore compared with the cost with 100, and not with one.
 //!
 //! A chart of the request costs is written next to the programs, as `bench-regions.svg`.
 
@@ -43,13 +44,15 @@ const KEYS: u64 = 10_000;
 const WORK: Duration = Duration::from_secs(6);
 /// The maximum factor by which more regions may raise the CPU time of a request.
 const COST_MAX: f64 = 1.3;
-/// The numbers of idle regions that are measured, each with the percentage of one core that a store may use.
+/// The measurements of idle clusters, each as (number of regions, maximum CPU usage of a store in percent of
+/// one core).
 const IDLE: [(u64, f64); 2] = [(1000, 1.0), (10_000, 5.0)];
 /// How long the resource usage of an idle cluster is measured. It spans two rounds of region heartbeats.
 const WATCH: Duration = Duration::from_secs(20);
 /// The time after a store's start at which it has begun its periodic consistency checks.
 const CHECKS_BEGIN: Duration = Duration::from_secs(320);
-/// The Raft messages per second below which a cluster counts as settled. A region that is awake causes 20.
+/// The rate of Raft messages per second below which nearly all regions are taken to be hibernating. A region
+/// that is not hibernating causes 20 messages per second.
 const SETTLED_MESSAGES_MAX: f64 = 300.0;
 /// The time within which a restarted store must serve requests again, in seconds. It applies to the largest
 /// cluster measured, which has 10,000 idle regions.
@@ -73,7 +76,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         rows.check(format!("CPU cost of a put and a get in {count} regions"), format!("{put}; {get}"), true);
         costs.push((count, measured));
     }
-    let [.., (few, baseline), (many, spread)] = costs[..] else { bail!("too few costs were measured") };
+    let [.., (few, baseline), (many, spread)] = costs[..] else { bail!("COUNTS needs 2 or more values") };
     let what = format!("CPU cost of a put in {many} regions, relative to {few}");
     rows.at_most(&what, COST_MAX, spread.put.micros / baseline.put.micros, "times");
     draw(&costs)?;
@@ -136,8 +139,8 @@ async fn regions(cluster: &Cluster) -> Result<Regions> {
     Ok(Regions::new(Pd::connect(&cluster.scheduler()).await?, TIMEOUT))
 }
 
-/// Splits the keys below [`PREFIX`] into `count` ranges of their own, and waits until all have leaders and the
-/// cluster has settled.
+/// Splits regions until the keys that start with [`PREFIX`] are spread evenly over `count` regions. Then
+/// waits until all regions have leaders and the cluster has settled.
 async fn split_into(cluster: &Cluster, count: u64) -> Result<()> {
     cluster.progress.step(format!("splitting into {count} regions"));
     let mut regions = regions(cluster).await?;

@@ -29,14 +29,15 @@ const PREFIX: &str = "large/";
 const WARM_UP_PAIRS: u32 = 16;
 /// The number of concurrent scans.
 const SCANS: usize = 4;
-/// The data that is read with the page sizes of the official clients. It is not scaled.
+/// The data sets that are scanned with the fixed page sizes of the official TiKV clients. The `--scale`
+/// option does not change their size.
 const FIXED_PAGES: [Data; 2] = [
     Data { prefix: "medium/", count: 300, value_bytes: 40 << 10, page: Some(256) },
     Data { prefix: "small/", count: 2 * 10_240, value_bytes: 4 << 10, page: Some(10_240) },
 ];
 
-/// The limit on memory growth for all responses together, in MB: twice the default of `answers_bytes_max`, as
-/// the configuration reference states.
+/// The limit on how much a store's memory may grow while it holds responses, in MB. It is twice the default
+/// of the option `answers_bytes_max`, which is the bound that the configuration reference documents.
 const MEMORY_MB: f64 = (2 * (64 << 20)) as f64 / 1e6;
 
 /// The timeout of one request.
@@ -46,7 +47,7 @@ const GIVE_UP: Duration = Duration::from_secs(180);
 /// The pause before a retry.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// The keys under one prefix, and the way in which clients page through them.
+/// A data set to scan: `count` keys under one prefix, and the page size with which clients read them.
 #[derive(Clone, Copy)]
 struct Data {
     prefix: &'static str,
@@ -137,7 +138,8 @@ fn grown(what: &str, limit: f64, growth: &[Growth], rows: &mut Rows) -> Result<(
     growth.iter().try_for_each(Growth::again)
 }
 
-/// Builds a reverse scan, whose start key is the upper bound.
+/// Builds a request that scans `data` in descending key order. In a reverse scan, the start key is the upper
+/// bound.
 fn backward(data: Data) -> RawScanRequest {
     let forward = data.scan();
     RawScanRequest {
@@ -148,7 +150,8 @@ fn backward(data: Data) -> RawScanRequest {
     }
 }
 
-/// Summarizes a response. A rejection's text comes from the store, and may be long.
+/// Summarizes a response for the result table, as the megabytes received or the kind of error. The store's
+/// error text is left out, because it may be long.
 fn in_words(answer: &Result<Vec<KvPair>, Failure>) -> String {
     match answer {
         Ok(pairs) => {
@@ -160,7 +163,7 @@ fn in_words(answer: &Result<Vec<KvPair>, Failure>) -> String {
     }
 }
 
-/// Runs several scans concurrently, and returns how many succeeded.
+/// Sends `SCANS` concurrent scans of `data` to the leader, and returns how many succeeded.
 async fn at_once(cluster: &Cluster, data: Data) -> Result<usize> {
     let direct = cluster.direct_to_leader().await?;
     let mut scans = tokio::task::JoinSet::new();
@@ -172,8 +175,9 @@ async fn at_once(cluster: &Cluster, data: Data) -> Result<usize> {
     Ok(scans.join_all().await.into_iter().filter(Result::is_ok).count())
 }
 
-/// Lets `clients` clients read all of `data` at the same time. Checks that each receives every pair, and that
-/// the stores' memory stays within its limit.
+/// Lets `clients` clients scan all of `data`, page by page and at the same time. Checks that each receives
+/// every pair, and that the stores' memory growth, which `growth` tracks, stays within its limit. Adds the
+/// results to `rows`.
 async fn page(
     cluster: &Cluster,
     data: Data,

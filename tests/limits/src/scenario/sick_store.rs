@@ -53,7 +53,7 @@ enum Fault {
     Full,
 }
 
-/// The results of one region's writer.
+/// The outcomes of the writes that one client sent to one region while a store was faulty.
 #[derive(Default)]
 struct Record {
     /// The time of each acknowledged write.
@@ -123,8 +123,8 @@ async fn write_through(
     Ok((writers.join_all().await, watched))
 }
 
-/// Writes to one region until `is_over`. After a failure, it tries the leader that the store names, or else
-/// the next store.
+/// Writes to the region `info` until the flag `is_over` is set, and returns the outcomes, timed from `began`.
+/// After a failed write, it tries the leader that the error names, or else the next store.
 async fn write(
     mut stores: Vec<Direct>,
     info: RegionInfo,

@@ -13,10 +13,9 @@ pub struct Committed {
     pub term: Term,
     /// Digest of the log up to and including the entry.
     pub chain: u64,
-    /// An estimate of the term in which the entry was committed. The checker infers it from the peers that it
-    /// sees apply the entry or announce it as committed.
-    ///
-    /// The estimate is at least the term of the first such peer, and at most the true term.
+    /// A lower bound on the term during which the entry became committed, which may be later than the entry's
+    /// own term. The checker infers it from the peers that it sees apply the entry or announce it as
+    /// committed. It is at least the term of the first such peer.
     pub commit_term: Term,
 }
 

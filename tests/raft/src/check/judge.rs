@@ -16,8 +16,8 @@ pub(crate) struct Judge {
 }
 
 impl Judge {
-    /// Returns a violation of `rule` by `node`, unless `holds` is true or this kind of check is disabled in
-    /// the run.
+    /// Returns a violation of `rule` by peer `node` if `holds` is false, unless the run has disabled checks
+    /// of this kind. `seen` builds the description of what went wrong.
     pub(crate) fn ensure(
         &self,
         holds: bool,

@@ -80,10 +80,10 @@ impl Hash for Checker {
 }
 
 impl Checker {
-    /// Creates the checker for a new group.
+    /// Creates the checker for a new Raft group. `layers` selects the kinds of checks that are enabled.
     ///
     /// # Panics
-    /// If an id is not below [`PEERS_MAX`].
+    /// If a voter's id is not below [`PEERS_MAX`].
     pub fn new(setup: Setup, layers: Layers) -> Checker {
         let highest = setup.voters.iter().copied().max().unwrap_or(0);
         assert!(

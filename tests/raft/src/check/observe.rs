@@ -245,9 +245,9 @@ pub fn handed_out(view: &mut View, ready: &Ready) {
     view.handed.first = false;
 }
 
-/// Returns whether the checker watches messages of type `kind` for wrong repeats. A peer sends these types
-/// only in reaction to an input, such as a tick or a message. If two consecutive `Ready`s contain the same
-/// such message with no input between them, the peer has a bug.
+/// Returns whether `kind` is a vote, pre-vote or heartbeat message, or a response to one. The checker looks
+/// for duplicates of these: if two consecutive `Ready`s contain the same one, and the peer got no tick or
+/// other input in between, the peer has a bug.
 pub fn is_repeatable(kind: MessageType) -> bool {
     use MessageType::*;
     matches!(

@@ -1,7 +1,8 @@
-//! Tests of the checker. Each forges an illegal step and expects the corresponding rule to fail.
+//! Tests of the checker that verifies Raft's rules. Each makes a peer appear to break a rule, and expects the
+//! checker to report that rule.
 //!
-//! The tests drive a real core but misinform the checker: it sees a different message than the core received,
-//! a different `Ready` than the core returned, or a disk that has lost data.
+//! The tests run a real Raft peer but misinform the checker: it sees a different message than the peer
+//! received, a different `Ready` than the peer returned, or a disk that has lost data.
 
 use bytes::Bytes;
 use proto::eraftpb::{Entry, HardState, Message, MessageType};
@@ -69,7 +70,7 @@ impl Fixture {
         Ok(ready)
     }
 
-    /// Handles a `Ready` correctly, and returns its messages.
+    /// Takes the peer's next `Ready` unmodified, persists it and calls `advance`. Returns its messages.
     fn settle(&mut self) -> Vec<Message> {
         let mut ready = self.ready(|_| ()).expect("a legal Ready");
         let disk = self.core.storage_mut();
@@ -108,7 +109,8 @@ fn message(from: u64, term: u64, kind: MessageType) -> Message {
     Message { from, to: ME, term, msg_type: kind as i32, ..Message::default() }
 }
 
-/// Builds an append from peer 2 with `count` entries of `entry_term` after `prev`, which is (index, term).
+/// Builds an append that peer 2 sends in `term`. It has `count` entries of term `entry_term`, which follow
+/// the entry whose (index, term) is `prev`.
 fn append(term: u64, prev: (u64, u64), entry_term: u64, count: u64, commit: u64) -> Message {
     let entries =
         (prev.0 + 1..=prev.0 + count).map(|index| Entry { index, term: entry_term, ..Entry::default() });

@@ -7,7 +7,8 @@ use raft::{Index, LogId, Ready, Role, SoftState, Status, Term};
 use super::peers::{Group, Peers, PerPeer};
 use crate::disk::Image;
 
-/// Sentinel index meaning that no entries are waiting to be returned in a `Ready`.
+/// The sentinel index that means that all of a peer's new log entries have been returned in a `Ready` for
+/// persisting.
 pub const CLEAN: Index = Index::MAX;
 
 /// The checker's copy of a log: each entry's term, and a digest of each prefix whose contents are known.
@@ -21,7 +22,8 @@ pub struct Mirror {
 }
 
 impl Mirror {
-    /// Creates an empty log that starts after `base`. `chain` is the digest of the log up to there.
+    /// Creates the checker's copy of an empty log that starts after the entry `base`. `chain` is the digest
+    /// of all entries up to and including `base`.
     pub fn new(base: LogId, chain: u64) -> Mirror {
         Mirror { base: base.index, terms: vec![base.term], chains: vec![chain] }
     }
@@ -42,7 +44,8 @@ impl Mirror {
         self.terms.get(index.checked_sub(self.base)? as usize).copied()
     }
 
-    /// Returns the digest of the log up to `index`, if its contents are known that far.
+    /// Returns the digest of all entries up to `index`, or `None` if the checker does not know it. The
+    /// checker learns an entry's data only when a `Ready` returns it.
     pub fn chain(&self, index: Index) -> Option<u64> {
         self.chains.get(index.checked_sub(self.base)? as usize).copied()
     }
@@ -60,7 +63,8 @@ impl Mirror {
         self.terms.push(term);
     }
 
-    /// Sets the digest of the log up to `index`. The digests of all earlier indexes must be known.
+    /// Records `chain` as the digest of all entries up to `index`, and forgets the digests of later indexes.
+    /// Those of all earlier indexes must already be recorded.
     pub fn set_chain(&mut self, index: Index, chain: u64) {
         self.chains.truncate(index.saturating_sub(self.base) as usize);
         self.chains.push(chain);
@@ -79,7 +83,8 @@ pub struct Durable {
 }
 
 impl Durable {
-    /// Updates this copy from the disk `image`. Entries before index `from` must be unchanged.
+    /// Updates the checker's copy of a peer's durable state from `image`, the contents of its disk. `from` is
+    /// the lowest log index that may have changed since the last update.
     pub fn refresh(&mut self, image: &Image, from: Index) {
         self.hard_state = image.hard_state;
         if from == Index::MAX {
@@ -151,15 +156,16 @@ pub struct Timers {
     pub handing_over: u32,
 }
 
-/// The record of what a peer's `Ready`s have returned, and of what they still have to return.
+/// The checker's record of the state, entries and messages that a peer has returned in its `Ready`s, and of
+/// those that it must still return.
 #[derive(Clone, Debug, Default)]
 pub struct Handed {
     /// The peer's latest hard state that is on disk, or that a `Ready` has asked to persist.
     pub hard_state: HardState,
     /// The role and leader id that a `Ready` last reported, or `None` before the first `Ready`.
     pub soft_state: Option<SoftState>,
-    /// The range in which the first index of the next `Ready`'s entries must lie, as (lowest, highest). Both
-    /// are [`CLEAN`] if no entries are waiting to be persisted.
+    /// The lowest and highest log index at which the entries to persist in the peer's next `Ready` may start.
+    /// Both are [`CLEAN`] if no entries are waiting to be persisted.
     pub dirty: (Index, Index),
     /// The first and last index of the entries in the `Ready` that has been taken but not advanced yet.
     pub out: Option<(Index, Index)>,
@@ -190,7 +196,8 @@ pub struct View {
     pub log: Mirror,
     /// The peer's durable state.
     pub durable: Durable,
-    /// The peer's actions in each term since it started, sorted by term.
+    /// One record for each term that the peer has been in since it started, sorted by term. Each holds the
+    /// peer's vote, its campaign, and how far its log matches the leader's.
     pub notes: Vec<Note>,
     /// The peers that granted this peer their vote in the current term.
     pub granted: Peers,
@@ -200,10 +207,10 @@ pub struct View {
     pub commit_voters: Peers,
     /// The ticks that have passed on the peer's election timer and in its leader transfer.
     pub timers: Timers,
-    /// The record of the peer's `Ready`s.
+    /// What the peer has returned in its `Ready`s so far, and what it must still return.
     pub handed: Handed,
-    /// The targets of the leader transfer requests that the peer has received, whether to carry out or to
-    /// forward.
+    /// The peers that were named as the target in leader transfer requests to this peer. This includes
+    /// requests that it only has to forward to the leader.
     pub wanted: Peers,
     /// Indexes of the membership changes among the entries that the peer's `Ready`s have returned.
     pub conf_changes: Vec<Index>,
@@ -234,9 +241,8 @@ impl View {
         &mut self.notes[at]
     }
 
-    /// Records that the peer's log has changed from index `from` on. The peer's next `Ready` must include
-    /// those entries, so that they are persisted. Its entries may start earlier than `from`, as early as
-    /// index `lowest`.
+    /// Records that the peer's log has changed from index `from` on, so that its next `Ready` must return
+    /// those entries for persisting. That `Ready` may also repeat unchanged entries, back to index `lowest`.
     pub fn mark_dirty(&mut self, lowest: Index, from: Index) {
         let handed = &mut self.handed;
         let mut low = lowest.min(from);

@@ -8,7 +8,8 @@ use raft::{
     Error, LogId, ProgressState, ProgressStatus, ReadState, Ready, Role, SoftState, Status, StorageError,
 };
 
-/// A marker type that lets this package implement the `Answer` serialization trait for types of other crates.
+/// A marker type that works around Rust's orphan rule: as the type parameter of the serialization trait
+/// `Answer`, it lets this package implement that trait for types of other crates.
 pub enum OfCore {}
 
 /// Returns the result of `ask`, a call to the Raft implementation under test. If this thread records return

@@ -17,8 +17,9 @@ use crate::disk::Disk;
 #[derive(Clone, Debug, Hash)]
 pub struct Bare {
     raft: Raft<Disk>,
-    /// The soft state and hard state that `Ready`s have last reported.
+    /// The soft state (role and leader id) that a `Ready` last reported.
     soft_state: SoftState,
+    /// The hard state (term, vote and commit index) that a `Ready` last reported.
     hard_state: HardState,
     /// The outgoing messages. They are taken from the core after each call, so that [`Bare::has_ready`] can
     /// see them.

@@ -23,7 +23,7 @@ pub use bare::Bare;
 /// The API through which a test drives the Raft implementation: `Raft` directly, or `RawNode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum CoreApi {
-    /// `Raft`, driven directly.
+    /// The test calls the `Raft` struct directly, without `RawNode`.
     Bare,
     /// The test drives the peer through `RawNode`, as a real store does.
     Raw,
@@ -65,7 +65,7 @@ pub enum Input<'a> {
 /// The Raft implementation under test for one peer, or a stand-in that replays its recorded return values.
 #[derive(Clone, Debug)]
 pub enum Core {
-    /// `Raft`, driven directly.
+    /// A peer whose `Raft` struct the test calls directly, without `RawNode`.
     Bare(Box<Bare>),
     /// A peer that the test drives through `RawNode`, as a real store does.
     Raw(Box<RawNode<Disk>>),
@@ -75,8 +75,8 @@ pub enum Core {
     Told(Box<Disk>),
 }
 
-/// Calls the same method on either the `Raft` wrapper or the `RawNode` and returns its result, or replays the
-/// recorded result.
+/// Evaluates `$call` with `$inner` bound to the peer's `RawNode`, or to its wrapper around `Raft`. While a
+/// recorded run is replayed, it returns the recorded result instead.
 macro_rules! ask {
     ($core:expr, $inner:ident => $call:expr) => {
         answer(|| match $core {
@@ -88,7 +88,8 @@ macro_rules! ask {
 }
 
 impl Core {
-    /// Starts a peer from what is on disk.
+    /// Starts a peer from `disk`. `face` selects whether it is driven through `Raft` directly or through
+    /// `RawNode`.
     ///
     /// # Errors
     /// The errors of `RawNode::new`.

@@ -23,7 +23,7 @@ pub enum Act {
         /// Whether a duplicate of the message stays in the network.
         again: bool,
     },
-    /// The message with this key is lost.
+    /// The network drops the in-flight message that `key` identifies.
     Lose {
         /// A hash of the message's contents.
         key: u64,
@@ -32,7 +32,7 @@ pub enum Act {
     Campaign(u64),
     /// A heartbeat interval passes at a leader.
     Beat(u64),
-    /// Enough time passes at a leader that any leader transfer must have ended.
+    /// The given leader ticks for more than two election timeouts, so that any leader transfer must time out.
     Wait(u64),
     /// A client proposes a command.
     Propose(u64),

@@ -11,7 +11,8 @@ use super::hash::Seen;
 use super::world::World;
 use super::{Scope, Wrong};
 
-/// Limits on the number of events of each kind in one search.
+/// The limits of an exhaustive search over event orders: how many events of each kind one explored sequence
+/// may have, and how many steps the search tries in total.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
     /// Maximum number of election timeouts in one explored sequence of steps.
@@ -24,11 +25,12 @@ pub struct Budget {
     /// Maximum number of miscellaneous events in one explored sequence of steps. Three kinds share this
     /// limit: a heartbeat interval elapses, a message is duplicated, or a disk stalls.
     pub extras: u8,
-    /// Maximum number of transitions that the search tries.
+    /// Maximum number of steps that the search executes, summed over all sequences of events that it
+    /// explores.
     pub transitions: u64,
 }
 
-/// How a search ended.
+/// The result of an exhaustive search over the orders of events in a Raft group.
 pub enum Found {
     /// A state of the Raft group that satisfies the search's goal, and the steps that lead to it.
     Goal(Box<World>, Vec<Step>),
@@ -111,8 +113,8 @@ fn path(origins: &[(u32, Option<Step>)], mut at: u32, last: Step) -> Vec<Step> {
     steps
 }
 
-/// Counts `step` in `world.used`, towards the search's limits on campaigns, requests, crashes and other
-/// events.
+/// Counts `step` towards the limits on campaigns, requests, crashes and other events in one explored sequence
+/// of steps. The counters are in `world.used`.
 fn spend(world: &mut World, step: Step) {
     let kind = match step.act {
         Act::Campaign(_) => Some(0),

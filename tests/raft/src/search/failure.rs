@@ -1,4 +1,4 @@
-//! A failed step of a search, and the run that led to it.
+//! The failures that a search over event orders can find, and the sequence of steps that leads to one.
 
 use harness::panics::Panic;
 
@@ -24,7 +24,8 @@ pub enum Wrong {
 }
 
 impl Wrong {
-    /// Converts the result of a step at peer `node` into a failure, or returns `None` if the step succeeded.
+    /// Converts `taken`, the result of executing `step` at peer `node`, into a failure: a rule violation or a
+    /// panic. Returns `None` if the step succeeded.
     pub fn of(taken: Result<Result<(), Violation>, Panic>, step: Step, node: u64) -> Option<Wrong> {
         match taken {
             Ok(Ok(())) => None,
@@ -33,7 +34,8 @@ impl Wrong {
         }
     }
 
-    /// Returns a name for the failure that is equal for two runs that fail in the same way.
+    /// Returns the id of the violated rule, or the source location of the panic. Two runs count as failing in
+    /// the same way if this is equal.
     pub(super) fn name(&self) -> String {
         match self {
             Wrong::Broken(violation) => violation.rule.id.to_owned(),
@@ -49,7 +51,8 @@ impl Wrong {
     }
 }
 
-/// A failing run: its initial state and its steps.
+/// A failing sequence of events that a search has found, with the initial state of the Raft group from which
+/// it starts.
 pub(super) struct Run {
     pub scope: Scope,
     pub start: Start,

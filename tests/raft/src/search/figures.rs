@@ -1,4 +1,4 @@
-//! Initial logs for searches, based on figures in the Raft paper.
+//! Logs from figures 7 and 8 of the Raft paper, as initial states for the tests that explore event orders.
 
 use raft::Term;
 
@@ -12,8 +12,8 @@ const D: &[Term] = &[1, 1, 1, 4, 4, 5, 5, 6, 6, 6, 7, 7];
 const E: &[Term] = &[1, 1, 1, 4, 4, 4, 4];
 const F: &[Term] = &[1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3];
 
-/// Initial logs for searches, from the Raft paper: the leader of figure 7 with various pairs of its
-/// followers, and figure 8.
+/// Initial states for the tests that explore event orders. All but one combine the leader's log in figure 7
+/// of the Raft paper with two of its followers' logs. The other is from figure 8.
 pub const STARTS: [Start; 7] = [
     Start::Logs { term: 7, logs: &[LEADER, A, B] },
     Start::Logs { term: 7, logs: &[LEADER, C, A] },

@@ -50,11 +50,12 @@ pub struct SearchTest {
     pub name: &'static str,
     /// Whether the peers are driven through `Raft` directly or through `RawNode`.
     pub face: CoreApi,
-    /// The kinds of events that the test uses.
+    /// The group size and the kinds of events, such as proposals or snapshots, that the test may use.
     pub scope: Scope,
     /// Number of random walks, each of which is one randomly chosen sequence of events.
     pub walks: u64,
-    /// The scenarios that are searched exhaustively.
+    /// The scenarios of the exhaustive search. Each steers the group into a state where bugs are likely, and
+    /// tries all orders of events from there.
     pub stories: &'static [Story],
     /// The simulation test that is used to replay this test's failures. When this test finds a failing
     /// sequence of steps, it converts the sequence into a run of that simulation.
@@ -74,7 +75,7 @@ impl SearchTest {
         SearchTest { name, face, scope, walks, stories, told }
     }
 
-    /// Creates the search test of part 2aa, which covers elections only.
+    /// Creates the test that explores event orders for part 2aa of the course, which covers elections only.
     pub const fn election(name: &'static str) -> SearchTest {
         let stories = &[stories::LOST_VOTE, stories::RIVALS];
         SearchTest::new(name, CoreApi::Bare, Scope::ELECTION, 6_000, stories)
@@ -116,8 +117,8 @@ impl Search for SearchTest {
         &self.told
     }
 
-    /// Runs the test: explores all event orders in each of its scenarios, and runs its random event
-    /// sequences. The same `base_seed` always gives the same result.
+    /// Runs the test's exhaustive searches and random walks over event orders, with the kinds of checks that
+    /// `layers` enables. The same `base_seed` always gives the same result.
     fn run(&self, base_seed: u64, layers: Layers) -> (Verdict, Cost) {
         let mut cost = Cost::default();
         let verdict = search(self, base_seed, layers, &mut cost);
@@ -218,8 +219,8 @@ fn walk(
     Wrong::of(walked, last, node).map(|wrong| (wrong, run))
 }
 
-/// Replays `steps` from the initial state of `run`. Returns the failure and the position of the step at which
-/// it happens, if there is one.
+/// Executes `steps` on a new Raft group that has the initial state of `run`. If a step violates a rule or
+/// panics, returns that failure and the number of steps executed, including the failing one.
 fn replay(test: &SearchTest, run: &Run, steps: &[Step], layers: Layers) -> Option<(Wrong, usize)> {
     let mut done = 0;
     let mut node = 0;
@@ -236,7 +237,8 @@ fn replay(test: &SearchTest, run: &Run, steps: &[Step], layers: Layers) -> Optio
     Wrong::of(replayed, last, node).map(|wrong| (wrong, done))
 }
 
-/// Shrinks `run` by removing steps, as long as it still fails in the same way.
+/// Shrinks the failing sequence of events `run` by removing steps, as long as it still ends with the same
+/// failure as `wrong`.
 fn minimise(test: &SearchTest, run: &mut Run, wrong: &Wrong, layers: Layers) {
     let name = wrong.name();
     let fails = |steps: &[Step]| replay(test, run, steps, layers).filter(|(wrong, _)| wrong.name() == name);
@@ -297,7 +299,9 @@ fn fail(test: &SearchTest, wrong: Wrong, mut run: Run, layers: Layers, cost: &Co
     }))
 }
 
-/// Returns a failure if the search made no progress, for example because no leader was ever elected.
+/// Returns a failure if the counters in `cost` show that the test's runs elected too few leaders or committed
+/// too few entries. Otherwise an implementation that does nothing would pass, since it violates no safety
+/// rule.
 fn idle(test: &SearchTest, cost: &Cost) -> Option<Verdict> {
     let enough = test.walks < 100
         || (cost.ticks > test.walks / 4 && (!test.scope.proposals || cost.committed > test.walks));

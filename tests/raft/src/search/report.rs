@@ -19,7 +19,8 @@ pub struct Told {
     pub advice: Vec<Violation>,
 }
 
-/// Replays a run and produces its event log.
+/// Executes `steps` on a new Raft group in the state `start`, to describe a failure that a search has found.
+/// Returns an event log with one line per step, and the failure if it occurs again.
 pub fn tell(
     face: CoreApi,
     scope: &Scope,
@@ -166,7 +167,8 @@ fn panic_finding(message: &str, place: &str, node: u64) -> Finding {
     }
 }
 
-/// Builds the failure for steps that behaved differently when they were replayed.
+/// Builds the report that the Raft implementation is not deterministic: a sequence of steps first caused the
+/// failure `wrong`, but did not fail when it was replayed.
 pub fn not_deterministic(wrong: &Wrong, seed: Option<u64>, cost: &Cost) -> Failure {
     let (mut findings, _) = findings(wrong, Vec::new());
     findings.insert(

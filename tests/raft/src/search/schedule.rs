@@ -48,8 +48,9 @@ pub fn plan(test: &SimTest, run: &Run, wrong: &Wrong, layers: Layers) -> Option<
     same.then_some(plan)
 }
 
-/// Translates the search steps of `run` into the steps that a simulation can replay. Replays the run to look
-/// up the contents of each message.
+/// Translates `run`, a failing sequence of events that a search has found, into the simulator's replay steps.
+/// It executes `run` again to look up the contents of each message. Returns `None` if a step cannot be
+/// translated.
 fn schedule(test: &SimTest, run: &Run, layers: Layers) -> Option<Vec<Step>> {
     let mut world = World::new(test.face, &run.scope, run.start, run.tuning, layers).ok()?;
     let mut steps: Vec<Step> = (1..=run.scope.voters).map(|node| Step::Start { node }).collect();

@@ -6,15 +6,15 @@
 pub struct Scope {
     /// Number of voters at the start.
     pub voters: u64,
-    /// Number of additional peers that may join.
+    /// Number of peers that start outside the group, and that a membership change may add.
     pub spares: u64,
-    /// Clients propose commands.
+    /// Whether clients propose commands.
     pub proposals: bool,
-    /// Logs are compacted.
+    /// Whether peers compact their logs, so that a lagging peer needs a snapshot.
     pub snapshots: bool,
     /// Whether leader transfers are requested.
     pub transfers: bool,
-    /// Peers join and leave.
+    /// Whether membership changes add and remove peers.
     pub membership: bool,
 }
 

@@ -1,6 +1,6 @@
-//! Well-known Raft scenarios. Each leads the group to a delicate state through a series of easy goals, and
-//! then searches exhaustively from there. A failure that is forty steps from the start may be only ten steps
-//! from that state.
+//! Well-known Raft scenarios, as starting points for exhaustive searches over event orders. Each first steers
+//! the group, stage by stage, into a state where bugs are likely. A failure that is forty steps from the
+//! initial state may be only ten steps from there.
 
 use proto::eraftpb::{ConfChangeType, Message, MessageType};
 use raft::Role;
@@ -24,8 +24,8 @@ pub struct Story {
     /// The setup stages that steer the Raft group to the state from which all event orders are tried. Each
     /// stage has the actions that it may take, and the condition that ends it.
     pub stages: &'static [(Allow, Goal)],
-    /// The actions that are allowed in the exhaustive search that follows the scenario's last intermediate
-    /// goal.
+    /// The predicate that selects the actions for the scenario's final phase, which tries all orders of
+    /// events after the setup stages.
     pub allow: Allow,
     /// Limits on the scenario's final phase, which tries all orders of events once the group has reached the
     /// desired state. They bound the number of elections, requests, crashes and so on.
@@ -46,8 +46,8 @@ fn message(world: &World, act: Act) -> Option<&Message> {
     world.net.iter().find(|flight| flight.key == key).map(|flight| flight.message.as_ref())
 }
 
-/// Returns whether `act` is allowed: a delivery must be between peers of `group`, and other actions are
-/// allowed if `others` is true.
+/// Returns true if `act` delivers a message between two peers of `group`, and false if it delivers any other
+/// message. For an action that delivers no message, returns `others`.
 fn among(world: &World, act: Act, group: &[u64], others: bool) -> bool {
     match message(world, act) {
         Some(message) => group.contains(&message.from) && group.contains(&message.to),
@@ -155,7 +155,8 @@ pub const RIVALS: Story = Story {
     budget: Budget { campaigns: 3, requests: 0, crashes: 0, extras: 1, transitions: 40_000 },
 };
 
-/// The scenario in which the old leader has an entry that the new leader lacks.
+/// The search scenario that elects peer 1, lets it append an entry, and then elects peer 2, which lacks that
+/// entry. It tries all orders of events from there.
 pub const OLD_LEADER: Story = Story {
     name: "an old leader with an entry of its own",
     start: Start::Fresh,
@@ -176,7 +177,8 @@ pub const FIGURE_EIGHT: Story = Story {
     budget: Budget { campaigns: 1, requests: 0, crashes: 0, extras: 1, transitions: 30_000 },
 };
 
-/// The scenario in which a follower that missed all entries receives a snapshot and appends in any order.
+/// The search scenario in which a snapshot is in flight to a follower that has missed all entries. The
+/// snapshot and the leader's appends then arrive in every possible order.
 pub const SNAPSHOT_RACE: Story = Story {
     name: "a snapshot and appends race",
     start: Start::Fresh,
@@ -191,7 +193,8 @@ pub const SNAPSHOT_RACE: Story = Story {
     budget: Budget { campaigns: 1, requests: 2, crashes: 1, extras: 2, transitions: 40_000 },
 };
 
-/// The scenario in which the leader tries to remove a peer, which campaigns meanwhile.
+/// The search scenario in which the leader proposes to remove a peer, and an election may start before that
+/// change is complete.
 pub const CHANGE_RACE: Story = Story {
     name: "a membership change and an election race",
     start: Start::Fresh,

@@ -47,17 +47,18 @@ pub struct Walker {
     /// the highest-priority link that has one in flight. If this is `None`, it is chosen uniformly among all
     /// in-flight messages.
     ranks: Option<[[u64; 8]; 8]>,
-    /// The frequency of each kind of step.
+    /// How often this random walk takes each kind of step, such as a campaign or a crash.
     odds: Odds,
     /// Number of steps in the walk.
     pub length: usize,
     /// The initial state of the group.
     pub start: Start,
-    /// How the peers are configured.
+    /// The peers' flow control limits: the size of a message, and the number of appends in flight.
     pub tuning: Tuning,
 }
 
-/// The number of steps of each kind per 1,000 steps. The remaining steps are deliveries.
+/// How often a random walk takes each kind of step, such as a campaign or a crash, per 1,000 steps. The
+/// remaining steps deliver messages.
 #[derive(Clone, Copy, Debug)]
 struct Odds {
     campaign: usize,
@@ -124,7 +125,8 @@ impl Walker {
         Walker { rng, scope, ranks, odds, length, start, tuning }
     }
 
-    /// Chooses the next step.
+    /// Chooses the next step of the random walk, given the state `world` of the Raft group. The step may
+    /// include a crash while the peer handles it.
     pub fn choose(&mut self, world: &World) -> Step {
         let act = self.act(world);
         let fuse = (self.rng.below(1000) < self.odds.fuse).then(|| match self.rng.below(4) {
@@ -219,7 +221,8 @@ impl Walker {
         1 + self.rng.below(world.ids().count()) as u64
     }
 
-    /// Chooses a peer for a request: usually a leader, or any peer if there is no leader.
+    /// Chooses the peer that gets the next request or heartbeat tick. It is usually a leader, but it is a
+    /// random peer occasionally, and whenever there is no leader.
     fn leader(&mut self, world: &World) -> u64 {
         let first = self.anyone(world);
         if self.rng.chance(8) {
@@ -230,7 +233,8 @@ impl Walker {
         (0..count).map(after).find(|&id| world.status(id).role == Role::Leader).unwrap_or(first)
     }
 
-    /// Chooses an in-flight message to deliver, and returns its key.
+    /// Chooses an in-flight message to deliver, and returns the hash that identifies it. Returns `None` if no
+    /// message is in flight.
     fn message(&mut self, world: &World) -> Option<u64> {
         if world.net.is_empty() {
             return None;

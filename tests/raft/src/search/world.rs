@@ -50,7 +50,7 @@ pub struct Flight {
     pub copies: u32,
 }
 
-/// The initial state of a search.
+/// The terms and logs with which the peers start in a search over event orders.
 #[derive(Clone, Copy, Debug)]
 pub enum Start {
     /// Every peer starts with an empty log.
@@ -59,7 +59,7 @@ pub enum Start {
     Logs {
         /// The initial term of every peer, which is stored on its disk before the run starts.
         term: Term,
-        /// Terms of the entries, one list for each peer.
+        /// The initial log of each peer, given as the terms of its entries.
         logs: &'static [&'static [Term]],
     },
 }
@@ -187,7 +187,8 @@ impl World {
         }
     }
 
-    /// Returns the id of the peer at which `act` happens, or 0 for the network.
+    /// Returns the id of the peer that handles `act`, such as the receiver of a delivered message. Returns 0
+    /// if no peer does, as for a lost message.
     pub fn place(&self, act: Act) -> u64 {
         match act {
             Act::Deliver { key, .. } => {
@@ -201,10 +202,11 @@ impl World {
         }
     }
 
-    /// Takes a step. Steps that cannot be taken (any more) do nothing.
+    /// Executes `step` on the Raft group. A step that is not possible, such as the delivery of a message that
+    /// is not in flight, does nothing.
     ///
     /// # Errors
-    /// The rule that is broken.
+    /// The rule that the step violates.
     pub fn take(&mut self, step: Step) -> Result<(), Violation> {
         let id = self.place(step.act);
         match step.act {
@@ -272,7 +274,8 @@ impl World {
         Ok(())
     }
 
-    /// Removes and returns the message with `key`. With `again`, a duplicate stays in the network.
+    /// Removes the in-flight message whose hash is `key` from the network, and returns it. If `again` is set,
+    /// a duplicate stays in the network.
     fn pick(&mut self, key: u64, again: bool) -> Option<Arc<Message>> {
         let at = self.net.iter().position(|flight| flight.key == key)?;
         if again {
@@ -285,7 +288,8 @@ impl World {
         Some(self.net.remove(at).message)
     }
 
-    /// Handles the `Ready`s of a peer until there is none.
+    /// Handles the `Ready`s of peer `id` until it has none left or its disk stalls. `fuse`, if given, is the
+    /// point at which the peer crashes while it handles a `Ready`.
     fn settle(&mut self, id: u64, fuse: Option<Fuse>) -> Result<(), Violation> {
         for _ in 0..ROUNDS_MAX {
             let World { nodes, checker, .. } = self;
@@ -314,7 +318,9 @@ impl World {
         Err(Violation { rule: &READY, node: id, seen })
     }
 
-    /// Completes a written `Ready`: syncs, sends, applies and advances. Returns whether the peer crashed.
+    /// Finishes a `Ready` whose writes peer `id` has issued: syncs the disk, sends the messages, applies the
+    /// committed entries and calls `advance`. `fuse`, if given, is a point at which the peer crashes instead.
+    /// Returns whether it crashed.
     fn finish(&mut self, id: u64, mut ready: Ready, fuse: Option<Fuse>) -> Result<bool, Violation> {
         let World { nodes, checker, .. } = self;
         let node = Arc::make_mut(&mut nodes[id as usize - 1]);
@@ -427,8 +433,8 @@ impl World {
     }
 }
 
-/// The election timeout in ticks. In a search, it only determines when a leader transfer times out, because
-/// followers never tick.
+/// The election timeout, in ticks, in a search over event orders. It only determines when a leader transfer
+/// times out, because followers never tick there: a campaign is an explicit step.
 pub const ELECTION_TICKS: u32 = 10;
 /// The heartbeat interval in ticks. Each tick of a leader produces heartbeats.
 const HEARTBEAT_TICKS: u32 = 1;

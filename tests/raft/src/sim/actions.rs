@@ -66,7 +66,8 @@ impl World<'_> {
         }
     }
 
-    /// Delivers the in-flight message that is stored in `slot`, or drops it if it cannot reach its receiver.
+    /// Delivers an in-flight message, or drops it if its receiver is down or the link is cut. `slot` is the
+    /// message's position in the simulated network's storage.
     pub fn on_deliver(&mut self, slot: usize) -> Result<(), Stop> {
         let flying = self.net.take(slot);
         let to = flying.message.to;
@@ -96,7 +97,9 @@ impl World<'_> {
         })
     }
 
-    /// Completes a slow sync at peer `i`, and resumes the work that waited for it.
+    /// Completes a delayed fsync at peer `i`, and resumes the `Ready` that waited for it. `life` is the
+    /// number of times that the peer had started when the fsync began. If it has restarted since, nothing
+    /// happens.
     pub fn on_disk_done(&mut self, i: usize, life: u64) -> Result<(), Stop> {
         if self.nodes[i].life != life {
             return Ok(());
@@ -223,7 +226,7 @@ impl World<'_> {
         }
     }
 
-    /// Ends a fault.
+    /// Ends the fault `what`: restarts a crashed peer, resumes a paused one, or restores cut links.
     pub fn on_end(&mut self, what: End) -> Result<(), Stop> {
         match what {
             End::Crash { node, life } if self.nodes[node].life == life => self.start(node),
@@ -294,8 +297,9 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Chooses the peer to which a client sends `operation`. It is usually the newest leader, but sometimes
-    /// an older one.
+    /// Chooses the peer to which a client sends `operation`: usually the newest leader, but sometimes a
+    /// deposed one that still acts as leader. The operation's position in the run, `index`, and its retry
+    /// count, `attempt`, seed the random choice.
     fn whom_to_ask(&self, operation: &Operation, index: usize, attempt: u32) -> Option<usize> {
         let open = |i: &usize| self.nodes[*i].is_up() && self.nodes[*i].paused == 0;
         if let Operation::ProposeTo { node } = operation {
@@ -319,8 +323,8 @@ impl World<'_> {
         self.leader().filter(open)
     }
 
-    /// Proposes `count` commands to peer `i` before handling its `Ready`. Returns the number that it
-    /// accepted.
+    /// Proposes `count` commands to peer `i` in a row, and only then handles its `Ready`s. Returns the number
+    /// of commands that the peer accepted.
     pub fn propose(&mut self, i: usize, count: u64) -> Result<u64, Stop> {
         self.took(Step::Propose { node: self.nodes[i].id, count });
         let mut taken = 0;
@@ -364,8 +368,9 @@ impl World<'_> {
         }
     }
 
-    /// Asks peer `i` to propose adding or removing `peer`. It never removes a member from a group of two,
-    /// because if the leader were removed, the other peer might never learn that it is now the only member.
+    /// Asks peer `i` to propose a membership change of type `kind` for `peer`. A request to remove one of
+    /// only two voters is ignored: if the leader were removed, the other voter might never learn that it is
+    /// now alone.
     pub fn change(&mut self, i: usize, peer: u64, kind: ConfChangeType) -> Result<(), Stop> {
         let (add, learner) = (kind != ConfChangeType::RemoveNode, kind == ConfChangeType::AddLearnerNode);
         let Some(ConfState { voters, learners }) = self.nodes[i].host.as_ref().map(Host::conf_state) else {

@@ -22,22 +22,25 @@ use crate::check::role_name;
 /// ended.
 const WATCHED: u64 = 10;
 
-/// The current stage of a run.
+/// The phase that a simulation run is in, from fault injection to the final crash of the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     /// First phase: faults are injected.
     Chaos,
     /// Second phase: the faults have ended, and the group must converge.
     Settle,
-    /// The group has converged, and must keep its leader until the time `until`.
+    /// The phase of election tests after the group has converged: peer `leader` must stay the leader of
+    /// `term` until the virtual time `until`. `sent` is the number of messages sent before this phase.
     Watched { until: u64, term: u64, leader: u64, sent: u64 },
-    /// The group must serve a new client command. `command` is that command's number once a leader has
-    /// accepted it.
+    /// The phase after the faults in which every member must apply one new client command. `command` is that
+    /// command's number once a leader has accepted it.
     Serve { command: Option<u64> },
-    /// The group has converged, and must pass the checks of reads, idle traffic and leader transfer.
+    /// The fault-free phase in which the group must confirm a read, send few messages while idle, and
+    /// complete a leader transfer. The field is the check that is in progress.
     Calm(Calm),
     /// The run's last phase, which tests failover: the simulation crashes the leader, restarts it, and waits
-    /// for the group to converge.
+    /// for the group to converge. `leader` is its position in the list of nodes. `life` is the number of
+    /// times that it had started before the crash, which tells whether it has restarted yet.
     Fall { leader: usize, life: u64 },
     /// The run has finished.
     Over,
@@ -49,7 +52,8 @@ pub struct Acts {
     stage: Stage,
     /// Whether the simulation has already triggered the leader crash with which every run ends.
     fell: bool,
-    /// Earliest virtual time at which the group can count as converged.
+    /// Earliest virtual time, in microseconds, at which the simulation checks whether the group has
+    /// converged. It is a grace period after the end of the faults.
     settles_at: u64,
     progress_timeout: ProgressTimeout<Progress>,
     /// The faults that currently cut links: each fault's position in the run's list of faults, and the links
@@ -63,7 +67,8 @@ pub struct Acts {
     election_us: u64,
 }
 
-/// The group's progress counters. An increase of any counter counts as progress.
+/// A measurement of how far a Raft group has got, for detecting that it is stuck. It holds the leader's term,
+/// and sums of the peers' applied, commit, match and next indexes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Progress {
     applied: u64,
@@ -145,7 +150,8 @@ impl Acts {
         self.members == members
     }
 
-    /// Restarts the progress timeout, so that it does not expire during a check that has its own deadline.
+    /// Restarts, at the time `now`, the timer that fails a run whose group makes no progress. Checks that
+    /// have their own deadline call this to keep it from expiring.
     pub fn be_patient(&mut self, now: u64) {
         self.progress_timeout.since = now;
     }
@@ -289,8 +295,9 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Proposes the last commands, then arranges for the leader to crash while it processes them and the
-    /// clients are idle.
+    /// Starts the run's last phase, which tests failover. Sets the leader, given by its position in the list
+    /// of nodes, to crash at one of its next ten I/O calls. In tests with proposals, it then proposes two
+    /// commands, so that the crash can interrupt them.
     fn begin_fall(&mut self, leader: usize) -> Result<(), Stop> {
         self.acts.fell = true;
         let life = self.nodes[leader].life;
@@ -303,9 +310,11 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Advances the run's last phase, in which the leader crashes and restarts. The leader was set to crash
-    /// in the middle of its next few disk or network operations. If it is still running, this function
-    /// crashes it now. The phase ends once the group has converged again.
+    /// Advances the run's last phase, in which the leader crashes and restarts. The phase ends once the group
+    /// has converged again.
+    ///
+    /// The leader was set to crash at one of its next few I/O calls. If it has not crashed yet, this function
+    /// crashes it now. `life` is the number of times that it had started when the phase began.
     fn fall(&mut self, leader: usize, life: u64) -> Result<(), Stop> {
         if self.nodes[leader].life == life && self.nodes[leader].is_up() {
             self.crash(leader, DOWN_MS)?;

@@ -10,9 +10,11 @@ use super::World;
 use super::laws;
 use super::stop::Stop;
 
-/// Maximum number of `ready`/`advance` rounds at one instant, without input and without an entry to apply.
+/// Maximum number of consecutive `Ready`s that a peer may return without getting input or having an entry to
+/// apply. Beyond it, the peer counts as looping forever.
 const READY_ROUNDS: u32 = 64;
-/// Number of entries that a log may have beyond those explained by proposals and elections.
+/// The slack in the check for runaway log growth. A log may have one entry per accepted proposal, one per
+/// term, and this many more.
 const SPARE_ENTRIES: u64 = 16;
 
 /// The resources that a run has used so far.
@@ -28,7 +30,8 @@ pub struct Budget {
 }
 
 impl World<'_> {
-    /// Fails the run if it has exceeded its event limit.
+    /// Fails the run if it has handled more simulation events than the limit allows, which indicates a
+    /// livelock.
     pub fn check_budget(&self) -> Result<(), Stop> {
         match over_events(self.cost.events, self.now, self.layers.liveness) {
             None => Ok(()),
@@ -87,7 +90,8 @@ impl World<'_> {
         Err(Violation { rule: &laws::L5_READY, node, seen }.into())
     }
 
-    /// Checks that no log has more entries than proposals and elections explain.
+    /// Checks that no log is longer than expected: one entry per accepted proposal, one empty entry per term,
+    /// and `SPARE_ENTRIES` more.
     pub fn check_log_growth(&self) -> Result<(), Stop> {
         let status =
             self.nodes.iter().filter_map(|node| node.status()).max_by_key(|status| status.last.index);

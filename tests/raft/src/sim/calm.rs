@@ -25,9 +25,11 @@ const QUIET_MESSAGES: u64 = 8;
 /// transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Calm {
-    /// Reads are requested until one is confirmed.
+    /// The simulation requests reads from the leader, which must confirm one by the virtual time `until`.
+    /// `confirmed` is the number of reads that were confirmed before this check.
     Read { until: u64, confirmed: u64 },
-    /// The group is idle. `sent` is the number of messages sent before the idle period.
+    /// The group is left idle until the virtual time `until`, and must send few messages meanwhile. `sent` is
+    /// the number of messages sent before the idle period.
     Quiet { until: u64, sent: u64 },
     /// Leadership is being transferred to peer `to`, which must be the leader by the virtual time `until`, in
     /// microseconds.
@@ -79,7 +81,8 @@ impl World<'_> {
         }
     }
 
-    /// Requests a read from the leader. The leader may drop it, in which case the client retries.
+    /// Requests a read index from the leader, if there is one. The leader may ignore the request, so the
+    /// simulation repeats it until a read is confirmed.
     fn read(&mut self) -> Result<(), Stop> {
         let Some(leader) = self.leader() else { return Ok(()) };
         let context = Bytes::copy_from_slice(&self.now.to_be_bytes());

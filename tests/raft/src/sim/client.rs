@@ -22,7 +22,8 @@ pub struct Clients {
 
 #[derive(Clone, Copy, Default)]
 struct Command {
-    /// The leader that accepted the command and its log position, or `None` if no leader did.
+    /// The id of the leader that accepted the command, with the index and term of the resulting entry. It is
+    /// `None` if no leader accepted the command.
     accepted: Option<Accepted>,
     applied_at: Option<u64>,
 }
@@ -36,7 +37,8 @@ struct Accepted {
 #[derive(Clone, Copy)]
 struct Applied {
     term: u64,
-    /// The command's number, or 0 for a leader's empty entry or a membership change.
+    /// The number of the client command in the applied entry, or 0 for a leader's empty entry or a membership
+    /// change.
     number: u64,
 }
 

@@ -145,7 +145,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Completes a written `ready` at peer `i`: syncs, sends its messages, applies its entries and advances.
+    /// Finishes a `Ready` whose writes peer `i` has issued: syncs the disk if required, sends the messages,
+    /// applies the committed entries and calls `advance`.
     pub fn finish(&mut self, i: usize, mut ready: Ready) -> Result<(), Stop> {
         self.seam(i)?;
         if ready.must_sync {
@@ -171,7 +172,8 @@ impl World<'_> {
         self.apply_and_advance(i, ready)
     }
 
-    /// Applies the committed entries of `ready` either before advancing or later. Both orders are legal.
+    /// Applies the committed entries of `ready` at peer `i`, and calls `advance`. To simulate a slow state
+    /// machine, it sometimes delays applying until after `advance`, which is also legal.
     fn apply_and_advance(&mut self, i: usize, ready: Ready) -> Result<(), Stop> {
         let node = &mut self.nodes[i];
         node.applying.extend_from_slice(&ready.committed_entries);
@@ -253,7 +255,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Counts an I/O call of peer `i`. Returns `Stop::Died` instead if the peer is set to crash at this call.
+    /// Marks an I/O call of peer `i` as a point at which it can crash. If a crash is scheduled, counts down
+    /// the calls that are left, and returns `Stop::Died` once there are none.
     fn seam(&mut self, i: usize) -> Result<(), Stop> {
         self.doing.seams += 1;
         let Some(fuse) = &mut self.nodes[i].fuse else { return Ok(()) };

@@ -15,11 +15,12 @@ pub enum Event {
         /// The number of the slot in which the simulated network stores the message.
         slot: usize,
     },
-    /// A slow sync is done.
+    /// An fsync that the simulation has delayed completes, so the peer can finish its `Ready`.
     DiskDone {
         /// Position of the peer in the list of nodes, which is its id minus one.
         node: usize,
-        /// The peer's start count when the sync began, which tells whether it has restarted since.
+        /// How many times the peer had started when the fsync began. If it has restarted since, the event is
+        /// ignored.
         life: u64,
     },
     /// The delay that simulates a slow state machine is over, so the peer applies its waiting committed
@@ -27,14 +28,16 @@ pub enum Event {
     ApplyDone {
         /// Position of the peer in the list of nodes, which is its id minus one.
         node: usize,
-        /// The peer's start count when the apply began, which tells whether it has restarted since.
+        /// How many times the peer had started when the delay began. If it has restarted since, the event is
+        /// ignored.
         life: u64,
     },
     /// The transport reports the outcome of a message to its sender.
     Report {
         /// Position of the sender in the list of nodes, which is its id minus one.
         node: usize,
-        /// The sender's start count when it sent the message, which tells whether it has restarted since.
+        /// How many times the sender had started when it sent the message. This tells whether it has
+        /// restarted since.
         life: u64,
         /// Id of the message's receiver.
         to: u64,
@@ -74,7 +77,8 @@ pub enum End {
     Crash {
         /// Position of the peer in the list of nodes, which is its id minus one.
         node: usize,
-        /// The peer's start count when it crashed, which tells whether it has restarted since.
+        /// How many times the peer had started when it crashed. If it has restarted since, the event is
+        /// ignored.
         life: u64,
     },
     /// The pause of a peer's process ends, so the peer resumes.

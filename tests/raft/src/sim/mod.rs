@@ -60,9 +60,9 @@ struct World<'a> {
     test: &'a SimTest,
     /// The parameters, faults and client operations that determine the run.
     plan: &'a Plan,
-    /// The checks that are enabled.
+    /// The kinds of checks that are enabled in this run, such as invariants or liveness.
     layers: Layers,
-    /// The source of all random draws.
+    /// The seeded source of the run's random delays, losses and other decisions.
     noise: Noise,
     /// The current virtual time, in microseconds.
     now: u64,
@@ -94,7 +94,8 @@ struct World<'a> {
 }
 
 impl<'a> World<'a> {
-    /// Creates the initial state of the run that `plan` describes.
+    /// Creates the initial state of a simulation run of `test`. `plan` holds the run's parameters, faults and
+    /// client operations, and `layers` selects the kinds of checks that are enabled.
     fn new(test: &'a SimTest, plan: &'a Plan, layers: Layers) -> World<'a> {
         let noise = Noise(plan.noise);
         let voters: Vec<u64> = (1..=plan.knobs.nodes).collect();
@@ -206,8 +207,8 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Returns the position of the paused peer for which `event` must wait, if any. Ticks do not wait,
-    /// because a paused process misses them.
+    /// Returns the position in `nodes` of the peer that `event` is for, if that peer is paused and the event
+    /// must wait until it resumes. Returns `None` for a tick, because a paused process misses its ticks.
     fn meets_paused(&self, event: Event) -> Option<usize> {
         let node = match event {
             Event::Deliver { slot } => self.net.receiver(slot) as usize - 1,
@@ -225,7 +226,8 @@ impl<'a> World<'a> {
         Ok(())
     }
 
-    /// Runs `act` at peer `i`. Crashes the peer if it reaches the I/O call at which it is set to crash.
+    /// Runs the closure `act`, which makes calls to peer `i`. If `act` stops early because the peer has
+    /// reached an injected crash point, this crashes the peer.
     fn at(&mut self, i: usize, act: impl FnOnce(&mut Self) -> Result<(), Stop>) -> Result<(), Stop> {
         self.doing.seams = 0;
         match act(self) {
@@ -238,7 +240,9 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Adds an event and the resulting state of peer `i` to the digest by which two runs are compared.
+    /// Adds an event at peer `i`, and the peer's resulting status, to the hash by which two runs are
+    /// compared. `kind` is a numeric code for the event's type, and `detail` is any number that distinguishes
+    /// it further.
     fn fold_event(&mut self, i: usize, kind: u64, detail: u64) {
         let mut hash = rng::fold(self.hash, self.now);
         hash = rng::fold(hash, kind << 32 | i as u64);

@@ -17,20 +17,22 @@ use crate::disk::chain;
 pub struct Flying {
     /// The message that the receiver gets.
     pub message: Message,
-    /// Id of the actual sender. The message's own `from` field is checked elsewhere.
+    /// Id of the peer that really sent the message. A buggy peer may put a different id into the message's
+    /// own `from` field, which the checker reports.
     pub from: u64,
     /// The message's number within the run, from 1. A duplicate has the number of its original.
     pub number: u64,
-    /// The sender's start count when it sent the message, which tells whether it has restarted since.
+    /// How many times the sender had started when it sent the message. This tells whether it has restarted
+    /// since.
     pub life: u64,
 }
 
 /// The key under which sent messages are stored while a run is replayed step by step: sender, receiver and
 /// message type.
 type PoolKey = (u64, u64, i32);
-/// The difference score at which two messages count as different messages. A replay of a recorded run must
-/// find each recorded message among those actually sent, so it scores how much they differ. A lower score
-/// means that they differ only in details, such as the commit index.
+/// A threshold for matching messages while a recorded run is replayed. The replay scores how much each sent
+/// message differs from the recorded one. Below this score, the two differ at most in a detail such as the
+/// commit index, and count as the same message.
 const ANOTHER: u64 = 256;
 
 /// The simulated network, which holds the messages in flight between the peers.

@@ -41,12 +41,13 @@ pub struct Node {
     pub slow_apply_after: Option<u32>,
     /// Length of the peer's ticks, in microseconds.
     pub tick_us: u64,
-    /// How many random values the peer has used for each purpose. The next value is derived from that count.
+    /// Counters of the simulation's random decisions about this peer, such as whether to delay an fsync. They
+    /// are inputs to the RNG, so that each decision gets a new random value.
     pub draws: Draws,
 }
 
-/// The number of random values that a peer has used for each purpose. The next value is derived from that
-/// count.
+/// Counters of the simulation's random decisions about one peer, with one counter per kind of decision. They
+/// are inputs to the RNG, so that each decision gets a new random value.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Draws {
     /// Number of times that the simulation has randomly decided whether to delay an fsync of this peer. The
@@ -110,7 +111,8 @@ impl Node {
     }
 }
 
-/// Encodes a command as its number plus padding, so that commands differ in length.
+/// Returns the data of the client command with the given `number`: that number, followed by padding whose
+/// length varies between commands.
 pub fn command(number: u64) -> Bytes {
     let mut data = number.to_be_bytes().to_vec();
     data.resize(8 + (number % 5) as usize * 8, 0xC0);

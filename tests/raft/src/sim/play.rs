@@ -1,4 +1,5 @@
-//! Implements the harness's simulation interface for Raft groups.
+//! Implements the trait `Simulation` for Raft groups. The test harness uses it to generate, run and shrink
+//! simulation runs.
 
 use harness::plan::{CALMER, calm_knobs};
 use harness::rule::Violation;

@@ -69,10 +69,11 @@ impl Profile {
     /// All features of the course, and those that only the reference solution has: pre-vote, check-quorum and
     /// reads.
     pub const EXTENSIONS: Profile = Profile { extensions: true, ..Profile::MEMBERSHIP };
-    /// Lease reads, with clock skew within the lease's bound and with delayed messages from other terms.
+    /// The features of the simulation that tests lease reads. Its clocks drift only as far as leases allow,
+    /// and messages of earlier terms arrive late.
     pub const LEASES: Profile = Profile { nodes: &[3, 3, 3, 5], leases: true, ..Profile::EXTENSIONS };
 
-    /// Returns this profile with the given group sizes.
+    /// Returns the same set of Raft features, for runs that pick their group size from `nodes`.
     pub const fn of(self, nodes: &'static [u64]) -> Profile {
         Profile { nodes, ..self }
     }
@@ -90,7 +91,8 @@ pub const PROFILES: [SimTest; 7] = [
     SimTest { name: "soak::leases", face: CoreApi::Raw, profile: Profile::LEASES },
 ];
 
-/// Prints the simulation speed for each set of Raft features in `PROFILES`, measured over `seeds` runs.
+/// Benchmarks the simulator. Runs each simulation in the list `PROFILES` for `seeds` seeds, with three peers
+/// and with five, and prints the speeds.
 pub fn bench(seeds: u64) {
     let sized = PROFILES.iter().map(|test| {
         [&[3u64] as &[u64], &[5]].map(|nodes| {

@@ -138,8 +138,9 @@ fn count_down(after: &mut Option<u32>) -> Option<u64> {
     }
 }
 
-/// Returns how much `message` differs from the one that `step` describes, ignoring sender, receiver and type.
-/// It is 0 if all of the step's fields match.
+/// Scores how much the sent `message` differs from a recorded one, so that a replay can deliver the closest
+/// match. `step` is the `Step::Deliver` that holds the recorded message's fields. The score is 0 if they all
+/// match. Sender, receiver and type are not compared.
 fn distance(message: &Message, step: &Step) -> u64 {
     let Step::Deliver { term, index, entries, reject, detail: wanted, .. } = *step else { return u64::MAX };
     let other_kind = u64::from(message.reject != reject || message.entries.is_empty() != (entries == 0));
@@ -150,7 +151,8 @@ fn distance(message: &Message, step: &Step) -> u64 {
     (other_kind << 56) + (age << 40) + (place << 24) + (count.min(0xFFFF) << 8) + details
 }
 
-/// Returns the step that delivers `message` from peer `from` when the run is replayed step by step.
+/// Builds the record of the delivery of `message` from peer `from`. It holds the fields by which a replay of
+/// the run finds the message again.
 pub fn deliver(from: u64, message: &Message) -> Step {
     Step::Deliver {
         from,

@@ -28,12 +28,13 @@ pub struct Doing {
     pub call: &'static str,
     /// The delivered message, if the call is `step`.
     pub message: Option<Box<Message>>,
-    /// The delivered message's number within the run.
+    /// The sequence number of the delivered message among all messages sent in the run.
     pub number: u64,
     /// Number of I/O calls that the peer has completed while handling the current simulation event, such as a
     /// tick or a message delivery.
     pub seams: u64,
-    /// Number of earlier `Ready`s during the current event.
+    /// Number of `Ready`s that the peer has returned so far while handling the current simulation event, such
+    /// as a tick or a message delivery.
     pub readies: u32,
     /// Number of batches of committed entries that the peer has already applied while handling the current
     /// simulation event, such as a tick or a message delivery.

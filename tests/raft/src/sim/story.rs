@@ -14,7 +14,7 @@ use crate::check::{describe_contents, role_name};
 
 /// Maximum number of log entries that the trace viewer shows per peer.
 const LOG_SHOWN: u64 = 8;
-/// An event to record, before it is formatted.
+/// A simulation event that is about to be formatted for the event log and the trace.
 #[derive(Clone, Copy, Debug)]
 pub enum What<'a> {
     /// A peer started.
@@ -25,17 +25,17 @@ pub enum What<'a> {
     Tick,
     /// The caller asked for a campaign.
     Campaign,
-    /// A message was sent.
+    /// A peer sent a message. `number` is its sequence number among all messages of the run.
     Send { number: u64, message: &'a Message },
-    /// A message came in.
+    /// A peer received a message. `number` is its sequence number among all messages of the run.
     Receive { number: u64, message: &'a Message },
-    /// A message was lost.
+    /// A message to peer `to` was lost. `number` is its sequence number among all messages of the run.
     Lose { number: u64, to: u64 },
-    /// A client proposed.
+    /// A client proposed the command with this `number`, and the peer accepted or rejected it.
     Propose { number: u64, accepted: bool },
     /// A client requested a leader transfer.
     Transfer { to: u64 },
-    /// A client requested a membership change.
+    /// A client asked to add or remove `peer`, and the proposal was accepted or rejected.
     Change { peer: u64, add: bool, accepted: bool },
     /// The transport reported the outcome of a message.
     Report { to: u64, what: Report },
@@ -66,14 +66,16 @@ impl World<'_> {
         self.recorder.as_ref().and_then(|_| self.nodes[i].status())
     }
 
-    /// Records an event at peer `i`, if the run is being recorded. `usize::MAX` denotes the environment.
+    /// Adds the event `what` at peer `i` to the event log, if the run is being recorded. Pass `usize::MAX` as
+    /// `i` for an event that belongs to no peer, such as the end of all faults.
     pub fn told(&mut self, i: usize, what: What<'_>) {
         if self.recorder.is_some() {
             self.tell(i, what, None);
         }
     }
 
-    /// Records an input to peer `i` and its effect, if the run is being recorded.
+    /// Adds `what`, an input to peer `i`, to the event log if the run is being recorded. `before` is the
+    /// peer's status before the input, so that the log can show what changed.
     pub fn told_input(&mut self, i: usize, what: What<'_>, before: Option<Status>) {
         if self.recorder.is_some() {
             self.tell(i, what, before);
@@ -224,8 +226,8 @@ fn in_words(what: What<'_>, changed: bool) -> (EventKind, String, bool) {
     }
 }
 
-/// Returns whether a message can change state that the status does not show, such as counted votes and
-/// acknowledgements.
+/// Returns whether receiving `message` can change state that the peer's `Status` does not show, such as its
+/// count of votes or acknowledgements.
 fn carries_weight(message: &Message) -> bool {
     match message.msg_type() {
         MessageType::MsgRequestVoteResponse | MessageType::MsgRequestPreVoteResponse => true,

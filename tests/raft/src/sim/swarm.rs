@@ -13,7 +13,8 @@ use super::profile::{Profile, SimTest};
 
 /// Number of fault kinds, each of which is enabled or disabled for a whole run.
 const FAULT_KINDS: usize = 8;
-/// The index, among the `FAULT_KINDS` kinds of faults, of the one that pauses a process and its clock.
+/// The number that identifies the kind of fault that pauses a process and its clock. The kinds are numbered
+/// from 0.
 const PAUSE: u64 = 3;
 
 /// Generates the parameters, faults and client operations of the run of `test` for `seed`.
@@ -204,7 +205,8 @@ fn draw_operations(profile: &Profile, knobs: &Knobs, rng: &mut Rng) -> Vec<Timed
     operations
 }
 
-/// Duration of one scripted lease scenario and its aftermath, in milliseconds.
+/// The time, in milliseconds, that is reserved for one scripted attempt to cause a stale lease read,
+/// including the group's recovery from it.
 const DRILL_MS: u64 = 700;
 
 /// Adds a series of scripted scenarios that try to cause a stale lease read, with random timing. Each has

@@ -1,5 +1,6 @@
-//! Test fixture: one peer, its disk and a correct host. After each event, the host persists and fsyncs the
-//! contents of each `Ready`, sends its messages, applies its committed entries and calls `advance`.
+//! Test fixture: one Raft peer with its disk, and the code that handles its `Ready`s as a correct application
+//! would. After each event, that code persists and fsyncs each `Ready`, sends its messages, applies its
+//! committed entries and calls `advance`.
 
 use bytes::Bytes;
 use harness::panics;
@@ -20,8 +21,8 @@ use crate::disk::{Disk, chain};
 pub const ELECTION: u32 = 10;
 /// Default heartbeat interval of peers in unit tests, in ticks.
 pub const HEARTBEAT: u32 = 3;
-/// Limit on the `Ready`s or message rounds that one event or one message exchange may cause. No correct peer
-/// reaches it.
+/// The limit that stops endless loops in unit tests. A test fails if a peer returns this many `Ready`s in a
+/// row, or exchanges this many rounds of messages with its followers. No correct peer reaches it.
 const STORM: usize = 5_000;
 
 const STARTS: Promise = Promise::new(
@@ -55,7 +56,8 @@ const TIMES_OUT: Promise = Promise::new(
     "a group whose leader has failed would never elect another",
 );
 
-/// Raft extensions that a real store enables. Each mode also enables the modes before it.
+/// The Raft extensions that a unit test enables, out of those that a real store uses. Each variant also
+/// enables the extensions of the variants before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mode {
     /// No extensions, as in most tests.
@@ -281,7 +283,8 @@ impl Peer {
         self.round()
     }
 
-    /// Adds a line about this peer to the event log.
+    /// Adds the line "peer N `what`" about this peer to the test's event log. `from` is the sender of the
+    /// message that the line describes, or 0 if there is none.
     fn notes(&self, from: PeerId, what: String) {
         story::note_at(self.id(), from, format!("peer {} {what}", self.id()));
     }
@@ -368,7 +371,7 @@ impl Peer {
         Ok(())
     }
 
-    /// Returns the other voters, according to the membership that the core reports.
+    /// Returns the ids of all voters except this peer, according to this peer's current membership.
     pub fn others(&self) -> Vec<PeerId> {
         self.core.conf_state().voters.into_iter().filter(|&peer| peer != self.id()).collect()
     }

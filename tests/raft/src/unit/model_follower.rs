@@ -19,8 +19,8 @@ const SOUND_COMMIT: Promise = Promise::new(
     "a committed entry would be lost",
 );
 
-/// The quality of the hint in a test follower's rejection of an append, which tells the leader where their
-/// logs may match.
+/// How helpful a test follower's hint is when it rejects an append. The hint tells the leader the index at
+/// which their logs may match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hints {
     /// The follower gives helpful hints when it rejects an append, so that the leader can skip back quickly.

@@ -23,7 +23,8 @@ pub fn entries(first: Index, terms: &[Term]) -> Vec<Entry> {
     (first..).zip(terms).map(|(index, &term)| entry(index, term)).collect()
 }
 
-/// Returns the positions of a log whose entries have the given terms, starting at index 1.
+/// Returns the index and term of each entry in a log that starts at index 1 and whose entries have the given
+/// `terms`.
 pub fn ids(terms: &[Term]) -> Vec<LogId> {
     (1..).zip(terms).map(|(index, &term)| at(index, term)).collect()
 }
@@ -76,7 +77,8 @@ pub fn append_ok(from: PeerId, to: PeerId, term: Term, index: Index) -> Message 
     Message { index, ..message(MessageType::MsgAppendResponse, from, to, term) }
 }
 
-/// Builds a rejection: `from` lacks the entry at `index`, and the logs may match at or before `hint`.
+/// Builds a response in which `from` rejects an append, because it has no matching entry at the append's
+/// previous index, `index`. `hint` tells the leader the last entry at which their logs may match.
 pub fn append_reject(from: PeerId, to: PeerId, term: Term, index: Index, hint: LogId) -> Message {
     let answer = append_ok(from, to, term, index);
     Message { reject: true, reject_hint: hint.index, log_term: hint.term, ..answer }
@@ -95,7 +97,7 @@ pub fn snapshot(from: PeerId, to: PeerId, term: Term, at: LogId, voters: &[PeerI
     Message { snapshot: Some(snapshot_of(at, &members)), ..message(MessageType::MsgSnapshot, from, to, term) }
 }
 
-/// Builds a request to transfer leadership to `target`.
+/// Builds a `MsgTransferLeader` that asks peer `to` to transfer leadership to `target`.
 pub fn transfer(target: PeerId, to: PeerId, term: Term) -> Message {
     message(MessageType::MsgTransferLeader, target, to, term)
 }

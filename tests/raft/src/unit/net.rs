@@ -9,7 +9,8 @@ use raft::{Index, PeerId, Role};
 use super::fixture::{Peer, Setup};
 use super::{Check, Promise, ensure};
 
-/// Limit on the messages delivered until the group is idle. No correct group reaches it.
+/// Maximum number of deliveries while a test waits for the group to become idle. The test fails beyond it,
+/// and no correct group reaches it.
 const STORM: usize = 20_000;
 
 const SETTLES: Promise = Promise::new(
@@ -84,7 +85,7 @@ impl Net {
         self.dropped.push(kind);
     }
 
-    /// Restores all links and message types.
+    /// Stops dropping messages: restores all cut links, and lets every message type through again.
     pub fn heal(&mut self) {
         self.cut.clear();
         self.dropped.clear();

@@ -1,5 +1,6 @@
-//! Tests that every name in the `names.txt` of a release still works. Each line of that file holds the kind
-//! of a name, and then the name.
+//! Tests that the commands, flags, metrics, routes and other public names of earlier releases still work.
+//! Each release lists them in its fixture `names.txt`, one per line: first the kind, such as `flag`, and then
+//! the name.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -9,8 +10,8 @@ use serde_json::Value;
 use crate::site::{Site, until};
 use crate::support::{fixture, http, program, read, releases, root};
 
-/// Checks the names of the given `kind` in the `names.txt` files of earlier releases. Panics with a list of
-/// those for which `exists` returns false.
+/// Checks that the public names of one `kind`, such as `flag` or `metric`, that earlier releases offered
+/// still exist. Panics with a list of those for which `exists` returns false.
 fn expect_all(kind: &str, mut exists: impl FnMut(&str) -> bool) {
     let all: String = releases().map(|release| read(&fixture(release, "names.txt"))).collect();
     let names: BTreeSet<&str> =

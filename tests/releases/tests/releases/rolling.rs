@@ -40,15 +40,15 @@ fn expect_progress(site: &Site) {
     }
 }
 
-/// Returns the samples of a metric of store `n`, by their labels.
+/// Fetches the Prometheus metrics of store `n`, and returns the value of `metric` for each set of labels.
 fn samples(site: &Site, n: u16, metric: &str) -> Result<BTreeMap<String, u64>, String> {
     let text = http(site.address(20180 + n), "/metrics")?;
     let samples = text.lines().filter_map(|line| line.strip_prefix(metric)?.rsplit_once(' '));
     Ok(samples.map(|(labels, value)| (labels.to_owned(), value.parse().unwrap())).collect())
 }
 
-/// Stops store `n` gracefully, and starts it from `programs` after it has missed some writes. Waits until it
-/// has applied everything that the other stores had applied by then.
+/// Stops store `n` gracefully, lets it miss some writes, and restarts it with the binaries in the folder
+/// `programs`. Waits until it has applied everything that the other stores had applied by then.
 fn restart(site: &mut Site, n: u16, programs: &Path) {
     site.stop(&format!("store{n}"));
     expect_progress(site);

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use crate::site::Site;
 
-/// The first release. It had no transactions, no splits and no grader.
+/// The commit hash of the first release, which had no transactions, no splits and no grader.
 pub const FIRST: &str = "03cb27d";
 
-/// Returns the released commits, oldest first.
+/// Returns the commit hashes of all releases, oldest first.
 pub fn releases() -> impl Iterator<Item = &'static str> {
     include_str!("../../releases.txt").lines().filter(|line| !line.starts_with('#'))
 }

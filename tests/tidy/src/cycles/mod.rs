@@ -69,8 +69,8 @@ fn crate_roots(tree: &Tree) -> BTreeSet<String> {
     roots
 }
 
-/// Describes the import cycles between the modules of the crate at `root`. No two of the cycles share an
-/// edge.
+/// Returns a description of each import cycle between the modules of the crate whose root file is `root`.
+/// Cycles that share an import are reported only once. `read` returns the text of a file.
 fn cycles<'a>(root: &str, read: &dyn Fn(&str) -> Option<&'a str>) -> Vec<String> {
     let krate = Crate::load(root, read);
     let mut graphs: BTreeMap<&str, Graph<'_>> = BTreeMap::new();

@@ -13,7 +13,8 @@ pub struct Crate(Vec<Module>);
 
 /// A use of an item that another file defines.
 pub struct Use<'a> {
-    /// The files from the crate root down to the one that uses the item.
+    /// The location of the use in the module tree, as a list of files. It starts with the crate root, and
+    /// ends with the file that uses the item.
     pub from: Vec<&'a str>,
     /// The location of the item's definition in the module tree, as a list of files. It starts with the crate
     /// root, and ends with the file that defines the item.
@@ -39,7 +40,7 @@ struct Module {
     paths: Vec<(Path, usize, bool)>,
     /// The names of local variables. They may hide an item of the same name.
     locals: BTreeSet<String>,
-    /// The types of the module's `impl` blocks.
+    /// The paths of the types for which the module has `impl` blocks.
     extended: Vec<Path>,
 }
 
@@ -95,8 +96,9 @@ impl Crate {
         files
     }
 
-    /// Resolves `path` as the module `id` sees it. Returns `None` if it names a local variable or an item of
-    /// another crate.
+    /// Resolves the Rust path `path`, as written in the module `id`, to a module or item. Returns `None` if
+    /// it names a local variable or an item of another crate. `is_prefix` means that more segments follow
+    /// `path`. `lookups` holds the lookups in progress, to stop at cyclic glob imports.
     fn resolve(&self, id: usize, path: &[String], is_prefix: bool, lookups: &mut Lookups) -> Option<Target> {
         let mut at = id;
         for (n, name) in path.iter().enumerate() {
@@ -142,7 +144,8 @@ impl Crate {
         found.into_iter().min_by_key(|target| matches!(target, Target::Module(_)) != is_prefix)
     }
 
-    /// Adds the module in `file`, whose children are in `folder`.
+    /// Parses `file`, adds its module to the crate as a child of `parent`, and returns the module's index.
+    /// The files of its submodules are in `folder`, and `read` returns the text of a file.
     fn add_file<'a>(
         &mut self,
         parent: Option<usize>,
@@ -191,7 +194,8 @@ impl Crate {
 }
 
 impl Module {
-    /// Returns the names that a `use` tree below `prefix` imports, each with its path and line.
+    /// Returns each name that the `use` tree `tree` imports, with its full path and its line number. `prefix`
+    /// holds the path segments that precede `tree`.
     fn flatten(prefix: &[String], tree: &UseTree) -> Vec<(String, Path, usize)> {
         let below = |ident: &Ident| match ident == "self" && !prefix.is_empty() {
             true => prefix.to_vec(),
@@ -211,7 +215,8 @@ impl Module {
         }
     }
 
-    /// Records the paths among the arguments of a macro, which need not be valid Rust.
+    /// Records everything that looks like a Rust path in `tokens`, the arguments of a macro call. It scans
+    /// tokens because such arguments need not be valid Rust.
     fn scan(&mut self, tokens: TokenStream) {
         let tokens: Vec<TokenTree> = tokens.into_iter().collect();
         let is = |token: &TokenTree, sign| matches!(token, TokenTree::Punct(it) if it.as_char() == sign);

@@ -70,7 +70,9 @@ pub fn on_apply(
     })
 }
 
-/// Records that the log of peer `id` up to `index` now counts as committed for the whole group.
+/// Records that the entries of peer `id` up to `index` now count as committed for the whole group, and checks
+/// that a majority of the voters has them on disk. `commit_term` is the estimated term in which they were
+/// committed.
 fn rely(
     judge: &Judge,
     ghost: &mut Ghost,

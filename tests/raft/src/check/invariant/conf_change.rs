@@ -6,8 +6,8 @@ use raft::Ready;
 use super::super::rules::ONE_CONF_CHANGE;
 use super::{Judge, Verdict, View};
 
-/// Checks that leader `id` appends a membership change only after it has applied all earlier ones. Only the
-/// entries of its own term in `ready` are checked, because it appended those itself.
+/// Checks that leader `id` appends a membership change only after it has applied all earlier ones. Entries of
+/// earlier terms in `ready` are skipped, because other leaders appended them.
 pub fn on_ready(judge: &Judge, view: &View, id: u64, ready: &Ready) -> Verdict {
     if view.conf_changes.len() < 2 || !view.leads() {
         return Ok(());

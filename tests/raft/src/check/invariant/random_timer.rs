@@ -18,8 +18,8 @@ pub struct Timeouts {
 }
 
 impl Timeouts {
-    /// Records the length of a peer's election timeout, if one expired in the call `case` and the checker
-    /// knows exactly when the timer was last reset.
+    /// Records the length of a peer's election timeout, if `case` describes a tick that made the peer
+    /// campaign. Does nothing unless the checker knows exactly when the timer was last reset.
     pub fn note(&mut self, case: &Case<'_>) {
         let timers = &case.view.timers;
         let ran_out = matches!(case.input, Input::Tick)

@@ -9,8 +9,8 @@ use super::{Ghost, Judge, Verdict, View};
 use crate::check::peers::Group;
 use crate::core::Core;
 
-/// Checks that the status `post` of a peer that has just started matches its disk. `view` holds the checker's
-/// copy of that disk.
+/// Checks that a peer that has just started has recovered the state on its disk. `post` is the peer's status
+/// after the start, and `view` holds the checker's copy of the disk.
 pub fn judge(judge: &Judge, view: &View, ghost: &Ghost, post: &Status, core: &Core) -> Verdict {
     let id = post.id;
     let (disk, last) = (view.handed.hard_state, view.log.last());

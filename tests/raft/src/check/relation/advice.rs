@@ -1,5 +1,5 @@
-//! Checks of the `Should` rules, which are recommendations. They never fail a run, but are reported as the
-//! probable cause of another failure.
+//! Checks of the `Should` rules, which are recommendations. A violation never fails a run. If the run fails
+//! for another reason, the violation is reported as the probable cause.
 
 use proto::eraftpb::{Message, MessageType};
 use raft::{NONE, Role};
@@ -10,7 +10,8 @@ use crate::check::observe::Change;
 use crate::core::Input;
 use raft::LogId;
 
-/// Adds the recommendations (`Should` rules) that the call `case` violates to `findings`.
+/// Checks one call to a peer, described by `case`, against the recommendations (`Should` rules). Adds any
+/// violations to `findings`.
 pub fn give(case: &Case<'_>, findings: &mut Vec<Violation>) {
     if let Some(message) = case.message() {
         match message.msg_type() {

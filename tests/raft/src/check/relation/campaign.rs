@@ -33,9 +33,12 @@ fn begins(pre: &Status, post: &Status) -> bool {
     }
 }
 
-/// Returns whether the peer may decline to campaign. It may if it is not a voter, is bound by the lease of a
-/// leader that it recently heard from, or has pending work that may include a snapshot or a membership
-/// change.
+/// Returns whether the peer may ignore a request to campaign. It may in any of these cases:
+///
+/// - check-quorum is enabled, so the peer may be waiting for a leader's lease to expire;
+/// - it is not a voter;
+/// - it has a `Ready` in progress, or a snapshot or entries to persist;
+/// - it has a committed membership change to apply.
 fn may_decline(judge: &Judge, case: &Case<'_>) -> bool {
     let view = case.view;
     let busy = view.handed.is_out || view.handed.snapshot.is_some() || view.handed.dirty.1 != CLEAN;

@@ -16,7 +16,7 @@ pub struct Case<'a> {
     pub id: u64,
     /// The call that was made to the peer, such as a tick or a delivered message.
     pub input: Input<'a>,
-    /// Whether the core returned an error.
+    /// Whether the peer's Raft implementation returned an error from the call.
     pub refused: bool,
     /// The peer's status before the call.
     pub pre: &'a Status,
@@ -55,7 +55,8 @@ impl<'a> Case<'a> {
         self.message().map_or(0, |message| message.term)
     }
 
-    /// Formats the failure text `what`, followed by the call and the peer's status before and after it.
+    /// Builds a failure message from the description `what`, the input that the peer was handling, and the
+    /// peer's status before and after that input.
     pub fn tell(&self, what: &str) -> String {
         let call = match self.input {
             Input::Start => "start".to_owned(),
@@ -115,8 +116,8 @@ pub fn holds(case: &Case<'_>, id: LogId) -> bool {
     id.index <= case.pre.commit || case.view.log.term(id.index) == Some(id.term)
 }
 
-/// Returns the index up to which handling `append` proves that the peer's log matches the leader's. See
-/// [`proved`].
+/// Returns the index up to which the follower's log is known to match the leader's after it has handled the
+/// message `append`. Returns `None` if the follower lacked the entry that precedes the appended ones.
 fn matched(case: &Case<'_>, append: &Message) -> Option<Index> {
     if !holds(case, LogId { term: append.log_term, index: append.index }) {
         return None;

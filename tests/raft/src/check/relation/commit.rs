@@ -8,7 +8,8 @@ use super::{Case, Judge, Verdict, proved};
 use crate::check::peers::Peers;
 use crate::core::Input;
 
-/// Checks an increase of the commit index, and the leader's match indexes on which it depends.
+/// Checks that a peer raised its commit index only as far as Raft allows. For a leader, also checks that its
+/// match indexes are backed by acknowledgements.
 pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     progress(judge, case)?;
     if case.post.commit <= case.pre.commit {
@@ -79,7 +80,8 @@ fn told_by_vote(case: &Case<'_>) -> Option<u64> {
     holds.then_some(message.commit)
 }
 
-/// Checks that a leader's `matched` for each peer is backed by that peer's acknowledgements in this term.
+/// Checks that a leader's match index for a follower neither decreases nor exceeds what that follower has
+/// acknowledged in the current term.
 fn progress(judge: &Judge, case: &Case<'_>) -> Verdict {
     if case.post.role != Role::Leader || case.pre.role != Role::Leader || case.pre.term != case.post.term {
         return Ok(());

@@ -1,4 +1,5 @@
-//! Checks of the `Ready` contract: everything is returned once, in order and without gaps.
+//! Checks that a peer's `Ready`s return each entry, snapshot and state change once, in order and without
+//! gaps.
 
 use proto::eraftpb::{EntryType, HardState};
 use raft::{LogId, NONE, Ready, Role, SoftState, Status};
@@ -9,7 +10,8 @@ use crate::check::ghost::Ghost;
 use crate::check::view::{CLEAN, View};
 use crate::disk::{chain, snapshot_digest, snapshot_id};
 
-/// The soft state that the caller assumes before the first `Ready`.
+/// The role and leader that the application assumes for a peer until a `Ready` reports them: a follower
+/// without a leader.
 const START: SoftState = SoftState { leader_id: NONE, role: Role::Follower };
 
 fn hard_state(status: &Status) -> HardState {
@@ -59,7 +61,9 @@ pub fn nothing(judge: &Judge, view: &View, id: u64, status: &Status) -> Verdict 
     })
 }
 
-/// Checks a `Ready`'s soft state, hard state and `must_sync`.
+/// Checks that a `Ready` of peer `id` reports the soft state and hard state when they have changed, sets
+/// `must_sync` if an fsync is needed, and is not empty. A needless `must_sync` is only added to `findings`,
+/// as advice.
 pub fn states(
     judge: &Judge,
     view: &mut View,
@@ -122,7 +126,8 @@ pub fn states(
     })
 }
 
-/// Checks the snapshot in a `Ready`.
+/// Checks that a `Ready` of peer `id` contains the snapshot that the peer has accepted, or none if no
+/// snapshot is pending.
 pub fn snapshot(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verdict {
     let expected = view.handed.snapshot.take();
     let said = ready.snapshot.as_ref().map(snapshot_id);
@@ -148,7 +153,8 @@ pub fn snapshot(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verdi
     })
 }
 
-/// Checks the entries that a `Ready` asks the caller to persist.
+/// Checks that the entries that a `Ready` of peer `id` asks to persist are its new log entries, without gaps
+/// or needless repeats. Also checks them against the Log Matching property.
 pub fn entries(judge: &Judge, view: &mut View, ghost: &mut Ghost, id: u64, ready: &Ready) -> Verdict {
     let (lowest, highest) = view.handed.dirty;
     let Some(first) = ready.entries.first() else {
@@ -210,7 +216,8 @@ fn told_new(from: u64) -> String {
     if from == CLEAN { "none".to_owned() } else { format!("those from {from} on") }
 }
 
-/// Checks the committed entries in a `Ready`.
+/// Checks that the committed entries in a `Ready` of peer `id` continue where the previous ones ended, match
+/// its log, and do not go past its commit index.
 pub fn committed(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verdict {
     for entry in &ready.committed_entries {
         let next = view.handed.committed + 1;

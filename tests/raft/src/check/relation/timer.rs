@@ -41,7 +41,8 @@ fn campaigned(pre: &Status, post: &Status) -> bool {
     post.role != Role::Follower && (pre.role, pre.term) != (post.role, post.term)
 }
 
-/// Returns whether nothing prevents the peer from campaigning.
+/// Returns whether the peer is free to campaign: it is a voter, has no pending snapshot, and has applied all
+/// committed entries.
 fn is_promotable(view: &View, status: &Status) -> bool {
     view.group.voters.has(status.id) && view.handed.snapshot.is_none() && status.applied == status.commit
 }

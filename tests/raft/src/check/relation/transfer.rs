@@ -36,7 +36,8 @@ pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     )
 }
 
-/// Checks that the way in which one call changed a peer's leader transfer target is allowed.
+/// Checks that a leader's transfer target changes only for a valid reason: a transfer request, a timeout, or
+/// a target that was removed or is unreachable.
 fn changes(judge: &Judge, case: &Case<'_>) -> Verdict {
     let (before, after) = (case.pre.transferee, case.post.transferee);
     let voters = case.view.group.voters;

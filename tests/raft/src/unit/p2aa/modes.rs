@@ -169,8 +169,8 @@ const CONTEXT: Promise = Promise::new(
     "the leader could not match responses to heartbeats, so a store could not serve reads",
 );
 
-/// Tests that each heartbeat carries the current value of `heartbeat_context`. Leases are enabled, so the
-/// context encodes the time of sending.
+/// Tests that a leader puts the result of `heartbeat_context` into the `context` field of each heartbeat.
+/// With leases enabled, that value encodes the time of sending, so it must differ from tick to tick.
 pub fn heartbeats_carry_their_context() -> Check {
     let mut peer = Setup::bare(1, 3).mode(Mode::Leases).leader()?;
     let mut seen = BTreeSet::new();

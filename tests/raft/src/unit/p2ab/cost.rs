@@ -33,7 +33,8 @@ struct Line {
 
 impl Line {
     /// Returns a leader and its follower with many unacknowledged appends in flight. Brings the follower up
-    /// to date first, and then makes `PROPOSALS` proposals in batches of `together`.
+    /// to date, and then makes `PROPOSALS` proposals, `together` per message. A failure is reported as a
+    /// violation of the requirement `promise`.
     fn busy(promise: Promise, together: usize) -> Check<Line> {
         let mut leader = Setup::bare(1, 3).start()?;
         leader.wins()?;
@@ -57,7 +58,8 @@ impl Line {
         }
     }
 
-    /// Delivers messages until none is left.
+    /// Delivers messages between the leader and its follower until none is left. If they never stop, fails
+    /// with a violation of the requirement `promise`.
     fn settle(&mut self, promise: Promise) -> Check {
         for _ in 0..STORM {
             self.collect();
@@ -73,9 +75,9 @@ impl Line {
         )))
     }
 
-    /// Checks that replication to the test's one responsive follower was complete and efficient. The follower
-    /// must have the leader's whole log. The leader must have sent it at most `COPIES` times as many entries
-    /// as were proposed.
+    /// Checks that the follower has the leader's whole log, and was sent at most `COPIES` times as many
+    /// entries as were proposed. Otherwise fails with a violation of the requirement `promise`, whose text
+    /// starts with `when`.
     fn ensure_cheap(&self, promise: Promise, when: &str) -> Check {
         let Line { leader, model, sent, .. } = self;
         let held = model.entries().len();

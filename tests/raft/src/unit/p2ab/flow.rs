@@ -195,8 +195,8 @@ pub fn acknowledged_appends_make_room() -> Check {
     Ok(())
 }
 
-/// Tests that an acknowledgement frees only the in-flight slots of the appends that it covers. The test
-/// acknowledges only the oldest append, then proposes more.
+/// Tests that the leader `peer` keeps at most `limit` appends in flight after only some of them were
+/// acknowledged. The test acknowledges only the oldest append, then proposes more.
 fn answer_makes_room_for_what_it_covers(mut peer: Peer, limit: usize) -> Check {
     let mut out = Vec::new();
     for number in 10..20 {

@@ -15,7 +15,8 @@ type Replacement = (&'static [Term], LogId, &'static [Term], &'static [Term]);
 /// commit index, and the follower's expected commit index.
 type Commit = (&'static [Term], LogId, &'static [Term], Index, Index);
 
-/// Returns peer 1 as a follower of peer 2 in term 5, with entries of the given terms.
+/// Returns peer 1 as a follower of peer 2 in term 5. `log` holds the term of each of its entries, and
+/// `commit` is its commit index.
 fn follower(log: &[Term], commit: Index) -> Check<Peer> {
     let mut peer = Setup::bare(1, 3).log(log).hard(5, NONE, commit).start()?;
     peer.hears(msg::heartbeat(2, 1, 5, 0))?;
@@ -23,7 +24,8 @@ fn follower(log: &[Term], commit: Index) -> Check<Peer> {
     Ok(peer)
 }
 
-/// Delivers an append and returns the follower's response. Fails unless there is exactly one.
+/// Delivers `append` to the follower `peer`, and returns its response. Fails with a violation of the
+/// requirement `promise` unless there is exactly one response, addressed to leader 2 in term 5.
 fn answer(promise: Promise, peer: &mut Peer, append: Message) -> Check<Message> {
     let heard = msg::describe(&append);
     peer.hears(append)?;

@@ -7,7 +7,8 @@ use crate::unit::msg::{describe_log, ids};
 use crate::unit::net::Net;
 use crate::unit::{Check, Promise, ensure};
 
-/// Fails unless all peers hold the same log, all of it committed.
+/// Checks that all peers hold the same log and have committed all of it. Otherwise fails with a violation of
+/// the requirement `promise`, whose text starts with `when`.
 fn ensure_equal(promise: Promise, net: &Net, when: &str) -> Check {
     let first = net.peers.values().next().map(|peer| peer.disk_entries()).unwrap_or_default();
     for peer in net.peers.values() {

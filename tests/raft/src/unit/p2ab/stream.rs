@@ -7,7 +7,8 @@ use crate::unit::fixture::{Peer, Setup};
 use crate::unit::model_follower::ModelFollower;
 use crate::unit::{Check, Promise, ensure, msg};
 
-/// Returns the leader of term 1 and its followers, which have its empty entry.
+/// Starts the peer that `setup` describes and makes it the leader of term 1. Returns it together with minimal
+/// test followers that have replicated its initial empty entry.
 fn leader(setup: Setup) -> Check<(Peer, Vec<ModelFollower>)> {
     let mut peer = setup.start()?;
     peer.wins()?;

@@ -10,8 +10,8 @@ use super::fixture::Peer;
 use super::{Check, Promise, ensure};
 use raft::Ready;
 
-/// Returns the next `Ready` without persisting or advancing it. Fails if there is none; `what` describes the
-/// event that should have produced it.
+/// Returns the peer's next `Ready` without persisting or advancing it. If there is none, fails with a
+/// violation of the requirement `promise`. `what` describes the event that should have produced the `Ready`.
 fn next(promise: Promise, peer: &mut Peer, what: &str) -> Check<Ready> {
     ensure!(promise, peer.core.has_ready(), "{what}, but has_ready() is false");
     Ok(peer.core.ready())

@@ -7,7 +7,8 @@ use crate::unit::fixture::{Peer, Setup};
 use crate::unit::msg::{at, describe_entries, describe_log};
 use crate::unit::{Check, Promise, ensure, msg};
 
-/// Returns peer 1 as a follower of peer 2 in term 4, with entries of the given terms.
+/// Returns peer 1 as a follower of peer 2 in term 4. `log` holds the term of each of its entries, and
+/// `commit` is its commit index.
 fn follower(log: &[Term], commit: Index) -> Check<Peer> {
     let mut peer = Setup::raw(1, 3).log(log).hard(4, 0, commit).start()?;
     peer.hears(msg::heartbeat(2, 1, 4, 0))?;

@@ -39,8 +39,9 @@ pub(super) fn beats(peer: &mut Peer, intervals: u32) -> Check<Vec<Message>> {
     Ok(others)
 }
 
-/// Acts as follower 2 with an empty log, and rejects appends until the leader sends a snapshot. Returns the
-/// snapshot message.
+/// Acts as follower 2 with an empty log, and rejects the appends of the leader `peer` until it sends a
+/// snapshot. Returns the snapshot message. If none comes, fails with a violation of the requirement
+/// `promise`.
 pub(super) fn until_snapshot(promise: Promise, peer: &mut Peer) -> Check<Message> {
     let term = peer.term();
     for _ in 0..60 {

@@ -9,7 +9,8 @@ use crate::unit::model_follower::ModelFollower;
 use crate::unit::msg::at;
 use crate::unit::{Check, Promise, ensure, msg};
 
-/// A description of an event, and the function that applies it to the leader.
+/// An event that may or may not end a leader transfer: its description, and the function that makes it happen
+/// at the leader.
 type Event = (&'static str, fn(&mut Peer) -> Check);
 
 /// Returns peer 1 as the leader of voters 1 to 4 and learner 5, transferring leadership to peer 3. The

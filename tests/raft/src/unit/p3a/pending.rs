@@ -23,8 +23,9 @@ fn unapplied_changes(peer: &Peer, applied: Index) -> Vec<Index> {
     peer.disk_entries().iter().filter(is_change).map(|entry| entry.index).collect()
 }
 
-/// Proposes another membership change while one is pending, and checks that it is not accepted. The leader
-/// may return an error or turn it into an entry without effect.
+/// Proposes a second membership change to the leader `peer`, and checks that its log gains no such change.
+/// The leader may return an error, or append an entry without effect instead. `applied` is its applied index,
+/// and `when` starts the failure text.
 fn ensure_refused(peer: &mut Peer, applied: Index, when: &str) -> Check {
     let before = unapplied_changes(peer, applied).len();
     peer.answer = peer.core.propose_conf_change(&msg::add(7));
@@ -114,7 +115,8 @@ const INHERITED: Promise = Promise::new(
     "two concurrent changes can create two disjoint majorities, and therefore two leaders",
 );
 
-/// Builds an append from leader 2 of term 1. Its entry at index 1 is a membership change that adds peer 4.
+/// Builds an append from leader 2 of term 1, with the commit index `commit`. Its only entry, at index 1, is a
+/// membership change that adds peer 4.
 fn add_four(commit: Index) -> Message {
     let data = msg::add(4).encode_to_vec().into();
     let change = Entry { entry_type: EntryType::EntryConfChange as i32, term: 1, index: 1, data };
