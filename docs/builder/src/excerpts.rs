@@ -1,7 +1,10 @@
-//! Source excerpts. The code is read when the book is built, so an excerpt cannot go stale.
+//! Inserts excerpts of source code into the book. The code is read when the book is built, so an excerpt
+//! cannot go stale.
 //!
-//! A line that ends with a link and the mark `<!-- excerpt -->` is followed by the item that the link names,
-//! or by the whole file if the link has no fragment. A code host hides the mark and shows only the link.
+//! To request an excerpt, end a Markdown line with a link to a source file and the comment
+//! `<!-- excerpt -->`. For a link such as `log.rs#append`, the builder inserts the definition of `append`
+//! below that line. For a link without `#name`, it inserts the whole file. A site such as GitHub hides the
+//! comment and shows only the link.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -67,8 +70,9 @@ fn code_block(root: &Path, page: &Path, caption: &str, is_stamped: bool) -> Resu
 /// Returns the byte range of the lines that define `name`, without its doc comment. `source` must be
 /// formatted by rustfmt, which closes an item at the indentation of its first line.
 fn item_range(source: &str, name: &str) -> Result<Range<usize>> {
-    let line = links::definition(source, name)
-        .with_context(|| format!("the linked source file does not define an item named {name}"))?;
+    let line = links::definition(source, name).with_context(|| {
+        format!("cannot insert a code excerpt: the file in its link does not define {name}")
+    })?;
     let start: usize = source.split_inclusive('\n').take(line - 1).map(str::len).sum();
     let indent = indent_of(&source[start..]);
     let mut end = start;

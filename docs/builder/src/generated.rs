@@ -19,8 +19,9 @@ pub fn expand(root: &Path, text: &str) -> Result<String> {
     let mut rest = text;
     while let Some(at) = rest.find(OPEN) {
         let (before, after) = (&rest[..at], &rest[at + OPEN.len()..]);
-        let (what, after) =
-            after.split_once(CLOSE).context("a `<!-- generated:` mark is not closed: add `-->`")?;
+        let (what, after) = after.split_once(CLOSE).context(
+            "a page of the book has a `<!-- generated:` comment without an end: close it with `-->`",
+        )?;
         done.push_str(before);
         done.push_str(&generate(root, what)?);
         rest = after;

@@ -5,7 +5,7 @@
 pub struct Link {
     /// The link's line number, starting at 1.
     pub line: usize,
-    /// Byte position of the target in the text.
+    /// Byte offset in the Markdown text at which the link's URL or path starts.
     pub start: usize,
     /// The link's target: the text between the parentheses.
     pub target: String,
@@ -14,7 +14,8 @@ pub struct Link {
 }
 
 impl Link {
-    /// Splits the target into its path and its optional fragment.
+    /// Splits the link's URL or path at `#`. For example, `page.md#heading` gives
+    /// `("page.md", Some("heading"))`.
     pub fn split(&self) -> (&str, Option<&str>) {
         match self.target.split_once('#') {
             Some((path, fragment)) => (path, Some(fragment)),

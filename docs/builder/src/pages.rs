@@ -35,7 +35,7 @@ impl Sources {
             let text = fs::read_to_string(self.root.join(file))?;
             let page = out.join(page_of(file));
             fs::create_dir_all(
-                page.parent().context("the output path of a source file's page has no parent folder")?,
+                page.parent().context("cannot write a source file as HTML: the output path has no folder")?,
             )?;
             fs::write(&page, source_page(file, &text))?;
         }
@@ -98,7 +98,8 @@ pub fn prepare(
     sources: &mut Sources,
     complaints: &mut Vec<String>,
 ) -> Result<String> {
-    let name = page.strip_prefix(src).context("the page is outside the book's source folder")?;
+    let name =
+        page.strip_prefix(src).context("cannot add a Markdown file to the book: it is not in docs/src")?;
     let text = generated::expand(root, text)?;
     complaints.extend(wide_blocks(&text).map(|complaint| format!("docs/src/{}:{complaint}", name.display())));
     // Excerpts are added after the width check, because their long lines scroll.

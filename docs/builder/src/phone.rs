@@ -15,8 +15,9 @@ const BROWSERS: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "g
 /// clock pauses while a page loads.
 const BUDGET_MS: u32 = 100_000;
 
-/// Returns one message for each element that overflows in `pages` of the book in `out`, or `None` if no
-/// browser is installed.
+/// Checks in a headless browser that the book's `pages` fit a phone's screen. `out` is the folder of the
+/// built book. Returns one message for each HTML element that is too wide, or `None` if no browser is
+/// installed.
 pub fn check(out: &Path, pages: &[String]) -> Result<Option<Vec<String>>> {
     let Some(browser) = BROWSERS.into_iter().find(|name| is_installed(name)) else { return Ok(None) };
     let names: Vec<String> = pages.iter().map(|page| format!("{page:?}")).collect();

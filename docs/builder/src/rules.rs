@@ -15,7 +15,8 @@ pub const RULES: [&str; 4] = [
     "tests/cluster/src/sim/world/laws.rs",
 ];
 
-/// Returns the Markdown of the rules page, with one section for each rule.
+/// Returns Markdown for the book's page on the correctness rules that the tests check. Each rule declared in
+/// the `RULES` files gets one section.
 pub fn sections(root: &Path) -> Result<String> {
     let mut sections = String::new();
     for path in RULES {
