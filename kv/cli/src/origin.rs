@@ -40,7 +40,8 @@ impl Origin {
         }
     }
 
-    /// Returns the abbreviated commit, or `unknown commit`.
+    /// Returns the short hash of the git commit that this source code comes from, or the text
+    /// `unknown commit`.
     pub fn commit(&self) -> String {
         let read = |file| std::fs::read_to_string(file).ok();
         let commit = match self {
@@ -55,7 +56,8 @@ impl Origin {
     }
 }
 
-/// Returns the first full commit hash in `text`, abbreviated.
+/// Finds the first git commit hash (40 or more hexadecimal digits) in `text`, and returns its first `DIGITS`
+/// digits.
 fn find_hash(text: &str) -> Option<String> {
     let hash = text.split(|c: char| !c.is_ascii_hexdigit()).find(|word| word.len() >= 40)?;
     Some(hash[..DIGITS].to_owned())

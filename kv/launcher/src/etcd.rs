@@ -11,11 +11,11 @@ use crate::skip::skip;
 
 /// An etcd cluster. Dropping it kills its members.
 pub struct Etcd {
-    /// The client URL of the first member.
+    /// The URL at which clients reach the first server of this etcd cluster.
     pub url: String,
-    /// The client address of each member.
+    /// The address at which each etcd server listens for clients.
     pub addresses: Vec<SocketAddr>,
-    /// The running members. Clearing the list kills them.
+    /// The processes of the running etcd servers. Clearing this list kills them.
     pub members: Vec<Process>,
     peers: Vec<SocketAddr>,
     program: PathBuf,

@@ -121,7 +121,7 @@ impl Drop for Process {
 
 /// Sends a signal to the process `pid`.
 pub fn signal(pid: u32, kind: Signal) -> Result<()> {
-    Ok(kill_process(Pid::from_raw(pid as i32).context("cannot send a signal to process id 0")?, kind)?)
+    Ok(kill_process(Pid::from_raw(pid as i32).context("cannot send a signal: 0 is not a valid pid")?, kind)?)
 }
 
 /// Calls `attempt` with a `pause` between calls until it succeeds. Returns its last error after `timeout`.

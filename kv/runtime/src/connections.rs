@@ -77,7 +77,8 @@ impl Seat {
         self.requests.load(Ordering::SeqCst) == 0
     }
 
-    /// Evicts the connection. Returns `false` if it was already evicted.
+    /// Tells the connection to close, which frees its place among the server's open connections. Returns
+    /// `false` if it was already told to close.
     fn end(&self) -> bool {
         lock(&self.end).take().is_some()
     }
@@ -278,7 +279,8 @@ impl Connected for Connection {
 }
 
 impl AsyncRead for Connection {
-    /// Reads from the socket, or reports end of file once the connection has been evicted.
+    /// Reads from the socket. Reports end of file instead if the server has decided to close this connection,
+    /// for example to make room for a new one.
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

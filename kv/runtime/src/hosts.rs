@@ -6,8 +6,8 @@
 
 use std::net::IpAddr;
 
-/// The environment variable that lists additional allowed host names, separated by commas. `*` allows all
-/// names.
+/// The environment variable that lists additional host names under which the status pages may be requested
+/// (in the HTTP `Host` header). Names are separated by commas, and `*` allows all names.
 pub const VARIABLE: &str = "TINYKV_ALLOWED_HOSTS";
 /// Suffixes that cannot be registered in the public DNS.
 const PRIVATE_SUFFIXES: [&str; 5] = [".localhost", ".local", ".internal", ".svc", ".home.arpa"];

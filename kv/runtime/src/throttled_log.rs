@@ -10,7 +10,8 @@ use crate::page::age;
 /// The interval between log lines about a persistent error.
 const TELL_EVERY: Duration = Duration::from_secs(30);
 
-/// The failure history of an operation that is retried, which decides when to log.
+/// A rate limiter for log lines about an operation that keeps failing. The first failure is logged, and
+/// further failures at most every 30 seconds.
 #[derive(Debug, Default)]
 pub struct ThrottledLog(Option<Since>);
 

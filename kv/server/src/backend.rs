@@ -44,7 +44,8 @@ enum Kind {
 }
 
 impl Backend {
-    /// Opens the backend that `config` selects, and returns when it can serve requests.
+    /// Opens the store's storage: a standalone database or a Raft-replicated member of a cluster, as `config`
+    /// selects. Returns when the storage can serve requests.
     ///
     /// # Errors
     /// The directory is unusable or belongs to another store or cluster, or the scheduler rejects the store.
@@ -113,8 +114,8 @@ impl Backend {
         }
     }
 
-    /// Returns the GC safe point as of start-up, or 0 if there is none. Transactions that started at or
-    /// before it are rejected.
+    /// Returns the garbage collection safe point that the store learned at start-up, or 0 if there is none.
+    /// The store rejects transactions whose start timestamp is at or below the safe point.
     pub fn safe_point(&self) -> u64 {
         match &self.kind {
             Kind::Standalone(_) => 0,
@@ -139,7 +140,8 @@ impl Backend {
         }
     }
 
-    /// Returns the service that compacts the store in `path` on request.
+    /// Returns the gRPC service through which an administrator can compact this store's databases. `path` is
+    /// the store's data directory.
     pub(crate) fn maintenance(&self, path: PathBuf) -> MaintenanceService {
         let databases = match &self.kind {
             Kind::Standalone(database) => vec![database],
@@ -148,9 +150,11 @@ impl Backend {
         MaintenanceService::new(path, databases.into_iter().filter_map(Database::compaction))
     }
 
-    /// Creates the checks that a request must pass before this store executes it. In a cluster, the checks
-    /// periodically fetch two things from the scheduler until `stopping` fires: the time, and the key format,
-    /// which says whether raw requests or transactions are allowed.
+    /// Creates the `Admission`, which checks each request before this store executes it.
+    ///
+    /// In a cluster, this also starts a background task that runs until `stopping` fires. The task
+    /// periodically asks the scheduler for the time, and for the kinds of requests (raw, transactional or
+    /// both) that the cluster allows.
     pub(crate) fn admission(&self, stopping: Stopping) -> Admission {
         match self.control() {
             None => Admission::standalone(KeyFormats::standalone(self.storage())),

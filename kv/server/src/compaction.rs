@@ -1,11 +1,13 @@
 //! Runs the [`Compactor`] of each database on a thread of its own, and serves `controlpb.Maintenance`,
 //! through which `tinykv-ctl compact` requests a compaction.
 //!
-//! | when a compaction runs | share of garbage at which a key range is compacted |
-//! |---|---|
-//! | every `compaction_check_ms` | `compaction_garbage_percent` |
-//! | every `compaction_check_ms`, if less than twice the disk reserve is free | a tenth |
-//! | a request | a tenth |
+//! A key range is compacted when enough of its data is garbage:
+//!
+//! - A check runs every `compaction_check_ms`. It compacts ranges with `compaction_garbage_percent` of
+//!   garbage.
+//! - If free disk space is below twice the configured reserve, that check lowers the threshold to 10 %
+//!   garbage.
+//! - `tinykv-ctl compact` also uses the threshold of 10 %.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -86,8 +86,8 @@ impl Control {
         self.reporter.get_or_init(|| reporter);
     }
 
-    /// Returns the `Reporter`, which lets the scheduler detect data that was restored from an old copy, or
-    /// `None` if it has not been set yet.
+    /// Returns the store's `Reporter`, or `None` before `set_reporter` is called. The reporter sends the
+    /// scheduler counters that only grow, so that a lower value reveals a restore from an old copy.
     pub fn reporter(&self) -> Option<&Arc<Reporter>> {
         self.reporter.get()
     }

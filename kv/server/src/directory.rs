@@ -97,5 +97,10 @@ pub(crate) fn record(path: &Path, is_standalone: bool) -> Result<()> {
         fs::rename(temporary, &file)?;
         File::open(path)?.sync_all()
     };
-    write().with_context(|| format!("cannot use the directory {}", path.display()))
+    write().with_context(|| {
+        format!(
+            "cannot use the directory {} for the store's data: writing its file `purpose` failed",
+            path.display()
+        )
+    })
 }

@@ -37,12 +37,13 @@ const ASK_AGAIN_MAX: Duration = Duration::from_secs(10);
 pub struct Collector {
     /// The scheduler, which keeps the safe point.
     pub pd: Pd,
-    /// The store's current state, which lists the regions that the store leads.
+    /// The store's shared status record. The collector reads from it which regions this store leads.
     pub board: Arc<Board>,
     /// The service that deletes old versions.
     pub service: KvService,
-    /// How long an overwritten version is kept, in milliseconds. With 0, this store never advances the safe
-    /// point.
+    /// How long an overwritten version is kept, in milliseconds. The collector enforces this by moving the
+    /// safe point, the timestamp before which old versions may be deleted, to this long ago. With 0, this
+    /// store never moves the safe point.
     pub life_ms: u64,
 }
 
@@ -51,8 +52,9 @@ pub struct Collector {
 struct Looked {
     /// The region's applied index at the last GC pass.
     applied: u64,
-    /// A timestamp that was taken after the region's last write was applied. Once garbage collection has run
-    /// with a safe point at or after this timestamp, the region has no garbage until its next write.
+    /// An upper bound on the time of the region's last write: all its writes were applied before this
+    /// timestamp. Once garbage has been collected up to this timestamp, the region can be skipped until it is
+    /// written again.
     before: u64,
     /// Whether the region has no garbage left. This holds until its next write.
     is_clean: bool,
@@ -120,9 +122,11 @@ impl Collector {
         format.is_ok_and(|format| format != KeyFormat::Raw)
     }
 
-    /// Advances the cluster's GC safe point to `life_ms` (the retention time of old versions) before now.
-    /// First resolves the locks that are older than that. Does nothing if the safe point would advance by
-    /// less than `life_ms`.
+    /// Advances the cluster's garbage collection safe point to the current time minus `life_ms`, the
+    /// retention time of old versions. Locks that are older than the new safe point are resolved first.
+    ///
+    /// The safe point moves only in steps of at least `life_ms`. If the step would be smaller, this does
+    /// nothing.
     async fn move_on(&self) {
         let mut pd = self.pd.clone();
         // Another store may have moved it a moment ago.

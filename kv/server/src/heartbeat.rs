@@ -42,14 +42,15 @@ const WAIT_MIN: Duration = Duration::from_millis(50);
 /// to hear from all stores. The backoff is shorter than that, so that this store reconnects in time.
 const WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// The sources of the data in heartbeats, and the scheduler that receives them.
+/// Everything that a store needs to send heartbeats: the scheduler client, and handles to the parts of the
+/// store whose state the heartbeats report.
 pub struct Sources {
     /// The scheduler.
     pub pd: Pd,
     /// The service that executes the membership changes and leader transfers that the scheduler requests in
     /// its heartbeat responses.
     pub control: Arc<Control>,
-    /// The current state of the store's peers.
+    /// The store's shared status record, from which the heartbeats take the current state of each peer.
     pub board: Arc<Board>,
     /// Directory of the store.
     pub path: PathBuf,
@@ -110,9 +111,11 @@ impl Sources {
         }
     }
 
-    /// Sends the scheduler the periodic report that detects whether this store or the scheduler was restored
-    /// from an old copy of its data (see [`crate::reporter`]). The report goes out before the heartbeats, so
-    /// that a restored scheduler can catch up before it acts on them.
+    /// Sends the scheduler this store's periodic report (see [`crate::reporter`]). By comparing the report
+    /// with its own records, the scheduler detects whether either side was restored from an old copy.
+    ///
+    /// The report is sent before the heartbeats. A restored scheduler can then update its state before it
+    /// acts on a heartbeat.
     async fn report(&mut self) -> pd::Result<()> {
         match self.control.reporter() {
             Some(reporter) => reporter.report(&mut self.pd, false).await,

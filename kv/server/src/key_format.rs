@@ -47,14 +47,14 @@ pub(crate) enum Rejection {
     Unavailable(String),
 }
 
-/// The source from which a store learns the key format, which says whether raw requests, transactions or both
-/// are allowed.
+/// Where a store finds out whether it may serve raw requests, transactions or both: from the scheduler, or
+/// from its own data. This setting is called the *key format*.
 #[derive(Clone)]
 enum Authority {
     /// In a cluster, the scheduler stores the key format.
     Scheduler(Pd),
-    /// A standalone store has no scheduler. After every start, it infers the key format from the data in this
-    /// storage.
+    /// The storage of a standalone store, which has no scheduler to ask. After every start, the store
+    /// inspects this data to decide whether it may serve raw requests, transactions or both.
     Data(Arc<dyn Storage>),
 }
 
@@ -64,8 +64,8 @@ enum Authority {
 pub(crate) struct KeyFormats {
     authority: Authority,
     cached: Arc<AtomicI32>,
-    /// A lock that is held while the key format is being decided, so that concurrent requests share one scan
-    /// of the existing data.
+    /// A lock that is held while the store works out whether raw requests or transactions are allowed. That
+    /// can need a scan of the existing data, and the lock lets concurrent requests share one scan.
     deciding: Arc<Mutex<()>>,
 }
 
@@ -112,9 +112,11 @@ impl KeyFormats {
         Ok(())
     }
 
-    /// Checks that the cluster allows raw requests, before a raw write to `cf` that [could damage the data of
-    /// transactions](conflicts_with_transactions). If the cluster's key format (raw, transactional or mixed)
-    /// is still undecided, it is set now: to match the existing data, or to raw if there is none.
+    /// Checks whether a raw write to `cf` is allowed although it [could damage the data of
+    /// transactions](conflicts_with_transactions). It is allowed only if the cluster serves raw requests.
+    ///
+    /// A cluster may not have decided yet which kinds of requests it serves. This call then decides: the
+    /// cluster serves the kinds whose data it already holds, or only raw requests if it holds no data.
     pub(crate) async fn admit_raw_write(&self, cf: Cf) -> Result<(), Rejection> {
         if self.claim(KeyFormat::Raw).await? {
             return Ok(());
@@ -178,7 +180,10 @@ impl KeyFormats {
         };
         self.cached.store(format.into(), Ordering::Relaxed);
         if format == KeyFormat::Mixed {
-            log::warn!("the key format is mixed: raw requests can overwrite the data of transactions");
+            log::warn!(
+                "both raw requests and transactions are allowed (the key format is mixed), so raw requests \
+                 can overwrite the data of transactions"
+            );
         }
         Ok(format)
     }

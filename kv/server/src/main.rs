@@ -118,7 +118,10 @@ fn print(config: &ConfigFile) -> Result<()> {
 
 fn serve(config: Config, security: Security) -> Result<()> {
     let (version, path) = (env!("CARGO_PKG_VERSION"), config.server.path.display());
-    log::info!("{NAME} {version}, process {}, in {path}", std::process::id());
+    log::info!(
+        "starting {NAME} version {version} as process {}, with data directory {path}",
+        std::process::id()
+    );
     runtime::descriptors::raise_limit();
     program::stop_on_stdin_eof();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;

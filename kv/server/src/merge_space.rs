@@ -23,9 +23,10 @@ impl MergeSpace {
         engines.iter().filter_map(Weak::upgrade).map(|engine| engine.merge_bytes()).sum()
     }
 
-    /// Returns the free disk space, in bytes, below which the store rejects new data. This is the larger of
-    /// two values: the configured `reserve_bytes`, and half of it plus the space that the databases' next
-    /// compactions need. If `reserve_bytes` is 0, the result is 0.
+    /// Returns the free disk space, in bytes, below which the store rejects new data.
+    ///
+    /// The result is `max(reserve_bytes, reserve_bytes / 2 + m)`, where `m` is the space that the databases'
+    /// next compactions need. A `reserve_bytes` of 0 turns the check off, and the result is then 0.
     pub(crate) fn reserve(&self, reserve_bytes: u64) -> u64 {
         reserve_with_merges(reserve_bytes, self.bytes())
     }

@@ -79,7 +79,8 @@ pub struct Requests {
     pub region_errors: Counter,
     /// Requests that were rejected as invalid or too large.
     pub invalid: Counter,
-    /// Responses with any other error.
+    /// The number of responses with an error, not counting region errors and rejections of invalid or
+    /// oversized requests.
     pub errors: Counter,
 }
 

@@ -222,8 +222,8 @@ impl Node {
         drop(self.store);
         self.recovery.close();
         self.reporter.close(is_sound).context(
-            "cannot record the shutdown on disk, so a restore from an earlier copy of this store's data \
-             directory may go undetected",
+            "cannot record the shutdown on disk: writing the counters that mark older copies of the data \
+             directory as outdated failed. If such a copy is restored, the store may not notice",
         )?;
         if is_sound {
             self.raft.engine().sync().context("cannot fsync the Raft log")?;
@@ -271,8 +271,11 @@ async fn open_databases(
     Ok((raft, kv))
 }
 
-/// Returns the verifier for Raft streams from stores of TinyKV's first release, which send no cluster id.
-/// Returns `None` if the scheduler runs a later release, because the cluster then has no such stores.
+/// Returns a `FirstReleaseGate`, which checks that an incoming Raft stream without a cluster id comes from a
+/// store of this cluster. Only stores that still run the oldest TinyKV release send such streams.
+///
+/// Returns `None` if the scheduler runs a newer release. The scheduler is upgraded last, so no such stores
+/// remain.
 async fn first_release_gate(
     ident: StoreIdent,
     pd: &Pd,
@@ -394,8 +397,10 @@ async fn create_first_region(engines: &Engines, store_id: u64, pd: &mut Pd, boar
     Ok(tokio::task::block_in_place(|| clear_prepare_bootstrap(engines))?)
 }
 
-/// Returns whether `region` still has its initial epoch. After a split or a membership change, the store does
-/// not bootstrap the region, and waits for messages from its peers instead.
+/// Returns whether `region` has never had a split or a membership change, which its initial epoch shows.
+///
+/// A starting store creates its replica of the cluster's first region by itself only in that case. Otherwise
+/// the initial state is outdated, and the store waits for Raft messages from the region's other peers.
 fn is_untouched(region: &Region) -> bool {
     region.region_epoch == Some(RegionEpoch { conf_ver: INIT_EPOCH_CONF_VER, version: INIT_EPOCH_VERSION })
 }

@@ -26,7 +26,8 @@ pub struct RecoveryService {
 }
 
 impl RecoveryService {
-    /// Creates the recovery service. It reads the store's identity from `board`.
+    /// Creates the gRPC service with which recovery tools inspect and repair this store's `replicas`. `board`
+    /// is the store's shared status record, which supplies the store's identity.
     pub fn new(replicas: Replicas, board: Arc<Board>, pd: Pd, reporter: Arc<Reporter>) -> RecoveryService {
         RecoveryService { replicas: Mutex::new(Some(replicas)), board, pd, reporter }
     }

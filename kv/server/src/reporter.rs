@@ -20,14 +20,15 @@ use crate::status::Board;
 /// old copy of its data. A report carries counters that only grow, so a restored side has lower values than
 /// the other side remembers.
 pub struct Reporter {
-    /// The store's progress counters and its backup of the scheduler's state, which are persisted and sent in
-    /// reports to the scheduler. It is `None` once the store has closed its databases.
+    /// The persistent state that reveals a restore from an old copy. It holds counters that grow as the store
+    /// restarts and writes, and a backup of the scheduler's state. The store reports these to the scheduler.
+    /// The field is `None` once the store has closed its databases.
     guard: Mutex<Option<RestoreGuard>>,
     board: Arc<Board>,
     raftdb: Arc<DatabaseTimes>,
-    /// The number of fsyncs that the Raft log database had done when the store last incremented its
-    /// *generation*, a progress counter that it reports to the scheduler. Comparing this with the current
-    /// number shows whether the store has written since then, and must increment the generation again.
+    /// The Raft log database's fsync count at the time when the store last raised its *generation*. The
+    /// generation is a counter that the store reports to the scheduler, and raises whenever it has written
+    /// since the last report. A changed fsync count shows that it has written.
     ///
     /// The mutex also keeps the reports in order. If a lower generation arrived after a higher one, the
     /// scheduler would conclude that the store was restored from an old copy.
@@ -36,8 +37,9 @@ pub struct Reporter {
 }
 
 impl Reporter {
-    /// Creates a reporter. It reads the store's identity from `board`, and the number of fsyncs from
-    /// `raftdb`.
+    /// Creates the `Reporter`, which sends the scheduler the counters in `guard` so that a restore from an
+    /// old copy is detected. `board` is the store's shared status record, which supplies the store's
+    /// identity. `raftdb` supplies the Raft log's fsync count, which shows whether the store has written.
     pub fn new(guard: RestoreGuard, board: Arc<Board>, raftdb: Arc<DatabaseTimes>) -> Reporter {
         let tombstones = RwLock::new(guard.tombstone_stores().iter().copied().collect());
         Reporter { guard: Mutex::new(Some(guard)), board, raftdb, syncs: 0.into(), tombstones }
@@ -53,9 +55,9 @@ impl Reporter {
         result?.map_err(|error| self.board.fail(error.to_string())).ok()
     }
 
-    /// Makes all earlier copies of the store's data directory recognizable as outdated. To do so, increments
-    /// two persistent counters: `run`, which counts starts and stops, and `generation`, which also grows
-    /// while the store writes. See [`RestoreGuard::checkpoint`].
+    /// Increments the store's restore-detection counters on disk. Every earlier copy of the data directory
+    /// then has lower values, and is recognized as outdated if it is restored. [`RestoreGuard::checkpoint`]
+    /// describes the two counters, `run` and `generation`.
     ///
     /// # Errors
     /// The store has stopped.
@@ -63,9 +65,9 @@ impl Reporter {
         self.with(RestoreGuard::checkpoint).ok_or_else(stopped)
     }
 
-    /// Releases the databases. If `is_sound` is set (the store has not failed), it first increments two
-    /// counters on disk that only ever grow. A copy of the data directory that was made while the store ran
-    /// then has lower values, and is recognized as outdated.
+    /// Releases the databases at shutdown. `is_sound` means that the store has not failed. In that case, this
+    /// first increments the restore-detection counters `run` and `generation` on disk. A copy of the data
+    /// directory that was made before the shutdown then has lower values, and is recognized as outdated.
     ///
     /// # Errors
     /// The engine failed to write the counters.
@@ -74,16 +76,15 @@ impl Reporter {
         guard.filter(|_| is_sound).map_or(Ok(()), |mut guard| guard.checkpoint())
     }
 
-    /// Sends the scheduler a report, which detects whether the store or the scheduler was restored from an
-    /// old copy of its data. The report carries the store's generation, a counter that grows as the store
-    /// writes. The response contains a backup of the scheduler's state, which this method persists.
+    /// Sends the scheduler a report with the store's *generation*, a counter that grows as the store writes.
+    /// The scheduler uses reports to detect that either side was restored from an old copy. Its response
+    /// contains a backup of the scheduler's state, which this method persists.
     ///
-    /// `is_starting` marks a report that is sent during start-up. Such a report does not increment the
-    /// generation.
+    /// `is_starting` is set for a report during start-up. Such a report does not increment the generation.
     ///
     /// # Errors
-    /// The request to the scheduler fails. Also returns [`pd::Error::Refused`] if the response has made the
-    /// store stop.
+    /// The request to the scheduler fails. Also returns [`pd::Error::Refused`] if the response shows that
+    /// this store must not run, for example because it was declared lost. The store then stops.
     pub async fn report(&self, pd: &mut Pd, is_starting: bool) -> pd::Result<()> {
         let mut syncs = self.syncs.lock().await;
         let (store, peers) = (self.board.identity().store, self.board.peer_summary());
@@ -107,8 +108,8 @@ impl Reporter {
             }
         }
         Err(pd::Error::NotYet(
-            "the scheduler's state is older than this store's backup of it, and the scheduler has not \
-             caught up from that backup yet"
+            "the scheduler has lost recent changes to its state. This store keeps a newer copy of that \
+             state, and is waiting for the scheduler to recover the changes from it"
                 .to_owned(),
         ))
     }
@@ -159,8 +160,9 @@ impl Reporter {
     }
 }
 
-/// Passes the raftstore's events on to the store's status record (`Board`), and stops the store permanently
-/// if it has lost Raft log entries.
+/// Lets the reporter observe the raftstore, so that it learns when the store has lost Raft log entries. That
+/// means that the store's data is outdated, so the reporter stops the store permanently. All other events are
+/// only forwarded to the store's status record, `Board`.
 impl Observer for Reporter {
     fn on_event(&self, event: StoreEvent) {
         self.board.on_event(event);

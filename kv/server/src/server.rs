@@ -76,7 +76,8 @@ pub struct Running {
     pub addr: SocketAddr,
     /// The address of the status page, if it is enabled.
     pub status_addr: Option<SocketAddr>,
-    /// The store's current state: identity, phase, peers and recent events.
+    /// The store's shared status record. It holds the store's identity, its peers, recent events, and whether
+    /// the store is starting, serving or stopping.
     pub board: Arc<Board>,
     stop: Stop,
     ended: JoinHandle<Result<()>>,
@@ -191,9 +192,11 @@ struct Parts {
 }
 
 impl Parts {
-    /// Opens the storage backend of a store that advertises `addresses`. The backend's background tasks run
-    /// until `closing` fires. Opening runs on a task of its own, because it may block on the disk while the
-    /// caller must handle signals.
+    /// Opens the store's storage. `addresses` are the addresses at which others can reach the store. The
+    /// storage's background tasks run until `closing` fires.
+    ///
+    /// Opening can block on the disk. It therefore runs on a separate task, so that the caller can still
+    /// react to a shutdown signal.
     async fn open(&self, addresses: Addresses, closing: Stopping) -> Result<Backend> {
         let (config, board, metrics) = (self.config.clone(), self.board.clone(), self.metrics.clone());
         let security = self.security.clone();
@@ -356,7 +359,7 @@ async fn wait_for_the_end(
         reason = board.failed() => Err(cannot_go_on(&reason)),
         served = server => {
             let cause = match served {
-                Ok(Ok(())) => anyhow!("it exited without an error, although no shutdown was requested"),
+                Ok(Ok(())) => anyhow!("the server task exited without an error or a shutdown request"),
                 Ok(Err(error)) => anyhow::Error::new(error),
                 Err(error) => anyhow::Error::new(error),
             };
@@ -365,16 +368,16 @@ async fn wait_for_the_end(
     }
 }
 
-/// Drains the store for shutdown within the time `grace`, in an order that gives every request a response:
+/// Shuts the store down gracefully within the time `grace`, so that every request gets a response:
 ///
 /// 1. Transfers the leadership of the store's regions, and gives clients time to move to the new leaders.
-/// 2. Fires `end`, which stops the gRPC server from taking new requests, and waits for those in `work` to
-///    finish.
-/// 3. Fires `close`, which closes the Raft streams from other stores, and waits for the `server` task to
-///    exit.
+/// 2. Stops the gRPC server from taking new requests, by firing the signal `end`.
+/// 3. Waits for the requests in flight, which `work` counts, to finish.
+/// 4. Closes the Raft streams from other stores, by firing the signal `close`.
+/// 5. Waits for the gRPC server's task, `server`, to exit.
 ///
-/// The Raft streams are closed last, because this store can respond to a write that it proposed only after it
-/// learns that the new leader has committed the write.
+/// The Raft streams stay open until step 4 because pending writes need them. This store can respond to a
+/// write only after the new leader has told it that the write is committed.
 async fn wind_down(
     backend: &Backend,
     work: &Work,

@@ -1,4 +1,5 @@
-//! Requests to the scheduler's service `recoverypb.SchedulerRecovery`.
+//! The scheduler client's methods for recovering from data loss, such as declaring stores permanently lost.
+//! They call the scheduler's gRPC service `recoverypb.SchedulerRecovery`.
 
 use std::time::Duration;
 
@@ -24,10 +25,11 @@ impl Pd {
         })
     }
 
-    /// Sends the scheduler a store's periodic report, from which it detects whether its own data or the
-    /// store's was restored from an old copy. The report holds a counter that grows as the store writes, and
-    /// the store's backup of the scheduler's state. Returns `None` if the scheduler is too old to support
-    /// reports.
+    /// Sends a store's periodic report to the scheduler. The report holds a counter that grows as the store
+    /// writes, and the store's backup of the scheduler's state. The scheduler compares both with its own
+    /// records, to detect that the store or the scheduler was restored from an old copy.
+    ///
+    /// Returns `None` if the scheduler runs an old release that does not support reports.
     ///
     /// # Errors
     /// See [`Error`].

@@ -113,8 +113,9 @@ mod tests {
 
     use super::*;
 
-    /// A test waker that stands for a caller whose timestamp request has failed, and who retries immediately.
-    /// When it is woken, it reports whether that retry would open a new stream to the scheduler.
+    /// A waker for testing that a failed timestamp request can be retried immediately. When the failure wakes
+    /// it, it checks whether a retry would open a new stream to the scheduler. It sends the result on
+    /// `begins_anew`.
     struct AsksAgain {
         timestamps: Timestamps,
         begins_anew: mpsc::UnboundedSender<bool>,

@@ -82,7 +82,8 @@ async fn handshake(
     }
 }
 
-/// Responds to the gRPC requests of a client without TLS with an error, without reading their bodies.
+/// Rejects every gRPC request on a connection that does not use TLS. The error says that this server requires
+/// TLS. The request bodies are not read.
 async fn reject_plain_grpc(connection: &mut Connection) -> Option<()> {
     let message = format!(
         "{}this server requires TLS: configure the CA certificate, a certificate and a key (--cacert, --cert \

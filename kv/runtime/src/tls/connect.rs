@@ -20,7 +20,8 @@ use super::credentials::{Credentials, server_name};
 use super::{Security, explain};
 use crate::connections::GREETING;
 
-/// The timeout for the TCP connection of an endpoint that has no connect timeout.
+/// The default timeout for opening a TCP connection. It applies unless the caller has set a connect timeout
+/// on the endpoint.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Connector = BoxService<Uri, TokioIo<Confirmed>, io::Error>;
@@ -102,9 +103,9 @@ async fn open(credentials: Arc<Credentials>, uri: Uri, limit: Duration) -> io::R
 /// therefore sends the HTTP/2 preface itself, and waits for the first byte of the server's response.
 struct Confirmed {
     stream: TlsStream<TcpStream>,
-    /// The number of bytes of the HTTP/2 preface that the HTTP/2 client has yet to write. This stream
-    /// discards them, because it has already sent the preface itself, to find out whether the server accepts
-    /// the client's certificate.
+    /// The number of bytes that this stream must still discard from the HTTP/2 client's output. The client
+    /// begins by writing the HTTP/2 preface, a fixed greeting. This stream has already sent that greeting to
+    /// test the connection, and must not send it twice.
     preface_left: usize,
 }
 

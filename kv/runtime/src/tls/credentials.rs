@@ -25,7 +25,8 @@ const EXPIRY_WARNING: Duration = Duration::from_secs(30 * 86_400);
 /// The maximum size of a PEM file, in bytes.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
-/// The paths of the three PEM files.
+/// The paths of a program's TLS files, in PEM format: the trusted CA certificates, its own certificate, and
+/// its private key.
 #[derive(Clone, Debug)]
 pub(super) struct Files {
     pub ca: PathBuf,
@@ -33,7 +34,8 @@ pub(super) struct Files {
     pub key: PathBuf,
 }
 
-/// The use for which a program's own certificate must be valid.
+/// Whether a program is a TLS client or a TLS server. Its own certificate is checked to be valid for that
+/// role.
 pub(super) enum Role {
     Client,
     /// The certificate must be valid for a server with this host name, and also for a client, because servers

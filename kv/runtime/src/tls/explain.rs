@@ -1,7 +1,7 @@
 //! Messages for TLS errors, which say what is wrong and what to do.
 //!
-//! A message does not vary with the time or between attempts, because callers that retry log each new
-//! message.
+//! The same error always produces the same text, without the current time or other changing details. Callers
+//! log an error again whenever its text changes, so a changing text would be logged on every retry.
 
 use std::io;
 

@@ -31,18 +31,20 @@ pub struct ConfigFile {
 }
 
 impl Config {
-    /// Like [`ConfigFile::read`], for a store without TLS.
+    /// Reads the configuration file at `path`, for a store that does not use TLS. Use [`ConfigFile::read`] to
+    /// read the TLS options too.
     ///
     /// # Errors
-    /// Reading fails, or the file names certificates.
+    /// The file cannot be read, is invalid, or sets a TLS option in `[security]`.
     pub fn read(path: &Path) -> Result<Config> {
         ConfigFile::read(path)?.without_tls()
     }
 
-    /// Like [`ConfigFile::parse`], for a store without TLS.
+    /// Parses `text` as the TOML configuration of a store that does not use TLS. Use [`ConfigFile::parse`] to
+    /// parse the TLS options too.
     ///
     /// # Errors
-    /// Parsing fails, or the text names certificates.
+    /// The text is not a valid configuration, or sets a TLS option in `[security]`.
     pub fn parse(text: &str) -> Result<Config> {
         ConfigFile::parse(text)?.without_tls()
     }
@@ -67,8 +69,8 @@ impl ConfigFile {
         (Config { server: self.server, raftstore: self.raftstore }, self.security)
     }
 
-    /// Returns the store's options, for a caller that does not support TLS. Fails if the file names
-    /// certificates, so that they are never ignored silently.
+    /// Converts this parsed configuration file into a `Config`, which has no TLS options. Fails if the
+    /// `[security]` section sets any, so that they are never ignored silently.
     fn without_tls(self) -> Result<Config> {
         let (config, security) = self.into_parts();
         ensure!(

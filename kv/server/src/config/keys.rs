@@ -71,7 +71,9 @@ impl<'de> Deserializer<'de> for Probe<'_> {
     type Error = de::value::Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Self::Error> {
-        Err(de::Error::custom("this deserializer only lists the keys of a table, and has no values"))
+        Err(de::Error::custom(
+            "cannot deserialize a configuration value: `Probe` only collects the field names of a struct",
+        ))
     }
 
     fn deserialize_struct<V: Visitor<'de>>(

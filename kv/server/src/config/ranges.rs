@@ -84,7 +84,9 @@ const ZERO_IS_OFF: [&str; 9] = [
 ];
 
 impl Config {
-    /// Returns the sensible values of the option `key`, or `None` if it has no range.
+    /// Returns the recommended range of the numeric configuration option named `key`, with its unit and
+    /// default. A value outside that range causes a warning. Returns `None` if the option has no recommended
+    /// range.
     pub fn sensible(key: &str) -> Option<Sensible> {
         let (_, low, high) = RANGES.iter().find(|(name, ..)| *name == key)?;
         let (unit, default) = (Unit::of(key), Config::default().number(key)?);

@@ -6,8 +6,9 @@ use anyhow::Result;
 use runtime::tls::Security;
 use serde::{Deserialize, Serialize};
 
-/// The paths of a store's certificates. Either all are set, or all are empty. TiKV's spelling with hyphens
-/// works too.
+/// The `[security]` section of a store's configuration: the paths of its TLS files. Either all three paths
+/// are set, or all are empty. The option names may also be written with hyphens, as in TiKV: `ca-path` for
+/// `ca_path`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]

@@ -17,10 +17,12 @@ use crate::status::Board;
 impl KeyFormats {
     /// Checks that `region` may be split at `keys`.
     ///
-    /// A split can harm transactions: for example, their clients decode region boundaries, and fail on one
-    /// that is a raw (unencoded) key. Such a split is allowed only if the cluster serves raw requests, that
-    /// is, if its key format is raw or mixed. If the format is still undecided, the split sets it to raw,
-    /// unless the existing data requires another format.
+    /// Some split keys break transactions. For example, transactional clients decode region boundaries, and
+    /// fail on a boundary that is not an encoded key. A split at such a key is allowed only in a cluster that
+    /// serves raw requests.
+    ///
+    /// A cluster may not have decided yet whether it serves raw requests, transactions or both. Such a split
+    /// then makes it raw-only, unless it already holds transactional data.
     pub(crate) async fn admit_split(&self, region: &Region, keys: &[Bytes]) -> Result<(), Status> {
         let advice = "Split at a transactional key with `region split --txn`";
         self.check_split(region, keys, advice).await
@@ -38,15 +40,15 @@ impl KeyFormats {
         self.admit_split(&peer.region, &keys).await
     }
 
-    /// Returns the keys for an automatic split of `region`. `keys` are stored keys that divide it evenly.
+    /// Returns the keys at which to split `region` automatically. `keys` are the candidates: stored keys that
+    /// divide the region evenly.
     ///
-    /// A cluster that serves only raw requests uses `keys` unchanged. In any other cluster, each key is
-    /// rounded up to a valid transactional (encoded) key, because transactional clients decode region
-    /// boundaries.
-    ///
-    /// The encoding works in groups of eight bytes, so rounding cannot separate raw keys that share their
-    /// first eight bytes. A region full of such keys is split at the unchanged `keys`, provided that the
-    /// cluster allows raw requests.
+    /// - A cluster that serves only raw requests uses the candidates unchanged.
+    /// - In any other cluster, transactional clients must be able to decode the region boundaries. Each
+    ///   candidate is therefore rounded up to a valid encoded key.
+    /// - Rounding cannot separate raw keys that share their first eight bytes, because the encoding works in
+    ///   groups of eight bytes. If a region is full of such keys and the cluster allows raw requests, the
+    ///   candidates are used unchanged.
     pub(crate) async fn choose_split_keys(
         &self,
         region: &Region,
@@ -92,11 +94,14 @@ fn is_inside(region: &Region, key: &Bytes) -> bool {
     *key > region.start_key && (region.end_key.is_empty() || *key < region.end_key)
 }
 
-/// Returns whether a split of `region` at `key` would harm transactions. It does so in two cases:
+/// Returns whether a split of `region` at `key` would break transactions. Transactions store a lock under the
+/// encoded user key, and each version under that encoded key followed by a timestamp. So two kinds of `key`
+/// are harmful:
 ///
-/// - It would put a key's lock and its versions into different regions.
-/// - `key` is not an encoded key, so transactional clients could not decode the new boundary. This does not
-///   count if the region already has such a boundary.
+/// - An encoded key followed by more bytes. The split would separate that key's lock from its versions.
+/// - A key that is not encoded, because transactional clients cannot decode it as a region boundary. If the
+///   region already has an undecodable boundary, a second one does no further harm, and the result is
+///   `false`.
 fn is_damaging(region: &Region, key: &[u8]) -> bool {
     let is_raw = |boundary: &[u8]| !boundary.is_empty() && encoded_len(boundary) != Some(boundary.len());
     match encoded_len(key) {

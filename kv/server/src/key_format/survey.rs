@@ -28,12 +28,13 @@ const FAMILIES: [Cf; 2] = [Cf::Lock, Cf::Write];
 const SAMPLE: u32 = 1024;
 /// The number of regions that are read concurrently when the cluster's data is sampled.
 const CONCURRENCY: usize = 16;
-/// The timeout for sampling one region to find out whether it holds raw or transactional data. If a
-/// transaction is waiting for the result, this is also the timeout for sampling the whole cluster.
+/// The time limit for reading sample records from one region. The samples show whether the cluster holds raw
+/// or transactional data. When the first transaction triggers the sampling, all regions together must finish
+/// within this limit.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The kinds of data (raw, transactional or both) that were found by sampling the column families `lock` and
-/// `write`.
+/// Whether a store or a cluster already holds raw data, transactional data or both. This is found by reading
+/// some records of the column families `lock` and `write`, and decides which kinds of requests are allowed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Found {
     raw: bool,
@@ -60,13 +61,15 @@ impl Found {
     }
 }
 
-/// Samples every region of a cluster, and returns whether it found raw data, transactional data or both.
-/// `wanted` says whether a raw request or a transaction is waiting for the result.
+/// Reads sample records from every region, and returns whether the cluster holds raw data, transactional data
+/// or both. `wanted` is the kind of the request that waits for the result.
+///
+/// If a transaction is waiting, an unavailable region is assumed to hold transactional data. This guess is
+/// safe, because allowing a transaction destroys no data.
 ///
 /// # Errors
-/// Fails if a region is unavailable and `wanted` is [`KeyFormat::Raw`], because the raw request could damage
-/// transactional data in that region. Admitting a transaction destroys no data, so for a transaction, an
-/// unavailable region counts as holding transactional data.
+/// A raw request is waiting (`wanted` is [`KeyFormat::Raw`]), and a region is unavailable. No guess is safe
+/// then, because the request could overwrite transactional data in that region.
 pub(super) async fn cluster(pd: &Pd, wanted: KeyFormat) -> Result<Found> {
     let mut found = Found::default();
     if wanted == KeyFormat::Raw {

@@ -56,10 +56,11 @@ impl Admission {
         admission
     }
 
-    /// Checks whether a request that reads or stores what `access` describes may be executed.
+    /// Checks whether the store may execute a request. `access` describes what the request reads or writes.
     ///
-    /// Timestamps and TTLs are checked before the cluster's key format (raw or transactional). That second
-    /// check sets the format if it is still undecided, and an invalid request must not do so.
+    /// The request's timestamps and TTLs are validated first. Then comes the check that the cluster allows
+    /// this kind of request (raw or transactional). The order matters: a first request can decide which kind
+    /// the cluster allows, and an invalid request must not make that decision.
     pub(super) async fn admit(&self, access: Access<'_>) -> Result<(), Rejection> {
         match access {
             Access::Harmless => return Ok(()),
@@ -119,13 +120,14 @@ impl From<Rejection> for Error {
 /// What a request reads or stores, which determines the checks that it must pass before it is executed.
 #[derive(Clone, Copy)]
 pub(super) enum Access<'a> {
-    /// A raw request that cannot damage transactions.
+    /// A raw (non-transactional) request that cannot overwrite any data of transactions, such as a read. It
+    /// needs no check.
     Harmless,
     /// A raw write whose keys could damage the data of transactions. The field is the column family that it
     /// writes to.
     RawWrite(Cf),
-    /// A transactional read. Its timestamp is not checked: a future timestamp does harm only if it is stored,
-    /// where it blocks later writes, and a read stores nothing.
+    /// A transactional read. Unlike a write, it may carry a timestamp from the future. Such a timestamp
+    /// blocks later writes only if it is stored, and a read stores nothing.
     Read,
     /// A request that stores a lock with a TTL of `ttl_ms` for the transaction that began at `start_ts`.
     /// `for_update_ts` is the timestamp at which a pessimistic transaction locks the key, or 0.
@@ -155,15 +157,17 @@ impl Access<'_> {
     }
 }
 
-/// A request that the store checks before executing it. It states what it reads or stores, which selects the
-/// checks.
+/// A request type that the store checks before execution. Its method `access` describes what the request
+/// reads or writes. The store uses that description to choose which checks to run.
 pub(super) trait Admit {
     fn access(&self) -> Access<'_>;
 }
 
-/// Classifies a raw write of `keys` to `cf`: `Access::RawWrite` if it could damage the data of transactions,
-/// and otherwise `Access::Harmless`, which needs no check. A write with an invalid column family or key is
-/// `Harmless` too. It will fail later anyway, and must not cause the cluster to be marked as raw-only.
+/// Classifies a raw write of `keys` to the column family `cf`. Returns `Access::RawWrite` if the write could
+/// damage the data of transactions, and otherwise `Access::Harmless`, which needs no check.
+///
+/// A write with an invalid column family or key is `Harmless` too, because it will fail anyway. As a
+/// `RawWrite`, it could make a new cluster decide to serve only raw requests and reject all transactions.
 fn raw_write<'a>(cf: &str, mut keys: impl Iterator<Item = &'a Bytes> + Clone) -> Access<'static> {
     let conflicts = |cf: &Cf| keys.clone().any(|key| conflicts_with_transactions(*cf, key));
     match Cf::of_client(cf).filter(conflicts) {

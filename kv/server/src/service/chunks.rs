@@ -35,9 +35,11 @@ const HEADER_BYTES: usize = 5;
 /// The consecutive chunks of one gRPC message.
 type Chunks = Box<dyn Iterator<Item = Bytes> + Send>;
 
-/// A marker in a request's extensions, which says that the response may be encoded in chunks. The middleware
-/// [`super::ResponseMemoryLayer`] adds it, because that layer is what sends a [`ChunkedBody`]. Without the
-/// marker, tonic encodes the response.
+/// A marker on a request that allows its response to be encoded in chunks. Without the marker, tonic encodes
+/// the response in one piece.
+///
+/// Only the middleware [`super::ResponseMemoryLayer`] can send a chunked response ([`ChunkedBody`]). That
+/// middleware therefore adds the marker to the extensions of the requests that pass through it.
 #[derive(Clone, Copy)]
 pub(super) struct AcceptsChunks;
 
@@ -47,8 +49,10 @@ impl AcceptsChunks {
         request.extensions().get().copied()
     }
 
-    /// Prepares a large `response` for being sent in chunks, by moving its message into a [`ChunkedBody`] in
-    /// its extensions. Returns a small response unchanged.
+    /// Arranges for a large gRPC `response` to be sent in chunks. Returns a small response unchanged.
+    ///
+    /// For a large response, this replaces the protobuf payload with an empty one, and attaches the real
+    /// payload as a [`ChunkedBody`]. The server's middleware later sends that body instead.
     pub(super) fn split<A: Listing>(self, mut response: Response<A>) -> Result<Response<A>, Status> {
         let length = response.get_ref().encoded_len();
         if length > WHOLE_BYTES_MAX {
@@ -94,15 +98,19 @@ fn trailers(status: &Status) -> Result<Frame<Bytes>, Status> {
 /// A response that can be encoded in chunks, by splitting up its long repeated field (such as the pairs of a
 /// scan) if it has one.
 pub(super) trait Listing: Message + Default + 'static {
-    /// Removes all elements from this response's long repeated field. Returns one new response for each
-    /// element, which holds only that element.
+    /// Removes the list of results, such as a scan's key-value pairs, from this response. Returns one new
+    /// response for each result, which holds only that result.
     fn take_elements(&mut self) -> Box<dyn Iterator<Item = Self> + Send> {
         Box::new(iter::empty())
     }
 }
 
-/// Implements [`Listing`] for response types. Each row under `long` names a type, its long repeated field,
-/// and the variant of [`Cmd`] that carries it in a batch. The types under `short` have no such field.
+/// Implements [`Listing`], the trait for encoding a response in chunks, for two groups of response types:
+///
+/// - `long:` types hold a list of results that can be large. Each is written as `Type.field in Variant`.
+///   `field` is that list, and `Variant` is the variant of [`Cmd`] that wraps the type in a batch of
+///   responses.
+/// - `short:` types have no such list, and are encoded in one piece.
 macro_rules! listings {
     (long: $($long:ident.$field:ident in $cmd:ident,)*; short: $($short:ident,)*) => {
         $(impl Listing for $short {})*
@@ -147,8 +155,10 @@ listings! {
         CleanupResponse, DeleteRangeResponse, UnsafeDestroyRangeResponse,
 }
 
-/// Encodes a batch of responses as one gRPC message, in chunks. Only the last response is split into several
-/// chunks. That suffices, because no further response is added to a batch after a large one.
+/// Encodes a batch of responses as one gRPC message, and returns the message in chunks.
+///
+/// A batch is sent as soon as a large response is added to it, so only its last response can be large. That
+/// response is split into several chunks. All earlier responses go into the first chunk.
 pub(super) fn encode_batch(mut batch: BatchCommandsResponse) -> Result<Chunks, Status> {
     let length = batch.encoded_len();
     let mut head = header(length)?;
@@ -161,8 +171,9 @@ pub(super) fn encode_batch(mut batch: BatchCommandsResponse) -> Result<Chunks, S
     Ok(encode_batched(head, last))
 }
 
-/// Returns the chunks that encode `response`. The first holds the bytes `head` and all fields except the long
-/// repeated one. The later chunks hold that field's elements, and are encoded on demand.
+/// Encodes `response` in chunks. The later chunks hold the response's list of results, such as a scan's
+/// key-value pairs, and are encoded on demand. The first chunk holds the bytes `head`, followed by all other
+/// fields.
 fn encode(mut head: Vec<u8>, mut response: impl Listing) -> Chunks {
     let mut elements = response.take_elements();
     let next = move || {
@@ -200,12 +211,12 @@ fn append(buffer: &mut Vec<u8>, message: &impl Message) {
     message.encode_raw(buffer);
 }
 
-/// Appends the protobuf key and length prefix of a field that holds a nested message of `length` bytes. The
-/// caller appends the nested message itself.
+/// Appends the header of a protobuf field to `buffer`: the field's key, and `length` as the size of its
+/// content. The caller then appends the content, which is a nested message.
 ///
-/// `empty` selects the field. It must be an outer message in which only that field is set, to an empty
-/// message. Its encoding is then the field's key and the length 0, and this function replaces the 0 with
-/// `length`.
+/// The field's key is taken from `empty`. Pass the enclosing message type with only the wanted field set, and
+/// with an empty message in that field. This encodes as the key and a zero length. The function keeps the
+/// key, and replaces the zero with `length`.
 fn begin_field(buffer: &mut Vec<u8>, empty: &impl Message, length: usize) {
     append(buffer, empty);
     buffer.pop();

@@ -27,12 +27,13 @@ use super::chunks::encode_batch;
 use super::gate::{Counting, Open};
 use super::response_memory::hold;
 
-/// The memory in bytes that the responses in one `BatchCommands` message may reserve in total. Once they
-/// reach it, no further response is added, and the message is sent.
+/// The size in bytes at which a `BatchCommands` message of responses is full. The store adds responses to the
+/// message until their memory use reaches this size, and then sends it.
 const TOGETHER_BYTES: u64 = 1 << 20;
 
-/// The number of requests that one `BatchCommands` message may always hold, even if the store is configured
-/// with a lower limit. The official TiKV clients cannot know that limit, and so do not respect it.
+/// A lower bound for the limit on requests per `BatchCommands` message. A store accepts 128 requests in one
+/// message even if `requests_per_connection_max` is lower, because the official TiKV clients do not know that
+/// option.
 const TOGETHER_MAX: usize = 128;
 
 /// The server side of a `BatchCommands` stream. It reads the client's requests, runs them concurrently, and
@@ -46,12 +47,12 @@ pub struct Commands {
     stopping: BoxFuture<'static, ()>,
     /// Whether the stream has stopped reading requests.
     is_over: bool,
-    /// The error that stopped the reading, if any. It is returned after all started requests have their
-    /// responses.
+    /// The error, if any, that made the store stop reading requests from the client's stream. The client gets
+    /// this error after the responses to all requests that had already started.
     broken: Option<Status>,
     under_way: FuturesUnordered<BoxFuture<'static, Answered>>,
-    /// The guards that keep memory reserved, and requests counted as in flight, for the responses that are
-    /// being sent.
+    /// One pair of guards for each response that is being sent. One guard keeps the response's memory
+    /// reserved. The other keeps its request counted as in flight.
     leaving: Vec<Reservations>,
 }
 
@@ -168,8 +169,9 @@ pub(super) struct Outcome {
     /// The response, if there is one. TiKV's official clients treat a missing response as a network failure,
     /// and retry.
     pub answer: Option<Cmd>,
-    /// The gRPC status with which this request would have failed as a unary call. Only TinyKV's own client
-    /// reads it.
+    /// The gRPC error status of this request, if it failed with one. A request that is sent as its own gRPC
+    /// call returns this status directly. In a batch, the status is sent as data, which only TinyKV's own
+    /// client reads.
     pub status: Option<Status>,
     /// The memory that is reserved for the response.
     pub charge: Option<Arc<Charge>>,

@@ -97,7 +97,8 @@ pub struct Gate<S> {
 }
 
 impl<S> Gate<S> {
-    /// Wraps `inner`, and counts its requests in `work`.
+    /// Wraps the gRPC service `inner` in middleware that abandons a request if it takes longer than
+    /// `timeout`. The middleware also counts the requests in flight in `work`.
     pub fn new(inner: S, work: Arc<Work>, timeout: Duration) -> Gate<S> {
         Gate { inner, work, timeout }
     }

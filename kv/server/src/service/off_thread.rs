@@ -1,4 +1,5 @@
-//! Moves reads and responses from the raftstore's threads to those of the Tokio runtime.
+//! Storage wrappers that run the callbacks of reads and writes on the Tokio runtime's threads. Otherwise the
+//! callbacks would run on the raftstore's threads, where a long scan would delay other regions.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -119,9 +120,12 @@ impl Storage for LongReads {
         });
     }
 
-    /// Writes a batch, and delays the callback by as long as the write took, unless this throttling is turned
-    /// off. A range deletion writes batch after batch, so it then occupies the threads and the disk only half
-    /// of the time. Without the delay, other clients' writes would fall behind until the range is deleted.
+    /// Writes a batch. If throttling is on, this then waits for as long as the write took before it calls
+    /// `callback`.
+    ///
+    /// The wait slows down range deletions, which write one batch after another. With it, a deletion uses the
+    /// threads and the disk only half of the time. Without it, other clients' writes would fall behind until
+    /// the deletion ends.
     fn async_write(&self, context: &Context, guard_term: u64, modifies: Vec<Modify>, callback: Callback<()>) {
         if !self.rests {
             return self.storage.async_write(context, guard_term, modifies, callback);

@@ -19,9 +19,10 @@ use super::views::View;
 impl Service {
     /// Deletes a range of raw keys.
     ///
-    /// Transactions store their values in the column family `default` too. The deletion therefore skips keys
-    /// that look like theirs, unless the cluster allows raw data (its key format is raw or mixed). The
-    /// request is never rejected because of the key format.
+    /// Raw keys share the column family `default` with the values of transactions. In a cluster that does not
+    /// allow raw data, the deletion protects those values: it skips every key that has the form of a
+    /// transactional key. It does not reject the request. In a cluster that allows raw data, it deletes all
+    /// keys in the range.
     pub(super) async fn delete_raw_range(
         &self,
         request: RawDeleteRangeRequest,

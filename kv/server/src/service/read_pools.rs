@@ -17,7 +17,9 @@ const FEW_KEYS: usize = 128;
 /// `FEW_KEYS`, the limit for other requests, because one `BatchCommands` message can hold many batch gets,
 /// which then occupy the thread one after another.
 const SMALL_BATCH_KEYS: usize = 32;
-/// The maximum size in bytes of the response to a batch get that runs on a Tokio worker thread.
+/// The maximum response size, in bytes, of a batch get that runs directly on a Tokio worker thread. Reading
+/// more would block the thread's other tasks for too long, so a larger batch get is repeated on a blocking
+/// thread.
 const SMALL_RESPONSE_BYTES: u64 = 256 << 10;
 
 /// The execution paths for five classes of requests: lookups of few keys, small batch gets, lookups of many
@@ -32,24 +34,26 @@ pub struct ReadPools {
     pieces: Way,
 }
 
-/// The execution path for one class of requests: a raw and a transactional service that run on the threads
-/// for that class, and an optional concurrency limit.
+/// The request handlers for one class of requests, such as small lookups or scans. One handler serves raw
+/// requests, and one serves transactions. Both run on the threads that suit the class. A `Way` can also limit
+/// how many of its requests run at once.
 #[derive(Clone)]
 pub(super) struct Way {
     /// Serves raw requests.
     pub(super) kv: KvService,
     /// Serves the requests of transactions.
     pub(super) txn: KvService,
-    /// Whether requests run here only as a first attempt, with a low limit on the size of the response. A
-    /// request that exceeds the limit does not fail, but is repeated on the threads for scans.
+    /// Whether this `Way` is the fast first attempt for batch gets, which allows only small responses. If a
+    /// response turns out too large, the request does not fail. It is repeated on the blocking threads that
+    /// serve long reads.
     pub(super) is_trial: bool,
     places: Option<Arc<Semaphore>>,
 }
 
 impl ReadPools {
-    /// Creates the services through which each class of request (such as small lookups or scans) reads
-    /// `storage` on suitable threads. All of them are derived from the service `requests`, and share its
-    /// latches and limits.
+    /// Creates the request handlers for each class of requests, such as small lookups or scans. Each class
+    /// reads `storage` on threads that suit it. The handlers are copies of `requests`, the store's main
+    /// key-value service, so they all share its latches and limits.
     pub fn new(requests: &KvService, storage: Arc<dyn Storage>) -> ReadPools {
         let places = Some(Arc::new(Semaphore::new(LONG_READS_MAX)));
         let way = |kv: &KvService, places| Way {
@@ -70,8 +74,8 @@ impl ReadPools {
         }
     }
 
-    /// Returns the execution path (`Way`) for small reads. They touch only a disk block or two, so this path
-    /// runs them directly on the async runtime's worker threads.
+    /// Returns the request handlers for small reads. A small read touches only a disk block or two, so these
+    /// handlers run it directly on a Tokio worker thread.
     pub(super) fn few<R>(&self, _: &R) -> &Way {
         &self.few
     }
@@ -83,31 +87,33 @@ impl ReadPools {
         if request.count() <= FEW_KEYS { &self.few } else { &self.many }
     }
 
-    /// Returns the execution path on which to try a batch get first, or `None` if the request has too many
-    /// keys for it.
+    /// Returns the request handlers for a fast first attempt at a batch get, or `None` if the request has too
+    /// many keys.
     ///
-    /// This path runs on the current thread, because switching to a blocking thread would cost more than a
-    /// few lookups. It gives up if the response exceeds `SMALL_RESPONSE_BYTES`. The caller must then repeat
-    /// the request on the path for scans.
+    /// These handlers read on the current thread, because switching to a blocking thread would cost more than
+    /// a few lookups. They give up if the response exceeds `SMALL_RESPONSE_BYTES`. The caller must then
+    /// repeat the request with the handlers that the method `scan` returns.
     pub(super) fn trial<R: Keys>(&self, request: &R) -> Option<&Way> {
         (request.count() <= SMALL_BATCH_KEYS).then_some(&self.trial)
     }
 
-    /// Returns the services for reads whose response may be large, such as scans. Only a limited number of
-    /// them run at once, and one that is waiting for its turn is cancelled if its client disconnects.
+    /// Returns the request handlers for reads whose response may be large, such as scans. Only a limited
+    /// number of these reads run at once. A read that waits for its turn is cancelled if its client
+    /// disconnects.
     pub(super) fn scan<R>(&self, _: &R) -> &Way {
         &self.scans
     }
 
-    /// Returns the execution path (`Way`) for range deletions. It runs them on blocking threads, because they
-    /// read and write in batches, possibly for minutes.
+    /// Returns the request handlers for range deletions. They use blocking threads, because a range deletion
+    /// reads and writes in batches, possibly for minutes.
     pub(super) fn pieces<R>(&self, _: &R) -> &Way {
         &self.pieces
     }
 }
 
 impl Way {
-    /// Returns a copy of these services in which raw requests see only the records that `view` does not hide.
+    /// Returns a copy of these request handlers with a filter for raw requests. `view` is the filter: it
+    /// hides some stored records, such as those of transactions.
     pub(super) fn with_raw_view(&self, view: View) -> Way {
         Way { kv: view.of(&self.kv), ..self.clone() }
     }
@@ -120,7 +126,8 @@ impl Way {
     }
 }
 
-/// A request that looks up a list of keys. The length of the list determines the threads on which it runs.
+/// A request that looks up a list of keys, and can say how many. The store reads a few keys directly on a
+/// Tokio worker thread, and many keys on a blocking thread, where they do not delay other requests.
 pub(super) trait Keys {
     /// Returns the number of keys, or `usize::MAX` if it is not known in advance.
     fn count(&self) -> usize;
