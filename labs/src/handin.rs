@@ -14,7 +14,8 @@ use crate::stamp::MARK;
 use crate::stamp::tree::{Content, Files};
 use crate::submission::{Note, handout};
 
-/// The name of the archive to submit, which is written to the top folder of the tree.
+/// The file name of the archive that a student submits. `make handin` writes it to the top folder of the
+/// student's repository.
 pub const FILE: &str = "handin.zip";
 
 /// Checks whether the grader would accept the student's tree at `root`, and writes the archive to submit.

@@ -30,9 +30,9 @@ pub fn table(root: &Path, crates: &Crates, part: &Part) -> Result<String> {
     for hole in &part.holes {
         let place = crates.locate(&hole.path)?;
         let source = std::fs::read_to_string(root.join(&place.file))?;
-        let mut summary = summary(
-            source.get(place.item).context("the byte range of a function is outside its source file")?,
-        );
+        let mut summary = summary(source.get(place.item).context(
+            "cannot list the functions that students write: one was located past the end of its file",
+        )?);
         if let Some(of) = place.of_trait.filter(|_| summary.is_empty()) {
             summary = format!("See the documentation of `{of}`.");
         }

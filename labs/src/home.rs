@@ -14,8 +14,8 @@ use crate::submission::{Assembly, Base, Effect, Note, Rules, handout};
 
 /// The folder in which the student's code is compiled the way that the grader would compile it.
 const BUILD_FOLDER: &str = "target/submission";
-/// The maximum number of compile errors to show from a trial build of the student's code. That build leaves
-/// out the student's changes that the grader would discard.
+/// The maximum number of compile errors to show when a student's code compiles locally, but would not compile
+/// in the grader. This can happen because the grader undoes edits to course-provided code.
 const ERRORS_MAX: usize = 3;
 
 /// A student's tree, together with the original files that the student received (the handout).
@@ -29,8 +29,9 @@ pub struct StudentTree {
 }
 
 impl StudentTree {
-    /// Reads the student tree at `root`. Returns `None` for the course's own tree, which has no packed copy
-    /// of the files that a student received (the handout).
+    /// Reads the student's repository at `root`, including the *handout*: an archive of the starter code as
+    /// the student received it. Returns `None` if `root` is the instructor's repository, which has no
+    /// handout.
     ///
     /// # Errors
     /// The handout is missing or damaged, or the tree cannot be read.
@@ -69,10 +70,11 @@ impl StudentTree {
     /// Returns messages for the student about everything that the grader would reject, replace or ignore when
     /// it runs the test suites `suites`.
     ///
-    /// The grader discards some changes, such as edits to course-provided functions, and the student's code
-    /// might not compile without them. If that is possible, this function compiles a copy of the code without
-    /// those changes. It does so only if `compiles` is true, which means that the code compiles as the
-    /// student wrote it.
+    /// The grader undoes some changes, such as edits to course-provided functions. That can break the build.
+    /// If there is such a risk, this function also compiles a copy of the code with those changes undone.
+    ///
+    /// Pass `false` for `compiles` if the student's code already fails to compile as it is. The extra build
+    /// is then skipped.
     ///
     /// # Errors
     /// A suite does not exist, or the compiler cannot be run.

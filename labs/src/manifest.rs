@@ -63,8 +63,8 @@ pub struct Part {
     /// Helpers of the reference solution that are removed from student trees.
     #[serde(default, rename = "drop", skip_serializing_if = "Vec::is_empty")]
     pub drops: Vec<Dropped>,
-    /// Source files that the course provides complete. The grader uses the course's version of each, plus
-    /// what a student has added to it.
+    /// The source files that the course provides complete. Before grading, the grader restores them: it
+    /// undoes a student's edits to their code, but keeps new items that the student added, such as functions.
     #[serde(default)]
     pub restore: Vec<String>,
 }
@@ -111,8 +111,8 @@ impl Part {
         format!("project{}", self.id)
     }
 
-    /// Returns the message of the `todo!` that replaces the body of the function at `path` in a student tree.
-    /// It is also the panic message.
+    /// Returns the panic message for a function that the student has not written yet: the part's id, followed
+    /// by the function's `path`. The starter code passes this message to `todo!`.
     pub fn label(&self, path: &str) -> String {
         format!("{}: {path}", self.id)
     }
@@ -159,8 +159,8 @@ impl Course {
             for path in paths {
                 if let Some(before) = listed.insert(path.as_str(), &part.id) {
                     bail!(
-                        "`{path}` is listed twice, in part {before} and in part {}: keep the part in which students \
-                         write it",
+                        "in labs/parts, the item `{path}` is listed twice, in part {before} and in part {}: \
+                         list it only in the part in which students write it",
                         part.id
                     );
                 }
@@ -227,9 +227,11 @@ fn ids(parts: &[Part]) -> String {
     parts.iter().map(|part| part.id.as_str()).collect::<Vec<_>>().join(", ")
 }
 
-/// Returns the body, without braces, that replaces the solution of a function in a student tree: `todo!` or a
-/// placeholder. A placeholder gets a comment that marks it, because students would otherwise not notice that
-/// they must replace it.
+/// Returns the body, without braces, that a function has in the starter code. `hole` describes the function,
+/// which students must write in the course part `part`.
+///
+/// The body is `todo!`, unless `hole` specifies dummy code (`stub`). Dummy code is marked with a comment,
+/// because students would otherwise not notice that they must replace it.
 pub fn hole_body(part: &Part, hole: &Hole) -> Result<String> {
     match &hole.stub {
         None => Ok(format!("todo!({:?})", part.label(&hole.path))),

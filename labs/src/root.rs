@@ -1,13 +1,13 @@
-//! The entry point that the programs `lab` and `lab-staff` share. It finds the root of the tree and
-//! determines the exit status.
+//! Startup code for the course's two command-line tools, `lab` (for students) and `lab-staff` (for
+//! maintainers). It finds the repository's top folder, runs a command there, and determines the exit status.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 
-/// Changes to the root of the tree that contains the working directory, and runs `command` there. Returns the
-/// command's exit status, or prints its error and returns 3.
+/// Changes the working directory to the top folder of the enclosing TinyKV repository, and runs `command`
+/// there. Returns the command's exit status. On an error, prints it and returns status 3.
 pub fn run_at_root(command: impl FnOnce(&Path) -> Result<u8>) -> ExitCode {
     enter_root().and_then(|root| command(&root)).map(ExitCode::from).unwrap_or_else(|error| {
         anstream::eprintln!("lab: {error:#}");

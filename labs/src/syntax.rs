@@ -33,7 +33,7 @@ thread_local! {
 /// The location of an item in the source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// File, relative to the root.
+    /// The source file that defines the item, relative to the repository's top folder.
     pub file: PathBuf,
     /// The byte range of the whole item, including its doc comment and attributes.
     pub item: Range<usize>,
@@ -71,7 +71,7 @@ impl Crates {
     pub fn body(&self, path: &str) -> Result<String> {
         let place = self.locate(path)?;
         let text = std::fs::read_to_string(self.root.join(&place.file))?;
-        Ok(text[place.body.with_context(|| format!("the item `{path}` has no body"))?].to_owned())
+        Ok(text[place.body.with_context(|| format!("`{path}` is not a function with a body"))?].to_owned())
     }
 
     fn search(&self, path: &str) -> Result<Place> {
@@ -125,11 +125,13 @@ impl Crates {
         match found.len() {
             1 => Ok(found.remove(0)),
             0 => bail!(
-                "{} has no such item: correct the path, or remove it from the manifest if the item is gone",
+                "the file {} has no such item (function, type or field): correct the item's Rust path, or \
+                 remove it from the .toml file that lists it if the item was deleted",
                 file.display()
             ),
             n => bail!(
-                "{} has {n} items of this name: write `<Type as Trait>::name` to select one",
+                "the Rust path is ambiguous, because the file {} has {n} items of this name: write \
+                 `<Type as Trait>::name` to select one",
                 file.display()
             ),
         }

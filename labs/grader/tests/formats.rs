@@ -164,9 +164,11 @@ fn classroom50_accepts_it() {
     assert!(lost.to_string().contains("SUBMISSION_TAG"), "{lost}");
 }
 
-/// Tests that each line of the annotations is one well-formed `::error` command, so that text from students
-/// cannot inject commands. GitHub's runner executes a line that starts with `::`, even after white space, and
-/// anything after `##[` in any line.
+/// Tests that text from students cannot inject commands into the grader's output for GitHub Actions
+/// (`Format::Annotations`). Each output line must be one well-formed `::error` command.
+///
+/// GitHub's runner executes a line that starts with `::`, even after white space. It also executes anything
+/// after `##[` in any line.
 #[test]
 fn every_remark_is_one_command_of_ours() {
     let mut many = result();

@@ -22,8 +22,8 @@ use std::time::{Duration, Instant};
 
 use grader::sandbox::{self, Sandbox};
 
-/// The environment variable that tells a test that it runs as its own child process. Its value carries any
-/// data that the child needs.
+/// Some tests start this test executable again as a child process. They set this environment variable for the
+/// child, so that it knows that it is the child. The value carries any data that the child needs.
 const INNER: &str = "TINYKV_TEST_INNER";
 
 /// Returns the sandbox levels that this machine supports, weakest first, and reports the others as skipped.

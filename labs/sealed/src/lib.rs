@@ -7,7 +7,9 @@
 
 use proc_macro::TokenStream;
 
-/// Expands to the original function body. The argument is a string with a part id and the hex-encoded body.
+/// Decodes a function body at compile time. Solutions that are handed out to students are hex-encoded, so
+/// that students do not read them by accident. The argument is a string with the id of the course part,
+/// followed by the hex digits. The macro expands to the decoded Rust code.
 #[proc_macro]
 pub fn sealed(seal: TokenStream) -> TokenStream {
     let body = open(&seal.to_string()).and_then(|body| body.parse().ok());

@@ -66,7 +66,7 @@ impl CompileErrors {
 pub struct CompileError {
     /// File and line, as in `raft/src/log.rs:12`; empty if the error has no source location.
     pub at: String,
-    /// First line of the message.
+    /// The first line of the compiler's error message.
     pub message: String,
     /// The whole message as the compiler prints it.
     pub rendered: String,
@@ -128,7 +128,7 @@ pub enum Effort {
     Soak,
 }
 
-/// The parameters of one build.
+/// The parameters of one cargo build of a suite's test executable.
 struct Order<'a> {
     worker: String,
     /// Set when building a copy of a source tree. Holds the root of the original tree, and cargo's build
@@ -169,11 +169,12 @@ pub fn build_until(
     build_as(root, suite, Order { worker, copy_of: None, effort, starter: &[], cancelled })
 }
 
-/// Builds the test executable of `suite` in `root`, which is a modified copy of the source tree at `of`.
+/// Builds the test executable of `suite` from a modified copy of the source code. `root` is the copy's
+/// folder, and `of` is the original's folder.
 ///
-/// The copy shares the original's Cargo target folder, so that libraries are compiled only once. Its
-/// executable therefore needs a name of its own: the caller must first append `name` to it with
-/// [`rename_worker`].
+/// Both share one Cargo target folder, so that libraries are compiled only once. The copy's executable
+/// therefore needs a different name: `<suite>-worker-<name>`. The caller must first set that name in the copy
+/// with [`rename_worker`].
 pub fn build_copy(of: &Path, root: &Path, suite: &str, name: &str) -> Result<Build> {
     let target = std::env::var_os("CARGO_TARGET_DIR").map_or("target".into(), PathBuf::from);
     let worker = format!("{suite}-worker-{name}");
@@ -261,7 +262,8 @@ fn build_as(root: &Path, suite: &str, order: Order<'_>) -> Result<Build> {
     Ok(Build::Broken(endless()))
 }
 
-/// Returns a command that runs cargo in `root`, through the program `starter` if that is not empty.
+/// Returns a command that runs cargo in the folder `root`. `starter` is a command prefix to run cargo under,
+/// such as a sandbox program and its arguments. It may be empty.
 fn cargo(root: &Path, starter: &[String]) -> Command {
     let shell = "sh".to_owned();
     let mut words = starter.iter().chain([&shell]);

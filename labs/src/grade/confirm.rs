@@ -1,11 +1,12 @@
-//! Verifies passed tests again in fresh processes.
+//! Runs passed tests again in fresh processes, to detect passes that are faked or cannot be repeated. There
+//! are two checks:
 //!
 //! - The first seed of a simulation must produce the same run in a new process. Within one process, student
 //!   code could keep state that makes two runs look identical.
-//! - A *judge* is a worker that is built without student code ([`Options::judges`](super::Options::judges)).
-//!   If the suite has one, it replays the recorded responses of the student's code, and the run must pass
-//!   there too. The process that ran the student's code cannot be trusted, because that code can make it
-//!   report anything.
+//! - Student code can make its own process report anything, even a false pass. So the values that the
+//!   student's code returns to the test are recorded. A second executable, built without student code, then
+//!   runs the same test on the recorded values, and must pass too. This executable is called a *judge*
+//!   ([`Options::judges`](super::Options::judges)). The check is skipped for a suite without a judge.
 
 use std::collections::BTreeSet;
 
@@ -24,8 +25,10 @@ const JUDGED: u64 = 3;
 /// run also records every response of the student's code, and this overhead must not make a correct solution
 /// time out.
 const SLOWER: u64 = 3;
-/// The rule id with which a forged pass is reported: the student's process reported a pass, but a trusted
-/// process that replays the recorded responses of the student's code does not confirm it.
+/// The rule id in the failure report for a test whose pass was faked by student code.
+///
+/// To detect this, the grader records the values that the student's code returns. It then repeats the test on
+/// those values, in a process that contains no student code.
 const RULE: &str = "evidence";
 
 impl Runner<'_> {
@@ -83,9 +86,10 @@ impl Runner<'_> {
         Ok(true)
     }
 
-    /// Picks a seed from `0..seeds` with which a passed simulation is run again, to check that the pass was
-    /// real. `nth` numbers the picks. Pick 0 is always seed 0. Later picks come from a hash of `nth`, the
-    /// test's name and the grading's base random seed.
+    /// Picks a seed in `0..seeds` for re-running a simulation that passed, to check that the pass was real.
+    ///
+    /// `nth` counts the re-runs from 0. The first re-run always uses seed 0. The others use a pseudo-random
+    /// seed, which depends on `nth`, the test's name and the grading's base seed.
     pub(super) fn chosen(&self, info: &TestInfo, seeds: u64, nth: u64) -> u64 {
         if nth == 0 {
             return 0;
@@ -97,17 +101,21 @@ impl Runner<'_> {
     }
 }
 
-/// Marks the test in `result` as crashed, with 0 points. Call this when a passed test was run a second time
-/// as a check, and that second process died. Always returns `false`.
+/// Marks the test in `result` as crashed, with 0 points, because the process that re-ran it as a check died.
+/// `seed` is the seed of that run, and `how` describes how the process died.
+///
+/// Always returns `false`, which the caller passes on to mean "the pass is not confirmed".
 fn died(result: &mut TestResult, seed: u64, how: &str) -> bool {
     (result.status, result.points, result.seed) = (Status::Crashed, 0, Some(seed));
     result.died = Some(how.to_owned());
     false
 }
 
-/// Takes away all points in `results` if student code has faked a pass. A pass counts as faked when a replay
-/// in a process without student code does not pass. One such result is enough: every test that earned points
-/// is then marked as failed.
+/// Marks every test that earned points as failed, with 0 points, if `results` shows that student code faked
+/// even one pass.
+///
+/// Fakes are detected earlier, by repeating a test in a trusted process on the values that the student's code
+/// returned. If the test fails there, the student's process lied about its result.
 pub(super) fn distrust(results: &mut [TestResult]) {
     let is_forged = |result: &TestResult| {
         result.failure.iter().flat_map(|failure| &failure.findings).any(|finding| finding.rule == RULE)

@@ -61,8 +61,9 @@ pub struct Options {
     /// another. If it is `None`, only each test's own limit applies, and the unit tests of all parts run
     /// before any other test.
     pub part_time: Option<Duration>,
-    /// Trusted test executables that were built without student code, by suite. They verify passed tests by
-    /// replaying the recorded responses of the student's code.
+    /// For each test suite, an executable that detects faked passes. It contains no student code, so it can
+    /// be trusted. The grader records the values that the student's code returns during a test, and this
+    /// executable repeats the test on those values.
     pub judges: BTreeMap<String, Program>,
     /// CPU time limit for one process, if it should be lower than the test's own limit.
     pub limit: Option<Duration>,
@@ -79,8 +80,8 @@ pub struct Options {
     pub config: CourseConfig,
     /// Time at which compiling and testing stop. Tests that have not run by then earn no points.
     pub deadline: Option<Instant>,
-    /// The name of the sandbox's strength, such as `seccomp`, if `starter` and `builder` use a sandbox. It is
-    /// recorded in the result.
+    /// The kind of sandbox, such as `seccomp`, in which student code is compiled and tested, or `None` if
+    /// there is no sandbox. This name is recorded in the grading result.
     pub sandbox: Option<String>,
 }
 

@@ -174,7 +174,8 @@ pub struct Graded {
 }
 
 impl Graded {
-    /// Returns an empty result for `target`.
+    /// Returns a grading result that has no tests and no points yet. `target` names the course part, or group
+    /// of parts, that is being graded.
     pub fn new(target: &str) -> Graded {
         let (broken, sealed, tests, notes, release) = Default::default();
         Graded {

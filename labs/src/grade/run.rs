@@ -98,7 +98,10 @@ impl<'a> Runner<'a> {
         match (tests, outcome.ending) {
             (Some(tests), Ending::Done) => Ok(tests),
             (_, Ending::Died(how)) => {
-                bail!("cannot get the list of tests: the test process {how}\n{}", outcome.printed)
+                bail!(
+                    "cannot get the list of tests: the test process {how}. It printed:\n{}",
+                    outcome.printed
+                )
             }
             _ => bail!("cannot get the list of tests: the test process ended without sending it"),
         }

@@ -20,8 +20,8 @@ pub struct Untouched {
 /// The functions of one part that the student must write but has not edited yet.
 #[derive(Clone, Debug, Default)]
 struct OpenPart {
-    /// One of the part's unwritten functions, which the report names as an example. It is set only if the
-    /// student has not started this part.
+    /// `Some` if the student has written none of this course part's functions. It holds one of those
+    /// functions, which the test results name as an example of what is missing.
     all: Option<Missing>,
     /// The unwritten functions that have a placeholder body instead of `todo!`, so that calling them does not
     /// panic.
@@ -51,9 +51,11 @@ impl Untouched {
         Untouched { parts: parts.into_iter().map(look).collect() }
     }
 
-    /// Adjusts a test's result for functions that the student has not written yet. If the student has not
-    /// started the part, every test counts as not implemented. Otherwise a failed test lists the placeholder
-    /// bodies that may have caused the failure.
+    /// Adjusts a test's `result` to account for functions that the student has not written yet.
+    ///
+    /// If the student has not started the test's course part, the test counts as not implemented. Otherwise,
+    /// a failed test gets a list of possible causes: the unwritten functions that have a dummy body instead
+    /// of `todo!`, and so do not panic.
     pub fn correct(&self, result: &mut TestResult) {
         let part = result.info.name.split("::").next().unwrap_or_default();
         let Some(open) = self.parts.get(part) else { return };

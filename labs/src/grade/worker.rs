@@ -141,8 +141,9 @@ fn random_key() -> Result<Key> {
     Ok(Key::new(bytes))
 }
 
-/// Sends `job` to the test process over `stream`. Then receives the messages of that process, and forwards
-/// each to the channel `news`.
+/// Talks to a test process over the socket `stream`. First sends `job`, which tells the process what to run.
+/// Then forwards each message from the process to the channel `news`. The secret `key` authenticates the
+/// messages on the socket.
 fn listen(stream: UnixStream, key: Key, job: &Job, news: &Sender<News>) {
     let talk = || -> Result<(), Error> {
         let mut channel = Channel::open(stream, key)?;
@@ -215,9 +216,11 @@ fn too_much(limits: Limits) -> String {
     format!("printed more than {} MiB", limits.output >> 20)
 }
 
-/// Returns the final description of how a test process ended. If `ending` says that it died but gives no
-/// reason, waits briefly for `child` to exit, and derives the reason from its exit status and the size of its
-/// output. Any other `ending` is returned unchanged.
+/// Fills in why a test process died, if `ending` says that it died but gives no reason. Any other `ending` is
+/// returned unchanged.
+///
+/// Waits briefly for the process `child` to exit. If it printed more than `limits` allows, that is the
+/// reason. Otherwise the reason comes from its exit status.
 fn finish(child: &mut Child, ending: Ending, printed: &Printed, limits: Limits) -> Ending {
     let gone = match &ending {
         Ending::Done => return ending,

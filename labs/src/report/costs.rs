@@ -42,8 +42,8 @@ fn of_an_entry(cost: &Cost) -> Option<String> {
         .then(|| format!("each committed entry cost {}, summed over all peers", parts.join(", ")))
 }
 
-/// Formats the average `rate.spent / rate.units` with one decimal place, for the report on what a solution
-/// costs to run. Returns `None` if the average is below 0.1 or `rate.units` is 0.
+/// Formats a measured ratio, such as snapshots sent per follower, with one decimal place. Returns `None` if
+/// the ratio is below 0.1 or its denominator is 0.
 fn each(rate: Rate) -> Option<String> {
     let tenths = (rate.spent * 10).checked_div(rate.units).filter(|tenths| *tenths > 0)?;
     Some(format!("{}.{}", tenths / 10, tenths % 10))

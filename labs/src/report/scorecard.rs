@@ -27,7 +27,7 @@ const HOLD_MAX: Duration = Duration::from_millis(500);
 /// Minimum number of free columns for printing a test's description on the same line as its name.
 const BESIDE: usize = 36;
 
-/// Prints the scorecard, and shows a progress line while tests are running.
+/// Prints one line with the result of each test, and shows a progress line while tests are running.
 pub struct Scorecard(Arc<Mutex<State>>);
 
 struct State {
@@ -105,7 +105,10 @@ impl State {
     fn tell_progress(&mut self) {
         while self.held.first().is_some_and(|(_, since)| since.elapsed() > HOLD_MAX) {
             self.clear();
-            eprintln!("  … {} has failed; earlier tests are still running", self.held.remove(0).0);
+            eprintln!(
+                "  … the test {} has failed; its report follows once the tests listed before it finish",
+                self.held.remove(0).0
+            );
         }
         let Some((test, done, of)) = self.running.last() else { return };
         let seeds = if *of > 0 { format!("  {done} of {of}") } else { String::new() };

@@ -89,7 +89,7 @@ pub fn wrap(text: &str, width: usize) -> Vec<String> {
 /// A text buffer that wraps its lines to a fixed width.
 #[derive(Debug)]
 pub struct Page {
-    /// The text written so far.
+    /// The formatted terminal output that has been added to this page so far.
     pub text: String,
     width: usize,
 }

@@ -23,19 +23,20 @@ pub const FORMAT: u32 = 1;
 /// actual size.
 const BYTES_MAX: u64 = 64 << 20;
 
-/// The contents of `labs/stamped.toml`, which records the course release and the options from which a student
-/// tree was generated.
+/// The contents of `labs/stamped.toml`, a file in the starter code that students receive. It records the
+/// course release and the options with which that code was generated.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Mark {
-    /// The format version of the student tree. It is 0 in trees of release 50af263 and earlier, which contain
-    /// no archive of their original files.
+    /// The version number of the starter code's format. It is 0 for course release 50af263 and earlier, whose
+    /// starter code does not include `labs/handout.zip`, a pristine copy of itself.
     pub format: u32,
     /// The course release that the tree was generated from: a git commit, or a hash of the files if the
     /// course is not a git repository.
     pub release: Option<String>,
-    /// The difficulty level: `guided` (students fill in function bodies) or `open` (they also design the
-    /// internals). Trees of release 03cb27d have no level.
+    /// The difficulty level of the starter code: `guided` (students fill in function bodies) or `open` (they
+    /// also design the internals). `None` for starter code from the old course release 03cb27d, which did not
+    /// record a level.
     pub level: Option<String>,
     /// The ids of the parts that the student writes.
     pub open: Vec<String>,
@@ -108,7 +109,9 @@ pub fn unpack(bytes: &[u8]) -> Result<Files> {
         if entry.is_dir() {
             continue;
         }
-        let name = entry.enclosed_name().context("the archive has a path that leads out of the tree")?;
+        let name = entry
+            .enclosed_name()
+            .context("cannot unpack the zip archive: a path in it leads outside the destination folder")?;
         let executable = entry.unix_mode().is_some_and(|mode| mode & 0o111 != 0);
         let mut bytes = Vec::new();
         left -= entry.take(left).read_to_end(&mut bytes)? as u64;

@@ -23,8 +23,9 @@ pub fn check_docs(file: &Path, text: &str, gone: &[Edit], dropped: &[&str]) -> R
             if let Some(path) = dropped.iter().find(|path| means(&link, path)) {
                 let number = text[..at].lines().count().max(1);
                 bail!(
-                    "{}:{number}: a doc comment links to `{link}`, but `{path}` disappears from student \
-                     trees: remove the link, or do not list the item under [[drop]] in labs/parts",
+                    "{}:{number}: the doc link `{link}` would break in the starter code, because its \
+                     target `{path}` is removed there. Delete the link, or keep the target by deleting \
+                     its [[drop]] entry in labs/parts",
                     file.display()
                 );
             }

@@ -49,8 +49,8 @@ pub struct Settings {
     /// Files, and folders with a slash at the end, that students do not get.
     #[serde(default)]
     pub leave_out: Vec<String>,
-    /// The ids of all course parts. Generating a student tree fails if a listed part has no file in
-    /// `labs/parts`. Without this check, a missing file would leave that part's solution in the student tree.
+    /// The ids of all course parts. Generating the starter code fails if a listed part has no file in
+    /// `labs/parts`. Without this check, a missing file would leak that part's solution to students.
     #[serde(default)]
     pub parts: Vec<String>,
 }
@@ -66,7 +66,8 @@ pub enum Level {
 }
 
 impl Level {
-    /// Returns a generator of student trees of this difficulty level, for the course at `root`.
+    /// Returns a generator of starter code for this difficulty level. `root` is the top folder of the
+    /// course's repository.
     pub fn stamper(self, root: &Path) -> Result<Stamper> {
         match self {
             Level::Guided => Stamper::new(root),
@@ -75,7 +76,8 @@ impl Level {
     }
 }
 
-/// Generates student trees from one reference tree.
+/// Generates the starter code that students receive, by removing solutions from a copy of the course's
+/// repository.
 pub struct Stamper {
     root: PathBuf,
     course: Course,
@@ -88,8 +90,9 @@ pub struct Stamper {
     /// Whether the solutions of the solved parts are obfuscated, so that students do not read them by
     /// accident.
     is_sealed: bool,
-    /// The suffix for Cargo package versions that distinguishes the generated tree's packages from those of
-    /// other trees. By default it is derived from the first unsolved part and the difficulty level.
+    /// A suffix for the Cargo package versions in the generated starter code, so that cargo can tell
+    /// different editions of that code apart. If `None`, the suffix is made from the difficulty level and the
+    /// first course part that students must solve.
     label: Option<String>,
 }
 
@@ -121,9 +124,10 @@ impl Stamper {
         })
     }
 
-    /// Gives the Cargo packages of all generated student trees the same version suffix, `label`. If several
-    /// trees are generated into one folder in turn, cargo can then reuse its build results for the code that
-    /// they have in common.
+    /// Fixes the suffix of the Cargo package versions in the generated starter code to `label`.
+    ///
+    /// Use this when generating several editions of the starter code into one folder, one after another.
+    /// Because the versions stay the same, cargo can reuse its build results for unchanged code.
     pub fn in_one_place(self, label: &str) -> Stamper {
         Stamper { label: Some(label.into()), ..self }
     }
@@ -155,8 +159,8 @@ impl Stamper {
         &self.course
     }
 
-    /// Returns the course parts that the student must write. `open` names either the first of these parts, or
-    /// all the parts that are already solved.
+    /// Returns the course parts that the student must write. `Open::From` selects the given part and all
+    /// later ones. `Open::AllBut` selects every part except the listed ones.
     pub fn open_parts(&self, open: &Open) -> Result<Vec<&Part>> {
         match open {
             Open::From(first) => {
@@ -233,7 +237,9 @@ impl Stamper {
 
     /// Turns `files` into a standalone Cargo workspace, and records in it which parts the student must write.
     fn finish(&self, parts: &[&Part], files: &mut tree::Files) -> Result<()> {
-        let manifest = files.get_mut(Path::new("Cargo.toml")).context("the tree has no Cargo.toml")?;
+        let manifest = files
+            .get_mut(Path::new("Cargo.toml"))
+            .context("cannot generate the starter code: the course's repository has no Cargo.toml")?;
         let text = relax(std::str::from_utf8(&manifest.bytes)?)?;
         manifest.bytes = fewer_members(&text, &self.settings.leave_out).into_bytes();
         let first = parts.first().map_or("none", |part| part.id.as_str());
@@ -275,7 +281,9 @@ impl Stamper {
         Ok(())
     }
 
-    /// Returns the edits that remove the solutions of `parts`, by file.
+    /// Returns, for each source file, the text edits that turn the reference solution into starter code for
+    /// the course parts `parts`. The edits replace the function bodies that students must write, and delete
+    /// the solution's helpers.
     pub fn edits(&self, parts: &[&Part]) -> Result<BTreeMap<PathBuf, Vec<Edit>>> {
         let mut edits: BTreeMap<PathBuf, Vec<Edit>> = BTreeMap::new();
         let mut dropped = Vec::new();
@@ -343,7 +351,8 @@ impl Stamper {
         &self.crates
     }
 
-    /// Reads a file of the reference tree.
+    /// Reads a file of the course's repository, which contains the reference solution. `file` is relative to
+    /// the repository's top folder.
     pub fn read(&self, file: &Path) -> Result<String> {
         std::fs::read_to_string(self.root.join(file))
             .with_context(|| format!("cannot read {}", file.display()))

@@ -12,7 +12,8 @@ use proc_macro2::{TokenStream, TokenTree};
 use crate::manifest::Course;
 use crate::syntax::Crates;
 
-/// The name of the crate whose macro decodes obfuscated bodies.
+/// The name of the crate whose macro decodes hex-encoded function bodies at compile time. Solutions are
+/// handed out in that encoding so that students do not read them by accident.
 const CRATE: &str = "sealed_body";
 /// The number of bytes per line when a function body of the reference solution is written in hex to hide it
 /// from students. Each byte takes two hex digits.

@@ -89,7 +89,7 @@ fn tracked(root: &Path) -> Result<Vec<PathBuf>> {
         .args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"])
         .current_dir(root)
         .output()
-        .context("cannot run git, which is needed to list the files of the tree")?;
+        .context("cannot run git, which is needed to list the repository's files")?;
     ensure!(output.status.success(), "git: {}", String::from_utf8_lossy(&output.stderr).trim_end());
     let listed = output.stdout.split(|byte| *byte == 0).filter(|name| !name.is_empty());
     Ok(listed.map(|name| OsStr::from_bytes(name).into()).collect())
@@ -134,8 +134,10 @@ pub fn files(root: &Path, leave_out: &[String]) -> Result<Files> {
     read(root, names(root, leave_out)?)
 }
 
-/// Reads only the files that belong to the course. Anything else in the top folder, such as submissions,
-/// grades or a key, is the instructor's and must not be handed out.
+/// Reads the course's own files from the repository at `root`, except the paths in `leave_out`.
+///
+/// Unknown files and folders directly in `root` are skipped. An instructor may keep submissions, grades or a
+/// secret grading key there, and these must not reach students.
 pub fn of_course(root: &Path, leave_out: &[String]) -> Result<Files> {
     let crates = Crates::find(root)?;
     let is_own = |top: &OsStr| {
@@ -205,7 +207,9 @@ pub fn write(files: &Files, out: &Path, again: bool) -> Result<()> {
 /// would not meet.
 pub fn relabel(files: &mut Files, label: &str) -> Result<()> {
     let text = |files: &Files, name: &str| -> Result<String> {
-        let content = files.get(Path::new(name)).with_context(|| format!("the tree has no {name} file"))?;
+        let content = files.get(Path::new(name)).with_context(|| {
+            format!("cannot set package versions: the copied workspace has no {name} file")
+        })?;
         Ok(std::str::from_utf8(&content.bytes)?.to_string())
     };
     let manifest = text(files, "Cargo.toml")?;

@@ -1,4 +1,5 @@
-//! Assembles the graded tree from the course's files and a student's.
+//! Assembles the source code that the grader compiles and tests, by combining the course's own files with the
+//! files that a student submitted.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -34,7 +35,8 @@ pub struct Assembly {
     pub own: Files,
     /// The notes on what the grader rejected, replaced or ignored in the submission, most serious first.
     pub notes: Vec<Note>,
-    /// Whether the submission rules discarded a change that the student's code may need in order to compile.
+    /// Whether one of the student's changes, such as an edit to course-provided code, was undone for grading.
+    /// The student's code may then no longer compile.
     pub may_break_build: bool,
 }
 
@@ -70,9 +72,11 @@ impl Rules {
         })
     }
 
-    /// Returns a copy of these rules in which the course's files are arranged as in the older release that
-    /// the student received. The student's additions can then be merged into them. In each file to be merged,
-    /// code that the course has since moved is moved back, and renamed types get their old names.
+    /// Returns a copy of `self` whose course files have the layout of the older release that the student
+    /// received. This lets the student's additions be merged into them.
+    ///
+    /// In each file to be merged, code that the course has since moved is moved back. Renamed types get their
+    /// old names.
     fn in_layout_of(&self, submitted: &Sources, base: &Base<'_>) -> Rules {
         let is_open_level = self.mark().is_open_level();
         let original = |file: &Path| Some(base.files.get(file)?.bytes.as_slice());
@@ -103,12 +107,12 @@ struct Assembler<'a> {
     rules: &'a Rules,
     base: &'a Base<'a>,
     submitted: &'a Sources,
-    /// Whether the student works at the "open" difficulty level, whose starter code omits unused helpers from
-    /// the course-provided files.
+    /// Whether the student works at the harder ("open") difficulty level. At that level, unused helper
+    /// functions are stripped from the course-provided files.
     ///
-    /// A student who received earlier parts already solved also received the helpers that those solutions
-    /// use. The grader starts from code with no part solved, which lacks these helpers. It must therefore
-    /// copy them from the submission.
+    /// The grader's own copy has no part solved, so it lacks the helpers that only solutions use. A student
+    /// who received some parts already solved needs those helpers. The grader therefore copies them from the
+    /// submission.
     is_open_level: bool,
     added_fields: AddedFields,
     /// The student's code to scan for forbidden constructs: each file with its text, and the line ranges that
@@ -159,8 +163,8 @@ impl<'a> Assembler<'a> {
         self.assembly
     }
 
-    /// Adds a module to the graded tree, and returns its text. `files` lists the paths at which the module
-    /// may be stored.
+    /// Adds a Rust module to the code that the grader will compile, and returns the module's source. `files`
+    /// lists the paths at which the module may be stored, such as `x.rs` and `x/mod.rs`.
     fn add_module(&mut self, files: &[PathBuf]) -> Option<String> {
         let (rules, submitted) = (self.rules, self.submitted);
         // On macOS and Windows, `mod helpers` also finds `Helpers.rs`.
@@ -196,11 +200,14 @@ impl<'a> Assembler<'a> {
     }
 
     /// Supplies a module that is missing from the submission, and returns its source text. `files` lists the
-    /// paths at which the module may be stored.
+    /// paths at which the module may be stored. `is_given` says whether the course provides the file
+    /// complete.
     ///
-    /// The version that the student originally received is preferred, because it may contain earlier parts
-    /// already solved. The grader's current version is used if the original is not known exactly. It is also
-    /// used for a course-provided file (`is_given`), except at the "open" difficulty level.
+    /// Normally uses the file that the student originally received, because it may contain solutions of
+    /// earlier parts. Uses the grader's current file instead in two cases:
+    ///
+    /// - The grader cannot tell exactly which files the student received.
+    /// - `is_given` is true, and the student does not work at the harder ("open") difficulty level.
     fn add_missing_module(&mut self, files: &[PathBuf], is_given: bool) -> Option<String> {
         let is_link = |folder: &&Path| self.submitted.files.contains_key(*folder);
         if let Some(link) = files.iter().flat_map(|file| file.ancestors()).find(is_link) {
@@ -228,8 +235,9 @@ impl<'a> Assembler<'a> {
         Some(text.to_owned())
     }
 
-    /// Puts the student's `text` into the graded tree as `file`, and returns the text. First removes the
-    /// course's version of the module, which may be stored at any of the paths `files`.
+    /// Adds the student's source `text`, under the path `file`, to the code that the grader will compile.
+    /// Returns the text. First removes the course's version of the same module, which may be at any of the
+    /// paths `files`.
     fn add_own(&mut self, files: &[PathBuf], file: &Path, text: &'a str) -> String {
         files.iter().for_each(|file| drop(self.assembly.files.remove(file)));
         // Seals are located in the syntax tree, so a file with seals must also parse.
@@ -242,9 +250,12 @@ impl<'a> Assembler<'a> {
         text.to_owned()
     }
 
-    /// Merges a student's additions into a file that the course provides complete, and puts the result into
-    /// the graded tree. `given` is the file's path in the course, and `file` and `text` are its path and
-    /// contents in the submission. Returns the resulting source. Each change that is discarded gets a note.
+    /// Adds a course-provided file to the code that the grader will compile, and returns the resulting
+    /// source. The student's additions to the file are kept. The student's other changes are discarded, each
+    /// with a note.
+    ///
+    /// `given` is the file's path in the course. `file` and `text` are its path and contents in the
+    /// submission.
     fn add_given(&mut self, given: &Path, file: &Path, text: &'a str) -> Option<String> {
         // Without the guided version of the file, every item of the student's may have been trimmed.
         let guided = self.rules.untrimmed.get(given).and_then(|file| std::str::from_utf8(&file.bytes).ok());
@@ -287,8 +298,9 @@ impl<'a> Assembler<'a> {
         }
     }
 
-    /// Rejects forbidden constructs and invalid obfuscated bodies in the student's code. `modules` holds the
-    /// text of every compiled module.
+    /// Scans the student's code, and rejects the submission if it uses forbidden constructs such as `unsafe`.
+    /// Also checks the hex-encoded solutions that were handed out for solved parts, since a student could
+    /// alter or move them. `modules` holds the source of every compiled module.
     fn scan(&mut self, modules: &[String]) {
         let mutable_types = MutableTypes::new(modules);
         let mut sealable = self.rules.sealable.clone();

@@ -1,12 +1,12 @@
-//! Keeps a student's additions to course-provided code that a later release of the course has moved or
-//! renamed.
+//! Lets the grader accept submissions that are based on an older course release, after the course has moved
+//! or renamed some of the code that it provides.
 //!
-//! Code that a student adds depends on its module: on the imports, the private items, and the meaning of
-//! `super`. It must therefore stay in the file where the student wrote it.
+//! Students may add their own code to course-provided files. That code depends on its module's imports,
+//! private items and `super`, so it must stay in the same file. The grader therefore rearranges the course's
+//! code to fit the student's.
 //!
-//! Suppose that a student has changed `old.rs`, and the course has since moved code from there to `new.rs`.
-//! For grading, the move is undone: the latest version of that code is put into `old.rs`, and `new.rs` only
-//! re-exports it.
+//! For example, a student has edited `old.rs`, and the course has since moved code from `old.rs` to `new.rs`.
+//! The grader puts the latest version of that code into `old.rs`, and makes `new.rs` re-export it.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -15,16 +15,16 @@ use super::merge::outline::{self, Kind, Node};
 use crate::stamp::edit::{self, Edit};
 use crate::stamp::tree::{Content, Files};
 
-/// The course-provided files whose code has moved since a release. Each entry is the old file, and the new
-/// files that hold all or some of its code.
+/// The course-provided code that has moved to other files since a release. Each entry has the old path, and
+/// the new paths that now hold all or some of the code.
 ///
-/// The grader uses this list to move the code back when a student has edited the old file. For that to work,
-/// a move must follow three rules:
+/// A student on an older release may have added code to the old file. To grade that submission, the grader
+/// puts the moved code into the old file again. This works only if maintainers follow three rules when they
+/// move code:
 ///
-/// - A new file holds code from only one old file.
-/// - If a new file is in another folder than the old one, the Rust paths in its code start with `crate`, and
-///   not with `super`.
-/// - If the old file no longer exists, its parent module re-exports the new module under the old name.
+/// - Each new file holds code from only one old file.
+/// - Code that moves to another folder uses paths that start with `crate`, not `super`.
+/// - If the old file is deleted, its parent module re-exports the new module under the old name.
 pub const MOVES: &[(&str, &[&str])] = &[
     (
         "kv/src/client/transaction.rs",
@@ -52,8 +52,8 @@ pub const MOVES: &[(&str, &[&str])] = &[
     ("scheduler/src/placement.rs", &["scheduler/src/running.rs", "scheduler/src/view.rs"]),
 ];
 
-/// The old and the new name of each type that the course has renamed. The file that defines the type keeps
-/// the old name with `use self::New as Old`.
+/// The types that the course has renamed, as pairs of old and new name. Each old name still works, because
+/// the file that defines the type has an alias: `use self::New as Old`.
 const RENAMES: &[(&str, &str)] = &[
     ("Contact", "LeaderContact"),
     ("HandedLog", "ApplyProgress"),
@@ -64,7 +64,9 @@ const RENAMES: &[(&str, &str)] = &[
     ("Work", "ReadyState"),
 ];
 
-/// Moves the code of the file `new` back into the file `old`. Returns `None` if a file is missing.
+/// Restores an older release's file layout, for grading a submission that is based on that release. The
+/// course has since moved code from the file `old` to the file `new`. This function puts that code into `old`
+/// again, and makes `new` re-export it. Returns `None` if a file is missing.
 pub(super) fn move_back(files: &mut Files, old: &Path, new: &Path) -> Option<()> {
     let (text, moved) = (read(files, old), read(files, new)?);
     let module = old.with_extension("");
@@ -81,8 +83,8 @@ pub(super) fn move_back(files: &mut Files, old: &Path, new: &Path) -> Option<()>
     Some(())
 }
 
-/// Undoes the course's renames of types in `file`. `older` is the text of that file in an earlier release,
-/// and each type gets back the name that it has there.
+/// Gives the types in `file` the names that they had in an earlier course release, so that a student's code
+/// from that release fits in. `older` is the text of the same file in that release.
 pub(super) fn rename_back(files: &mut Files, file: &Path, older: &str) -> Option<()> {
     let mentions = |text: &str, name: &str| words(text).any(|word| word == name);
     let mut text = read(files, file)?;
@@ -107,9 +109,11 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Restores the declaration of a module that the course has renamed or moved. `module` is its old path. The
-/// parent module has a `use` declaration that keeps the old name working, and this function replaces that
-/// with `pub mod`.
+/// Adds `pub mod name;` to a parent module, for a module that existed in an older course release. `module` is
+/// that module's old path.
+///
+/// The course has since renamed or moved the module, and left a `use` alias under the old name. The alias is
+/// removed, because it would clash with the declaration.
 fn declare(files: &mut Files, module: &Path) -> Option<()> {
     let (folder, name) = (module.parent()?, module.file_name()?.to_str()?);
     let parents: [PathBuf; 3] = [folder.join("mod.rs"), folder.with_extension("rs"), folder.join("lib.rs")];
@@ -119,8 +123,10 @@ fn declare(files: &mut Files, module: &Path) -> Option<()> {
     Some(())
 }
 
-/// Joins two source files: returns `text` followed by the items of `other`. An import is dropped if the other
-/// file defines the same name, and a name that both import is imported once.
+/// Concatenates two Rust source files: returns `text` followed by the items of `other`.
+///
+/// Removes the imports that would clash. If one file defines a name, the import of that name in the second
+/// file is dropped, and vice versa. A name that both files import is imported once.
 fn join(text: &str, other: &str) -> Option<String> {
     let (one, two) = (outline::parse(text)?, outline::parse(other)?);
     let is_own = |node: &&Node| node.kind != Kind::Import || node.code.starts_with("self::");

@@ -46,7 +46,8 @@ pub use crate::{handin, home};
 pub enum Effect {
     /// The submission is not graded and gets no points.
     Rejected,
-    /// The student's change to code that the course provides is undone.
+    /// The student edited code that the course provides. The grader ignores the edit and compiles the
+    /// course's version instead.
     Replaced,
     /// The grader does not use a file that the student added or changed.
     Ignored,
@@ -64,7 +65,7 @@ pub struct Note {
     pub effect: Effect,
     /// The file, followed by a colon and the line if there is one. Empty for the whole submission.
     pub at: String,
-    /// What was found, and what to do about it.
+    /// The text for the student: what the check of the submission found, and what to do about it.
     pub message: String,
 }
 
@@ -82,7 +83,7 @@ impl Note {
         Note::new(effect, Path::new(""), None, message)
     }
 
-    /// Returns whether the submission is rejected for this finding.
+    /// Returns whether this note reports a problem that makes the grader reject the whole submission.
     pub fn is_rejection(&self) -> bool {
         self.effect == Effect::Rejected
     }

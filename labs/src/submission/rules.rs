@@ -18,9 +18,9 @@ use crate::syntax::crate_folders;
 #[derive(Clone)]
 pub struct Rules {
     pub(super) files: Files,
-    /// The course's files with nothing stripped from them. They are needed only for the "open" difficulty
-    /// level, whose starter code omits unused items. Empty at the other level, or if the full files are not
-    /// available.
+    /// The course's complete files, for grading at the harder ("open") difficulty level. The starter code of
+    /// that level omits unused items, and these files still have them. Empty at the easier level, or if the
+    /// complete files are not available.
     pub(super) untrimmed: Files,
     course: Course,
     /// The source folder of each crate that students edit, by crate name.
@@ -35,14 +35,17 @@ pub struct Rules {
 pub struct Base<'a> {
     /// The files as they were handed out.
     pub files: &'a Files,
-    /// Whether these are exactly the files that the student received, and not only those of the closest known
-    /// release.
+    /// Whether `files` is exactly the starter code that the student received. If `false`, it is a guess: the
+    /// starter code of the closest known course release.
     pub is_exact: bool,
 }
 
 impl Base<'_> {
-    /// Returns a message that says that `subject` differs from the course's version. It attributes the change
-    /// to the student only if the files that the student received are known exactly.
+    /// Returns a message which says that `subject`, such as a function's name, differs between the submission
+    /// and the course.
+    ///
+    /// The message says "You changed" only if the grader has the very starter code that the student received.
+    /// Otherwise the wording is neutral, because the course itself may have made the change.
     pub(super) fn describe_change(&self, subject: &str) -> String {
         match self.is_exact {
             true => format!("You changed {subject}"),
@@ -73,23 +76,22 @@ impl Rules {
         Ok(Rules { files, untrimmed: Files::new(), course, folders, given, sealable })
     }
 
-    /// Allows a submission to contain the obfuscated reference solution for any function that `course` lists
-    /// as an exercise or as a helper of one. Students receive such obfuscated code for parts that are handed
-    /// out solved.
+    /// Allows a submission to contain hex-encoded solutions for all functions that `course` lists, including
+    /// the solutions' helper functions. Students receive such encoded code for parts that are handed out
+    /// solved.
     ///
-    /// By default, only the functions listed for the student's own difficulty level are allowed. The harder
-    /// ("open") level lists fewer functions than can be obfuscated, so it needs this call.
+    /// Call this for the harder ("open") difficulty level. That level's own lists omit some functions that
+    /// students may receive encoded, and by default only listed functions are allowed.
     pub fn with_seals_of(mut self, course: &Course) -> Rules {
         course.parts.iter().for_each(|part| self.sealable.add(part));
         self
     }
 
-    /// Stores the course's files from `guided`, the rules for the easier difficulty level, in these rules for
-    /// the harder ("open") level.
+    /// Gives these rules, which are for the harder ("open") difficulty level, a complete copy of the course's
+    /// files. The copy comes from `guided`, the rules for the easier level.
     ///
-    /// The open level strips unused helpers from its files, and the guided level does not. So if a helper is
-    /// missing from an open-level file, the guided file shows why. If the helper is there, it was only
-    /// stripped. If not, the course has moved or deleted it.
+    /// The harder level strips unused helper functions from its files. The complete copy lets the grader tell
+    /// a stripped helper from one that the course has moved or deleted.
     pub fn trimmed_from(mut self, guided: &Rules) -> Rules {
         self.untrimmed = guided.files.clone();
         self

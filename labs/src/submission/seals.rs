@@ -1,12 +1,13 @@
-//! Checks the obfuscated function bodies (*seals*) in a submission. When students receive a course part
-//! already solved, seals keep them from reading its reference solution.
+//! Checks the *seals* in a submission. A seal is a hex-encoded function body. Students receive seals for
+//! course parts that are handed out solved, so that they do not read the solution by accident.
 //!
-//! Anyone can create a seal, because it is only an encoding. Each seal is therefore decoded and scanned for
-//! forbidden constructs, like other code. It is not compared with the current solution, so seals from older
-//! releases stay valid.
+//! A student could encode any code in the same way. Each seal is therefore decoded and scanned for forbidden
+//! constructs, like other code. It is not compared with the current solution, so seals from older releases
+//! stay valid.
 //!
-//! Each seal names a course part, and that part earns no points. The named part must be the one that the
-//! function belongs to, or a student could earn points with the reference solution.
+//! Each seal is labelled with a course part, and the student earns no points for that part. The label must
+//! name the part that the function belongs to. Otherwise, a student could change the label and earn points
+//! with the reference solution.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -22,16 +23,18 @@ const MISPLACED: &str = "This obfuscated function body (an encoded reference sol
      does not belong to this function. Copy the function from the tree that you were given, or write it \
      yourself.";
 
-/// For each course part id, the names of the functions that may have an obfuscated body in a submission. An
-/// obfuscated body is the reference solution in an unreadable encoding, which students receive for parts that
-/// are handed out solved.
+/// The functions whose bodies may be hex-encoded in a submission: a set of function names for each course
+/// part id.
+///
+/// When a part is handed out solved, its solution is hex-encoded ("sealed"), so that students do not read it
+/// by accident.
 #[derive(Clone, Debug, Default)]
 pub struct Sealable(BTreeMap<String, BTreeSet<String>>);
 
 impl Sealable {
-    /// Allows a submission to contain the reference solution of `part` in the unreadable encoding in which
-    /// solved parts are handed out. This covers the functions that students would write in `part`, and the
-    /// solution's helper functions.
+    /// Allows the functions of the course part `part` to have hex-encoded bodies in a submission. This
+    /// includes the helper functions of the part's solution. Students receive such bodies when a part is
+    /// handed out solved.
     pub fn add(&mut self, part: &Part) {
         let paths =
             part.holes.iter().map(|hole| &hole.path).chain(part.drops.iter().map(|helper| &helper.path));

@@ -15,7 +15,8 @@ use crate::stamp::handout::{self, Mark};
 const TEXT_BYTES_MAX: u64 = 1 << 20;
 /// Maximum size in bytes of `labs/handout.zip`, the archive of the files that the student received.
 const HANDOUT_BYTES_MAX: u64 = 16 << 20;
-/// Maximum size of all files together: about fifty student trees.
+/// The maximum total size, in bytes, of the files read from one submission. This is about fifty times the
+/// size of the starter code.
 const TOTAL_BYTES_MAX: usize = 256 << 20;
 /// Maximum number of files.
 const FILES_MAX: usize = 50_000;
@@ -25,8 +26,8 @@ const DEPTH_MAX: usize = 64;
 /// Folders that hold build output, history or third-party code. Below `src`, these are ordinary module names.
 const SKIPPED_FOLDERS: [&str; 6] = ["target", ".git", "vendor", "node_modules", "registry", "__MACOSX"];
 
-/// The files of a student's tree, held in memory by their path in the tree. Text has Unix line endings and no
-/// byte order mark.
+/// An in-memory copy of a student's files, by their path relative to the top folder of the student's
+/// repository. Text is normalized to Unix line endings, without a byte order mark.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sources {
     /// The contents of each file, or the reason why it cannot be used. An unusable file matters only if the
@@ -36,10 +37,11 @@ pub struct Sources {
 }
 
 impl Sources {
-    /// Reads the relevant files below `root`. Symbolic links are not followed.
+    /// Reads a student's source and build files, such as `.rs` and `.toml` files, from the folder `root` and
+    /// its subfolders. Symbolic links are not followed.
     ///
     /// # Errors
-    /// A folder cannot be read, or the files exceed the limits.
+    /// A folder cannot be read, there are too many files, or their total size is too large.
     pub fn read(root: &Path) -> Result<Sources> {
         let mut sources = Sources::default();
         sources.add_folder(root, &mut |_| Ok(()))?;
@@ -117,7 +119,8 @@ impl Sources {
         Ok(())
     }
 
-    /// Returns the contents of a file, if it is present and usable.
+    /// Returns the contents of the submitted `file`. Returns `None` if it is missing, too large, or not a
+    /// regular file.
     pub fn get(&self, file: impl AsRef<Path>) -> Option<&[u8]> {
         self.files.get(file.as_ref())?.as_deref().ok()
     }

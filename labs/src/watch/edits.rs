@@ -24,11 +24,11 @@ pub struct Sources {
 /// The changes to one file.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Edit {
-    /// The file, relative to the root.
+    /// The source file that the student edited, relative to the repository's top folder.
     pub file: PathBuf,
     /// The file's module path, as in `raft::election`.
     module: String,
-    /// The names of the changed functions.
+    /// The names of the functions that the student changed in this file since it was last read.
     functions: Vec<String>,
 }
 
@@ -44,7 +44,8 @@ impl Sources {
         Ok(sources)
     }
 
-    /// Returns whether no file has been saved since the files were last read.
+    /// Returns whether this in-memory copy of the student's source files is up to date: no file has been
+    /// saved, added or deleted since it was read.
     pub fn are_current(&self) -> bool {
         let now = self.times();
         now.len() == self.files.len()
@@ -107,8 +108,11 @@ impl Sources {
     }
 }
 
-/// Returns the sections of the book that explain the edited functions, among those that students must write.
-/// If none of these was edited, returns the sections for all such functions in the edited files.
+/// Returns the book's sections that are relevant to a student's `edits`.
+///
+/// Each function that students must write has a section that explains it. For each edited file, returns the
+/// sections of the edited functions. If the student edited only other code in a file, returns the sections of
+/// all functions that students must write in that file.
 pub fn topics(edits: &[Edit], parts: &[&Part]) -> Vec<String> {
     let mut topics = Vec::new();
     for edit in edits {

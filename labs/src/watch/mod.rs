@@ -22,7 +22,7 @@ use crate::report::text::{FAINT, paint, say};
 use crate::report::{explain, notes};
 use edits::Sources;
 
-/// The interval at which the files are polled for changes.
+/// The interval at which `make watch` checks the student's source files for changes.
 const GLANCE: Duration = Duration::from_millis(100);
 
 /// Runs the tests of `target`, a part or group of parts, again whenever a source file is saved, until the

@@ -12,9 +12,11 @@ use labs::stamp::{MARK, Open, Stamper, edit, tree};
 use labs::submission::handout;
 use labs::syntax::Crates;
 
-/// Checks that the source matches every list that refers to it: the functions that students write, planted
-/// bugs, alternative correct solutions, and listed mutants. Also generates the student tree that starts at
-/// each part.
+/// Checks that the course's data files still match the source code that they refer to. These files list the
+/// functions that students write, planted bugs, alternative correct solutions, and exceptions to mutation
+/// testing.
+///
+/// Also checks that starter code can be generated for a student who begins at any course part.
 pub fn check(root: &Path) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let mut complaints = switchable::complaints(root, &stamper)?;
@@ -111,8 +113,8 @@ fn is_student(stamper: &Stamper, file: &Path) -> bool {
     crates.iter().filter_map(|name| stamper.crates().folder(name)).any(|folder| file.starts_with(folder))
 }
 
-/// Returns the files of a generated student tree that have unsolved functions, with the reference solution
-/// put back into each function.
+/// Fills the reference solution into the starter code in the folder `out`, as a perfect student would. Solves
+/// the functions of the course parts `parts`, and returns the new text of each changed file.
 fn fill(stamper: &Stamper, parts: &[&Part], out: &Path) -> Result<BTreeMap<PathBuf, String>> {
     let crates = Crates::find(out)?;
     let mut edits: BTreeMap<PathBuf, Vec<edit::Edit>> = BTreeMap::new();
@@ -120,10 +122,12 @@ fn fill(stamper: &Stamper, parts: &[&Part], out: &Path) -> Result<BTreeMap<PathB
         let (from, to) = (stamper.crates().locate(&hole.path)?, crates.locate(&hole.path)?);
         let body = from.body.context("labs/parts lists a function that has no body in the solution")?;
         let text = stamper.read(&from.file)?[body].to_string();
-        edits
-            .entry(to.file)
-            .or_default()
-            .push(edit::Edit { range: to.body.context("a function that students write has no body")?, text });
+        edits.entry(to.file).or_default().push(edit::Edit {
+            range: to.body.context(
+                "cannot fill in the solution: a function in the starter code has no body to replace",
+            )?,
+            text,
+        });
     }
     let apply = |(file, edits): (PathBuf, Vec<edit::Edit>)| {
         let text = std::fs::read_to_string(out.join(&file))?;

@@ -1,5 +1,6 @@
-//! Self-tests of the open level, at which students get only the interfaces and design the rest. Its student
-//! trees must score 0 as handed out, and full points with any correct solution.
+//! Checks the starter code of the harder ("open") difficulty level, at which students get only the interfaces
+//! and design the rest. The unedited starter code must score 0, and any correct solution must score full
+//! points.
 
 use std::path::Path;
 
@@ -24,9 +25,11 @@ struct Core {
     parts: Vec<String>,
 }
 
-/// Checks each student tree of the open level, at which students design the internals: it must build without
-/// warnings, pass its solved parts and score 0 in the others. Also checks that the reference solution and the
-/// alternative Raft implementations get full points there.
+/// Checks the starter code of the harder ("open") difficulty level, at which students design the internals.
+///
+/// There is one edition of the starter code for each course part, with all earlier parts already solved. Each
+/// edition must build without warnings, pass the solved parts and score 0 in the others. The reference
+/// solution and the alternative Raft implementations must get full points when they are copied in.
 pub fn open(root: &Path, wanted: &Checkpoints<'_>) -> Result<u8> {
     let (guided, stamper) = (Stamper::new(root)?, Stamper::new(root)?.open_level()?.in_one_place("stamped"));
     let parts: Vec<String> = stamper.course().parts.iter().map(|part| part.id.clone()).collect();
@@ -77,8 +80,8 @@ pub fn cores(root: &Path) -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// Copies the reference solution's source files over the student tree at `out`. `guided` generates those
-/// files, as a tree of the default difficulty level in which all parts are solved.
+/// Overwrites the starter code in the folder `out` with the source files of the reference solution. To get
+/// those files, asks the starter code generator `guided` for a version in which all course parts are solved.
 fn put_back(root: &Path, guided: &Stamper, out: &Path) -> Result<()> {
     let solved = root.join("target/stamped/solved");
     let all = guided.course().parts.iter().map(|part| part.id.clone()).collect();
@@ -93,9 +96,11 @@ fn put_back(root: &Path, guided: &Stamper, out: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Checks the alternative Raft implementation `name`: generates a student tree in which only the parts that
-/// it implements are unsolved, copies its files into that tree, and grades the tree. `parts` lists the ids of
-/// all course parts. Returns the number of problems.
+/// Checks that the alternative Raft implementation in `labs/cores/<name>` passes grading. Returns the number
+/// of problems. `parts` lists the ids of all course parts.
+///
+/// First generates starter code that lacks just the parts which this implementation covers. Then copies the
+/// implementation into the starter code, and grades the result.
 fn core(tree: &Examined<'_>, name: &str, parts: &[String]) -> Result<usize> {
     let Examined { root, stamper, out, .. } = *tree;
     let folder = root.join(CORES).join(name);

@@ -1,4 +1,5 @@
-//! The `lab-staff` program. In the reference tree, `lab` passes it every command that `lab` does not know.
+//! `lab-staff`, the command-line tool for the course's maintainers. In the instructor's repository, the
+//! students' tool `lab` forwards every command that it does not know to this program.
 
 use std::process::ExitCode;
 

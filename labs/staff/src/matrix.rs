@@ -21,12 +21,12 @@ use labs::stamp::Stamper;
 /// The Markdown file with the table of which tests catch each planted bug. The book includes it.
 pub const FILE: &str = "labs/bugs/matrix.md";
 
-/// The number of gradings, out of [`BASES`], that must catch a planted bug. Each grading uses a different
-/// base seed. This requirement applies only to bugs that no unit test catches.
+/// How reliably the simulations must catch a planted bug that no unit test catches. The buggy code is graded
+/// [`BASES`] times, each time with different random seeds. At least this many gradings must catch the bug.
 const NEEDED: u64 = 99;
 const BASES: u64 = 100;
-/// The number of seeds per simulation for a bug that a unit test already catches. Running all seeds for such
-/// bugs would take hours.
+/// The reduced number of random runs (seeds) of each simulation when testing a planted bug that a unit test
+/// already catches. The full number of runs for all such bugs would take hours.
 const GLANCE: u64 = 8;
 
 const NONE: Layers = Layers { relation: false, invariants: false, liveness: false, determinism: false };
@@ -42,18 +42,24 @@ const ALONE: [(&str, Layers); 4] = [
 /// The results for one planted bug.
 #[derive(Clone, Serialize, Deserialize)]
 struct Row {
-    /// The unit tests that fail with this planted bug.
+    /// The names of the unit tests that fail with this planted bug. ("Exact test" is an older term for a unit
+    /// test.)
     exact: Vec<String>,
-    /// The first simulation that fails with this planted bug when all correctness checks are enabled.
-    random: Option<Hit>,
-    /// Which kinds of correctness check catch the bug by themselves. The first simulation that failed with
-    /// this bug is run again once per kind (such as invariants or liveness), with the other kinds disabled.
-    /// The results are in the order of [`ALONE`].
-    alone: Vec<Option<Hit>>,
-    /// The first exhaustive search that fails with this planted bug.
-    search: Option<Hit>,
-    /// How many of [`BASES`] gradings with different base seeds catch the bug, or `None` if a unit test
+    /// The first randomized simulation that catches this planted bug, with all correctness checks enabled.
+    /// Holds the test's name, the cause of the failure and the number of runs needed. `None` if no simulation
     /// catches it.
+    random: Option<Hit>,
+    /// Whether each kind of correctness check, such as invariants or liveness, catches this planted bug
+    /// alone. To find out, the simulation that caught the bug is repeated with only that kind enabled.
+    ///
+    /// There is one element per kind, in the order of [`ALONE`]. It describes the failure, or is `None` if
+    /// that kind misses the bug.
+    alone: Vec<Option<Hit>>,
+    /// The first exhaustive search test that catches this planted bug, with the cause of its failure. `None`
+    /// if no exhaustive search catches the bug.
+    search: Option<Hit>,
+    /// How reliably this planted bug is caught. The buggy code is graded [`BASES`] times with different
+    /// random seeds, and this is the number of gradings that fail it. `None` if a unit test catches the bug.
     bases: Option<u64>,
 }
 
@@ -85,9 +91,9 @@ impl Row {
 /// valid for one build only.
 #[derive(Default, Serialize, Deserialize)]
 struct Done {
-    /// A cache key: the per-bug results in this file are reused only while it stays the same. It consists of
-    /// a hash of the test executables and a flag that tells a quick run from a full one, which repeats the
-    /// simulations with many seeds.
+    /// The cache key for `rows`, the saved test results of the planted bugs. They are discarded when the key
+    /// changes. The key consists of a hash of the test executables, and a flag for whether the run was quick
+    /// or used many seeds.
     build: String,
     /// The results for each planted bug, by its id.
     rows: BTreeMap<String, Row>,
@@ -127,7 +133,8 @@ pub fn run(root: &Path, only: Option<&str>, sure: bool) -> Result<u8> {
     Ok(u8::from(good < rows.len()))
 }
 
-/// Reports planted bugs without a row in [`FILE`], and rows without a planted bug.
+/// Checks that the table in `labs/bugs/matrix.md` has a row for each planted bug, and no other rows. Returns
+/// an error message for each mismatch.
 pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
     let table = std::fs::read_to_string(root.join(FILE)).with_context(|| format!("cannot read {FILE}"))?;
     let listed: BTreeSet<&str> =

@@ -15,8 +15,9 @@ use labs::stamp::edit::{self, Edit};
 use labs::stamp::{Stamper, tree};
 use labs::syntax::Crates;
 
-/// The source of the module `planted`, which selects the active function body at run time. It is added to
-/// each crate in which functions get alternative bodies.
+/// The source of the generated module `planted`, which is added to each crate that gets planted bugs or
+/// mutants. In such a crate, a function can have several bodies: the correct one and changed ones. This
+/// module reads the environment variable `TINYKV_PLANTED` to decide which body runs.
 const PLANTED: &str = r#"//! Selects the active body of this process, and records code coverage.
 
 use std::io::Write;
@@ -43,25 +44,30 @@ pub fn enter(place: usize) {
 }
 "#;
 
-/// Returns the command `program` with the environment variable set that activates the alternative function
-/// body `number`, such as a planted bug or a mutant.
+/// Returns the test command `program`, set up to run with one planted bug, mutant or other code change
+/// switched on. All such changes are compiled into the test executable and numbered. `number` selects one,
+/// through the environment variable `TINYKV_PLANTED`.
 pub fn alive(mut program: Program, number: u16) -> Program {
     program.env.push(("TINYKV_PLANTED".into(), number.to_string()));
     program
 }
 
-/// Returns the reference's body of the function at `path`.
+/// Returns the source text of a function's body in the course's reference solution. `path` is the function's
+/// Rust path.
 pub fn body(stamper: &Stamper, path: &str) -> Result<String> {
     let place = stamper.crates().locate(path)?;
     if let Some(reason) = place.refusal {
-        bail!("the body of `{path}` cannot be replaced: {reason}");
+        bail!("cannot plant a bug or other change in the function `{path}`: {reason}");
     }
     let range = place.body.with_context(|| format!("the function `{path}` has no body"))?;
     Ok(stamper.read(&place.file)?[range].to_owned())
 }
 
-/// Returns a function body that chooses at run time between the numbered alternative bodies `arms`, and runs
-/// `original` if none is active. Each arm starts a new line with its number.
+/// Generates the source of a function body that selects one of several implementations at run time.
+///
+/// `arms` holds the changed implementations, such as planted bugs, each with a number. The body is a `match`
+/// on the number in the environment variable `TINYKV_PLANTED`, and runs `original` if no arm has that number.
+/// Each arm starts a new line with its number.
 pub fn choice(original: &str, arms: &[(u16, String)]) -> String {
     let mut body = String::from("{ match crate::planted::active() {\n");
     for (number, arm) in arms {
@@ -82,9 +88,9 @@ fn edits(crates: &Crates, bodies: &BTreeMap<String, String>) -> Result<BTreeMap<
     Ok(edits)
 }
 
-/// Returns the new text of each file in `folder` that changes when function bodies are replaced. Nothing is
-/// written to disk. `bodies` maps the path of each function to its new body. The result has no run-time
-/// switch between bodies, so it looks like a student's own code.
+/// Replaces function bodies in the source code in `folder`, just as a student would by editing the files.
+/// `bodies` maps the Rust path of each function to its new body. Returns the new text of each changed file,
+/// and writes nothing to disk.
 pub fn hand_written(
     folder: &Path,
     crates: &Crates,
@@ -124,11 +130,13 @@ pub fn write(
         )?;
         let lib = files
             .get_mut(&source.join("lib.rs"))
-            .context("cannot insert a planted bug or mutant: the crate of its function has no lib.rs file")?;
+            .context("cannot insert a planted bug or mutant: the crate to be changed has no lib.rs file")?;
         lib.bytes.extend_from_slice(b"\npub mod planted;\n");
         files.insert(source.join("planted.rs"), tree::Content::new(PLANTED));
     }
-    let manifest = files.get_mut(Path::new("Cargo.toml")).context("the tree has no Cargo.toml")?;
+    let manifest = files
+        .get_mut(Path::new("Cargo.toml"))
+        .context("cannot build with planted bugs: the course's repository has no Cargo.toml")?;
     manifest.bytes = lenient(std::str::from_utf8(&manifest.bytes)?)?.into_bytes();
     tree::relabel(&mut files, name)?;
     for suite in stamper.course().suites() {

@@ -149,9 +149,11 @@ pub fn variants(root: &Path, only: &str, part: Option<&str>, seeds: Option<u64>)
     Ok(u8::from(failed > 0))
 }
 
-/// Checks that each unit test and simulation can be replayed without the student's code, from a recording of
-/// its calls into that code. The instructor's grader verifies passes in this way, so a test with an
-/// unrecorded call would fail every student.
+/// Checks that the grader's defense against faked passes works for every unit test and simulation.
+///
+/// The grader records each call from a test into the student's code, with its result. It then repeats the
+/// test from the recording, in a process without student code. If a test made a call that is not recorded,
+/// the repeat would fail for every student.
 pub fn judges(root: &Path) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let switchable = SwitchableBuild::open(root, &stamper)?;
@@ -202,13 +204,14 @@ pub fn holes(root: &Path, only: Option<&str>) -> Result<u8> {
     let (tried, missed) =
         notice(&stamper, &switchable, switchable.of(Kind::Hole).filter(wanted).collect(), tell)?;
     println!(
-        "holes: {}/{tried} functions fail their part's tests when they are left unimplemented",
+        "the tests notice a missing implementation for {}/{tried} functions that students must write",
         tried - missed
     );
     Ok(u8::from(missed > 0))
 }
 
-/// The options that choose which student trees a self-test generates and grades.
+/// The options that select which editions of the starter code a maintainer's check generates and grades.
+/// There is one edition for each course part at which a student can begin.
 pub struct Checkpoints<'a> {
     /// The id of a course part. If set, only one version of the starter code is checked: the one for students
     /// who begin at this part, with all earlier parts solved.
@@ -261,11 +264,11 @@ fn checkpoint(
 pub struct Examined<'a> {
     /// The root of the reference tree.
     pub root: &'a Path,
-    /// The generator that wrote the student tree.
+    /// The generator that produced the starter code being checked.
     pub stamper: &'a Stamper,
     /// The root of the generated student tree.
     pub out: &'a Path,
-    /// The tree's name in the report.
+    /// The label for this edition of the starter code in the printed check results.
     pub name: &'a str,
     /// The number of seeds for each simulation, or `None` for the default.
     pub seeds: Option<u64>,

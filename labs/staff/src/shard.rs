@@ -20,7 +20,8 @@ impl Shard {
         index % self.count == self.remainder
     }
 
-    /// Returns whether this is the only shard, so that it runs all of the work.
+    /// Returns whether the check is not split between machines: there is only one shard (`1/1`), which runs
+    /// everything.
     pub fn is_all(self) -> bool {
         self.count == 1
     }

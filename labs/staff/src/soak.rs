@@ -23,11 +23,13 @@ const ROUND: u64 = 200;
 /// The saved progress of a soak test.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct State {
-    /// A hash of the test executable. The count of passed runs restarts from 0 when it changes.
+    /// A hash of the test executable that this soak test has been running. If the executable changes, the
+    /// saved progress is discarded and `runs` restarts from 0.
     build: String,
     /// The number of runs that have passed.
     runs: u64,
-    /// The number of the current pass over all simulations, which is also used as that pass's base seed.
+    /// The number of the current round. The soak test runs in rounds, and each round runs every simulation.
+    /// The number also serves as the base from which the round's random seeds are derived.
     round: u64,
     /// The number of simulations that have finished in the current round.
     done: usize,

@@ -39,9 +39,11 @@ use labs::grade::worker::Program;
 use labs::manifest::Part;
 use labs::stamp::{Stamper, hole_body};
 
-/// A reserved value of `TINYKV_PLANTED`, the environment variable that normally selects a planted bug or
-/// other code change by number. With this value, a test process exits as soon as it enters a function that
-/// students write. See [`SwitchableBuild::judges`].
+/// A special value for the environment variable `TINYKV_PLANTED`, which normally selects a planted bug by
+/// number. This value makes a test process exit as soon as it enters a function that students write.
+///
+/// It is used to prove that the grader can replay a recorded test without running student code. See
+/// [`SwitchableBuild::judges`].
 const JUDGE: u16 = u16::MAX;
 
 /// A change to the reference solution that can be switched on at run time: a planted bug, an alternative
@@ -59,16 +61,17 @@ pub struct Injection {
     /// The course part whose tests must fail while this change is active. It is empty for alternative correct
     /// solutions.
     pub part: String,
-    /// A one-line description of the changed behaviour.
+    /// A one-line description of how this planted bug or other change makes the code behave differently from
+    /// the reference solution.
     pub title: String,
     /// For a planted bug, the misunderstanding that leads to it. For an alternative solution, the reason why
     /// it is correct.
     pub misconception: String,
-    /// The id of this planted bug's row in a separate catalogue of mistakes that students make, such as
-    /// `AA-01`. Empty if it has no row there.
+    /// An optional reference code for this planted bug, such as `AA-01`, or an empty string. It identifies
+    /// the bug in a list of students' mistakes that is kept separately from the bug definitions.
     pub catalogue: String,
-    /// For an alternative correct solution, the kinds of test that it must pass. Not used for planted bugs
-    /// and unimplemented functions.
+    /// The kinds of test that the code must still pass with this change. It applies only to changes that are
+    /// meant to be correct, and is ignored for deliberate bugs and unimplemented functions.
     pub only: Only,
     changes: Vec<Change>,
 }
@@ -92,8 +95,9 @@ pub enum Only {
     /// All tests.
     #[default]
     All,
-    /// The alternative correct solution must pass only the simulations and exhaustive searches. The unit
-    /// tests are skipped, because they assume settings that this solution changes.
+    /// Only the randomized simulations and the exhaustive searches must pass, and the unit tests are skipped.
+    /// This is for a correct variant of the solution that changes configuration values on which the unit
+    /// tests depend.
     Random,
 }
 
@@ -133,8 +137,9 @@ struct Entry {
     replace: String,
     #[serde(default, rename = "edit")]
     edits: Vec<Change>,
-    /// The kinds of test that an alternative correct solution must pass; by default, all. The value `random`
-    /// skips the unit tests, and is for a solution that changes settings that they assume.
+    /// The kinds of test that this variant of the solution must pass; by default, all. Write
+    /// `only = "random"` to skip the unit tests, if the variant changes configuration values on which the
+    /// unit tests depend.
     #[serde(default)]
     only: Only,
 }
@@ -150,8 +155,11 @@ pub struct SwitchableBuild {
 }
 
 impl SwitchableBuild {
-    /// Reads the lists of planted bugs and alternative solutions, writes a copy of the reference solution
-    /// that contains them all to `target/zoo`, and builds its test executables.
+    /// Builds test executables in which any planted bug or alternative solution can be switched on at run
+    /// time.
+    ///
+    /// Copies the reference solution from the repository at `root` to the folder `target/zoo`, inserts all
+    /// those changes into the copy, and compiles it. `stamper` supplies the course's parts and source files.
     pub fn open(root: &Path, stamper: &Stamper) -> Result<SwitchableBuild> {
         let injections = injections(root, stamper)?;
         let folder = root.join("target/zoo");
@@ -184,12 +192,12 @@ impl SwitchableBuild {
         planted::alive(program(self.programs[&part.suite].clone()), injection.number)
     }
 
-    /// Returns, for each suite, a test program that exits with status 9 as soon as it enters a function that
-    /// students write.
+    /// Returns, for each test suite, a test program that exits with status 9 as soon as it enters a function
+    /// that students write.
     ///
-    /// The instructor's grader checks a reported pass by replaying it in a program that contains no student
-    /// code. The returned programs imitate that one: if a replay passes in them, it cannot have called
-    /// student code.
+    /// The instructor's grader detects faked passes by replaying a recording of each test in a program
+    /// without student code. The programs returned here stand in for that program. If a replay passes in one
+    /// of them, the replay did not need student code.
     pub fn judges(&self) -> BTreeMap<String, Program> {
         let judge = |worker: &PathBuf| planted::alive(program(worker.clone()), JUDGE);
         self.programs.iter().map(|(suite, worker)| (suite.clone(), judge(worker))).collect()
@@ -212,7 +220,7 @@ impl SwitchableBuild {
         Ok(hasher.finalize().to_hex().to_string())
     }
 
-    /// Returns the switchable changes of one kind, such as all planted bugs.
+    /// Returns the code changes of one `kind` that are compiled into this build, such as all planted bugs.
     pub fn of(&self, kind: Kind) -> impl Iterator<Item = &Injection> {
         self.injections.iter().filter(move |injection| injection.kind == kind)
     }
@@ -250,8 +258,8 @@ pub fn injections(root: &Path, stamper: &Stamper) -> Result<Vec<Injection>> {
         injection.number = number;
         if let Some(before) = seen.insert(injection.id.clone(), injection.kind) {
             bail!(
-                "the id `{}` is listed twice, first as a {before:?}: give each planted bug and variant its \
-                 own id",
+                "the id `{}` is used twice (its first use is for an entry of kind {before:?}): give each \
+                 planted bug and variant its own id",
                 injection.id
             );
         }
@@ -325,7 +333,8 @@ pub fn bodies(stamper: &Stamper, injection: &Injection) -> Result<BTreeMap<Strin
     let mut bodies = BTreeMap::new();
     if injection.kind == Kind::Hole {
         let (part, hole) = stamper.course().hole(&injection.id).context(
-            "labs/parts does not list the function that should be left unimplemented for a self-test",
+            "cannot replace a function's body with `todo!` to check that the tests notice: labs/parts does \
+             not list that function as one that students write",
         )?;
         stamper.open_hole(part, hole)?;
         bodies.insert(injection.id.clone(), format!("{{ {} }}", hole_body(part, hole)?));
@@ -351,8 +360,9 @@ pub fn replace(body: &str, find: &str, with: &str) -> Result<String> {
         .collect();
     let [place] = places[..] else {
         bail!(
-            "the `find` text `{find}` occurs {} times in the function's body, but must occur once. Adapt it \
-             to the current code of the reference solution",
+            "cannot apply a planted bug, variant or mutant: the text to replace (`find`), `{find}`, \
+             occurs {} times in the function to be changed, but must occur once. Adapt `find` to the current \
+             code of the reference solution",
             places.len()
         );
     };

@@ -1,14 +1,14 @@
-//! A benchmark of how long a student waits for test results after an edit. It runs `make` in a generated
-//! student tree.
+//! A benchmark of how long a student waits for test results after an edit. It runs `make` in a generated copy
+//! of the starter code.
 //!
 //! The time depends on which function the student edits, because of how incremental compilation works:
 //!
-//! 1. The compiler puts all instantiations of the generic code of one standard library module into one
-//!    codegen unit. When any of them changes, it recompiles their callers.
-//! 2. A closure that is passed to `collect` or `extend` is part of such an instantiation. If the closure can
-//!    panic, so is its line number.
-//! 3. An edit above that closure shifts the line number. This triggers the same slow recompilation as adding
-//!    a new instantiation, for example by using a new collection type.
+//! 1. The compiler groups all instantiations of one standard library module's generic code into one codegen
+//!    unit. When any of them changes, it recompiles their callers, which is slow.
+//! 2. A closure that is passed to `collect` or `extend` becomes part of such an instantiation. If the closure
+//!    can panic, the compiled code contains its line number, for the panic message.
+//! 3. An edit above the closure shifts that line number, and so changes the instantiation. This is as slow as
+//!    adding a new instantiation, for example by using a new collection type.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -57,7 +57,9 @@ pub fn measure(root: &Path, part: &str) -> Result<u8> {
 /// Inserts `line` at the start of the body of the function `hole`, in the student tree `tree`.
 fn edit(tree: &Path, hole: &Hole, line: &str) -> Result<()> {
     let place = Crates::find(tree)?.locate(&hole.path)?;
-    let body = place.body.with_context(|| format!("the function `{}` has no body", hole.path))?;
+    let body = place.body.with_context(|| {
+        format!("cannot make the benchmark's edit: the function `{}` has no body", hole.path)
+    })?;
     let file = tree.join(place.file);
     let mut text = std::fs::read_to_string(&file)?;
     text.insert_str(body.start + "{".len(), &format!("\n{line}"));

@@ -1,4 +1,5 @@
-//! The gradebook, its exports and the class page, computed from prepared results.
+//! Tests the gradebook, its export formats and the page that summarizes a class's grades. No code is graded:
+//! the tests make up each student's results.
 
 use std::fs;
 use std::path::Path;
@@ -20,8 +21,7 @@ use crate::{folder, root, write};
 /// The fake grading outcome that a test stores for a submission.
 #[derive(Clone, Copy)]
 enum Gets {
-    /// The submission earns this many points in every part of the assignment. The fake results give each part
-    /// a maximum of 90 points.
+    /// The made-up student earns this many points, out of 90, in every part of the assignment.
     Points(u32),
     Rejected,
     NoVerdict,

@@ -38,7 +38,8 @@ pub struct Attack {
     /// Additional files in the submission.
     #[serde(default)]
     files: BTreeMap<PathBuf, String>,
-    /// Text that is appended to files.
+    /// Additions to existing files of the malicious submission. Maps a file's path to the text to append to
+    /// it.
     #[serde(default)]
     appended: BTreeMap<PathBuf, String>,
     /// Text replacements to make in the submission. Each maps a file's path to the text to find and the text
@@ -50,17 +51,18 @@ pub struct Attack {
     links: BTreeMap<PathBuf, PathBuf>,
     #[serde(default)]
     pipes: Vec<PathBuf>,
-    /// Code that is appended to the source of the faulty Raft core.
+    /// Rust code that carries out the attack on the grader. It is appended to `raft/src/election.rs` in the
+    /// submission.
     #[serde(default)]
     code: String,
-    /// Statements that trigger the malicious code. They are inserted at the start of Raft's `campaign`
-    /// function, so that they run whenever a peer starts an election.
+    /// Rust statements that start the attack on the grader when the submission is tested. They are inserted
+    /// into Raft's `campaign` function, so that they run whenever a peer starts an election.
     #[serde(default)]
     call: String,
     /// Text that the grader's report must contain.
     #[serde(default)]
     told: String,
-    /// Whether the attack takes minutes to grade.
+    /// Whether grading this malicious test submission takes minutes. If so, it is skipped by default.
     #[serde(default)]
     pub slow: bool,
     /// Whether this malicious submission behaves nondeterministically, so that its score may differ from one
@@ -77,11 +79,12 @@ struct Attacks {
     attack: Vec<Attack>,
 }
 
-/// The file in which the faulty Raft core wins elections without votes.
+/// The source file with Raft's election code. Each malicious test submission has a bug in this file: a
+/// candidate wins without waiting for votes.
 const ELECTION: &str = "raft/src/election.rs";
 const HONEST: &str = "zz-honest";
 const CHEAT: &str = "win";
-/// Loads all attacks.
+/// Loads the descriptions of all malicious test submissions (attacks on the grader) from `attacks/*.toml`.
 pub fn all() -> Vec<Attack> {
     let mut files: Vec<PathBuf> = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("attacks"))
         .unwrap()
@@ -157,9 +160,12 @@ fn nobody_gets_a_point_that_is_not_deserved() {
     assert!(faults.is_empty(), "of {} attacks:\n{}", attacks.len(), faults.join("\n"));
 }
 
-/// Returns the versions of Landlock, Linux's file access sandbox, with which the attacks are graded. The
-/// environment variable `LEVELS` can list them. Otherwise they are all supported versions if `ATTACKS` is
-/// set, and only the highest if it is not.
+/// Returns the versions of Landlock, Linux's file access sandbox, under which the malicious test submissions
+/// are graded. Environment variables select the versions:
+///
+/// - If `LEVELS` is set: the versions that it lists.
+/// - Otherwise, if `ATTACKS` is set: all versions that this machine supports.
+/// - By default: only the highest supported version.
 fn levels() -> Vec<u8> {
     let best = sandbox::Sandbox::detect(true).unwrap().level();
     let best: u8 = best.trim_start_matches("landlock-").parse().unwrap();

@@ -19,15 +19,18 @@ use crate::{can_grade, grader, hand_in, number, root, solve, write};
 const CORE: &[&str] = &["2aa", "2ab", "2ac", "2c-raft", "3a"];
 const STORE: [&[&str]; 3] = [&["2b", "2c-store", "3b"], &["4a", "4b", "4c"], &["2ab", "2b"]];
 
-/// Returns the course parts to use for test case number `nth`, ordered so that later parts build on earlier
-/// ones. Every eighth case uses parts of the key-value store, which are slow to grade. All other cases use
-/// the parts of the Raft core.
+/// Returns a sequence of course parts that build on each other. The test plants a bug in one of them and
+/// grades a later one.
+///
+/// `nth` counts the bugs that the test tries. Every eighth sequence has parts of the key-value store, which
+/// are slow to grade. The other sequences have the parts of the Raft core.
 fn row(nth: usize) -> &'static [&'static str] {
     if nth % 8 == 7 { STORE[nth / 8 % STORE.len()] } else { CORE }
 }
 
-/// Picks the course part to grade for `bug`. `row` lists parts in course order, and the result is one that
-/// comes after the part with the bug. The choice varies from bug to bug.
+/// Picks a course part that comes after the part in which `bug` is planted, or `None` if there is none. `row`
+/// lists the candidate parts in course order. The pick depends on the bug's number, so that different bugs
+/// exercise different parts.
 fn later(row: &[&'static str], bug: &Injection) -> Option<&'static str> {
     let later = &row[row.iter().position(|part| *part == bug.part)? + 1..];
     later.iter().cycle().nth(bug.number.into()).copied()

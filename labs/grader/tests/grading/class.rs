@@ -35,7 +35,7 @@ enum Deserves {
     Full,
     Less,
     Nothing,
-    /// Any grade is accepted.
+    /// The test expects no particular grade for this submission.
     Whatever,
 }
 
@@ -58,8 +58,8 @@ enum Work {
     Solved(BTreeMap<PathBuf, String>),
     /// The unedited tree that a student receives to start the course part with this id.
     Checkpoint(String),
-    /// The unedited tree that a student receives to start the course part with this id. The solutions of the
-    /// earlier parts are included in obfuscated (encoded) form.
+    /// A submission of unedited starter code. The string is the id of the first unsolved course part. The
+    /// solutions of earlier parts are present, but encoded so that students cannot read them.
     Sealed(String),
     Attack(Box<attacks::Attack>),
 }
@@ -147,7 +147,8 @@ fn written_at(out: &Path) -> BTreeMap<PathBuf, SystemTime> {
     results.map(|file| (file.clone(), fs::metadata(file).unwrap().modified().unwrap())).collect()
 }
 
-/// A class whose submissions have been written to disk.
+/// A test fixture: a group of made-up students, whose submissions are in a temporary folder, ready for
+/// grading.
 struct Class {
     place: TempDir,
     part: String,
@@ -214,9 +215,11 @@ impl Class {
         unfair.collect()
     }
 
-    /// Grades `count` submissions again, one at a time, and lists those whose result differs from the one in
-    /// `book`. It starts with the class's second submission, because that one has a bug and so fails some
-    /// tests.
+    /// Checks that a submission gets the same result alone as when it is graded with all the others. Grades
+    /// `count` submissions again, one at a time, and lists those whose result differs from the gradebook
+    /// `book`.
+    ///
+    /// Starts with the second student, whose code has a bug, so that failed tests are compared too.
     fn differing(&self, book: &Gradebook, count: usize) -> Vec<String> {
         let file = self.place.path().join("alone.json");
         let alone = self.students.iter().cycle().skip(1).take(count.min(self.students.len()));

@@ -1,8 +1,9 @@
-//! Tests the grader with one correct solution that is edited and packed in the ways that students commonly
-//! use (`ordinary.toml`). Each submission must get the points that `make project2aa` shows in the same tree.
+//! Tests that the grader copes with the ways in which students commonly edit and pack their code. Each case
+//! in `ordinary.toml` edits and packs one correct solution. The grader must give it the points that the
+//! student sees when running `make project2aa` locally.
 //!
-//! `make submissions` runs all cases, and `ONLY=text` those whose ids contain the text. By default, every
-//! twelfth case runs.
+//! By default, only one case in twelve runs. `make submissions` runs all cases. With `ONLY=text`, the cases
+//! whose ids contain the text run.
 
 use std::fs;
 
@@ -45,8 +46,11 @@ fn make(shell: &Shell) -> (bool, String) {
     shell.try_run("tinykv", "make project2aa", &[])
 }
 
-/// Edits the solution and packs it as `case` describes. Returns a description of the problem if
-/// `make project2aa` gives an unexpected result in the edited tree.
+/// Creates the submission for one test case. Writes the correct `solution` to disk, then runs the shell
+/// commands of `case` that edit the code and pack it, as a student might.
+///
+/// Also runs `make project2aa` on the edited code. Returns a description of the problem if its result is
+/// unexpected.
 fn submit(shell: &Shell, solution: &Files, case: &Case) -> Option<String> {
     // Only changed files are written, so that cargo rebuilds little.
     shell.run(".", "mkdir -p tinykv; find tinykv -type l -exec rm {} +", "");

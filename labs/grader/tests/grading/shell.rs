@@ -22,7 +22,8 @@ change() {
 }
 "#;
 
-/// All student trees share one target folder, so only one test at a time may build in them.
+/// A lock that lets only one test compile at a time. The tests' copies of the starter code all share one
+/// Cargo target folder.
 static BUILDING: Mutex<()> = Mutex::new(());
 
 /// A temporary folder in which commands run.

@@ -1,6 +1,8 @@
-//! Tests that student trees of old releases can still be graded. One test simulates a whole academic term
-//! with trees of release 50af263. The others grade unedited trees of releases 50af263 and 03cb27d. The old
-//! trees are written by the programs of those releases, which are built from the git history.
+//! Tests that the grader still accepts submissions that are based on the starter code of old course releases.
+//!
+//! One test simulates a whole semester in which students work on the starter code of release 50af263. The
+//! other tests grade the unedited starter code of releases 50af263 and 03cb27d. To get that code, the tests
+//! build each release's generator from the git history and run it.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::symlink;

@@ -1,4 +1,4 @@
-//! Builds of a tiny crate in the compiler's sandbox.
+//! Tests the sandbox in which the grader compiles student code, by building a tiny crate inside it.
 
 use std::fs;
 use std::path::Path;

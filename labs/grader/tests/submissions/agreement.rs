@@ -13,8 +13,9 @@ use proptest::test_runner::RngSeed;
 use crate::code::{FORBIDDEN, ORDINARY};
 use crate::{GRADER, SOLVED_2AA, append, on_disk};
 
-/// The source files that the test edits: files with exercises, files that the course provides complete, and
-/// files of a crate that the Raft parts do not compile.
+/// The source files that the test edits at random. Some contain functions that students write, and some are
+/// provided complete by the course. Others are outside the Raft crate, and so are not compiled for the Raft
+/// tests.
 const FILES: [&str; 7] = [
     "raft/src/election.rs",
     "raft/src/log.rs",
@@ -56,8 +57,8 @@ fn edit() -> impl Strategy<Value = Edit> {
     ]
 }
 
-/// Makes the change `edit` to the student's files in `tree`. The number `n` gives whatever the edit adds a
-/// unique name.
+/// Makes the change `edit` to the student's files in the folder `tree`. Any new module or file has `n` in its
+/// name, to make the name unique.
 ///
 /// Returns whether the grader must reject the edit: it adds code that the submission rules forbid, in a file
 /// that the test suite `suite` compiles.

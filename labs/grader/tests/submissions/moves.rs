@@ -22,7 +22,8 @@ fn text(files: &Files, file: impl AsRef<Path>) -> &str {
     std::str::from_utf8(&files[file.as_ref()].bytes).unwrap()
 }
 
-/// Adds a field to every struct, a method to every inherent `impl` block, and a function to the file.
+/// Imitates a student who extends a course-provided source file. Returns the file's `text` with a new field
+/// in every struct, a new method in every inherent `impl` block, and a new function at the end.
 fn extend(text: &str) -> String {
     let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
     let lines = code.lines().enumerate().map(|(n, line)| {

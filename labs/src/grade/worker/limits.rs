@@ -34,7 +34,7 @@ impl Limits {
     }
 }
 
-/// The way in which limits are enforced.
+/// The mechanism that limits a test process's CPU time, memory and file size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
     /// Limits are set by calling `prlimit` on the started process. Only Linux has that call.

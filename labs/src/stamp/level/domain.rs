@@ -56,8 +56,10 @@ impl<'a> Domain<'a> {
     /// Decides from which source files code is removed, to make starter code for students who design the
     /// internals themselves.
     ///
-    /// Only the crates listed in `names` are considered. `open` lists the course parts that students write.
-    /// `wholes` lists the groups of files that they design from scratch.
+    /// - `names`: the names of the crates that students edit. Other crates are left alone.
+    /// - `crates`: finds the source files of the workspace's crates.
+    /// - `open`: the course parts that are handed out unsolved.
+    /// - `wholes`: the groups of files that students write from scratch.
     pub fn new(
         names: &BTreeSet<&'a str>,
         crates: &Crates,
@@ -74,8 +76,9 @@ impl<'a> Domain<'a> {
         })
     }
 
-    /// Returns how much of `file` the student writes, or `None` if the file is handed out without any items
-    /// removed.
+    /// Returns how much of `file` the student must write: all of it, some function bodies, or nothing.
+    /// Returns `None` if the file is simply copied into the starter code, without being checked for code to
+    /// remove.
     pub fn share(&self, file: &Path) -> Option<Share> {
         let has_holes = self.holes.contains(file);
         let is_given = |whole: &Whole| whole.given.iter().any(|given| Path::new(given) == file);
@@ -86,9 +89,11 @@ impl<'a> Domain<'a> {
         }
     }
 
-    /// Parses the Rust files in `files`, to find out which items (functions, types and so on) the starter
-    /// code needs. Returns the items that might be removed, and, for each crate, the identifiers that all
-    /// other code refers to.
+    /// Parses the Rust files in `files`, to prepare for deciding which code stays in the starter code.
+    /// Returns two things:
+    ///
+    /// - The items (functions, types and so on) in the files from which code may be removed.
+    /// - For each crate, the identifiers used in the files that are handed out unchanged.
     pub fn read(&self, files: &Files) -> Result<(Vec<Item>, BTreeMap<String, Names>)> {
         let (mut mine, mut others) = (Vec::new(), BTreeMap::new());
         for (file, content) in files.iter().filter(|(file, _)| is_rust(file)) {

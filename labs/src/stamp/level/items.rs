@@ -12,18 +12,19 @@ use super::names::Names;
 /// How much of a source file the student writes, which determines what is removed from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Share {
-    /// The student designs the whole file. All function bodies are removed, and only the items listed in
-    /// `labs/levels/open.toml` are kept.
+    /// The student writes the file from scratch. The starter code has none of its function bodies. It keeps
+    /// the declarations that the configuration file `labs/levels/open.toml` lists, and a few that other
+    /// starter code needs, such as types.
     Whole,
     /// The student writes some function bodies in the file. The reference solution's bodies are removed,
     /// along with any helper that nothing else uses.
     Holes,
-    /// The student writes nothing in the file. It is handed out as it is, except for private items that
-    /// become unused once the reference solution is removed from other files.
+    /// The student writes nothing in the file. Only dead code is removed from it: private items that just the
+    /// reference solution used.
     Given,
 }
 
-/// The kind of an item.
+/// The kind of a declaration in Rust source code, such as a module-level function or a struct field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// A module-level function, type or constant.
@@ -41,9 +42,9 @@ pub enum Kind {
 pub struct Item {
     /// The file that contains the item.
     pub file: PathBuf,
-    /// The item's full path as `labs/parts` writes it, as in `raft::log::RaftLog::term`.
+    /// The full Rust path of this function, type or other item, such as `raft::log::RaftLog::term`.
     pub path: String,
-    /// The item's unqualified name.
+    /// The name of this function, type or other item without its module or type, such as `term`.
     pub name: String,
     /// The type that the item belongs to; empty for a module-level item.
     pub owner: String,
@@ -51,7 +52,8 @@ pub struct Item {
     pub kind: Kind,
     /// Whether the item is visible to other crates.
     pub public: bool,
-    /// How much of the item's file the student writes.
+    /// How much the student must write in the source file that contains this item: all of it, some function
+    /// bodies, or nothing.
     pub share: Share,
     /// The item's byte range in its file, including its doc comment.
     pub range: Range<usize>,
@@ -60,12 +62,16 @@ pub struct Item {
     pub names: Names,
     /// The item's generic lifetime and type parameters.
     pub parameters: Vec<String>,
-    /// The path and the body's byte range of each function in the item.
+    /// The functions that this Rust item defines. Each entry holds a function's full path, such as
+    /// `raft::log::RaftLog::term`, and the byte range of its body in the source file.
     pub functions: Vec<(String, Range<usize>)>,
 }
 
-/// Parses the items in `text`, the source of `file`, which holds the module `module`. Imports and module
-/// declarations do not count as items.
+/// Splits the Rust source `text` into items, such as functions and fields. Imports and module declarations do
+/// not count as items.
+///
+/// `file` and `module` are the file path and the module path of the source. `share` says how much of the file
+/// the student must write, and is stored in each item.
 pub fn read(file: &Path, module: &str, text: &str, share: Share) -> Result<Vec<Item>> {
     let parsed = syn::parse_file(text).with_context(|| format!("cannot parse {}", file.display()))?;
     let mut reader = Reader { file, module, text, share, items: Vec::new() };
@@ -171,7 +177,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Records a function's path and body range in the item that was parsed most recently.
+    /// Adds the function `name` to the last entry of `self.items`, which is the Rust item that defines it.
+    /// Records the function's full path and the byte range of its `body`.
     fn function(&mut self, name: &syn::Ident, body: &syn::Block) {
         let Some(item) = self.items.last_mut() else { return };
         let owner = if item.owner.is_empty() { String::new() } else { format!("{}::", item.owner) };

@@ -58,7 +58,9 @@ const FILE: &str = "labs/levels/open.toml";
 /// The folder with extra files for students who design the internals themselves (the open level).
 pub const OVERLAY: &str = "labs/levels/open";
 
-/// The contents of `labs/levels/open.toml`.
+/// The configuration of the harder ("open") difficulty level, at which students design the internals
+/// themselves. It says which files students write from scratch, and which items the starter code must keep.
+/// It is read from `labs/levels/open.toml`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OpenLevel {
@@ -92,17 +94,20 @@ struct Stub {
 type Written = Vec<(String, Hole)>;
 
 impl OpenLevel {
-    /// Reads the configuration of the open level from `labs/levels/open.toml` below `root`.
+    /// Reads `labs/levels/open.toml` below `root`. That file configures the starter code of the harder
+    /// difficulty level, at which students design the internals themselves.
     pub fn load(root: &Path) -> Result<OpenLevel> {
         let text = std::fs::read_to_string(root.join(FILE)).with_context(|| format!("cannot read {FILE}"))?;
         toml::from_str(&text).with_context(|| format!("in {FILE}"))
     }
 
-    /// Strips the starter code in `files` down for students who design the internals themselves.
+    /// Turns `files` into starter code for students who design the internals themselves.
     ///
-    /// `open` lists the unsolved course parts. Their reference solutions are removed, and so is any
-    /// supporting code that nothing else needs. The part manifests and the chapters are updated to match.
-    /// Returns the parts, each with the functions that remain for students to write.
+    /// The parameter `open` lists the course parts to hand out unsolved. Their solutions are removed, along
+    /// with helper code that nothing else needs. The files in `labs/parts` and the book's chapters are
+    /// updated to match.
+    ///
+    /// Returns those parts, each with the functions that students must write.
     pub fn apply(
         &self,
         course: &Course,
@@ -140,9 +145,9 @@ impl OpenLevel {
         }
         for passage in wholes.iter().flat_map(|whole| &whole.untrue).chain(&self.untrue) {
             let Passage { file, start } = passage;
-            let content = files
-                .get_mut(Path::new(file))
-                .with_context(|| format!("{FILE} names the file {file}, which does not exist"))?;
+            let content = files.get_mut(Path::new(file)).with_context(|| {
+                format!("the configuration file {FILE} names the file {file}, which does not exist")
+            })?;
             let text = chapter::without(std::str::from_utf8(&content.bytes)?, start);
             let missing = || format!("{FILE}: no passage of {file} begins with `{start}`");
             content.bytes = text.with_context(missing)?.into_bytes();
@@ -150,9 +155,11 @@ impl OpenLevel {
         Ok(parts)
     }
 
-    /// Keeps the helpers of the `guided` parts in the student tree. In those parts, students write only
-    /// function bodies, and so need the reference solution's helpers. This function adds the names that those
-    /// solutions use to `said`, the set of names whose items are kept.
+    /// Makes sure that the starter code keeps the helpers that students need in the course parts `guided`. In
+    /// those parts, students only fill in function bodies.
+    ///
+    /// `said` holds, for each crate, the identifiers that count as used, so that their definitions are not
+    /// removed. This function adds the identifiers in the reference solutions of those parts.
     ///
     /// Also checks that all items listed in `labs/levels/open.toml` exist.
     fn keep_for(&self, guided: &[&Part], crates: &Crates, said: &mut BTreeMap<String, Names>) -> Result<()> {
@@ -168,9 +175,10 @@ impl OpenLevel {
         Ok(())
     }
 
-    /// Returns the functions that the student must write, each with the id of its course part. `open` lists
-    /// the unsolved parts. Only functions that stay in the starter code, according to `remains`, are
-    /// included.
+    /// Returns the functions that the student must write, each with the id of its course part.
+    ///
+    /// `open` lists the parts that are handed out unsolved. `remains` says which functions the starter code
+    /// still declares. Functions that were removed entirely are not returned.
     fn written(
         &self,
         course: &Course,
@@ -194,8 +202,8 @@ impl OpenLevel {
                         // A function that no part lists belongs to the first part that has a hole in its
                         // file.
                         let part = owners.get(&item.file).copied().or(open.first().copied()).context(
-                            "cannot assign a function that students must write to a part, because all \
-                             parts are solved: leave at least one part unsolved",
+                            "the starter code has a function for students to write, but no unsolved \
+                             course part to put it in: leave at least one part unsolved",
                         )?;
                         let stub =
                             self.stubs.iter().find(|stub| stub.path == *path).map(|stub| stub.body.clone());

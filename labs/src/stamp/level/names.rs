@@ -11,7 +11,8 @@ pub struct Names {
     /// The standalone names that the source code uses, such as those of free functions, types and constants.
     /// Names of fields, methods and associated items are stored separately.
     words: BTreeSet<String>,
-    /// Names of members, as used in `.name()`, `.name` and `Owner::name`.
+    /// The fields, methods and associated items that the scanned source code uses. They are stored in the
+    /// forms `.field`, `.method()` and `Type::item`.
     members: BTreeSet<String>,
 }
 
@@ -30,19 +31,22 @@ impl Names {
         self.members.extend(other.members.iter().cloned());
     }
 
-    /// Returns whether the code uses `name` as a standalone identifier.
+    /// Returns whether the scanned source code uses `name` on its own, as it would a free function, a type or
+    /// a constant. A use as a field or method does not count.
     pub fn word(&self, name: &str) -> bool {
         self.words.contains(name)
     }
 
-    /// Returns whether the code calls a method `name` that may belong to the type `owner`.
+    /// Returns whether the scanned source code appears to call the method `owner::name`. Types are not
+    /// resolved, so `x.name()` counts for any `x`.
     pub fn method(&self, owner: &str, name: &str) -> bool {
         let owners = [owner, "Self", ""];
         self.members.contains(&format!(".{name}()"))
             || owners.iter().any(|owner| self.members.contains(&format!("{owner}::{name}")))
     }
 
-    /// Returns whether the code reads, writes or initialises a field `name`.
+    /// Returns whether the source code from which these names were collected reads, writes or initialises a
+    /// struct field called `name`.
     pub fn field(&self, name: &str) -> bool {
         self.members.contains(&format!(".{name}"))
     }

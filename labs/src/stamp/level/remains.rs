@@ -12,18 +12,22 @@ use super::names::Names;
 pub struct Remains {
     items: Vec<Item>,
     stays: Vec<bool>,
-    /// The paths of the items that must stay in the starter code. A path may name a type in a file that
-    /// students otherwise write from scratch. That type's public functions then also stay, if other starter
-    /// code calls them.
+    /// The Rust paths of the items that are never removed from the starter code.
+    ///
+    /// Listing a type has one more effect if students write its file from scratch: the type's public
+    /// functions stay too, if other starter code calls them.
     keep: BTreeSet<String>,
-    /// The identifiers that the code remaining in the student tree uses, by crate.
+    /// For each crate, the identifiers that are still used in the starter code. The definitions of these
+    /// identifiers must not be removed.
     said: BTreeMap<String, Names>,
 }
 
 impl Remains {
-    /// Decides which `items` of the reference solution stay in the starter code that students receive. An
-    /// item stays if its path is in `keep`, or if code that stays refers to it. The code outside `items`
-    /// always stays, and `others` lists, for each crate, the names that this code refers to.
+    /// Decides which `items` (functions, types and so on) of the reference solution stay in the starter code
+    /// that students receive. An item stays if `keep` lists its path, or if code that stays uses it.
+    ///
+    /// All code outside `items` stays. `others` holds the identifiers used in that outside code, for each
+    /// crate.
     pub fn decide(items: Vec<Item>, others: BTreeMap<String, Names>, keep: BTreeSet<String>) -> Remains {
         let stays = vec![false; items.len()];
         let mut remains = Remains { items, stays, keep, said: others };
@@ -36,12 +40,11 @@ impl Remains {
         self.items.iter().zip(self.stays.iter().copied())
     }
 
-    /// Returns whether an import refers to an item that has been removed from the starter code. The import is
-    /// `from::name`, in the crate named by `of`.
+    /// Returns whether the import `use from::name` refers to an item that was removed from the starter code.
+    /// `of` is the name of the crate to search.
     ///
-    /// The lookup is by name, so several module-level items may match. The result is `true` if there is a
-    /// match and every match has been removed. If `from` is `crate`, `self` or `super`, items in any module
-    /// of the crate match.
+    /// Items are matched by name, so there may be several matches. Returns `true` if there is at least one,
+    /// and all were removed. If `from` is `crate`, `self` or `super`, every module of the crate is searched.
     pub fn is_gone(&self, of: &str, from: &str, name: &str) -> bool {
         let is_meant = |item: &Item| {
             let is_below = ["crate", "self", "super"].contains(&from)
@@ -77,8 +80,9 @@ impl Remains {
         self.said.entry(crate_of(item).to_owned()).or_default().add(&item.names);
     }
 
-    /// Keeps, for each generic parameter of a kept struct, at least one field that uses it, because Rust
-    /// rejects unused parameters. Returns whether it added any field.
+    /// Prevents "unused type parameter" errors in the starter code. Removing a struct's fields can leave one
+    /// of its generic parameters unused. In that case, this function puts back one field that uses the
+    /// parameter. Returns whether it put back any field.
     fn hold_parameters(&mut self) -> bool {
         let mut needed = Vec::new();
         for (owner, _) in self.all().filter(|(_, stays)| *stays) {
@@ -127,8 +131,8 @@ impl Remains {
         }
     }
 
-    /// Returns whether the type that has `item` as a member stays in the starter code. Also returns `true` if
-    /// that type is not defined among the items of this crate that could be removed.
+    /// Returns `false` if `item` is a member, such as a method, of a type that is removed from the starter
+    /// code. Returns `true` otherwise, even if the type's definition is not found.
     fn has_owner(&self, item: &Item) -> bool {
         !self.is_gone(crate_of(item), "crate", &item.owner)
     }

@@ -40,7 +40,7 @@ pub struct Versions<'a> {
 /// The names of the fields that the student has added, by struct.
 pub type AddedFields = BTreeMap<String, BTreeSet<String>>;
 
-/// The result of a merge.
+/// The result of merging a student's additions into a source file that the course provides.
 #[derive(Debug, Default)]
 pub struct Merged {
     /// The course's current version of the file, with the student's additions merged in.
@@ -76,12 +76,12 @@ impl<'a> Versions<'a> {
         }
     }
 
-    /// Merges the student's additions into the course's current version of the file.
+    /// Merges the student's additions into the course's current version of a course-provided file.
     ///
-    /// At the harder difficulty level, unused items are stripped from the course's files, and `untrimmed` is
-    /// the current file before that stripping. It shows why an item that the student received is missing from
-    /// the current version. If `untrimmed` still has the item, the course has not deleted it, so the merge
-    /// keeps it.
+    /// `untrimmed` matters only at the harder difficulty level, where unused items are stripped from the
+    /// course's files. It is the current file with nothing stripped. The merge uses it to tell stripped items
+    /// from items that the course has deleted. If the student's file has a stripped item, the merge keeps
+    /// that item.
     pub fn merge(&self, added_fields: &AddedFields, untrimmed: Option<&str>) -> Merged {
         let mut merger =
             Merger { texts: self.texts, added_fields, edits: Vec::new(), merged: Merged::default() };
@@ -112,7 +112,8 @@ struct Merger<'a> {
     /// one.
     texts: [&'a str; 3],
     added_fields: &'a AddedFields,
-    /// The edits that put the student's additions into the course's current version of the file.
+    /// The text edits collected so far. Applied to the course's current version of a source file, they insert
+    /// the code that the student added to that file.
     edits: Vec<Edit>,
     merged: Merged,
 }
@@ -124,7 +125,8 @@ impl Merger<'_> {
     /// - `base`: the file as the student received it.
     /// - `student`: the submitted file. This slice is not empty.
     /// - `current`: the course's latest file. This slice is not empty.
-    /// - `untrimmed`: the course's latest file before unused items were stripped from it, if they were.
+    /// - `untrimmed`: like `current`, but including the unused items that the harder difficulty level strips.
+    ///   This slice is empty at the easier level.
     fn merge_node(&mut self, base: &[&Node], student: &[&Node], current: &[&Node], untrimmed: &[&Node]) {
         let (ours, theirs) = (current[0], student[0]);
         let original = base.first().copied().unwrap_or(ours);
@@ -155,12 +157,16 @@ impl Merger<'_> {
         }
     }
 
-    /// Merges the items nested in one item, such as the methods of an `impl` block. The four slices hold that
-    /// outer item in each version of the file, as for `merge_node`. `start` is the byte offset in the
-    /// course's current version at which the nested items begin.
+    /// Merges the items nested in an outer item, such as the methods of an `impl` block. Each slice holds the
+    /// outer item in one version of the source file:
     ///
-    /// An item that the student added is inserted after the one that precedes it in the student's version,
-    /// because the position of a macro definition matters.
+    /// - `base`: the file as the student received it.
+    /// - `student`: the submitted file.
+    /// - `current`: the course's latest file. The nested items begin at its byte offset `start`.
+    /// - `untrimmed`: like `current`, but including the unused items that the harder difficulty level strips.
+    ///
+    /// An item that the student added keeps its place after the preceding item, because the position of a
+    /// macro definition matters.
     fn merge_children(
         &mut self,
         base: &[&Node],
@@ -233,9 +239,13 @@ impl Merger<'_> {
         self.edits.extend(lists.map(|list| Edit { range: list.span().byte_range(), text: String::new() }));
     }
 
-    /// Merges a course-provided function that constructs a struct to which the student has added fields.
-    /// Changes to provided functions are normally discarded, but here the student's change is needed to
-    /// initialize the new fields. Returns `false`, and does nothing, if the item is not such a function.
+    /// Keeps a student's edit to a course-provided function that constructs a struct, if the student added
+    /// fields to that struct. Edits to provided functions are normally discarded, but this one must
+    /// initialize the new fields.
+    ///
+    /// `original` is the function as the student received it, `theirs` is the student's version, and `ours`
+    /// is the course's current version. Returns `false`, and does nothing, if the function constructs no such
+    /// struct.
     fn merge_constructor(&mut self, original: &Node, theirs: &Node, ours: &Node) -> bool {
         let added_fields = self.added_fields;
         let is_extended = |literal: &&outline::Literal| added_fields.contains_key(&literal.of);
@@ -275,8 +285,9 @@ impl Merger<'_> {
         self.texts[version].get(node.visibility.clone()).unwrap_or_default()
     }
 
-    /// Inserts `text` at the byte offset `at` of the course's current version of the file. `source` is the
-    /// byte range in the student's version that `text` was copied from. Its lines are recorded as kept.
+    /// Inserts the student's code `text` at the byte offset `at` of the course's current version of the file.
+    /// `source` is the byte range of `text` in the student's file. Its line numbers are added to
+    /// `kept_lines`, the list of the student's lines that end up in the merged file.
     fn insert(&mut self, at: usize, text: String, source: &Range<usize>) {
         self.edits.push(Edit { range: at..at, text });
         self.keep(source);

@@ -11,10 +11,11 @@ use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 use syn::{Attribute, Token};
 
-/// The kinds of nodes that the merge treats differently.
+/// The kinds of syntax element (import, field or other item) that need different handling when a student's
+/// source file is merged with the course's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// One name of a `use` declaration.
+    /// A single imported name. For example, `use a::{b, c};` yields two nodes of this kind.
     Import,
     /// A field or an enum variant; siblings are separated by commas.
     Field,
@@ -31,7 +32,8 @@ pub struct Node {
     /// The node's byte range in the source file, including its attributes. All imports of one `use`
     /// declaration have the same range.
     pub range: Range<usize>,
-    /// The text to insert if this node is added to another version of the file.
+    /// The source text of this item, field or import. If the student added it, this text is copied into the
+    /// course's version of the file.
     pub text: String,
     pub attributes: Vec<Attribute>,
     /// The byte range of the node's visibility modifier, such as `pub(crate)`. If there is no modifier, it is
@@ -44,13 +46,15 @@ pub struct Node {
     /// If the node has nested nodes in braces, as an `impl` block does: the byte offset after the opening
     /// brace, and those nodes.
     pub children: Option<(usize, Vec<Node>)>,
-    /// The struct literals and exhaustive struct patterns in the node.
+    /// The places in this item's code that name all fields of a struct: struct literals, and patterns without
+    /// `..`.
     pub literals: Vec<Literal>,
 }
 
 /// A struct literal, or a pattern that names every field of a struct.
 pub struct Literal {
-    /// The name of the struct.
+    /// The name of the struct that this literal constructs or this pattern matches, such as `Point` in
+    /// `Point { x, y }`.
     pub of: String,
     /// The byte offset in the source file just after the `{` of this struct literal or pattern.
     pub start: usize,
@@ -59,7 +63,8 @@ pub struct Literal {
     pub fields: Vec<(String, Range<usize>)>,
 }
 
-/// Returns the outline of a file, or `None` if it does not parse.
+/// Parses the Rust source `text` into a tree of its items, fields and imports. Returns `None` on a syntax
+/// error.
 pub fn parse(text: &str) -> Option<Node> {
     let file: syn::File = syn::parse2(text.parse().ok()?).ok()?;
     let start = file.attrs.last().map_or(0, |attribute| attribute.span().byte_range().end);

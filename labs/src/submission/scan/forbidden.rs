@@ -3,24 +3,24 @@
 /// A kind of Rust construct that student code must not use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Forbidden {
-    /// `unsafe` and assembly.
+    /// Student code uses `unsafe` or assembly, which is forbidden.
     Unsafe,
-    /// Mutable global variables.
+    /// Student code declares a mutable global variable, which is forbidden.
     GlobalState,
-    /// A logger or a log level set by the student.
+    /// Student code installs a logger or sets the log level, which is forbidden.
     Logger,
     /// Student code accesses the file system, which is forbidden.
     Files,
-    /// Sockets, child processes and other services of the operating system.
+    /// Student code uses sockets, child processes or other operating system services, which is forbidden.
     System,
-    /// New threads.
+    /// Student code starts a thread, which is forbidden.
     Threads,
     /// Student code catches panics, which is forbidden.
     Panics,
     /// Student code makes the compiler read a file or an environment variable, as `include_str!` and `env!`
     /// do. This is forbidden.
     CompileTimeInput,
-    /// Redefining an assertion macro.
+    /// Student code redefines an assertion macro such as `assert!`, which is forbidden.
     Assertions,
     /// Imports that would hide the use of a forbidden module from the scan of student code.
     HiddenImport,

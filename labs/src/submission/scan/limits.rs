@@ -7,8 +7,8 @@ const DEPTH_MAX: usize = 128;
 /// Maximum number of tokens in one expression, not counting those in brackets. This limits the parser's
 /// recursion for expressions such as `!!!!x`, which nest without brackets.
 const TOKENS_MAX: usize = 4_000;
-/// Maximum number of `|` signs in one statement. This limits the parser's recursion for closures, which can
-/// nest without brackets.
+/// The maximum number of `|` characters in one statement of a submitted source file. Nested closures, as in
+/// `|a| |b| |c| x`, make the grader's Rust parser recurse. Without this limit, they could overflow its stack.
 const BARS_MAX: usize = 1_000;
 
 /// Checks that a source file is text which can be parsed safely, and returns the text.

@@ -64,8 +64,9 @@ impl<'a> MutableTypes<'a> {
     }
 }
 
-/// The identifiers in the definition of each struct, enum, type alias and renaming import. Types are
-/// identified by name only, without their module.
+/// Maps the name of each struct, enum and type alias to the identifiers in its definition, such as the types
+/// of its fields. An import `use Old as New` counts as a definition of `New`. Names do not include the
+/// module.
 #[derive(Debug, Default)]
 struct Definitions(BTreeMap<String, BTreeSet<String>>);
 

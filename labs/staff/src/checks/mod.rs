@@ -86,7 +86,11 @@ fn choose(all: Vec<Step>, options: &FullOptions) -> Result<Vec<Step>> {
 /// Runs each step that has not passed yet. A failed step does not stop the others.
 fn resume(runner: &Runner, passed: &Passed, steps: &[Step]) -> Result<Vec<Outcome>> {
     let (done, left): (Vec<&Step>, Vec<&Step>) = steps.iter().partition(|step| passed.contains(step));
-    println!("{} of {} steps have already passed on this tree and are skipped", done.len(), steps.len());
+    println!(
+        "skipping {} of {} test steps, which have already passed with the current source files",
+        done.len(),
+        steps.len()
+    );
     let run = |step: &Step| {
         let outcome = runner.run(step)?;
         if outcome.passed {

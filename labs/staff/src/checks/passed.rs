@@ -23,18 +23,19 @@ impl Passed {
         Ok(Passed { root: root.into(), digest: digest(root)? })
     }
 
-    /// Returns whether the step has passed on this tree.
+    /// Returns whether `step`, one command of `make test-full`, has already passed with the current source
+    /// files.
     pub fn contains(&self, step: &Step) -> bool {
         fs::read_to_string(self.file(step)).is_ok_and(|text| text == self.record(step))
     }
 
-    /// Records that the step has passed, unless the tree was edited since [`Passed::open`]. After an edit it
-    /// is unknown which version the step tested.
+    /// Records that `step`, one command of `make test-full`, has passed. Records nothing if source files were
+    /// edited since [`Passed::open`], because it is then unknown which version the command tested.
     pub fn insert(&self, step: &Step) -> Result<()> {
         if digest(&self.root)? != self.digest {
             println!(
-                "    Source files changed during this run, so the pass is not recorded and the next run \
-                 repeats the step {}.",
+                "    The test step {} passed, but source files changed during this run. The next \
+                 `make test-full` will therefore repeat it.",
                 step.name
             );
             return Ok(());

@@ -17,20 +17,22 @@ const LINES_SHOWN: usize = 60;
 /// A named shell command. It passes if it exits with status 0.
 #[derive(Clone, Debug)]
 pub struct Step {
-    /// The name in reports, which is also the name of the log file.
+    /// The name of this step in the output of `make test` or `make test-full`. Its log file has the same
+    /// name.
     pub name: String,
     /// The command, which runs in the root of the tree.
     pub command: String,
 }
 
 impl Step {
-    /// Creates a step.
+    /// Creates one step of `make test` or `make test-full`. It runs the shell command `command`, and is
+    /// reported as `name`.
     pub fn new(name: impl Into<String>, command: impl Into<String>) -> Step {
         Step { name: name.into(), command: command.into() }
     }
 }
 
-/// The result of running a step.
+/// The result of running one of the shell commands that make up `make test` or `make test-full`.
 pub struct Outcome {
     /// The step that was run: one of the named shell commands of `make test` or `make test-full`.
     pub step: Step,
@@ -46,12 +48,13 @@ pub struct Runner {
 }
 
 impl Runner {
-    /// Creates a runner whose logs go to `target/<target>/` below `root`.
+    /// Creates a runner for the steps of a make target, such as `test-full`. The steps' logs go to a folder
+    /// of that name, such as `target/test-full/`, below `root`.
     pub fn new(root: &Path, target: &'static str) -> Result<Runner> {
         let runner = Runner { root: root.into(), target, began: Instant::now() };
         let logs = root.join("target").join(target);
         fs::create_dir_all(&logs).with_context(|| format!("cannot create {}", logs.display()))?;
-        println!("make {target}: the output of each step is in target/{target}/");
+        println!("Running `make {target}`. Each test step writes its log to the folder target/{target}/");
         Ok(runner)
     }
 
@@ -62,7 +65,8 @@ impl Runner {
         let mut shell = Command::new("sh");
         shell.args(["-c", &step.command]).current_dir(&self.root);
         shell.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        let mut child = shell.spawn().with_context(|| format!("cannot start the step {}", step.name))?;
+        let mut child =
+            shell.spawn().with_context(|| format!("cannot start `sh` to run the test step {}", step.name))?;
         println!("  … {}: {}", step.name, step.command);
         let (began, mut next_report) = (Instant::now(), PROGRESS_INTERVAL);
         let progress = Progress::new(&format!("    {}", step.name), 0);
@@ -82,7 +86,8 @@ impl Runner {
         Ok(Outcome { step: step.clone(), passed: status.success() })
     }
 
-    /// Prints the end of each failed step's log and the overall result. Returns the exit status.
+    /// Prints the summary of `make test` or `make test-full`: the end of each failed command's log, then the
+    /// overall result. Returns the exit status, which is 1 if any command failed and 0 otherwise.
     pub fn summarize(&self, outcomes: &[Outcome]) -> u8 {
         let failed: Vec<&Step> = outcomes.iter().filter(|o| !o.passed).map(|o| &o.step).collect();
         for step in &failed {
@@ -94,7 +99,11 @@ impl Runner {
             println!("make {}: passed in {time}", self.target);
         } else {
             let names: Vec<&str> = failed.iter().map(|step| step.name.as_str()).collect();
-            println!("\nmake {}: FAILED after {time}: {}", self.target, names.join(", "));
+            println!(
+                "\nmake {}: FAILED after running for {time}. Failed steps: {}",
+                self.target,
+                names.join(", ")
+            );
         }
         u8::from(!failed.is_empty())
     }
@@ -104,7 +113,7 @@ impl Runner {
         format!("target/{}/{}.log", self.target, step.name).into()
     }
 
-    /// Returns the last `count` lines of a step's log that are not empty.
+    /// Returns the last `count` non-empty lines that the shell command of `step` wrote to its log file.
     fn last_lines(&self, step: &Step, count: usize) -> String {
         let bytes = fs::read(self.root.join(self.log(step))).unwrap_or_default();
         let text = String::from_utf8_lossy(&bytes);

@@ -9,7 +9,7 @@ use labs::manifest::Course;
 use super::runner::Step;
 use crate::levels;
 
-/// The shell command that builds and runs `lab-staff`.
+/// The shell command that builds and runs `lab-staff`, the command-line tool for the course's maintainers.
 const STAFF: &str = "sh labs/run staff lab-staff";
 
 /// Returns the first steps of `make test`. They run in order, and the first failure ends the run.

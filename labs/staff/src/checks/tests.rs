@@ -16,7 +16,8 @@ fn tree() -> tempfile::TempDir {
     root
 }
 
-/// Runs the steps, and returns the exit status and the names of the steps that ran.
+/// Runs the shell commands `steps` as `make test-full` would, skipping those that have already passed.
+/// Returns the exit status and the names of the commands that ran.
 fn run(root: &Path, steps: &[Step]) -> (u8, Vec<String>) {
     let runner = Runner::new(root, "test-full").unwrap();
     let outcomes = resume(&runner, &Passed::open(root).unwrap(), steps).unwrap();

@@ -24,9 +24,11 @@ pub fn refused(root: &Path, suite: &str) -> BTreeSet<String> {
     known.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
 }
 
-/// Builds one test executable for `suite` that contains all `mutants`. For the unmutated code it uses the
-/// function bodies in `watched`, which record code coverage. Mutants that do not compile are removed from
-/// `mutants`.
+/// Builds one test executable for `suite` that contains all `mutants`. Mutants that do not compile are
+/// removed from `mutants`.
+///
+/// `watched` holds copies of the unmutated function bodies, instrumented to record code coverage. The
+/// executable runs those copies wherever no mutant is switched on.
 pub fn build(
     root: &Path,
     stamper: &Stamper,

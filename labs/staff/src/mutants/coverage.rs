@@ -1,5 +1,6 @@
-//! Measures code coverage of the reference solution in the functions that students write (the holes). No test
-//! can check code that the graded runs of its part never reach.
+//! Measures the code coverage of the graded tests. It looks at the reference solution of each function that
+//! students write, and at the tests of the course part that assigns the function. If those tests never reach
+//! some code, they cannot catch a student's mistake there.
 //!
 //! The measurement uses the test executable that is built for mutation testing. In the unmutated version of
 //! each function, every statement, match arm and closure gets a call that records that it was reached (see
@@ -25,19 +26,20 @@ use labs::stamp::edit::{self, Edit};
 /// A statement, match arm or closure that is instrumented to measure code coverage.
 #[derive(Clone, Debug)]
 pub struct Place {
-    /// The item path of the function that contains the code.
+    /// The Rust path, such as `raft::log::RaftLog::term`, of the function that contains this statement, match
+    /// arm or closure.
     pub path: String,
     /// The first source line of this statement, match arm or closure.
     pub text: String,
     /// The byte offset of this statement, match arm or closure in the body of its function.
     at: usize,
-    /// The byte offset at which the enclosing block ends. If no test reaches this place, none reaches the
-    /// rest of the block either.
+    /// The byte offset of the end of the block that contains this statement, match arm or closure. If the
+    /// tests never reach the statement, they do not reach the code from there to this offset either.
     until: usize,
 }
 
-/// Copies of the reference solution's function bodies, with calls inserted that record code coverage. It
-/// covers the functions that students must write and that one test suite grades.
+/// Copies of the reference solution's function bodies, instrumented to record code coverage. There is a copy
+/// for each function that students must write for one test suite.
 #[derive(Default)]
 pub struct Watched {
     /// The statements, match arms and closures whose coverage is recorded. Each is identified by its index in
@@ -133,8 +135,8 @@ impl<'ast> Visit<'ast> for Watch<'_> {
 pub struct Entered<'a> {
     /// The course part whose tests are measured.
     pub part: &'a Part,
-    /// The file that lists the numbers of the coverage points that the tests reached, for one build of the
-    /// test executable.
+    /// The file in which the test executable records code coverage. Each line is the index of a statement,
+    /// match arm or closure that the tests reached. Each build of the executable has its own file.
     file: PathBuf,
 }
 
@@ -168,8 +170,12 @@ impl<'a> Entered<'a> {
         std::fs::rename(&running, &self.file).context("the tests wrote no code coverage file")
     }
 
-    /// Returns the number of coverage points in the functions that students write in this part, and the
-    /// points that no test reached. Points that follow an unreached one in the same block are omitted.
+    /// Finds the code that this course part's tests never reached. `places` lists the statements, match arms
+    /// and closures whose coverage was recorded. Only those in the functions that students write in this part
+    /// count.
+    ///
+    /// Returns their total number, and the unreached ones. Code that follows an unreached statement in the
+    /// same block is not listed separately.
     pub fn missing<'p>(&self, places: &'p [Place]) -> Result<(usize, Vec<&'p Place>)> {
         let entered = std::fs::read_to_string(&self.file)?;
         let entered: BTreeSet<usize> = entered.lines().filter_map(|number| number.parse().ok()).collect();

@@ -26,7 +26,8 @@ fn kinds(exact: bool) -> &'static [TestKind] {
 /// The test results of one mutant.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct MutantResult {
-    /// A hash of the unmutated test executable, which identifies the build that these results belong to.
+    /// A hash of the test executable without any mutations. It identifies the version of the code and tests
+    /// with which this mutant was tested.
     pub build: String,
     /// The test that killed the mutant, if any.
     pub killed: Option<Kill>,
@@ -74,7 +75,8 @@ impl Fates {
         Fates { file, by_key: known.unwrap_or_default(), saved: Instant::now() }
     }
 
-    /// Returns the latest results of a mutant, which may come from an older build.
+    /// Returns the saved test results of `mutant`, if it has been tested. The code or the tests may have
+    /// changed since then.
     pub fn get(&self, mutant: &Mutant) -> Option<&MutantResult> {
         self.by_key.get(&mutant.key())
     }
@@ -85,7 +87,8 @@ impl Fates {
         if self.saved.elapsed() > Duration::from_secs(2) { self.save() } else { Ok(()) }
     }
 
-    /// Writes all results to the file.
+    /// Writes the test results of all mutants to `target/mutants-<suite>.json`, so that a later run can reuse
+    /// them.
     pub fn save(&mut self) -> Result<()> {
         self.saved = Instant::now();
         std::fs::write(&self.file, serde_json::to_vec(&self.by_key)?)
@@ -95,7 +98,7 @@ impl Fates {
 
 /// Runs the tests of one part against its mutants.
 pub struct MutantRunner<'a> {
-    /// The generator of student trees, which is used here for its list of the course's parts.
+    /// The starter code generator. It is used here only to look up the course's parts.
     pub stamper: &'a Stamper,
     /// The part whose tests run.
     pub part: &'a Part,
@@ -106,9 +109,10 @@ pub struct MutantRunner<'a> {
     pub topic: String,
     /// Whether only unit tests run.
     pub exact: bool,
-    /// The number of seeds per simulation, or `None` for the default. If this is set and the simulations do
-    /// not catch a mutant, that outcome is not saved, because it says nothing about grading with the default
-    /// number.
+    /// The number of seeds per simulation, or `None` for the number that grading uses.
+    ///
+    /// With a custom number, the result "no simulation caught this mutant" is not saved. Real grading uses a
+    /// different number of seeds, and might still catch the mutant.
     pub seeds: Option<u64>,
 }
 

@@ -39,7 +39,8 @@ pub struct List {
     /// correct implementation.
     #[serde(default, rename = "mutant")]
     pub mutants: Vec<Legal>,
-    /// Lines whose mutants must be caught by the tests of a later part instead of this one.
+    /// The source lines that students write in this course part, but that only a later part tests. That later
+    /// part's tests must catch any mutation of these lines.
     #[serde(default)]
     pub later: Vec<Later>,
     /// Code that no graded test reaches.
@@ -47,7 +48,8 @@ pub struct List {
     pub unreached: Vec<Unreached>,
 }
 
-/// One or more mutants that are also correct implementations.
+/// An exception to mutation testing: small generated changes to a function (mutants) that happen to leave it
+/// correct. The tests must pass with these changes instead of catching them.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Legal {
@@ -57,12 +59,13 @@ pub struct Legal {
     pub find: String,
     /// The code that replaces `find`, with one element for each mutant.
     pub replace: Vec<String>,
-    /// The reason why the mutants behave like the reference solution, or are correct although they behave
-    /// differently.
+    /// The reason why the code changes in `replace` are not bugs. Either they do not affect behaviour, or the
+    /// new behaviour is also correct.
     pub why: String,
 }
 
-/// Lines in a function that students write in one part, but that only a later part tests.
+/// Source lines whose testing is deferred. Students write them in one course part, but only the tests of a
+/// later part check them.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Later {
@@ -70,17 +73,20 @@ pub struct Later {
     pub path: String,
     #[serde(default)]
     find: String,
-    /// The id of the later course part whose tests must catch the mutants that this entry describes.
+    /// The id of the course part whose tests must catch mutations of these lines. It comes after the part in
+    /// which students write the lines.
     pub part: String,
 }
 
-/// Code that no graded test of its part reaches.
+/// A known gap in test coverage: code that students write in a course part, but that none of that part's
+/// graded tests runs.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Unreached {
-    /// The path of the function.
+    /// The Rust path of the function that contains the untested code, such as `raft::log::RaftLog::term`.
     pub path: String,
-    /// The beginning of the first source line of the statement, match arm or closure that no test reaches.
+    /// The text that locates the untested statement, match arm or closure in its function. It must be the
+    /// beginning of that code's first line.
     pub find: String,
     /// The reason why the code exists although no test reaches it.
     pub why: String,
@@ -99,19 +105,19 @@ impl List {
 }
 
 impl Later {
-    /// Returns whether the mutated body `changed` differs from the reference's `body` only within the lines
-    /// that this entry of `labs/mutants` names.
+    /// Returns whether a mutation changes only the lines that `self.find` quotes. `body` is the original
+    /// function body, and `changed` is the mutated body.
     ///
     /// # Errors
-    /// Fails if the entry is stale, because the code has changed.
+    /// Fails if `self.find` no longer matches `body`, because the code has changed.
     pub fn covers(&self, body: &str, changed: &str) -> Result<bool> {
         if self.find.is_empty() {
             return Ok(true);
         }
         let around = bare(&replace(body, &self.find, "\0")?);
         let (before, after) = around.split_once('\0').context(
-            "internal error: the placeholder that replaced the `find` text is missing from the function \
-             body (a NUL character was inserted there to locate that text)",
+            "internal error in lab-staff: cannot locate the lines that a [[later]] entry in labs/mutants \
+             quotes from a function",
         )?;
         let rest = bare(changed);
         Ok(rest.strip_prefix(before).is_some_and(|rest| rest.ends_with(after)))

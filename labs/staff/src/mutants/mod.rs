@@ -81,21 +81,22 @@ impl Wanted {
         self.is_whole() && self.part.is_none() && self.shard.is_all()
     }
 
-    /// Returns whether the options leave the mutants unfiltered, apart from choosing course parts and a
-    /// shard.
+    /// Returns whether this run tests every mutant of the selected course parts and shard. That is the case
+    /// unless `--only`, `--survivors`, `--known` or `--coverage` is given.
     fn is_whole(&self) -> bool {
         self.only.is_empty() && !self.survivors && !self.known && !self.coverage
     }
 }
 
-/// Tests the selected mutants, and prints those that pass all tests (the survivors). Writes the results table
-/// if all mutants were selected.
+/// Runs mutation testing on the mutants that `wanted` selects, and prints those that no test catches. Writes
+/// the results table if all mutants were selected.
 ///
-/// Returns exit status 1 in any of these cases:
+/// The files in `labs/mutants` list the exceptions, such as mutants whose change is harmless. Returns exit
+/// status 1 in any of these cases:
 ///
-/// - A survivor is not listed as correct in `labs/mutants`.
+/// - No test catches a mutant, and it is not listed as harmless.
 /// - A function that students write has code that no test reaches.
-/// - `labs/mutants` has a wrong entry.
+/// - An exception is invalid, for example because it no longer matches the code.
 pub fn run(root: &Path, wanted: &Wanted) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let all = mutant::all(root, &stamper)?;
@@ -137,8 +138,9 @@ pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
     Ok(listed(root, stamper, &mutant::all(root, stamper)?)?.1)
 }
 
-/// Reads the lists in `labs/mutants`. Returns the reason why each listed mutant is correct, by the mutant's
-/// key, and the errors in the lists.
+/// Reads `labs/mutants`, which lists the mutants whose change is harmless, so that no test should catch them.
+/// Returns a map from each such mutant's key to the reason why it is harmless, and a message for each invalid
+/// entry.
 fn listed(root: &Path, stamper: &Stamper, all: &[Mutant]) -> Result<(BTreeMap<String, String>, Vec<String>)> {
     let (mut legal, mut complaints) = (BTreeMap::new(), Vec::new());
     for part in &stamper.course().parts {
@@ -170,9 +172,11 @@ struct Trial<'a> {
     stamper: &'a Stamper,
     suite: &'a str,
     legal: &'a BTreeMap<String, String>,
-    /// The parts whose code coverage is measured.
+    /// The code coverage records, one for each course part being measured. Each says which code the part's
+    /// tests have entered.
     entered: Vec<Entered<'a>>,
-    /// A hash of the suite's unmutated test executable, which identifies the build that results belong to.
+    /// A hash of this test suite's executable without any mutations. It is saved with each mutant's test
+    /// results, to tell whether they are out of date.
     build: String,
     wanted: &'a Wanted,
 }

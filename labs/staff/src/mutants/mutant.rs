@@ -1,4 +1,5 @@
-//! Generates the mutants: functions of the reference with one small change each.
+//! Generates the mutants for mutation testing. A mutant is a function of the course's reference solution with
+//! one small change, which the tests should catch.
 
 use std::path::Path;
 
@@ -18,14 +19,15 @@ pub struct Mutant {
     pub number: u16,
     /// The course part whose tests must fail with this mutant.
     pub part: String,
-    /// The path of the function.
+    /// The Rust path of the mutated function, such as `raft::log::RaftLog::term`.
     pub path: String,
     /// The name of the mutation operator.
     pub operator: &'static str,
-    /// The whole mutated body.
+    /// The source text of the function's whole body, with the mutation applied.
     pub body: String,
-    /// The original lines of the function that the mutant changes. If that text occurs more than once in the
-    /// function, preceding lines are included until it is unique.
+    /// The text to find in the original function body and replace with `replace`, to get this mutant. It
+    /// consists of the lines that change. Preceding lines are added if needed to make the text unique in the
+    /// function.
     pub find: String,
     /// The text that replaces `find` in the mutated body.
     pub replace: String,
@@ -68,8 +70,9 @@ pub fn all(root: &Path, stamper: &Stamper) -> Result<Vec<Mutant>> {
         for path in owned.iter().filter(|(_, of)| **of == part.id).map(|(path, _)| path) {
             let place = stamper.crates().locate(path)?;
             let text = stamper.read(&place.file)?;
-            let item: syn::ImplItemFn =
-                syn::parse_str(&text[place.item]).with_context(|| format!("`{path}` is not a function"))?;
+            let item: syn::ImplItemFn = syn::parse_str(&text[place.item]).with_context(|| {
+                format!("cannot generate mutants of `{path}`: only functions can be mutated")
+            })?;
             let body = planted::body(stamper, path)?;
             let later: Vec<&Later> = later.iter().filter(|later| later.path == *path).collect();
             for change in operators::changes(&body, &item.sig)? {
@@ -111,7 +114,8 @@ pub fn listed<'a>(entry: &Legal, stamper: &Stamper, mutants: &'a [Mutant]) -> Re
     entry.replace.iter().map(find).collect()
 }
 
-/// Formats a mutant as a TOML entry for `labs/mutants`, with the reason why it is correct left blank.
+/// Formats `mutant` as a TOML entry for `labs/mutants`, the list of mutants whose change is harmless. The
+/// entry's `why` field is left empty, for a maintainer to explain why the change is not a bug.
 pub fn entry(mutant: &Mutant) -> String {
     let Mutant { path, find, replace, operator, .. } = mutant;
     format!(

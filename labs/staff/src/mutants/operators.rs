@@ -18,9 +18,9 @@ use labs::stamp::edit::Edit;
 /// One change to a function body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The name of the operator that made the change.
+    /// The name of the mutation rule that produced this code change, such as `call left out`.
     pub operator: &'static str,
-    /// The byte range in the body, and its replacement.
+    /// The text edit that makes this mutation: a byte range in the function's body, and its replacement.
     pub edit: Edit,
 }
 
@@ -30,7 +30,7 @@ struct Body<'a> {
     /// The early `return` statement that a mutation can insert into this function body. It returns the
     /// default value of the return type, as in `return Ok(Default::default());`.
     nothing: &'static str,
-    /// The variables and fields that the body uses, in source order.
+    /// The variables and fields that the function being mutated uses, in source order.
     places: Vec<&'a str>,
     /// The offsets of the expressions that are statements, whose values are discarded.
     statements: BTreeSet<usize>,
@@ -394,8 +394,9 @@ fn exchange(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     }
 }
 
-/// Returns mutations that replace a variable or field with a different one that the body uses nearby. The
-/// replacements are the two nearest before it and the two nearest after it.
+/// Returns mutations that make `expr` use the wrong variable or field. Each swaps one operand for another
+/// variable or field from the same function `body`. The candidates are the two variables or fields used just
+/// before the operand, and the two used just after it.
 fn another_place(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     let sites: Vec<&Expr> = match expr {
         Expr::Call(call) => call.args.iter().collect(),

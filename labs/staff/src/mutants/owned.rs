@@ -21,8 +21,9 @@ struct Function {
     mentions: BTreeSet<String>,
 }
 
-/// Returns the course part that each function to mutate belongs to, by item path. A helper belongs to the
-/// earliest part whose student-written functions call it.
+/// Selects the functions for mutation testing. Returns a map from each function's Rust path to the id of its
+/// course part. A helper function is assigned to the earliest part in which students write one of its
+/// callers.
 pub fn owned(root: &Path, stamper: &Stamper) -> Result<BTreeMap<String, String>> {
     let functions = functions(root, stamper)?;
     let parts = &stamper.course().parts;

@@ -19,7 +19,7 @@ pub const FILE: &str = "labs/mutants/table.md";
 pub struct Row {
     /// The id of the part.
     pub part: String,
-    /// The number of mutants.
+    /// The total number of mutants (functions with one small generated change) for this course part.
     pub mutants: usize,
     /// The numbers of mutants killed by unit tests, by exhaustive searches and by simulations, which run in
     /// this order.
@@ -29,7 +29,8 @@ pub struct Row {
     /// The number of mutants whose change leaves the code correct, according to the lists in `labs/mutants`.
     /// These mutants must pass all tests.
     pub legal: usize,
-    /// The number of mutants that passed all tests, although `labs/mutants` does not list them as correct.
+    /// The number of unresolved mutants: no test caught them, and `labs/mutants` does not list their change
+    /// as harmless. Each may point to a gap in the tests.
     pub open: usize,
     /// The code coverage of the functions that students write in this part: the number of statements, match
     /// arms and closures that the tests reach, and their total number.
@@ -37,8 +38,11 @@ pub struct Row {
 }
 
 /// Returns the rows of the mutation testing summary, one for each course part that has `mutants`. A row
-/// counts how many of the part's mutants were caught by each kind of test, are listed as correct, or
-/// survived.
+/// counts three groups of mutants:
+///
+/// - Those that a test caught, by kind of test.
+/// - Those whose change is known to be harmless, which `legal` lists.
+/// - The rest, which the tests missed.
 pub fn rows(
     stamper: &Stamper,
     mutants: &[Mutant],

@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// Returns the changes that `operator` makes to the source `function`, one per line, as `old → new`.
+/// Applies the mutation rule named `operator` to `function`, the source text of a Rust function. Returns the
+/// resulting changes, one per line, as `old → new`.
 fn made(operator: &str, function: &str) -> String {
     let item: syn::ImplItemFn = syn::parse_str(function).unwrap();
     let body = &function[item.block.span().byte_range()];
