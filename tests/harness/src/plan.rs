@@ -16,12 +16,14 @@ pub const TICK_US: u64 = 10_000;
 pub struct Clock {
     /// Length of a tick, in microseconds.
     pub tick_us: u64,
-    /// Time from the member's start to its first tick, in microseconds.
+    /// Time from the start of the simulated peer or store to its first tick, in microseconds.
     pub first_us: u64,
 }
 
 impl Clock {
-    /// Returns the tick length and the time of the first tick for the group member `id`. Ids start at 1.
+    /// Returns the clock of the simulated peer or store `id`, where ids start at 1. The length of its ticks
+    /// comes from `knobs`, the run's parameters. `noise` is the random seed that decides when its first tick
+    /// happens.
     pub fn of(id: u64, knobs: &Knobs, noise: Noise) -> Clock {
         let percent = knobs.tick_percent.get(id as usize - 1).copied().unwrap_or(100);
         let tick_us = TICK_US * percent.clamp(10, 1_000) / 100;

@@ -51,9 +51,11 @@ impl<P: Progress> ProgressTimeout<P> {
         ProgressTimeout { since: 0, best: now, most_us: ELECTIONS * election_us }
     }
 
-    /// Restarts the wait for progress at the virtual time `now_us`, when a new phase of the run begins. `now`
-    /// holds the group's current progress counters, and only an increase over them counts as progress from
-    /// here on.
+    /// Restarts this timeout, which fails a simulated group that makes no progress. It is called when a new
+    /// phase of the run begins.
+    ///
+    /// `now_us` is the virtual time. `now` holds the group's progress counters, such as its commit indexes.
+    /// From here on, only an improvement on these values counts as progress.
     pub fn renew(&mut self, now_us: u64, now: P) {
         (self.since, self.best) = (now_us, now);
     }

@@ -75,8 +75,11 @@ pub fn of_the_list(suites: &Suites) {
     );
 }
 
-/// Checks that the current code passes every unit test. Also checks that each test passes when the code's
-/// recorded return values are replayed in place of the code, and that the replay consumes all of them.
+/// Checks that the implementation in this source tree passes every unit test in `suites`.
+///
+/// Each test first runs normally, while the values that the implementation returns are recorded. The test
+/// then runs again with the recorded values in place of the implementation. It must pass again, and use all
+/// of the values.
 pub fn of_exact_tests(suites: &Suites) {
     for test in suites.all() {
         let (Body::Exact(body) | Body::Real(body)) = test.body else { continue };
@@ -134,9 +137,11 @@ fn of_a_run(simulation: &dyn Simulation, seed: u64) {
     assert!(trace.events.len() > 50, "{name} seed {seed}: the trace has only {} events", trace.events.len());
 }
 
-/// Checks that replaying the recorded return values of the code under test reproduces the run of every graded
-/// simulation. Also checks that the replay fails with a truncated recording, and with the recording of
-/// another run.
+/// Checks that the grader can verify every graded simulation without running the code under test.
+///
+/// Each simulation first runs normally, while the values that this code returns are recorded. It then runs
+/// again with the recorded values in place of the code. Both runs must be identical. The second run must fail
+/// if the recording is truncated or comes from another run.
 pub fn of_evidence(suites: &Suites, seed: u64) {
     for test in suites.all().filter(|test| test.points > 0) {
         let Body::Simulation(simulation, _) = test.body else { continue };

@@ -22,7 +22,8 @@ pub struct Recorder {
     weighty: Vec<bool>,
     last_at: BTreeMap<u64, usize>,
     sent: BTreeMap<u64, usize>,
-    /// After each simulation event, the digest of the run so far and the number of events recorded by then.
+    /// One checkpoint for each event that the simulator has taken from its queue. A checkpoint holds the hash
+    /// of the run so far, and the length of the list `events` at that time.
     pub hashes: Vec<(u64, usize)>,
     /// The run's ticks, deliveries, crashes and other steps, in order. They can be replayed one by one to
     /// repeat the run.
@@ -48,9 +49,10 @@ impl Recorder {
         self.steps.push(step);
     }
 
-    /// Records `step` as if it had come just before the step in progress. This is for faults that are chosen
-    /// in the middle of a step, such as a slow disk write. A replay has to set up such a fault before it runs
-    /// the step that the fault affects.
+    /// Inserts `step` into the run's list of steps, just before the step that is executing now.
+    ///
+    /// Some faults, such as a slow disk write, are chosen in the middle of a step. They must come earlier in
+    /// the list, so that a replay sets them up before it runs the affected step.
     pub fn took_before(&mut self, step: Step) {
         self.steps.insert(self.begun.min(self.steps.len()), step);
         self.begun += 1;
@@ -61,7 +63,9 @@ impl Recorder {
         self.events.get(at).map_or_else(|| "the run ends".to_owned(), told)
     }
 
-    /// Records an event. `weighty` says whether it belongs in the event log.
+    /// Appends `event` to the recording, which holds all events of the run. Set `weighty` if the event
+    /// changed any state. A failure report shows only a selection of the events, and picks it from those with
+    /// this flag.
     pub fn push(&mut self, event: Event, weighty: bool) {
         let at = self.events.len();
         let cause = match event.kind {
@@ -78,16 +82,17 @@ impl Recorder {
         self.events.push(event);
     }
 
-    /// Marks the last recorded event as one that changed state, so that a failure report's event log can show
-    /// it.
+    /// Marks the most recently recorded event as one that changed a peer's state. A failure report picks the
+    /// events for its event log from those with this mark.
     pub fn last_matters(&mut self) {
         if let Some(weighty) = self.weighty.last_mut() {
             *weighty = true;
         }
     }
 
-    /// Returns the positions of the events that changed something and causally precede the last event at
-    /// `node`, or at any peer if `node` is 0.
+    /// Returns the events that led to the last event at peer `node`, as indexes into `events`. If `node` is
+    /// 0, it starts from the last event of every peer. Events that changed no state and the sending of
+    /// messages are left out.
     fn past(&self, node: u64) -> Vec<usize> {
         // Show messages only where they arrive. A message that does not arrive in this causal past is
         // irrelevant.
@@ -109,9 +114,11 @@ impl Recorder {
         past
     }
 
-    /// Returns the recorded steps, such as ticks and deliveries, that causally precede the last event at peer
-    /// `node`. If `bare` is set, the result has no ticks: a tick that started a campaign is replaced with a
-    /// `Campaign` step, and the other ticks are omitted.
+    /// Returns the recorded steps, such as ticks and message deliveries, that led to the last event at peer
+    /// `node`.
+    ///
+    /// If `bare` is true, ticks are left out of the result. A tick that started an election is replaced with
+    /// a `Campaign` step, so that the election still happens.
     pub fn steps_that_matter(&self, node: u64, bare: bool) -> Vec<Step> {
         let mut matters = vec![false; self.steps.len() + 1];
         let mut weighs = vec![false; self.steps.len() + 1];
@@ -135,9 +142,11 @@ impl Recorder {
         self.past(node).len() as u64
     }
 
-    /// Returns the event log for a failure report: at most `most` of the latest events that changed state and
-    /// led to the last event at peer `node`, oldest first. If the run made no progress (`stuck`), the log
-    /// also shows the run's final events, which had no effect.
+    /// Returns the lines of a failure report's event log, oldest first.
+    ///
+    /// The log shows the state changes that led to the last event at peer `node`. It is limited to the latest
+    /// `most` events. Set `stuck` if the run failed by making no progress. The log then also shows the run's
+    /// final events, although they changed nothing.
     pub fn story(&self, node: u64, most: usize, stuck: bool) -> Vec<String> {
         let past = self.past(node);
         let tail = if stuck { self.tail(past.last().copied()) } else { Vec::new() };

@@ -12,8 +12,8 @@
 pub enum Stream {
     /// The random stream that generates a run's plan: its parameters, faults and requests.
     Plan = 1,
-    /// The random stream that derives a run's `Noise` from the test's seed. That value in turn seeds the
-    /// run's message delays and losses.
+    /// The random stream that turns the test's seed into a second seed, called `Noise`. The simulation draws
+    /// a run's message delays and losses from that second seed.
     Noise = 2,
     /// The random stream that decides the delay of a message.
     Delay = 3,
@@ -39,8 +39,9 @@ pub enum Stream {
     Report = 13,
     /// The random stream that decides whether a peer's storage reports that its snapshot is not ready yet.
     Busy = 14,
-    /// The random stream for the details of injected crashes, such as how many more I/O calls a leader makes
-    /// before it crashes. It also decides how soon a removed peer is destroyed.
+    /// The random numbers that decide when a simulated peer stops. They choose the details of an injected
+    /// crash, such as the I/O call at which it happens. They also choose how long a peer keeps running after
+    /// its removal from the group.
     Fuse = 16,
     /// The random stream that decides which old message the simulated network delivers again, and with what
     /// delay.

@@ -6,9 +6,10 @@
 //! because removing one thing shifts the rest of the run. Finally, the run is converted into an explicit
 //! schedule, which lists every tick and delivery, and is shrunk message by message.
 //!
-//! A shrunk plan is saved, and the next grading runs it first as a regression test. Any candidate may become
-//! that plan, so no candidate may fail correct code. The simulations therefore skip faults and operations
-//! that name a removed node. Candidates also drop the liveness requirements that were written for the
+//! A shrunk plan is saved, and the next grading runs it first as a regression test. A correct implementation
+//! must pass that test. Any candidate plan may end up being saved, so a correct implementation must pass
+//! every candidate. Two measures ensure this. The simulations skip faults and operations that name a node
+//! that the shrinker has removed. Candidates also drop the liveness requirements that were written for the
 //! original faults and requests.
 //!
 //! The budget counts simulated events rather than time, so a failure shrinks to the same plan on every
@@ -76,7 +77,8 @@ struct Shrinker<'a> {
     simulation: &'a dyn Simulation,
     rule: &'a str,
     layers: Layers,
-    /// Number of events that all attempts have simulated so far.
+    /// Total number of events that the shrinker has simulated so far while trying smaller versions of the
+    /// failing run.
     events: u64,
     events_max: u64,
     /// The plan (parameters, faults and operations) of the smallest failing run so far.
@@ -96,8 +98,9 @@ impl Shrinker<'_> {
         (wrong.rule() == self.rule).then_some(played)
     }
 
-    /// Runs `candidate` with a few seeds for random delays and losses, and keeps it as the smallest failing
-    /// run if it still violates the rule with any of them. Returns whether it was kept.
+    /// Tries `candidate`, a smaller version of the failing run's plan, with a few seeds for random delays and
+    /// losses. If one of these runs violates the same rule as the original failure, `candidate` becomes the
+    /// smallest failing plan so far. Returns whether it did.
     fn attempt(&mut self, mut candidate: Plan) -> bool {
         if candidate == self.best || self.is_spent() {
             return false;
@@ -266,9 +269,10 @@ impl Shrinker<'_> {
     }
 
     /// Converts the failing run into an explicit list of its ticks, deliveries and other steps, so that
-    /// single steps can be removed. The list is kept only if replaying it causes the same failure. It cannot
-    /// reproduce failures that depend on clocks, or on the end of a run, where the cluster must recover
-    /// without faults.
+    /// single steps can be removed. The list is kept only if replaying it causes the same failure.
+    ///
+    /// Two kinds of failure cannot be reproduced from such a list: those that depend on clocks, and those in
+    /// which the cluster does not recover after the faults have ended.
     fn make_schedule(&mut self) {
         let played = self.simulation.play(&self.best, self.layers, true);
         let (Err(wrong), Some(recorder)) = (&played.result, &played.recorder) else { return };

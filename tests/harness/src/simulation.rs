@@ -16,7 +16,8 @@ pub trait Simulation: Sync {
     /// Runs the simulation that `plan` describes once, with the checks in `layers`. With `record`, also
     /// records all events, which does not affect the run.
     fn play(&self, plan: &Plan, layers: Layers, record: bool) -> Played;
-    /// Returns the run parameters of a fault-free group of `nodes` members.
+    /// Returns the simulation's settings, such as timeouts and message loss rates, for a group of `nodes`
+    /// peers that runs without any faults.
     fn calm_knobs(&self, nodes: u64) -> Knobs;
     /// Returns functions that each reset some run parameters to their fault-free values. The shrinker tries
     /// each function to simplify a failing run. Those for the most disruptive parameters come first.
@@ -63,7 +64,8 @@ pub enum Wrong {
 pub struct Place {
     /// Id of the peer whose code was running, or 0 if none was.
     pub node: u64,
-    /// The call, as in `step(MsgHeartbeat(term 3, commit 7) from n2)`.
+    /// The call into the code under test that was in progress, formatted for a failure report. An example is
+    /// `step(MsgHeartbeat(term 3, commit 7) from n2)`.
     pub call: String,
 }
 
@@ -76,8 +78,8 @@ pub trait World {
     fn run(&mut self) -> Result<(), Wrong>;
     /// Returns the call to the code under test that is in progress, and the peer that executes it.
     fn place(&self) -> Place;
-    /// Records one last event after a failure: the call into the code under test that the failure
-    /// interrupted.
+    /// Adds a final entry to the event log of a failed run. The entry names the call into the code under test
+    /// that was in progress when the run failed.
     fn tell_last(&mut self);
     /// Ends the run. Returns its `result`, together with the digest of its events, its resource usage and its
     /// recorded events.

@@ -54,7 +54,8 @@ pub fn note_start(peer: u64, text: String) {
     note_at(peer, 0, text);
 }
 
-/// Marks the last event as having changed nothing.
+/// Marks the newest line of the current test's event log as an event without any effect. A failure report
+/// omits such lines, except near the end of the log.
 pub fn was_idle() {
     LINES.with_borrow_mut(|lines| lines.iter_mut().last().into_iter().for_each(|line| line.idle = true));
 }

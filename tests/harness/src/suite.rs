@@ -63,7 +63,8 @@ pub enum Body {
 pub trait Search: Sync {
     /// Returns the test's full name, such as `2aa::election_walks`.
     fn name(&self) -> &'static str;
-    /// Returns the simulation in which a saved failing run of this test is replayed.
+    /// Returns the simulation that replays this test's failures. A failing order of events is saved as a
+    /// simulation run, so a simulation is needed to run it again.
     fn told(&self) -> &dyn Simulation;
     /// Runs the whole test, and returns its verdict and resource usage.
     fn run(&self, base_seed: u64, layers: Layers) -> (Verdict, Cost);
@@ -93,8 +94,8 @@ pub const fn real(
     Test { part, name, points, about, handout, body: Body::Real(body) }
 }
 
-/// Declares a simulation that runs `seeds` seeds by default. The simulation's own name must be the test's
-/// full name.
+/// Declares a graded test that runs `simulation` with `seeds` different seeds by default. `simulation.name()`
+/// must return the test's full name, which is `<part>::<name>`.
 pub const fn simulated(
     part: &'static str,
     name: &'static str,

@@ -29,13 +29,14 @@ const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
 /// The settings and services that every scenario receives.
 pub struct Bench {
-    /// The server programs.
+    /// The executables from which a scenario starts its stores and its scheduler.
     pub programs: Programs,
     /// The parent of the clusters' directories.
     pub data: PathBuf,
     /// The factor by which data sizes and durations are scaled. The full size is 1.
     pub scale: f64,
-    /// The total number of regions in scenarios that write to only one region. The other regions stay idle.
+    /// The number of regions that the cluster should have in scenarios that need only one. Such a scenario
+    /// still writes to one region, and the extra regions stay idle.
     pub regions: u64,
     /// The display that shows the user which step of a scenario is running.
     pub progress: Progress,

@@ -156,7 +156,7 @@ impl CommandStream {
             requests: vec![batch_commands_request::Request { cmd }],
             request_ids: vec![1],
         };
-        let closed = || Status::unavailable("the store has closed the stream");
+        let closed = || Status::unavailable("the store closed the BatchCommands stream during the scan");
         self.requests.send(batch).await.map_err(|_| closed())?;
         let received = tokio::time::timeout(timeout, self.responses.message()).await;
         let batch = received.map_err(|_| Status::deadline_exceeded("the scan has timed out"))??;

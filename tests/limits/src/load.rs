@@ -20,7 +20,7 @@ const BATCH_BYTES: u64 = 1 << 20;
 /// The number of concurrent requests while loading a scenario's initial data. More would overload the store
 /// before the scenario itself begins.
 const FILLERS: u64 = 4;
-/// The timeout of one request while loading.
+/// The timeout of each write request that fills the cluster with a scenario's initial data.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the loading of initial data keeps retrying if the store rejects all writes.
 const GIVE_UP: Duration = Duration::from_secs(120);

@@ -53,7 +53,7 @@ impl Saved {
 impl Drop for Saved {
     fn drop(&mut self) {
         if let Err(error) = self.copy() {
-            eprintln!("limits: cannot keep the logs in {}: {error}", self.from.display());
+            eprintln!("limits: cannot copy the servers' log files out of {}: {error}", self.from.display());
         }
     }
 }

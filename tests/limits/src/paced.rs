@@ -56,8 +56,8 @@ const fn probe(is_put: bool) -> Pace {
 /// The measurement of one request.
 #[derive(Clone, Copy, Debug)]
 pub struct Sample {
-    /// The time at which the client's fixed rate required the request to be sent, relative to the start of
-    /// the clients.
+    /// The time at which the request was scheduled to be sent, counted from the start of the clients. Each
+    /// client schedules its requests at a fixed rate.
     pub due: Duration,
     /// The request's latency, measured from its scheduled send time (`due`) until the response.
     pub took: Duration,
@@ -146,7 +146,8 @@ async fn work(
 pub struct Samples(Vec<Sample>);
 
 impl Samples {
-    /// Returns the samples whose requests were due between `from` and `to`.
+    /// Returns the measurements of the requests that were scheduled to be sent at or after `from` and before
+    /// `to`.
     pub fn between(&self, from: Duration, to: Duration) -> Samples {
         Samples(self.0.iter().copied().filter(|sample| (from..to).contains(&sample.due)).collect())
     }
@@ -166,7 +167,7 @@ impl Samples {
         milliseconds(quantile(self.0.iter().map(|sample| sample.took).collect(), 0.99))
     }
 
-    /// Returns the total size of the values of all successful requests, in bytes.
+    /// Returns how many bytes of values the clients have written. Failed requests do not count.
     pub fn written(&self) -> u64 {
         self.0.iter().filter(|sample| sample.is_ok).map(|sample| sample.bytes as u64).sum()
     }

@@ -5,7 +5,7 @@ use std::fmt;
 /// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
-    /// The scenario that made the check.
+    /// The name of the test scenario to which this row of the result table belongs.
     pub scenario: &'static str,
     /// The text of the requirement that was checked.
     pub must: String,
@@ -67,13 +67,12 @@ impl Rows {
         self.push(must.into(), reason.into(), Verdict::Skipped);
     }
 
-    /// Returns whether at least one check was recorded and none has failed.
+    /// Returns whether the run has passed: the result table has at least one row, and no row is a failure.
     pub fn hold(&self) -> bool {
         !self.rows.is_empty() && self.rows.iter().all(|row| row.verdict != Verdict::Fails)
     }
 
-    /// Returns whether the current scenario has met all of its requirements so far. Each is a row of the
-    /// result table.
+    /// Returns whether the scenario that is running now has had no failed check so far.
     pub fn scenario_holds(&self) -> bool {
         self.rows.iter().all(|row| row.scenario != self.scenario || row.verdict != Verdict::Fails)
     }

@@ -13,7 +13,8 @@ use tokio::task::JoinSet;
 use crate::bench::Cluster;
 use crate::load::value;
 
-/// The outcomes of all writes.
+/// The record of the writes that a scenario's writing clients have sent: which were acknowledged, rejected or
+/// failed, and which have an unknown outcome.
 #[derive(Clone, Debug, Default)]
 pub struct Account {
     /// The time of each acknowledgement of a write, relative to the start of the writers.
@@ -54,7 +55,7 @@ impl Writers {
         Ok(running)
     }
 
-    /// Returns the time since the writers started.
+    /// Returns the time since this group of writing clients was started.
     pub fn now(&self) -> Duration {
         self.began.elapsed()
     }
@@ -105,8 +106,9 @@ fn seed(number: usize, turn: u64) -> u64 {
 }
 
 impl Account {
-    /// Reads back each client's last acknowledged write, whose value is `bytes` bytes long. Returns a list of
-    /// the keys whose value is missing or wrong, or an empty string if there are none.
+    /// Checks that no writer's last acknowledged write was lost, by reading each such key through `client`.
+    /// `bytes` is the size of the written values. Returns a comma-separated list of the keys whose value is
+    /// missing or wrong. The string is empty if nothing was lost.
     pub async fn lost(&self, client: &mut Client, bytes: usize) -> Result<String> {
         let mut lost = Vec::new();
         for (number, (key, seed)) in &self.last {

@@ -1,6 +1,9 @@
-//! Explores orders of Raft events on the reference solution, by random walks and exhaustive search, and
-//! prints the speed and any failures: `cargo run --release -p raft-tests --example search [walks] [base seed]
-//! [part]`.
+//! Explores orders of Raft events on the reference solution, by random walks and exhaustive search. Prints
+//! the speed and any failures.
+//!
+//! Run it with `cargo run --release -p raft-tests --example search [walks] [base seed]
+//! [part]`. `walks` is the number of random walks per test, and `base seed` seeds them. `part` limits the run
+//! to one part of the course, such as `2ab`.
 
 use std::time::Instant;
 

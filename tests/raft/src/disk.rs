@@ -149,7 +149,8 @@ pub struct Disk {
     changed: Index,
     /// Whether [`Storage::snapshot`] reports that the snapshot is still being generated.
     pub snapshot_busy: bool,
-    /// Whether reading any entry fails.
+    /// An injected fault: while this is true, every attempt to read log entries from this disk returns an
+    /// error.
     pub unreadable: bool,
     /// Whether reading the term of any entry fails.
     pub terms_unreadable: bool,

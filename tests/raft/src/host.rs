@@ -25,7 +25,8 @@ use crate::disk::{Disk, chain};
 /// nothing.
 pub type CallResult = raft::Result<()>;
 
-/// One running peer: its Raft core and disk, driven so that every call is checked.
+/// One running peer in a test, with its Raft implementation and its simulated disk. Tests call the
+/// implementation through this type, which has the checker verify each call against the rules of Raft.
 #[derive(Clone, Debug, Hash)]
 pub struct Host {
     id: u64,
@@ -36,7 +37,8 @@ impl Host {
     /// Starts a peer from `disk`. The applied index on the disk overrides `config.applied`.
     ///
     /// # Errors
-    /// The rule that the peer violates when it starts.
+    /// Returns a `Violation` if the peer fails to start, or if its initial state breaks a rule of Raft. For
+    /// example, the state may differ from what is on the disk.
     pub fn boot(
         id: u64,
         face: CoreApi,

@@ -91,8 +91,10 @@ fn an_exact_test_passes() {
     assert!(matches!(records.last(), Some(Record::Passed { .. })), "{records:?}");
 }
 
-/// Runs `run` in a worker process that records the return values of the code under test, lets `spoil` modify
-/// that recording, and has a second worker replay it. Returns the messages that each worker sent.
+/// Runs a graded test twice, each time in a new child process, as the grader does to verify a result. The
+/// first process records the values that the code under test returns. `spoil` may then tamper with that
+/// recording. The second process uses the recording in place of the code. Returns the result messages of both
+/// processes.
 fn judged(run: &Run, spoil: impl FnOnce(&mut Vec<u8>)) -> (Vec<Record>, Vec<Record>) {
     let run = Run { evidence: true, ..run.clone() };
     let mut first = answers(&Job::Run(run.clone()));

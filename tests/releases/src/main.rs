@@ -19,10 +19,12 @@ use anyhow::{Context, Result};
 use quote::ToTokens;
 use syn::{Attribute, Fields, Generics, ImplItem, Item, ItemImpl, Signature, Type, UseTree, Visibility};
 
-/// The items of some crates. All paths start with the name of a crate.
+/// The API of a release: the functions, types and other items found in the source of its crates. Each is
+/// stored under its full Rust path, which starts with the crate's name.
 #[derive(Default)]
 struct Api {
-    /// Every public path, and the path that it re-exports or defines.
+    /// Maps each Rust path under which users can import an item to the path that it refers to. The two paths
+    /// differ for a re-export, and are the same otherwise.
     public: BTreeMap<String, String>,
     /// Every `pub` definition, by the path at which it is defined.
     definitions: BTreeMap<String, Item>,
@@ -115,13 +117,18 @@ impl Api {
                 };
                 self.read_use(module, from, &path.tree);
             }
-            UseTree::Glob(_) => eprintln!("api-checks: the items of `pub use {from}::*` are not checked"),
+            UseTree::Glob(_) => eprintln!(
+                "api-checks: cannot list the items that `pub use {from}::*` re-exports, so their removal \
+                 would go unnoticed"
+            ),
         }
     }
 
-    /// Generates compile-time checks that a public item still exists unchanged. Returns pairs of a label,
-    /// such as the path of the checked field or method, and a line of Rust that stops compiling if that part
-    /// changes. `path` is the item's public path, and `source` is the path of its definition.
+    /// Generates lines of Rust that stop compiling if a released public item is removed or changed. `path` is
+    /// the path under which users import the item, and `source` is the path of its definition.
+    ///
+    /// Returns one (label, line) pair per check. The label names what the line checks, such as a field or a
+    /// method.
     fn checks(&self, path: &str, source: &str) -> Vec<(String, String)> {
         let mut checks = vec![(path.to_owned(), format!("use {path} as _;"))];
         let member = |name: &syn::Ident| format!("{path}::{name}");

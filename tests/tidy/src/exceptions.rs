@@ -1,6 +1,8 @@
-//! The files that are deliberately exempt from a check, with the reason for each.
+//! Lists the files that are deliberately exempt from one of the repository's `tidy` checks, such as the check
+//! for import cycles. Each exemption gives its reason.
 
-/// The exemptions, each with the name of the check, the file and the reason.
+/// The files that one of the repository's `tidy` checks must not complain about. Each tuple holds the name of
+/// the check, the path of the file, and the reason.
 pub const ALL: &[(&str, &str, &str)] = &[
     (
         "cycles",

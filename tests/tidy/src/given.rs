@@ -50,7 +50,8 @@ fn prose(file: &File) -> String {
     file.text.lines().map(doc).collect::<Vec<_>>().join("\n")
 }
 
-/// Returns the sentences of `prose` that describe some code as given, meaning that the course provides it.
+/// Returns the sentences of `prose` that contain the word "given". The course uses this word for code that
+/// students do not have to write.
 fn sentences(prose: &str) -> Vec<String> {
     let paragraphs = prose.split("\n\n").map(|lines| lines.split_whitespace().collect::<Vec<_>>().join(" "));
     let sentences = paragraphs.flat_map(|text| text.split(". ").map(str::to_owned).collect::<Vec<_>>());

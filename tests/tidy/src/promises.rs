@@ -69,9 +69,9 @@ fn complaints(tree: &Tree, part: &str, tests: &[Test<'_>]) -> Vec<String> {
     found
 }
 
-/// Checks that the requirement of the graded test `test` is documented. `line` is the test's entry in
-/// `labs/promises`, which quotes a sentence from the course book or a doc comment. Returns a description of
-/// the problem if the sentence does not appear there.
+/// Checks that students can read what the graded test `test` requires. `line` is the test's entry in
+/// `labs/promises`. It quotes the sentence that states the requirement, from the course book or from a doc
+/// comment. Returns an error message if that book section or doc comment does not contain the sentence.
 fn unkept(tree: &Tree, test: &Test<'_>, line: &toml::Value) -> Option<String> {
     let (place, text, says) = match line {
         toml::Value::String(says) => {

@@ -1,6 +1,6 @@
-//! Simulation settings for cluster features that students do not implement in the course. They mainly serve
-//! ungraded tests. Graded runs leave them at their defaults, except for the poller threads and the store's
-//! configured limits, which they randomize.
+//! Simulation settings for cluster features that students do not implement in the course. These settings
+//! mainly serve ungraded tests. A graded run randomizes only two of them: the number of poller threads and
+//! the store's configured limits. It leaves the others at their defaults.
 
 use std::collections::BTreeMap;
 
@@ -15,13 +15,15 @@ use crate::timed::Timed;
 #[serde(default)]
 pub struct BeyondKnobs {
     /// For each store, the real length of one second on its clock, in percent. With 90, the clock counts a
-    /// second every 900 ms, so it runs fast. If the list is empty, each store's clock drifts as much as its
-    /// Raft ticks do.
+    /// second every 900 ms, so it runs fast. If the list is empty, each store's clock uses the same
+    /// percentage as the length of that store's Raft ticks.
     pub clock_percent: Vec<u64>,
     /// Probability, per million sent messages, that an old message with any sender, receiver and term is
     /// delivered again.
     pub stray_ppm: u32,
-    /// Whether the network keeps old messages, so that `stray_ppm` or a fault can deliver them again.
+    /// Whether the simulated network keeps copies of old messages, so that it can deliver them again much
+    /// later. A fault can trigger such deliveries. They also happen at random, at the rate that the field
+    /// `stray_ppm` sets.
     pub strays: bool,
     /// Number of poller threads in each of a store's two pools: the one that runs Raft FSMs, and the one that
     /// runs apply FSMs. 0 is treated as 1.
@@ -29,8 +31,8 @@ pub struct BeyondKnobs {
     /// Probability, per million, that a store's poller pauses after it has collected a batch of writes and
     /// before it writes them to disk, while the rest of the store keeps running.
     pub split_ppm: u32,
-    /// Maximum length of a poller's pause between collecting and writing a batch (see `split_ppm`), in
-    /// microseconds.
+    /// Maximum length of an injected pause of a store's poller thread, in microseconds. The pause comes after
+    /// the thread has collected a batch of writes, and before it writes them to disk.
     pub split_us: u64,
     /// Overrides of `RaftStoreConfig` limits, by option name. Other options keep their defaults.
     pub limits: BTreeMap<String, u64>,
@@ -54,24 +56,26 @@ pub struct BeyondKnobs {
 /// A requirement that a cluster must meet by a given time, even during faults.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Demand {
-    /// Requires that a store lags behind the leader by at most `lag_entries` entries, and was sent at most
-    /// `snapshots_max` snapshots.
+    /// The simulated run fails unless a store has caught up with the leader. The store may lack no more than
+    /// `lag_entries` committed entries. It may have been sent no more than `snapshots_max` snapshots.
     CaughtUp {
         /// The store's id.
         node: u64,
-        /// Start of the period in which snapshots sent to the store count towards `snapshots_max`, in virtual
-        /// milliseconds.
+        /// The virtual time, in milliseconds, from which the check counts the snapshots that are sent to the
+        /// store. Earlier snapshots do not count towards the limit.
         since_ms: u64,
         /// Maximum number of the leader's committed entries that the store may lack.
         lag_entries: u64,
         /// Maximum number of snapshots that the store may have been sent.
         snapshots_max: u64,
     },
-    /// The cluster stayed available: successful responses were never more than `gap_ms` apart.
+    /// The simulated run fails unless the cluster has stayed available. Clients must never have gone more
+    /// than `gap_ms` virtual milliseconds without a successful response.
     Served {
         /// Start of the observed period, in virtual milliseconds.
         since_ms: u64,
-        /// Maximum time without a successful response, in virtual milliseconds.
+        /// The longest allowed time between two successful responses, in virtual milliseconds. A longer gap
+        /// fails the run.
         gap_ms: u64,
         /// Whether the availability requirement applies to reads (`true`) or to writes (`false`). Responses
         /// to the other kind of request are ignored.
@@ -80,7 +84,7 @@ pub enum Demand {
     /// Requires that no store has stopped on its own since the time `since_ms`. Crashes that the simulation
     /// injects do not count.
     Running {
-        /// Start of the observed period, in virtual milliseconds.
+        /// The virtual time, in milliseconds, after which no store may stop on its own.
         since_ms: u64,
     },
 }

@@ -19,7 +19,7 @@ const DIGEST: usize = 32;
 /// Maximum length of a frame, in bytes. The trace of a long run is about 20 MB.
 const LONGEST: usize = 64 << 20;
 
-/// The secret key that authenticates the frames of one worker.
+/// The secret key that authenticates the messages between the grader and one of its test processes.
 #[derive(Clone, Copy)]
 pub struct Key([u8; 32]);
 
@@ -30,24 +30,26 @@ impl Key {
     }
 }
 
-/// An error in sending or receiving a frame.
+/// An error in sending or receiving a message between the grader and a test process.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The other end has closed the channel.
     #[error("the result channel between the grader and the test process is closed")]
     Closed,
-    /// The frame failed authentication: other code wrote to the worker's descriptor.
+    /// A message between the grader and a test process failed authentication. Other code, such as the
+    /// student's, has written to the socket that connects them.
     #[error("a message between the grader and the test process is forged or damaged: authentication failed")]
     Forged,
     /// Reading or writing failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The body is not valid JSON for the expected type.
+    /// A message between the grader and a test process does not contain valid JSON for the expected type.
     #[error("cannot decode a record on the result channel: {0}")]
     Body(#[from] serde_json::Error),
 }
 
-/// The end of the channel that sent a frame. It is included in the frame's digest.
+/// The sender of a message: the grader (`Supervisor`) or the test process (`Worker`). The sender is an input
+/// to the hash that authenticates the message.
 #[derive(Clone, Copy)]
 enum Side {
     Supervisor,
@@ -63,7 +65,7 @@ impl Side {
     }
 }
 
-/// One end of a channel.
+/// One end of the authenticated connection between the grader and a test process that runs student code.
 pub struct Channel<S> {
     stream: S,
     key: Key,

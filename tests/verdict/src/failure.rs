@@ -24,8 +24,9 @@ pub struct Failure {
     pub passed_before: u64,
 }
 
-/// Maximum number of event log lines that are kept for a failure. This limit and the byte limit for each text
-/// are several times larger than anything the checks produce.
+/// Maximum number of event log lines that are kept for a failure. `TEXT_BYTES_MAX` similarly limits the
+/// length of each string in the failure. Both limits are several times larger than anything that the tests
+/// produce.
 const LINES_MAX: usize = 200;
 const TEXT_BYTES_MAX: usize = 16 << 10;
 
@@ -67,7 +68,8 @@ pub fn tame(text: &mut String) {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FailureKind {
-    /// Student code violated a rule.
+    /// The student's code behaved incorrectly: it violated one of the requirements that the test checks, such
+    /// as one leader per term.
     Broken,
     /// Student code panicked.
     Panicked,
@@ -108,7 +110,8 @@ pub struct Finding {
 pub enum Strength {
     /// A violation can lose data or elect two leaders. It fails the run.
     Safety,
-    /// A violation breaks the API's contract. It fails the run.
+    /// The rule is part of the documented contract of the code under test, such as what a `Ready` must
+    /// contain. A violation fails the run.
     Contract,
     /// A violation means that required progress did not happen. It fails the run.
     Liveness,

@@ -139,7 +139,8 @@ impl fmt::Debug for Evidence {
 /// planted in the reference solution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Layers {
-    /// Check each state transition against the executable specification.
+    /// Whether to compare a peer's state before and after each call, and check that the rules of Raft allow
+    /// that change.
     pub relation: bool,
     /// Check the group-wide invariants, which use ghost state (history that only the checker keeps).
     pub invariants: bool,
@@ -160,13 +161,14 @@ impl Layers {
 pub enum Record {
     /// The response to [`Job::List`].
     Tests(Vec<TestInfo>),
-    /// The worker is about to run this seed. If the process dies now, the failure is attributed to the seed.
+    /// The test process is about to run the simulation with this seed. If the process dies now, the grader
+    /// reports this seed as the failing one.
     Seed(u64),
     /// A progress report: how many of this worker's seeds have passed so far.
     Progress(u64),
     /// The digest of a passing run's events. Sent only for the first seed that the worker runs.
     TraceHash {
-        /// The seed.
+        /// The seed of the simulation run whose events were hashed.
         seed: u64,
         /// Digest of every event of the run, as 16 hexadecimal digits.
         hash: String,
@@ -181,15 +183,16 @@ pub enum Record {
     /// The test reached a function that the student has not implemented. Contains the text of its `todo!`,
     /// such as `2aa: raft::Raft::tick`.
     NotImplemented(String),
-    /// [`Job::Shrink`] reached its limit on simulated events before the failing run was minimal. Sent before
-    /// the job's result.
+    /// The test process was asked to shrink a failing run, but reached its limit on simulated events first.
+    /// The shrunk run, which it sends afterwards, may therefore not be minimal.
     CutShort,
     /// The run's events for the trace viewer, if the job asked for them. Sent before the test's result.
     Trace(Box<Trace>),
     /// A recording of the values that the code under test returned, with which the grader can verify the
     /// result in another process. The test process sends it to the grader after the test's result.
     Evidence(Evidence),
-    /// The last record. A worker that stops without it has crashed, exited or been killed.
+    /// The last message that a test process sends to the grader. If the process stops without sending it, the
+    /// process has crashed, exited early or been killed.
     End,
 }
 
@@ -219,19 +222,23 @@ pub enum TestKind {
     Unit,
     /// A simulated cluster under faults, over many seeds.
     Simulation,
-    /// Random walks or a search over all orders of a few events.
+    /// A test that tries many different orders of Raft events. It either picks each next event at random, or
+    /// tries all orders of a few events.
     Search,
 }
 
 /// The resource usage of a passing test. It contains only deterministic counts, never measured times.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cost {
-    /// Number of runs: seeds of a simulation, or random walks.
+    /// Number of runs that the test made. A simulation makes one run per seed. A test that explores event
+    /// orders counts each randomly chosen sequence of events as a run.
     pub runs: u64,
     /// Number of simulated events, such as ticks and message deliveries, in all of the test's runs.
     pub events: u64,
-    /// Virtual time, in ticks of 10 ms. A search over event orders has no clock, and uses this field to count
-    /// the leaders that were elected.
+    /// In a simulation, the virtual time that has passed, in ticks of 10 ms.
+    ///
+    /// Tests that try different orders of Raft events have no clock. They reuse this field for the number of
+    /// leaders that were elected.
     pub ticks: u64,
     /// Messages sent.
     pub messages: u64,

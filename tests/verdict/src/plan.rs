@@ -53,8 +53,11 @@ pub enum Step {
         /// Id of the affected peer or store.
         node: u64,
     },
-    /// Delivers the sent message that matches these fields, as a duplicate if it was already delivered. If no
-    /// message matches, delivers the most similar one that is still in flight.
+    /// Delivers one message in the replay of a run. The variant's fields describe the message, for example by
+    /// its sender and receiver.
+    ///
+    /// If that message was already delivered, it is delivered again as a duplicate. If no such message was
+    /// sent, the replay picks the in-flight message that differs least from the description.
     Deliver {
         /// Sender.
         from: u64,
@@ -112,11 +115,13 @@ pub enum Step {
         /// Id of the affected peer or store.
         node: u64,
     },
-    /// A peer's state machine stalls: committed entries are not applied until an `Applied` step.
+    /// A peer's state machine stalls, so the peer stops applying committed entries. It resumes when the
+    /// replay reaches a `Step::Applied` for that peer.
     SlowApply {
         /// Id of the affected peer or store.
         node: u64,
-        /// Number of batches that are still applied before the stall.
+        /// Number of batches of committed entries that the peer still applies normally before its state
+        /// machine stalls.
         after: u32,
     },
     /// A peer's stalled state machine applies its waiting committed entries. This ends a `SlowApply` step.
@@ -294,7 +299,8 @@ pub enum Fault {
     },
     /// The network is partitioned into two sides.
     Partition {
-        /// Bit mask of the peers on one side. Bit 0 is peer 1.
+        /// The peers on one side of the network partition, as a bit mask in which bit 0 is peer 1. All other
+        /// peers are on the other side.
         side: u64,
         /// Duration of the fault, in virtual milliseconds.
         for_ms: u64,
@@ -327,7 +333,7 @@ pub enum Fault {
 pub enum Operation {
     /// Propose `count` commands at once to the leader, and retry on another peer after a rejection.
     Propose {
-        /// Number of commands.
+        /// Number of commands that the simulated client proposes at once.
         count: u64,
     },
     /// Propose a command to a specific peer, whether or not it is the leader.

@@ -7,8 +7,10 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RegionKnobs {
-    /// Number of peers of the first region. The special value 0 turns off the simulated scheduler, so the
-    /// cluster keeps a single region with a peer on every store.
+    /// Number of replicas of the region with which the simulated cluster starts.
+    ///
+    /// A value of 0 turns off the simulated scheduler instead. The cluster then keeps a single region, with a
+    /// replica on every store.
     pub replicas: u64,
     /// Maximum delay of a message to or from the scheduler, in microseconds.
     pub scheduler_us: u64,
@@ -24,18 +26,20 @@ pub struct RegionKnobs {
 /// applies to the region that contains `key`, according to the scheduler at that time.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RegionAct {
-    /// A key in the region to change, given as the number by which the simulated clients identify it.
+    /// Selects the region: the change applies to the region that contains this key. Simulated keys are
+    /// numbered, and this is the key's number.
     pub key: u64,
     /// The change to make.
     pub change: RegionChange,
 }
 
-/// A change to a region.
+/// An operation that the simulation requests on a region: a split, a membership change or a leader transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub enum RegionChange {
     /// Split the region.
     Split {
-        /// Where the region is split. If `more` is not 0, this is the first of several split points.
+        /// The key at which the region is split. If the request has several split points, this is the first
+        /// of them.
         place: SplitPlace,
         /// Number of additional split points. Simulated keys are numbered, and a split at key `k` also splits
         /// at keys `k + 1` to `k + more`.
@@ -58,13 +62,14 @@ pub enum RegionChange {
     },
 }
 
-/// The position of a split point.
+/// The ways to choose the key at which the simulation asks to split a region. Some choices, such as the
+/// region's start key, are deliberately invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SplitPlace {
     /// The region is split exactly at the key that the request names (`RegionAct::key`).
     Key,
-    /// The region is split immediately after the key that the request names (`RegionAct::key`), so that this
-    /// key is the last one in the left part.
+    /// The region is split immediately after the key `RegionAct::key`, which selected the region for this
+    /// split. That key becomes the last key of the left part.
     Behind,
     /// The split is requested at the region's start key. One part would be empty, so the store rejects it.
     Start,

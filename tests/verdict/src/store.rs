@@ -129,7 +129,8 @@ pub enum StoreFault {
         /// Duration of the fault, in virtual milliseconds.
         for_ms: u64,
     },
-    /// The link between the current leader and one other store is cut. Graded runs never use this.
+    /// A fault that cuts the network link between the current leader and one other store. That store gets no
+    /// more heartbeats, so it may start a rival election. Only ungraded tests inject this fault.
     Rival {
         /// Zero-based index of the store that is cut off from the leader, among the stores other than the
         /// leader's.
@@ -155,7 +156,8 @@ pub enum StoreFault {
         /// Duration of the fault, in virtual milliseconds.
         for_ms: u64,
     },
-    /// Old messages are redelivered more often than usual. Graded runs never use this.
+    /// A fault during which the simulated network delivers copies of long-past messages more often than
+    /// usual. Only ungraded tests inject this fault.
     Strays {
         /// Number of redeliveries per million sent messages.
         ppm: u32,
@@ -178,7 +180,8 @@ pub enum StoreFault {
     },
     /// The scheduler restarts with only its persisted state. Graded runs never use this.
     SchedulerRestart,
-    /// A data directory is lost, copied or restored. Graded runs never use this.
+    /// A fault that imitates a failed disk or an administrator's backup: a data directory is deleted, copied,
+    /// or replaced by an earlier copy. Only ungraded tests inject this fault.
     Restore(RestoreFault),
 }
 
@@ -196,14 +199,15 @@ pub enum RestoreFault {
     RestoreStore {
         /// Id of the store whose databases are replaced.
         node: u64,
-        /// The databases that are replaced.
+        /// Selects which of the store's two databases (key-value data and Raft log) are replaced by their
+        /// earlier copies.
         part: RestoredPart,
     },
     /// One or both databases of a store are deleted.
     LoseStore {
         /// Id of the store whose databases are deleted.
         node: u64,
-        /// The databases that are deleted.
+        /// Selects which of the store's two databases (key-value data and Raft log) this fault deletes.
         part: RestoredPart,
     },
     /// The scheduler is stopped, its state is copied, and it is started again.
@@ -239,7 +243,8 @@ pub enum FailPoint {
     /// database are written and synced, and its changes to the Raft log database are not written yet. Only
     /// batches that install a snapshot reach this point.
     RaftBetweenSave,
-    /// A poller's batch of writes is in both databases, but no message that depends on it has been sent.
+    /// The point just after a store has written a batch of Raft state changes to both its key-value database
+    /// and its Raft log database. The store has not yet sent the messages that depend on these writes.
     RaftAfterSave,
     /// A command has been executed, and its response is about to leave the raftstore.
     RaftkvAsyncWriteFinish,
@@ -290,7 +295,7 @@ pub enum Request {
     },
     /// Sets a key.
     Put {
-        /// The key's number.
+        /// The key to set. The simulation identifies keys by numbers, starting at 0.
         key: u64,
     },
     /// Removes a key.
@@ -300,7 +305,7 @@ pub enum Request {
     },
     /// A compare-and-swap: sets a key only if it still has the value that this client last saw.
     Cas {
-        /// The key's number.
+        /// The key to compare and set. The simulation identifies keys by numbers, starting at 0.
         key: u64,
     },
     /// Scans a range of keys.

@@ -22,7 +22,7 @@ pub struct Trace {
 /// One thing that happened at one peer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Event {
-    /// Virtual microseconds since the start.
+    /// The time at which this event happened, in virtual microseconds since the start of the simulation run.
     pub at_us: u64,
     /// Id of the peer at which the event happened, or 0 for the environment.
     pub node: u64,
@@ -38,11 +38,11 @@ pub struct Event {
     /// The peer's role after the event: `F` (follower), `P` (pre-candidate), `C` (candidate), `L` (leader),
     /// or `-` while it is down.
     pub role: char,
-    /// Term after the event.
+    /// The peer's Raft term just after this trace event.
     pub term: u64,
     /// The candidate that the peer has voted for in its current term, or 0.
     pub vote: u64,
-    /// Commit index after the event.
+    /// The peer's commit index just after this trace event.
     pub commit: u64,
     /// Index up to which the log is on disk.
     pub durable: u64,

@@ -1,4 +1,5 @@
-//! The description of the transactions that simulated clients run.
+//! The types that specify a simulated client's transaction: which keys it reads and writes, and whether the
+//! client crashes on the way.
 
 use serde::{Deserialize, Serialize};
 
@@ -23,7 +24,9 @@ pub struct TxnAct {
     pub ttl_ms: u64,
     /// Number of responses after which the client crashes. 0 means that it does not crash.
     pub dies_after: u64,
-    /// Whether each written value is the key's current value with the transaction's name appended.
+    /// Whether the transaction appends to values instead of overwriting them. It reads each key, and writes
+    /// back the old value followed by a label that identifies the transaction. A value then shows which
+    /// transactions wrote it, in order.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub appends: bool,
     /// Whether the transaction is a bank transfer, in which values are account balances. It moves one coin
@@ -36,8 +39,9 @@ pub struct TxnAct {
     /// Skew of the client's clock, in percent. A positive value makes it run fast.
     #[serde(default)]
     pub skew_percent: i8,
-    /// Whether the client runs MVCC garbage collection instead of a transaction. It removes obsolete versions
-    /// that are older than `ttl_ms` virtual milliseconds.
+    /// If true, the simulated client runs no transaction, and runs MVCC garbage collection instead. The field
+    /// `ttl_ms` then sets how long obsolete versions are kept, in virtual milliseconds. Older ones are
+    /// removed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub collects: bool,
     /// The keys on which the transaction takes pessimistic locks after its reads, as a bit mask. Bit `n`

@@ -8,7 +8,8 @@ use super::*;
 use crate::panics::Panic;
 use crate::simulation::{Calmer, Place};
 
-/// Number of events in each run of the toy simulation.
+/// Number of events in each run of the fake simulation on which this file tests the shrinking of failing
+/// runs.
 const EVENTS: u64 = 900;
 const GUILTY: [Fault; 2] = [Fault::Campaign { node: 7 }, Fault::Campaign { node: 40 }];
 

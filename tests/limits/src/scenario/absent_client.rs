@@ -26,7 +26,8 @@ use crate::load;
 use crate::paced::{PROBES, Paced};
 use crate::table::Rows;
 
-/// The number of vanishing clients of each of two kinds: idle ones, and ones that leave a response unread.
+/// The number of clients in each of two groups that stop responding without closing their connections. The
+/// clients in one group are idle. Those in the other group leave a response unread.
 const CLIENTS: usize = 40;
 /// The number of snapshot transfers that are started and then abandoned. It equals a store's default limit on
 /// incoming snapshots.
@@ -152,7 +153,8 @@ struct Target {
     region: Region,
 }
 
-/// Clients that have vanished. Dropping it closes their connections.
+/// A set of test clients that have stopped responding but keep their connections open, as if their machine
+/// had lost power. Dropping this value closes the connections.
 struct Absent {
     /// The number of snapshots that the store accepted.
     snapshots: u64,
@@ -181,8 +183,8 @@ impl Absent {
     }
 }
 
-/// The clients that have started their requests and are about to go silent. Their connections stay open for
-/// as long as this value exists.
+/// Test clients that have sent their requests to a store. The scenario next makes them stop responding, to
+/// imitate a power loss. Their connections stay open for as long as this value exists.
 struct Begun {
     snapshots: u64,
     _clients: Vec<Direct>,
@@ -216,8 +218,9 @@ fn unread() -> RawScanRequest {
     RawScanRequest { start_key, end_key, limit: PAIRS as u32, ..Default::default() }
 }
 
-/// Starts a snapshot transfer that sends only its first message. Returns whether the store accepted it. If
-/// so, the stream stays open for as long as its runtime exists.
+/// Opens a snapshot stream to the store, sends the first message, and then sends nothing more. Returns
+/// whether the store accepted the stream. A background task keeps an accepted stream open, so it closes when
+/// the caller's Tokio runtime shuts down.
 async fn begin_snapshot(mut direct: Direct, target: &Target, number: u64) -> bool {
     let (chunks, receiver) = tokio::sync::mpsc::channel(1);
     let first = SnapshotChunk { message: Some(snapshot_message(target, number)), data: Bytes::new() };

@@ -21,7 +21,8 @@ use crate::figures::megabytes;
 use crate::load::{end, key, value};
 use crate::table::Rows;
 
-/// The number of raw keys, and also of transactional keys.
+/// The number of keys of each kind in the data that is backed up. The scenario writes this many raw keys and
+/// this many transactional keys.
 const KEYS: u64 = 500_000;
 const VALUE_BYTES: usize = 1000;
 const RAW: &str = "raw/";
@@ -55,9 +56,11 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// Runs the backup or restore `command` of `tinykv-ctl` on `directory`, and adds its duration and peak memory
-/// to the results in `rows`. `size` describes the amount of data in those results. Returns the number of keys
-/// that the command reports.
+/// Runs `tinykv-ctl backup` or `tinykv-ctl restore` on `directory`, as `command` selects. Returns the number
+/// of keys that the program reports.
+///
+/// The program's duration and peak memory are added to the result table `rows`. `size` is the amount of data
+/// as text, for the labels in that table.
 async fn measure(
     bench: &Bench,
     rows: &mut Rows,

@@ -17,8 +17,8 @@ use crate::table::Rows;
 /// The number of keys in the scenario's first range deletion, during which other clients measure their
 /// latency.
 const KEYS: u64 = 2_000_000;
-/// The divisor for the size of the scenario's second range deletion, during which the leader is killed. The
-/// first deletion removes `KEYS` keys, and the second removes `KEYS / AGAIN`.
+/// How many times fewer keys the scenario's second range deletion removes than its first. The first removes
+/// `KEYS` keys. The second removes `KEYS / AGAIN` keys, and the leader is killed while it runs.
 const AGAIN: u64 = 4;
 const VALUE_BYTES: usize = 1000;
 const FIRST: &str = "range/";
@@ -27,8 +27,8 @@ const SECOND: &str = "second/";
 const KEPT: &str = "kept/";
 const KEPT_KEYS: u64 = 10_000;
 
-/// The point at which the leader is killed during the scenario's second range deletion: once
-/// `1 / BEFORE_KILL` of the range's keys are deleted.
+/// Sets how early the scenario kills the leader during its second range deletion. A value of 8 means that the
+/// leader is killed once an eighth of the keys are deleted.
 const BEFORE_KILL: u64 = 8;
 
 /// The limit on the 99th percentile of other requests' latency during the deletion, in milliseconds.
@@ -40,7 +40,7 @@ const MEMORY_MB: f64 = 100.0;
 const BEFORE: Duration = Duration::from_secs(5);
 /// The timeout of the delete request.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The maximum time to wait for the deletion.
+/// How long the scenario keeps retrying a failed delete-range request before it reports an error.
 const GIVE_UP: Duration = Duration::from_secs(240);
 /// Time between a failure and the next attempt.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -60,7 +60,8 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     under_kill(&mut cluster, load::key(SECOND, keys / AGAIN / BEFORE_KILL), rows).await
 }
 
-/// Deletes the keys with the prefix `FIRST` while other clients measure their latency.
+/// Runs the scenario's first range deletion, while other clients send requests and measure their latency.
+/// Adds the results to the table `rows`.
 async fn under_probes(cluster: &Cluster, rows: &mut Rows) -> Result<()> {
     let probes = Paced::start(cluster, &PROBES).await?;
     pause(&cluster.progress, "measuring other requests without a deletion", BEFORE).await;
@@ -89,8 +90,8 @@ async fn under_probes(cluster: &Cluster, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// Deletes the keys with the prefix `SECOND`, and kills the leader as soon as `early`, one of the first of
-/// these keys, is gone.
+/// Runs the scenario's second range deletion, and kills the leader in the middle of it. `early` is a key near
+/// the start of the range. The leader is killed as soon as that key has been deleted.
 async fn under_kill(cluster: &mut Cluster, early: Bytes, rows: &mut Rows) -> Result<()> {
     cluster.progress.step("one request deletes a part of the range, and the leader is killed meanwhile");
     let leader = cluster.leader().await?;

@@ -1,9 +1,9 @@
 //! Checks that deleting data frees disk space. 400 MB are deleted in each of four ways (point deletes, a
 //! range delete, MVCC garbage collection, and moving regions away), and nothing is written afterwards.
 //!
-//! The store's directory must shrink to a quarter of its peak within five minutes. Each way has a cluster of
-//! one store with default settings. The clusters are filled one after another, and then wait at the same
-//! time.
+//! The store's directory must shrink to a quarter of its peak size within five minutes. Each deletion method
+//! is tested on a separate cluster, which has one store with default settings. The scenario fills the four
+//! clusters one after another. It then waits for all four directories to shrink at the same time.
 //!
 //! Finally, a store fills a small disk until it rejects writes. After every second key is deleted, it must
 //! accept writes again, although it has much less free space than live data.

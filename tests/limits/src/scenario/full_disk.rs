@@ -34,8 +34,8 @@ const GIVE_UP: Duration = Duration::from_secs(120);
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// How long reads are measured while writes are rejected.
 const READ_FOR: Duration = Duration::from_secs(10);
-/// The maximum number of times that the scenario kills the leader to force a new election. It needs the first
-/// store to win, because the other two have the small disks that it will fill.
+/// The maximum number of times that the scenario kills the leader in order to get the first store elected.
+/// The scenario fills the disks of the other two stores, so those two must be the followers.
 const KILLS_MAX: usize = 20;
 
 /// The time within which a write must be rejected while the disks are full, in milliseconds.
@@ -95,9 +95,11 @@ async fn fill_up(cluster: &mut Cluster, disks: &[SmallDisk], rows: &mut Rows) ->
     Ok(())
 }
 
-/// Makes the first store the leader, because the other two have the small disks that the scenario will fill.
-/// Kills and restarts the current leader until the first store happens to win an election. It kills the
-/// leader because a graceful stop would not change the leader for long.
+/// Makes the first store the leader. The scenario fills the disks of the other two stores, so those two must
+/// be the followers.
+///
+/// The function kills and restarts the current leader until the first store happens to win an election. It
+/// does not stop the leader gracefully, because the resulting change of leader would not last.
 async fn make_first_lead(cluster: &mut Cluster) -> Result<()> {
     for _ in 0..KILLS_MAX {
         let leader = cluster.leader().await?;

@@ -20,11 +20,13 @@ use crate::figures::{milliseconds, quantile};
 use crate::load;
 use crate::table::Rows;
 
-/// The number of extra MVCC write records, such as old versions, on each key that is read. The key range with
-/// the long history gets `GROWTH` times as many.
+/// The number of extra MVCC write records, such as old versions, on each key that is read. The scenario
+/// compares reads in two key ranges. The first range uses this number, and the second uses `GROWTH` times as
+/// many.
 const RECORDS: u64 = 1_000;
-/// The number of locked, committed or deleted keys on each side of the keys that are read. The key range with
-/// the long history gets `GROWTH` times as many.
+/// The number of locked, committed or deleted keys on each side of the keys that are read. The scenario
+/// compares reads in two key ranges. The first range uses this number, and the second uses `GROWTH` times as
+/// many.
 const KEYS: u64 = 2_000;
 /// How many times more MVCC history (old versions, locks and so on) the second key range gets than the first.
 const GROWTH: u64 = 10;
@@ -32,7 +34,8 @@ const GROWTH: u64 = 10;
 /// (old versions, locks and so on).
 const SLOWDOWN_MAX: f64 = 2.0;
 
-/// The number of keys in the middle of each key range that the measured reads ask for.
+/// The number of keys that the scenario reads when it measures latency. These keys are in the middle of each
+/// test key range.
 const RESULT_KEYS: u64 = 3;
 /// The number of times that each read is measured.
 const ROUNDS: usize = 101;
@@ -41,7 +44,8 @@ const TXN_KEYS: usize = 2_000;
 /// The TTL of all locks, which must outlast the scenario.
 const LOCK_TTL_MS: u64 = 3_600_000;
 
-/// A kind of MVCC data that a read does not return, but that could slow it down.
+/// The kinds of MVCC history, such as old versions or rollback records, with which the scenario fills a key
+/// range. A read does not return this data, but may be slowed down by it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum History {
     OlderVersions,
@@ -79,8 +83,9 @@ const READS: [(Read, &str); 4] = [
     (Read::Scan { limit: RESULT_KEYS as u32, reverse: true }, "reverse scan"),
 ];
 
-/// A key range that is filled with one kind of MVCC history, such as old versions. After `prefix`, the keys
-/// that are read start with `m`, and their neighbours with `a` or `z`.
+/// A key range that is filled with one kind of MVCC history, such as old versions. The keys that the scenario
+/// reads start with `<prefix>m`. The keys before them start with `<prefix>a`, and the keys after them with
+/// `<prefix>z`.
 struct Range {
     prefix: String,
     /// The timestamp at which the range is read.
@@ -125,9 +130,11 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// Fills the key range under `prefix`: first with the keys that will be read, and then with MVCC history of
-/// the kind `history`. Depending on the kind, that is either `records` more write records on each of those
-/// keys, or `keys` neighbouring keys on each side of them.
+/// Writes the test data of the key range under `prefix`. It first writes the keys that the scenario will
+/// read. It then adds the MVCC data that `history` selects, in one of two ways:
+///
+/// - Versions, lock records and rollback records are added to the keys that will be read, `records` per key.
+/// - The other kinds use neighbouring keys, `keys` of them on each side.
 async fn write(
     mut client: Client,
     prefix: String,
@@ -178,8 +185,9 @@ async fn prewrite(client: &mut Client, op: Op, keys: &[Bytes]) -> Result<u64> {
     Ok(start_version)
 }
 
-/// Runs a transaction that leaves an MVCC write record of the kind `op` on each of `keys`. It prewrites and
-/// then commits or rolls back, so the deleted locks also leave tombstones.
+/// Runs a transaction that leaves an MVCC write record of the kind `op` on each of `keys`. The transaction
+/// prewrites the keys, and then commits or rolls back. Like any real transaction, it therefore also leaves a
+/// tombstone in the storage engine for each lock that it removes.
 async fn transact(client: &mut Client, op: Op, keys: &[Bytes]) -> Result<()> {
     let start_version = prewrite(client, if op == Op::Rollback { Op::Put } else { op }, keys).await?;
     let keys = keys.to_vec();

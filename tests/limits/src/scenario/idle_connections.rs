@@ -39,11 +39,11 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The kinds of idle connections.
 #[derive(Clone, Copy)]
 enum Idlers {
-    /// Idle connections of clients that sent one request and nothing since.
+    /// Client connections that send one request to the store and then stay idle.
     Clients,
     /// Connections that have never sent any data.
     Silent,
-    /// Connections to the status page that have never sent any data.
+    /// Connections that are opened to the store's HTTP status page and never send a request.
     StatusPage,
 }
 

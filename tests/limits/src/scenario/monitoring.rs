@@ -25,8 +25,9 @@ use crate::table::Rows;
 use crate::writers::Writers;
 
 const REGIONS: usize = 30;
-/// How long the healthy cluster is watched under writes. It exceeds the `offset` durations in the Prometheus
-/// alert rules, so that every rule has data.
+/// How long Prometheus watches the healthy cluster while clients write. Some alert rules use `offset` to look
+/// at earlier values of a metric. This time is longer than every such offset, so that those earlier values
+/// exist.
 const BUSY: Duration = Duration::from_secs(100);
 /// How long the healthy cluster is watched without writes.
 const IDLE: Duration = Duration::from_secs(30);

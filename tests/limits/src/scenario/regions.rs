@@ -49,7 +49,8 @@ const COST_MAX: f64 = 1.3;
 const IDLE: [(u64, f64); 2] = [(1000, 1.0), (10_000, 5.0)];
 /// How long the resource usage of an idle cluster is measured. It spans two rounds of region heartbeats.
 const WATCH: Duration = Duration::from_secs(20);
-/// The time after a store's start at which it has begun its periodic consistency checks.
+/// How long the scenario waits after starting the stores, so that their periodic consistency checks have
+/// begun.
 const CHECKS_BEGIN: Duration = Duration::from_secs(320);
 /// The rate of Raft messages per second below which nearly all regions are taken to be hibernating. A region
 /// that is not hibernating causes 20 messages per second.
@@ -76,7 +77,9 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         rows.check(format!("CPU cost of a put and a get in {count} regions"), format!("{put}; {get}"), true);
         costs.push((count, measured));
     }
-    let [.., (few, baseline), (many, spread)] = costs[..] else { bail!("COUNTS needs 2 or more values") };
+    let [.., (few, baseline), (many, spread)] = costs[..] else {
+        bail!("the constant COUNTS must list at least two numbers of regions to compare")
+    };
     let what = format!("CPU cost of a put in {many} regions, relative to {few}");
     rows.at_most(&what, COST_MAX, spread.put.micros / baseline.put.micros, "times");
     draw(&costs)?;
@@ -172,7 +175,8 @@ async fn split_into(cluster: &Cluster, count: u64) -> Result<()> {
 struct Cost {
     /// CPU time, in microseconds.
     micros: f64,
-    /// The number of Raft messages.
+    /// The number of Raft messages that the stores sent. It is fractional when it is an average per client
+    /// request.
     messages: f64,
 }
 
@@ -190,7 +194,8 @@ struct Costs {
 }
 
 impl Costs {
-    /// Measures the cost of requests for the keys under `prefix`.
+    /// Measures the stores' average CPU time and number of Raft messages per put and per get. The requests
+    /// use the keys that start with `prefix`.
     async fn measure(cluster: &Cluster, prefix: &'static str) -> Result<Costs> {
         Ok(Costs { put: cost(cluster, prefix, true).await?, get: cost(cluster, prefix, false).await? })
     }
@@ -271,7 +276,9 @@ async fn settle(cluster: &Cluster) -> Result<()> {
     }
 }
 
-/// Checks that no store uses more than `percent_max` of a core while its `count` regions are idle.
+/// Measures each store's CPU usage while the cluster gets no requests. Checks that it is at most
+/// `percent_max` percent of one core. `count` is the number of regions in the cluster, and is used to label
+/// the results in `rows`.
 async fn idle(cluster: &Cluster, (count, percent_max): (u64, f64), rows: &mut Rows) -> Result<()> {
     let before = (0..STORES).map(|place| cpu(cluster.pid(place)?)).collect::<Result<Vec<Duration>>>()?;
     pause(&cluster.progress, &format!("{count} idle regions"), WATCH).await;

@@ -1,12 +1,13 @@
-//! One request asks for a gigabyte.
+//! Checks that a store's memory stays bounded when one request asks for a gigabyte of data.
 //!
-//! The scenario tries every way that the protocol allows: a scan, a reverse scan, a batch get, and several
-//! scans at once. A store may truncate a response if the client can continue after it, and may reject the
-//! request otherwise. It must not hold the whole result in memory. A client that continues must receive all
-//! pairs.
+//! The scenario asks for the data in every way that the protocol allows: a scan, a reverse scan, a batch get,
+//! and several scans at once. A store may truncate a response if the client can continue after it. Otherwise
+//! the store may reject the request. It must not hold the whole result in memory. A client that continues
+//! must receive all pairs.
 //!
-//! The official clients have fixed page sizes. The scenario also reads ordinary data with those, from one
-//! client and from several at once, by separate calls and on `BatchCommands` streams.
+//! The official TiKV clients scan with fixed page sizes, so the scenario also reads ordinary data with these
+//! page sizes. It does so from one client and from several at once, by separate calls and on `BatchCommands`
+//! streams.
 
 use std::time::{Duration, Instant};
 
@@ -25,7 +26,8 @@ use crate::table::Rows;
 const KEYS: u64 = 10_000;
 const VALUE_BYTES: usize = 100_000;
 const PREFIX: &str = "large/";
-/// The number of pairs per response during the warm-up read.
+/// The number of key-value pairs per response when the scenario first reads all data to fill the storage
+/// engine's cache. This happens before memory is measured.
 const WARM_UP_PAIRS: u32 = 16;
 /// The number of concurrent scans.
 const SCANS: usize = 4;
@@ -36,8 +38,8 @@ const FIXED_PAGES: [Data; 2] = [
     Data { prefix: "small/", count: 2 * 10_240, value_bytes: 4 << 10, page: Some(10_240) },
 ];
 
-/// The limit on how much a store's memory may grow while it holds responses, in MB. It is twice the default
-/// of the option `answers_bytes_max`, which is the bound that the configuration reference documents.
+/// The most that a store's memory may grow while it holds responses, in MB. The configuration reference says
+/// that responses take up to twice the option `answers_bytes_max`. That option is 64 MiB by default.
 const MEMORY_MB: f64 = (2 * (64 << 20)) as f64 / 1e6;
 
 /// The timeout of one request.
@@ -201,17 +203,20 @@ async fn page(
     grown(&what, MEMORY_MB, growth, rows)
 }
 
-/// The result of one client that has paged through its data.
+/// The numbers of key-value pairs and of responses that one client received while it scanned a whole data set
+/// page by page.
 #[derive(Default)]
 struct Read {
     pairs: u64,
     responses: u64,
-    /// The client's stream. It stays open until all clients are done, so memory that it retains is measured.
+    /// The client's `BatchCommands` stream, if it uses one. The stream stays open until all clients are done.
+    /// If the store keeps memory for open streams, the measurement therefore includes that memory.
     stream: Option<CommandStream>,
 }
 
-/// Reads all pairs of `data`. Continues after the last key of each response, retries while the store is busy,
-/// and halves the page size after a rejection if `data` allows that.
+/// Scans the whole data set `data`, page by page. Each request continues after the last key of the previous
+/// response, and is retried while the store is busy. If the store rejects a page, the page size is halved. If
+/// `data` has a fixed page size, a rejection is an error instead.
 async fn read_all(cluster: &Cluster, data: Data, transport: Transport) -> Result<Read> {
     let mut direct = cluster.direct_to_leader().await?;
     let mut request = data.scan();

@@ -26,8 +26,9 @@ use crate::table::Rows;
 const REGIONS: u64 = 30;
 /// The zero-based index of the store that is killed, stopped, frozen or runs out of disk space.
 const SICK: usize = STORES - 1;
-/// The size of the faulty store's disk in MiB, before and after it is shrunk to make it full. By default, a
-/// store keeps 256 MiB in reserve.
+/// The two sizes, in MiB, of the disk that the scenario makes full by shrinking it. The disk starts at the
+/// first size and is shrunk to the second. The second is below the 256 MiB that a store keeps free by
+/// default, so the store then treats its disk as full.
 const DISK_MIB: [u64; 2] = [1000, 100];
 /// The pause between two writes to one region.
 const EVERY: Duration = Duration::from_millis(100);
@@ -42,7 +43,8 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// The limit, in seconds, on how long a region may be unavailable after its leader has disappeared. An
 /// election takes up to two seconds, and a split vote adds up to two more.
 const ELECTION_S: f64 = 4.5;
-/// The limit on a region's outage in seconds, if its leadership is transferred.
+/// The longest time, in seconds, that a region may be unavailable during a leader transfer. A longer outage
+/// fails the scenario.
 const TRANSFER_S: f64 = 1.0;
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -13,9 +13,11 @@ pub struct Committed {
     pub term: Term,
     /// Digest of the log up to and including the entry.
     pub chain: u64,
-    /// A lower bound on the term during which the entry became committed, which may be later than the entry's
-    /// own term. The checker infers it from the peers that it sees apply the entry or announce it as
-    /// committed. It is at least the term of the first such peer.
+    /// The checker's estimate of the term in which the entry became committed. This may be later than the
+    /// term in which the entry was created.
+    ///
+    /// The estimate is a lower bound. It is based on the peers that apply the entry or announce it as
+    /// committed, and is at least the term of the first peer that does so.
     pub commit_term: Term,
 }
 
@@ -76,8 +78,9 @@ impl Ghost {
         found.ok().map(|at| self.prefixes[at].2)
     }
 
-    /// Records the digest of a log that ends with this index and term. Returns `false` if a different digest
-    /// was already recorded.
+    /// Records `chain`, the hash of a log whose last entry has this `index` and `term`. Returns `false` if a
+    /// log with the same last index and term had a different hash. That violates Raft's Log Matching
+    /// property.
     pub fn note_prefix(&mut self, index: Index, term: Term, chain: u64) -> bool {
         // Most new prefixes belong at the end of the list.
         let key = (index, term);

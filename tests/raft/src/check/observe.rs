@@ -14,7 +14,7 @@ use crate::disk::{Image, chain, mix, snapshot_digest, snapshot_id};
 pub enum Change {
     /// The log did not change.
     None,
-    /// The log changed from this index on.
+    /// The call into the peer that is being checked appended or replaced log entries, starting at this index.
     From(Index),
     /// A snapshot at this position replaced the log.
     Restored(LogId),
@@ -123,8 +123,9 @@ pub fn log_change(view: &View, input: Input<'_>, post: &Status, core: &Core) -> 
     Change::From(from)
 }
 
-/// Rereads the peer's membership from its Raft core into the checker's record `view`, if the call may have
-/// changed it.
+/// Updates the list of group members in `view`, the checker's record of a peer, after the peer has handled
+/// `input`. `change` is the effect of that input on the peer's log. The list is read from the peer's Raft
+/// implementation, `core`, but only if the peer applied a membership change or installed a snapshot.
 pub fn group(view: &mut View, input: Input<'_>, change: &Change, core: &Core) {
     if matches!(input, Input::ApplyConfChange(..)) || matches!(change, Change::Restored(_)) {
         view.group = Group::of(&core.conf_state());
@@ -227,8 +228,9 @@ fn role(view: &mut View, pre: &Status, post: &Status) {
     }
 }
 
-/// Remembers the messages of `ready`, including its acknowledgements of appends, for later checks. They are
-/// stored in `view`, the checker's record of the peer. Call this after `ready` has passed its own checks.
+/// Records the messages that a peer has returned in `ready`, including its acknowledgements of appends. They
+/// are stored in `view`, the checker's record of the peer, for later checks. Call this only after the checker
+/// has found `ready` to be valid.
 pub fn handed_out(view: &mut View, ready: &Ready) {
     view.handed.acks.clear();
     view.handed.repeatable.clear();

@@ -75,7 +75,7 @@ impl std::fmt::Display for Peers {
     }
 }
 
-/// A group: voters and learners.
+/// The membership of a Raft group, as the set of its voters and the set of its learners.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Group {
     /// The peers that count towards elections and commits.
@@ -101,24 +101,28 @@ impl Group {
 pub struct PerPeer([u64; PEERS_MAX]);
 
 impl PerPeer {
-    /// Returns the value of peer `id`.
+    /// Returns peer `id`'s entry in this per-peer table, or 0 if it has none. Depending on the table, the
+    /// entry is a log index, a term or a tick count.
     pub fn get(&self, id: u64) -> u64 {
         self.0.get(id as usize).copied().unwrap_or(0)
     }
 
-    /// Sets the number that this table stores for peer `id` to `value`, unless it is already higher.
+    /// Raises peer `id`'s entry in this per-peer table to `value`. A higher entry stays as it is. The checker
+    /// uses this to track a maximum, such as the highest index that each follower has acknowledged.
     pub fn raise(&mut self, id: u64, value: u64) {
         if let Some(number) = self.0.get_mut(id as usize) {
             *number = (*number).max(value);
         }
     }
 
-    /// Adds 1 to every number in this table, which holds one counter per peer.
+    /// Adds 1 to the counter of every peer. The checker uses this to count the ticks since a leader last sent
+    /// each peer a message.
     pub fn count(&mut self) {
         self.0.iter_mut().for_each(|number| *number += 1);
     }
 
-    /// Resets the value of peer `id` to 0.
+    /// Resets the counter of peer `id` to 0. The checker does this to a follower's tick count when the leader
+    /// sends it a message.
     pub fn clear(&mut self, id: u64) {
         if let Some(number) = self.0.get_mut(id as usize) {
             *number = 0;

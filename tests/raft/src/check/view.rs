@@ -7,8 +7,8 @@ use raft::{Index, LogId, Ready, Role, SoftState, Status, Term};
 use super::peers::{Group, Peers, PerPeer};
 use crate::disk::Image;
 
-/// The sentinel index that means that all of a peer's new log entries have been returned in a `Ready` for
-/// persisting.
+/// A special index that means "nothing to persist". The checker uses it in place of the index of a peer's
+/// first new log entry once the peer has returned all new entries in a `Ready`.
 pub const CLEAN: Index = Index::MAX;
 
 /// The checker's copy of a log: each entry's term, and a digest of each prefix whose contents are known.
@@ -116,16 +116,18 @@ impl Durable {
     }
 }
 
-/// The checker's record of a peer's vote, campaign and replicated log in one term.
+/// The checker's record of what one peer did in one term: whom it voted for, whether it campaigned, and how
+/// much of its log is known to match the leader's.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Note {
-    /// The term that this record covers.
+    /// The Raft term in which the peer cast the vote and did the other things that this struct records.
     pub term: Term,
     /// The candidate that the peer voted for.
     pub vote: u64,
     /// The peer's last entry when it campaigned, if it was a candidate in this term.
     pub campaigned: Option<LogId>,
-    /// The index up to which the peer's log is proven to match that of the term's leader.
+    /// The index up to which the peer's log is known to match the log of the leader of `term`. The checker
+    /// derives it from the appends and snapshots that the peer has accepted from that leader.
     pub proved: Index,
 }
 
@@ -145,7 +147,8 @@ pub struct Lead {
     pub silent: PerPeer,
 }
 
-/// The checker's tick counters for one peer.
+/// The checker's own copies of a peer's timers. They count the ticks on the peer's election timer and in its
+/// leader transfer, so that the checker can tell whether a timeout comes too early or too late.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Timers {
     /// Ticks since the last event after which the peer is required to reset its election timer.
@@ -164,8 +167,8 @@ pub struct Handed {
     pub hard_state: HardState,
     /// The role and leader id that a `Ready` last reported, or `None` before the first `Ready`.
     pub soft_state: Option<SoftState>,
-    /// The lowest and highest log index at which the entries to persist in the peer's next `Ready` may start.
-    /// Both are [`CLEAN`] if no entries are waiting to be persisted.
+    /// The allowed range for the index of the first entry in the peer's next `Ready`, as (lowest, highest).
+    /// Both are [`CLEAN`] if the peer has no new entries to persist.
     pub dirty: (Index, Index),
     /// The first and last index of the entries in the `Ready` that has been taken but not advanced yet.
     pub out: Option<(Index, Index)>,
@@ -173,13 +176,15 @@ pub struct Handed {
     pub is_out: bool,
     /// Index of the last committed entry that a `Ready` has returned.
     pub committed: Index,
-    /// A snapshot that the peer has accepted and that a `Ready` must still return.
+    /// The index and term of a snapshot that the peer has accepted, but has not yet passed to the application
+    /// in a `Ready`.
     pub snapshot: Option<LogId>,
     /// The append acknowledgements in the last `Ready`, as (term of the message, acknowledged index, term of
     /// that entry).
     pub acks: Vec<(Term, Index, Term)>,
-    /// Hashes of the vote and heartbeat messages in the last `Ready`. They are kept until the peer gets new
-    /// input, to detect a message that is returned twice.
+    /// Hashes of the vote and heartbeat messages in the peer's last `Ready`. The checker uses them to detect
+    /// a peer that returns the same message again in its next `Ready`. They are cleared when the peer gets
+    /// new input, because it may then have a reason to resend.
     pub repeatable: Vec<u64>,
     /// Whether the next `Ready` is the first since the peer started.
     pub first: bool,
@@ -201,7 +206,8 @@ pub struct View {
     pub notes: Vec<Note>,
     /// The peers that granted this peer their vote in the current term.
     pub granted: Peers,
-    /// The record of the peer's time as leader.
+    /// The checker's record of the term in which the peer leads or last led. It includes what each follower
+    /// has acknowledged, and how long ago the leader last contacted it.
     pub lead: Lead,
     /// The voters at the time when the peer last raised its commit index.
     pub commit_voters: Peers,
@@ -241,8 +247,11 @@ impl View {
         &mut self.notes[at]
     }
 
-    /// Records that the peer's log has changed from index `from` on, so that its next `Ready` must return
-    /// those entries for persisting. That `Ready` may also repeat unchanged entries, back to index `lowest`.
+    /// Records that the peer's log entries from index `from` on are new or changed. The peer's next `Ready`
+    /// must return them for persisting.
+    ///
+    /// That `Ready` is allowed to start earlier and repeat unchanged entries. `lowest` is the earliest index
+    /// at which it may start.
     pub fn mark_dirty(&mut self, lowest: Index, from: Index) {
         let handed = &mut self.handed;
         let mut low = lowest.min(from);

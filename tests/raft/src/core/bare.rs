@@ -1,6 +1,8 @@
-//! Drives `Raft` directly, for the parts of the course that are graded before students write
-//! `RawNode::ready`. It queries the log only if the status shows that there are entries, so that the election
-//! tests of part 2aa run before students implement the log in part 2ab.
+//! Lets tests call `Raft` directly, without `RawNode`. Parts 2aa and 2ab of the course need this, because
+//! they are graded before students write `RawNode::ready`.
+//!
+//! The election tests of part 2aa must also run before students implement the log in part 2ab. This module
+//! therefore calls the log's methods only if the peer's status shows that the log has entries.
 
 use bytes::Bytes;
 use prost::Message as _;

@@ -75,8 +75,12 @@ pub enum Core {
     Told(Box<Disk>),
 }
 
-/// Evaluates `$call` with `$inner` bound to the peer's `RawNode`, or to its wrapper around `Raft`. While a
-/// recorded run is replayed, it returns the recorded result instead.
+/// Makes one call into the Raft implementation under test. `$call` is evaluated with `$inner` bound to the
+/// peer's `RawNode`. In tests that run without `RawNode`, `$inner` is a `Bare`, which offers the same methods
+/// on top of `Raft`.
+///
+/// The grader verifies a run by repeating it with recorded return values. In that case, the macro skips the
+/// call and returns the recorded value.
 macro_rules! ask {
     ($core:expr, $inner:ident => $call:expr) => {
         answer(|| match $core {
@@ -114,7 +118,8 @@ impl Core {
         ask!(self, core => core.tick());
     }
 
-    /// Calls `RawNode::campaign`, or its equivalent if the test drives `Raft` directly.
+    /// Tells the peer to start an election. This calls `RawNode::campaign`, or goes directly to `Raft` in
+    /// tests that run without `RawNode`.
     pub fn campaign(&mut self) -> raft::Result<()> {
         ask!(self, core => core.campaign())
     }
@@ -204,7 +209,8 @@ impl Core {
         ask!(self, core => core.status())
     }
 
-    /// Calls `RawNode::progress`, or its equivalent if the test drives `Raft` directly.
+    /// Returns the leader's replication progress for `peer`, such as its match index. This calls
+    /// `RawNode::progress`, or goes directly to `Raft` in tests that run without `RawNode`.
     pub fn progress(&self, peer: PeerId) -> Option<ProgressStatus> {
         ask!(self, core => core.progress(peer))
     }
@@ -229,7 +235,7 @@ impl Core {
         }
     }
 
-    /// Calls `RawNode::storage_mut`, or its equivalent if the test drives `Raft` directly.
+    /// Returns the peer's simulated disk, so that the test can write to it or inject faults.
     pub fn storage_mut(&mut self) -> &mut Disk {
         match self {
             Core::Bare(core) => core.storage_mut(),

@@ -4,10 +4,11 @@
 /// and optionally a crash while the peer handles that action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// The action to take.
+    /// What happens to the simulated Raft group in this step, such as a message delivery or an election
+    /// timeout.
     pub act: Act,
-    /// The point at which the peer crashes while it processes the `Ready` that this step's action produces.
-    /// `None` means no crash.
+    /// An optional crash during this step. The step's action may make a peer produce a `Ready`. This field
+    /// says at which point in handling that `Ready` the peer crashes. `None` means that it does not crash.
     pub fuse: Option<Fuse>,
 }
 
@@ -25,14 +26,15 @@ pub enum Act {
     },
     /// The network drops the in-flight message that `key` identifies.
     Lose {
-        /// A hash of the message's contents.
+        /// Identifies the in-flight message to drop, by a hash of its contents.
         key: u64,
     },
     /// An election timer runs out.
     Campaign(u64),
     /// A heartbeat interval passes at a leader.
     Beat(u64),
-    /// The given leader ticks for more than two election timeouts, so that any leader transfer must time out.
+    /// More than two election timeouts pass on a leader's clock, so any leader transfer in progress must time
+    /// out. The field is the leader's peer id.
     Wait(u64),
     /// A client proposes a command.
     Propose(u64),
@@ -82,7 +84,7 @@ pub enum Act {
 /// The point at which a peer crashes while it handles a `Ready`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fuse {
-    /// The peer crashes before it has written anything.
+    /// The peer crashes before it has written any part of the `Ready` to disk.
     BeforeWrite,
     /// The peer crashes after writing but before the sync. The field is the number of writes that survive.
     BeforeSync(u8),

@@ -34,7 +34,8 @@ pub struct Budget {
 pub enum Found {
     /// A state of the Raft group that satisfies the search's goal, and the steps that lead to it.
     Goal(Box<World>, Vec<Step>),
-    /// The search used up its budget without reaching the goal or finding a failure.
+    /// The breadth-first search over event orders ended without a result. Within its limits on the number of
+    /// steps, it found neither a failure nor the group state that it was looking for.
     Nothing,
     /// A failure, and the steps that lead to it.
     Wrong(Box<Wrong>, Vec<Step>),

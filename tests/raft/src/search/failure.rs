@@ -7,14 +7,15 @@ use super::scope::Scope;
 use super::world::{Start, Tuning};
 use crate::check::Violation;
 
-/// The way in which a step of a search failed: a rule violation or a panic.
+/// A failure that was found while trying different orders of Raft events. Either a peer violated a rule of
+/// Raft, or it panicked.
 #[derive(Clone, Debug)]
 pub enum Wrong {
     /// The step violated a Raft rule.
     Broken(Violation),
     /// A peer panicked.
     Panicked {
-        /// The panic.
+        /// The details of the peer's panic, such as its message.
         panic: Panic,
         /// Id of the peer that panicked.
         node: u64,

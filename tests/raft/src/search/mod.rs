@@ -57,8 +57,8 @@ pub struct SearchTest {
     /// The scenarios of the exhaustive search. Each steers the group into a state where bugs are likely, and
     /// tries all orders of events from there.
     pub stories: &'static [Story],
-    /// The simulation test that is used to replay this test's failures. When this test finds a failing
-    /// sequence of steps, it converts the sequence into a run of that simulation.
+    /// The simulation that replays this test's failures. This test saves a failing order of events as a
+    /// simulation run, so that it can be replayed and traced with the same tools as other failures.
     pub told: SimTest,
 }
 
@@ -97,7 +97,8 @@ impl SearchTest {
         SearchTest::new(name, CoreApi::Raw, Scope::SNAPSHOT, 8_000, &[stories::SNAPSHOT_RACE])
     }
 
-    /// Creates the search test of part 3a, which adds leader transfer and membership change.
+    /// Creates the test that tries many orders of Raft events for part 3a of the course. Its events include
+    /// leader transfers and membership changes.
     pub const fn membership(name: &'static str) -> SearchTest {
         let stories = &[stories::HAND_OVER, stories::CHANGE_RACE];
         SearchTest::new(name, CoreApi::Raw, Scope::MEMBERSHIP, 10_000, stories)
@@ -126,8 +127,10 @@ impl Search for SearchTest {
     }
 }
 
-/// Runs the exhaustive searches of `test`, and then its random walks. The searches come first because they
-/// find the shortest failing sequences.
+/// Runs the exhaustive searches of `test`, and then its random walks. The exhaustive searches come first
+/// because they find the shortest failing sequences.
+///
+/// `layers` selects which groups of checks are enabled. The numbers of runs and events are added to `cost`.
 fn search(test: &SearchTest, base_seed: u64, layers: Layers, cost: &mut Cost) -> Verdict {
     for story in test.stories {
         if let Some((wrong, run)) = tell(test, story, layers, cost) {

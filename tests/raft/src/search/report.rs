@@ -13,7 +13,8 @@ use crate::core::CoreApi;
 pub struct Told {
     /// The event log, with one line for each step of the run.
     pub lines: Vec<String>,
-    /// The failure that occurred when a failing run was replayed, or `None` if the replay passed.
+    /// The rule violation or panic that occurred when the steps were replayed to build the report. It is
+    /// `None` if the replay did not fail.
     pub wrong: Option<Wrong>,
     /// The run's violations of `Should` rules, which are recommendations and never fail a run.
     pub advice: Vec<Violation>,

@@ -1,5 +1,6 @@
-//! Converts a failing sequence of events that a search has found into steps of the simulation, so that it can
-//! be saved, replayed and traced like any other run.
+//! Converts a failing order of Raft events into a simulation run. Exhaustive searches and random walks find
+//! such orders. Once converted, the failure can be saved, replayed and traced like any other simulation
+//! failure.
 
 use harness::panics;
 use harness::plan::{PLAN_VERSION, calm_knobs};
@@ -13,9 +14,12 @@ use super::{Run, Wrong, act};
 use crate::sim::SimTest;
 use crate::sim::schedule::deliver;
 
-/// Converts `run`, a failing sequence of steps found by exploring event orders, into a plan that the
-/// simulator can replay. The plan violates the same rule. Returns `None` if the simulator cannot reproduce
-/// the failure, because the simulator does not support one of the steps or executes it differently.
+/// Converts `run`, a failing order of Raft events, into a plan that the simulator can replay. `wrong` is the
+/// failure that `run` caused, and the plan must cause it too. `layers` selects which groups of checks are
+/// enabled.
+///
+/// Returns `None` if the simulator cannot reproduce the failure. This happens if it does not support one of
+/// the steps, or executes one differently.
 pub fn plan(test: &SimTest, run: &Run, wrong: &Wrong, layers: Layers) -> Option<Plan> {
     let schedule = panics::catch(|| schedule(test, run, layers)).ok().flatten()?;
     let (start_term, start_logs) = match run.start {

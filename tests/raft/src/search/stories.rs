@@ -24,16 +24,18 @@ pub struct Story {
     /// The setup stages that steer the Raft group to the state from which all event orders are tried. Each
     /// stage has the actions that it may take, and the condition that ends it.
     pub stages: &'static [(Allow, Goal)],
-    /// The predicate that selects the actions for the scenario's final phase, which tries all orders of
-    /// events after the setup stages.
+    /// A filter on the events, such as deliveries and crashes, that the exhaustive search may try. It applies
+    /// once `stages` has brought the Raft group into the scenario's starting state.
     pub allow: Allow,
-    /// Limits on the scenario's final phase, which tries all orders of events once the group has reached the
-    /// desired state. They bound the number of elections, requests, crashes and so on.
+    /// The maximum numbers of elections, client requests, crashes and so on that the exhaustive search may
+    /// try. They apply once `stages` has brought the Raft group into the scenario's starting state.
     pub budget: Budget,
 }
 
-/// Limits on the events in one setup stage of a test scenario. Such a stage searches for a sequence of events
-/// that reaches a goal, such as an elected leader.
+/// The maximum numbers of elections, requests and other events in one setup stage of a scenario.
+///
+/// A setup stage prepares the Raft group for the actual test, for example by getting a leader elected. It
+/// tries orders of events within these limits until one has the desired result.
 pub const ON_THE_WAY: Budget =
     Budget { campaigns: 2, requests: 3, crashes: 0, extras: 3, transitions: 20_000 };
 
@@ -46,8 +48,9 @@ fn message(world: &World, act: Act) -> Option<&Message> {
     world.net.iter().find(|flight| flight.key == key).map(|flight| flight.message.as_ref())
 }
 
-/// Returns true if `act` delivers a message between two peers of `group`, and false if it delivers any other
-/// message. For an action that delivers no message, returns `others`.
+/// A filter that restricts message deliveries to the peers in `group`. If `act` delivers a message, returns
+/// whether both its sender and its receiver are in `group`. `others` says whether all other actions, such as
+/// timeouts, pass the filter.
 fn among(world: &World, act: Act, group: &[u64], others: bool) -> bool {
     match message(world, act) {
         Some(message) => group.contains(&message.from) && group.contains(&message.to),
@@ -134,7 +137,8 @@ fn handing_over(world: &World) -> bool {
 
 const FREE: Budget = Budget { campaigns: 2, requests: 1, crashes: 0, extras: 1, transitions: 30_000 };
 
-/// The scenario with two campaigns and a crash at any moment. It detects a peer that votes twice in a term.
+/// The scenario that detects a peer that forgets its vote in a crash, and so votes twice in one term. It
+/// tries the orders of events in which up to two elections start and one peer crashes at any moment.
 pub const LOST_VOTE: Story = Story {
     name: "a voter crashes",
     start: Start::Fresh,
@@ -204,8 +208,8 @@ pub const CHANGE_RACE: Story = Story {
     budget: Budget { campaigns: 1, requests: 1, crashes: 0, extras: 1, transitions: 40_000 },
 };
 
-/// The scenario that elects a leader, starts a leader transfer, and then tries all orders of events, without
-/// restricting their kinds.
+/// The scenario that tests leader transfer. It elects a leader and starts a transfer. From there it tries all
+/// orders of events, and every kind of event is allowed.
 pub const HAND_OVER: Story = Story {
     name: "a hand-over",
     start: Start::Fresh,

@@ -49,7 +49,7 @@ pub struct Walker {
     ranks: Option<[[u64; 8]; 8]>,
     /// How often this random walk takes each kind of step, such as a campaign or a crash.
     odds: Odds,
-    /// Number of steps in the walk.
+    /// Number of steps in this random walk, which is a test run that picks each next Raft event at random.
     pub length: usize,
     /// The initial state of the group.
     pub start: Start,
@@ -254,7 +254,8 @@ impl Walker {
         (0..world.net.len()).max_by_key(rank).map(|at| world.net[at].key)
     }
 
-    /// Returns the kinds of events that the walk may use.
+    /// Returns the kinds of Raft events, such as crashes or leader transfers, from which this random test run
+    /// may pick its steps.
     pub fn scope(&self) -> &Scope {
         &self.scope
     }

@@ -1,4 +1,5 @@
-//! A small Raft group for searches, in which the caller chooses every step.
+//! A small simulated Raft group in which the caller chooses every step. Tests use it to try many different
+//! orders of events, exhaustively or at random.
 //!
 //! There is no clock: a timeout is a step like any other. A message can be delivered, duplicated or lost.
 //! After each step, the affected peer handles its `Ready`s immediately, unless its disk is stalled or it
@@ -187,8 +188,8 @@ impl World {
         }
     }
 
-    /// Returns the id of the peer that handles `act`, such as the receiver of a delivered message. Returns 0
-    /// if no peer does, as for a lost message.
+    /// Returns the id of the peer at which the event `act` happens. For a message delivery, this is the
+    /// receiver. Returns 0 if the event involves no peer, as when the network drops a message.
     pub fn place(&self, act: Act) -> u64 {
         match act {
             Act::Deliver { key, .. } => {
@@ -433,8 +434,9 @@ impl World {
     }
 }
 
-/// The election timeout, in ticks, in a search over event orders. It only determines when a leader transfer
-/// times out, because followers never tick there: a campaign is an explicit step.
+/// The election timeout, in ticks, in tests that try different orders of events. These tests start each
+/// election explicitly and never tick a follower. The value therefore only determines when a leader transfer
+/// times out.
 pub const ELECTION_TICKS: u32 = 10;
 /// The heartbeat interval in ticks. Each tick of a leader produces heartbeats.
 const HEARTBEAT_TICKS: u32 = 1;

@@ -126,8 +126,11 @@ impl World<'_> {
         })
     }
 
-    /// Tells peer `i` the outcome of a message that it sent to peer `to`: the receiver was unreachable, or a
-    /// snapshot arrived or was lost.
+    /// Tells peer `i` what happened to a message that it sent to peer `to`: the receiver was unreachable, or
+    /// a snapshot arrived or was lost.
+    ///
+    /// `life` is the number of times that peer `i` had started when it sent the message. The report is
+    /// dropped if the peer has crashed or restarted since.
     pub fn on_report(&mut self, i: usize, life: u64, to: u64, what: Report) -> Result<(), Stop> {
         if self.nodes[i].life != life || !self.nodes[i].is_up() {
             return Ok(());
@@ -404,9 +407,9 @@ impl World<'_> {
         self.nodes.get(peer as usize - 1).is_some_and(|node| !node.gone && !node.leaving)
     }
 
-    /// Handles a membership change that peer `i` has applied. Each peer that is no longer a member is
-    /// scheduled to be destroyed after a random delay of at most `DESTROY_US`. Peer `i` itself is destroyed
-    /// sooner if it was removed, since it knows of its removal.
+    /// Handles a membership change that peer `i` has applied, by scheduling the destruction of each removed
+    /// peer. The delay is random, and at most `DESTROY_US` microseconds. If the removed peer is `i` itself,
+    /// it already knows of its removal, so the limit is only a quarter of that.
     pub fn on_membership(&mut self, i: usize) {
         let conf_state = self.nodes[i].host.as_ref().map_or(ConfState::default(), Host::conf_state);
         let members = [conf_state.voters, conf_state.learners].concat();

@@ -29,14 +29,22 @@ enum Stage {
     Chaos,
     /// Second phase: the faults have ended, and the group must converge.
     Settle,
-    /// The phase of election tests after the group has converged: peer `leader` must stay the leader of
-    /// `term` until the virtual time `until`. `sent` is the number of messages sent before this phase.
+    /// The phase in which an election test checks that leadership is stable once the faults have ended.
+    ///
+    /// Peer `leader` must remain the leader of `term` until the virtual time `until`. `sent` is the number of
+    /// messages that the group sent before this phase.
     Watched { until: u64, term: u64, leader: u64, sent: u64 },
-    /// The phase after the faults in which every member must apply one new client command. `command` is that
-    /// command's number once a leader has accepted it.
+    /// The phase that checks that the group works again after the faults. A client proposes one new command,
+    /// and every member must apply it. `command` identifies that command by its sequence number, and is
+    /// `None` until a leader has accepted it.
     Serve { command: Option<u64> },
-    /// The fault-free phase in which the group must confirm a read, send few messages while idle, and
-    /// complete a leader transfer. The field is the check that is in progress.
+    /// The phase that runs three checks, one after another, on the fault-free group:
+    ///
+    /// 1. The leader confirms a read.
+    /// 2. The idle group sends few messages.
+    /// 3. A leader transfer completes.
+    ///
+    /// The field says which of the three is running.
     Calm(Calm),
     /// The run's last phase, which tests failover: the simulation crashes the leader, restarts it, and waits
     /// for the group to converge. `leader` is its position in the list of nodes. `life` is the number of
@@ -88,9 +96,12 @@ impl progress_timeout::Progress for Progress {
             || (self.term == before.term && replicates)
     }
 
-    /// Merges this measurement of the group's progress with the earlier one, `before`. Keeps the highest
-    /// applied, commit and match indexes, and the lowest next indexes. If the term has changed, the earlier
-    /// match and next indexes are discarded, because a new leader resets them.
+    /// Returns the best progress that the group has reached in either this measurement or the earlier one,
+    /// `before`.
+    ///
+    /// For the applied, commit and match indexes, higher is better. For the next indexes, lower is better,
+    /// because a leader lowers them while it looks for the point where a follower's log matches. A new leader
+    /// resets the match and next indexes, so their earlier values are ignored if the term has changed.
     fn best(&self, before: &Progress) -> Progress {
         let applied = self.applied.max(before.applied);
         let committed = self.committed.max(before.committed);
@@ -121,7 +132,8 @@ impl Acts {
         }
     }
 
-    /// Returns whether the last phase has finished.
+    /// Returns whether the simulation run is complete, which means that the faults and all checks that follow
+    /// them have finished.
     pub fn is_over(&self) -> bool {
         self.stage == Stage::Over
     }
@@ -217,9 +229,10 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Starts the check `calm` on the fault-free group. There are three such checks: reads are confirmed, an
-    /// idle group sends few messages, and a leader transfer succeeds. If `calm` is `None`, starts the run's
-    /// last phase instead, in which the leader crashes.
+    /// Moves the simulation run on to its next check after the faults have ended.
+    ///
+    /// `calm` selects one of three checks: that reads are confirmed, that an idle group sends few messages,
+    /// or that a leader transfer succeeds. `None` selects the run's final check, which crashes the leader.
     pub fn ask(&mut self, calm: Option<Calm>) -> Result<(), Stop> {
         if let Some(calm) = calm {
             self.enter(Stage::Calm(calm));
@@ -247,7 +260,8 @@ impl World<'_> {
         self.enter(Stage::Serve { command: None });
     }
 
-    /// Checks that no peer challenges an established leader whose heartbeats arrive.
+    /// Checks that leadership is stable while the network is fault-free. Every running member must still be
+    /// in `term` and follow peer `leader`. The check ends at the virtual time `until`.
     fn watch_leader(&mut self, until: u64, term: u64, leader: u64) -> Result<(), Stop> {
         for status in self.members() {
             if self.layers.liveness && (status.term != term || status.leader_id != leader) {
@@ -310,11 +324,13 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Advances the run's last phase, in which the leader crashes and restarts. The phase ends once the group
-    /// has converged again.
+    /// Drives the run's final check, in which the leader crashes and restarts. The check ends once all
+    /// members agree on a leader again.
     ///
-    /// The leader was set to crash at one of its next few I/O calls. If it has not crashed yet, this function
-    /// crashes it now. `life` is the number of times that it had started when the phase began.
+    /// When the check began, the simulation arranged for the leader to crash at one of its next few I/O
+    /// calls. If that crash has not happened yet, this function crashes the leader now. `life` is the
+    /// leader's number of starts when the check began. A higher number now means that the leader has already
+    /// crashed and restarted.
     fn fall(&mut self, leader: usize, life: u64) -> Result<(), Stop> {
         if self.nodes[leader].life == life && self.nodes[leader].is_up() {
             self.crash(leader, DOWN_MS)?;
@@ -328,7 +344,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Returns the status of each running member.
+    /// Returns the Raft status of each peer that is currently a member of the simulated group and is running.
     fn members(&self) -> impl Iterator<Item = Status> + '_ {
         let here = self.nodes.iter().filter(|node| self.acts.members.contains(&node.id) && !node.gone);
         here.filter_map(|node| node.status())
@@ -435,8 +451,11 @@ impl World<'_> {
         (&laws::L4, leader.id, seen)
     }
 
-    /// Runs the final checks of a run with proposals. No log may be longer than the accepted proposals and
-    /// each term's empty entry account for. Every accepted command must have been committed or replaced.
+    /// Runs two checks at the end of a simulation in which clients proposed commands:
+    ///
+    /// - No log has more entries than expected, which is one per accepted proposal and one empty entry per
+    ///   term.
+    /// - Every command that a leader accepted was either committed or overwritten by a later leader.
     fn check_end(&self) -> Result<(), Stop> {
         if self.test.profile.proposals {
             self.check_log_growth()?;

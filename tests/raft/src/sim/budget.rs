@@ -21,11 +21,11 @@ const SPARE_ENTRIES: u64 = 16;
 #[derive(Default)]
 pub struct Budget {
     messages: Messages,
-    /// Number of consecutive `ready`/`advance` cycles of the current peer without new input or an entry to
-    /// apply.
+    /// A counter that detects a peer that returns `Ready`s forever. It counts the peer's consecutive
+    /// `ready`/`advance` cycles. It restarts when the peer gets new input or has an entry to apply.
     rounds: u32,
-    /// What the peer's last `Ready` contained, while the peer keeps returning `Ready`s without making
-    /// progress. The failure message about such an endless loop lists these contents.
+    /// The names of the non-empty parts of each `Ready` that the peer has returned since it last made
+    /// progress. If the peer returns `Ready`s in an endless loop, the failure message lists these names.
     held: Vec<&'static str>,
 }
 

@@ -25,8 +25,9 @@ const QUIET_MESSAGES: u64 = 8;
 /// transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Calm {
-    /// The simulation requests reads from the leader, which must confirm one by the virtual time `until`.
-    /// `confirmed` is the number of reads that were confirmed before this check.
+    /// The check that the leader serves reads. The simulation keeps requesting reads, and the leader must
+    /// confirm one by the virtual time `until`. `confirmed` is the count of confirmed reads when the check
+    /// began, so a higher count means success.
     Read { until: u64, confirmed: u64 },
     /// The group is left idle until the virtual time `until`, and must send few messages meanwhile. `sent` is
     /// the number of messages sent before the idle period.
@@ -58,9 +59,11 @@ impl World<'_> {
         self.ask(Some(Calm::Quiet { until, sent: self.net.count }))
     }
 
-    /// Advances `calm`, the check that is currently running on the fault-free group. The checks cover reads,
-    /// the message count of an idle group, and leader transfer. If the current check has passed, the next one
-    /// starts. If it has missed its deadline, the run fails.
+    /// Evaluates the check that is currently running on the fault-free group, which is passed as `calm`. If
+    /// the check has passed, the next one starts. If it has missed its deadline, the run fails.
+    ///
+    /// There are three such checks: reads are confirmed, an idle group sends few messages, and a leader
+    /// transfer succeeds.
     pub fn calm(&mut self, calm: Calm) -> Result<(), Stop> {
         // Each of these checks has its own deadline, which replaces the progress timeout.
         self.acts.be_patient(self.now);
@@ -81,8 +84,8 @@ impl World<'_> {
         }
     }
 
-    /// Requests a read index from the leader, if there is one. The leader may ignore the request, so the
-    /// simulation repeats it until a read is confirmed.
+    /// Sends one read index request to the leader. Does nothing if the group has no leader. A leader may
+    /// ignore the request, so the simulation keeps calling this function until a read is confirmed.
     fn read(&mut self) -> Result<(), Stop> {
         let Some(leader) = self.leader() else { return Ok(()) };
         let context = Bytes::copy_from_slice(&self.now.to_be_bytes());

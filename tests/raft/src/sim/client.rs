@@ -10,7 +10,8 @@ use crate::check::Violation;
 /// All commands of a run, and the order in which they were applied.
 #[derive(Default)]
 pub struct Clients {
-    /// The commands, in the order of their numbers, which start at 1.
+    /// All commands that the simulated clients have proposed in this run. Commands are numbered from 1, so
+    /// command `n` is at position `n - 1`.
     commands: Vec<Command>,
     /// The entry applied at each index, from index 1, according to the first peer that applied it.
     history: Vec<Applied>,

@@ -17,7 +17,7 @@ pub enum Event {
     },
     /// An fsync that the simulation has delayed completes, so the peer can finish its `Ready`.
     DiskDone {
-        /// Position of the peer in the list of nodes, which is its id minus one.
+        /// The peer whose fsync completes, given as its id minus one.
         node: usize,
         /// How many times the peer had started when the fsync began. If it has restarted since, the event is
         /// ignored.
@@ -26,7 +26,7 @@ pub enum Event {
     /// The delay that simulates a slow state machine is over, so the peer applies its waiting committed
     /// entries.
     ApplyDone {
-        /// Position of the peer in the list of nodes, which is its id minus one.
+        /// The peer that applies its entries, given as its id minus one.
         node: usize,
         /// How many times the peer had started when the delay began. If it has restarted since, the event is
         /// ignored.
@@ -58,7 +58,8 @@ pub enum Event {
     Operation {
         /// The operation's position in the run's list of client operations.
         index: usize,
-        /// Number of earlier attempts.
+        /// How many times the client has already tried this operation without success. It is 0 on the first
+        /// try.
         attempt: u32,
     },
     /// The simulation inspects the group, to decide whether the run's next phase can start.
@@ -73,12 +74,12 @@ pub enum Event {
 /// The end of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// The downtime after a crash ends, so the peer restarts.
+    /// The end of a crash fault: the crashed peer restarts.
     Crash {
         /// Position of the peer in the list of nodes, which is its id minus one.
         node: usize,
-        /// How many times the peer had started when it crashed. If it has restarted since, the event is
-        /// ignored.
+        /// How many times the peer had started before this crash. If the count has changed since, the peer
+        /// has already been restarted, and the simulation does not restart it again.
         life: u64,
     },
     /// The pause of a peer's process ends, so the peer resumes.
@@ -86,7 +87,7 @@ pub enum End {
         /// Position of the peer in the list of nodes, which is its id minus one.
         node: usize,
     },
-    /// The links that a fault has cut are restored.
+    /// The end of a fault that cut network links: those links carry messages again.
     Cut {
         /// The fault's position in the run's list of faults.
         index: usize,

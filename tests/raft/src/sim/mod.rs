@@ -80,7 +80,8 @@ struct World<'a> {
     acts: Acts,
     /// The counters for the run's resource limits.
     budget: Budget,
-    /// Digest of all events so far.
+    /// A running hash of the ticks, message deliveries and other events that this run has simulated so far.
+    /// Comparing it shows whether two runs were identical.
     hash: u64,
     /// The run's resource usage, which is shown with the student's grade.
     cost: Cost,

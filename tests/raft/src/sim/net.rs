@@ -27,8 +27,8 @@ pub struct Flying {
     pub life: u64,
 }
 
-/// The key under which sent messages are stored while a run is replayed step by step: sender, receiver and
-/// message type.
+/// A message's sender, receiver and type. When a recorded run is replayed step by step, the network holds
+/// back every sent message. A delivery step uses this key to look up the message that it should deliver.
 type PoolKey = (u64, u64, i32);
 /// A threshold for matching messages while a recorded run is replayed. The replay scores how much each sent
 /// message differs from the recorded one. Below this score, the two differ at most in a detail such as the
@@ -69,19 +69,21 @@ impl Net {
         None
     }
 
-    /// Stores a sent message during a step-by-step replay, in which it arrives only if a later step delivers
-    /// it.
+    /// Holds back a sent message while a recorded run is replayed step by step. The message reaches its
+    /// receiver only if a later step of the recording delivers it.
     pub fn keep(&mut self, flying: Flying) {
         let Message { to, msg_type, .. } = flying.message;
         self.pool.entry((flying.from, to, msg_type)).or_default().push((flying, false));
     }
 
-    /// Finds the message to deliver when a recorded delivery is replayed. The candidates are the sent
-    /// messages with the sender, receiver and type in `key`, and `distance` scores how much each differs from
-    /// the recorded message.
+    /// Chooses the message to deliver when the replay of a recorded run reaches a delivery step.
     ///
-    /// Returns the closest candidate. One that was already delivered qualifies only if it matches the
-    /// recorded message in all but details. It is then delivered again, as a duplicate.
+    /// The candidates are the sent messages whose sender, receiver and type match `key`. `distance` scores
+    /// how much a candidate differs from the message in the recording. The candidate with the lowest score is
+    /// returned.
+    ///
+    /// A message that was already delivered can be chosen again, as a duplicate. It must then equal the
+    /// recorded message, apart from minor fields such as the commit index.
     pub fn find(&mut self, key: PoolKey, distance: impl Fn(&Message) -> u64) -> Option<Flying> {
         let alike = self.pool.get_mut(&key)?;
         let rank = |(flying, delivered): &(Flying, bool)| (distance(&flying.message), *delivered);

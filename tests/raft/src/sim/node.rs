@@ -37,7 +37,9 @@ pub struct Node {
     pub apply_busy: bool,
     /// In a step-by-step replay, the number of the peer's writes that complete before one stalls.
     pub slow_disk_after: Option<u32>,
-    /// In a step-by-step replay, the number of the peer's applies that complete before one stalls.
+    /// A countdown to an injected stall of the peer's state machine. The peer applies this many more batches
+    /// of committed entries, and the batch after them is delayed. It is used only while a recorded run is
+    /// replayed step by step.
     pub slow_apply_after: Option<u32>,
     /// Length of the peer's ticks, in microseconds.
     pub tick_us: u64,
@@ -50,14 +52,14 @@ pub struct Node {
 /// are inputs to the RNG, so that each decision gets a new random value.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Draws {
-    /// Number of times that the simulation has randomly decided whether to delay an fsync of this peer. The
-    /// count is an input to the RNG, so that each decision gets a new random value.
+    /// Counts the simulation's random decisions on whether to delay one of this peer's fsyncs. The RNG is a
+    /// pure function of its inputs, so it needs this count to give a different value each time.
     pub disk: u64,
     /// Number of times that the simulation has randomly decided whether this peer applies committed entries
     /// late. The count is an input to the RNG, so that each decision gets a new random value.
     pub apply: u64,
-    /// Number of the peer's ticks so far. The count is an input to the RNG when the simulation decides
-    /// whether the peer's storage should report its snapshot as temporarily unavailable.
+    /// Number of times that the peer has ticked. On a tick, the simulation may randomly make the peer's
+    /// snapshot temporarily unavailable. It passes this count to the RNG to get a new random value each time.
     pub ticks: u64,
 }
 

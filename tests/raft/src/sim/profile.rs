@@ -37,8 +37,9 @@ pub struct Profile {
     /// Whether most runs enable pre-vote and check-quorum, and clients request reads continually. No graded
     /// test sets it.
     pub extensions: bool,
-    /// Whether leaders serve reads from their leases, while the network delays some messages for a long time.
-    /// Requires the field `extensions` to be set.
+    /// Whether the simulation tests lease reads. If so, leaders serve reads from their leases, and the
+    /// network delays some messages for a long time to provoke stale reads. This works only if the
+    /// `extensions` field of this profile is also true.
     pub leases: bool,
 }
 

@@ -113,17 +113,23 @@ impl World<'_> {
         count_down(&mut self.nodes[i].slow_disk_after)
     }
 
-    /// Decides whether peer `i` stalls in applying its current batch of committed entries, while a recorded
-    /// run is replayed. The recording says how many batches complete before one stalls, and each call counts
-    /// one off. Returns `Some` delay for the one that stalls.
+    /// Decides whether peer `i` must postpone applying its current batch of committed entries, while a
+    /// recorded run is replayed. Returns `None` if the peer applies the batch now. Returns `Some(0)` if it
+    /// must wait until a later step of the recording lets it continue.
+    ///
+    /// Call this once per batch, because it counts the batches down to the one that was delayed in the
+    /// recording.
     pub fn scheduled_slow_apply(&mut self, i: usize) -> Option<u64> {
         count_down(&mut self.nodes[i].slow_apply_after)
     }
 }
 
-/// Counts one sync or apply in a step-by-step replay, and returns a delay if it must stall. `after` is the
-/// number that still complete before one stalls: it is decremented, or cleared if it is already 0. The
-/// delay's length is irrelevant, because only a later step of the replay ends the stall.
+/// Counts down to the fsync or apply operation that must be delayed while a recorded run is replayed. `after`
+/// is the number of operations that still complete normally, or `None` if no delay is planned.
+///
+/// If `after` is 0, this clears it and returns `Some(0)`: the current operation must wait. Otherwise it
+/// decrements any count and returns `None`. The returned 0 is only a placeholder, because a later step of the
+/// recording ends the wait.
 fn count_down(after: &mut Option<u32>) -> Option<u64> {
     match after.as_mut() {
         Some(0) => {

@@ -1,4 +1,6 @@
-//! Why a run stops in the middle of an event, and which call was in progress.
+//! Describes why the simulator stopped handling an event early: a peer violated a rule or had an injected
+//! crash. Also tracks the call into the peer's Raft code that is in progress, so that a failure report can
+//! name it.
 
 use proto::eraftpb::Message;
 
@@ -9,7 +11,8 @@ use crate::check::Violation;
 pub enum Stop {
     /// A rule was violated.
     Broken(Box<Violation>),
-    /// The current peer reached the I/O call at which it was set to crash.
+    /// An injected crash happened: the peer that was handling the event reached the I/O call that was chosen
+    /// for the crash.
     Died,
 }
 
@@ -22,16 +25,17 @@ impl From<Violation> for Stop {
 /// The call to a peer that is in progress, kept so that the report of a panic can name it.
 #[derive(Clone, Debug, Default)]
 pub struct Doing {
-    /// Peer whose code runs; 0 if none.
+    /// The id of the peer whose Raft code is executing now, or 0 if the simulator is not calling any peer.
     pub node: u64,
-    /// The name of the call, such as `step`.
+    /// The name of the method of the peer's Raft implementation that is executing now, such as `step`.
     pub call: &'static str,
     /// The delivered message, if the call is `step`.
     pub message: Option<Box<Message>>,
     /// The sequence number of the delivered message among all messages sent in the run.
     pub number: u64,
-    /// Number of I/O calls that the peer has completed while handling the current simulation event, such as a
-    /// tick or a message delivery.
+    /// Number of I/O calls (writes, syncs, sends and applies) that the peer has completed while handling the
+    /// current simulation event. Each such call is a "seam": a point at which the simulation can inject a
+    /// crash.
     pub seams: u64,
     /// Number of `Ready`s that the peer has returned so far while handling the current simulation event, such
     /// as a tick or a message delivery.

@@ -1,7 +1,7 @@
 //! Formats the events of a run for the event log and the trace.
 //!
-//! A run that is only checked records nothing. To produce a report, the run is repeated with a
-//! [`Recorder`](harness::record::Recorder).
+//! A run normally records no events. When a report is needed, the run is repeated with a
+//! [`Recorder`](harness::record::Recorder), which collects them.
 
 use harness::links::Report;
 use harness::plan::fault_in_words;
@@ -21,7 +21,7 @@ pub enum What<'a> {
     Start,
     /// A peer crashed and lost `lost` unsynced writes.
     Crash { lost: usize },
-    /// A tick.
+    /// A peer's logical clock advanced by one tick.
     Tick,
     /// The caller asked for a campaign.
     Campaign,
@@ -37,7 +37,8 @@ pub enum What<'a> {
     Transfer { to: u64 },
     /// A client asked to add or remove `peer`, and the proposal was accepted or rejected.
     Change { peer: u64, add: bool, accepted: bool },
-    /// The transport reported the outcome of a message.
+    /// The network told a peer what happened to its message to peer `to`: the receiver was unreachable, or a
+    /// snapshot arrived or was lost.
     Report { to: u64, what: Report },
     /// A Ready was written.
     Write(&'a Ready),

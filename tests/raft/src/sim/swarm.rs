@@ -205,19 +205,20 @@ fn draw_operations(profile: &Profile, knobs: &Knobs, rng: &mut Rng) -> Vec<Timed
     operations
 }
 
-/// The time, in milliseconds, that is reserved for one scripted attempt to cause a stale lease read,
-/// including the group's recovery from it.
+/// The virtual time, in milliseconds, that a run allows for one drill and the group's recovery from it. A
+/// drill is a fixed sequence of leader transfers and network cuts that tries to make a leader serve a stale
+/// read from its lease.
 const DRILL_MS: u64 = 700;
 
-/// Adds a series of scripted scenarios that try to cause a stale lease read, with random timing. Each has
-/// these steps:
+/// Adds drills to a run's `faults` and `operations`, with random timing. A drill tries to make a leader serve
+/// a stale read from its lease, in four steps:
 ///
-/// 1. Leadership is transferred, and the old leader's messages may still be in flight.
-/// 2. The new leader is cut off from all peers except the old leader.
-/// 3. The other peers, which no longer hear the new leader, campaign repeatedly.
-/// 4. The new leader also stops hearing from the old leader.
+/// 1. Leadership is transferred. Messages from the old leader may still be in flight.
+/// 2. The network cuts the new leader off from all peers except the old leader.
+/// 3. The other peers get no more heartbeats, so they start elections repeatedly.
+/// 4. The network also drops the old leader's messages to the new leader.
 ///
-/// Nothing is proposed meanwhile, so the logs of the campaigning peers are recent enough for them to win.
+/// Nothing is proposed during a drill, so the other peers' logs stay recent enough to win an election.
 fn draw_drills(
     knobs: &Knobs,
     rng: &mut Rng,

@@ -60,7 +60,7 @@ const TIMES_OUT: Promise = Promise::new(
 /// enables the extensions of the variants before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mode {
-    /// No extensions, as in most tests.
+    /// Basic Raft, without check-quorum, lease reads or pre-vote. Most tests use this mode.
     Plain,
     /// Enables `Config::check_quorum`.
     CheckQuorum,
@@ -95,12 +95,14 @@ impl Setup {
         Setup { face, members, base: at(0, 0), log: Vec::new(), hard: HardState::default(), config }
     }
 
-    /// Describes peer `id` of the group `1..=voters`, driven without `RawNode` as in parts 2aa and 2ab.
+    /// Returns the default test setup for peer `id` in a group whose voters have the ids `1..=voters`. The
+    /// test will call `Raft` directly, without `RawNode`, as the tests of parts 2aa and 2ab do.
     pub fn bare(id: PeerId, voters: u64) -> Setup {
         Setup::new(CoreApi::Bare, id, voters)
     }
 
-    /// Describes peer `id` of the group `1..=voters`, driven through `RawNode`.
+    /// Returns the default test setup for peer `id` in a group whose voters have the ids `1..=voters`. The
+    /// test will call the peer through `RawNode`.
     pub fn raw(id: PeerId, voters: u64) -> Setup {
         Setup::new(CoreApi::Raw, id, voters)
     }
@@ -117,7 +119,8 @@ impl Setup {
         self
     }
 
-    /// Enables the Raft extensions of `mode`.
+    /// Turns the optional Raft features check-quorum, lease reads and pre-vote on or off for the test peer,
+    /// as `mode` selects.
     pub fn mode(mut self, mode: Mode) -> Setup {
         self.config.check_quorum = mode >= Mode::CheckQuorum;
         self.config.read_mode = if mode >= Mode::Leases { ReadMode::Lease } else { ReadMode::Quorum };

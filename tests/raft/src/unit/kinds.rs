@@ -14,7 +14,8 @@ pub enum Since {
     Replication,
     /// Part 2c, snapshots.
     Snapshots,
-    /// Part 3a, leader transfer and membership change.
+    /// Stands for the message types that part 3a of the course introduces. That part covers leader transfer
+    /// and membership change.
     Transfer,
 }
 

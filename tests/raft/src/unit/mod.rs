@@ -4,7 +4,8 @@
 //! The tests accept every legal implementation: entries may be sent singly or in batches, the commit index
 //! may be sent in appends or in heartbeats, rejections may carry good or poor hints, and timeouts may have
 //! any value in the specified range. Tests observe only messages, the disk, `status()` and the applied
-//! entries, never private fields. They compare only values that this package owns.
+//! entries, never private fields. They compare only data that is held by this test package, and not by the
+//! student's code.
 //!
 //! | module | contents |
 //! |---|---|

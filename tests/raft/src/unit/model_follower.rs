@@ -27,8 +27,8 @@ pub enum Hints {
     /// If its log is too short, the hint is its last entry. Otherwise the hint is the entry before the
     /// rejected one.
     Good,
-    /// The rejection always names the entry before the rejected one, so the leader backs up one entry at a
-    /// time.
+    /// The follower gives the least helpful hint when it rejects an append. The hint is always the index just
+    /// before the rejected one. The leader can therefore move back by only one entry per rejection.
     Poor,
 }
 

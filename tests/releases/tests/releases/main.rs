@@ -1,5 +1,6 @@
-//! Tests that the data and the public names of earlier releases keep working. `write-fixtures.sh` wrote the
-//! fixtures with the programs of each release.
+//! Tests backward compatibility: stored data and public names from earlier releases must still work today.
+//! The test data is checked in. The script `write-fixtures.sh` produced it by running the programs of each
+//! release.
 
 #![allow(clippy::unwrap_used)]
 

@@ -28,8 +28,8 @@ fn start_load(site: &mut Site, programs: &Path) {
     }
 }
 
-/// Waits until each client has had 30 more writes acknowledged, which is more than the stores keep in a Raft
-/// log.
+/// Waits until each client has had 30 more writes acknowledged. The stores in this test keep fewer than 30
+/// entries in their Raft logs. A store that is down during the wait therefore needs a snapshot to catch up.
 fn expect_progress(site: &Site) {
     let count = |prefix| site.log(prefix).lines().count();
     for (prefix, before) in CLIENTS.map(|prefix| (prefix, count(prefix))) {

@@ -85,8 +85,8 @@ pub fn snapshot_of(release: &str) -> (SnapKey, Vec<u8>) {
     (SnapKey { region_id: numbers[0], term: numbers[1], index: numbers[2] }, std::fs::read(&file).unwrap())
 }
 
-/// Reads the snapshot file `bytes` as a store does after a restart in the middle of installing it. Returns
-/// its key-value pairs, one per line.
+/// Decodes a snapshot file whose contents are `bytes`, and returns its key-value pairs, one per line. It uses
+/// the same code as a store that restarts and resumes installing a snapshot.
 pub fn install(key: SnapKey, bytes: Vec<u8>) -> kv::snap::Result<String> {
     let files = MemFiles::default();
     files.set_contents(&format!("rev_{}_{}_{}.snap", key.region_id, key.term, key.index), bytes);

@@ -1,8 +1,9 @@
-//! No crate has an import cycle between its modules.
+//! Checks that no crate has an import cycle between its modules.
 //!
-//! Each module is checked together with its children. The nodes of that graph are the module's own file and
-//! each child, which includes everything below that child. An edge is a path in the code that names an item
-//! of another node. It leads to the file that defines the item, through any re-exports.
+//! The check builds one dependency graph for each module. One node is the module's own file. Each child
+//! module, with everything below it, is another node. The graph has an edge wherever the code of one node
+//! names an item of another node. Re-exports are followed, so the edge leads to the file that defines the
+//! item.
 //!
 //! These are not edges:
 //!
@@ -31,7 +32,7 @@ type Graph<'a> = BTreeMap<(&'a str, &'a str), Edge>;
 
 /// A dependency of one module on another: the items that it uses, and where.
 struct Edge {
-    /// The file and line of the first use.
+    /// The file and line at which the importing module first refers to an item of the other module.
     at: String,
     /// The names of all items that the importing module uses from the other module.
     items: BTreeSet<String>,

@@ -16,12 +16,12 @@ pub struct Use<'a> {
     /// The location of the use in the module tree, as a list of files. It starts with the crate root, and
     /// ends with the file that uses the item.
     pub from: Vec<&'a str>,
-    /// The location of the item's definition in the module tree, as a list of files. It starts with the crate
-    /// root, and ends with the file that defines the item.
+    /// The chain of module files from the crate root down to the file that defines the imported item. An
+    /// example is `src/lib.rs`, `src/a/mod.rs`, `src/a/b.rs`.
     pub to: Vec<&'a str>,
     /// The number of the source line that refers to the item, in the file that uses it.
     pub line: usize,
-    /// The name of the item.
+    /// The name of the function, type or other Rust item that the code refers to.
     pub item: String,
 }
 

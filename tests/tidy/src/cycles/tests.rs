@@ -7,7 +7,8 @@ fn cycles(files: &[(&str, &str)]) -> Vec<String> {
     super::cycles("src/lib.rs", &read).iter().map(|cycle| cycle.replace("src/", "")).collect()
 }
 
-/// Returns whether `code` in the module `b` closes a cycle with the module `a`, which uses `b`.
+/// Builds an example crate with two modules, `a` and `b`, where `a` imports from `b`. Adds `code` to `b`, and
+/// returns whether the check then reports an import cycle.
 fn closes_cycle(code: &str) -> bool {
     let lib = "mod a; mod b; pub use a::{A as Renamed, make}; #[doc(hidden)] pub use a as old;";
     let a = "pub struct A(crate::b::B); pub fn make() {}";

@@ -31,8 +31,11 @@ use super::ghost::Ghost;
 use super::view::View;
 use super::{Judge, Verdict};
 
-/// Checks the group-wide invariants after a call to peer `id` that passed the checks of single transitions.
-/// `pre` is the peer's status before the call, and `view.now` its status afterwards.
+/// Checks the invariants of the whole Raft group, such as one leader per term, after a call to peer `id`. The
+/// call itself has already been checked as a legal step of that peer.
+///
+/// `pre` is the peer's status before the call, and `view.now` is its status afterwards. `ghost` is the
+/// checker's history of the group. `judge` holds the checker's settings.
 pub fn after_call(judge: &Judge, ghost: &mut Ghost, view: &View, id: u64, pre: &Status) -> Verdict {
     let post = &view.now;
     if post.role == Role::Leader && (pre.role, pre.term) != (post.role, post.term) {

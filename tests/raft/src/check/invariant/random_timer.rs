@@ -1,4 +1,4 @@
-//! R43: election timeouts are random (paper §5.2).
+//! Checks that election timeouts are random (Raft paper §5.2). Failure reports call this rule R43.
 
 use raft::Role;
 

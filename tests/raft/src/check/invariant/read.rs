@@ -1,4 +1,5 @@
-//! R41: a confirmed read sees everything that was committed before it was asked for (thesis §6.4).
+//! Checks that reads are not stale (Raft thesis §6.4). When a peer returns a read index, that index must
+//! cover every entry that was committed before the read was requested. Failure reports call this rule R41.
 
 use raft::Ready;
 

@@ -1,5 +1,6 @@
-//! R8: a restarted peer has the state that is on its disk. R6: its term is not below that of any message it
-//! has sent.
+//! Checks a peer's state after a restart. The state must match what is on the peer's disk. The term must be
+//! at least as high as that of any message that the peer sent before. Failure reports call these two rules R8
+//! and R6.
 
 use raft::{Role, Status};
 

@@ -7,7 +7,11 @@ use super::{Case, Judge, Verdict};
 use crate::check::view::CLEAN;
 use crate::core::Input;
 
-/// Checks that a campaign starts only when it is allowed, and that it does start when the caller requests it.
+/// Checks the rules for starting an election on `case`, which is one call to a peer with its state before and
+/// after.
+///
+/// A peer must not campaign while it has a committed membership change to apply. If the application calls
+/// `campaign()`, the peer must campaign unless it has a valid reason not to.
 pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     let change = case.view.change_to_apply();
     judge.ensure(change.is_none() || !begins(case.pre, case.post), &rules::KNOWS_GROUP, case.id, || {

@@ -24,14 +24,17 @@ pub struct Case<'a> {
     pub post: &'a Status,
     /// The peer's Raft implementation, in its state after the call.
     pub core: &'a Core,
-    /// The checker's record of the peer. The log in it is from before the call being checked. The membership
-    /// and the received messages in it already include the effect of that call.
+    /// The checker's record of the peer, only partly updated for the call that is being checked:
+    ///
+    /// - The log is still as it was before the call.
+    /// - The membership and the record of received messages are as they are after the call.
     pub view: &'a View,
     /// The checker's history of the whole group.
     pub ghost: &'a Ghost,
     /// The call's effect on the peer's log.
     pub change: Change,
-    /// The peer's membership before the call.
+    /// The group's voters and learners, as the peer knew them before it handled the input that is being
+    /// checked.
     pub pre_group: Group,
 }
 
@@ -50,7 +53,8 @@ impl<'a> Case<'a> {
         self.message().filter(|message| message.msg_type() == kind && message.term == self.post.term)
     }
 
-    /// Returns the received message's term, or 0 if the call delivered no message.
+    /// Returns the term of the Raft message that the peer has just handled. Returns 0 if the peer handled
+    /// some other input, such as a tick.
     pub fn message_term(&self) -> u64 {
         self.message().map_or(0, |message| message.term)
     }
@@ -87,8 +91,9 @@ impl<'a> Case<'a> {
         )
     }
 
-    /// Returns whether the peer is the leader after the input being checked, or was the leader before it and
-    /// stepped down without changing its term.
+    /// Returns whether the peer has acted as leader of its current term while handling its latest input, such
+    /// as a message or a tick. This is true if it is the leader now. It is also true if that input made it
+    /// step down within the same term.
     pub fn leads(&self) -> bool {
         let led = self.pre.role == Role::Leader && self.pre.term == self.post.term;
         led || self.post.role == Role::Leader
@@ -110,8 +115,9 @@ pub fn proved(case: &Case<'_>) -> Option<Index> {
     (restored || holds(case, id)).then_some(id.index)
 }
 
-/// Returns whether the peer's log contained the entry `id` before the call. An index that was already
-/// compacted or committed counts as contained.
+/// Returns whether the peer already had the log entry `id` before it handled the input in `case`. At or below
+/// the peer's commit index, the answer is always yes. Such entries are the same on all peers, and the peer
+/// may have compacted them.
 pub fn holds(case: &Case<'_>, id: LogId) -> bool {
     id.index <= case.pre.commit || case.view.log.term(id.index) == Some(id.term)
 }

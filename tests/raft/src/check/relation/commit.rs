@@ -69,9 +69,12 @@ fn follower(judge: &Judge, case: &Case<'_>) -> Verdict {
     })
 }
 
-/// Returns the commit index in a received vote request or response, if the receiver had the entry with that
-/// index and term. A peer may adopt such a commit index even though the sender is not a leader, because
-/// committed entries stay committed.
+/// Returns the commit index that the peer may adopt from the vote request or vote response that it has just
+/// received.
+///
+/// Such a message can carry the index and term of the sender's last committed entry. The result is that index
+/// if the peer's log has the same entry, and `None` otherwise. The sender need not be a leader, because a
+/// committed entry stays committed.
 fn told_by_vote(case: &Case<'_>) -> Option<u64> {
     use MessageType::{MsgRequestPreVote, MsgRequestPreVoteResponse, MsgRequestVote, MsgRequestVoteResponse};
     let votes = [MsgRequestVote, MsgRequestVoteResponse, MsgRequestPreVote, MsgRequestPreVoteResponse];

@@ -32,8 +32,9 @@ pub fn knows_members(judge: &Judge, case: &Case<'_>) -> Verdict {
     })
 }
 
-/// Checks that the leader has left no member without a message for more than one heartbeat interval. Every
-/// append, heartbeat or snapshot in `ready` first resets the count of silent ticks for its receiver.
+/// Checks that leader `id` contacts every member at least once per heartbeat interval. The checker counts the
+/// ticks since each member was last contacted. Before the check, it resets that count for each member to
+/// which `ready` sends an append, a heartbeat or a snapshot.
 pub fn on_ready(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verdict {
     use MessageType::{MsgAppend, MsgHeartbeat, MsgSnapshot};
     for message in &ready.messages {
@@ -44,8 +45,9 @@ pub fn on_ready(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verdi
     is_heard(judge, view, id)
 }
 
-/// Checks a leader that has no pending `Ready`: it must have committed what it can, and contacted every
-/// member in time.
+/// Checks that a leader with no pending `Ready` has left no work undone. It must have committed every entry
+/// of its term that it knows to be stored on a majority. It must also have contacted every member within the
+/// last heartbeat interval.
 pub fn at_rest(judge: &Judge, view: &View, id: u64, core: &Core, status: &Status) -> Verdict {
     if !view.leads() || view.handed.is_out {
         return Ok(());

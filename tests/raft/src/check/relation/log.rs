@@ -1,4 +1,5 @@
-//! Checks of how a log may change.
+//! Checks that a peer changes its Raft log only in legal ways. A leader may only append entries of its own
+//! term. A follower may change its entries only as an append from the leader requires.
 
 use proto::eraftpb::{Message, MessageType};
 use raft::{Index, LogId, Role};

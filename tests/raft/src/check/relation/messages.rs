@@ -11,7 +11,8 @@ use crate::check::observe::{fingerprint, is_repeatable};
 use crate::check::view::View;
 use crate::disk::{chain, snapshot_digest, snapshot_id};
 
-/// Checks all messages of one `Ready`.
+/// Checks that every message in peer `id`'s `ready` is well formed and agrees with the peer's state. For
+/// example, only a leader may send appends and heartbeats.
 pub fn judge(
     judge: &Judge,
     view: &View,

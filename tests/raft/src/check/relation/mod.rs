@@ -1,5 +1,6 @@
-//! The executable specification, as a relation: given a peer before and after one call, was that a legal
-//! step?
+//! Checks each call to a Raft peer against the rules of Raft. It compares the peer's state before and after
+//! the call, and decides whether that step was legal. Together, these checks form an executable specification
+//! of Raft.
 //!
 //! The first illegal step is reported where it happens, which is usually long before anything else goes
 //! wrong.

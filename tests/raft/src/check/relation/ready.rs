@@ -153,8 +153,11 @@ pub fn snapshot(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verdi
     })
 }
 
-/// Checks that the entries that a `Ready` of peer `id` asks to persist are its new log entries, without gaps
-/// or needless repeats. Also checks them against the Log Matching property.
+/// Checks `ready.entries`, the entries that peer `id` asks the application to persist. They must be the
+/// entries that were added to its log since its previous `Ready`, without gaps or needless repeats. They must
+/// also satisfy the Log Matching property.
+///
+/// `view` is the checker's record of this peer, and `ghost` is its history of the whole group.
 pub fn entries(judge: &Judge, view: &mut View, ghost: &mut Ghost, id: u64, ready: &Ready) -> Verdict {
     let (lowest, highest) = view.handed.dirty;
     let Some(first) = ready.entries.first() else {

@@ -8,7 +8,9 @@ use super::{Case, Judge, Verdict};
 use crate::check::observe::Change;
 use crate::core::Input;
 
-/// Checks a call's effect on the term and on the commit, applied and first indexes.
+/// Checks that a peer's term, commit index, applied index and first log index did not decrease while it
+/// handled the input in `case`. Also checks that any increase is legal. For example, the commit index must
+/// not pass the end of the log.
 pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     let (pre, post) = (case.pre, case.post);
     judge

@@ -6,7 +6,9 @@ use raft::{LogId, NONE, Role};
 use super::super::rules;
 use super::{Case, Judge, Verdict};
 
-/// Checks a change of the peer's vote.
+/// Checks that a vote that the peer has just cast is legal. A peer may vote only once per term. It may vote
+/// for itself only when it campaigns. To get its vote in an election, another candidate must have requested
+/// it and have a log that is at least as up to date.
 pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     let (pre, post) = (case.pre, case.post);
     if (pre.term, pre.vote) == (post.term, post.vote) {

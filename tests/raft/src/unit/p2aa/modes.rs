@@ -123,8 +123,9 @@ const BOUND: Promise = Promise::new(
     "the old leader would serve reads from its lease while a new leader is elected and accepts writes",
 );
 
-/// Tests that with check-quorum, a peer that has recently heard from a leader grants no vote, even if a
-/// message with a higher term has arrived in between.
+/// Tests that with check-quorum, a peer grants no vote for one election timeout after it has heard from a
+/// leader. The leader's lease depends on this promise. The test first sends the peer a message with a higher
+/// term, because entering a new term must not cancel the promise.
 fn higher_term_ends_no_promise() -> Check {
     for waited in [0, ELECTION - 1] {
         let mut peer = Setup::bare(1, 3).mode(Mode::CheckQuorum).start()?;

@@ -29,8 +29,8 @@ const FIGURE_7_FOLLOWERS: [(&str, &[Term]); 8] = [
 ];
 
 /// Tests that every follower in figure 7 of the Raft paper ends up with the leader's log. Each follower is
-/// tested twice: once its rejections tell the leader where its log ends, and once they make the leader back
-/// up one entry at a time.
+/// tested twice. In the first run, its rejections tell the leader where its log ends. In the second run, they
+/// make the leader move back one entry at a time.
 pub fn followers_of_figure_7_catch_up() -> Check {
     for (name, log) in FIGURE_7_FOLLOWERS {
         for model in [ModelFollower::new(2, log), ModelFollower::poor(2, log)] {

@@ -76,8 +76,8 @@ impl Line {
     }
 
     /// Checks that the follower has the leader's whole log, and was sent at most `COPIES` times as many
-    /// entries as were proposed. Otherwise fails with a violation of the requirement `promise`, whose text
-    /// starts with `when`.
+    /// entries as were proposed. A failure is reported as a violation of the requirement `promise`. `when`
+    /// describes the test's situation, and begins the failure message.
     fn ensure_cheap(&self, promise: Promise, when: &str) -> Check {
         let Line { leader, model, sent, .. } = self;
         let held = model.entries().len();

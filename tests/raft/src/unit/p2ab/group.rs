@@ -7,8 +7,8 @@ use crate::unit::msg::{describe_log, ids};
 use crate::unit::net::Net;
 use crate::unit::{Check, Promise, ensure};
 
-/// Checks that all peers hold the same log and have committed all of it. Otherwise fails with a violation of
-/// the requirement `promise`, whose text starts with `when`.
+/// Checks that all peers hold the same log and have committed all of it. A failure is reported as a violation
+/// of the requirement `promise`. `when` describes the test's situation, and begins the failure message.
 fn ensure_equal(promise: Promise, net: &Net, when: &str) -> Check {
     let first = net.peers.values().next().map(|peer| peer.disk_entries()).unwrap_or_default();
     for peer in net.peers.values() {

@@ -1,6 +1,8 @@
-//! Tests of replication with learners, check-quorum, reads and lazy commit (which sends no separate message
-//! to announce a commit). The course provides the code for all of these except learners, but that code
-//! depends on the student's replication code.
+//! Tests of log replication with learners, check-quorum, reads and lazy commit. With lazy commit, a leader
+//! sends no separate message to announce a commit.
+//!
+//! Students write the handling of learners. The course provides the other three features, but they work only
+//! if the student's replication code is correct.
 
 use proto::eraftpb::MessageType::{MsgAppend, MsgHeartbeat, MsgReadIndexResp};
 use raft::Role;

@@ -285,8 +285,8 @@ pub fn must_sync_is_set_for_what_must_last() -> Check {
 const ONCE: Promise =
     Promise::new("handout", "each message is returned once", "the network would fill with duplicates");
 
-/// Checks that the messages of one `Ready` are not repeated in the next. A peer may still choose to send a
-/// request twice.
+/// Checks that a peer removes messages from its outbox when it returns them in a `Ready`, so that the next
+/// `Ready` does not return them again. Two copies of a request within one `Ready` are allowed.
 pub fn messages_are_handed_out_once() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.answer = peer.core.campaign();

@@ -17,7 +17,8 @@ fn next(promise: Promise, peer: &mut Peer, what: &str) -> Check<Ready> {
     Ok(peer.core.ready())
 }
 
-/// Returns the next `Ready`, or an empty one if there is none.
+/// Returns the work that the peer still has pending, as its next `Ready`. Returns an empty `Ready` if nothing
+/// is left.
 fn left_over(peer: &mut Peer) -> Ready {
     if peer.core.has_ready() { peer.core.ready() } else { Ready::default() }
 }

@@ -24,8 +24,9 @@ const OLD: Promise = Promise::new(
     "the state machine would be rolled back, and committed entries would be lost",
 );
 
-/// Tests that a stale snapshot gets a response but is not installed. The test delivers snapshots at and below
-/// the commit index, to a follower whose log is complete or starts at index 5.
+/// Tests that a follower responds to a stale snapshot but does not install it. The snapshots are at or below
+/// the follower's commit index. The test covers both a follower that still has all its log entries and one
+/// that has compacted entries 1 to 4.
 pub fn old_snapshot_is_not_installed() -> Check {
     for (index, term, compacted) in [(2, 1, false), (4, 2, false), (5, 2, false), (2, 1, true), (4, 2, true)]
     {

@@ -211,8 +211,9 @@ const GOES_ON: Promise = Promise::new(
     "the follower would get snapshot after snapshot, and never the end of the log",
 );
 
-/// Tests that after a snapshot, the leader sends the entries that follow it. The test checks two ways to
-/// finish a snapshot: the follower acknowledges it, or its response is lost and the host reports success.
+/// Tests that after a snapshot, the leader sends the entries that follow it. The leader can learn in two ways
+/// that the snapshot arrived, and both are tested. In the first, the follower acknowledges the snapshot. In
+/// the second, that response is lost, and the application calls `report_snapshot` on the leader.
 pub fn entries_follow_the_snapshot() -> Check {
     for acknowledged in [true, false] {
         let mut peer = leader()?;

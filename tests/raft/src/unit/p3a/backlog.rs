@@ -1,4 +1,5 @@
-//! Tests of a committed but unapplied membership change among other entries.
+//! Tests that a peer does not campaign while any of its committed but unapplied entries is a membership
+//! change. Ordinary unapplied entries must not prevent a campaign.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -81,8 +82,9 @@ pub fn change_anywhere_in_the_backlog_counts() -> Check {
     unreadable_backlog_is_told()
 }
 
-/// Tests that `campaign()` returns no error after a snapshot is persisted but before it is reported as
-/// applied. In that state, the entries that follow the applied index are no longer in the log.
+/// Tests that `campaign()` returns no error while a snapshot is persisted but not yet applied. Before it
+/// campaigns, a peer searches its unapplied entries for membership changes. Here the snapshot has replaced
+/// those entries, so an attempt to read them would fail.
 fn snapshot_is_no_backlog() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.answer = peer.core.step(msg::snapshot(2, 1, 1, at(10, 1), &[1, 2, 3]));
@@ -106,8 +108,9 @@ const TOLD: Promise = Promise::new(
     "the application would wait for a leader, and the disk failure would go unnoticed",
 );
 
-/// Tests that `campaign()` does not fail silently if the committed but unapplied entries cannot be read. It
-/// must return an error, or campaign if the peer knows without reading that they contain no membership
+/// Tests that `campaign()` does not fail silently if the disk cannot read the committed but unapplied
+/// entries. The peer needs to know whether these entries contain a membership change. Two outcomes pass:
+/// `campaign()` returns an error, or the peer campaigns because it already knows that there is no such
 /// change.
 fn unreadable_backlog_is_told() -> Check {
     let command = entry(1, false, Bytes::from_static(b"data"));

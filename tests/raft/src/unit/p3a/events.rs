@@ -9,8 +9,8 @@ use crate::unit::model_follower::ModelFollower;
 use crate::unit::msg::at;
 use crate::unit::{Check, Promise, ensure, msg};
 
-/// An event that may or may not end a leader transfer: its description, and the function that makes it happen
-/// at the leader.
+/// An event that a test triggers on a leader during a leader transfer, to see whether it cancels the
+/// transfer. The pair holds the event's description and the function that triggers it.
 type Event = (&'static str, fn(&mut Peer) -> Check);
 
 /// Returns peer 1 as the leader of voters 1 to 4 and learner 5, transferring leadership to peer 3. The
@@ -42,7 +42,8 @@ fn wants(peer: &mut Peer, target: PeerId) -> Check {
     peer.round()
 }
 
-/// Lets all followers except peer 3 acknowledge the leader's last entry, so that it is committed and applied.
+/// Makes the test's leader commit and apply its last log entry during a leader transfer. It delivers
+/// acknowledgements from followers 2 and 4. The transfer target, peer 3, still lacks the entry.
 fn applies(peer: &mut Peer) -> Check {
     peer.hears(msg::append_ok(2, 1, 1, 2))?;
     peer.hears(msg::append_ok(4, 1, 1, 2))

@@ -239,8 +239,9 @@ const KNOWS_ITS_GROUP: Promise = Promise::new(
 );
 
 /// Tests that a peer does not campaign until it has applied a committed membership change. The test triggers
-/// a campaign through the host, `MsgTimeoutNow` and the election timer, before and after the change is
-/// applied. Also covers a peer that cannot read its log.
+/// a campaign in three ways: by calling `campaign()`, by sending `MsgTimeoutNow`, and by letting the election
+/// timer expire. It tries each before and after the change is applied. It also covers a peer that cannot read
+/// its log.
 pub fn no_campaign_before_a_change_is_applied() -> Check {
     type Act = fn(&mut Peer);
     let acts: [(&str, Act); 3] = [

@@ -192,8 +192,10 @@ const WORKS: Promise = Promise::new(
 );
 
 /// Tests that in a healthy group, the transfer target becomes the next leader. The test transfers leadership
-/// to a peer and back, then to a peer that missed entries. Only the leader ticks, so with check-quorum the
-/// other peers have always just heard from it.
+/// to a peer and back, and then to a peer that missed entries.
+///
+/// With check-quorum, a peer normally rejects vote requests shortly after it has heard from a leader. The
+/// test never ticks the followers, so it also shows that a transfer overrides this rule.
 pub fn leadership_moves_to_the_target() -> Check {
     Mode::ALL.into_iter().try_for_each(leadership_moves_in)
 }
