@@ -29,7 +29,7 @@ impl Image {
         self.0[cf as usize].iter()
     }
 
-    /// Applies `batch` to the contents.
+    /// Applies the puts and deletes in `batch` to this in-memory copy of a database.
     pub fn write(&mut self, batch: &WriteBatch) {
         for op in batch.ops() {
             match op {
@@ -142,15 +142,16 @@ pub trait Gate: Send + Sync {
     fn has_room(&self, _batch: &WriteBatch) -> bool {
         true
     }
-    /// Decides the outcome of a write that is about to happen.
+    /// Decides whether the store's next disk write succeeds, returns an error, or is dropped because the
+    /// store has crashed. The simulated disk calls this before each write.
     fn before_write(&self) -> Passage;
     /// Observes a successful write.
     fn on_write(&self, batch: &WriteBatch);
     /// Decides the outcome of a sync that is about to begin with `unsynced` batches outstanding.
     fn before_sync(&self, unsynced: usize) -> Passage;
-    /// Observes a successful sync.
+    /// Notifies the test that the store has successfully fsynced this simulated disk.
     fn on_sync(&self);
-    /// Observes a failed write or sync.
+    /// Notifies the test that a write or an fsync on the store's simulated disk has returned an error.
     fn on_failure(&self);
 }
 
@@ -197,7 +198,8 @@ pub struct SimEngine {
 
 struct State {
     disk: Disk,
-    /// The contents that readers see.
+    /// The key-value pairs that a read of this simulated database returns, including writes that have not
+    /// been fsynced yet.
     live: Image,
     /// Whether an earlier write or sync has failed.
     poisoned: bool,

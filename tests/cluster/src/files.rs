@@ -22,7 +22,8 @@ pub trait FileGate: Send + Sync {
     fn free_bytes(&self) -> u64 {
         u64::MAX
     }
-    /// Decides the outcome of an operation that modifies a file or the directory.
+    /// Decides whether the store's next change to a simulated file or directory succeeds, returns an error,
+    /// or is dropped because the store has crashed.
     fn before_change(&self) -> Passage;
     /// Observes that a snapshot file is opened, closed or deleted.
     fn on_file(&self, file: SnapshotFile, event: FileEvent);
@@ -42,7 +43,8 @@ struct Contents {
 #[derive(Clone, Debug)]
 struct Entry {
     data: Arc<Mutex<Data>>,
-    /// Whether the file was renamed, which makes its name durable.
+    /// Whether this simulated file has been renamed since it was created. The simulated file system treats a
+    /// file's name as durable only after a rename.
     renamed: bool,
 }
 

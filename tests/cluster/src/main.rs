@@ -1,4 +1,5 @@
-//! The worker process; see `harness::worker`.
+//! The program that runs this package's tests. The test runner starts it as a child process, sends it a job,
+//! and reads the results back. `harness::worker` implements that exchange.
 
 use std::process::ExitCode;
 

@@ -52,7 +52,7 @@ async fn raw(scheduler: String) -> Result<()> {
     families(&client).await?;
     swaps(&client).await?;
     ctl(&["region", "split", "--raw", "rust-batch-05", "rust-batch-25", "rust-m"])?;
-    println!("  batch requests and scans across four regions");
+    println!("  checking that batch requests and scans work when their keys span four regions");
     batches(&client).await?;
     scans(&client).await?;
     amid_changes(&client).await?;
@@ -92,8 +92,9 @@ async fn raw_amid_kills(scheduler: String) -> Result<()> {
     check(&format!("{} puts while stores are killed", keys.len()), found, keys.len())
 }
 
-/// Retries the request `ask` until it succeeds, for at most `AMID_KILLS`. This is needed because
-/// `tikv-client` may give up before an election has finished.
+/// Retries the request `ask` until it succeeds. Gives up after the duration `AMID_KILLS`, which is how long
+/// the test keeps working while stores are being killed. Retries are needed because `tikv-client` may give up
+/// before a new leader is elected.
 async fn patiently<T, F: Future<Output = tikv_client::Result<T>>>(ask: impl Fn() -> F) -> Result<T> {
     let began = Instant::now();
     loop {
@@ -139,9 +140,14 @@ async fn batches(client: &RawClient) -> Result<()> {
     check("delete_range", client.batch_get(keys).await?.len(), 30)
 }
 
-/// Checks forward and reverse scans. Each scan's limit equals the number of keys in its range, because
-/// tikv-client 0.4 would otherwise wrap around after the last region. That client also visits regions in
-/// ascending order during a reverse scan, so the reverse scan here stays within one region.
+/// Checks that forward and reverse scans return the right keys.
+///
+/// The scans avoid two quirks of tikv-client 0.4:
+///
+/// - The client wraps around after the last region if it has not reached the scan's limit. So each limit here
+///   equals the number of keys in the range.
+/// - The client visits regions in ascending order even in a reverse scan. So the reverse scan here stays
+///   within one region.
 async fn scans(client: &RawClient) -> Result<()> {
     let range = "rust-batch-20".to_owned().."rust-batch-30".to_owned();
     let found = client.scan(range.clone(), 10).await?;

@@ -44,7 +44,7 @@ pub async fn run_amid_kills(scheduler: String) -> Result<()> {
     };
     let turns = tokio::try_join!(teller(0), teller(1), teller(2))?;
     println!(
-        "  {} concurrent transfers kept the sum while stores were killed",
+        "  {} concurrent bank transfers ran while stores were killed, and the total balance stayed the same",
         turns.0 + turns.1 + turns.2 - 3
     );
     Ok(())
@@ -154,7 +154,8 @@ async fn move_one(txn: &mut Transaction, from: u64, to: u64, is_pessimistic: boo
     Ok(())
 }
 
-/// Retries `act`, because the client gives up after 1.5 seconds on a lock or on a region without a leader.
+/// Retries `act` until it succeeds, at most `ATTEMPTS` times in total. Retries are needed because
+/// `tikv-client` waits only 1.5 seconds for a lock to be released or for a region to elect a leader.
 async fn patiently<T, F: Future<Output = Result<T>>>(act: impl Fn() -> F) -> Result<T> {
     let mut attempts = 1;
     loop {

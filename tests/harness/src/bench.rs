@@ -12,11 +12,12 @@ use crate::simulation::Simulation;
 /// All checks disabled.
 const NO_CHECKS: Layers = Layers { relation: false, invariants: false, liveness: false, determinism: false };
 
-/// Benchmarks each simulation, and prints a table of the virtual seconds simulated per CPU second. The
-/// columns are for Raft groups of three and of five members, and `members` is the word for them in the column
-/// titles, such as `peers`. Each simulation is measured with and without its correctness checks.
+/// Benchmarks each simulation, with and without its correctness checks. Prints a table of simulated seconds
+/// per CPU second, with one column for Raft groups of three and one for groups of five. `members` is the noun
+/// in the column titles: `peers` gives "3 peers" and "5 peers".
 ///
-/// Also prints a digest of all runs, which a pure optimization must not change.
+/// Also prints one hash over all runs. An optimization that does not change behavior must leave this hash
+/// unchanged.
 pub fn print<'a>(
     members: &str,
     simulations: impl Iterator<Item = [Box<dyn Simulation + 'a>; 2]>,

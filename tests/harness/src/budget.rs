@@ -11,9 +11,11 @@ const EVENTS: u64 = 3_000_000;
 /// Number of most frequent message types that the failure text lists when a run sends too many messages.
 const KINDS_TOLD: usize = 4;
 
-/// Returns a failure text if a simulation run has handled more events than its limit. If `liveness` is
-/// `false`, the run's liveness checks are disabled. The limit is then doubled rather than removed, so that
-/// the run still ends.
+/// Returns a failure message if a simulation run has handled too many `events`, which suggests that it will
+/// never finish.
+///
+/// `liveness` says whether the run checks that the cluster makes progress. If it does not, twice as many
+/// events are allowed. Some limit must remain, because a stuck run would otherwise never end.
 pub fn over_events(events: u64, now_us: u64, liveness: bool) -> Option<String> {
     let most = if liveness { EVENTS } else { 2 * EVENTS };
     (events > most).then(|| {
@@ -33,11 +35,15 @@ pub struct Messages {
 }
 
 impl Messages {
-    /// Records an append response from `peer`. `holds` is the acknowledged index, or `None` for a rejection.
+    /// Records an append response from `peer`, for the check that peers do not send too many messages per
+    /// second. `holds` is the acknowledged index, or `None` for a rejection.
     ///
-    /// A run fails if its peers send too many messages per second. But a correct leader may have hundreds of
-    /// small appends in flight, and resend them all when one is reordered. So once `peer` acknowledges a new
-    /// index, its earlier rejections and the rejected appends are subtracted from the message count.
+    /// Rejections that lead to progress do not count towards that limit. When `peer` acknowledges a new
+    /// index, the count drops by two for each of its earlier rejections: one for the append, and one for the
+    /// response.
+    ///
+    /// This protects a correct leader that has hundreds of small appends in flight, and must resend them all
+    /// because one was reordered.
     pub fn on_answer(&mut self, peer: u64, holds: Option<u64>) {
         let (most, refused) = self.answers.entry(peer).or_default();
         match holds {
@@ -102,9 +108,11 @@ mod tests {
         assert_eq!(messages.spend(1_000_000, 1, ("Pong", 2, 1)), None);
     }
 
-    /// Tests that rejected appends count as a message storm only if the follower makes no progress. Seed
-    /// 15717 of `2ac::ready_of_three` once reported a storm for a correct alternative solution,
-    /// `one-entry-per-append`.
+    /// Tests the check that fails a run whose peers send too many messages per second. Rejected appends must
+    /// count towards the limit only if the follower makes no progress.
+    ///
+    /// This is a regression test: the check once failed a correct solution that sends one entry per append
+    /// (`one-entry-per-append`, in seed 15717 of `2ac::ready_of_three`).
     #[test]
     fn refusals_are_a_storm_only_if_they_lead_nowhere() {
         for gets_further in [false, true] {

@@ -16,21 +16,23 @@ use std::cell::{Cell, RefCell};
 /// records a test in one process, and verifies it by replaying it in another that lacks the student's code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// The code under test is called normally, and nothing is recorded.
+    /// The normal mode: tests call the student's code directly, and its return values are not saved.
     Used,
-    /// The code under test is called, and its return values are recorded so that another process can verify
-    /// the test.
+    /// The recording mode: tests call the student's code, and its return values are written to a buffer. The
+    /// grader later repeats the test from that buffer, in a process that lacks the student's code.
     Written,
-    /// The code under test is not called. Each call returns the value that was recorded for it in an earlier
-    /// run.
+    /// The replay mode: the student's code does not run. Wherever the test would call it, the test instead
+    /// gets the value that this call returned in an earlier run of the same test.
     Read,
 }
 
 thread_local! {
     static MODE: Cell<Mode> = const { Cell::new(Mode::Used) };
-    /// The return values recorded so far, or those to replay.
+    /// The serialized values that the student's code has returned to the current test. A recording run
+    /// appends to this buffer, and a replay reads from it.
     static ANSWERS: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
-    /// Number of bytes of the recorded return values in `ANSWERS` that have been replayed.
+    /// The read position in `ANSWERS` during a replay, in bytes. `ANSWERS` holds the values that the
+    /// student's code returned in an earlier run of the test.
     static AT: Cell<usize> = const { Cell::new(0) };
 }
 
@@ -38,9 +40,14 @@ thread_local! {
 const ANSWERED: u8 = 1;
 const PANICKED: u8 = 0;
 
-/// Returns whether this thread simply runs the code under test, also records its return values, or reads them
-/// from a recording instead. The grader records a test and then replays it, to verify the result in a process
-/// that lacks the student's code.
+/// Returns how this thread treats calls into the student's code:
+///
+/// - `Used`: the code runs normally.
+/// - `Written`: the code runs, and its return values are recorded.
+/// - `Read`: the code does not run, and the recorded values are returned instead.
+///
+/// The grader first records a test. It then verifies the result by replaying the test in a process that lacks
+/// the student's code.
 pub fn mode() -> Mode {
     MODE.get()
 }

@@ -18,7 +18,8 @@ pub type Check<T = ()> = Result<T, Fail>;
 /// reason for it.
 #[derive(Clone, Copy, Debug)]
 pub struct Promise {
-    /// The section that states the requirement, such as `§5.2`.
+    /// The section of the Raft paper, the Raft thesis or the course book that states the requirement, such as
+    /// `§5.2`.
     pub section: &'static str,
     /// The required behavior.
     pub text: &'static str,
@@ -40,7 +41,9 @@ pub struct Fail {
 }
 
 impl Promise {
-    /// Creates a requirement from its section, its text and the consequence of violating it.
+    /// Creates a `Promise`, which describes a requirement that a unit test checks. `section` cites where the
+    /// Raft paper, the Raft thesis or the course book states it. `text` is the required behavior, and `why`
+    /// is what goes wrong if it is violated.
     pub const fn new(section: &'static str, text: &'static str, why: &'static str) -> Promise {
         Promise { section, text, why }
     }

@@ -76,8 +76,9 @@ fn tell(simulation: &dyn Simulation, told: Played, findings: &[Finding]) -> Trac
     recorder.trace(simulation.name().to_owned(), String::new(), findings.to_vec())
 }
 
-/// Builds the failure report for the rule violation or panic `wrong`. The event log comes from `told`, a
-/// repetition of the run that recorded its events.
+/// Builds the failure report for a simulated run of `plan`. `wrong` is the rule violation or panic that ended
+/// the run. `told` is the result of running the same plan again with event logging switched on. It supplies
+/// the events that the report lists.
 fn explain(plan: &Plan, wrong: &Wrong, told: &Played) -> Failure {
     let (kind, finding) = match wrong {
         Wrong::Broken(violation) => (FailureKind::Broken, violation.to_finding()),

@@ -1,5 +1,11 @@
-//! The shared infrastructure of all graded test packages: randomness, virtual time, network links, verdicts
-//! and the worker process. Nothing here depends on the Raft core or the store.
+//! The shared infrastructure of all graded test packages: seeded randomness, simulated time, a simulated
+//! network, failure reports, and the process that runs the tests. Nothing here depends on the Raft core or
+//! the store.
+//!
+//! The diagram lists module names on the left, and their purposes on the right. Some names need explaining.
+//! `exact` supports unit tests, and `story` logs their steps for failure reports. `proof` tests the test
+//! suites themselves. `slab` is a table that holds messages in flight. A *plan* lists the settings, faults
+//! and requests of one simulated run.
 //!
 //! ```text
 //!   worker        receives a job from the supervisor and responds with records

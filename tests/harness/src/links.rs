@@ -71,7 +71,7 @@ pub enum Report {
     Unreachable,
     /// A snapshot arrived.
     SnapshotArrived,
-    /// A snapshot got lost.
+    /// The Raft snapshot that the sender was transferring did not reach the receiving peer.
     SnapshotLost,
 }
 
@@ -83,7 +83,8 @@ pub struct Links {
     /// Number of messages sent on each link. The random delay or loss of a link's next message is derived
     /// from this number.
     sent: Vec<u64>,
-    /// Number of active faults that cut each link.
+    /// For each one-way link between two peers, the number of injected faults that currently block it. A link
+    /// delivers messages only while its count is 0. `link(from, to)` gives the index.
     cuts: Vec<u32>,
 }
 
@@ -94,8 +95,11 @@ impl Links {
         Links { noise, conditions, sent: vec![0; every], cuts: vec![0; every] }
     }
 
-    /// Decides the loss, delay and duplication of the next message on a link. A cut also affects messages in
-    /// flight, so the caller must check for one again on arrival.
+    /// Decides whether the next message from peer `from` to peer `to` is lost, how long it is delayed, and
+    /// whether it is duplicated.
+    ///
+    /// A network partition may begin while the message is in flight. When the message arrives, the caller
+    /// must therefore check that the link is still connected.
     pub fn fate(&mut self, from: u64, to: u64) -> Fate {
         let link = link(from, to);
         self.sent[link] += 1;

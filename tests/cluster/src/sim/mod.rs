@@ -80,8 +80,9 @@ struct World<'a> {
     region: Region,
     /// The scheduler, in runs in which regions split and move.
     scheduler: Option<Scheduler>,
-    /// The backups of data directories, and each store's detector of data loss. `None` unless the run loses
-    /// or restores a directory.
+    /// The state needed to simulate lost or restored data directories. It holds the backups, and the
+    /// `RestoreGuard` with which each store notices that it has lost data. `None` if this run injects no such
+    /// fault.
     restores: Option<Restores>,
     /// The number of times that a peer has been started or destroyed so far.
     comings_and_goings: u64,
@@ -100,7 +101,8 @@ struct World<'a> {
     /// The highest number of bytes that any store held besides its data: in messages, mailboxes, its log and
     /// snapshot files.
     held_most: u64,
-    /// Counters of the work done in this run, such as the number of events, which the scorecard shows.
+    /// Counters of the work done in this run, such as the number of events handled. They appear in the
+    /// printed summary of test results.
     cost: Cost,
     /// The recorder of events, if this run is repeated to produce an event log for a failure report.
     recorder: Option<Box<Recorder>>,
@@ -201,8 +203,9 @@ impl<'a> World<'a> {
         Ok(())
     }
 
-    /// Schedules the run's first events for admin operations, transaction clients, region heartbeats,
-    /// liveness checks and memory checks.
+    /// Fills the event queue at the start of a run. Queues the admin operations and liveness checks that the
+    /// run's plan lists. Also starts the recurring activities: transaction clients, region heartbeats and
+    /// memory checks.
     fn expect_beyond(&mut self) {
         for (index, operation) in self.plan.operations.iter().enumerate() {
             if !matches!(operation.what, Operation::Client(_) | Operation::Txn(_)) {
@@ -271,8 +274,9 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Returns the store that `event` is for, if that store is paused. Ticks are never deferred: a paused
-    /// process misses them.
+    /// Returns the index of the store that would handle `event`, if that store is paused. The caller then
+    /// postpones the event until the store resumes. Returns `None` for ticks, because a paused process misses
+    /// its ticks.
     fn meets_paused(&self, event: Event) -> Option<usize> {
         let store = match event {
             Event::Deliver { slot } => self.net.ends(slot).1,
@@ -305,7 +309,8 @@ impl<'a> World<'a> {
         Seam::new(self.shared.clone(), i, self.stores[i].life)
     }
 
-    /// Returns the status of the first region's peer on store `i`, if the store is running.
+    /// Returns the status of store `i`'s peer of the region with which the cluster was bootstrapped. Returns
+    /// `None` if the store is not running.
     fn status(&self, i: usize) -> Option<PeerStatus> {
         self.status_in(i, self.region.id)
     }
@@ -352,8 +357,9 @@ impl<'a> World<'a> {
         leaders
     }
 
-    /// Returns the index of a store that leads a region, if any. If there are several regions, the virtual
-    /// time selects the region: each gets a turn of one millisecond.
+    /// Returns the index of a store that is the leader of some region, or `None` if there is no leader. If
+    /// several regions have leaders, the result rotates among them, moving to the next region every simulated
+    /// millisecond.
     fn leader(&self) -> Option<usize> {
         let leaders = self.leaders();
         let turn = (self.now / 1_000) as usize % leaders.len().max(1);

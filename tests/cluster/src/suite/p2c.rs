@@ -1,5 +1,6 @@
-//! Part 2c in the store, log compaction and snapshots: the unit tests and the test on real threads and disks,
-//! 35 of 80 points.
+//! Lists the graded tests of log compaction and snapshots in the store (course part 2c) that are not
+//! simulations. They are the unit tests, and one test on real threads and disks. They are worth 35 points,
+//! and the simulated tests in `p2c_sim.rs` are worth another 45.
 
 use harness::suite::{Test, exact, real as on_threads};
 

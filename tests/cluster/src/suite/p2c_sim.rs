@@ -1,4 +1,5 @@
-//! Part 2c in the store: simulated clusters, 45 of 80 points.
+//! Lists the graded tests that check log compaction and snapshots (course part 2c) on simulated clusters.
+//! They are worth 45 points, and the tests in `p2c.rs` are worth another 35.
 //!
 //! Scenarios taken from the `GenericTest` family of the original TinyKV course, in Go, keep their names and
 //! meaning. Their results are verified by this project's checkers.

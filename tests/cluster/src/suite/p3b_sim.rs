@@ -1,4 +1,5 @@
-//! Part 3b, many regions: simulated clusters, 60 of 140 points.
+//! Lists the graded tests that check region splits and membership changes (course part 3b) on simulated
+//! clusters. They are worth 60 of that part's 140 points.
 
 use harness::suite::{Test, simulated};
 

@@ -1,5 +1,5 @@
-//! Tests that correct code passes every simplified run that the shrinker, which minimizes failing runs, can
-//! produce.
+//! Tests the shrinker, which simplifies a failing simulation run by removing faults, requests and stores. A
+//! simplified run must never be one that even the reference solution fails.
 
 use std::sync::Mutex;
 
@@ -15,10 +15,11 @@ use super::SUITES;
 /// The number of simulation events that the shrinker may spend on minimizing one run.
 const EVENTS_MAX: u64 = 150_000;
 
-/// A wrapper around a simulation, for testing the shrinker, which minimizes failing runs. The reference
-/// solution must pass every simplified run that the shrinker generates, so the wrapper records any run that
-/// fails. The shrinker only continues from runs that fail, so the wrapper also reports invented failures to
-/// it.
+/// A simulation that pretends to fail, for testing the shrinker.
+///
+/// The shrinker simplifies a simulation run only for as long as the run keeps failing. This wrapper runs the
+/// correct reference solution, so it reports fake failures to keep the shrinker going. A real failure means
+/// that the shrinker has produced an unfair run. The wrapper collects those in `failures`.
 struct Pretender {
     simulation: &'static dyn Simulation,
     original: Plan,

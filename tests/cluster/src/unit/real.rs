@@ -34,8 +34,9 @@ struct Client {
     written: BTreeMap<String, String>,
 }
 
-/// Builds the callback for a request to a store. The callback converts a successful response with `$served`,
-/// and passes the result to `$answer`. It passes `None` if the request failed or got a region error.
+/// Builds the callback that receives a store's response to a request. Both arguments are functions. `$served`
+/// extracts a value from a successful response. `$answer` is then called with `Some(value)`, or with `None`
+/// if the request failed or got a region error.
 macro_rules! served {
     ($answer:expr, $served:expr) => {
         Box::new(move |result: StorageResult<_>| {
@@ -155,8 +156,11 @@ pub fn stores_serve_as_they_are_run() -> Check {
     client.works(4)
 }
 
-/// Tests that on real threads and disks, a restarted store catches up from a snapshot. The test stops a store
-/// until the entries that it lacks are compacted, and then makes it necessary for a majority.
+/// Tests that on real threads and disks, a restarted store catches up from a snapshot.
+///
+/// The test stops one of three stores, and writes until the others have compacted the entries that it lacks.
+/// It then restarts that store and stops another one. From then on, writes can commit only if the restarted
+/// store has caught up.
 pub fn store_comes_back_by_a_snapshot() -> Check {
     // All other options keep the course's defaults.
     let config = RaftStoreConfig {

@@ -24,8 +24,11 @@ use harness::evidence::{self, Mode};
 /// orphan rule requires such a local type before this crate can implement the trait for other crates' types.
 pub enum OfCluster {}
 
-/// A type that can be serialized into the recording (the *evidence*) from which the grader verifies a test
-/// result without the code under test.
+/// A type that a test can receive from student code, because its values can be serialized.
+///
+/// The grader runs each test twice. The first run records every value that the student's code returns. The
+/// second run lacks that code and reads the recorded values instead, so the student's code cannot tamper with
+/// its checks.
 pub trait Evidence: Answer<OfCluster> {}
 
 impl<T: Answer<OfCluster>> Evidence for T {}
@@ -38,22 +41,26 @@ thread_local! {
     /// Whether the side effects of the code under test are being recorded. Recording is off while that code's
     /// objects are being dropped.
     static IS_WATCHED: Cell<bool> = const { Cell::new(false) };
-    /// The function that replays the recorded side effects of each [`Relay`], by relay id. Used by the
-    /// process that verifies a recorded test.
+    /// The functions that replay recorded actions of student code, such as disk writes, on a test's fake
+    /// disks, networks and clients. Each such object has a [`Relay`], whose id is the key. The map is used
+    /// only while the grader repeats a test without the student's code.
     static RELAYS: RefCell<BTreeMap<usize, Repeat>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// Runs `ask`, which must have no side effects, and records its result. The process that verifies the
-/// recording reads that result instead of running `ask`.
+/// Runs `ask` and returns its result. `ask` must have no side effects.
+///
+/// The grader runs each test twice. In the first run, this function also records the result. In the second
+/// run, which lacks the student's code, it skips `ask` and returns the recorded result.
 pub fn answer<T: Evidence>(ask: impl FnOnce() -> T) -> T {
     evidence::answer(ask, T::write, T::read)
 }
 
-/// Runs `ask`, a call to the code under test. During grading, it also records the call's side effects and
-/// result, so that a second process can verify the test.
+/// Runs `ask`, a call into student code, and returns its result. The grader runs each test twice, and this
+/// function behaves differently in each run:
 ///
-/// That second process does not run `ask`. It calls `repeat` on each recorded side effect, even if `ask` went
-/// on to panic, and then returns the recorded result.
+/// 1. The first run executes `ask`. It records the result and the side effects, such as disk writes.
+/// 2. The second run lacks the student's code and skips `ask`. It passes each recorded side effect to
+///    `repeat`, even if `ask` later panicked. It then returns the recorded result.
 pub fn watch<T: Evidence, D: Evidence>(ask: impl FnOnce() -> T, repeat: &dyn Fn(D)) -> T {
     if evidence::mode() == Mode::Read {
         std::iter::from_fn(|| answer(|| None)).for_each(repeat);
@@ -64,15 +71,17 @@ pub fn watch<T: Evidence, D: Evidence>(ask: impl FnOnce() -> T, repeat: &dyn Fn(
     })
 }
 
-/// Records a side effect of the code under test.
+/// Appends an action of student code, such as a disk write, to the recording from which the grader later
+/// repeats the test. The closure `side_effect` builds a description of the action. It runs only while a
+/// recording is being made.
 pub fn note<D: Evidence>(side_effect: impl FnOnce() -> D) {
     if IS_WATCHED.get() {
         answer(|| Some(side_effect()));
     }
 }
 
-/// A guard that keeps the recording of side effects switched on while it lives. Dropping it ends the
-/// recording, so a panic ends it too.
+/// A guard that switches on the recording of what student code does, such as its disk writes and sent
+/// messages. Dropping the guard switches the recording off, which also happens during a panic.
 struct Watch;
 
 impl Watch {
@@ -90,27 +99,34 @@ impl Drop for Watch {
     }
 }
 
-/// Runs code under test in a unit test, and records its side effects and result. A nested call is part of the
-/// outer one.
+/// Runs `ask`, a unit test's call into student code, and returns its result.
+///
+/// During grading, the result and side effects such as disk writes are recorded, so that the grader can
+/// repeat the test without the student's code. If `ask` itself uses this function, the inner result is not
+/// recorded separately.
 pub fn call<T: Evidence>(ask: impl FnOnce() -> T) -> T {
     let repeat = |(id, side_effect): (usize, Bytes)| RELAYS.with_borrow(|relays| relays[&id](&side_effect));
     if IS_WATCHED.get() { ask() } else { watch(ask, &repeat) }
 }
 
-/// A channel that records what the code under test does to one of a unit test's disks, networks or clients.
-/// The process that verifies the recording replays these side effects on its own copy of that object.
+/// A recorder of what student code does to one fake disk, network or client in a unit test.
+///
+/// To verify a result, the grader runs the test a second time without the student's code. In that run, the
+/// recorded actions are replayed on the fake object, so that the test's checks see the same state.
 pub struct Relay<D> {
     id: usize,
     side_effect: PhantomData<fn(D)>,
 }
 
 impl<D: Evidence> Relay<D> {
-    /// Creates a `Relay`, which records what the code under test does to `target`, such as a test's disk. The
-    /// grader's verifying process later calls `repeat` to perform each recorded action on its own `target`.
+    /// Creates a recorder of what student code does to `target`, such as a test's fake disk.
+    ///
+    /// The grader later runs the test a second time without the student's code. In that run, `repeat` is
+    /// called to perform each recorded action on `target`.
     ///
     /// # Panics
-    /// If called inside a [`call`]. The verifying process skips the closure of a `call`, so it would lack the
-    /// relay.
+    /// Panics if used inside the closure passed to [`call`]. The second run skips such closures, so it would
+    /// never create this recorder.
     pub fn to<T: 'static>(target: Weak<T>, repeat: impl Fn(&T, D) + 'static) -> Relay<D> {
         assert!(
             !IS_WATCHED.get(),
@@ -144,15 +160,19 @@ impl<D: Evidence> Relay<D> {
     }
 }
 
-/// A wrapper around an object of the code under test, which allows access only through calls whose results
-/// are recorded. The object is not serialized, so the process that verifies the recording gets an empty
-/// placeholder.
+/// A wrapper around an object that student code implements. Tests reach the object only through methods that
+/// record each result.
+///
+/// The grader runs each test a second time without the student's code. In that run, the wrapper holds `None`,
+/// and its methods return the recorded results.
 pub struct Tested<T>(Option<T>);
 
 const NOBODY: &str = "the verifier must not run the code under test";
 
 impl<T> Tested<T> {
-    /// Wraps an object of the code under test. It must have been created inside a [`call`].
+    /// Wraps `object`, which student code implements, so that the grader can record the results of all calls
+    /// to it. Create the object inside a closure passed to [`call`]. The grader skips those closures when it
+    /// repeats the test without the student's code.
     pub fn new(object: T) -> Tested<T> {
         Tested(Some(object))
     }
@@ -163,8 +183,9 @@ impl<T> Tested<T> {
         call(|| ask(self.inner()))
     }
 
-    /// Runs `ask` with mutable access to the wrapped object inside a [`call`], which records the result for
-    /// verification.
+    /// Runs the closure `ask` with mutable access to the student-implemented object in this wrapper, and
+    /// returns the closure's result. During grading, the result is also recorded, so that the grader can
+    /// repeat the test without the student's code.
     pub fn call_mut<A: Evidence>(&mut self, ask: impl FnOnce(&mut T) -> A) -> A {
         call(|| ask(self.0.as_mut().expect(NOBODY)))
     }

@@ -1,6 +1,8 @@
-//! Injects a power loss into the bootstrap of stores. It tries one before each disk operation, combined with
-//! each possible number of unsynced writes that survive. The store then repeats the bootstrap, and the
-//! cluster must start normally.
+//! Simulates a power loss while a store initializes its empty disks (bootstrap).
+//!
+//! The power loss is tried before each disk operation in turn. At each such point, every possible number of
+//! surviving unsynced writes is tried. The store then repeats the bootstrap, and the cluster must start
+//! normally.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

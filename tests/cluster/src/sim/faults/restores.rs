@@ -22,18 +22,19 @@ use crate::sim::world::event::{End, Event};
 use crate::sim::world::process::Disks;
 use crate::sim::world::scheduler::Scheduler;
 
-/// The interval, in microseconds, at which a starting store retries its start-up report to the scheduler,
-/// while the scheduler is waiting for the reports of other stores.
+/// The interval at which a starting store asks the scheduler again whether it may run, in microseconds. The
+/// store has to ask again if the scheduler cannot answer until it has heard from other stores.
 const RETRY_US: u64 = 20_000;
 
 /// The state of a run in which data directories are lost or restored: the backups, and each store's restore
 /// guard, which detects that a store has lost data.
 #[derive(Default)]
 pub struct Restores {
-    /// Each store's detector of data loss (`RestoreGuard`), by store index, with a private copy of raftdb in
-    /// which it saves the store's progress. The copy keeps the checker from mistaking these writes for the
-    /// raftstore's. When the store goes down, the saved progress is moved to its real disk, for the next
-    /// start to read.
+    /// Each store's `RestoreGuard` and a private copy of its Raft database, by store index.
+    ///
+    /// The guard persists counters that reveal whether the store was restored from an old backup. It writes
+    /// them to the private copy, so that the simulation's checker does not mistake them for writes of the
+    /// raftstore. When the store goes down, the counters are copied to its real disk.
     guards: BTreeMap<usize, (RestoreGuard, Arc<SimEngine>)>,
     store_copies: BTreeMap<usize, [Disk; 2]>,
     /// Whether the start-up check for lost data is disabled, so that a store restored from an old backup
@@ -85,8 +86,9 @@ impl World<'_> {
         }
     }
 
-    /// Runs the start-up check for lost data on store `i`, in which the store reports its progress to the
-    /// scheduler. Returns whether the store may start its raftstore now.
+    /// Checks, at start-up, that store `i` has not lost data by being restored from an old backup. The store
+    /// sends its persisted counters to the scheduler, which compares them with earlier reports. Returns
+    /// whether the store may start its raftstore now.
     pub fn admit(&mut self, i: usize) -> bool {
         let (Some(restores), Some(scheduler)) = (&mut self.restores, &mut self.scheduler) else {
             return true;
@@ -136,8 +138,9 @@ impl World<'_> {
 }
 
 impl Restores {
-    /// Shuts down the data loss detector (`RestoreGuard`) of store `i`, which is down. Copies the progress
-    /// that the detector has saved to the store's `disks`, so that the next start finds it there.
+    /// Drops the `RestoreGuard` of store `i`, which is down. A guard keeps counters that reveal whether its
+    /// store was restored from an old backup. This function copies them to the store's `disks`, so that the
+    /// store finds them at its next start.
     fn close_guard(&mut self, i: usize, disks: &mut Disks) {
         let Some((_, private)) = self.guards.remove(&i) else { return };
         let mut batch = WriteBatch::new();
@@ -160,9 +163,9 @@ fn replace(disks: &mut Disks, part: RestoredPart, [raft, kv]: [Disk; 2]) {
     }
 }
 
-/// Reports the progress of store `id` to the scheduler, so that data loss can be detected, and passes the
-/// response to the store's detector, `guard`. Returns `false` if the scheduler cannot respond until other
-/// stores have reported too.
+/// Sends the scheduler the counters that reveal whether store `id` was restored from an old backup. `guard`
+/// holds these counters and handles the scheduler's response. Returns `false` if the scheduler cannot respond
+/// until other stores have sent theirs.
 fn report(
     guard: &mut RestoreGuard,
     scheduler: &mut Scheduler,

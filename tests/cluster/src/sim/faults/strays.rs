@@ -9,10 +9,10 @@ use crate::sim::world::net::Flying;
 
 /// The maximum number of old messages kept for replay.
 const KEPT: usize = 256;
-/// The sampling rate of messages for later replay: once `KEPT` messages are stored, one in `KEPT_ONE_IN` new
-/// messages replaces a stored one.
+/// The sampling rate of the pool of old messages that the simulated network delivers again later. Once the
+/// pool is full, a new message replaces an old one with a probability of 1 in 8.
 const KEPT_ONE_IN: usize = 8;
-/// The maximum delay of a replayed message, in microseconds.
+/// The maximum time that a duplicate of an old message spends in the simulated network, in microseconds.
 const WAY_US: u64 = 5_000;
 
 /// A random sample of the messages sent so far, kept so that they can be delivered again. Older messages are
@@ -27,9 +27,10 @@ pub struct Strays {
 }
 
 impl World<'_> {
-    /// May keep a copy of the message `sent` for later, and occasionally redelivers one of the copies kept so
-    /// far. Snapshot messages are skipped, because they travel over separate connections that never duplicate
-    /// them.
+    /// Simulates a network that delivers duplicates of old messages. Adds the message `sent` to a random
+    /// sample of past messages, and occasionally delivers one message from that sample again.
+    ///
+    /// Snapshot messages are skipped, because they use separate connections that never duplicate them.
     pub fn stray(&mut self, sent: &Flying) {
         let usual = self.plan.knobs.store.beyond.stray_ppm;
         let ppm = usual.max(self.strays.ppm);

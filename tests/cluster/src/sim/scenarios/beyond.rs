@@ -10,8 +10,9 @@ use crate::sim::world::limits::LIMITS;
 /// flood scenario has its own limit.
 const HELD_BYTES_MAX: u64 = 2 << 20;
 
-/// Adds a random choice of features outside the course to `plan`: replayed messages, several pollers, tight
-/// limits, clock drift, leader transfers and slow stores.
+/// Randomly adds conditions to the simulated run `plan` that go beyond what the course teaches. They are
+/// duplicates of old messages, several poller threads, low values for the store's configured limits, clock
+/// drift, leader transfers and slow stores.
 pub fn random(plan: &mut Plan, rng: &mut Rng) {
     plan.knobs.store.beyond.held_bytes_max = HELD_BYTES_MAX;
     if rng.one_in(2) {
@@ -47,9 +48,11 @@ pub fn draw_pollers(knobs: &mut Knobs, rng: &mut Rng) {
     beyond.split_us = rng.pick(&[100, 1_000, 5_000, 20_000]);
 }
 
-/// Randomly chooses two speeds for each store: that of its Raft ticks, which time elections, and that of its
-/// clock, which times leases. Leases assume bounded drift, so time counted in ticks runs at most 10% faster
-/// than any other store's clock. Ticks may be arbitrarily slow.
+/// Gives each store a random tick rate and a random clock speed, to simulate clock drift.
+///
+/// Elections are timed by ticks, and leases by the clock. A lease is unsafe if another store's election
+/// timeout expires too early. So no store's ticks run more than 10% faster than any store's clock. Slow ticks
+/// are always safe.
 pub fn draw_skew(knobs: &mut Knobs, rng: &mut Rng) {
     let nodes = knobs.nodes;
     knobs.aligned_ticks = rng.one_in(8);
@@ -70,7 +73,8 @@ fn draw_transfers(plan: &mut Plan, rng: &mut Rng) {
     }
 }
 
-/// Adds a leader transfer to a random store at `at_us`.
+/// Schedules a leader transfer in `plan`, at the simulated time `at_us` in microseconds. The target store is
+/// chosen at random.
 pub fn transfer(plan: &mut Plan, rng: &mut Rng, at_us: u64) {
     let to = rng.range(1, plan.knobs.nodes);
     plan.operations.push(Timed { at_us, what: Operation::Transfer { to } });

@@ -10,11 +10,13 @@ use verdict::{
 use super::profile::{Regions, StoreTest, Story};
 use crate::sim::world::limits::BYTE_LIMITS;
 
-/// The maximum size of an entry, and of the entries in one message, in bytes. No client request is larger.
+/// The size limit, in bytes, that these runs set for one Raft log entry and for all entries in one Raft
+/// message. Every request that the simulated clients send fits within it.
 const PIECE_BYTES: u64 = 4_000;
 
-/// Adds tight byte limits, scheduler restarts and a permanently lost store to `plan`, if the test enables
-/// them.
+/// Makes the simulated run `plan` harder, as far as the settings of `test` allow. Sets low size limits, for
+/// example for log entries and Raft messages. Also schedules scheduler restarts and the permanent loss of one
+/// store.
 pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
     if test.profile.story == Story::RegionSweep {
         // Use the same time for all seeds, early enough for the scheduler to declare the store down within

@@ -1,12 +1,13 @@
-//! The lease scenario: clocks drift as far as leases allow, and leaders are partitioned and replaced during
-//! the short time in which they may still believe that they lead.
+//! Generates simulated runs that try to make a deposed leader serve a stale read under its lease. Clocks
+//! drift as far as leases allow, and leaders are replaced while they may still believe that they lead.
 //!
-//! Three patterns repeat, with random stores and timing:
+//! Each run repeats these three faults, with random stores and timing:
 //!
-//! - The link between the leader and one follower is cut, so the follower campaigns in vain. Then the leader
-//!   is isolated while old messages are replayed.
-//! - A leader transfer starts and may be overridden at once, and then the leader receives no more messages.
-//! - The leader is simply isolated.
+//! - The link between the leader and one follower is cut, so the follower campaigns without success. Then the
+//!   leader is isolated while the network delivers duplicates of old messages.
+//! - The leader starts a leader transfer, sometimes followed at once by a second one. Then it receives no
+//!   more messages.
+//! - The leader is isolated from all other stores.
 
 use harness::rng::Rng;
 use verdict::{ClientRequest, Fault, Oddity, Operation, Plan, Request, StoreFault, Timed};
@@ -101,8 +102,11 @@ fn writes_within(timed: &Timed<Operation>, (from_us, until_us): (u64, u64)) -> b
     (from_us..until_us).contains(&timed.at_us)
 }
 
-/// Schedules a leader transfer, sometimes a second one right after it, and then the loss of all messages to
-/// the leader. Returns the total duration in microseconds.
+/// Schedules faults in `plan` that test whether a leader stops using its lease once it has offered leadership
+/// to another peer.
+///
+/// A leader transfer starts at `at_us`, sometimes followed at once by a second one. Shortly afterwards, all
+/// messages to the leader are dropped for a while. Returns the total duration in microseconds.
 fn offer(plan: &mut Plan, rng: &mut Rng, at_us: u64) -> u64 {
     beyond::transfer(plan, rng, at_us);
     if rng.one_in(2) {
@@ -168,8 +172,9 @@ mod tests {
 
     use super::super::profile::{LEASES, PROFILES};
 
-    /// Tests that generated runs keep clock drift within the bound that leases assume. Time counted in a
-    /// store's Raft ticks, which trigger elections, may run at most 10% faster than any store's lease clock.
+    /// Tests that the generated simulation runs keep clock drift within the 10% that leader leases tolerate.
+    /// The test compares the fastest tick rate of any store, which times elections, with the slowest clock,
+    /// which times leases.
     #[test]
     fn clocks_differ_no_more_than_a_lease_allows() {
         let extensions = PROFILES.iter().filter(|test| test.profile.extensions);

@@ -143,8 +143,11 @@ fn at(at_ms: u64, what: Fault) -> Timed<Fault> {
     Timed { at_us: at_ms * 1_000, what }
 }
 
-/// Returns one request per client every `gap_ms` milliseconds, cycling through the keys. Request number `n`
-/// of a client is a put if `writes(n + client)` is true, and a get otherwise.
+/// Builds a steady workload of puts and gets that cycles through the keys. From `from_ms` until `until_ms`,
+/// each client sends one request every `gap_ms` milliseconds.
+///
+/// `writes` returns whether a request is a put rather than a get. Its argument is the client's id plus the
+/// number of requests that the client has sent so far.
 fn steady(
     plan: &Plan,
     (from_ms, until_ms): (u64, u64),

@@ -42,11 +42,14 @@ pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
 const BOUNDARIES: u64 = 1_200;
 /// The number of stores in the scenario that tries a power loss at each disk operation ([`sweep`]).
 const STORES: u64 = 4;
-/// The number of seeds needed to try a power loss at each disk operation of each store, one per seed.
+/// The number of runs needed to test a power loss at every crash point of every store. A crash point is a
+/// number of disk operations after which power fails. Each run has its own seed and tests one crash point of
+/// one store.
 pub const SWEEP: u64 = STORES * BOUNDARIES;
 
-/// Fills `plan` with a short fixed scenario in which regions split and add, remove and replace peers. With
-/// seed `n`, store `n mod 4 + 1` loses power after a number of disk operations derived from `n / 4`.
+/// Fills `plan` with a short fixed scenario in which regions split, and peers are added, removed and
+/// replaced. One store loses power during the scenario. `seed` selects that store, and the number of disk
+/// operations after which its power fails.
 pub fn sweep(seed: u64, plan: &mut Plan) {
     // All seeds of a sweep share the script and its random delays, so only the crash point varies.
     plan.noise = 1 + seed / SWEEP;

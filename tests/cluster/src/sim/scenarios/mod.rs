@@ -1,14 +1,15 @@
-//! The simulated tests: how a seed becomes a plan, which lists the settings, faults and requests of one run,
-//! and what that run must achieve.
+//! Generates and runs the simulated tests. Each run starts from a random seed. The seed yields a *plan*,
+//! which lists the run's settings, faults and client requests. The simulation then executes the plan and
+//! checks the cluster's behavior.
 //!
-//! | file | contents |
+//! | file | purpose |
 //! |---|---|
-//! | `profile.rs` | what the plans of a test may contain |
-//! | `draw.rs`, `swarm.rs`, `modes.rs` | a random plan from a seed |
-//! | `many.rs`, `transactions.rs` | additions for several regions, and for transactions |
-//! | `script.rs` | scripted plans |
-//! | `beyond.rs`, `leases.rs`, `load.rs`, `harsh.rs` | plans that go beyond the course |
-//! | `play.rs`, `checks/` | running a plan, and checking the run |
+//! | `profile.rs` | defines which faults and features each test may use |
+//! | `draw.rs`, `swarm.rs`, `modes.rs` | generate a random plan from a seed |
+//! | `many.rs`, `transactions.rs` | add region changes and transactions to a plan |
+//! | `script.rs` | builds plans with a fixed sequence of faults |
+//! | `beyond.rs`, `leases.rs`, `load.rs`, `harsh.rs` | build plans for features outside the course |
+//! | `play.rs`, `checks/` | execute a plan and check the run |
 
 mod beyond;
 pub(super) mod checks;

@@ -1,5 +1,6 @@
-//! Enables production features in the runs of graded tests: read index, several pollers, and log compaction
-//! by size. They use a separate RNG, so a run's other random choices stay the same.
+//! Randomly enables three production features in the simulated runs of graded tests: read index, several
+//! poller threads, and log compaction by size. This module has its own RNG, so it does not affect the other
+//! random choices of a run.
 
 use harness::rng::{self, Rng};
 use verdict::Plan;

@@ -27,7 +27,8 @@ pub struct Profile {
     pub stores: &'static [u64],
     /// The possible numbers of clients. Each run picks one at random.
     pub clients: &'static [u64],
-    /// The scenario of the run.
+    /// The way in which a run's faults are chosen: at random, or from a fixed script such as "isolate the
+    /// leader".
     pub story: Story,
     /// Whether messages are lost, duplicated and reordered.
     pub unreliable: bool,
@@ -35,7 +36,7 @@ pub struct Profile {
     pub snapshots: bool,
     /// Whether features outside the course are used. Always false in graded runs.
     pub extensions: bool,
-    /// The changes that regions undergo.
+    /// Whether regions split, change their members, or are moved between stores during a run.
     pub regions: Regions,
     /// Whether some clients run transactions. If so, `regions` must not be `Regions::One`: transactions get
     /// their timestamps from the scheduler, and a run with one fixed region has no scheduler.
@@ -46,7 +47,8 @@ pub struct Profile {
     /// Whether most transactions try one-phase commit, a feature that students do not implement in the
     /// course.
     pub one_phase: bool,
-    /// Whether byte limits are tight, the scheduler restarts, and a store may be permanently lost.
+    /// Whether the test's runs get extra stress. This means low size limits for log entries and messages,
+    /// scheduler restarts, and possibly the permanent loss of a store.
     pub harsh: bool,
     /// Whether data directories of stores or the scheduler are lost, or restored from old copies.
     pub restores: bool,
@@ -62,12 +64,13 @@ pub enum Regions {
     One,
     /// Regions change their members and leaders.
     Members,
-    /// Regions split and change their leaders.
+    /// During the simulated run, regions split and their leadership is transferred, but no peers are added or
+    /// removed.
     Splits,
-    /// Regions split, and change their members and leaders.
+    /// During the simulated run, regions split, peers are added and removed, and leadership is transferred.
     All,
-    /// Regions split and change their members and leaders, and the scheduler also moves them between stores.
-    /// Not part of the course.
+    /// During the simulated run, regions split and change their members and leaders. The scheduler also moves
+    /// them between stores. The course's graded tests do not use this setting.
     Placed,
 }
 
@@ -78,7 +81,8 @@ pub enum Story {
     Random(Kinds),
     /// The leader is isolated, and later two of five stores are partitioned from the rest.
     OnePartition,
-    /// An isolated leader keeps receiving reads.
+    /// A scenario that looks for stale reads: the leader is cut off from the other stores, while clients keep
+    /// sending reads to it.
     DeposedLeader,
     /// A follower that was partitioned while the log was compacted catches up from a snapshot.
     OneSnapshot,
@@ -88,15 +92,15 @@ pub enum Story {
     /// A short fixed scenario in which the seed selects the store and the fail point (a named place in the
     /// store's code) at which power fails.
     NamedPlaces,
-    /// A short script of splits and membership changes, in which the seed selects the store and the disk
-    /// operation at which power fails.
+    /// A fixed scenario of region splits and membership changes, during which one store loses power. The
+    /// run's random seed selects that store, and the disk operation at which its power fails.
     RegionSweep,
     /// Leaders are isolated and replaced while clocks drift, to test lease reads. Not part of the course.
     Leases,
     /// One store is slow for a long time. Not part of the course.
     SlowStore,
-    /// A follower of a large region returns from a partition under a steady write load. Not part of the
-    /// course.
+    /// A scenario in which a follower of a large region is partitioned, and must then catch up while clients
+    /// keep writing. The course's graded tests do not use it.
     AwayUnderWrites,
     /// The disk of one store is nearly full for a while. Not part of the course.
     FullDisk,
@@ -112,8 +116,8 @@ pub struct Kinds {
     pub all_down: bool,
     /// Whether the network may be partitioned.
     pub partitions: bool,
-    /// Whether all other faults may occur: crashes (also in the middle of an operation), pauses, power losses
-    /// and disk failures.
+    /// Whether the run may inject store crashes, process pauses, power losses and disk failures. A crash may
+    /// also hit a store in the middle of an operation.
     pub chaos: bool,
 }
 
@@ -160,12 +164,13 @@ impl Profile {
     /// All kinds of faults, with the features of the reference solution that the course does not cover.
     pub const EXTENSIONS: Profile = Profile { extensions: true, ..Profile::SNAPSHOT_CHAOS };
 
-    /// All kinds of faults, while regions split, move and change their members.
+    /// The settings for a simulated test that injects all kinds of faults while regions split, move and
+    /// change their members.
     pub const REGIONS: Profile =
         Profile { stores: &[3, 4, 5, 5], extensions: true, regions: Regions::All, ..Profile::SNAPSHOT_CHAOS };
 
-    /// Returns the settings of a test that runs `story`, a scenario that the course does not cover, on three
-    /// stores.
+    /// Returns the settings for a simulated test of a feature that the course does not teach, such as lease
+    /// reads. The test runs on three stores. `story` selects the sequence of faults.
     pub const fn beyond(story: Story) -> Profile {
         Profile { stores: &[3], snapshots: true, extensions: true, ..Profile::CALM }.story(story)
     }
@@ -212,8 +217,9 @@ impl Profile {
         Profile { one_phase: true, ..self.transactions() }
     }
 
-    /// Returns these test settings, changed so that byte limits are tight and the scheduler restarts. If the
-    /// scheduler moves regions between stores, a store may also be lost permanently.
+    /// Returns these test settings with extra stress added. Log entries and messages get low size limits, and
+    /// the simulation restarts the scheduler at random times. In tests in which the scheduler moves regions,
+    /// one store may also be lost permanently.
     pub const fn harsh(self) -> Profile {
         Profile { harsh: true, ..self }
     }

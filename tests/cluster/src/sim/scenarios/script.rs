@@ -29,8 +29,9 @@ pub fn tell(profile: &Profile, seed: u64, plan: &mut Plan) {
 /// allows for several elections, and for clients to find the new leader.
 const UNSERVED_MS: u64 = 900;
 
-/// Isolates the leader, and later partitions two of five stores from the rest, while clients keep sending
-/// requests.
+/// Fills `plan`, the script of a simulated run, with two network partitions, one after the other. The first
+/// isolates the leader. The second separates two of the five stores from the rest. Clients send requests
+/// throughout.
 fn one_partition(plan: &mut Plan) {
     plan.knobs.chaos_ms = 3_200;
     // The first fault always leaves the leader in the minority, whichever store leads.
@@ -98,18 +99,22 @@ fn rests(timed: &Timed<Operation>) -> bool {
 /// The number of crash points that `power_sweep` tries on each store. Each is a power loss after a different
 /// number of disk operations.
 const BOUNDARIES: u64 = 750;
-/// The number of runs that test each fail point (a named place in the code) on each store. In run `n`, the
-/// store passes the fail point `n` times unharmed, and loses power the next time.
+/// The number of simulated runs for each combination of store and fail point. A fail point is a named place
+/// in the code at which a test can cut the power. The first run cuts it the first time that the store gets
+/// there, the second run the second time, and so on.
 const NAMED_PASSES: u64 = 60;
-/// The number of seeds needed to try a power loss at each disk operation of each store, one per seed.
+/// The number of runs needed to test a power loss at every crash point of all three stores. A crash point is
+/// a number of disk operations after which power fails, and each store has `BOUNDARIES` of them. Each run
+/// tests one.
 pub const SWEEP: u64 = 3 * BOUNDARIES;
-/// The number of seeds needed to cut the power at every fail point (a named place in the code). There is one
-/// seed for each combination of store, fail point, and number of times that the store passes the point first.
+/// The number of runs needed to test a power loss at every fail point of all three stores. A fail point is a
+/// named place in the code. Each one gets `NAMED_PASSES` runs per store: one cuts the power on the store's
+/// first visit to that place, one on its second visit, and so on.
 pub const NAMED: u64 = 3 * FailPoint::ALL.len() as u64 * NAMED_PASSES;
 
-/// Fills `plan` with a short fixed scenario for three stores, in which a store needs a snapshot if
-/// `snapshots` is set. With seed `n`, store `n mod 3 + 1` loses power after a number of disk operations
-/// derived from `n / 3`.
+/// Fills `plan` with a short fixed scenario in which one of three stores loses power. `seed` selects that
+/// store, and the number of disk operations after which its power fails. If `snapshots` is set, logs are
+/// compacted so early that a lagging store needs a snapshot.
 fn power_sweep(snapshots: bool, seed: u64, plan: &mut Plan) {
     let store = 1 + seed % 3;
     // Spread consecutive seeds across the script, so that a few seeds sample all of it.
@@ -132,9 +137,9 @@ fn power_sweep(snapshots: bool, seed: u64, plan: &mut Plan) {
     plan.operations = steady(plan, 1_300, 25);
 }
 
-/// Fills `plan` with a short fixed scenario for three stores, in which one store loses power at a fail point
-/// (a named place in its code). `seed` selects the store, the fail point, and how often the store passes it
-/// first.
+/// Fills `plan` with a short fixed scenario in which one of three stores loses power. The power fails when
+/// the store reaches a fail point, which is a named place in its code, for the n-th time. `seed` selects the
+/// store, the fail point and n.
 fn named_places(seed: u64, plan: &mut Plan) {
     power_sweep(true, 0, plan);
     let point = FailPoint::ALL[(seed / 3) as usize % FailPoint::ALL.len()];

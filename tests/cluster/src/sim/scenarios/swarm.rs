@@ -13,8 +13,9 @@ use verdict::{ClientRequest, Fault, Knobs, Oddity, Operation, Plan, Request, Sto
 
 use super::profile::{Kinds, Profile, StoreTest, Story};
 
-/// Generates the random settings, faults and requests with which a run of `test` starts out. A scripted
-/// scenario or a feature such as transactions may later change or extend this plan.
+/// Generates the random settings, faults and client requests for one simulated run of `test`, from `seed`.
+/// The result is a starting point. The caller may still replace the faults with a fixed script, or add
+/// transactions.
 pub fn draw_base(test: &StoreTest, seed: u64) -> Plan {
     let entity = rng::name(test.name);
     let mut rng = Rng::new(seed, entity);
@@ -123,9 +124,9 @@ fn draw_store_knobs(profile: &Profile, kinds: Kinds, rng: &mut Rng, everything: 
     knobs
 }
 
-/// The number of general fault kinds, such as crashes, pauses and disk failures, that `draw_fault` generates
-/// for the `kind` values from 0 up. A test with these faults enables all of them or a random subset in each
-/// run.
+/// The number of general kinds of faults, such as crashes, pauses and disk failures. `draw_fault` numbers
+/// them from 0 to 9. If a test allows these faults, each of its runs enables either all kinds or a random
+/// subset.
 pub const CHAOS_KINDS: u64 = 10;
 
 fn draw_faults(kinds: Kinds, knobs: &Knobs, rng: &mut Rng, everything: bool) -> Vec<Timed<Fault>> {

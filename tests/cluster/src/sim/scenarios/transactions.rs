@@ -56,9 +56,11 @@ pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
     plan.operations.sort_by_key(|operation| operation.at_us);
 }
 
-/// Randomly varies the transactions in `plan`: some write long values, and some run on a client whose clock
-/// drifts. In one run of three, transactions become bank transfers, except those that append to lists or
-/// collect garbage.
+/// Adds random variety to the transactions of `plan`, the script of a simulated run. Some transactions write
+/// long values, and some run on a client whose clock drifts.
+///
+/// In one run out of three, the transactions become transfers between bank accounts. Two kinds keep their
+/// purpose: those that append their id to a stored list, and those that trigger garbage collection.
 fn draw_habits(plan: &mut Plan, rng: &mut Rng) {
     let is_bank = rng.one_in(3);
     for timed in &mut plan.operations {

@@ -85,7 +85,8 @@ struct Current {
     /// The part of the request that is currently being sent: all of it, or for a scan, the part within one
     /// region.
     call: Call,
-    /// The part of a scan that remains for other regions.
+    /// The key range that the client still has to scan after the current region. `None` unless the request is
+    /// a scan that extends beyond that region.
     rest: Option<Range>,
     invoked: u64,
     tries: u64,
@@ -98,10 +99,11 @@ struct Current {
 struct Attempt {
     client: usize,
     store: usize,
-    /// The incarnation (start count) of the store that received the attempt; 0 until the attempt arrives.
+    /// How often the receiving store had been started when this request reached it. A different count later
+    /// means that the store has restarted since. The value is 0 while the request is still in the network.
     life: u64,
     oddity: Oddity,
-    /// The region and peer that the attempt is addressed to, if there are several regions.
+    /// The region and peer to which the client addressed this request. `None` if the run has only one region.
     address: Option<Route>,
     call: Call,
     reply: Option<Reply>,
@@ -143,7 +145,8 @@ impl Clients {
         Clients { all, history, attempts: Vec::new(), values: 0, unanswered: Vec::new() }
     }
 
-    /// Discards all planned requests. Requests in progress continue.
+    /// Discards every request that the simulated clients have queued but not yet sent. Requests in progress
+    /// continue.
     pub fn forget_plans(&mut self) {
         self.all.iter_mut().for_each(|client| client.todo.clear());
     }
@@ -163,8 +166,9 @@ impl Clients {
         self.attempts[attempt].store
     }
 
-    /// Returns the id and the current request of the client at index `at`, and the index of the store that it
-    /// believes to be the leader. Returns `None` if the client has no request in progress.
+    /// Describes what the client at index `at` is waiting for. Returns the client's id, its current request,
+    /// and the index of the store that it believes to be the leader. Returns `None` if the client has no
+    /// request in progress.
     pub fn asking(&self, at: usize) -> Option<(u64, &Call, usize)> {
         let client = &self.all[at];
         client.current.as_ref().map(|current| (client.name, &current.call, client.believes))
@@ -402,7 +406,8 @@ impl World<'_> {
         Err(Violation { rule: &laws::REFUSES, node, seen }.into())
     }
 
-    /// Finishes a successful request, and continues a scan in the next region if part of it remains.
+    /// Completes the current request of the client at index `at` with the successful response `answer`. If
+    /// the request is a scan that extends into the next region, the client goes on to scan that region.
     fn end_with(&mut self, at: usize, answer: Answer) {
         let client = &self.clients.all[at];
         let rest = client.rest_after(&answer).zip(client.current.as_ref().map(|current| current.request));

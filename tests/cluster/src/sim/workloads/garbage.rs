@@ -1,7 +1,9 @@
-//! MVCC garbage collection in simulated clusters, using the production code. A client advances the GC safe
-//! point from time to time, and stores learn of each new value at different times. A store therefore collects
-//! one step behind: when it learns of a new safe point, it deletes versions only up to the one before, which
-//! has had time to reach all stores.
+//! Runs the real MVCC garbage collection (GC) in simulated clusters.
+//!
+//! From time to time, a client advances the GC safe point, the timestamp below which old versions may be
+//! deleted. The stores learn of the new value at different times, so it is not safe to use it at once. When a
+//! store learns of a new safe point, it therefore deletes versions only up to the previous one. That one has
+//! had time to reach all stores.
 
 use kv::client::{Link, resolve_locks};
 use kv::txn::time;
@@ -15,8 +17,9 @@ use crate::sim::world::stop::Stop;
 
 /// The maximum time until a store learns of a new safe point, in microseconds.
 const HEARD_US: u64 = 5_000;
-/// The minimum interval between two advances of the GC safe point, in microseconds. It exceeds `HEARD_US`, so
-/// that all stores learn of one safe point before the next.
+/// The minimum interval between two advances of the GC safe point, in microseconds. It is longer than the
+/// time that a new safe point needs to reach every store (`HEARD_US`). So all stores learn of one safe point
+/// before the next is set.
 const APART_US: u64 = 12_000;
 
 /// The GC safe point of a cluster.
@@ -42,9 +45,11 @@ pub async fn run(mut link_slot: SimLink, act: TxnAct) {
 }
 
 impl World<'_> {
-    /// Advances the GC safe point to `safe_point`, and schedules its delivery to every store. Does nothing if
-    /// `safe_point` is not above the current one, or if the last advance was less than `APART_US`
-    /// microseconds ago.
+    /// Advances the GC safe point to `safe_point`, and schedules its delivery to every store. `txn_client` is
+    /// the index of the transaction client that requested the advance.
+    ///
+    /// Does nothing if `safe_point` is not above the current safe point, or if the last advance was less than
+    /// `APART_US` microseconds ago.
     pub fn move_safe_point(&mut self, txn_client: usize, safe_point: u64) {
         let known = self.txn_clients.safe_point;
         if safe_point <= known.now || (known.now > 0 && self.now < known.moved_us + APART_US) {
@@ -57,7 +62,8 @@ impl World<'_> {
         }
     }
 
-    /// Gives a running store the new safe point, and collects garbage in the regions that it leads.
+    /// Delivers the cluster's latest GC safe point to the store with index `store`, if that store is running.
+    /// In each region that the store leads, it then deletes old versions up to the previous safe point.
     pub fn hear_safe_point(&mut self, store: usize) -> Result<(), Stop> {
         let SafePoint { now, before, .. } = self.txn_clients.safe_point;
         let mut led = self.peers(store);

@@ -1,5 +1,6 @@
-//! The simulated connection between transaction clients and the cluster. Transactions use the real client
-//! code ([`kv::client`]), and each of its requests waits in a shared slot until the simulation serves it.
+//! The simulated connection between transaction clients and the cluster. Transactions run the real client
+//! code ([`kv::client`]). That code puts each request into a one-element mailbox (`LinkSlot`) instead of a
+//! network. It then waits until the simulation has put the response there.
 
 use std::future::{Future, poll_fn};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -24,8 +25,8 @@ pub enum LinkRequest {
     Timestamp,
     /// A request for the end key of the region that holds this key.
     RegionEnd(Bytes),
-    /// A request to run an RPC and return its response. The key selects the region, and the `Serve` function
-    /// runs the RPC on the store that receives it.
+    /// A request to send an RPC to a store and get its answer. The first field is a key, which determines the
+    /// region to contact. The second field is the function that executes the RPC on the receiving store.
     Answer(Bytes, Serve),
     /// A request to back off before the next retry. It holds the number of attempts made so far.
     Rest(u32),
@@ -45,7 +46,8 @@ pub enum LinkResponse {
     RegionEnd(Bytes),
     /// The encoded response to an RPC.
     Answer(Bytes),
-    /// The failure of a request.
+    /// The request failed, for example because it timed out or because the client found no region for its
+    /// key. The value describes the failure.
     Lost(Lost),
     /// The end of a backoff.
     Rested,
@@ -55,10 +57,11 @@ pub enum LinkResponse {
 /// at a time.
 #[derive(Default)]
 pub struct LinkSlot {
-    /// The request that the client code is waiting on. The simulation resets it to `None` when it starts to
-    /// handle the request.
+    /// The request that a running transaction is waiting on, such as an RPC or a request for a timestamp. The
+    /// simulation takes it out, leaving `None`, when it starts to serve it.
     pub want: Option<LinkRequest>,
-    /// The simulation's response, until the client takes it.
+    /// The response to the transaction's latest request. The simulation puts it here, and the transaction
+    /// takes it out when it resumes.
     pub got: Option<LinkResponse>,
     /// The virtual time, in microseconds.
     pub now_us: u64,

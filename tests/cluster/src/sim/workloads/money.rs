@@ -29,7 +29,8 @@ const PREFIX: &str = "t";
 /// The number of transactional keys.
 pub const KEYS: u64 = 8;
 
-/// Returns the transactional key with this number.
+/// Converts a key number into the key that the simulated transactions read and write. The key is a fixed
+/// prefix followed by `number`, padded to three digits.
 pub fn key(number: u64) -> Bytes {
     format!("{PREFIX}{number:03}").into()
 }
@@ -42,7 +43,7 @@ fn keys(set: u64) -> impl Iterator<Item = Bytes> {
 /// The outcome of a transaction, as its client saw it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Told {
-    /// The client does not know the outcome.
+    /// The client has learned nothing about whether its transaction committed.
     #[default]
     Nothing,
     /// The transaction committed at this timestamp.
@@ -63,10 +64,14 @@ pub struct Memory {
     pub primary: Bytes,
 }
 
-/// A transaction's shared record. It is updated step by step, because the client may crash at any point.
+/// A record of one transaction's timestamps, reads, writes and outcome. The simulated client writes it, and
+/// the simulation reads it to check the run. The client updates it after each step, because the client may
+/// crash at any point.
 pub type Notes = Arc<Mutex<Memory>>;
 
-/// Runs the transaction `act` with the real client, and records it in `notes`.
+/// Runs one simulated transaction with the real client code. `act` describes what the transaction does, and
+/// `link_slot` is its connection to the simulated cluster. Its reads, writes and outcome are recorded in
+/// `notes`, so that they can be checked later.
 pub async fn run(mut link_slot: SimLink, act: TxnAct, notes: Notes) {
     link_slot.lock().skew_percent = act.skew_percent;
     let told = transact(&mut link_slot, act, &notes).await;
@@ -161,7 +166,9 @@ async fn lock_keys(
     Ok(locked)
 }
 
-/// Returns the stored value `list`, a list of transaction ids, with the id `name` appended.
+/// Appends the transaction id `name` to `list`, a stored value that holds ids separated by spaces, and
+/// returns the new value. A checker later reads these lists to learn in which order transactions wrote each
+/// key.
 fn append(list: Option<&Bytes>, name: u64) -> String {
     list.map_or_else(|| name.to_string(), |list| format!("{} {name}", list.escape_ascii()))
 }
@@ -240,9 +247,9 @@ impl World<'_> {
         self.plan.operations.iter().any(|timed| matches!(&timed.what, Operation::Txn(act) if is_wanted(act)))
     }
 
-    /// Returns the input for the checker that searches for dependency cycles, which would violate snapshot
-    /// isolation. For each transaction, it holds the start timestamp, the values read, and whether the
-    /// transaction failed.
+    /// Returns one `Appender` record per transaction, with its start timestamp, the values that it read, and
+    /// whether it failed. Each value is a list to which earlier writers have appended their ids. A checker
+    /// searches these records for dependency cycles that violate snapshot isolation.
     fn appenders(&self) -> Vec<Appender> {
         let appender = |notes: &Notes| {
             let Memory { seen, told, .. } = notes.lock().expect("no panic poisons this lock").clone();

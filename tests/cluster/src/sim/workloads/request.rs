@@ -34,8 +34,9 @@ pub fn unique_value(client: u64, number: u64, bytes: u64) -> Bytes {
     Bytes::from(value)
 }
 
-/// Converts a request from the run's plan, which refers to keys by number, into a call with real keys and
-/// values. `seen` supplies the expected value of a compare-and-swap, and `value` is the value to write.
+/// Converts a generated `request`, which names its keys by number, into a call with real keys and values.
+/// `value` is the value to write. `seen` maps each key number to the last value that the client saw, which a
+/// compare-and-swap uses as its expected value.
 pub fn call_of(request: &Request, seen: &BTreeMap<u64, Option<Bytes>>, value: Bytes) -> Call {
     match *request {
         Request::Get { key } => Call::Get { key: data_key(key) },
@@ -61,9 +62,11 @@ pub fn writes(call: &Call) -> bool {
     }
 }
 
-/// Passes the client request `call` to a store's RPC handlers. The response goes back to the simulation
-/// through `seam`, the hooks that intercept the store's I/O. It is tagged with `attempt`, the id of this try
-/// of the request.
+/// Passes the client request `call` to the matching RPC handler of a store's `service`. `context` names the
+/// target region and peer.
+///
+/// The response is handed to `seam`, which routes the store's output into the simulated network. `attempt` is
+/// an id that matches the response to this request.
 pub fn put_to(service: &KvService, call: &Call, context: Context, seam: Seam, attempt: usize) {
     let context = Some(context);
     match call {

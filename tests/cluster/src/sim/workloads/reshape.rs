@@ -117,9 +117,10 @@ fn command(scheduler: &mut Scheduler, info: &RegionInfo, act: RegionAct) -> Opti
     }
 }
 
-/// Returns the keys at which to split `region`. `place` selects the first: key number `key`, the position
-/// just after that key, or the region's start or end. The rest are the `more` keys whose numbers follow
-/// `key`.
+/// Returns the keys at which to split `region`. The simulation numbers its keys, and `key` is such a number.
+///
+/// `place` selects the first split key: that key itself, the position just after it, or the region's start or
+/// end. The remaining split keys are the keys numbered `key + 1` to `key + more`.
 fn cuts(region: &Region, key: u64, place: SplitPlace, more: u64) -> Vec<Bytes> {
     let mut keys = vec![match place {
         SplitPlace::Key => key_at(key),

@@ -1,4 +1,5 @@
-//! The fixed sequence of requests that scripted scenarios use.
+//! Generates client requests at regular intervals, for simulated tests whose faults follow a fixed script
+//! instead of being random.
 
 use verdict::{ClientRequest, Oddity, Operation, Plan, Request, Timed};
 

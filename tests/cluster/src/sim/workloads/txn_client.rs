@@ -98,8 +98,8 @@ impl TxnClients {
         self.all.iter().all(|txn_client| txn_client.program.is_none() && txn_client.todo.is_empty())
     }
 
-    /// Returns the destination of a request, as an index into the simulation's list of stores. `slot` is the
-    /// request's index in the table of transaction requests in flight.
+    /// Returns the index of the store to which a transaction client has sent a request. `slot` identifies
+    /// that request among those in flight.
     pub fn store_of(&self, slot: usize) -> usize {
         self.letters.get(slot).store
     }
@@ -119,7 +119,8 @@ impl World<'_> {
         self.queue.push(self.now + after_us, Event::TxnClient { txn_client, what });
     }
 
-    /// Handles an event for the transaction client at position `at`.
+    /// Handles the event `what`, such as a response or a timeout, for one simulated transaction client. `at`
+    /// is the client's index in the list of transaction clients.
     pub fn on_bell(&mut self, at: usize, what: TxnClientEvent) -> Result<(), Stop> {
         match what {
             TxnClientEvent::Next => self.begin_transaction(at),
@@ -147,8 +148,8 @@ impl World<'_> {
         }
     }
 
-    /// Passes a failure to the transaction client at index `at`, as the response to its request number
-    /// `wish`.
+    /// Tells the transaction client with index `at` that one of its requests has failed. `wish` is the
+    /// sequence number of that request.
     fn fail(&mut self, at: usize, wish: u64, failure: Failure) -> Result<(), Stop> {
         self.give(at, wish, LinkResponse::Lost(failure.into()))
     }
@@ -219,8 +220,9 @@ impl World<'_> {
         }
     }
 
-    /// Starts serving a transaction client's request, such as for a timestamp, an RPC or a backoff. Returns
-    /// the response if it is available immediately.
+    /// Starts to serve `want`, a request from the transaction client with index `at`. For example, the client
+    /// may want to get a timestamp, send an RPC, or sleep before a retry. Returns the response if it is
+    /// available at once, and `None` if a later event will deliver it.
     fn see_to(&mut self, at: usize, want: LinkRequest) -> Option<LinkResponse> {
         let wish = self.txn_clients.all[at].wish;
         if let LinkRequest::Rest(attempts) = want {
@@ -270,13 +272,15 @@ impl World<'_> {
         self.ring(at, way, TxnClientEvent::Arrive { slot });
     }
 
-    /// Passes a timestamp from the scheduler to the client at position `at`.
+    /// Delivers the scheduler's timestamp `ts` to the transaction client with index `at`. `wish` is the
+    /// sequence number of the request in which the client asked for it.
     pub fn on_timestamp(&mut self, at: usize, wish: u64, ts: u64) -> Result<(), Stop> {
         self.give(at, wish, LinkResponse::Timestamp(ts))
     }
 
-    /// Caches `info`, the scheduler's response to a region lookup, at the client with index `at`. Then
-    /// continues the client's request number `wish`, which was waiting for the lookup.
+    /// Delivers `info`, the scheduler's response to a region lookup, to the transaction client with index
+    /// `at`. The client caches the region, and resumes the request that needed the lookup. `wish` is the
+    /// sequence number of that request.
     pub fn find_region(&mut self, at: usize, wish: u64, info: Option<RegionInfo>) -> Result<(), Stop> {
         let txn_client = &mut self.txn_clients.all[at];
         if txn_client.wish != wish || txn_client.program.is_none() {

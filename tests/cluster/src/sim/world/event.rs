@@ -16,7 +16,8 @@ pub enum Event {
     Work {
         /// The index of the store in the simulation's list of stores.
         store: usize,
-        /// The store's incarnation (start count) when the work was scheduled.
+        /// How often the store had been started when this event was queued. If the store has restarted since,
+        /// the event is ignored.
         life: u64,
         /// The poller or worker to run.
         duty: Duty,
@@ -41,7 +42,8 @@ pub enum Event {
         region: u64,
         /// The id of the peer to which the Raft message was addressed.
         peer: u64,
-        /// The outcome of the message.
+        /// What happened to the Raft message that the store sent: the receiver was unreachable, or the
+        /// snapshot arrived, or the snapshot was lost.
         what: Report,
     },
     /// A client starts its next request, or retries the current one.
@@ -59,7 +61,8 @@ pub enum Event {
         /// The id of the attempt, which is one try of a client's request.
         attempt: usize,
     },
-    /// An event for a transaction client.
+    /// A simulated transaction client has something to handle, such as a response, a timeout or the start of
+    /// its next transaction.
     TxnClient {
         /// The index of the transaction client in the simulation's list of transaction clients.
         txn_client: usize,
@@ -84,9 +87,11 @@ pub enum Event {
     Finish {
         /// The index of the store in the simulation's list of stores.
         store: usize,
-        /// The store's incarnation (start count) when the round began.
+        /// How often the store had been started when its poller began the iteration that this event finishes.
+        /// If the store has restarted since, the event is ignored.
         life: u64,
-        /// The state of the poller iteration that was suspended, from which it continues.
+        /// A poller iteration that the simulation has paused halfway. The poller has handled its messages,
+        /// but has not yet written the resulting batches to disk.
         round: OpenRound,
     },
     /// A scheduled admin operation is due, such as a split or leader transfer.
@@ -100,11 +105,12 @@ pub enum Event {
         /// The index of the requirement in the run's list of liveness requirements.
         index: usize,
     },
-    /// The memory and disk usage of all stores is measured.
+    /// A periodic event at which the simulation measures the memory and disk usage of all stores.
     Weigh,
     /// A message to or from the scheduler arrives.
     SchedulerMsg {
-        /// The index of the message in the table of scheduler messages in flight.
+        /// The index of the arriving message in `Scheduler::words`, which holds all messages in flight to and
+        /// from the scheduler.
         slot: usize,
     },
     /// The leaders on a store send region heartbeats to the scheduler.
@@ -137,8 +143,9 @@ impl Duty {
     pub const ALL: [Duty; 5] = [Duty::Raft, Duty::Apply, Duty::Snapshot, Duty::Region, Duty::RaftLogGc];
 }
 
-/// An event for a transaction client. The client numbers its requests and backoffs consecutively (`wish`), so
-/// that it can ignore a late event for one that is already over.
+/// An event for a simulated transaction client, such as a response or a timeout. The client gives each
+/// request and each backoff a sequence number, stored in the fields named `wish`. That number lets it ignore
+/// a late event for a request or backoff that is already over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TxnClientEvent {
     /// The client may start its next transaction.
@@ -150,12 +157,14 @@ pub enum TxnClientEvent {
     },
     /// A response arrives at the client.
     Answer {
-        /// The index of the request and its response in the table of transaction requests in flight.
+        /// The index of the arriving response in `TxnClients::letters`, which holds all transaction requests
+        /// and responses in flight.
         slot: usize,
     },
     /// The client's backoff has ended.
     Rested {
-        /// The client's sequence number for this backoff. The event is ignored if the client has moved on.
+        /// The sequence number that the client gave to the backoff that has ended. The client ignores this
+        /// notification if it is no longer waiting for that backoff.
         wish: u64,
     },
     /// The request that the client is waiting for times out.
@@ -173,7 +182,7 @@ pub enum TxnClientEvent {
 /// The end of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// A store that is down restarts.
+    /// Ends the downtime of a crashed or stopped store, by restarting it.
     Down {
         /// The index of the store in the simulation's list of stores.
         store: usize,
@@ -185,7 +194,7 @@ pub enum End {
         /// The index of the store in the simulation's list of stores.
         store: usize,
     },
-    /// The end of a network partition: the links that it cut work again.
+    /// Ends a network partition, by reconnecting the links that were cut.
     Cut {
         /// The index of the partition in the run's list of scheduled faults.
         index: usize,
@@ -200,12 +209,12 @@ pub enum End {
         /// The index of the store in the simulation's list of stores.
         store: usize,
     },
-    /// The end of a slow-apply fault: the store applies committed entries at normal speed again.
+    /// Ends the fault that slowed down a store's applying of committed entries.
     SlowApply {
         /// The index of the store in the simulation's list of stores.
         store: usize,
     },
-    /// The end of a fault that made the network redeliver old messages more often than usual.
+    /// Ends the fault that made the network deliver extra duplicates of old messages.
     Strays,
     /// Space is freed on a store's full disk.
     FullDisk {

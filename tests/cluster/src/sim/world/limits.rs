@@ -13,8 +13,9 @@ pub struct Limit {
     set: fn(&mut RaftStoreConfig, u64),
 }
 
-/// The store configuration limits that ungraded long-running (soak) tests set at random. Graded tests vary
-/// some limits too, but mostly through separate fields in a run's settings, not through this list.
+/// The store configuration options, such as `raft_log_gc_bytes_limit`, that the ungraded soak tests set at
+/// random. Each entry lists the values to choose from. Graded tests mostly do not use this list: the options
+/// that they vary have their own fields in a run's settings.
 #[rustfmt::skip]
 pub const LIMITS: &[Limit] = &[
     Limit { name: "raft_log_gc_bytes_limit", values: &[300, 2_000, 20_000], set: |config, value| config.raft_log_gc_bytes_limit = value },
@@ -37,8 +38,8 @@ pub const BYTE_LIMITS: &[Limit] = &[
     Limit { name: "apply_batch_bytes_max", values: &[1, 4_000], set: |config, value| config.apply_batch_bytes_max = value as usize },
 ];
 
-/// The store configuration limits, such as the maximum size of a log entry, that only specific scenarios set.
-/// They get fixed values, and are never chosen at random.
+/// Store configuration options that are never chosen at random, such as the maximum size of a log entry. A
+/// test scenario that needs one of them sets it to a fixed value.
 #[rustfmt::skip]
 const OF_STORIES: &[Limit] = &[
     Limit { name: "raft_entry_bytes_max", values: &[], set: |config, value| config.raft_entry_bytes_max = value },

@@ -47,22 +47,27 @@ impl Machine {
         Ok(Machine { raft, kv, seam, running })
     }
 
-    /// Runs `act` on the store's process and returns its result. During grading, the result and the side
-    /// effects are recorded, so that the run can be verified without the code under test.
+    /// Runs `act` on this simulated store, and returns its result.
+    ///
+    /// During grading, the result is recorded, along with the store's disk writes, messages and other output.
+    /// The grader then repeats the run in a second process that lacks the student's code, and uses the
+    /// recording in place of `act`.
     pub fn ask<T: Evidence>(&mut self, act: impl FnOnce(&mut Running) -> T) -> T {
         let Machine { raft, kv, seam, running } = self;
         let act = || act(running.as_mut().expect("the verifier must not run the code under test"));
         witness::watch(act, &|side_effect| repeat(side_effect, seam, [raft, kv]))
     }
 
-    /// Ends the process, and returns its disks.
+    /// Shuts down this simulated store, and returns its two disks for a later restart.
     pub fn stop(self) -> Disks {
         Disks { raft: self.raft.disk(), kv: self.kv.disk() }
     }
 }
 
-/// Replays one recorded side effect of a store, such as a write, to verify a run. Its result is ignored:
-/// whatever the store did in response was also recorded, and is replayed next.
+/// Performs one recorded action of a store again, such as a disk write or the sending of a message. The
+/// grader uses this to repeat a run without the student's code.
+///
+/// Errors from the action are ignored, because the recording already contains the store's reaction to them.
 fn repeat(side_effect: SideEffect, seam: &Seam, engines: [&SimEngine; 2]) {
     match side_effect {
         SideEffect::Write(db, batch) => _ = engines[db as usize].write(batch),

@@ -40,8 +40,8 @@ pub struct Net {
     flying: Slab<Flying>,
     /// Messages sent so far.
     pub count: u64,
-    /// The total size of the messages in flight from each store, in bytes, by store index. It is tracked only
-    /// if `weighs` is set.
+    /// The total size of the messages in flight from each store, in bytes, by store index. The sizes stay at
+    /// 0 unless byte counting is switched on with the flag `weighs`.
     bytes: Vec<u64>,
     weighs: bool,
 }

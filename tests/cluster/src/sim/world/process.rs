@@ -162,9 +162,13 @@ impl Running {
         }))
     }
 
-    /// Starts the work of the poller or background worker `duty`, if it has any. A worker runs one task. A
-    /// poller runs the first half of one iteration, and the caller finishes the returned iteration later.
-    /// `choose` selects which of the state machines with pending messages the poller handles.
+    /// Lets one of the store's threads do its pending work. `duty` selects a poller or a background worker.
+    ///
+    /// A background worker runs one whole task, and the result is `None`.
+    ///
+    /// A poller handles its messages, but stops before it writes to disk. The caller must finish the returned
+    /// iteration later. `choose` receives the state machines that have messages, and returns those that the
+    /// poller should handle.
     pub fn begin(
         &mut self,
         duty: Duty,

@@ -29,8 +29,9 @@ const CALM_US: u64 = 2_000;
 
 /// The scheduler core and its messages in flight.
 pub struct Scheduler {
-    /// The scheduler's core logic, which is code under test. The `Tested` wrapper records the result of every
-    /// call to it, so that the grader can verify the run without running that code.
+    /// The scheduler's logic, which includes code that students write. The `Tested` wrapper records the
+    /// result of every call to it. The grader then repeats the run in a process that lacks the student's
+    /// code, taking each result from that recording.
     core: Tested<Core>,
     /// The messages in flight to and from the scheduler.
     words: Slab<SchedulerMsg>,
@@ -45,8 +46,10 @@ impl Scheduler {
         Scheduler { core: call(|| Tested::new(Core::new(stores, knobs))), words: Slab::default(), draws: 0 }
     }
 
-    /// Runs `act` on the scheduler's core logic, and records the result during grading. The process that
-    /// verifies a recorded run reads that result instead of running `act`.
+    /// Runs `act` on the scheduler's logic, which includes student code, and returns the result.
+    ///
+    /// During grading, the result is also recorded. The grader then repeats the run in a second process that
+    /// lacks the student's code. There, this method skips `act` and returns the recorded result.
     pub fn call<T: Evidence>(&mut self, act: impl FnOnce(&mut Core) -> T) -> T {
         self.core.call_mut(act)
     }
@@ -93,7 +96,8 @@ impl World<'_> {
         self.queue.push(self.now + after_us, Event::SchedulerMsg { slot });
     }
 
-    /// Delivers a message to or from the scheduler.
+    /// Delivers a message from a store or client to the scheduler, or the other way round. `slot` is the
+    /// message's index in `words`, the table of such messages in flight.
     pub fn on_word(&mut self, slot: usize) -> Result<(), Stop> {
         let Some(scheduler) = &mut self.scheduler else { return Ok(()) };
         match scheduler.words.take(slot) {

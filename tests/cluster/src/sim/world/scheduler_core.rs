@@ -1,9 +1,10 @@
-//! The scheduler's real core logic on a simulated disk: it handles messages, saves its changes and restarts.
+//! Runs the real scheduler logic on a simulated disk. This scheduler handles messages, persists its changes
+//! and can restart.
 //!
-//! The core is code under test, so the simulation calls this file only through a
-//! [`Tested`](crate::witness::Tested), a wrapper that records each call's result. The grader's second
-//! process, which verifies the run, reads those results instead of making the calls. It therefore never runs
-//! anything in this file.
+//! The logic includes code that students write. The simulation therefore calls it only through
+//! [`Tested`](crate::witness::Tested), a wrapper that records the result of each call. To verify a result,
+//! the grader repeats the run without the student's code and takes the results from that recording. The
+//! repeated run executes nothing from this module.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +46,8 @@ const HASTY: Options = Options {
 /// The scheduler's persisted key-value pairs.
 type Saved = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// The scheduler's core and its disk.
+/// A simulated scheduler: the real scheduler's decision logic (`Cluster`), and a simulated disk on which it
+/// persists its state.
 pub struct Core {
     cluster: Cluster,
     disk: Saved,
@@ -55,12 +57,15 @@ pub struct Core {
     restored_ms: Option<u64>,
     /// The options with which the scheduler starts and restarts.
     options: Options,
-    /// An upper bound on how far the scheduler's timestamps are ahead of its clock, in milliseconds. Each
-    /// restart makes them jump forward.
+    /// An upper bound on how far the scheduler's timestamps are ahead of its clock, in milliseconds. The
+    /// bound grows with each restart, because a restarted scheduler skips some timestamps to avoid issuing
+    /// one twice.
     skipped_ms: u64,
-    /// The total time by which the scheduler's clock has been moved forward, in milliseconds. Each restart of
-    /// the scheduler makes its timestamps jump ahead of its clock, and this offset closes the gap. It never
-    /// exceeds the sum of those jumps, `skipped_ms`.
+    /// The offset that the simulation adds to the scheduler's clock, in milliseconds.
+    ///
+    /// After a restart, the scheduler issues timestamps that are ahead of its clock. The simulation raises
+    /// this offset so that the clock catches up. The offset never exceeds `skipped_ms`, the total time that
+    /// restarts have skipped.
     made_up_ms: u64,
 }
 
@@ -132,9 +137,12 @@ impl Core {
         self.load();
     }
 
-    /// Moves the scheduler's clock forward to match the timestamps that it issues. A restarted scheduler
-    /// skips ahead so that it never repeats a timestamp, and the timestamps' physical time then stands still
-    /// until the clock catches up. Lock TTLs are measured in that time, so no lock would expire meanwhile.
+    /// Moves the scheduler's clock forward to the time in its latest timestamps, so that locks can expire
+    /// again.
+    ///
+    /// A restarted scheduler issues timestamps that are ahead of its clock, to avoid repeating one. The time
+    /// in those timestamps does not advance until the clock has caught up. Lock TTLs are measured with
+    /// timestamps, so no lock would expire during that wait.
     pub fn heal(&mut self) {
         self.made_up_ms = self.skipped_ms;
     }
@@ -163,7 +171,8 @@ impl Core {
             .cloned()
     }
 
-    /// Handles a message, and returns the response if it needs one.
+    /// Lets the simulated scheduler handle `word`, a message from a store or a client, at the time `now_ms`.
+    /// Returns the scheduler's response, if there is one.
     fn reply(&mut self, word: SchedulerMsg, now_ms: u64) -> Option<SchedulerMsg> {
         if !self.is_informed(now_ms)
             && !matches!(word, SchedulerMsg::Where { .. } | SchedulerMsg::Find { .. })
@@ -242,9 +251,12 @@ impl Core {
         self.restored_ms.is_none_or(|since_ms| self.cluster.check_informed(now_ms - since_ms).is_ok())
     }
 
-    /// Returns the physical time for new timestamps, in milliseconds. It can be ahead of the clock if the
-    /// scheduler has restarted from a backup or an empty disk. The stores then report an upper bound on the
-    /// timestamps issued before, and new timestamps must not fall below it.
+    /// Returns the time that the scheduler puts into new timestamps, in milliseconds. Normally, this is the
+    /// scheduler's clock.
+    ///
+    /// It can be later if the scheduler has restarted from a backup or an empty disk. Such a scheduler has
+    /// forgotten which timestamps it issued. The stores tell it an upper bound on them, and it continues from
+    /// that bound.
     fn time_ms(&mut self, now_ms: u64) -> u64 {
         let clock_ms = now_ms + self.made_up_ms;
         self.restored_ms.map_or(clock_ms, |since_ms| self.cluster.time_ms(clock_ms, now_ms - since_ms))

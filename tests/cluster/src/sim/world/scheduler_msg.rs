@@ -44,7 +44,8 @@ pub enum SchedulerMsg {
     },
     /// A request for the ids needed to split a region that has grown too large.
     AskSplit {
-        /// The requesting store.
+        /// The store that asks for the split ids. A `Process` identifies a store from one start until its
+        /// next crash or stop.
         from: Process,
         /// The region to split.
         region: Region,
@@ -55,7 +56,7 @@ pub enum SchedulerMsg {
     },
     /// The response to `AskSplit`, with the new ids.
     SplitIds {
-        /// The store that sent the request.
+        /// The store that receives the new ids. It is the one that asked the scheduler for them.
         to: Process,
         /// The region to split.
         region: Region,
@@ -70,7 +71,7 @@ pub enum SchedulerMsg {
         from: Process,
         /// The id of the peer's region.
         region_id: u64,
-        /// The peer that asks.
+        /// The peer that asks the scheduler whether it is still a member of its region.
         peer: Peer,
     },
     /// The response to `IsMember` if the peer has been removed.
@@ -81,7 +82,7 @@ pub enum SchedulerMsg {
         region_id: u64,
         /// The id of the removed peer.
         peer_id: u64,
-        /// An epoch of the region in which the peer is not a member.
+        /// The region epoch as of which the scheduler knows that the removed peer is no longer a member.
         since: RegionEpoch,
     },
     /// A transaction client's request for a timestamp.
@@ -91,31 +92,34 @@ pub enum SchedulerMsg {
         /// The client's sequence number for this request, which the response repeats.
         wish: u64,
     },
-    /// The response to `Now`, with the timestamp.
+    /// The scheduler's response to a transaction client that has asked for a new timestamp.
     Timestamp {
         /// The index of the transaction client in the simulation's list of transaction clients.
         txn_client: usize,
         /// The sequence number of the client's request that this message responds to.
         wish: u64,
-        /// A timestamp greater than all earlier ones.
+        /// The new timestamp. It is greater than every timestamp that the scheduler has issued before.
         ts: u64,
     },
     /// A store's request for the timestamp of a one-phase commit.
     AskCommitTs {
-        /// The requesting store.
+        /// The store that asks for the commit timestamp. A `Process` identifies a store from one start until
+        /// its next crash or stop.
         from: Process,
-        /// The store's sequence number for this request.
+        /// The id that the store has given to this request for a commit timestamp. The scheduler's response
+        /// repeats it.
         request: u64,
     },
     /// The result of a store's request for a commit timestamp (`AskCommitTs`): either the scheduler's
     /// response, or a notice that the request has timed out.
     CommitTs {
-        /// The store that sent the request.
+        /// The store that receives this response. It is the one that asked for the commit timestamp.
         to: Process,
-        /// The store's sequence number for the request.
+        /// The id of the store's request for a commit timestamp. The store uses it to match this response to
+        /// that request.
         request: u64,
-        /// The commit timestamp, which is greater than all timestamps issued before. `None` if the request
-        /// has timed out.
+        /// The commit timestamp that the store asked for, or `None` if the store's request has timed out. It
+        /// is greater than every timestamp that the scheduler has issued before.
         ts: Option<u64>,
     },
     /// A transaction client's lookup of the region that holds a key.
@@ -136,7 +140,9 @@ pub enum SchedulerMsg {
         /// The region and its leader, if the scheduler knows one.
         info: Option<RegionInfo>,
     },
-    /// A raw client's lookup of the region that holds a key, or the keys just below it.
+    /// A request from a non-transactional client that asks the scheduler which region holds `key`. For a
+    /// reverse scan, the client sets `below`, and gets the region that holds the keys immediately before
+    /// `key`.
     Where {
         /// The index of the client in the simulation's list of clients.
         client: usize,

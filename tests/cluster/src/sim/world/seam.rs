@@ -1,9 +1,15 @@
-//! The I/O hooks (*seams*) through which every side effect of a simulated store passes.
+//! Intercepts all I/O of a simulated store, such as disk writes and sent messages, so that the simulation can
+//! inject faults. The code calls each interception point a *seam*.
 //!
-//! Each hook first decides whether the operation takes effect: the store's crash countdown (its *fuse*) may
-//! expire there, or a disk may fail. An operation that takes effect is shown to the checker immediately, and
-//! queued for the simulation as an [`Effect`]. Once its fuse has expired, the store is a *zombie* for the
-//! rest of the event: it keeps running unaware, but nothing that it does has any effect.
+//! Each operation goes through these steps:
+//!
+//! 1. The simulation decides whether the store crashes or its disk fails at this operation. A countdown of
+//!    operations, the *fuse*, triggers the crash.
+//! 2. If the operation succeeds, the invariant checker sees it at once.
+//! 3. The operation is queued as an [`Effect`], for the simulation to process.
+//!
+//! The simulation cannot interrupt a store in the middle of a call. A crashed store therefore runs on until
+//! the call returns, but all its I/O is dropped. The code calls such a store a *zombie*.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -35,7 +41,7 @@ const SLOW_MOST_US: u64 = 30_000;
 pub enum Effect {
     /// The store sent a Raft message.
     Send(Box<RaftMessage>),
-    /// The store responded to a raw client.
+    /// The store responded to a client's non-transactional request, such as a get or a put.
     Answer {
         /// The id of the attempt, which is one try of a client's request.
         attempt: usize,
@@ -49,7 +55,8 @@ pub enum Effect {
         /// The encoded response, or the failure.
         answer: Result<Bytes, Reply>,
     },
-    /// The store reported an event.
+    /// The store notified the simulation of a change in its state, for example that a peer was started or
+    /// destroyed.
     Told(StoreEvent),
     /// The store synced a database.
     Synced(Db),
@@ -63,8 +70,9 @@ pub struct Shared {
     pub checker: Checker,
     /// The fault injection state of each store, by store index.
     pub stores: Vec<StoreSeam>,
-    /// The side effects that the store has had during the current simulation event. Each comes with a delay
-    /// in microseconds: the time that the store had spent in slow syncs earlier in the event.
+    /// The output, such as sent messages, that a store has produced while handling the current simulation
+    /// event. The number with each item is how long to delay it, in microseconds. The delay simulates the
+    /// slow fsyncs that came before that item.
     pub effects: Vec<(u64, Effect)>,
     /// The number of side effects, such as writes and sent messages, since the current simulation event
     /// began.
@@ -86,7 +94,8 @@ pub struct StoreSeam {
     pub life: u64,
     /// Whether the store is running.
     pub up: bool,
-    /// Whether the store has crashed during the current event, so that its further calls have no effect.
+    /// Whether an injected crash has hit the store while its code is still executing. The code runs on until
+    /// it returns to the simulation, but its disk writes and messages are dropped.
     pub zombie: bool,
     /// A countdown to an injected crash: the number of side effects, such as disk writes and sent messages,
     /// that the store may still perform. `None` if no such crash is pending.
@@ -98,7 +107,8 @@ pub struct StoreSeam {
     pub point_fuse: Option<(FailPoint, u64)>,
     /// The number of further disk operations after which the disk fails.
     pub failing: Option<u64>,
-    /// The delay that slow syncs have caused in the current event, in microseconds.
+    /// The simulated time that the store has spent in slow fsyncs, in microseconds. It is reset whenever the
+    /// store starts to handle a new event, such as a message or a tick.
     pub stall_us: u64,
     /// The latest status of each of the store's peers, by region id.
     pub peers: BTreeMap<u64, PeerStatus>,
@@ -123,7 +133,9 @@ pub struct Seam {
 }
 
 impl Shared {
-    /// Returns the shared state for a run with `stores` stores, checked by `checker`.
+    /// Creates the state through which the simulation observes the I/O of all `stores` stores and injects
+    /// faults. `checker` verifies invariants on that I/O. `noise` is the source of randomness.
+    /// `slow_disk_ppm` is the probability of a slow fsync, in parts per million.
     pub fn new(stores: u64, noise: Noise, slow_disk_ppm: u32, checker: Checker) -> Arc<Mutex<Shared>> {
         Arc::new(Mutex::new(Shared {
             checker,
@@ -154,8 +166,8 @@ impl Shared {
         self.stores[store] = StoreSeam { life, up: true, syncs, room, ..StoreSeam::default() };
     }
 
-    /// Resets the counters for a new simulation event on `store`. Returns whether an injected crash may hit
-    /// the store during that event.
+    /// Prepares for `store` to handle a new simulation event. Resets the count of I/O operations and the time
+    /// spent in slow fsyncs. Returns whether an injected crash may hit the store during the event.
     pub fn begin_event(&mut self, store: usize) -> bool {
         self.calls = 0;
         let seam = &mut self.stores[store];
@@ -212,7 +224,9 @@ impl Shared {
     }
 
     /// Subtracts `bytes()` from the free disk space of `store`, or returns `false` if too little is free.
-    /// Does nothing and returns `true` if the store has crashed since its start number `life`.
+    ///
+    /// `life` is how often the store had been started when the calling code began to run. If the store has
+    /// crashed since then, this function does nothing and returns `true`.
     fn take_room(&mut self, store: usize, life: u64, bytes: impl FnOnce() -> u64) -> bool {
         if !self.hears(store, life) {
             return true;
@@ -253,13 +267,15 @@ impl Shared {
 }
 
 impl Seam {
-    /// Creates the I/O hooks for the store with index `store`. They work until the store next crashes or
-    /// stops; `life` is its current start count.
+    /// Creates the object that intercepts the disk and network operations of the store with index `store`.
+    /// `life` is how often that store has been started. The object ignores all operations once the store has
+    /// crashed or stopped.
     pub fn new(shared: Arc<Mutex<Shared>>, store: usize, life: u64) -> Seam {
         Seam { shared, store, life }
     }
 
-    /// Locks the state shared by all hooks.
+    /// Locks and returns the state that the simulation shares among all stores to record their I/O and inject
+    /// faults.
     pub fn lock(&self) -> MutexGuard<'_, Shared> {
         self.shared.lock().expect("no code under test runs under this lock")
     }
@@ -273,7 +289,8 @@ impl Seam {
         }
     }
 
-    /// Queues the store's response to a transaction client, for the simulation to deliver.
+    /// Queues `answer`, the store's response to a transaction client, for the simulation to deliver. `slot`
+    /// identifies the client's request among those in flight.
     pub fn serve(&self, slot: usize, answer: Result<Bytes, Reply>) {
         note(|| SideEffect::Serve(slot, answer.clone()));
         let mut shared = self.lock();
@@ -300,7 +317,7 @@ fn batch_bytes(batch: &WriteBatch) -> u64 {
 pub struct DiskSeam {
     /// The hooks through which the simulation intercepts the store's disk and network operations.
     pub seam: Seam,
-    /// The database on this disk.
+    /// Which of the store's two databases this disk holds: the Raft log (raftdb) or the user data (kvdb).
     pub db: Db,
 }
 

@@ -18,7 +18,8 @@ use crate::check::history::Answer;
 use crate::check::observe::{CommandId, Db, FileEvent, SnapshotFile};
 use crate::witness::OfCluster;
 
-/// One side effect of a store.
+/// An action of a simulated store that is visible outside it, such as a disk write or a sent message. The
+/// grader records these actions, so that it can repeat a run without the student's code.
 #[expect(clippy::large_enum_variant, reason = "only one value exists at a time")]
 pub enum SideEffect {
     /// The store writes a batch to a database.
@@ -41,7 +42,7 @@ pub enum SideEffect {
     ComeBy(&'static str),
     /// The store asks the scheduler for a split.
     AskSplit(Arc<Region>, Peer, Vec<Bytes>),
-    /// The store asks the scheduler whether a peer is still a member.
+    /// The store sends the scheduler a request that asks whether this peer is still a member of this region.
     Validate(Arc<Region>, Peer),
     /// The store asks the scheduler for the timestamp of a one-phase commit. The value is the request's
     /// sequence number.
@@ -50,9 +51,11 @@ pub enum SideEffect {
     Command(RaftCmdRequest),
     /// The store responds to a command, or drops its callback (`None`).
     Result(CommandId, Option<CmdResult>),
-    /// The store responds to an attempt of a raw client.
+    /// The store responds to a non-transactional request, such as a get or a put. The fields are the id under
+    /// which the client sent the request, and the response.
     Answer(usize, Reply),
-    /// The store responds to a request of a transaction.
+    /// The store responds to a transaction's RPC. The first field identifies the RPC among those in flight.
+    /// The second is the encoded response, or the failure.
     Serve(usize, Result<Bytes, Reply>),
 }
 

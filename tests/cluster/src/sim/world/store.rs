@@ -38,16 +38,18 @@ pub struct Store {
     pub down_ms: u64,
     /// The interval between the store's ticks, in microseconds.
     pub tick_us: u64,
-    /// The speed of the store's clock, given as the virtual microseconds in which that clock advances by one
-    /// nominal tick (`TICK_US`). It stays fixed for the whole run.
+    /// The simulated microseconds that really pass while the store's own clock measures `TICK_US`
+    /// microseconds. A value above `TICK_US` means that the clock is slow. It stays fixed for the whole run.
     pub clock_us: u64,
     /// The number of poller and worker iterations since the store last received input or applied an entry.
     /// Used to detect busy loops.
     pub busy_rounds: u32,
-    /// The sum of the applied indexes of the store's peers after its last poller or worker iteration.
+    /// The sum of the applied indexes of all peers on this store. The simulation updates it each time that
+    /// one of the store's threads has run. A change shows that the store is making progress and is not stuck
+    /// in a busy loop.
     pub applied: u64,
-    /// The number of random numbers drawn so far for the store's pollers and workers, for example for their
-    /// scheduling delays.
+    /// A counter from which the simulation derives its random choices for this store's threads, such as how
+    /// long a thread waits to be scheduled. It increases with each choice, so that successive choices differ.
     pub draws: u64,
     /// The injected duration of each disk write of the Raft poller, in microseconds; 0 if the disk is not
     /// slow.

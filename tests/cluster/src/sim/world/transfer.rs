@@ -15,7 +15,8 @@ use super::stop::Stop;
 use super::story::What;
 use crate::sim::World;
 
-/// The default maximum delay between two chunks, in microseconds.
+/// The default maximum delay between two chunks of a snapshot file that one store sends to another, in
+/// microseconds.
 const PIECE_US: u64 = 1_000;
 
 /// A snapshot transfer in progress.
@@ -148,7 +149,8 @@ impl World<'_> {
         self.deliver(flying)
     }
 
-    /// Aborts a transfer, and makes the receiver discard its partial file.
+    /// Aborts the snapshot transfer with the id `number`, and makes the receiving store discard its partial
+    /// file. `flying` is the Raft message that carries the snapshot.
     fn drop_transfer(&mut self, number: usize, flying: &Flying) -> Result<(), Stop> {
         self.at(flying.to, "discards a partly received snapshot", |running| {
             drop(running.receiving.remove(&number))

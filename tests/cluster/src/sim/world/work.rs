@@ -121,8 +121,9 @@ impl World<'_> {
         Micros(self.now * TICK_US / self.stores[i].clock_us)
     }
 
-    /// Processes the side effects, crash or fatal error of store `i` in the current event, and schedules its
-    /// pending work.
+    /// Handles the consequences of a call into store `i`. First processes the store's output, such as the
+    /// messages that it sent. If the store crashed or hit a fatal error during the call, takes it down.
+    /// Otherwise, schedules its pending work.
     fn after(&mut self, i: usize) -> Result<(), Stop> {
         let (effects, stall_us, zombie, fatal, failed) = {
             let mut shared = self.shared();
@@ -220,7 +221,11 @@ impl World<'_> {
         self.noise.below(Stream::Apply, entity, 2 * counter + 1, most + 1)
     }
 
-    /// Runs one iteration of a poller, or one task of a background worker, on store `i`.
+    /// Runs one iteration of a poller, or one task of a background worker, on store `i`. `duty` selects the
+    /// poller or worker.
+    ///
+    /// `life` is how often the store had been started when this work was scheduled. If the store has crashed
+    /// since, nothing happens.
     pub fn on_work(&mut self, i: usize, life: u64, duty: Duty) -> Result<(), Stop> {
         if self.stores[i].life != life || !self.stores[i].is_up() {
             return Ok(());
@@ -276,7 +281,11 @@ impl World<'_> {
         1 + self.noise.below(Stream::Split, entity, counter + 1, beyond.split_us)
     }
 
-    /// Resumes a poller that was suspended in the middle of an iteration, and finishes that iteration.
+    /// Finishes `round`, a poller iteration on store `i` that the simulation had paused before its disk
+    /// writes.
+    ///
+    /// `life` is how often the store had been started when the iteration began. If the store has crashed
+    /// since, nothing happens.
     pub fn on_finish(&mut self, i: usize, life: u64, round: OpenRound) -> Result<(), Stop> {
         if self.stores[i].life != life || !self.stores[i].is_up() {
             return Ok(());
@@ -376,8 +385,11 @@ impl World<'_> {
         self.queue.push(self.now + delay, Event::Report { store: from, life, region, peer, what });
     }
 
-    /// Tells store `i` the outcome `what` of a message that it sent to `peer` of `region`. Does nothing if
-    /// the store has crashed since its start number `life`, in which it sent the message.
+    /// Tells store `i` what happened to a message that it sent to `peer` of `region`. For example, `what` may
+    /// say that the peer was unreachable.
+    ///
+    /// `life` is how often the store had been started when it sent the message. If the store has crashed
+    /// since, nothing happens.
     pub fn on_report(
         &mut self,
         i: usize,

@@ -78,12 +78,13 @@ const CLOSED: Promise = Promise::new(
 );
 
 impl Bench {
-    /// Returns an empty storage.
+    /// Creates a test fixture that holds an empty `StandaloneStorage` on a simulated disk.
     pub fn new() -> Bench {
         Bench::on(Disk::default())
     }
 
-    /// Returns a storage on `disk`.
+    /// Creates a test fixture that holds a `StandaloneStorage`, opened on the simulated `disk` with its
+    /// existing data.
     pub fn on(disk: Disk) -> Bench {
         let gate = Arc::new(Watch::default());
         let engine = Arc::new(SimEngine::open(disk, gate.clone()));

@@ -13,8 +13,9 @@ pub fn open(storage: &StandaloneStorage, answer: Callback<Tested<Box<dyn Reader>
     storage.async_snapshot(&Context::default(), Box::new(|reader| answer(reader.map(Tested::new))));
 }
 
-/// A wrapper around a reader or one of its scans. It runs each use through [`call`], which records the result
-/// for the grader to verify.
+/// A wrapper around a storage reader that the student's code has returned, or around one of that reader's
+/// scans. During grading, it records the result of each read. The grader uses the recording to repeat the
+/// test without the student's code.
 pub struct Witnessed<T>(Tested<T>);
 
 impl Witnessed<Box<dyn Reader>> {

@@ -15,7 +15,7 @@ const LONG: usize = 1 << 20;
 pub struct Shape {
     /// A short description, for failure reports.
     pub name: String,
-    /// The data before the write.
+    /// The key-value pairs that the storage holds before this test case writes its batch of changes.
     pub held: Table,
     /// The changes to write.
     pub changes: Vec<Modify>,
@@ -36,8 +36,9 @@ fn held(families: &[Cf], count: usize) -> Table {
     families.iter().copied().flat_map(keys).collect()
 }
 
-/// Returns batches with each kind of change alone and combined, in one column family and in all, small and
-/// large.
+/// Returns the test cases for writing a batch to the storage. They cover puts, deletes and range deletes,
+/// both alone and combined. The batches are small or large, and touch either one column family or all of
+/// them.
 pub fn shapes() -> Vec<Shape> {
     let mut shapes = Vec::new();
     let alone = Cf::DATA.map(|cf| vec![cf]);

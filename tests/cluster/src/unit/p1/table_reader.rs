@@ -12,7 +12,8 @@ use super::bench::{Table, changed, describe_table, table_of};
 use crate::unit::story;
 use crate::witness::call;
 
-/// A reader over a fixed table, with optional fault injection.
+/// A fake storage reader for tests. It serves gets and scans from a fixed in-memory map of key-value pairs,
+/// and can be set up to return errors.
 pub struct TableReader {
     table: Table,
     /// The number of key-value pairs that scans have read from this reader so far.
@@ -20,12 +21,13 @@ pub struct TableReader {
     trouble: ReadFault,
 }
 
-/// A fault that the reader injects.
+/// An error that a test makes its fake storage reader (`TableReader`) return, to check how the code under
+/// test handles it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadFault {
     /// No fault.
     None,
-    /// Every read fails with a region error.
+    /// The fake storage reader fails every get and scan with a region error.
     Region,
     /// A scan returns a corruption error instead of the pair at this position, counted from 0.
     Corrupt(usize),
@@ -37,7 +39,8 @@ impl TableReader {
         TableReader::of(table_of(pairs))
     }
 
-    /// Returns a reader over `table`, and adds the data to the event log.
+    /// Creates a fake storage reader that serves the key-value pairs in `table`. Also logs those pairs, so
+    /// that they appear in the report if the test fails.
     pub fn of(table: Table) -> TableReader {
         story::note(format!("the data is: {}", describe_table(&table)));
         TableReader { table, taken: AtomicUsize::new(0), trouble: ReadFault::None }

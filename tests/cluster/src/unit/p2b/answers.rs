@@ -16,16 +16,16 @@ use crate::unit::fixture::words::{
 };
 use crate::unit::{Check, Promise, ensure};
 
-/// The current term of the peer that sends committed entries to the apply FSM in these tests. It is higher
-/// than the terms of most of those entries.
+/// The peer's current Raft term in these tests. Most of the entries that the tests apply have older terms.
+/// This lets the tests tell a term taken from the entry from one taken from the peer.
 const NOW: u64 = 9;
 
 /// The expected outcome of an entry.
 enum Outcome {
     /// The command succeeds, and its gets return these values.
     Done(&'static [&'static str]),
-    /// The test expects the applied entry to respond with a database snapshot whose default column family
-    /// holds these key-value pairs.
+    /// The command is expected to succeed and to return a read-only snapshot of the database. The snapshot's
+    /// default column family must hold these key-value pairs.
     View(&'static [(&'static str, &'static str)]),
     /// The command is rejected because its epoch does not match.
     OtherEpoch,
@@ -184,7 +184,8 @@ fn check_answer(index: u64, case: &Case, ask: &Ask) -> Check {
     }
 }
 
-/// Returns the expected error for `outcome`, without its message, or `None` for a success.
+/// Builds the region error that a client should receive in a test case that expects `outcome`. The error's
+/// message text is left empty. Returns `None` if the test case expects success.
 fn refusal(outcome: &Outcome) -> Option<errorpb::Error> {
     let mut told = errorpb::Error::default();
     match outcome {

@@ -452,8 +452,8 @@ const NO_COMMAND: Promise = Promise::new(
     "the other replicas would execute it, and this one would diverge permanently",
 );
 
-/// Tests that the store stops when it applies an entry, between two puts, that cannot be decoded as a
-/// command.
+/// Tests that the store stops when it reaches a committed entry that cannot be decoded as a command. The test
+/// commits a put, the damaged entry and another put. The applied index must stay below the damaged entry.
 pub fn damaged_entry_stops_the_store() -> Check {
     let mut store = Setup::new(3).follower()?;
     let damaged =

@@ -24,13 +24,17 @@ pub(super) const BY_INDEX: Promise = Promise::new(
      production",
 );
 
-/// Responds to the messages in `sent` as peer 102.
+/// Plays the follower with id 102. For each message in `sent` that is addressed to that follower, delivers a
+/// successful response to the leader on `store`.
 fn two_answers(store: &Store, sent: &[Message]) {
     sent.iter().filter(|sent| sent.to == TWO).filter_map(answer_of).for_each(|answer| store.hears(answer));
 }
 
-/// Tests that with read index, the quorum's confirmation of one read does not serve a later read. The test
-/// sends two reads in different ticks, and also covers both confirmations arriving in one poller iteration.
+/// Tests that with read index, a heartbeat quorum for one read does not also confirm a read that arrived
+/// later. The test sends two reads, one tick apart.
+///
+/// It runs twice. First, the leader receives the follower's two heartbeat responses separately. Then it
+/// receives both at once.
 pub(super) fn reads_are_confirmed_in_turn() -> Check {
     for together in [false, true] {
         let mut setup = Setup::new(3);
@@ -109,8 +113,8 @@ const BY_LEASE: Promise = Promise::new(
     "every read would cost a round trip, or a read could return stale data",
 );
 
-/// Sends a read to the store's local reader, which can serve it under a lease on the caller's thread. Does
-/// not run the store.
+/// Sends a read to the store's local reader, which serves it on the calling thread if the leader holds a
+/// lease. The store's pollers are not run, so a read that needs them stays pending.
 fn reads_by_itself(store: &Store, request: Request) -> Ask {
     let ask = Ask::default();
     let command = Command::parse(command(&[request])).expect("tests send only well-formed commands");

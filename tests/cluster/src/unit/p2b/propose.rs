@@ -357,7 +357,9 @@ const NOT_BEFORE: Promise = Promise::new(
     "an acknowledged write would be lost if the leader failed",
 );
 
-/// Checks that commands stay pending until the followers respond.
+/// Tests that a leader does not respond to a client before a majority has the command in its log. The test
+/// sends a put and a get to the leader of three peers. Both must stay pending until the followers have
+/// acknowledged their entries.
 pub fn nothing_is_answered_before_a_majority_has_it() -> Check {
     let mut store = Setup::new(3).serving()?;
     let write = store.is_asked(command(&[put("a", "1")]));

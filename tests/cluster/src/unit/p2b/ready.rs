@@ -268,8 +268,9 @@ const GOES_ON: Promise = Promise::new(
     "a region with a single peer gets no messages: its clients would wait for the next tick, or forever",
 );
 
-/// Tests that a peer that has another `Ready` pending is polled again. The test sends puts to a one-peer
-/// region, without any tick.
+/// Tests that when handling one `Ready` produces another, the peer handles the new one without waiting for a
+/// tick or a message. The test sends puts to a one-peer region and never ticks it. Each put can therefore
+/// succeed only if the peer continues by itself.
 pub fn lone_peer_goes_on_by_itself() -> Check {
     let mut store = Setup::new(1).serving()?;
     for n in 1..=3 {

@@ -22,13 +22,14 @@ use crate::unit::{Check, Promise, ensure, story};
 /// which the store must check for them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {
-    /// The command is addressed to store 9.
+    /// The command is addressed to the wrong store: it names store 9, but store 1 receives it.
     Store,
-    /// The command is sent to a follower, whose leader is peer 102.
+    /// The peer that receives the command is not the leader. It must reject the command with `NotLeader`, and
+    /// name peer 102 as the leader.
     NoLeader,
     /// The command is addressed to another peer.
     Peer,
-    /// The command's term is two terms behind.
+    /// The term in the command's header is stale: it is two less than the receiving peer's current term.
     Term,
     /// The command's region version is wrong.
     Epoch,
@@ -45,8 +46,11 @@ fn bounded() -> Setup {
     setup
 }
 
-/// Returns a command that a peer in `term` must reject for each of the reasons in `faults`. The command holds
-/// the request `good`, or the request `outside` if `faults` asks for a key outside the region.
+/// Builds a deliberately invalid command. `faults` lists the mistakes to put into it, such as a wrong store
+/// id or a stale term. `term` is the current term of the receiving peer.
+///
+/// The command normally contains the request `good`. If `faults` includes `Fault::Key`, it contains
+/// `outside`, a request for a key outside the region.
 fn faulty(faults: &[Fault], term: u64, (good, outside): (&Request, &Request)) -> RaftCmdRequest {
     let mut command = command(&[if faults.contains(&Fault::Key) { outside.clone() } else { good.clone() }]);
     let header = command.header.get_or_insert_default();
@@ -62,7 +66,8 @@ fn faulty(faults: &[Fault], term: u64, (good, outside): (&Request, &Request)) ->
     command
 }
 
-/// Returns the expected error for `fault`, without its message.
+/// Builds the region error that the store must return for a command with the mistake `fault`, such as a wrong
+/// store id. The error's human-readable `message` field is left empty.
 fn told_of(fault: Fault, region: &Region, key: &str) -> errorpb::Error {
     let mut told = errorpb::Error::default();
     match fault {

@@ -56,8 +56,9 @@ fn script(store: &mut Store) -> Check<Vec<Ask>> {
     Ok(asks)
 }
 
-/// Tests that acknowledged writes survive a power loss after any write or sync that the commands of `script`
-/// cause, with every combination of surviving unsynced writes.
+/// Tests that acknowledged writes survive a power loss. The test sends four write commands, and cuts the
+/// power after each of the resulting disk writes and fsyncs in turn. At each point, it tries every
+/// combination of unsynced writes that may survive.
 pub fn acknowledged_writes_survive_power_cuts() -> Check {
     let mut whole = Setup::new(1).serving()?;
     whole.disks.power.forget();
@@ -132,8 +133,8 @@ const FAIL_STOP: Promise = Promise::new(
     "the contents of the disk are unknown, so anything that the store reports may be false",
 );
 
-/// Tests that after a failed disk write, the store reports no success to clients. The test fails the disk of
-/// raftdb or of kvdb at each of its next four operations.
+/// Tests that after a disk failure, the store reports no success to clients. The test runs eight times:
+/// either raftdb or kvdb fails, after 0, 1, 2 or 3 more successful disk operations.
 pub fn failing_disk_silences_the_store() -> Check {
     for db in [Db::Raft, Db::Kv] {
         for after in 0..4 {

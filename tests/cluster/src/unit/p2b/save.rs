@@ -56,8 +56,10 @@ const COMMIT: Promise = Promise::new(
     "a restarted peer would not know what is committed before a leader tells it again",
 );
 
-/// Tests that the hard state is written when only the commit index changes. Such a write needs no fsync, so
-/// the test restarts without losing unsynced writes.
+/// Tests that the hard state is written even if only the commit index has changed. The test saves such a
+/// change, restarts, and reads the hard state back.
+///
+/// This write does not have to be fsynced. The simulated restart therefore keeps all unsynced writes.
 pub fn commit_alone_is_saved() -> Check {
     let mut fixture = StorageFixture::new()?;
     fixture.saves(&ready(Some(hard(6, TWO, 5)), entries(6, &[6, 6])))?;

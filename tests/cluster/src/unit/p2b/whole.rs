@@ -19,8 +19,10 @@ use crate::unit::fixture::words::{
 };
 use crate::unit::{Check, Promise, ensure};
 
-/// Tests that reads that bypass the log are served once a quorum confirms them, and are rejected if the
-/// leader is deposed first. It also runs the further tests of read index and lease reads from the file
+/// Tests reads that bypass the Raft log. Such a read must be served once a quorum has confirmed the leader,
+/// and must be rejected if the leader is deposed first.
+///
+/// This graded test also includes the checks of read index and lease reads that are defined in
 /// `by_quorum.rs`.
 pub fn confirmed_reads_are_served() -> Check {
     let mut setup = Setup::new(3);

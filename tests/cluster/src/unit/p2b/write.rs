@@ -10,7 +10,8 @@ use crate::unit::fixture::words::{
 use crate::unit::{Check, Fail, Promise, ensure};
 
 /// Executes `requests` as one command on the leader of a one-peer region. Checks that the command succeeds,
-/// and that each request gets a response of its own type.
+/// and that each response has the same type as its request. `promise` is the course requirement that the
+/// failure report cites if a check fails.
 fn carries_out(store: &mut Store, promise: &Promise, requests: &[Request]) -> Check {
     let ask = store.is_asked(command(requests));
     store.runs()?;

@@ -287,8 +287,9 @@ const REMEMBERS: Promise = Promise::new(
     "the next deletion would start at index 1 again, and scan everything that was ever deleted",
 );
 
-/// Checks that the store persists how far it has deleted its compacted log. A write batch that deletes
-/// entries up to index `n` must record an index of at least `n`, unless an earlier batch has done so.
+/// Tests that the store persists the index up to which it has deleted compacted log entries. The test replays
+/// the store's write batches in order. After each batch, the persisted index must cover every entry deleted
+/// so far.
 pub fn deleted_index_is_kept() -> Check {
     let store = follower(12, &[(9, 6)])?;
     let mut told = 0;
@@ -328,8 +329,9 @@ const WORKER: Promise = Promise::new(
     "a late or wrong task would delete entries that are still needed",
 );
 
-/// A kvdb wrapper that advances the truncated index right after a sync, as the apply FSM might. The new index
-/// is visible but not yet durable.
+/// A wrapper around kvdb that simulates a race with the apply FSM. Right after an fsync, it writes a higher
+/// truncated index, which marks more of the Raft log as compacted. Readers see the higher index at once,
+/// although a power loss could still undo that write.
 struct Busy {
     kv: Arc<SimEngine>,
     next: Mutex<Option<WriteBatch>>,

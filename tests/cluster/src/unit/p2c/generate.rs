@@ -244,13 +244,15 @@ impl LaggingFollower {
         Ok(lagging)
     }
 
-    /// Saves the current term and data in `history`, under the leader's last log index. The test later
-    /// compares a snapshot taken at that index with them.
+    /// Records what a snapshot taken at the leader's last log index must contain: the leader's term, and all
+    /// key-value pairs written so far. The test later looks this up in the map `history` to check a real
+    /// snapshot.
     fn note(&mut self) {
         self.history.insert(self.store.last_index(), (self.store.term(), self.now.clone()));
     }
 
-    /// Proposes a put on the leader, without any follower responding.
+    /// Proposes a put on the leader, which appends it to its log. This function delivers no responses from
+    /// followers, so the put is not committed yet.
     fn puts(&mut self, cf: &'static str, key: &str, value: &str) {
         self.store.is_asked(command(&[put_cf(cf, key, value)]));
         self.store.raft_round();

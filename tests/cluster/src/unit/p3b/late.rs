@@ -25,9 +25,11 @@ const ALREADY: Promise = Promise::new(
      added",
 );
 
-/// Returns a store that started empty and has missed a split, in which region 8 was split off region 7. The
-/// store has received a heartbeat for peer `id` of region 8, and then a snapshot of region 7 from before the
-/// split.
+/// Returns a store that has missed the split of region 8 off region 7. The store starts empty, and then
+/// receives two things in this order:
+///
+/// 1. A heartbeat from the leader of the new region 8, addressed to peer `id`.
+/// 2. A snapshot of region 7 from before the split, which still covers the keys of region 8.
 fn store_with_newcomer(id: u64) -> Check<Store> {
     let mut setup = Setup::new(3);
     setup.is_empty = true;

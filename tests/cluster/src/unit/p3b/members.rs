@@ -125,8 +125,9 @@ pub fn refused_changes_are_answered() -> Check {
     learners_catch_up_before_they_vote()
 }
 
-/// Tests that the leader of two voters transfers leadership instead of removing itself, with and without an
-/// extra learner, and that it may remove the other voter.
+/// Tests membership changes in a region with exactly two voters. If the leader is asked to remove itself, it
+/// must transfer leadership instead. This is tested with and without an extra learner. Removing the other
+/// voter must succeed.
 fn a_leader_of_two_hands_over_first() -> Check {
     for peers in [2, 3] {
         let mut setup = Setup::new(peers);
@@ -167,8 +168,11 @@ const KEEPS_UP: Promise = Promise::new(
      failed first",
 );
 
-/// Tests that the leader of three voters rejects the removal of one follower until the other follower has
-/// shown that it can catch up from the log. Also tests that a one-peer region can add a peer.
+/// Tests that a leader rejects a removal that would leave too few up-to-date voters for a majority.
+///
+/// In a region of three voters, one follower has never responded. Removing the other follower must be
+/// rejected until the silent one has acknowledged an append. The test also checks that a one-peer region can
+/// add a peer.
 fn most_must_keep_up() -> Check {
     let mut store = Setup::new(3).leader()?;
     store.replicates_to(&[TWO])?;

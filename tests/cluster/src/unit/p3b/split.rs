@@ -261,9 +261,12 @@ fn first_words(region_id: u64, start: &str, end: &str) -> RaftMessage {
     }
 }
 
-/// Tests that after a split, each region reserves exactly its own range on the store, until its peer is
-/// destroyed. The test sends messages for region 9, which overlaps the new region, before and after the new
-/// region's peer is destroyed.
+/// Tests that after a split, the store creates no peer whose key range overlaps either of the two resulting
+/// regions.
+///
+/// The test sends a message for an unknown region that overlaps the split-off region. The store must not
+/// create a peer for it. The test then destroys the split-off region's peer, which frees that range, and
+/// sends the message again.
 pub fn each_region_holds_its_keys() -> Check {
     let mut store = split_follower()?;
     store.receives(first_words(9, "n", "o"));

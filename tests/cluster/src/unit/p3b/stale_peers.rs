@@ -16,7 +16,7 @@ fn members(conf_ver: u64) -> Option<RegionEpoch> {
     Some(RegionEpoch { conf_ver, version: 1 })
 }
 
-/// Returns the leader of a region from which peer 103 was removed.
+/// Returns a store that leads a region whose third peer (id 103, on store 3) has just been removed.
 fn leader_without_three() -> Check<Store> {
     let mut store = Setup::new(3).serving()?;
     store.is_asked(change_peer(RemoveNode, Peer::voter(THREE, 3)));
@@ -254,7 +254,8 @@ const UNKNOWN: Promise = Promise::new(
     "a lagging peer would reject the leader that could bring it up to date",
 );
 
-/// Tests that a peer accepts a heartbeat from a newly added leader before it knows of that member.
+/// Tests that a follower accepts a heartbeat from a leader that is missing from the follower's list of
+/// members. This happens when a newly added peer becomes leader before the follower has applied the addition.
 pub fn new_members_are_heard() -> Check {
     let mut store = Setup::new(3).follower()?;
     let from = Peer::voter(104, 4);

@@ -179,8 +179,8 @@ const PARTS: Promise = Promise::new(
      detect a stale region cache",
 );
 
-/// Tests that a split yields the right ranges, ids, peers and epochs, at one key and at several, with the
-/// original region at either end.
+/// Tests that a split produces regions with the right ranges, ids, peers and epochs. The test cases split at
+/// one key or at two. The original region's id goes to either the leftmost or the rightmost part.
 pub fn parts_by_the_table() -> Check {
     let table = [
         (vec![cut("m", 60, 3)], false, vec![part(9, ("b", "m"), 8), part(60, ("m", "y"), 8)]),

@@ -221,8 +221,9 @@ pub fn news_in_any_order_end_in_the_newest() -> Check {
     Ok(())
 }
 
-/// Generates a random sequence of splits. Returns the heartbeats of every intermediate region, and those of
-/// the final regions.
+/// Starts with one region and splits it several times at random keys. Returns two lists of region heartbeats.
+/// The first has one for every region version that ever existed, oldest first. The second has one for each
+/// region that exists at the end.
 fn a_lineage(rng: &mut Rng) -> (Vec<RegionInfo>, Vec<RegionInfo>) {
     let mut now = vec![("a".to_owned(), String::new(), 1, 1)];
     let tell =

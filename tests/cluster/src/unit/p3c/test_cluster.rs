@@ -89,7 +89,7 @@ impl TestCluster {
         self.regions.call(|regions| regions.get(id).cloned())
     }
 
-    /// Limits each store to `moves_max` concurrent moves.
+    /// Lets the scheduler move at most `moves_max` regions to or from each store at a time.
     pub fn limited(mut self, moves_max: usize) -> TestCluster {
         self.options.moves_max = moves_max;
         self
@@ -163,7 +163,7 @@ impl TestCluster {
         operator
     }
 
-    /// Returns whether `id` was allocated for a new peer.
+    /// Returns whether this test cluster has given out `id` in response to a request for a new peer id.
     pub fn has_given_id(&self, id: u64) -> bool {
         (FIRST_ID + 1..=self.last_id).contains(&id)
     }

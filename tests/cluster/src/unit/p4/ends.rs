@@ -73,8 +73,9 @@ const COMMITTED: Promise = Promise::new(
     "half of a transaction that other clients have seen would disappear",
 );
 
-/// Tests that a rollback of three keys fails if the transaction has committed one of them, with and without
-/// another transaction's later rollback record.
+/// Tests that a request to roll back three keys fails if the transaction has already committed one of them.
+/// In one case, another transaction has since left a rollback record on that key, which must not hide the
+/// commit.
 pub fn committed_transactions_stay() -> Check {
     let [put, locked] = [write("b", 9, 5, Kind::Put, "x"), write("b", 9, 5, Kind::Lock, "")];
     for (committed, since) in [(put.clone(), None), (put, Some(rollback("b", 12))), (locked, None)] {
@@ -130,8 +131,9 @@ const RESOLVE: Promise = Promise::new(
     "a transaction would be committed at one key and rolled back at another",
 );
 
-/// Tests that lock resolution commits or rolls back a transaction's locks according to the outcome on its
-/// primary key. The locks lie among keys that are already resolved or are locked by other transactions.
+/// Tests that resolving a transaction's locks commits them if its primary key was committed, and rolls them
+/// back otherwise. The data also contains keys that are already resolved, and a lock of another transaction.
+/// These must stay unchanged.
 pub fn locks_go_as_the_primary_has_decided() -> Check {
     let others = [
         write("b", 4, 3, Kind::Put, "old"),

@@ -169,8 +169,9 @@ const CURRENT: Promise = Promise::new(
     "a committed transaction would look uncommitted, and would be rolled back",
 );
 
-/// Tests that `current_write` finds a transaction's record among those of other transactions. The test looks
-/// up records that lie under newer ones, and start timestamps that have no record.
+/// Tests `current_write`, which looks up a key's commit or rollback record by the start timestamp of a
+/// transaction. It must find the record even if other transactions have written newer ones. It must find
+/// nothing for a start timestamp that has no record.
 pub fn current_write_by_the_table() -> Check {
     let hours_later = at_ms(10_000_000);
     let books = MvccRows::of(&[

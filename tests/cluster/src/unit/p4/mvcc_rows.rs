@@ -18,7 +18,8 @@ pub const LONG: usize = 256;
 /// The TTL of the locks in these tests, in milliseconds.
 pub const TTL_MS: u64 = 100;
 
-/// The maximum number of rows shown in a report.
+/// The maximum number of stored MVCC records, such as locks and write records, that a test's failure report
+/// lists when it shows the data.
 const ROWS_TOLD: usize = 24;
 
 /// One row of a column family.
@@ -33,8 +34,9 @@ fn short(kind: Kind, value: &str) -> Option<Bytes> {
     (kind == Kind::Put && value.len() < LONG).then(|| Bytes::copy_from_slice(value.as_bytes()))
 }
 
-/// Returns the row for a lock on `key` that is held by the transaction that started at `start_ts`. The lock
-/// names `a` as the primary key, and contains `value` if that is a short value of a put.
+/// Builds a record of the lock column family, for use as test data. The record says that the transaction with
+/// `start_ts` has locked `key`, and that its primary key is `a`. If `kind` is a put and `value` is short
+/// enough, the value is stored inside the lock.
 pub fn lock(key: &str, start_ts: u64, kind: Kind, value: &str) -> Row {
     let lock =
         Lock { primary: "a".into(), ts: start_ts, ttl_ms: TTL_MS, kind, short_value: short(kind, value) };
@@ -65,8 +67,9 @@ pub fn write(key: &str, commit_ts: u64, start_ts: u64, kind: Kind, value: &str) 
     Row { place: (Cf::Write, encode_version(key.as_bytes(), commit_ts)), value: write.encode().to_vec() }
 }
 
-/// Returns a row with an invalid MVCC key, as a raw client might write it. It sorts right after the write
-/// record of `key` at `commit_ts`.
+/// Builds a malformed record of the write column family, as a non-transactional client might write it. Its
+/// key has an extra byte after the timestamp, so it cannot be decoded as a version of `key`. It sorts right
+/// after the write record of `key` at `commit_ts`.
 pub fn no_version(key: &str, commit_ts: u64) -> Row {
     let mut row = write(key, commit_ts, commit_ts - 1, Kind::Put, "raw");
     row.place.1.push(b'?');
@@ -93,7 +96,8 @@ pub fn long(letter: char) -> String {
 pub struct MvccRows(pub Table);
 
 impl MvccRows {
-    /// Returns data that consists of `rows`, and adds it to the event log.
+    /// Creates an in-memory MVCC database that holds the records in `rows`. Also logs the records, so that
+    /// they appear in the report if the test fails.
     pub fn of(rows: &[Row]) -> MvccRows {
         let books = MvccRows(rows.iter().cloned().map(|row| (row.place, row.value)).collect());
         story::note(format!("the data is: {books}"));
@@ -105,8 +109,9 @@ impl MvccRows {
         self.read_in(ReadFault::None, read).0
     }
 
-    /// Runs `read` with an `MvccReader` on this data, and injects the fault `trouble` into its reads. Returns
-    /// the result of `read`, and the number of key-value pairs that its scans consumed.
+    /// Runs the closure `read` with an `MvccReader` over this in-memory test database. `trouble` selects a
+    /// storage error to inject into the reads, if any. Returns the closure's result, and the number of
+    /// key-value pairs that its scans consumed.
     pub fn read_in<T: Evidence>(
         &self,
         trouble: ReadFault,
@@ -117,8 +122,9 @@ impl MvccRows {
         (answer, shelf.taken())
     }
 
-    /// Runs `command` on an `MvccTxn` with the start timestamp `start_ts`. Returns the command's result, and
-    /// a copy of this data with the command's writes applied.
+    /// Runs the closure `command` in a transaction (`MvccTxn`) that starts at `start_ts` and reads this
+    /// in-memory test database. Returns the closure's result, and a copy of the database with the
+    /// transaction's writes applied.
     pub fn after<T: Evidence>(
         &self,
         start_ts: u64,
@@ -134,8 +140,9 @@ impl MvccRows {
         (answer, books)
     }
 
-    /// Runs a fallible `command`, and returns its result and the resulting data. A failed command writes
-    /// nothing.
+    /// Runs the closure `command` in a transaction that starts at `start_ts` and reads this in-memory test
+    /// database. Returns the closure's result and a copy of the database. The copy includes the transaction's
+    /// writes only if the closure returned `Ok`.
     pub fn run<T: Evidence>(
         &self,
         start_ts: u64,

@@ -211,8 +211,9 @@ const LAZY: Promise = Promise::new(
      of the range",
 );
 
-/// Tests that a scan reads only as far as needed, and returns storage errors. The test takes three of 300
-/// keys; then scans over a corrupt block, and over an invalid MVCC key.
+/// Tests that a scan reads only as far as needed, and that it reports storage errors. Fetching the first
+/// three of 300 keys must read only a few records. The test also scans over a corrupt block and over an
+/// invalid MVCC key.
 pub fn scan_reads_what_it_needs() -> Check {
     /// The number of records that a scan may read beyond those it needs, to allow for reading ahead in the
     /// lock and write column families.

@@ -14,8 +14,10 @@ use crate::unit::{Check, Promise, ensure, story};
 /// The start time of the checked transaction, in milliseconds.
 const BEGAN_MS: u64 = 1_000;
 
-/// Runs a `CheckTxnStatus` request against the data in `rows`, `later_ms` milliseconds after the start of the
-/// transaction that it asks about. Returns the response and the data afterwards.
+/// Runs a `CheckTxnStatus` request on a database that holds `rows`. The request's current time is `later_ms`
+/// milliseconds after the start of the transaction. Returns the response and the database afterwards.
+///
+/// `promise` is the course requirement that the test's failure report cites if the request fails.
 fn ask(promise: &Promise, rows: &[Row], later_ms: u64) -> Check<(CheckTxnStatusResponse, MvccRows)> {
     let (lock_ts, current_ts) = (at_ms(BEGAN_MS) + 5, at_ms(BEGAN_MS.saturating_add(later_ms)));
     ask_at(promise, rows, lock_ts, current_ts)

@@ -26,7 +26,8 @@ const AT_ONCE: usize = 4;
 /// A transaction in progress.
 struct Open {
     seen: Seen,
-    /// The remaining steps, in reverse order.
+    /// The reads, prewrite and commit that this transaction still has to perform. The next step is at the end
+    /// of the list.
     steps: Vec<Step>,
 }
 

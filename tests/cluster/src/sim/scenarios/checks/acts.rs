@@ -49,20 +49,25 @@ enum Stage {
     Over,
 }
 
-/// The state of the driver that moves a run through its stages.
+/// The progress of a simulated run through its stages. A run injects faults, waits for the cluster to
+/// converge, and tests it with reads and writes. It then crashes the leader, repeats the wait and the test,
+/// and finally waits for log compaction.
 pub struct Acts {
     stage: Stage,
-    /// Whether the leader crash in the last phase of the run has been triggered.
+    /// Whether the run's final fault has been triggered. That fault is a power loss of the leader, after the
+    /// cluster has recovered from all other faults.
     fell: bool,
     /// The earliest virtual time at which the cluster may count as having converged after the faults.
     settles_at: u64,
-    /// The virtual time, in microseconds, at which the clients last began to test the recovered cluster by
-    /// reading every key and writing once each. It is `u64::MAX` until they first begin, and the final leader
-    /// crash resets it to that value.
+    /// The simulated time at which the current test of the recovered cluster began, in microseconds. In this
+    /// test, the clients read every key, and each client writes once.
+    ///
+    /// A run does this test twice, with a leader crash in between. The value is `u64::MAX` before the first
+    /// test, and again from that crash until the second test.
     pub serves_since: u64,
     progress_timeout: ProgressTimeout<Progress>,
-    /// The reason why the cluster had not converged at the last check, and the number of times that the
-    /// reason has changed. Used in runs with several regions.
+    /// The latest reason why the cluster has not converged, and how often that reason has changed. A rising
+    /// count shows that the cluster is still making progress. Only runs with several regions use this field.
     not_converged: (String, u64),
     /// The truncated index of each peer, by peer id. Removed peers stay in the map, so that the sum of these
     /// indexes, which measures progress, never decreases.
@@ -103,8 +108,9 @@ impl progress_timeout::Progress for Progress {
 }
 
 impl Acts {
-    /// Creates the driver that moves a run through its stages. It starts in the stage in which faults are
-    /// injected.
+    /// Creates the state that tracks how far a simulated run has got. A run begins by injecting faults, and
+    /// later checks that the cluster recovers. `knobs` holds the run's settings, which determine how long the
+    /// cluster may go without progress.
     pub fn new(knobs: &Knobs) -> Acts {
         // Retries, such as resending a snapshot, take longer on a store with long ticks.
         let slowest = knobs.tick_percent.iter().copied().max().unwrap_or(100).max(100);
@@ -141,8 +147,9 @@ impl Acts {
 }
 
 impl World<'_> {
-    /// Inspects the cluster, advances to the next stage if possible, and checks for progress. Runs
-    /// periodically.
+    /// Checks periodically that the simulated cluster is making progress. Also moves the run on to its next
+    /// stage when the current one is complete. For example, once the cluster has converged after the faults,
+    /// the clients start to test it.
     pub fn on_watch(&mut self) -> Result<(), Stop> {
         self.queue.push(self.now + WATCH_US, Event::Watch);
         match self.acts.stage {
@@ -226,7 +233,8 @@ impl World<'_> {
         self.clients.are_idle() && self.txn_clients.are_idle()
     }
 
-    /// Makes the clients read every key, and makes each client write one.
+    /// Tests that the cluster serves requests again after the faults. Queues a get of every key and one scan
+    /// over all keys, and then one put from each client.
     fn ask_everything(&mut self) {
         self.acts.serves_since = self.now;
         self.audit();
@@ -240,9 +248,11 @@ impl World<'_> {
         }
     }
 
-    /// Drives the stage of a run in which clients read and write after the faults have ended. Once every
-    /// request has a response and the cluster has converged, it starts the final leader crash. If that crash
-    /// is already over, it starts the wait for log compaction.
+    /// Checks that the clients' requests succeed now that the faults have ended. Fails the run if a request
+    /// has timed out.
+    ///
+    /// Once all requests have completed and the cluster has converged, the run moves on. The first time, it
+    /// crashes the leader to test one more recovery. The second time, it waits for log compaction.
     fn serve(&mut self) -> Result<(), Stop> {
         if let Some(request) = self.clients.unanswered.first()
             && self.layers.liveness
@@ -264,8 +274,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Issues a final write from each client, and arranges for the leader to lose power while it handles
-    /// them.
+    /// Starts the last fault of a simulated run, a power loss of the leader. Each client sends a put, and the
+    /// leader's store is set to lose power while it handles them. `leader` is the index of that store.
     fn begin_fall(&mut self, leader: usize) {
         self.acts.fell = true;
         self.acts.serves_since = u64::MAX;
@@ -278,10 +288,13 @@ impl World<'_> {
         self.enter(Stage::Fall { leader, life });
     }
 
-    /// Drives the stage of a run in which the leader loses power while it handles the clients' final writes.
-    /// If the leader is still up once the clients are idle, or after 100 ms, this function crashes it. The
-    /// stage ends when that store has restarted. `leader` is the store's index, and `life` is how often it
-    /// had been started when the stage began.
+    /// Waits for the leader to crash and restart, which is the last fault of a simulated run.
+    ///
+    /// The leader should lose power while it handles one put from each client. If it is still up when the
+    /// puts have completed, or after 100 ms, this function crashes it.
+    ///
+    /// `leader` is the index of the leader's store. `life` is how often that store had been started before
+    /// the crash.
     fn fall(&mut self, leader: usize, life: u64) {
         if self.stores[leader].life == life && self.stores[leader].is_up() {
             if self.now > self.acts.progress_timeout.since + 100_000 || self.are_clients_idle() {
@@ -317,10 +330,11 @@ impl World<'_> {
                     .all(|peer| self.may_rest(&peer) || peer.raft.last.index <= truncated(&peer) + most))
     }
 
-    /// Returns whether this peer's log may stay uncompacted at the end of a run. That is allowed for
-    /// followers in runs in which regions split or change members. There, a leader may have started from a
-    /// snapshot, so that its own log is too short for it to propose a compaction, although its followers'
-    /// logs are long.
+    /// Returns whether `peer` is exempt from the check that all logs are compacted at the end of a run.
+    ///
+    /// Followers are exempt if regions split or change members during the run. In such a run, the leader may
+    /// have started from a snapshot and have a short log. It then proposes no compaction, so its followers'
+    /// logs stay long.
     fn may_rest(&self, peer: &PeerStatus) -> bool {
         self.scheduler.is_some() && peer.raft.role != Role::Leader
     }

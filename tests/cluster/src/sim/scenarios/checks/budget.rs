@@ -10,9 +10,11 @@ use crate::sim::World;
 use crate::sim::world::laws;
 use crate::sim::world::stop::Stop;
 
-/// The maximum number of consecutive iterations of a store's processing loops in which it gets no external
-/// input and applies no entry. It is high because a mailbox can hold thousands of messages after held-back
-/// messages are released, and each iteration may handle only one.
+/// The number of consecutive iterations after which a store counts as stuck in a busy loop. The count
+/// restarts whenever the store receives input or applies an entry.
+///
+/// The limit is high because thousands of delayed messages can arrive at once, and an iteration may handle
+/// only one of them.
 const ROUNDS: u32 = 20_000;
 impl World<'_> {
     /// Fails the run if it has processed more simulation events than its limit allows.

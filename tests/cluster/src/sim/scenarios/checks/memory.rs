@@ -1,9 +1,11 @@
-//! Measures the bytes that a store holds besides its data, in outgoing messages, mailboxes, its log and
-//! snapshot files, and checks them against the run's budget.
+//! Checks that a simulated store does not accumulate too many bytes besides its user data. The check adds up
+//! outgoing messages, mailboxes, the Raft log and snapshot files. It compares the sum with a limit from the
+//! run's settings.
 //!
-//! The measurement is deterministic: it uses the lengths of messages and entries, not allocator statistics. A
-//! committed entry is not counted while it waits on disk to be sent to the apply FSM. That backlog is limited
-//! only by the store's minimum of free disk space (`disk_reserve_bytes`).
+//! Sizes come from the lengths of messages and entries, not from the allocator, so they are deterministic.
+//!
+//! Committed entries that are still waiting in the log to be handed to the apply FSM are not counted. Only
+//! the store's minimum of free disk space (`disk_reserve_bytes`) limits that backlog.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +52,8 @@ impl MemoryUsage {
         ]
     }
 
-    /// Returns the total over all categories.
+    /// Returns the total bytes that the store holds in outgoing messages, mailboxes, its Raft log and
+    /// snapshot files.
     pub fn sum(self) -> u64 {
         self.parts().iter().map(|(_, bytes)| bytes).sum()
     }

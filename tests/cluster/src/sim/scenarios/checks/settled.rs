@@ -26,18 +26,19 @@ const SPARE_ENTRIES: u64 = 8;
 pub enum NotConverged {
     /// This region has no leader.
     NoLeader(u64),
-    /// A peer (first field) does not follow its region's leader. The second field is the id of the leader's
-    /// store.
+    /// The cluster has not converged because a peer does not recognize its region's current leader. The
+    /// fields are the peer's status and the id of the leader's store.
     Strays(Box<PeerStatus>, u64),
     /// This peer lags behind its leader, or has different region metadata.
     Lags(Box<PeerStatus>),
     /// A region (first field) has a member on a store (second field), but that peer does not exist.
     Missing(u64, u64),
-    /// This peer still exists although it is no longer a member.
+    /// The cluster has not converged because this peer was removed from its region, but its store has not
+    /// destroyed it yet.
     Removed(Box<PeerStatus>),
     /// These regions do not cover every key exactly once.
     Gap(Vec<Region>),
-    /// The scheduler does not have the current state of this region.
+    /// The cluster has not converged because the scheduler's record of this region is missing or out of date.
     Unknown(Box<Region>),
 }
 
@@ -157,8 +158,9 @@ fn who_lags(leader: &PeerStatus, peers: &[PeerStatus], spare: u64) -> Option<Not
 }
 
 impl NotConverged {
-    /// Returns a string that identifies this reason for not converging, including a lagging peer's applied
-    /// index. A change in the string means that the cluster has made progress.
+    /// Returns a short description of why the cluster has not converged yet, such as which peer lags and at
+    /// which applied index. The caller compares successive descriptions: if they differ, the cluster is
+    /// making progress.
     pub fn place(&self) -> String {
         match self {
             NotConverged::Lags(peer) => {
@@ -168,8 +170,8 @@ impl NotConverged {
         }
     }
 
-    /// Describes this reason why the cluster has not converged, for a failure report. Returns the liveness
-    /// rule that is violated if the problem persists, the id of the store at fault, and a message.
+    /// Explains why the cluster has not converged, for a failure report. Returns the liveness rule that is
+    /// violated if the problem persists, the id of the store at fault, and a message for the user.
     pub fn told(&self) -> (&'static Rule, u64, String) {
         match self {
             NotConverged::NoLeader(region) => (&laws::LEADER, 0, format!("region {region} has no leader")),
