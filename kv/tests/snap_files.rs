@@ -422,9 +422,9 @@ fn files_of_a_peer_that_is_gone_go() {
     assert_eq!(follower.names(), ["gen_7_2_20.snap", "gen_8_2_20.snap"], "one is being sent");
 }
 
-/// A test double for the snapshot directory, with limited space. While it deletes a file, it calls the
-/// snapshot manager's `pin` and `stats`. These calls would deadlock if the manager held its mutex during the
-/// deletion.
+/// A fake snapshot directory with limited space. It also checks that the snapshot manager does not hold its
+/// mutex while it deletes a file. To do so, each deletion calls the manager's `pin` and `stats`, which need
+/// that mutex.
 #[derive(Clone, Default)]
 struct Watched {
     files: MemFiles,

@@ -67,7 +67,8 @@ impl Charge {
         self.budget.bytes_max()
     }
 
-    /// Returns all reserved bytes to the budget.
+    /// Releases all the memory that this `Charge` has reserved from its shared memory budget, so that other
+    /// requests can use it.
     pub fn clear(&self) {
         self.budget.0.used.fetch_sub(self.bytes.swap(0, Ordering::Relaxed), Ordering::Relaxed);
     }

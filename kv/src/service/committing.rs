@@ -21,8 +21,9 @@ type Keys = BTreeMap<Bytes, u64>;
 #[derive(Clone, Default)]
 pub(super) struct Committing(Arc<Mutex<Keys>>);
 
-/// A guard that keeps one transaction's keys on the list of keys that are being committed. It must be dropped
-/// before the latches of those keys are released.
+/// A guard for one transaction's entries in `Committing`, the store's list of the keys that one-phase commits
+/// are writing. Dropping the guard removes the entries. Drop it before releasing the latches of those keys,
+/// because the next transaction to get the latches may list the same keys.
 pub(super) struct Listed {
     committing: Committing,
     keys: Vec<Bytes>,

@@ -113,9 +113,11 @@ mod tests {
 
     type Told = Arc<Mutex<Vec<Result<()>>>>;
 
-    /// Writes `keys` keys with values of `value` bytes, and then deletes the range `k..l` that contains them,
-    /// batch by batch. The storage accepts `good` batches, and rejects the next. The client cancels after it
-    /// has allowed `asked_max` batches beyond the first.
+    /// Fills the key range `k..l` with test data, and then deletes the range in batches.
+    ///
+    /// - `keys` is the number of keys to write, and `value` is the size of each value in bytes.
+    /// - `good` is the number of batches that the storage accepts before it rejects one.
+    /// - `asked_max` is the number of batches after the first that the client waits for before it cancels.
     ///
     /// Returns the storage, which records the size of each batch, and the results that the client received.
     fn delete(keys: usize, value: usize, good: usize, asked_max: usize) -> (Arc<Noted>, Told) {

@@ -3,10 +3,14 @@
 //! The *safe point* is a timestamp that the scheduler stores. Transactions that started at or before it are
 //! rejected, so the versions that only they could read are garbage.
 //!
-//! That garbage cannot be deleted right away. Stores learn a new safe point at different times, so some may
-//! still serve those transactions. The transactions may also have left locks, and resolving a lock needs the
-//! records of its primary key. So stores delete the garbage of one safe point only when the next one is set,
-//! after those locks have been resolved:
+//! A store cannot delete that garbage right away, for two reasons:
+//!
+//! - Stores learn a new safe point at different times. Another store may still serve the old transactions.
+//! - The old transactions may have left locks. To resolve such a lock, a client must read the records of the
+//!   transaction's primary key, so those records must still exist.
+//!
+//! Deletion therefore lags one safe point behind. In this example, the garbage of safe point 100 is deleted
+//! only after the old locks have been resolved and the safe point has moved to 200:
 //!
 //! ```text
 //!   safe point      100                         200                         300
@@ -77,9 +81,12 @@ impl KvService {
     }
 
     /// Garbage-collects one region: deletes the versions that no transaction started after `safe_point` can
-    /// read. `leader` is the status of the region's leader, which is on this store. Pass the scheduler's
-    /// previous safe point, because some stores may not know the current one yet. Takes no latches, because
-    /// concurrent transactions write only newer versions.
+    /// read. `leader` is the status of the region's leader, which is on this store.
+    ///
+    /// `safe_point` must be the GC safe point that the scheduler had before its current one. Some stores may
+    /// not know the current one yet, and may still serve transactions that are older than it.
+    ///
+    /// This function takes no latches, because concurrent transactions write only newer versions.
     pub fn collect_garbage(&self, leader: &PeerStatus, safe_point: u64, done: Callback<()>) {
         let context = Context {
             region_id: leader.region.id,

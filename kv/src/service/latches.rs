@@ -40,7 +40,8 @@ pub struct LatchLimits {
 pub enum Wanted {
     /// A set of keys in one column family.
     Keys(Cf, BTreeSet<Bytes>),
-    /// A key range in one column family, including the keys that do not exist yet.
+    /// A key range in one column family. While a command latches the range, other commands can neither change
+    /// nor insert keys in it.
     Range(Cf, KeyRange),
 }
 
@@ -82,7 +83,7 @@ struct State {
     edges: usize,
     /// Commands that have all their latches and are about to run.
     ready: VecDeque<CommandId>,
-    /// Whether a thread is currently running the commands that have acquired their latches.
+    /// Whether some thread is already working through the `ready` queue, and running the commands in it.
     running: bool,
 }
 
@@ -280,8 +281,8 @@ impl State {
         Some(continuation)
     }
 
-    /// Removes a command from the table. Each command that waited for it becomes ready, or keeps waiting for
-    /// its other conflicts.
+    /// Removes the command `id` from the latch table, and returns it. A command that was waiting for it
+    /// becomes ready to run, unless it must still wait for another command's latches.
     fn remove(&mut self, id: CommandId) -> Option<Command> {
         let waited = !self.wait_no_more(id).is_empty();
         let command = self.commands.remove(&id)?;
@@ -331,8 +332,9 @@ impl Wanted {
         *cf
     }
 
-    /// Returns whether `self` is a range that contains all of `other`, so that every command that conflicts
-    /// with `other` also conflicts with `self`. Both must be in the same column family.
+    /// Returns whether `self` is a key range that contains every key of `other`. If so, any command that must
+    /// wait for a latch on `other` must also wait for a latch on `self`. Both must be in the same column
+    /// family.
     fn covers(&self, other: &Wanted) -> bool {
         match (self, other) {
             (Wanted::Range(_, own), Wanted::Keys(_, keys)) => keys.iter().all(|key| own.contains(key)),

@@ -1,4 +1,4 @@
-//! The memory limits of the service.
+//! The limits on the memory that a store's key-value service uses for client requests and responses.
 
 use crate::service::{AnswerLimits, LatchLimits};
 
@@ -7,7 +7,7 @@ use crate::service::{AnswerLimits, LatchLimits};
 pub struct ServiceLimits {
     /// Limits on the size of one response.
     pub answer: AnswerLimits,
-    /// Maximum memory for the pairs of all responses in flight, in bytes.
+    /// Maximum memory, in bytes, for the keys and values in all responses that are being built or sent.
     pub answers_bytes_max: u64,
     /// Maximum size of the keys and values of one write, in bytes. A larger write is rejected.
     pub write_bytes_max: u64,

@@ -93,10 +93,16 @@ macro_rules! responses {
     )*};
 }
 
-/// Implements [`Response`] and [`TxnResponse`] for transactional response types. Each entry has the form
-/// `Type { field: wrap }`. `field` holds the key error, and the function `wrap` converts a `KeyError` to that
-/// field's type, such as a list. An optional second `field: wrap` puts the error into the response's pairs
-/// too.
+/// Implements [`Response`] and [`TxnResponse`] for transactional response types, so that a `KeyError` can be
+/// turned into a response.
+///
+/// Each entry has the form `Type { field: wrap }`:
+///
+/// - `Type` is the response type.
+/// - `field` is the field of the response that receives the error.
+/// - `wrap` is a function that converts the `KeyError` to the type of that field, such as a list of errors.
+///
+/// An entry may have a second `field: wrap`, which also puts the error into the response's key-value pairs.
 macro_rules! txn_responses {
     ($($name:ident { $field:ident: $told:path $(, $pairs:ident: $as_pair:path)? })*) => {$(
         impl Response for $name {

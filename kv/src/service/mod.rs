@@ -228,9 +228,12 @@ impl KvService {
         });
     }
 
-    /// Atomically compares and swaps a raw key. See [`raw_batch::raw_compare_and_swap`]. The key's latch
-    /// excludes other writers on this store from before the read until the write completes. The write
-    /// succeeds only in the Raft term of the read, which excludes writes through another leader.
+    /// Atomically compares and swaps a raw key. See [`raw_batch::raw_compare_and_swap`].
+    ///
+    /// No other write can come between the read and the write. On this store, the request holds the key's
+    /// latch from before the read until the write completes. Another store could write the key only by
+    /// becoming the leader. That would change the Raft term, and the swap fails if the term has changed since
+    /// the read.
     pub fn raw_compare_and_swap(&self, request: RawCasRequest, answer: Callback<RawCasResponse>) {
         let admitted = match write::admit_swap(&*self.storage, &self.limits, &request) {
             Ok(admitted) => admitted,
@@ -306,9 +309,12 @@ impl KvService {
         });
     }
 
-    /// Queues the write `admitted`, which has passed the admission checks, for its latches. Once it has them,
-    /// calls `run` with its changes, the latch guard and the response callback `answer`. Responds with
-    /// `ServerIsBusy` if the latch table is full.
+    /// Waits in the background until a validated write has the latches of its keys, and then calls `run`.
+    ///
+    /// `admitted` holds the write's changes and names the latches that it needs. `answer` is the callback
+    /// that sends the response. `run` receives the changes, the guard that holds the latches, and `answer`.
+    ///
+    /// If the latch table is full, responds with `ServerIsBusy` instead.
     fn queue<A: Response>(
         &self,
         admitted: Admitted,
@@ -327,7 +333,8 @@ impl KvService {
         }
     }
 
-    /// Creates the counter that checks one response against the size limits and the memory budget.
+    /// Creates a `Meter`, which counts the size of one response against the size limits and the store's
+    /// memory budget. `kept` says whether the response includes keys and values, or only keys.
     fn meter(&self, kept: Kept) -> Meter {
         let charge = self
             .caller
@@ -369,8 +376,11 @@ fn read_then_write<A: Response>(
     storage.async_snapshot(&context, Box::new(callback));
 }
 
-/// Writes `modifies`, on the condition that the region is still in the Raft term `term`. Then drops `guard`,
-/// which holds the latches, and passes `response` or the write's error to `answer`.
+/// Writes the changes `modifies` to `storage`, and then responds to the client through the callback `answer`.
+/// The client gets `response` if the write succeeds, and the error otherwise.
+///
+/// The write fails if the region is no longer in the Raft term `term`. `guard` holds the latches of the keys,
+/// and is dropped just before the response is sent.
 fn write_then_answer<A: Response>(
     storage: &dyn Storage,
     context: &Context,

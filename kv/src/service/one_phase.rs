@@ -37,14 +37,16 @@ use crate::txn::one_phase::{self, OwnLocks};
 /// A store's source of commit timestamps.
 pub trait TimestampOracle: Send + Sync {
     /// Passes `done` a timestamp that is greater than every timestamp issued before this call, or `None` if
-    /// the scheduler does not respond. `done` must be called soon, because its caller holds latches.
+    /// the scheduler does not respond. An implementation must call `done` soon, because the commit that needs
+    /// the timestamp holds its latches while it waits.
     fn timestamp(&self, done: Box<dyn FnOnce(Option<u64>) + Send>);
 }
 
 /// The result of running a prewrite on a snapshot.
 struct Prewritten {
     response: FullPrewriteResponse,
-    /// The locks and values that two-phase commit would write.
+    /// The locks and values that the prewrite has computed. They are written as they are if the transaction
+    /// falls back to two-phase commit.
     modifies: Vec<Modify>,
     /// Whether the transaction may commit in one phase: `None` if it must not, and otherwise the kind of
     /// locks that it already holds on the request's keys.

@@ -1,10 +1,12 @@
 //! Processes a key range in batches ("pieces"). A range can hold any number of keys, and changing them all in
 //! one Raft entry would stall the region and fill the memory of every replica.
 //!
-//! Each batch is found by a scan and written as its own Raft entry. If the work needs a latch, it holds the
-//! latch of the whole range throughout. An entry lists its keys explicitly, so only this store has to scan,
-//! and the replicas do not all scan at once on their shared apply threads. The region serves other requests
-//! between batches.
+//! Instead, the store repeats two steps. It scans the next part of the range, and it writes the changes to
+//! those keys as one Raft entry. The region serves other requests between batches. An operation that must
+//! exclude concurrent writes holds a latch on the whole range until its last batch is written.
+//!
+//! Each entry lists its keys explicitly, so only this store has to scan. Otherwise all replicas would scan at
+//! once, on apply threads that they share with other regions.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -19,8 +21,8 @@ use crate::storage::{Callback, Error, Modify, Reader, Result, Storage};
 pub(super) struct PieceMax {
     /// Maximum number of keys in a batch.
     pub keys: usize,
-    /// Maximum bytes in a batch: the values that the scan reads to find the keys, plus the changes
-    /// ([`Modify::bytes`]).
+    /// Maximum size of a batch, in bytes. It counts both the values that were read to choose the batch's
+    /// keys, and the puts and deletes that the batch writes ([`Modify::bytes`]).
     pub bytes: u64,
 }
 
@@ -39,8 +41,9 @@ pub(super) struct Piece {
     pub is_last: bool,
 }
 
-/// A function that scans the next part of a key range in a snapshot, and returns the changes to write for
-/// that part. It does not write them itself.
+/// A function that computes the next batch of an operation on a large key range, such as a range deletion.
+/// Each call scans a further part of the range in the given snapshot. It returns the puts and deletes for
+/// that part, and the caller writes them.
 pub(super) type Find = Box<dyn FnMut(&dyn Reader) -> Result<Piece> + Send>;
 
 /// An operation on a key range that is carried out batch by batch.
@@ -52,9 +55,11 @@ pub(super) struct Pieces {
     pub storage: Arc<dyn Storage>,
     /// The request context, which identifies the region.
     pub context: Context,
-    /// The function that scans the remaining range and returns the next batch of changes.
+    /// The function that computes the operation's next batch of puts and deletes. Each call continues the
+    /// scan of the key range where the previous call stopped.
     pub find: Find,
-    /// The latch on the range, or `None` if concurrent writes to the range are harmless.
+    /// The latch that keeps other writes out of the operation's key range until the last batch is written. It
+    /// is `None` for an operation that can safely run alongside other writes, such as garbage collection.
     pub held: Option<Held>,
     /// The callback that receives the final result.
     pub done: Callback<()>,
@@ -67,20 +72,20 @@ pub(super) struct Pieces {
 /// of the batch that completes. If a batch completes synchronously, the loop must start the next one, because
 /// recursion could overflow the stack.
 enum Turn {
-    /// The loop in `run` has called `do_piece` to start a batch, and `do_piece` has not returned yet. If the
-    /// batch completes during that call, the loop starts the next one.
+    /// The loop that starts the write batches is still inside the call that starts the current one. If that
+    /// batch completes before the call returns, the loop also starts the next batch.
     Loop,
-    /// A batch of writes completed before the call that started it returned. This holds the remaining work,
-    /// with which the loop in `Pieces::run` continues.
+    /// The current write batch completed synchronously, so the loop that started it must start the next one.
+    /// The value is the rest of the operation.
     Done(Box<Pieces>),
-    /// `Pieces::run` has returned while a batch of writes was still in flight. The callback that runs when
-    /// this batch completes must start the next one.
+    /// The current write batch is completing asynchronously, and the loop that started it has exited. The
+    /// batch's completion callback must therefore start the next batch.
     Doer,
 }
 
 impl Pieces {
-    /// Scans and changes the whole key range, one batch of keys after another, and then passes the result to
-    /// the `done` callback.
+    /// Runs the operation to its end. Repeatedly computes a batch of puts and deletes with `self.find`, and
+    /// writes it to storage. Finally reports success or the first error to the callback `self.done`.
     pub fn run(self) {
         let mut next = Some(Box::new(self));
         while let Some(pieces) = next {
@@ -101,8 +106,8 @@ impl Pieces {
         }
     }
 
-    /// Finds and writes the next batch of changes to the range. Calls `done` with the remaining work, if
-    /// there is any.
+    /// Carries out one batch of the operation: takes a snapshot, computes the batch's puts and deletes with
+    /// `self.find`, and writes them. If more batches must follow, passes the rest of the operation to `done`.
     fn do_piece(mut self, done: impl FnOnce(Pieces) + Send + 'static) {
         let (storage, context) = (self.storage.clone(), self.context);
         let callback = move |reader: Result<Box<dyn Reader>>| {

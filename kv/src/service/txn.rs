@@ -1,6 +1,15 @@
 //! Transactional requests: validates them, acquires their latches, and builds their responses. The commands
 //! themselves are in [`crate::txn::commands`].
 //!
+//! A read takes a snapshot, runs its command on it, and responds. A write takes these steps:
+//!
+//! 1. It acquires the latches of its keys.
+//! 2. It takes a snapshot, and runs its command on it.
+//! 3. It writes the command's changes. This fails if the Raft term has changed since the snapshot.
+//! 4. It responds.
+//!
+//! In the diagram, the snapshot is called the reader:
+//!
 //! ```text
 //!   a read     reader ──► command ──► response
 //!   a write    latches of its keys ──► reader ──► command ──► write, in the Raft term of the reader ──► response
@@ -202,9 +211,13 @@ impl KvService {
         self.in_batches(request.context(), check_resolve(&request), |max| each_lock(resolve, max), answer);
     }
 
-    /// Serves a request that changes many keys of a region in several write batches, while no other
-    /// transactional write runs in that region. `batches` takes the size limit of a batch, and returns the
-    /// function that computes each next batch. `checked` is the result of validating the request.
+    /// Serves a request that changes many keys of a region, in several write batches. No other transactional
+    /// write runs in that region meanwhile.
+    ///
+    /// - `checked` is the result of validating the request. If it is an error, the client gets that error.
+    /// - `batches` is called once, with the size limit of a batch. It creates the scan that produces the
+    ///   batches.
+    /// - `answer` receives the response.
     fn in_batches<A: Response>(
         &self,
         context: Context,
@@ -256,8 +269,12 @@ impl KvService {
         self.txn_write_with(request, |reader, request| run(reader, request, command), answer);
     }
 
-    /// Takes the latches of the request's keys, and runs `command` on a snapshot. `command` returns the
-    /// response and a list of changes. Writes those changes, and then passes the response to `answer`.
+    /// Serves the transactional write `request`, in these steps:
+    ///
+    /// 1. Acquires the latches of the request's keys.
+    /// 2. Runs `command` on a snapshot. It returns the response and the changes to write.
+    /// 3. Writes those changes.
+    /// 4. Sends the response through the callback `answer`.
     fn txn_write_with<Q: TxnWrite, A: TxnResponse>(
         &self,
         request: Q,
@@ -399,9 +416,12 @@ fn resolve_keys(txn: &mut MvccTxn<'_>, request: &ResolveLockRequest) -> txn::Res
     Ok(ResolveLockResponse::default())
 }
 
-/// Returns a function that scans the locks of a region, one batch per call. It calls `change` for each lock,
-/// and returns the resulting writes. A single scan finds every lock, because the caller holds a latch on the
-/// whole region, which blocks the requests that would add locks.
+/// Creates a resumable scan over all locks of a region. Each call of the returned function handles the next
+/// batch of locks, within the limits `max`. The scan passes each lock to `change`, and returns the writes
+/// that `change` made.
+///
+/// The caller holds a latch on the whole region. No new lock can therefore appear in the part that has
+/// already been scanned.
 fn each_lock(
     change: impl Fn(&mut MvccTxn<'_>, Bytes, &Lock) -> txn::Result<()> + Send + 'static,
     max: PieceMax,
@@ -427,8 +447,10 @@ fn each_lock(
     })
 }
 
-/// Converts a transaction error into a storage error. Resolving the locks of a finished transaction should
-/// never cause a key error, so one is treated as an engine failure.
+/// Converts the error in `result` from a transaction error into a storage error.
+///
+/// This is used while resolving the locks of a finished transaction. A key error, such as a write conflict,
+/// should be impossible there. If one does occur, it is reported as an internal error, `Error::Engine`.
 fn storage_error<T>(result: txn::Result<T>) -> Result<T> {
     result.map_err(|error| match error {
         txn::Error::Storage(error) => error,

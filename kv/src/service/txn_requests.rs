@@ -1,4 +1,5 @@
-//! The keys that each transactional write touches, and the validation of its fields.
+//! Defines two things for each kind of transactional write request: which keys the request touches, and how
+//! the request is validated.
 
 use std::collections::BTreeSet;
 
@@ -14,11 +15,12 @@ pub(super) trait TxnWrite: Request {
     /// Whether the request creates locks. Such a request is rejected if its transaction started at or before
     /// the GC safe point.
     const LOCKS: bool = false;
-    /// Whether a key error in response to this request tells the client that its transaction was rolled back.
+    /// Whether this kind of request ends a transaction, so that the client takes a key error to mean "rolled
+    /// back".
     ///
-    /// That conclusion is unsafe for a transaction that started at or before the GC safe point, because
-    /// garbage collection may have deleted its records. In that case, the response reports that the outcome
-    /// is undetermined, instead of the key error.
+    /// For a transaction that started at or before the GC safe point, that could be wrong. The transaction
+    /// may have committed, and garbage collection may have deleted its records since. The store then responds
+    /// that the outcome is undetermined, instead of sending the key error.
     const ENDS: bool = false;
 
     /// Returns the transaction's start timestamp.
@@ -83,7 +85,8 @@ impl TxnWrite for PrewriteRequest {
 
     fn check(&self) -> Result<()> {
         // Async commit is an offer, which a response without timestamps declines. Only clients that set
-        // `max_commit_ts` or `try_one_pc` understand that. The others would report a commit that never happens.
+        // `max_commit_ts` or `try_one_pc` understand that. The others would report a commit that never
+        // happens.
         if self.use_async_commit && !self.try_one_pc && self.max_commit_ts == 0 {
             return invalid("async commit is not supported: use two-phase commit");
         }

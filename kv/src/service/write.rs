@@ -31,9 +31,11 @@ pub(super) struct Admitted {
     pub modifies: Vec<Modify>,
 }
 
-/// Checks that `modifies` fits into one Raft entry, and that this store can take writes for the region of
-/// `context`. Returns the changes with the latches that they need, or `None` if there is nothing to write. An
-/// empty bound of a range is replaced by the region's bound.
+/// Validates a write before it waits for its latches. The changes `modifies` must fit into one Raft entry,
+/// and this store must be able to take writes for the region that `context` names.
+///
+/// Returns the changes together with the keys to latch, or `None` if `modifies` is empty. If a range deletion
+/// has an empty start or end key, the result has the region's start or end key in its place.
 ///
 /// # Errors
 /// The errors of [`Storage::writable_range`], or the region error `RaftEntryTooLarge` if the changes do not
@@ -106,10 +108,11 @@ pub(super) fn admit_region(storage: &dyn Storage, context: &Context) -> Result<A
     Ok(Admitted { wanted: Wanted::Range(Cf::Lock, region), bytes: CHANGE_BYTES, modifies: Vec::new() })
 }
 
-/// Prepares a read for waiting until some one-phase commits have ended, and returns the latches that it must
-/// queue for. `committing` lists the keys of those commits, each with its transaction's start timestamp. A
-/// commit holds all its latches until it ends, so one latch per transaction suffices. Keys outside the read's
-/// region are ignored.
+/// Returns the latches that a read must acquire in order to wait for one-phase commits that are in progress.
+///
+/// `committing` lists the keys that those commits are writing, each with its transaction's start timestamp.
+/// Keys outside the read's region are ignored. The result has only one key per transaction. That is enough,
+/// because a commit releases none of its latches before it ends.
 ///
 /// # Errors
 /// The errors of [`Storage::writable_range`], for example if this peer is no longer the leader. The read must
@@ -147,9 +150,10 @@ fn check_bytes(limits: &ServiceLimits, context: &Context, bytes: u64) -> Result<
     })))
 }
 
-/// Replaces the empty bounds of a range deletion with the region's bounds. Bounds outside the region are not
-/// clamped, so that the region rejects them. Otherwise the client would believe that keys in another region
-/// had been deleted.
+/// If `modify` is a range deletion, replaces an empty start or end key with the start or end key of `region`.
+///
+/// A bound that lies outside the region is left unchanged, so that the region rejects the deletion. Shrinking
+/// the range instead would report success for keys that were never deleted.
 fn within(modify: Modify, region: &KeyRange) -> Modify {
     let or = |bound: Bytes, of_region: &Bytes| if bound.is_empty() { of_region.clone() } else { bound };
     match modify {

@@ -13,15 +13,15 @@ pub struct Backoff {
     region_id: u64,
     first: u32,
     max: u32,
-    /// The number of times that this backoff has allowed the region to generate a snapshot.
+    /// The number of the region's requests to generate a snapshot that have been allowed so far.
     made: u64,
     /// The current backoff delay between two snapshots, in ticks and without jitter. It is 0 after the
     /// backoff has been reset.
     wait: u32,
-    /// Ticks that remain until the next snapshot is allowed.
+    /// The number of ticks until the region may generate its next Raft snapshot.
     left: u32,
-    /// The number of ticks since the last backoff delay ended, during which no snapshot was requested. When
-    /// it reaches the length of that delay (`wait`), the backoff is reset.
+    /// The number of ticks for which the region has been free to generate a snapshot, but has not asked to.
+    /// When this reaches `wait`, the delay between snapshots is reset to 0.
     quiet: u32,
 }
 
@@ -53,7 +53,8 @@ impl Backoff {
         u32::try_from((u64::from(ticks) * fraction) >> 32).expect("a fraction of a u32 fits into a u32")
     }
 
-    /// Advances the backoff by one tick.
+    /// Counts one tick towards the delay before the region may generate its next snapshot. Resets the delay
+    /// if the region has not asked for a snapshot for long enough.
     pub fn tick(&mut self) {
         if self.left > 0 {
             self.left -= 1;

@@ -33,22 +33,23 @@ pub enum Error {
     /// The snapshot's file does not exist or has been deleted.
     #[error("the file for the snapshot of {0} is missing")]
     NotFound(SnapKey),
-    /// The region is installing a snapshot, or is already receiving this one or a newer one. The new transfer
-    /// must be dropped.
+    /// The store rejects an incoming snapshot, and its transfer must be dropped. Either the store is
+    /// installing a snapshot of the same region, or it is already receiving the same snapshot or a newer one.
     #[error(
-        "an incoming snapshot is rejected, because the snapshot of {0} is in use or was superseded: this \
-         store is installing a snapshot of that region, or is already receiving the same or a newer one"
+        "rejected an incoming snapshot: this store is installing a snapshot of the same region, or is \
+         already receiving the same or a newer one (conflicting snapshot: {0})"
     )]
     InUse(SnapKey),
-    /// The limit on concurrent transfers has been reached. Retry later.
+    /// The store already runs the maximum number of concurrent snapshot transfers. The value is that number.
+    /// Retry later.
     #[error("{0} snapshot transfers are already in progress, which is the limit: retry later")]
     TooMany(usize),
     /// The total size of all snapshot files would exceed its limit. Retry later.
     #[error("the snapshot files would take {bytes} bytes, but the limit is {max} bytes: retry later")]
     Full {
-        /// Total size in bytes, including the new file.
+        /// The number of bytes that the store's snapshot files would take, including the rejected one.
         bytes: u64,
-        /// The limit on the total size, in bytes.
+        /// The maximum number of bytes that all of the store's snapshot files may take together.
         max: u64,
     },
     /// The disk is too full to hold the snapshot both as a file and as installed data, and still have the

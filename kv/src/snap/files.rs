@@ -200,7 +200,8 @@ impl SnapFile for MemFile {
     }
 }
 
-/// Locks `mutex` and ignores poisoning, because a panic cannot leave the map or a file's vector invalid.
+/// Locks `mutex`, even if a panic has poisoned it. The mutexes here guard only in-memory files and the map of
+/// their names, and a panic cannot leave either in an invalid state.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

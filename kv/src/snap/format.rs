@@ -29,7 +29,8 @@ use super::{Error, Result, SnapKey};
 use crate::engine::Cf;
 
 const MAGIC: &[u8; 7] = b"TinyKVs";
-/// The version that this program writes, and the highest that it reads.
+/// The version of the snapshot file format that this program writes. It cannot read files of a higher
+/// version.
 const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 8 + 3 * 8 + 4;
 const BLOCK_HEADER_BYTES: usize = 1 + 4 + 4;

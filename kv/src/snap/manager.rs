@@ -87,7 +87,7 @@ impl SnapManager {
     fn built(&self, key: &SnapKey, name: &str) -> Option<Built> {
         let file_size = self.0.state().file(Direction::Generated, key)?.bytes;
         let meta = self.0.reader(Direction::Generated, key).and_then(SnapReader::verify);
-        meta.inspect_err(|error| log::warn!("regenerating snapshot file {name}: {error}"))
+        meta.inspect_err(|error| log::warn!("snapshot file {name} is unusable and is regenerated: {error}"))
             .ok()
             .map(|meta| Built { meta, file_size })
     }

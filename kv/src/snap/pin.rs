@@ -25,8 +25,8 @@ impl SnapPin {
         &self.key
     }
 
-    /// Releases the pin and deletes the file, unless it has another pin. Used when Raft does not need the
-    /// snapshot.
+    /// Drops this guard, and deletes the received snapshot file that it was protecting from cleanup. The file
+    /// stays if another guard still protects it. Call this when Raft does not need the snapshot.
     pub fn discard(self) {
         self.inner.delete_files(|direction, key, file| {
             direction == Direction::Received && *key == self.key && file.users == 1

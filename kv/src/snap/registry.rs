@@ -36,7 +36,7 @@ pub struct SnapStats {
     pub receiving: usize,
     /// Number of complete snapshot files.
     pub files: usize,
-    /// Total size in bytes of the complete files and of the files that are being received.
+    /// Total size, in bytes, of the store's snapshot files, including those that are still being received.
     pub bytes: u64,
 }
 
@@ -65,7 +65,7 @@ pub(super) struct Incoming {
     is_overtaken: bool,
 }
 
-/// The registry's record of a complete snapshot file.
+/// The bookkeeping for one snapshot file that this store has finished generating or receiving.
 pub(super) struct FileState {
     pub(super) bytes: u64,
     /// Number of users: the senders of a generated file, or the guards (`SnapPin`) that keep a received file.
@@ -78,7 +78,8 @@ pub(super) struct FileState {
     pub(super) is_doomed: bool,
     /// For a generated file, the region's metadata at the time of the snapshot.
     made_of: Option<Region>,
-    /// For a generated file, whether a transfer of it has ended, successfully or not.
+    /// Whether an attempt to send this snapshot file to another store has ended, successfully or not. Used
+    /// only for files that this store generated.
     was_sent: bool,
 }
 
@@ -183,8 +184,9 @@ impl Registry {
         Ok(())
     }
 
-    /// Checks that an incoming file is still needed: no newer snapshot has superseded it, and no file with
-    /// its key is in use.
+    /// Checks that the store should continue to receive the snapshot `key`. Fails if a newer snapshot of the
+    /// region has started to arrive. Also fails if an earlier copy of the same snapshot is in use or is being
+    /// deleted.
     pub(super) fn check_wanted(&self, key: &SnapKey) -> Result<()> {
         let state = self.state();
         let is_overtaken = state.receiving.get(key).is_some_and(|incoming| incoming.is_overtaken);
@@ -280,20 +282,25 @@ impl State {
         Ok(state)
     }
 
-    /// Returns the record of a file, unless the file is being deleted.
+    /// Returns the bookkeeping for the file of the snapshot `key`, or `None` if there is no such file or it
+    /// is being deleted. `direction` says whether to look among the files that this store generated or
+    /// received.
     pub(super) fn file(&mut self, direction: Direction, key: &SnapKey) -> Option<&mut FileState> {
         self.files.get_mut(&(direction, *key)).filter(|file| !file.is_doomed)
     }
 
-    /// Returns whether a received file with this key is in use or is being deleted.
+    /// Returns whether this store has already received the snapshot that `key` identifies, and its file is
+    /// now in use or being deleted.
     fn is_taken(&self, key: &SnapKey) -> bool {
         let file = self.files.get(&(Direction::Received, *key));
         file.is_some_and(|file| file.users > 0 || file.is_doomed)
     }
 
-    /// Returns a snapshot of the same region because of which the incoming snapshot `key` must be rejected,
-    /// if there is one. That is a snapshot that is being installed, or one that is being received and is not
-    /// older than `key`.
+    /// Looks for a snapshot that conflicts with the incoming snapshot `key`. If there is one, `key` must be
+    /// rejected. A snapshot of the same region conflicts in two cases:
+    ///
+    /// - It is being installed.
+    /// - It is being received, and is not older than `key`.
     fn rival_of(&self, key: &SnapKey) -> Option<SnapKey> {
         let is_rival = |other: &SnapKey| other.region_id == key.region_id;
         let coming = self.receiving.keys().find(|other| is_rival(other) && *other >= key);

@@ -115,7 +115,7 @@ pub struct SnapReceiver {
 }
 
 impl SnapReceiver {
-    /// Returns the key of the snapshot that is being received.
+    /// Returns the region id, term and log index that identify the snapshot that is being received.
     pub fn key(&self) -> &SnapKey {
         &self.slot.key
     }

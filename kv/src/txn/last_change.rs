@@ -29,16 +29,23 @@ use crate::codec::{encode_key, split_version};
 use crate::engine::{Cf, Iter};
 use crate::storage::{Modify, Reader, Result};
 
-/// The maximum number of consecutive lock and rollback records of a key without a pointer to the key's last
-/// put or delete. The next such record gets a pointer, so that reads can skip the others.
+/// The maximum number of lock and rollback records in a row that a read must step over to find a key's value.
+/// After this many, the next such record stores the commit timestamp of the key's last put or delete. A read
+/// can then jump straight to that version.
 const RUN_MAX: usize = 64;
-/// The marker byte that starts a record's `short_value` if it holds a pointer to the key's last put or
-/// delete. The commit timestamp of that put or delete follows the marker.
+/// The first byte of the `short_value` field in a lock or rollback record that points to the key's last put
+/// or delete. The remaining bytes are the commit timestamp of that put or delete, so that a read can jump to
+/// it.
 const POINTER: u8 = b'c';
 
-/// Adds a pointer to the key's last put or delete to each lock or rollback record in `modifies` that needs
-/// one. A record needs one if it follows `RUN_MAX` lock and rollback records that have none. `reader` must be
-/// the snapshot from which `modifies` was computed, and the caller must hold the latches of their keys.
+/// Adds pointers to the lock and rollback records in `modifies`, so that reads can skip long runs of such
+/// records. A pointer is the commit timestamp of the key's last put or delete.
+///
+/// A record gets a pointer only if the key's previous 64 records (`RUN_MAX`) are all lock or rollback records
+/// without a pointer.
+///
+/// `reader` must be the snapshot from which `modifies` was computed. The caller must hold the latches of the
+/// keys in `modifies`.
 ///
 /// # Errors
 /// The errors of the reader.
@@ -100,8 +107,11 @@ impl Reader for ValueReader {
     }
 }
 
-/// Returns an iterator over the write records in `start..end`, which must be versions of one key. It starts
-/// at the newest put or delete, and follows pointers to skip the lock and rollback records before it.
+/// Returns an iterator over the write records in `start..end`, beginning at the newest put or delete. The
+/// range must hold versions of one key only.
+///
+/// Newer lock and rollback records are skipped. Some of them store the commit timestamp of the last put or
+/// delete, and the search then jumps straight to that version.
 fn from_last_change<'a>(reader: &'a dyn Reader, start: &[u8], end: &[u8]) -> Result<Iter<'a>> {
     let mut records = reader.scan_cf(Cf::Write, start, end)?;
     while let Some((version, record)) = records.next().transpose()? {
@@ -118,11 +128,11 @@ fn from_last_change<'a>(reader: &'a dyn Reader, start: &[u8], end: &[u8]) -> Res
     Ok(Box::new(std::iter::empty()))
 }
 
-/// Computes the pointer for a new lock or rollback record of the encoded `key` at `ts`. A pointer holds the
-/// commit timestamp of the key's last put or delete, so that reads can skip the records in between.
+/// Returns the pointer to store in a new lock or rollback record of the encoded `key` at `ts`. The pointer
+/// holds the commit timestamp of the key's last put or delete, so that reads can jump there.
 ///
-/// Returns `None` if the record needs no pointer. That is the case if the key has fewer than `RUN_MAX`
-/// earlier records, or if one of the last `RUN_MAX` is a put, is a delete or has a pointer.
+/// A pointer is needed only after a long run: the key's previous 64 records (`RUN_MAX`) must all be lock or
+/// rollback records without a pointer. Otherwise, returns `None`.
 fn new_pointer(reader: &dyn Reader, key: &[u8], ts: u64) -> Result<Option<Bytes>> {
     let mut records = reader.scan_cf(Cf::Write, &version_of(key, ts), &version_of(key, 0))?;
     for _ in 0..RUN_MAX {

@@ -21,8 +21,9 @@ use crate::storage::{Modify, Result};
 
 /// Returns the timestamp at which the transaction of `request` has committed, or `None` if it has not.
 ///
-/// A client that gets no response to a one-phase commit repeats the prewrite, which then conflicts with the
-/// transaction's own commit records. The client must be told that it has succeeded.
+/// The store uses this to recognize a retry. If the response to a one-phase commit is lost, the client sends
+/// the prewrite again. That prewrite would conflict with the transaction's own commit records. If this
+/// function finds such a record, the store reports success instead.
 ///
 /// # Errors
 /// The errors of the reader.
@@ -43,8 +44,9 @@ pub enum OwnLocks {
     None,
     /// The transaction holds only pessimistic locks.
     Pessimistic,
-    /// The transaction has already prewritten a key. It must stay with two-phase commit, because its client
-    /// may be committing it with a timestamp of its own.
+    /// The transaction holds a regular lock from an earlier prewrite. It must not commit in one phase,
+    /// because its client may already be running the second phase of two-phase commit, with a different
+    /// commit timestamp.
     Prewritten,
 }
 

@@ -118,9 +118,9 @@ fn next_lock(
 /// Returns whether `key` has this transaction's rollback record. This is a single lookup, whereas
 /// `current_write` would step over all versions that were committed while the transaction waited for the key.
 ///
-/// The caller need not also look for the transaction's commit record. A commit record is newer than the
-/// `for_update_ts` of all the transaction's lock requests, so a lock request that arrives after the commit
-/// fails with a write conflict.
+/// There is no need to check whether the transaction has already committed `key`. A commit timestamp is
+/// greater than the `for_update_ts` of every lock request of that transaction. So a lock request that arrives
+/// after the commit finds a newer version of the key, and fails with a write conflict anyway.
 fn is_rolled_back(txn: &MvccTxn<'_>, key: &[u8]) -> Result<bool> {
     let record = txn.reader.raw().get_cf(Cf::Write, &encode_version(key, txn.start_ts))?;
     Ok(record.map(Write::decode).transpose()?.is_some_and(|write| write.start_ts == txn.start_ts))
@@ -134,10 +134,13 @@ fn newest_value(txn: &MvccTxn<'_>, key: &[u8]) -> Result<Option<Bytes>> {
 /// not locked go to [`commands::prewrite`], which checks them for conflicts and lists their errors.
 ///
 /// # Errors
-/// The caller discards the writes in `txn` after any error.
-/// - [`Error::retry`] if a pessimistic lock is gone, because another client found it expired.
-/// - The key errors of [`commands::prewrite`], for a key that has a pessimistic lock.
-/// - The errors of the reader.
+/// After any error, the caller discards the writes in `txn`.
+///
+/// - Returns [`Error::retry`] if one of the transaction's pessimistic locks is missing. Another client has
+///   removed that lock because it had expired.
+/// - Returns a key error if [`commands::prewrite`] rejects a key that the transaction has locked
+///   pessimistically. The errors of other keys are listed in the response instead.
+/// - Returns a storage error if reading from the snapshot fails.
 pub fn prewrite(txn: &mut MvccTxn<'_>, request: &PrewriteRequest) -> Result<PrewriteResponse> {
     let (mut locked, mut others, start_ts) = (Vec::new(), Vec::new(), txn.start_ts);
     for (mutation, action) in request.mutations.iter().zip(&request.pessimistic_actions) {
@@ -214,8 +217,11 @@ pub fn rollback(
     Ok(PessimisticRollbackResponse::default())
 }
 
-/// Deletes `lock` if it is a pessimistic lock that was taken at or before `for_update_ts`. A delayed request
-/// therefore removes neither a newer lock nor a prewritten one.
+/// Deletes `lock` from `key` if it is a pessimistic lock that was taken at or before `for_update_ts`, the
+/// timestamp in the client's rollback request.
+///
+/// The conditions protect against a rollback request that arrives late. The transaction may have locked the
+/// key again or prewritten it since, and that newer lock must stay.
 pub fn release(txn: &mut MvccTxn<'_>, key: &[u8], lock: &Lock, for_update_ts: u64) {
     if lock.for_update_ts().is_some_and(|taken| taken <= for_update_ts) {
         txn.delete_lock(key);
@@ -224,9 +230,10 @@ pub fn release(txn: &mut MvccTxn<'_>, key: &[u8], lock: &Lock, for_update_ts: u6
 
 /// Checks a transaction's status like [`commands::check_txn_status`], but handles pessimistic locks safely.
 ///
-/// A pessimistic lock may name an outdated primary key. If a transaction fails to lock its first keys, it
-/// chooses another primary and can still commit. So a client that is blocked by such a lock must not roll the
-/// transaction back.
+/// A pessimistic lock may name a key that is no longer the transaction's primary key. This happens when a
+/// transaction fails to lock its first keys, and then chooses another primary. The old primary says nothing
+/// about the transaction, which can still commit. So a client that is blocked by a pessimistic lock must not
+/// roll back the whole transaction.
 ///
 /// Instead, the response tells the client that it may remove just that lock. It does so with the action
 /// `TtlExpirePessimisticRollback` or `LockNotExistDoNothing`. TiKV's Go client does not cache these two

@@ -12,9 +12,11 @@ use proto::kvrpcpb::*;
 
 use crate::store::{Store, keys};
 
-/// The lengths of the short and the long history of writes. Every 65th lock or rollback record stores a
-/// pointer that lets a read skip the older ones. Both lengths are 40 more than a multiple of 65, so that a
-/// read steps over the same number of records before it meets a pointer.
+/// The number of writes in the test's short history and in its long history.
+///
+/// A read steps over lock and rollback records until it finds one that points to the key's last put or
+/// delete. Every 65th record has such a pointer. Both histories end 40 records after a pointer, so a read
+/// should cost the same in both.
 const LENGTHS: [usize; 2] = [65 + 40, 16 * 65 + 40];
 
 /// Returns the three keys that the tested requests read. They start with `m`, so that they lie between the

@@ -87,7 +87,8 @@ impl Storage for Model {
 pub struct Store {
     pub service: KvService,
     model: Arc<Model>,
-    /// The latest timestamp that this store's oracle has issued.
+    /// The latest transaction timestamp that the test has allocated. This counter stands in for the
+    /// scheduler's timestamp oracle.
     pub now: u64,
 }
 

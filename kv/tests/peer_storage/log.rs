@@ -264,9 +264,10 @@ enum Step {
         count: u64,
         bytes: usize,
     },
-    /// Applies this number of entries.
+    /// Advances the peer's applied index by the given number of log entries, but not past the end of the log.
     Apply(u64),
-    /// Compacts this number of entries.
+    /// Removes the given number of entries from the start of the peer's Raft log, but only entries that are
+    /// applied.
     Compact(u64),
     ForgetCache(u64),
     Restart,

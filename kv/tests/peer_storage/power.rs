@@ -27,8 +27,9 @@ struct Promises {
     committed: u64,
 }
 
-/// Runs the test's fixed sequence of writes and snapshots until the first disk call fails. `promises` then
-/// holds the state that was acknowledged so far.
+/// Takes `node` through a scripted series of votes, log appends and snapshot installations. Stops at the
+/// first disk operation that fails, which simulates a power loss. Records in `promises` the Raft state that
+/// the node has acknowledged, and that must therefore survive.
 fn live(node: &mut Node, promises: &mut Promises) -> Result<()> {
     // A Raft message creates the peer. It votes, and receives a snapshot that is followed by entries.
     round(node, promises, Ready { hard_state: Some(state(6, 0)), must_sync: true, ..Ready::default() })?;
@@ -57,7 +58,8 @@ fn live(node: &mut Node, promises: &mut Promises) -> Result<()> {
     node.apply_to(62)
 }
 
-/// Returns the hard state with `term`, the peer's vote in that term, and `commit`.
+/// Returns a `HardState` with `term` and `commit`. Its vote is fixed by the test's script: peer 2 in term 6,
+/// peer 3 in term 9, and no vote in other terms.
 fn state(term: u64, commit: u64) -> HardState {
     let vote = match term {
         6 => 2,
@@ -109,8 +111,11 @@ fn take_snapshot(
     Ok(())
 }
 
-/// Restarts from `disk`, and checks that the acknowledged state has survived. Then repeats the check with a
-/// power loss during that restart, and during the next one, for up to `deeper` restarts in a row.
+/// Restarts a node from `disk`, and checks that it still has `promises`, the Raft state that it acknowledged
+/// before the power loss.
+///
+/// Power can also fail during a restart. If `deeper` is above 0, this function cuts the power at each disk
+/// operation of the restart in turn. It then calls itself on the resulting disk, with `deeper - 1`.
 fn check(disk: &Disk, promises: &Promises, deeper: usize) {
     let calls = disk.fuse.left();
     let mut node = Node::start(disk.clone()).unwrap_or_else(|error| panic!("{error}; {promises:?}"));
@@ -151,9 +156,11 @@ fn check_promises(node: &Node, promises: &Promises) {
     assert!(node.storage.applied_index() <= node.storage.last_index().unwrap());
 }
 
-/// Checks that the data matches the applied index, and that the committed entries can be applied again.
-/// `resumed` says that the restart resumed a snapshot installation, which must have deleted the snapshot's
-/// file.
+/// Checks that the node's key-value data matches its applied index after a restart. Also checks that the
+/// committed entries can be applied again.
+///
+/// `resumed` is `true` if the restart finished an interrupted snapshot installation. In that case, also
+/// checks that the snapshot's file has been deleted.
 fn check_data(node: &mut Node, resumed: bool) {
     let state = states::load_region_state(&*node.disk.kv, REGION).unwrap();
     let Some(state) = state else {

@@ -44,8 +44,9 @@ fn append(from: u64, to: u64, term: u64) -> Ready {
     }
 }
 
-/// Returns the `Ready` of a follower that has accepted `snapshot`. `followed_by` supplies the log entries
-/// that follow the snapshot, and optionally the hard state.
+/// Builds the `Ready` that Raft produces when a follower accepts `snapshot`. The result is `followed_by` with
+/// the snapshot added, so any log entries in `followed_by` come after the snapshot. If `followed_by` has no
+/// hard state, a default one is filled in.
 pub fn install(snapshot: &Snapshot, followed_by: Ready) -> Ready {
     let index = snapshot.metadata.as_ref().unwrap().index;
     let hard_state = followed_by.hard_state.unwrap_or(hard_state(9, 2, index));

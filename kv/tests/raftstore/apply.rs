@@ -1,5 +1,5 @@
-//! Tests that the apply FSM turns committed entries into data, responses and reports, exactly once and in
-//! order.
+//! Tests that the apply FSM applies committed entries exactly once and in order. The tests check the data
+//! that it writes, its responses to clients, and the apply results that it sends to the peer FSM.
 
 use std::sync::atomic::Ordering;
 

@@ -185,9 +185,11 @@ fn the_check_is_on_by_default() {
     assert_halts(&mut cluster, &[leader]);
 }
 
-/// Checks that every region gets consistency checks, and that their total stays within the rate limit. Each
-/// check of a region counts as 2 MiB towards that limit, and each store leads two regions and follows in
-/// four.
+/// Checks that every region gets consistency checks, and that no store exceeds its limit on the bytes checked
+/// per second.
+///
+/// The cluster has three stores and six regions, and each store leads two of them. One check of a region
+/// counts as 2 MiB, and the limit is 4 MiB per second.
 #[test]
 fn all_regions_are_checked_within_the_budget_of_each_store() {
     let limited = RaftStoreConfig { consistency_check_bytes_per_second: 4 << 20, ..checked(ReadMode::Index) };
@@ -218,9 +220,11 @@ fn all_regions_are_checked_within_the_budget_of_each_store() {
     assert!(checks.len() == 6 && checks.values().all(|count| *count >= 3), "{checks:?}");
 }
 
-/// Checks that a consistency check never appends a `ComputeHash` entry to the Raft log. A store that runs an
-/// older release computes a checksum only when it applies such an entry. Without a checksum it cannot fail
-/// the check, and so it keeps running.
+/// Checks that a consistency check never appends a `ComputeHash` entry to the Raft log.
+///
+/// This protects clusters in which some stores still run an older release. Such a store would compute a
+/// checksum when it applied the entry, and could then fail the check and stop. Without the entry, it skips
+/// the check and keeps running.
 #[test]
 fn no_entry_makes_an_older_store_compute_a_checksum() {
     let (mut cluster, _, followers) = start(3, checked(ReadMode::Index));

@@ -19,8 +19,8 @@ use proto::metapb::Peer;
 use crate::common::{Cluster, REGION, config, delete, first_region, put, take};
 
 const RESERVE: u64 = 1000;
-/// The free disk space, in bytes, at which a store reports `AlmostFull`: just below `disk_reserve_bytes`. At
-/// `FULL`, just below half of that reserve, it reports `AlreadyFull`.
+/// An amount of free disk space, in bytes, that makes a store report `AlmostFull`. It is one byte less than
+/// the configured `disk_reserve_bytes`.
 const ALMOST_FULL: Option<u64> = Some(RESERVE - 1);
 const FULL: Option<u64> = Some(RESERVE / 2 - 1);
 
@@ -41,7 +41,8 @@ fn set_free(cluster: &mut Cluster, id: u64, bytes: Option<u64>) {
     cluster.nodes[&id].files.set_free_bytes(bytes);
 }
 
-/// Runs `count` ticks, so that stores measure their disks and report the result in heartbeat responses.
+/// Runs `count` ticks. During them, each store measures its free disk space, and followers report it to their
+/// leader when they respond to its Raft heartbeats.
 fn ticks(cluster: &mut Cluster, count: usize) {
     (0..count).for_each(|_| cluster.tick());
 }

@@ -364,10 +364,14 @@ fn step_until(cluster: &mut Cluster, done: impl Fn(&Cluster) -> bool) {
     panic!("it never comes to that");
 }
 
-/// Checks that a region's last member learns from a tombstone message that it is the only voter, and becomes
-/// the leader. The region has the members A and B. A is the leader, proposes to remove B, and goes offline
-/// before it learns that the change is committed. B becomes the leader, commits its own removal and is
-/// destroyed. Its last messages to A are lost.
+/// Checks that a peer becomes the leader when a tombstone message tells it that it is its region's only
+/// remaining voter. The region starts with the peers A and B:
+///
+/// 1. A is the leader, and proposes to remove B.
+/// 2. A goes offline before it learns that the removal is committed.
+/// 3. B becomes the leader, commits its own removal and is destroyed. Its last messages to A are lost.
+/// 4. A returns, and still believes that it needs B's vote. The tombstone message from B's store corrects
+///    that.
 #[test]
 fn the_last_member_learns_from_a_tombstone_that_it_is_alone() {
     let mut cluster = Cluster::new(2, config(ReadMode::Log));

@@ -26,10 +26,13 @@ struct Story {
 }
 
 impl Story {
-    /// Creates a cluster in which stores 1 to 3 hold the region and store 4 is empty. The store `victim`
-    /// loses power after `calls` operations that modify its disk. `loss` selects which unsynced batches
-    /// survive: it is an index into `Disk::losses`, modulo its length. Returns the scenario and the victim's
-    /// disk.
+    /// Creates a cluster in which one store will lose power. Stores 1 to 3 hold the cluster's only region,
+    /// and store 4 is empty. Returns the test scenario and the disk of the failing store.
+    ///
+    /// - `victim` is the id of the store that loses power.
+    /// - `calls` is the number of operations that modify its disk before the power fails.
+    /// - `loss` chooses which writes survive among those that were not fsynced. It is an index into the
+    ///   possible outcomes that `Disk::losses` lists, and wraps around.
     fn begin(victim: u64, calls: usize, loss: usize) -> (Story, Rc<RefCell<Disk>>) {
         let disk = Rc::new(RefCell::new(Disk::new(usize::MAX)));
         let of = |id: u64| match id {

@@ -1,4 +1,5 @@
-//! Tests how a store detects an outdated scheduler or database, and the steps of a forced recovery.
+//! Tests how a store detects that the scheduler's data or one of its own databases is older than it should
+//! be. Also tests forced recovery, which repairs a region that has lost its quorum.
 
 use kv::config::ReadMode;
 use kv::engine::{Cf, WriteBatch};

@@ -115,9 +115,11 @@ fn a_store_that_applies_late_takes_its_new_peer_over_when_it_gets_there() {
     assert!(!cluster.has_event(late, |event| matches!(event, StoreEvent::SnapshotInstalled { .. })));
 }
 
-/// Checks that a split initializes a peer that a Raft message has already created. The store receives the
-/// parent region in a snapshot from before the split, so the message for the new region arrives before the
-/// store applies the split.
+/// Checks that a split reuses a peer of the new region that already exists on the store:
+///
+/// 1. The store receives the parent region in a snapshot from before the split.
+/// 2. A Raft message for the new region arrives, so the store creates an uninitialized peer for it.
+/// 3. The store applies the split, which must initialize that same peer.
 #[test]
 fn a_peer_that_a_message_has_created_is_the_one_that_the_split_creates() {
     let mut cluster = cluster();

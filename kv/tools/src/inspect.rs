@@ -1,5 +1,7 @@
-//! Describes a stopped store's directory: identity, regions, Raft logs, data and snapshot files. Also clears
-//! the corruption mark that `inspect` shows for a halted replica.
+//! Implements two `tinykv-ctl` commands that work on the directory of a stopped store:
+//!
+//! - `inspect` prints the store's identity, regions, Raft logs, data and snapshot files.
+//! - `unhalt` lets a replica run again after the store has marked it as corrupt and stopped it.
 
 use std::fmt::{self, Write};
 use std::fs;

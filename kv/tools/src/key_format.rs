@@ -7,7 +7,8 @@ use client::pd::Pd;
 use proto::recoverypb::KeyFormat;
 use serde_json::json;
 
-/// A key format that the administrator can set.
+/// The values that an administrator can give to `tinykv-ctl key-format`. They decide whether the cluster
+/// allows raw requests, transactions, or both.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub enum Choice {
     /// Allow all raw requests. Reject transactions, and stop collecting their old versions
@@ -18,7 +19,8 @@ pub enum Choice {
     Mixed,
 }
 
-/// Sets the format if there is a `choice`, and prints the current format.
+/// Prints the cluster's key format to `out`. The key format says whether the cluster allows raw requests,
+/// transactions, or both. If `choice` is given, sets the key format to it first.
 ///
 /// # Errors
 /// The scheduler is unavailable or too old, or `out` is closed.

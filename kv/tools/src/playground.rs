@@ -28,8 +28,10 @@ const REPLICAS: usize = 3;
 /// The servers of that playground may still be shutting down.
 const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Runs a playground until SIGINT, SIGTERM or SIGHUP. `ctl_scheduler` is the address that `tinykv-ctl` uses
-/// in this environment without `--scheduler`.
+/// Runs a playground, which is a local cluster for experiments, until SIGINT, SIGTERM or SIGHUP.
+///
+/// `ctl_scheduler` is the scheduler address that `tinykv-ctl` connects to by default. It is used only for the
+/// instructions that are printed at startup.
 ///
 /// # Errors
 /// The flags, the directory or a port cannot be used, or a server that the cluster needs has exited.

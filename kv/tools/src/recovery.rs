@@ -30,8 +30,8 @@ use self::plan::{Gap, Repair, Step, Survey};
 use crate::regions::Regions;
 use crate::show::Printer;
 
-/// The timeout for connecting to a store. It also applies to the check that a store in `--lost` really does
-/// not respond.
+/// The timeout for connecting to a store. It also applies when the recovery verifies that a store is really
+/// down, after the administrator has declared it lost with `--lost`.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest wait for a store's response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -292,8 +292,8 @@ impl Recovery {
     async fn force(&mut self, replica: Replica, action: Action) -> Result<()> {
         let id = replica.peer.unwrap_or_default().store_id;
         let store = self.survivors.get_mut(&id).context(
-            "the recovery cannot continue, because a store has reported a replica that is on none of the \
-             surviving stores",
+            "the recovery cannot continue, because a store's list of its replicas is inconsistent: one \
+             replica names a store id that does not belong to any surviving store",
         )?;
         let forced = store.force(ForceRequest { replica: Some(replica), action: Some(action) }).await;
         forced.map(drop).map_err(|status| failed(id, &status))
@@ -336,7 +336,8 @@ fn failed(store_id: u64, status: &tonic::Status) -> anyhow::Error {
             anyhow::anyhow!("store {store_id} is too old for this command: upgrade it")
         }
         _ => anyhow::anyhow!(
-            "store {store_id}: {}. Run the command again when that is fixed",
+            "a recovery request to store {store_id} failed with this error: {}. Run the command again when \
+             that is fixed",
             status.message()
         ),
     }

@@ -24,7 +24,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The timeout for connecting to a store.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// An error from changing a region.
+/// An error from an administrator's operation on a region, such as a split or a leader transfer.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A request to the scheduler failed.
@@ -34,7 +34,10 @@ pub enum Error {
     #[error("{0}")]
     Refused(String),
     /// The change was not confirmed in time. It may still have taken effect, so check the region.
-    #[error("the change was not confirmed within {} s, and may still take effect: {}", .0.as_secs_f64(), .1)]
+    #[error(
+        "the change to the region was not confirmed within {} s, and may still take effect. Reason: {}",
+        .0.as_secs_f64(), .1
+    )]
     Timeout(Duration, String),
 }
 
@@ -51,7 +54,8 @@ enum Failure {
 }
 
 impl Regions {
-    /// Creates a client for the cluster of the scheduler `pd`. Each change is retried for at most `timeout`.
+    /// Creates a client that splits and moves the regions of the cluster whose scheduler is `pd`. The client
+    /// retries each such operation for at most `timeout`.
     pub fn new(pd: Pd, timeout: Duration) -> Regions {
         Regions { pd, timeout }
     }

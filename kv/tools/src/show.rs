@@ -82,8 +82,9 @@ impl<W: Write> Printer<W> {
         self.print(what.to_owned(), json!({ "done": what }))
     }
 
-    /// Prints a store with its state, and with the numbers of its peers and leaders from `share`. Whether the
-    /// store is up follows from the age of its last heartbeat at `now_ms`, the scheduler's current time.
+    /// Prints a store and its state. `share` holds the numbers of peers and leaders on the store, which are
+    /// printed too. `now_ms` is the scheduler's current time. The store is shown as down if its last
+    /// heartbeat is too old at that time.
     ///
     /// # Errors
     /// As [`Printer::value`].

@@ -103,8 +103,8 @@ pub fn parse(name: &str, text: &str) -> Result<Option<u64>> {
     }
 }
 
-/// Returns the range of values for the scheduler's option `name` outside of which `tinykv-ctl` prints a
-/// warning. Returns `None` if no value causes a warning.
+/// Returns the recommended range of values for the scheduler's option `name`, or `None` if it has none.
+/// `tinykv-ctl` prints a warning when the option is set to a value outside this range.
 pub fn sensible(name: &str) -> Option<Sensible> {
     let tunable = TUNABLES.iter().find(|tunable| tunable.name == name)?;
     let (default, range) = ((tunable.get)(&Options::default()), tunable.sensible_range()?);

@@ -115,8 +115,9 @@ impl Machine {
     }
 }
 
-/// A function that simulates one grading platform on the first machine. It copies the sample student's
-/// submission from the second machine, the instructor's, grades it, and returns the result.
+/// A function that simulates grading on one platform, such as GitHub, and returns the result. The first
+/// argument is the simulated machine that does the grading. The second is the instructor's machine, from
+/// which the sample submission is copied.
 type Platform = fn(Machine, &Machine) -> Result<String>;
 
 fn main() -> Result<()> {
@@ -182,7 +183,9 @@ fn follow_the_guide(instructor: &Machine) -> Result<String> {
     instructor.read("desk/tinykv/alice.json")
 }
 
-/// Runs the steps of the GitHub workflow in order. Its actions are emulated here, and the cache is empty.
+/// Simulates grading on GitHub Actions: runs the steps of the workflow `grade.yml` in order on `runner`. This
+/// function imitates predefined steps such as `actions/checkout`. The step that restores the build cache
+/// finds nothing.
 fn github(mut runner: Machine, instructor: &Machine) -> Result<String> {
     let workflow = instructor.yaml("desk/course/students/.github/workflows/grade.yml")?;
     for (name, value) in
@@ -190,7 +193,7 @@ fn github(mut runner: Machine, instructor: &Machine) -> Result<String> {
     {
         runner.set(name, value);
     }
-    for step in workflow["jobs"]["grade"]["steps"].as_vec().context("the workflow has no steps")? {
+    for step in workflow["jobs"]["grade"]["steps"].as_vec().context("grade.yml has no job steps")? {
         let path = step["with"]["path"].as_str().unwrap_or_default();
         match (step["run"].as_str(), step["uses"].as_str().and_then(|action| action.split('@').next())) {
             (Some(script), _) => {

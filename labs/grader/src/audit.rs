@@ -12,12 +12,15 @@ use crate::gradebook::{Gradebook, plain};
 use crate::grading::Grader;
 use crate::key;
 
-/// Verifies the stored results in the folder `out` for the assignment being graded: checks their signatures,
-/// and grades a random `percent` of `submissions` again, at least one. Returns the exit status: 0 if nothing
-/// differs, and 1 otherwise.
+/// Checks that the results stored in the folder `out` have not been tampered with. Only results for the
+/// assignment that `grader` is set up for are checked.
+///
+/// First verifies the signatures that the grader put on the results with the course's secret key. Then grades
+/// a random `percent` of `submissions` again, at least one, and compares the results. Returns the exit
+/// status: 0 if nothing differs, and 1 otherwise.
 ///
 /// # Errors
-/// The grader fails, or the folder has no results for the target.
+/// The grader fails, or the folder has no results for the assignment.
 pub fn audit(grader: &mut Grader, submissions: &[PathBuf], out: &Path, percent: u8) -> Result<u8> {
     audit_download(grader, &Download::of_paths(submissions)?, out, percent)
 }
@@ -95,9 +98,12 @@ fn sample(mut names: Vec<String>, percent: u8, chance: &str) -> Vec<String> {
     names
 }
 
-/// Describes the first difference between two results. The sandbox level and the grader's version are
-/// ignored, because they depend on the installation. Code that is not deterministic fails differently each
-/// time, so only its points are compared.
+/// Compares two JSON results for the same submission: `one` is the stored result, and `other` comes from
+/// grading again. Describes the first difference, or returns `None` if there is none.
+///
+/// The sandbox level and the grader's version are ignored, because they depend on the installation. If the
+/// submission was found to be nondeterministic, only the points are compared, because such code fails
+/// differently each time.
 pub fn differs(one: &str, other: &str) -> Option<String> {
     let is_by_chance = one.lines().any(|line| line.trim() == r#""kind": "not-deterministic","#);
     let is_ignored =

@@ -23,7 +23,8 @@ pub struct Digests {
     /// Digest of the student's source files only, which does not depend on the archive format or on the
     /// course.
     pub source: String,
-    /// Digest of everything that can change the result, including the course's files.
+    /// A hash of all source files that can affect the submission's grade: the student's, and those that the
+    /// course provides.
     pub all: String,
 }
 
@@ -45,12 +46,14 @@ pub struct BuildDir {
 }
 
 impl BuildDir {
-    /// Opens the build folder of the course at `root`, which is the course's own tree or an untouched student
-    /// tree. Waits until no other grader uses the folder.
+    /// Opens the folder in which the grader builds submissions, `target/grader` below `root`. Waits until no
+    /// other grader uses it.
+    ///
+    /// `root` must be a checkout of the course: either the full repository with the solutions, or an
+    /// unmodified copy of what students receive.
     ///
     /// # Errors
-    /// `root` is neither the course's own tree nor an untouched student tree, or the folder cannot be
-    /// written.
+    /// `root` is neither of those, or the folder cannot be written.
     pub fn open(root: &Path, course: &Course) -> Result<BuildDir> {
         let folder = root.join("target/grader");
         let lock = lock(&folder)?;
@@ -228,8 +231,9 @@ impl BuildDir {
         Ok(())
     }
 
-    /// Deletes the cached executables that verify the test results of `suite`. They were built from earlier
-    /// versions of the course.
+    /// Deletes the cached checker executables of the test suite `suite`, which were built from earlier
+    /// versions of the course. A checker is a process without student code that verifies the results of a
+    /// submission's tests.
     fn forget_judges(&self, suite: &str) -> Result<()> {
         let is_old = |file: &Path| {
             let name = file.file_name().and_then(|name| name.to_str());
@@ -244,7 +248,7 @@ impl BuildDir {
         Ok(())
     }
 
-    /// Returns the path of the tree in which submissions are built.
+    /// Returns the path of the folder into which the grader writes a submission's source code to compile it.
     pub fn tree(&self) -> PathBuf {
         self.folder.join("tree")
     }

@@ -72,8 +72,10 @@ pub mod rules {
             self.is_students(file)
         }
 
-        /// Returns those of the submitted files `handed_in` that students may edit, and a list of rejection
-        /// reasons. That list is always empty, because the other files are ignored instead of rejected.
+        /// Filters the submitted files `handed_in`, and returns those that students may edit.
+        ///
+        /// The second return value exists only for compatibility with an earlier release, which listed
+        /// rejected files in it. It is now always empty, because the grader ignores the other files.
         pub fn sort(&self, handed_in: &Files, _: &Files) -> (Files, Vec<Rejection>) {
             let mut own = handed_in.clone();
             own.retain(|file, _| self.is_students(file));
@@ -103,8 +105,11 @@ pub mod scan {
         changed.flat_map(|(file, content)| scan(file, &content.bytes)).collect()
     }
 
-    /// Always returns an empty list, and remains only for compatibility. A file that cannot be scanned for
-    /// forbidden constructs fails to compile instead of being rejected here.
+    /// Returns an empty list. This function exists only so that callers written for an earlier release still
+    /// compile.
+    ///
+    /// It used to reject submitted files that the grader could not scan for forbidden code. Such files now
+    /// cause a compile error instead.
     pub fn unread(_: &Files, _: &Files) -> Vec<Rejection> {
         Vec::new()
     }

@@ -17,7 +17,8 @@ use crate::key::Seeds;
 /// The newest version of the output folder's format that this grader can read. The format includes how
 /// results are signed.
 pub(crate) const VERSION: i64 = 1;
-/// The file whose `version` records the folder's format. A folder without it has format 1.
+/// The file in the grader's output folder whose `version` key gives the version of that folder's format. An
+/// output folder without this file has version 1.
 pub(crate) const VERSION_FILE: &str = "class.toml";
 
 /// Fails if a newer grader wrote the output `folder`. If [`VERSION_FILE`] is damaged, this check passes, and
@@ -49,7 +50,8 @@ pub struct Grade {
     pub status: Standing,
     /// A hash of everything that can affect the result. The submission is graded again only if it changes.
     pub digest: String,
-    /// The signature of this row and its result, if the course has a key.
+    /// The signature over this row of `grades.csv` and the submission's result file. The grader signs only if
+    /// the instructor has given it a secret key.
     pub seal: String,
 }
 
@@ -59,7 +61,7 @@ pub enum Standing {
     /// Full points.
     #[serde(rename = "full")]
     Full,
-    /// Points are missing.
+    /// The submission was tested, and earned less than full points.
     #[serde(rename = "partial")]
     Partial,
     /// The submission does not compile.

@@ -21,8 +21,8 @@ use crate::prepare::{HOW_TO_UPDATE, Prepared};
 use crate::releases;
 use crate::sandbox::Sandbox;
 
-/// The placeholder crate name for a rejected submission. Rejection reasons are reported like compile errors,
-/// which need the name of a crate.
+/// The text that a result shows in place of a crate name when the grader has rejected the whole submission. A
+/// result stores rejections in the same format as compile errors, and that format requires a crate name.
 pub const SUBMISSION: &str = "submission";
 
 /// Time limit for the tests of one part: about ten times what they need.
@@ -108,10 +108,12 @@ impl Grader {
         self.options.deadline = Some(deadline);
     }
 
-    /// Reads the next submission to grade, and selects the random seeds for its tests.
+    /// Makes `submission` the grader's current submission: reads its files, and selects the random seeds for
+    /// its tests.
     ///
-    /// Returns a digest of the inputs that determine the result: the submission, the course, the seeds, the
-    /// assignment being graded, and whether the sandbox uses Landlock.
+    /// Returns a hash of everything that determines the grade, so that the caller can tell whether a stored
+    /// result is still valid. The hash covers the submission, the course's files, the seeds, the assignment,
+    /// and whether the sandbox uses Landlock.
     ///
     /// # Errors
     /// The operating system cannot read the submission.
@@ -128,7 +130,8 @@ impl Grader {
         Ok(format!("{digest}-{}-{}{jail}", self.target, self.options.base_seed))
     }
 
-    /// Grades a submission with the seeds of the last [`Grader::turn_to`].
+    /// Builds and tests `submission`, and returns its result. Call [`Grader::turn_to`] with the submission
+    /// first, because that selects the random seeds for the tests.
     ///
     /// # Errors
     /// The grader itself has failed, and there is no result.
@@ -151,8 +154,8 @@ impl Grader {
         let prepared = self.prepare(submission)?;
         if prepared.assembly.is_rejected() || prepared.uses_first_release() {
             bail!(
-                "cannot build this submission with the current tests, because it was rejected or is based \
-                 on the course's first release: its result file says which"
+                "cannot build this submission with the current tests. Either it breaks the submission rules, \
+                 or it is based on the course's first release. See its result file for the cause"
             );
         }
         tree::write(&prepared.assembly.files, &self.build_dir.tree(), true)?;

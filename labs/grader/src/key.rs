@@ -14,7 +14,8 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use blake3::Hasher;
 
-/// Minimum length of the secret, in characters.
+/// Minimum length, in characters, of the secret in the course's key file. The grader uses that secret to sign
+/// results and to derive test seeds.
 const SECRET_MIN: usize = 32;
 
 /// The way in which each submission gets its base seed, from which the random seeds of its tests are derived.
@@ -76,7 +77,8 @@ impl Key {
         Ok(Key { seeds: derive("seeds"), seals: derive("seals") })
     }
 
-    /// Reads a key from `file`.
+    /// Reads the course's secret key from `file`. The grader uses it to sign results and to derive test
+    /// seeds.
     ///
     /// # Errors
     /// The file cannot be read, or does not contain a valid key.
@@ -84,7 +86,8 @@ impl Key {
         let text = std::fs::read_to_string(file).with_context(|| {
             format!("cannot read the key file {}: create one with `grader key FILE`", file.display())
         })?;
-        Key::new(&text).with_context(|| format!("{} does not contain a valid key", file.display()))
+        Key::new(&text)
+            .with_context(|| format!("{} does not contain a valid key for signing results", file.display()))
     }
 
     /// Generates a key, and writes it to a new file that only its owner can read.

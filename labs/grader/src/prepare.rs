@@ -29,11 +29,11 @@ pub const HOW_TO_UPDATE: &str = "Run `make update`. If your tree has no such tar
 pub struct Prepared {
     /// The tree to build, with notes on what the submission rules rejected, replaced or ignored.
     pub assembly: Assembly,
-    /// A second source tree to try if `assembly` does not compile. It omits the code that the student appears
-    /// to have added to files that the course provides.
+    /// A second source tree, which the grader builds if `assembly` does not compile. It leaves out the code
+    /// that the student seems to have added to the course's provided files.
     ///
-    /// It is set only if the grader does not know which version of those files the student started from. In
-    /// that case, what looks like the student's addition may be leftover code from an older course release.
+    /// The grader sets it only if it does not know which course release the student started from. The "added"
+    /// code may then really be provided code of an older release, which no longer compiles.
     pub fallback: Option<Assembly>,
     /// The release that the submission comes from, if it is known.
     pub release: Option<String>,
@@ -213,9 +213,9 @@ impl Preparer {
             _ if has_solutions(&self.root) => unsolved(&self.root, Level::Open)?,
             Some(packed) => handout::unpack(&packed.bytes).context(OPEN_LEVEL_FILE)?,
             None => bail!(
-                "the submission uses the open level, at which students design the internals, but this copy \
-                 of the course lacks that level's files: grade it in the course's own tree, which has the \
-                 solutions"
+                "the submission uses the open level of the course (students get only the interfaces), but \
+                 this copy of the course lacks that level's files: run the grader in the full course \
+                 repository, which has the solutions"
             ),
         };
         let rules = Rules::new(files)?.with_seals_of(&Course::load(&self.root)?).trimmed_from(&self.rules);

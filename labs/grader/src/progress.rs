@@ -27,7 +27,8 @@ struct State {
 }
 
 impl Progress {
-    /// Starts the display for `all` submissions.
+    /// Starts the progress bar that the terminal shows during grading. `all` is the total number of
+    /// submissions.
     pub fn new(all: usize) -> Progress {
         let bar = progress::Progress::new("grading", all as u64).without_timer();
         Progress { all: all as u64, began: Instant::now(), bar, state: Mutex::default() }

@@ -1,8 +1,9 @@
 //! Earlier releases of the course, and which of them a submission comes from.
 //!
-//! A student tree contains a packed copy of the files that the student received (the handout). The two
-//! releases whose trees have no such copy are stored in `labs/grader/releases`; the script `freeze` in that
-//! folder writes them.
+//! The grader needs the files that a student originally received, to see what the student changed. A
+//! student's copy of the course normally includes them, as `labs/handout.zip`. Two early releases did not
+//! include that archive. Their original files are stored in `labs/grader/releases` instead, and the script
+//! `freeze` in that folder writes them.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -27,7 +28,8 @@ const OPEN_LEVEL_MISSING_MODULES: usize = 3;
 
 /// The unsolved source files of earlier course releases, which are embedded in the grader.
 pub struct Releases {
-    /// The unsolved Raft crate of the course's first release ([`FIRST`]), with its tests.
+    /// The submission rules for the course's first release ([`FIRST`]). They include the files that students
+    /// received in that release: the Raft crate without solutions, and its tests.
     pub first: Rules,
     /// The skeleton crates, without solutions, that students received in the course release
     /// [`LAST_WITHOUT_HANDOUT`]. It is the last release whose student trees did not include a copy of their
@@ -40,21 +42,23 @@ pub struct Releases {
 pub struct Origin {
     /// The release that the student's tree comes from, or `None` if the submission matches several.
     pub release: Option<String>,
-    /// Whether the student's tree is of the open level, at which students get only the interfaces and design
-    /// the rest.
+    /// Whether the student takes the course at the difficulty level `open`. At that level, students get only
+    /// the interfaces, and design the rest themselves.
     pub is_open_level: bool,
     /// Whether the student's tree comes from a later course release, whose format this grader cannot read.
     pub is_too_new: bool,
     /// The files that the student received at the start. `None` means that they are assumed to be those of
     /// the current course release.
     pub base: Option<Files>,
-    /// Whether `base` is exactly what the student received, because it comes from the submission's own
-    /// `labs/handout.zip`. Otherwise `base` is only the closest known release.
+    /// Whether the grader knows exactly which files the student originally received (the field `base`). It
+    /// does if the submission includes them in `labs/handout.zip`. Otherwise it uses the files of the closest
+    /// known release.
     pub is_exact: bool,
 }
 
 impl Releases {
-    /// Unpacks the stored releases.
+    /// Unpacks the source files of the two earlier course releases that are embedded in the grader's
+    /// executable.
     ///
     /// # Errors
     /// An archive is damaged.
@@ -65,9 +69,11 @@ impl Releases {
         })
     }
 
-    /// Determines which course release a submission is based on. Reads `labs/stamped.toml`, the file in which
-    /// a student tree records its release. If that file was not submitted, compares the source code with the
-    /// known releases. `current` holds the files of the current release.
+    /// Determines which course release a submission is based on.
+    ///
+    /// The release is normally recorded in the submitted file `labs/stamped.toml`. If that file is missing,
+    /// compares the submitted source code with the code of each known release. `current` supplies the current
+    /// release's code for that comparison.
     pub fn identify(&self, submitted: &Sources, current: &Rules) -> Origin {
         let mark = Mark::of(submitted);
         let is_closer_to = |files: &Files| compare(submitted, files, current.files()).is_gt();

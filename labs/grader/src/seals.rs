@@ -23,8 +23,9 @@ const FILE: &str = "labs/seals.txt";
 pub struct Seals(BTreeSet<String>);
 
 impl Seals {
-    /// Returns the hashes of all obfuscated (encoded) function bodies that can be generated from the
-    /// reference solution.
+    /// Builds the allowlist of obfuscated function bodies, as a set of hashes. Students who skip a part of
+    /// the course receive its reference solution in obfuscated form. The allowlist lets the grader recognize
+    /// that code in a submission.
     ///
     /// # Errors
     /// The functions that `labs/parts` lists do not match the source.
@@ -43,7 +44,8 @@ impl Seals {
         Ok(Seals(seals))
     }
 
-    /// Reads the allowlist of obfuscated function bodies from `labs/seals.txt` below `root`. The list is
+    /// Reads the allowlist from `labs/seals.txt` below `root`. It has a hash for each function of the
+    /// reference solution that students may receive in obfuscated form when they skip a part. The list is
     /// empty if there is no such file.
     ///
     /// # Errors
@@ -69,8 +71,11 @@ impl Seals {
         std::fs::write(&file, lines).with_context(|| format!("cannot write {}", file.display()))
     }
 
-    /// Returns a rejection reason for each obfuscated (encoded) function body in `files` that the course did
-    /// not generate, which is the case if this allowlist lacks its hash.
+    /// Finds forged or outdated obfuscated code in the submitted `files`, and returns a rejection reason for
+    /// each occurrence.
+    ///
+    /// Students who skip a part receive its reference solution as obfuscated function bodies. This allowlist
+    /// holds the hashes of the genuine ones. Any other obfuscated body is rejected.
     pub fn foreign(&self, files: &Files) -> Vec<Rejection> {
         let why = "this obfuscated function body (an encoded reference solution) does not belong to this \
              version of the course: copy the function from the tree that you were given, or write it \

@@ -20,12 +20,13 @@ use quote::ToTokens;
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 
-/// The standard library traits that a submission may use in a trait object with an associated type, as in
-/// `dyn Iterator<Item = u8>`. With other traits, the grader flags this, because it can exploit a soundness
-/// bug in rustc.
+/// The standard library traits that are safe in a trait object with an associated type, such as
+/// `dyn Iterator<Item = u8>`. The grader flags a trait object of this form for any other trait, because it
+/// can exploit a soundness bug in rustc.
 const HARMLESS: [&str; 6] = ["Iterator", "DoubleEndedIterator", "ExactSizeIterator", "Fn", "FnMut", "FnOnce"];
-/// The standard library traits that a submission may freely use as supertraits. The grader flags some uses of
-/// other supertraits, because they can exploit soundness bugs in rustc.
+/// The standard library traits that a submission may use as supertraits of a generic trait. The grader flags
+/// a generic trait whose supertrait is neither here nor in `HARMLESS`, because it can exploit a soundness bug
+/// in rustc.
 const ABOVE: [&str; 14] = [
     "Clone",
     "Copy",
@@ -52,11 +53,11 @@ const POINTER: &str = "a function pointer with explicit lifetimes or inferred pa
 /// A place in a student's source that uses a known soundness bug of the Rust compiler.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Shape {
-    /// The line on which the pattern starts, counted from 1.
+    /// The line of the student's source file on which the suspicious code starts, counted from 1.
     pub line: usize,
-    /// A description of the pattern.
+    /// A description of the kind of suspicious code, such as "a generic trait with a custom supertrait".
     pub what: &'static str,
-    /// The pattern's source text, with white space normalized.
+    /// The student's code that could exploit the compiler bug, with white space normalized.
     pub text: String,
 }
 
@@ -77,7 +78,8 @@ struct Finder<'ast> {
     outside: Vec<Demand<'ast>>,
 }
 
-/// A type's source text, and the bounds that one clause places on the type.
+/// One generic constraint in a submission, such as `T: Clone + 'static`. The first element is the constrained
+/// type as text (`T`), and the second lists its bounds.
 type Demand<'ast> = (String, Vec<&'ast syn::TypeParamBound>);
 
 impl Finder<'_> {
@@ -205,8 +207,11 @@ fn fixes(bound: &syn::TypeParamBound) -> bool {
     arguments.args.iter().any(is_fixed) && !HARMLESS.iter().any(|name| last.ident == name)
 }
 
-/// Returns whether `bounds` include `'static`. Returns `false` for the usual bounds of a callback, though: an
-/// `Fn`, `FnMut` or `FnOnce` bound, with no other traits than `Send` and `Sync`.
+/// Returns whether `bounds` include a `'static` bound that the grader must flag, because it could exploit a
+/// soundness bug in rustc.
+///
+/// Ordinary callbacks need `'static`, so they are exempt. A callback has an `Fn`, `FnMut` or `FnOnce` bound,
+/// and no other traits than `Send` and `Sync`.
 fn is_for_ever<'a>(bounds: impl Iterator<Item = &'a syn::TypeParamBound> + Clone) -> bool {
     let is_static = |bound: &syn::TypeParamBound| matches!(bound, syn::TypeParamBound::Lifetime(lifetime) if lifetime.ident == "static");
     let names: Vec<String> = bounds.clone().filter_map(name_of).collect();

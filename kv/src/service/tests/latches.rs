@@ -126,14 +126,17 @@ fn what_is_too_much_is_refused_at_once_and_leaves_nothing_behind() {
     let_go(&first);
 }
 
-/// One step of a randomly generated test of the latches. New commands first request the latches in `wanted`.
-/// Then the commands that `ends` selects finish or are cancelled.
+/// One step of a randomized test of the latch table, which gives commands exclusive access to keys. The step
+/// first starts one command for each set or range of keys in `wanted`. It then finishes or cancels the
+/// commands that `ends` selects.
 #[derive(Clone, Debug)]
 struct Step {
     wanted: Vec<Wanted>,
-    /// The commands to end after the new ones have requested their latches. With `true`, the random index
-    /// picks a command that holds its latches, which then releases them. With `false`, it picks a waiting
-    /// command, which is cancelled.
+    /// The commands to end in the second half of this test step. Each pair picks one command by a random
+    /// index:
+    ///
+    /// - `(true, index)` picks among the commands that hold their latches. That command releases them.
+    /// - `(false, index)` picks among the commands that wait for latches. That command is cancelled.
     ends: Vec<(bool, prop::sample::Index)>,
 }
 
@@ -155,8 +158,8 @@ type Key = (Cf, &'static str);
 /// All running and waiting commands in arrival order, each with its id and the keys that it needs.
 type Here = BTreeMap<u64, (CommandId, BTreeSet<Key>)>;
 
-/// Returns the keys that the latches in `wanted` cover. Only a fixed list of keys is considered: those that
-/// the test generates, and some keys between them.
+/// Returns the keys that lie in `wanted`, which is a set of keys or a key range. A range holds infinitely
+/// many keys, so the result is limited to eleven sample keys: the six that the test uses, and five near them.
 fn touches(wanted: &Wanted) -> BTreeSet<Key> {
     let universe = ["", "a", "aa", "b", "bb", "c", "cc", "d", "dd", "e", "ee"];
     let is_wanted = |key: &str| match wanted {

@@ -44,8 +44,8 @@ fn scan(service: &KvService, request: RawScanRequest) -> Result<RawScanResponse>
     taken(&slot)
 }
 
-/// Parses the number `N` out of an error that rejects a scan as too large, and advises to "ask for N or
-/// fewer" key-value pairs.
+/// Returns the number of key-value pairs that fit into one response, according to `error`. The error must be
+/// the rejection of a scan that was too large. Its text gives the number as "ask for N or fewer".
 fn fit(error: &Error) -> u32 {
     let Error::TooLarge(why) = error else { panic!("{error:?}") };
     why.split_once("ask for ").unwrap().1.split(' ').next().unwrap().parse().unwrap()

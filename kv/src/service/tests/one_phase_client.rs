@@ -27,12 +27,13 @@ impl TimestampOracle for Counter {
     }
 }
 
-/// The fault that the client's first one-phase commit request meets.
+/// The fault that the test injects when the transaction client sends its first one-phase commit request.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fate {
     /// The store executes the request, but the response is lost.
     ResponseLost,
-    /// The request reaches the store only after the client has finished.
+    /// The network delays the commit request. It reaches the store only after the client's commit call has
+    /// returned.
     Delayed,
     /// The store does not support one-phase commit, and rejects the request.
     Rejected,
@@ -42,9 +43,11 @@ enum Fate {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Then {
     Nothing,
-    /// The region splits between the transaction's keys.
+    /// The test splits the region, so that the keys of the committing transaction end up in different
+    /// regions.
     Split,
-    /// The GC safe point passes the transaction's timestamps, and garbage collection deletes its records.
+    /// The test advances the GC safe point past the transaction that the client is committing. Garbage
+    /// collection then deletes that transaction's records.
     Collected,
 }
 
@@ -109,7 +112,8 @@ impl Link for Flaky {
     }
 }
 
-/// Runs a future that never has to wait.
+/// Runs `future` without an async runtime, by polling it once, and returns its output. Panics if it is not
+/// ready. One poll is enough in these tests, because the fake network responds immediately.
 fn run<T>(future: impl Future<Output = T>) -> T {
     match pin!(future).poll(&mut std::task::Context::from_waker(Waker::noop())) {
         Poll::Ready(value) => value,

@@ -32,9 +32,10 @@ fn unlock(service: &KvService, keys: &[&'static str], for_update_ts: u64) {
     assert_eq!(ask(service, KvService::kv_pessimistic_rollback, request).unwrap().errors, []);
 }
 
-/// Sends the prewrite of a pessimistic transaction with start timestamp 10, which upgrades its pessimistic
-/// lock on `key` to a regular lock. `action` says whether the server must check that this pessimistic lock
-/// exists. Returns the key errors of the response.
+/// Prewrites `key` in a pessimistic transaction with start timestamp 10, and returns the key errors of the
+/// response. The prewrite replaces the transaction's pessimistic lock on `key` with a regular lock.
+///
+/// `action` tells the server whether to verify first that the pessimistic lock still exists.
 fn upgrade(service: &KvService, key: &'static str, action: PessimisticAction) -> Vec<KeyError> {
     // As from the Rust client, there are more actions than mutations.
     let pessimistic_actions = vec![action.into(); 2];

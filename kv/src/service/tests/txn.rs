@@ -12,7 +12,8 @@ pub(super) fn service() -> (KvService, MemEngine) {
     (KvService::new(Arc::new(StandaloneStorage::new(Arc::new(engine.clone())))), engine)
 }
 
-/// Sends a request to a service whose storage responds immediately, and returns the response.
+/// Calls the request handler `method` of `service` with `request`, and returns the response. Panics unless
+/// the handler has responded by the time it returns, so the service must use synchronous test storage.
 pub(super) fn ask<Q, A: Send + 'static>(
     service: &KvService,
     method: fn(&KvService, Q, Callback<A>),

@@ -10,7 +10,8 @@ use crate::txn::mvcc::{Kind, MvccReader, Write, not_of_a_transaction};
 /// Limits on the work that one call of [`collect_garbage`] does.
 #[derive(Clone, Copy, Debug)]
 pub struct GarbageMax {
-    /// Maximum number of write records to examine. Must be at least 2.
+    /// Maximum number of write records that one garbage collection scan examines before it stops. Must be at
+    /// least 2.
     pub looks: usize,
     /// A limit on the number of records that one garbage collection scan selects for deletion. The scan stops
     /// when it reaches this limit.
@@ -82,13 +83,16 @@ struct Garbage {
 }
 
 impl Garbage {
-    /// Returns the position at which a later garbage collection scan resumes. `next` is the key of the first
-    /// write record that this scan has not examined.
+    /// Encodes a resume position, so that a later garbage collection scan can continue where this one stops.
     ///
-    /// The position is `next`, followed by the encoded `decided_at` if there is one. `decided_at` is the
-    /// commit timestamp of the current key's newest put or delete at or before the safe point. Without it,
-    /// the later scan would have to read the key's versions from the safe point again. The engine would then
-    /// step over the tombstones of all versions that were removed so far.
+    /// The position has up to two parts:
+    ///
+    /// 1. `next`, the key of the first write record that this scan has not examined.
+    /// 2. `decided_at`, if it is known. This is the commit timestamp of the current key's newest put or
+    ///    delete at or before the safe point.
+    ///
+    /// The second part saves the later scan from searching for that put or delete again. The search would be
+    /// slow, because the engine would step over the tombstones of all versions that were removed so far.
     fn position(&self, next: &[u8]) -> Bytes {
         let decided_at = self.decided_at.map(|commit_ts| (!commit_ts).to_be_bytes());
         [next, decided_at.as_ref().map_or(&[], |bytes| &bytes[..])].concat().into()

@@ -5,9 +5,12 @@
 //! may have thousands of versions, and each commit leaves a tombstone in the `lock` column family, which the
 //! engine has to step over on its way to the next lock.
 //!
-//! A scan therefore cuts its range into *segments*. A segment ends at a *boundary key*, which is either the
-//! last key that the result may need, or a key with many versions. A scanner reads the keys before the
-//! boundary key, and [`get`] reads the boundary key itself, with a seek instead of steps:
+//! A scan avoids both costs by cutting its range into *segments*. It reads each segment in two steps:
+//!
+//! 1. A scanner reads all keys except the last. Its range ends there, so it cannot look far ahead for locks.
+//! 2. [`get`] reads the last key, the *boundary key*. It seeks to the right version, and skips the others.
+//!
+//! A segment ends at a key with many versions, or at the last key that the result may need:
 //!
 //! ```text
 //!   write    a@9  b@7 b@4 │ c@900 c@899 … c@1 │ d@5 │ e@6 │ f@8  g@2 …      limit 5
@@ -41,9 +44,12 @@ pub fn scan<'a>(
     Scan { reader, direction, ts, limit, returned: 0, examined: 0, scanner: None, boundary: None, unread }
 }
 
-/// The state of a scan that reads its range in consecutive parts, called *segments*. Each segment ends at a
-/// *boundary key*. The scan steps through the keys before the boundary key with `scanner`, and reads the
-/// boundary key with a seek. It then takes the next segment from `unread`, the rest of the range.
+/// The state of a scan that reads its range in consecutive parts, called *segments*.
+///
+/// A segment ends at a *boundary key*: a key with many versions, or the last key that the result may need.
+/// `scanner` steps through the keys before it. The boundary key itself is read with a seek, which is faster
+/// than stepping over its versions. The scan then takes the next segment from `unread`, the rest of the
+/// range.
 struct Scan<'a> {
     reader: MvccReader<'a>,
     direction: Direction,
@@ -51,14 +57,14 @@ struct Scan<'a> {
     limit: usize,
     /// The number of items that the scan has yielded.
     returned: usize,
-    /// The number of keys with write records in the parts of the range (segments) that the scan has begun so
-    /// far.
+    /// The number of keys that the scan has come across in the `write` column family so far, whether or not
+    /// they have a visible value. It includes all keys of the segment that is being read.
     examined: usize,
-    /// The scanner for the part of the range (segment) that is being read, except for the key at which that
-    /// segment ends.
+    /// The scanner for the current segment, which is the part of the range that is being read. It stops
+    /// before the segment's last key, `boundary`, which is read separately with a seek.
     scanner: Option<Scanner<'a>>,
-    /// The key at which the part of the range (segment) that is being read ends, or `None` once that key has
-    /// been read. The last segment has no such key.
+    /// The last key of the part of the range that is being read. The scan reads this key with a seek, after
+    /// `scanner` has finished. It is `None` once the key has been read, and in the final part of the range.
     boundary: Option<Vec<u8>>,
     /// The rest of the scan's range, beyond the part that is being read: its start (inclusive) and end
     /// (exclusive), as user keys. An empty bound means unbounded.

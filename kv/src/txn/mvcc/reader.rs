@@ -27,7 +27,8 @@ impl<'a> MvccReader<'a> {
         MvccReader { reader }
     }
 
-    /// Returns the underlying reader.
+    /// Returns the storage snapshot that this `MvccReader` wraps. It reads stored keys and values without
+    /// MVCC decoding.
     pub fn raw(&self) -> &'a dyn Reader {
         self.reader
     }

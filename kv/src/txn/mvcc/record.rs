@@ -1,4 +1,5 @@
-//! The operation kind and the binary encoding that locks and write records share.
+//! Code that locks and write records have in common: their kind, such as put or delete, and their binary
+//! encoding.
 
 use bytes::{Buf, Bytes};
 use prost::encoding::{decode_varint, encode_varint};

@@ -42,8 +42,8 @@ pub struct WatchedEngine {
     pub batches: AtomicUsize,
     /// The number of batches that can still be written before writes fail.
     pub batches_left: AtomicUsize,
-    /// Whether a write batch that contains only deletes is exempt from the check that each batch includes the
-    /// apply state. Deleting a large key range produces such batches.
+    /// Whether this test engine accepts a write batch that has only deletes and no apply state. Normally it
+    /// asserts that every batch includes the apply state. Deleting a large key range needs this exception.
     pub deletes_ahead: AtomicBool,
     pub deleted_bytes_max: AtomicUsize,
 }
@@ -170,7 +170,7 @@ pub struct ApplySide {
     reports: Arc<Reports>,
     poller: ApplyPoller,
     fsm: Box<ApplyFsm>,
-    /// The log index that the next test entry gets.
+    /// The index that this fixture gives to the next Raft log entry that it creates.
     pub next: u64,
     pub term: u64,
 }
@@ -178,7 +178,8 @@ pub struct ApplySide {
 pub type Answer = Slot<Result<CmdResult, Dropped>>;
 
 impl ApplySide {
-    /// Creates an apply FSM with its engine for a newly bootstrapped region. The test's entries have term 6.
+    /// Creates a test fixture with an apply FSM and an in-memory engine, for a newly bootstrapped region. The
+    /// log entries that the fixture creates start at index 6, in term 6.
     pub fn new() -> ApplySide {
         let engine = WatchedEngine {
             engine: MemEngine::new(),
@@ -191,7 +192,8 @@ impl ApplySide {
         ApplySide::on(Arc::new(engine), 5, RaftStoreConfig::default())
     }
 
-    /// Creates the fixture on an existing `engine`, on which the region has applied its log up to `applied`.
+    /// Creates a test fixture with an apply FSM that writes to an existing `engine`. The FSM starts with
+    /// `applied` as its applied index.
     pub fn on(engine: Arc<WatchedEngine>, applied: u64, config: RaftStoreConfig) -> ApplySide {
         let (observer, reports) = (Arc::new(Recorder::default()), Arc::new(Reports::default()));
         let snapshot_tasks = Arc::new(Tasks(Mutex::default()));

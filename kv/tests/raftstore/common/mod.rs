@@ -110,7 +110,8 @@ pub struct Cluster {
     now: u64,
     /// The stores that are partitioned from all other stores.
     pub cut: BTreeSet<u64>,
-    /// Whether messages to partitioned stores are dropped without an unreachable report to the sender.
+    /// Whether a message to a partitioned store is dropped silently. If `false`, the sender is told that the
+    /// store is unreachable.
     pub cut_silently: bool,
     pub snapshots_delivered: usize,
     /// The stores that do not apply committed entries, because the test does not run their apply pollers.
@@ -122,7 +123,8 @@ pub struct Cluster {
     /// If set, a store that has stopped after a fatal error is restarted on the engines that this hook
     /// returns.
     pub revive: Option<Revive>,
-    /// The scheduler interface that stores get when they start.
+    /// The stand-in for the scheduler in this test cluster. Each store receives it at startup, and sends its
+    /// scheduler requests to it.
     pub placement: Arc<dyn Placement>,
     /// The number of upcoming snapshot transfers in which a bit of the file is flipped.
     pub snapshots_to_spoil: usize,

@@ -3,13 +3,15 @@
 /// The scheduling action that a test case makes the scheduler carry out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// The scheduler must spread the regions' leaders, which all start on store 1.
+    /// The test case in which the scheduler transfers leaders. All regions start with their leader on store
+    /// 1, and the scheduler must spread the leaders out.
     Transfer,
     /// Add a fourth replica to each region.
     Add,
     /// Remove one of each region's four replicas.
     Remove,
-    /// Decommission store 3.
+    /// The test case that decommissions a store (always store 3), so that the scheduler must move all
+    /// replicas off it.
     Drain,
     /// The scheduler must spread the replicas, which start on three stores, over five stores.
     Balance,
@@ -40,9 +42,11 @@ pub enum Condition {
 /// leaders or replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Onset {
-    /// The fault begins so long before the scheduling action that the scheduler has noticed it.
+    /// The test injects the fault into the store well before it tells the scheduler to move leaders or
+    /// replicas. The scheduler therefore already knows of the fault when it plans the moves.
     LongBefore,
-    /// The fault begins just before the scheduling action, so that the scheduler does not know of it yet.
+    /// The test injects the fault into the store just before it tells the scheduler to move leaders or
+    /// replicas. The scheduler therefore plans the moves without knowing of the fault.
     JustBefore,
     /// The fault begins once the scheduler has started its first operators, which move leaders or replicas.
     During,

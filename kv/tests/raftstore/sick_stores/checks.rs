@@ -24,7 +24,9 @@ const ELECTION_TICKS: u64 = 36;
 /// The number of ticks at the end of a test run in which no leader or replica may move any more.
 const QUIET_TICKS: u64 = 25;
 
-/// Returns a description of each requirement that the run of `case` has violated.
+/// Checks how the cluster `world` behaved in the finished test case `case`, and returns one message per
+/// failed check. For example, regions must stay writable, and the scheduler must not move a replica
+/// needlessly.
 pub fn violations(case: Case, world: &World) -> Vec<String> {
     let Some(sick_since) = world.sick_since else { return vec!["no operator was started".to_owned()] };
     let mut violations = Vec::new();

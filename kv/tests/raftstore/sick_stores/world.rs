@@ -30,7 +30,8 @@ const HEARTBEAT_TICKS: u64 = 5;
 const LONG_BEFORE_TICKS: u64 = 35;
 /// The ticks for which a test case keeps running after it has told the scheduler to move leaders or replicas.
 const RUN_TICKS: u64 = 170;
-/// The ticks for which a store that is [`Condition::CatchingUp`] applies nothing.
+/// The number of ticks for which the test stops a store from applying log entries. This simulates a store
+/// that lags behind ([`Condition::CatchingUp`]).
 pub const CATCH_UP_TICKS: u64 = 60;
 /// The ticks from the start of a graceful shutdown to the exit.
 const SHUTDOWN_TICKS: u64 = 4;
@@ -56,7 +57,7 @@ pub struct World {
     pub scheduler: scheduler::Cluster,
     /// The current tick.
     pub now: u64,
-    /// The tick at which the store's fault was injected, or `None` before that.
+    /// The tick at which the test injected a fault into one store, or `None` if it has not done so yet.
     pub sick_since: Option<u64>,
     /// The recorded writes, leaders and members of each region, by region id.
     pub histories: BTreeMap<u64, History>,
@@ -172,8 +173,10 @@ impl World {
         }
     }
 
-    /// Advances the faults that change over time: a stopping store transfers its leaderships and then exits,
-    /// and a store that is catching up resumes applying its log.
+    /// Updates the faulty store for the current tick. Only two kinds of fault need this:
+    ///
+    /// - A store that is shutting down transfers its leaderships, and exits after `SHUTDOWN_TICKS`.
+    /// - A store that lags behind starts to apply its log again after `CATCH_UP_TICKS`.
     fn advance_condition(&mut self) {
         let Some(age) = self.sick_since.map(|since| self.now - since) else { return };
         match (self.case.condition, &self.cluster.nodes[&self.case.sick].store) {
@@ -222,7 +225,8 @@ impl World {
         self.writes.insert(id, slot);
     }
 
-    /// Records the result of a region's write, and changes of its leader and members.
+    /// Updates the recorded history of the region `id` after a tick. Records whether the test's pending write
+    /// to the region has succeeded, and any change of the region's leader or members.
     fn observe(&mut self, id: u64) {
         let leader = self.leader(id);
         let history = self.histories.entry(id).or_default();

@@ -13,7 +13,8 @@ use super::manifest::Manifest;
 /// transaction or by a raw write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// A pair that is restored by a transaction. Its key is the user key, without MVCC encoding.
+    /// A key-value pair that was written by a transaction. A restore writes it back in a new transaction. The
+    /// backup stores the user key, without MVCC encoding.
     Txn,
     /// A raw write to this column family.
     Raw(Cf),

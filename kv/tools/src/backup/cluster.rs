@@ -1,5 +1,5 @@
-//! Requests to the cluster that are retried across splits, elections and restarts, and whose responses have a
-//! bounded size.
+//! The cluster client of the backup and restore commands. It retries requests after region splits, leader
+//! elections and store restarts. It also limits the size of each response.
 
 use std::fmt::Display;
 use std::num::NonZeroU64;
@@ -79,11 +79,14 @@ impl Cluster {
         }
     }
 
-    /// Sends one idempotent request for a prefix of `items`: as many as lie in one region and fit the store's
-    /// size limits. Returns the length of that prefix, and the response.
+    /// Sends one idempotent request with as many of the first `items` as possible. The items in a request
+    /// must lie in one region, and must fit the store's size limits. Returns the number of items sent, and
+    /// the response.
     ///
-    /// `items` must be sorted and not empty. `route` returns the stored key that determines an item's region,
-    /// and `request` builds the request.
+    /// - `items` must be sorted and not empty.
+    /// - `route` returns an item's key in the form that region boundaries use, so that its region can be
+    ///   found.
+    /// - `request` builds the request from the chosen items.
     pub async fn send_prefix<T, C: Call>(
         &mut self,
         items: &[T],

@@ -8,10 +8,14 @@
 //! | `write` | Each key is read at the snapshot timestamp, and its value is copied. |
 //! | `default` | Nothing is copied, because the previous pass has read the values. |
 //!
-//! No committed key is missed. A transaction that commits before the snapshot timestamp has locked all its
-//! keys before that timestamp was allocated. The first pass resolves those locks, so each key has a write
-//! record that the second pass finds. A one-phase commit has no locks, so a store makes the first pass wait
-//! for those that are in progress.
+//! The passes miss no transaction that committed before the snapshot timestamp:
+//!
+//! 1. Such a transaction had locked all its keys before the snapshot timestamp was allocated.
+//! 2. The first pass resolves any of those locks that remain. Each key then has a write record.
+//! 3. The second pass finds those write records.
+//!
+//! A one-phase commit leaves no locks to find. Instead, a store delays the first pass until the one-phase
+//! commits in progress have ended.
 //!
 //! A transactional scan would not work in every cluster. It fails if `lock` or `write` contains raw pairs, or
 //! if a region boundary is a raw key. Such clusters need backups too.
@@ -167,7 +171,9 @@ impl Export {
         Ok(())
     }
 
-    /// Backs up the column family that `pass` names, from the last key that was handled to the end.
+    /// Runs one of the backup's three passes, each of which scans one column family: `lock`, `write` or
+    /// `default`. The scan resumes after the last key that was already handled, and continues to the end of
+    /// the key space.
     async fn copy(&mut self, pass: Pass) -> Result<()> {
         let cf = match pass {
             Pass::Lock => Cf::Lock,

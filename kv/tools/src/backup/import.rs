@@ -215,7 +215,8 @@ async fn put_prefix(cluster: &mut Cluster, cf: Cf, records: &[Record]) -> Result
     if response.error.is_empty() { Ok(count) } else { Err(Rejected(response.error).into()) }
 }
 
-/// Writes a prefix of `records` in one transaction, and returns its length.
+/// Restores as many of the first `records` as fit into one transaction, and returns their number. It tries
+/// all of them first, and halves the number each time that the cluster rejects the transaction.
 async fn commit_prefix(cluster: &mut Cluster, mut records: &[Record]) -> Result<usize> {
     let mut backoff = Backoff::new(cluster.timeout);
     let (start, end) = mvcc::encoded_range(&records[0].key, &records[records.len() - 1].key);

@@ -24,9 +24,13 @@ pub(super) struct Manifest {
     pub raw_only: bool,
     pub txn_keys: u64,
     pub raw_keys: u64,
-    /// Whether the backup contains a raw key-value pair that could be mistaken for transactional data. That
-    /// is a raw pair in the column family `lock` or `write`, or one whose key looks like an MVCC-encoded key.
-    /// A cluster that runs transactions accepts such pairs only if its key format is set to `mixed`.
+    /// Whether the backup contains a raw key-value pair that could be mistaken for transactional data. There
+    /// are two kinds of such pairs:
+    ///
+    /// - Raw pairs in the column families `lock` and `write`.
+    /// - Raw pairs whose key looks like an MVCC-encoded key.
+    ///
+    /// To restore them into a cluster that runs transactions, set that cluster's key format to `mixed`.
     pub raw_overlaps_txn: bool,
     /// The number of the backup's data files (chunks). They are numbered from 0.
     pub chunks: u64,
@@ -41,7 +45,8 @@ pub(super) struct Manifest {
     pub unfinished: Option<Position>,
 }
 
-/// The point from which an unfinished backup resumes. All data up to this point is in the chunks.
+/// The point from which an unfinished backup resumes. All data up to this point has been saved in the
+/// backup's data files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Position {

@@ -4,8 +4,8 @@
 //!
 //! | column family | a pair belongs to a transaction if |
 //! |---|---|
-//! | `lock` | its key is an encoded key, and its value is a lock |
-//! | `write` | its key is a version, and its value is a write record |
+//! | `lock` | its key is a user key in MVCC encoding, and its value decodes as a lock |
+//! | `write` | its key is an MVCC-encoded key plus a timestamp, and its value decodes as a write record |
 //! | `default` | a lock or a write record refers to it |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -128,9 +128,10 @@ pub(super) async fn resolve(cluster: &mut Cluster, locks: impl Iterator<Item = L
     Ok(())
 }
 
-/// Waits until the pessimistic `lock` may be removed, and removes only that lock. A pessimistic lock may name
-/// an outdated primary key, so the transaction status at that key must not be used to resolve the
-/// transaction's other locks.
+/// Waits until the pessimistic `lock` may be removed, and removes it.
+///
+/// The transaction's other locks are left alone, because its outcome is not known for certain. The outcome is
+/// read from the primary key that `lock` names, and the transaction may have chosen another primary since.
 async fn release(cluster: &mut Cluster, lock: &LockInfo) -> Result<()> {
     wait_for_outcome(cluster, lock).await?;
     let request = |_: &[&Bytes]| PessimisticRollbackRequest {

@@ -10,9 +10,10 @@ use super::cluster::Cluster;
 
 const RENEW_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
-/// The timestamp at which a backup reads. A hold, which is a lease at the scheduler, keeps garbage collection
-/// from deleting the versions that the backup needs. Dropping this value leaves the hold in place, so that
-/// the backup can be resumed.
+/// The consistent view of the cluster that a backup reads, identified by a timestamp.
+///
+/// The backup takes a lease at the scheduler, which keeps garbage collection from deleting the versions in
+/// this view. Dropping a `Snapshot` does not release the lease, so an interrupted backup can be resumed.
 #[derive(Clone, Copy)]
 pub(super) struct Snapshot {
     pub ts: u64,

@@ -81,7 +81,7 @@ pub(super) async fn run<W: Write>(
                 let found = found.map_or("does not exist".to_owned(), |value| {
                     format!("has the value {}", readable(&value))
                 });
-                eprintln!("not changed: the key {found}, which is not what this compare-and-swap expected");
+                eprintln!("not changed: the compare-and-swap failed its comparison, because the key {found}");
                 return Ok(ExitCode::FAILURE);
             }
         }

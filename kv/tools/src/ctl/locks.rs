@@ -142,7 +142,8 @@ async fn transaction_state(client: &mut Client, lock: &LockInfo, now_ms: u64) ->
         Some(error) if error.txn_not_found.is_some() => lock.lock_ttl,
         Some(error) => {
             bail!(
-                "cannot find out whether transaction {} has committed: {}{}",
+                "cannot find out whether transaction {} has committed, because the store responded with this \
+                 error: {}{}",
                 lock.lock_version,
                 error.abort,
                 error.retryable

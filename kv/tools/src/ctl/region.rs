@@ -12,7 +12,7 @@ use super::status;
 use crate::regions::Regions;
 use crate::show::Printer;
 
-/// The arguments of `region`.
+/// The command-line arguments of `tinykv-ctl region`.
 #[derive(clap::Args)]
 pub(super) struct Args {
     /// Short for `show KEY`
@@ -92,7 +92,8 @@ enum RegionCommand {
     },
 }
 
-/// Flags that say how to interpret keys. Region boundaries hold transactional keys in encoded form.
+/// The flags `--raw` and `--txn`, which say whether the keys on the command line are raw or transactional. A
+/// transactional key must be encoded before it can be compared with region boundaries.
 #[derive(clap::Args, Default)]
 struct KeyKind {
     /// Treat the keys as raw keys

@@ -12,7 +12,8 @@ use crate::regions::Regions;
 /// The timeout for a restarted store to catch up, and for other waits of the demo.
 pub(super) const CATCH_UP: Duration = Duration::from_secs(20);
 
-/// A running cluster, and the data that it must not lose.
+/// The local cluster that the demo runs. It comes with a record of the acknowledged writes, so that the demo
+/// can check that none is lost.
 pub(super) struct Demo {
     pub cluster: LocalCluster,
     /// The time that the cluster took to start.
@@ -71,7 +72,7 @@ impl Demo {
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        bail!("timed out waiting for the scheduler to learn the leader")
+        bail!("timed out waiting for the scheduler to learn which store leads the first region")
     }
 
     /// Waits until the predicate `is_so` returns `true` for the number of regions that have a peer on the
@@ -110,6 +111,6 @@ impl Demo {
             println!("  target/debug/tinykv-ctl {command}");
         }
         let page = self.cluster.scheduler.split(',').next().unwrap_or_default();
-        println!("\nAnd in a browser: http://{page}/");
+        println!("\nTo see the scheduler's status page, open this address in a browser: http://{page}/");
     }
 }

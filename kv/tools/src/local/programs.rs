@@ -11,7 +11,8 @@ use rustix::fs::{Access, access};
 pub struct Programs {
     /// The path of `tinykv-server`.
     pub store: PathBuf,
-    /// How the cluster gets its scheduler.
+    /// Whether the local cluster starts one scheduler, starts three on etcd, or uses one that is already
+    /// running.
     pub scheduler: Scheduler,
 }
 
@@ -23,7 +24,8 @@ pub enum Scheduler {
     /// Starts etcd and three schedulers, which use etcd to elect their leader. The path is that of the
     /// scheduler's executable.
     Elected(PathBuf),
-    /// Uses a scheduler that already runs at this address. It must expect as many stores as will be started.
+    /// Uses a scheduler that already runs at this address. That scheduler must be configured for the number
+    /// of stores that the local cluster will start.
     At(SocketAddr),
 }
 

@@ -21,8 +21,9 @@ pub(super) struct Schedulers {
 }
 
 impl Schedulers {
-    /// Starts the schedulers that `scheduler` selects, with `replicas` replicas per region. Returns when all
-    /// listen.
+    /// Starts the scheduler processes of a local cluster, and waits until they accept connections.
+    /// `scheduler` says whether to start one, three with etcd, or none because one is already running.
+    /// `replicas` is the number of replicas per region.
     pub(super) fn start(scheduler: &Scheduler, dir: &Path, replicas: usize) -> Result<Schedulers> {
         let (program, count) = match scheduler {
             Scheduler::At(address) => {

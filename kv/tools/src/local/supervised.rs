@@ -38,7 +38,10 @@ impl LocalCluster {
         flags: Vec<String>,
     ) -> Result<LocalCluster> {
         let Scheduler::Program(program) = &programs.scheduler else {
-            bail!("a supervised cluster starts exactly one scheduler");
+            bail!(
+                "cannot start the local cluster: this mode must start exactly one scheduler itself, and \
+                 supports neither etcd nor a scheduler that is already running"
+            );
         };
         let process =
             spawn(schedulers::command(program, dir, scheduler, replicas, None), &schedulers::log(dir, 0))?;

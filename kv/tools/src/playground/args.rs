@@ -1,4 +1,4 @@
-//! The command line of a playground.
+//! The command-line flags of `tinykv-ctl playground`, which runs a local cluster for experiments.
 
 use std::path::PathBuf;
 

@@ -45,8 +45,9 @@ impl Ports {
             let owner = stores.unwrap_or_default().iter().position(|saved| saved == port);
             if let Some(owner) = owner.filter(|owner| *owner != place) {
                 bail!(
-                    "store{} cannot take port {port}, because the scheduler has recorded it for store{}: \
-                     choose a --store-port that does not overlap the ports of the last run",
+                    "cannot start store{} on port {port}: that port is already recorded for store{} in the \
+                     scheduler, from the last run. Choose a --store-port that does not overlap the ports of \
+                     the last run",
                     place + 1,
                     owner + 1
                 );
@@ -67,14 +68,15 @@ impl Ports {
         let mut bound: Vec<(u16, String, TcpListener)> = Vec::new();
         for (port, user, flag) in all {
             if let Some((_, other, _)) = bound.iter().find(|(taken, ..)| taken == port) {
-                bail!("{other} and {user} would both use port {port}: choose another {flag}");
+                bail!("two servers, {other} and {user}, would both use port {port}: choose another {flag}");
             }
             let listener = match TcpListener::bind(loopback(*port)) {
                 Err(error) if error.kind() == ErrorKind::AddrInUse => bail!(
-                    "port {port}, for {user}, is in use: stop the program that uses it, or choose another {flag}"
+                    "cannot start {user}, because its port {port} is in use: stop the program that uses it, \
+                     or choose another {flag}"
                 ),
                 listener => listener
-                    .with_context(|| format!("cannot use port {port} for {user}: choose another {flag}"))?,
+                    .with_context(|| format!("{user} cannot listen on port {port}: choose another {flag}"))?,
             };
             *port = listener.local_addr()?.port();
             bound.push((*port, user, listener));
@@ -97,11 +99,13 @@ fn loopback(port: u16) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, port).into()
 }
 
-/// Returns one port for each of `count` stores. `first` is the value of the command-line flag `flag`.
+/// Chooses one port for each of the `count` stores of a local cluster. `first` is the value of the
+/// command-line flag `flag`. The first rule that applies decides:
 ///
-/// - If `first` is a port other than 0, the ports are consecutive from it.
-/// - Otherwise, a playground that has run before keeps its `saved` ports.
-/// - A new playground starts at `default`, or leaves all ports unchosen (0) if `first` is 0.
+/// 1. If `first` is given and is not 0, the ports are `first`, `first + 1`, and so on.
+/// 2. If the cluster has run before, it keeps the ports of that run, `saved`.
+/// 3. If `first` is 0, every port is 0, which means that a free port is picked later.
+/// 4. Otherwise, the ports are `default`, `default + 1`, and so on.
 fn series(
     flag: &str,
     first: Option<u16>,

@@ -32,9 +32,11 @@ pub(super) struct Survey {
 /// it.
 #[derive(Debug, PartialEq)]
 pub(super) struct Repair {
-    /// The region's most advanced replica.
+    /// The region's remaining replica with the most up-to-date log. Replicas are compared by last term, then
+    /// by last index, and then by applied index.
     pub(super) replica: Replica,
-    /// A Raft term that is higher than that of every surviving replica of the region.
+    /// The Raft term to use for this recovery step. It is one more than the highest term among the region's
+    /// replicas on the stores that are still running.
     pub(super) term: u64,
     pub(super) step: Step,
 }
@@ -42,7 +44,8 @@ pub(super) struct Repair {
 /// One recovery action for a region without a quorum. The module's documentation says when each is chosen.
 #[derive(Debug, PartialEq)]
 pub(super) enum Step {
-    /// Do nothing yet, because the replica is installing a snapshot.
+    /// The forced recovery skips the region in this round, because the replica that it would repair is still
+    /// installing a snapshot.
     Wait,
     Commit,
     Destroy(Vec<Replica>),
@@ -61,8 +64,9 @@ pub(super) struct Gap {
     /// The id of a store on which an empty region can be created to cover this gap, a key range that has lost
     /// all its replicas. The store has no replica that overlaps the range.
     pub(super) free_store: Option<u64>,
-    /// The highest epoch `version` of any surviving region. The empty region that is created for this key
-    /// range gets a higher version, so that clients prefer it to an outdated region that overlaps it.
+    /// The highest epoch `version` among the regions that still have a replica. The recovery replaces this
+    /// lost key range with a new, empty region, and gives it a higher version than this. Clients then prefer
+    /// the new region to any outdated region that overlaps it.
     pub(super) version: u64,
 }
 
@@ -84,7 +88,8 @@ impl Survey {
             .collect()
     }
 
-    /// Returns the ids of the stores that have a peer of some region but are not among the survivors.
+    /// Returns the ids of the stores that some region lists as a member, but that are not among the running
+    /// stores which take part in the recovery.
     pub(super) fn missing_stores(&self) -> BTreeSet<u64> {
         let members = self.regions().into_iter().flat_map(|region| &region.peers);
         members.map(|peer| peer.store_id).filter(|id| !self.stores.contains(id)).collect()

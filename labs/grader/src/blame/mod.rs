@@ -94,7 +94,8 @@ pub fn why(
     say(format!("{} fails, but passes with the reference version of:", test.name));
     for function in ours.iter().map(|n| &swap.functions[*n]) {
         let (part, _) = course.hole(function).context(
-            "the function that was replaced with the reference solution is not one that students write",
+            "cannot tell which part of the course the faulty function belongs to: labs/parts does not list \
+             it as a function that students write",
         )?;
         say(format!("  {function}   ({}, {})", part.id, course.handout_of(function)));
     }
@@ -126,8 +127,9 @@ fn build_both(
         }
     }
     bail!(
-        "the reference functions do not compile in this submission, because the student changed too much of \
-         the code around them"
+        "cannot find the faulty function: the grader replaces the student's functions with the reference \
+         solution to find it, but the result does not compile. The student has changed too much of the \
+         surrounding code"
     )
 }
 

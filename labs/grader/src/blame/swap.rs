@@ -9,8 +9,8 @@ use labs::manifest::{Course, Part};
 use labs::stamp::edit::{self, Edit};
 use labs::syntax::Crates;
 
-/// The environment variable that tells a test process which functions run the reference solution instead of
-/// the student's code.
+/// The name of the environment variable that selects, for each function that students write, which body a
+/// test runs: the student's or the reference solution's.
 pub const VARIABLE: &str = "TINYKV_OURS";
 
 /// The source of a module that the grader adds to a submission. The module tells each function whether to run
@@ -18,7 +18,7 @@ pub const VARIABLE: &str = "TINYKV_OURS";
 /// `TINYKV_OURS`, and caches it because the functions are called often.
 const MODULE: &str = r#"//! Selects the functions that run the reference body in this process.
 
-/// Returns whether the function with this number runs the reference body.
+/// Returns whether `TINYKV_OURS` selects the reference solution, not the student's code, at index `function`.
 pub(crate) fn is(function: usize) -> bool {
     static OURS: std::sync::OnceLock<Vec<bool>> = std::sync::OnceLock::new();
     let read = || std::env::var("TINYKV_OURS").unwrap_or_default().bytes().map(|sign| sign == b'1').collect();
@@ -30,17 +30,19 @@ pub(crate) fn is(function: usize) -> bool {
 /// number follows it, so that compile errors can be traced to the piece.
 const MARK: &str = "// ours: ";
 
-/// The functions of a submission that can be switched to the reference solution, and the code to insert for
-/// them.
+/// A plan for inserting the reference solution into a submission, next to the student's own function bodies.
+/// A test run can then choose either body for each function. The grader uses this to find the function that
+/// makes a test fail.
 pub struct Swap {
-    /// The paths of the functions. A function's number is its index in this list.
+    /// The Rust paths of the student's functions that the grader can replace with the reference solution.
+    /// Other code refers to a function by its index in this list.
     pub functions: Vec<String>,
     /// The fragments of the reference solution to insert into the student's source files. The function bodies
     /// come first, in the same order as `functions`. They are followed by the helper functions that only the
     /// reference solution has.
     pieces: Vec<Piece>,
-    /// The fragments of the reference solution that are not inserted into the student's code, because they do
-    /// not compile there. Each is identified by its index in `pieces`.
+    /// The functions of the reference solution that do not compile inside this submission, and are therefore
+    /// not inserted. Each is an index into the field `pieces`, which lists all the code to insert.
     left_out: BTreeSet<usize>,
     /// The student's source files as they were before the grader inserted code of the reference solution, by
     /// path.
@@ -52,8 +54,9 @@ struct Piece {
     edit: Edit,
 }
 
-/// Returns the value of the environment variable [`VARIABLE`] that makes the functions with the numbers
-/// `ours` run the reference solution.
+/// Encodes which functions must run the reference solution instead of the student's code. `ours` holds their
+/// indices. The result has a `1` at each of those indices and a `0` elsewhere. A test process reads it from
+/// the environment variable [`VARIABLE`].
 pub fn list(ours: &[usize]) -> String {
     let most = ours.iter().max().map_or(0, |most| most + 1);
     (0..most).map(|n| if ours.contains(&n) { '1' } else { '0' }).collect()
@@ -112,8 +115,9 @@ impl Swap {
         Ok(swap)
     }
 
-    /// Returns the functions that can run the reference solution instead of the student's code, as indices
-    /// into `functions`. A function is omitted if its reference version does not compile in this submission.
+    /// Returns the indices of the student's functions that the grader can replace with the reference
+    /// solution. A function is omitted if the reference solution's body for it does not compile in this
+    /// submission.
     pub fn fitting(&self) -> Vec<usize> {
         (0..self.functions.len()).filter(|n| !self.left_out.contains(n)).collect()
     }
@@ -128,9 +132,9 @@ impl Swap {
         Ok(text)
     }
 
-    /// Returns the student's source files with the reference solution inserted, by path. Each affected
-    /// function then contains both versions of its body, so that a test run can choose between them without
-    /// recompiling.
+    /// Returns rewritten copies of the student's source files, by path. In each function that students write,
+    /// the reference solution is inserted next to the student's code. A check at run time picks one of the
+    /// two, so the grader can try many combinations without recompiling.
     fn texts(&self) -> Result<BTreeMap<PathBuf, String>> {
         let mut texts = BTreeMap::new();
         for (file, text) in &self.files {
@@ -163,9 +167,11 @@ impl Swap {
         Ok(())
     }
 
-    /// Omits from the next build each inserted fragment of the reference solution that caused a compile
-    /// error. `places` lists the locations of the errors, such as `raft/src/log.rs:12`. Returns `false` if
-    /// none of the errors is in such a fragment.
+    /// Handles compile errors after the grader has inserted functions of the reference solution into a
+    /// submission. Each inserted function that contains an error is left out of the next build.
+    ///
+    /// `places` lists the locations of the errors, such as `raft/src/log.rs:12`. Returns `false` if none of
+    /// them is in inserted code.
     pub fn leave_out<'a>(&mut self, places: impl Iterator<Item = &'a str>) -> bool {
         let Ok(texts) = self.texts() else { return false };
         let before = self.left_out.len();

@@ -1,7 +1,8 @@
-//! `class.toml`: the roster, the submitters of each submission, and the order of attempts.
+//! Reads and writes `class.toml` in the grader's output folder. The file holds the class roster, and records
+//! who made each submission. If a student submitted several times, it also records in which order.
 //!
-//! These are not stored in `grades.csv`, so that the columns and signatures of that file stay compatible with
-//! earlier releases.
+//! This information is kept out of `grades.csv`, so that the columns and signatures of that file stay
+//! compatible with earlier releases.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -60,9 +61,10 @@ pub struct Record {
     pub has_code: bool,
     /// The reason why the last `grade-all` run produced no result for this submission, if it produced none.
     pub error: Option<String>,
-    /// A warning for the instructor; usually empty.
+    /// A warning for the instructor about how this submission's files were chosen, for example that a newer
+    /// upload was not used. Usually empty.
     pub remark: String,
-    /// The students who made the submission, and its position among their attempts.
+    /// Who made the submission, and a number that orders it among the other submissions of the same students.
     pub origin: Origin,
 }
 
@@ -89,9 +91,11 @@ impl Record {
 }
 
 impl Ledger {
-    /// Reads the roster and the origin of each submission from `class.toml` in the folder `out`, if that file
-    /// exists. Older graders did not record origins, so `book` may contain grades of submissions that the
-    /// file does not list. Each such submission gets a default entry.
+    /// Reads `class.toml` from the output folder `out`, if that file exists. It holds the roster, and records
+    /// who made each submission.
+    ///
+    /// `book` holds the grades in the same folder. It may include submissions that an older grader did not
+    /// record in `class.toml`. Each of those gets a default record.
     ///
     /// # Errors
     /// The file is damaged, or a newer grader wrote it.
@@ -121,15 +125,17 @@ impl Ledger {
         Ok(ledger)
     }
 
-    /// Replaces the stored roster, if `roster` is given.
+    /// Replaces the list of students that is kept in `class.toml` with `roster`. Does nothing if `roster` is
+    /// `None`. Students keep the ids that the old list had for them, so that their earlier submissions still
+    /// match.
     pub fn update_roster(&mut self, roster: Option<Roster>) {
         let Some(mut roster) = roster else { return };
         roster.inherit(&self.roster.take().unwrap_or_default());
         self.roster = Some(roster);
     }
 
-    /// Records the start of a `grade-all` run that grades `download` for the assignment `target`, and adds a
-    /// record for each new submission.
+    /// Records the start of a `grade-all` run for the assignment `target`. `download` holds the submissions
+    /// that the instructor downloaded for this run. Adds a record for each one that is new.
     pub fn begin(&mut self, target: &str, download: &Download) {
         self.runs += 1;
         self.latest = target.to_owned();

@@ -30,7 +30,8 @@ use scores::Scores;
 /// The CSV files that [`write`] creates.
 const TABLES: [&str; 3] = ["gradebook.csv", "canvas.csv", "moodle.csv"];
 
-/// Reads the roster `file` for the output folder `out`.
+/// Reads the list of the class's students from the CSV `file`. Also checks that the grader will not overwrite
+/// that file when it writes its own files to the output folder `out`.
 ///
 /// # Errors
 /// The roster is invalid, or it is one of the files that the grader writes.

@@ -30,7 +30,7 @@ pub struct Scores {
 
 /// The points of one student.
 pub struct Row {
-    /// The student.
+    /// The name and ids of the student whose points this row holds.
     pub student: Student,
     /// This student's weighted points for each graded part, in the order of [`Scores::parts`]. An element is
     /// `None` if the points for that part are not known.
@@ -41,22 +41,26 @@ pub struct Row {
 }
 
 impl Row {
-    /// Returns the sum of all parts, or `None` if the points of one are not known.
+    /// Returns the student's total points over all graded parts of the course. Returns `None` if the points
+    /// for any part are unknown.
     pub fn total(&self) -> Option<f64> {
         self.values.iter().copied().sum()
     }
 }
 
-/// The submissions of a class for one assignment, and which of them determines each student's grade.
+/// All submissions of a class for one assignment. A student may have submitted several times, so this also
+/// records which submission counts for each student.
 pub struct Sheet {
     /// The name of the assignment, such as `project2aa`.
     pub target: String,
     /// All submissions that contain code, including superseded ones.
     pub entries: Vec<Entry>,
-    /// For each of `entries`, the path of its result file, relative to the output folder.
+    /// The path of each submission's result file, relative to the output folder. The order is that of the
+    /// submissions in the field `entries`.
     pub files: Vec<String>,
-    /// For each student in [`Scores::rows`], the index into `entries` of the submission that determines the
-    /// grade, if any.
+    /// The submission that counts for each student's grade, or `None` if there is none. The students are in
+    /// the order of [`Scores::rows`]. Each value is an index into this sheet's list of submissions,
+    /// `entries`.
     pub counted: Vec<Option<usize>>,
     /// The problems that the instructor should look at.
     pub actions: Vec<Action>,
@@ -69,8 +73,9 @@ pub struct Sheet {
 /// The result of choosing which submission determines one student's grade for one assignment.
 #[derive(Clone, Copy)]
 enum Choice {
-    /// The index of the submission that determines the grade, and the number of the `grade-all` run in which
-    /// it arrived.
+    /// One of the student's submissions counts for the grade. The first value is its index in the
+    /// assignment's list of submissions. The second says which run of the command `grader grade-all` first
+    /// saw it.
     Entry(usize, u32),
     Missing,
     /// The student has submitted, or may have, but the grader cannot tell which submission should determine
@@ -182,7 +187,7 @@ impl Sheet {
         for (submission, record) in target.submissions.iter().filter(|(_, record)| record.has_code) {
             let grade = book.grade_for(submission, name);
             let read = || {
-                let grade = grade.context("the submission has no result yet: run `grade-all` again")?;
+                let grade = grade.context("this submission is not graded yet: run `grade-all` again")?;
                 anyhow::Ok((grade.clone(), Report::read(&book.result(grade)?)?))
             };
             let graded =

@@ -66,8 +66,9 @@ pub fn classroom_prefix(folder: &Path, items: &[Item]) -> Option<String> {
     is_used.then(|| prefix.to_owned())
 }
 
-/// Returns whether `folder`, whose entries are `items`, holds one copy of the course's source tree, or a part
-/// of one, instead of many submissions.
+/// Returns whether `folder` is a single submission, as opposed to a folder with the submissions of a whole
+/// class. It is a single submission if it looks like the course's source tree, or a part of it. `items` lists
+/// the folder's contents.
 pub fn is_tree(folder: &Path, items: &[Item]) -> bool {
     let mut candidates = items.iter().filter(|item| item.is_candidate()).peekable();
     let is_loose = |item: &Item| names::is_source(&item.name) && names::parse(&item.name).is_none();

@@ -22,16 +22,18 @@ pub use origin::{Origin, Submitter};
 /// Maximum number of nested folders and archives that are opened to reach the folder with the submissions.
 const WRAPPERS_MAX: usize = 4;
 
-/// One submission in a download.
+/// One submission in the folder or archive that an instructor has downloaded from a platform such as Canvas.
 #[derive(Clone, Debug)]
 pub struct Submission {
     /// The submission's name, which is unique in the download and also names its result file.
     pub name: String,
     /// The file or folder to grade; `None` if the student submitted only documents.
     pub path: Option<PathBuf>,
-    /// The reason why its files could not be extracted from the download.
+    /// The reason why this submission's files could not be extracted from the class's archive, if that
+    /// failed.
     pub error: Option<String>,
-    /// A warning for the instructor; usually empty.
+    /// A warning for the instructor about how this submission's files were chosen, for example that a newer
+    /// upload was not used. Usually empty.
     pub remark: String,
     /// The students who made the submission, and its position among their attempts.
     pub origin: Origin,
@@ -83,8 +85,11 @@ impl Download {
         } else {
             ensure!(layout::is_zip(&source), "{shown} is not a folder or a zip archive: unpack it first");
             let unpacked = download.unpack(&source);
-            unpacked
-                .with_context(|| format!("cannot unpack {shown}: download it again, or unpack it first"))?
+            unpacked.with_context(|| {
+                format!(
+                    "cannot unpack {shown}: download it again, or extract it yourself and pass the folder"
+                )
+            })?
         };
         let folder = download.find_class(&top, &ignored, WRAPPERS_MAX)?.unwrap_or(top);
         let items = layout::list(&folder, &ignored)?;
@@ -177,8 +182,8 @@ impl Download {
         Ok(())
     }
 
-    /// Adds `submission` to the download. Its name is shortened if it is too long for a file name, and gets a
-    /// suffix if another submission has the same name.
+    /// Adds `submission` to the list of submissions to grade. Its name is shortened if it is too long for a
+    /// file name. The name gets a suffix if another submission already has it.
     fn add(&mut self, mut submission: Submission) {
         let mut name = names::shorten(&plain(&submission.name));
         while self.submissions.iter().any(|other| other.name == name) {

@@ -21,7 +21,8 @@ const ARCHIVES: [&str; 12] =
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Platform {
-    /// No platform generated the name: a person chose it, or the folder is a clone from GitHub Classroom.
+    /// The submission's file or folder name follows no platform's format. Either a person chose the name, or
+    /// the folder is a clone from GitHub Classroom.
     Plain,
     /// A bulk download from Canvas.
     Canvas,
@@ -33,7 +34,8 @@ pub enum Platform {
     Gradescope,
 }
 
-/// The parts of a file name that a platform generated.
+/// The information that Canvas, Moodle or Blackboard encodes in the name of a downloaded submission file,
+/// such as who submitted it.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Parsed {
     pub platform: Platform,
@@ -48,7 +50,8 @@ pub struct Parsed {
     pub file: String,
 }
 
-/// Parses `name` if a platform generated it.
+/// Extracts the student and other details from the file name of a downloaded submission. Returns `None`
+/// unless `name` has the format that Moodle, Blackboard or Canvas uses.
 pub fn parse(name: &str) -> Option<Parsed> {
     moodle(name).or_else(|| blackboard(name)).or_else(|| canvas(name))
 }
@@ -126,7 +129,8 @@ pub fn is_source(name: &str) -> bool {
     has_extension(name, &["rs", "toml", "lock"]) || name == "Makefile"
 }
 
-/// Returns whether an operating system or a program created the entry `name` for its own use.
+/// Returns whether `name` is that of a hidden or system file or folder, such as `.git`, `__MACOSX` or
+/// `Thumbs.db`.
 pub fn is_hidden(name: &str) -> bool {
     name.starts_with('.')
         || name.starts_with("~$")

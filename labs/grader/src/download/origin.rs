@@ -5,11 +5,12 @@ use serde::{Deserialize, Serialize};
 
 use super::names::{self, Platform};
 
-/// The facts that a download gives about a student. Unknown fields are empty.
+/// The identity of a student who made a submission, as reported by a platform such as Canvas or Moodle.
+/// Unknown fields are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Submitter {
-    /// The name, as the platform writes it.
+    /// The student's name, spelled as in the download from Canvas, Moodle or another platform.
     pub name: String,
     /// Canvas's user id, Moodle's participant number, or the student id in Gradescope.
     pub id: String,
@@ -29,7 +30,7 @@ pub struct Origin {
     pub platform: Platform,
     /// A number that is greater for later attempts on the same platform, if the download gives one.
     pub position: Option<u64>,
-    /// The submitters.
+    /// The students who made this submission. A team's submission has several.
     pub submitters: Vec<Submitter>,
 }
 

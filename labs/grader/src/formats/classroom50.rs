@@ -1,7 +1,8 @@
-//! `result.json` for Classroom 50, in its format `classroom50/result/v1`.
+//! Writes a grading result as `result.json` for the grading platform Classroom 50, in its format
+//! `classroom50/result/v1`.
 //!
-//! The file repeats the identity of the submission. The Classroom 50 runner passes it to the autograder in
-//! environment variables, and checks that the result matches.
+//! Classroom 50 sets environment variables that identify the submission. The grader copies their values into
+//! the file, and Classroom 50 checks that they match.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
@@ -15,7 +16,13 @@ use super::result::{Report, Status, Test};
 pub fn render(report: &Report, environment: &dyn Fn(&str) -> Option<String>) -> Result<String> {
     let get = |names: &[&str]| {
         let value = names.iter().filter_map(|name| environment(name)).find(|value| !value.is_empty());
-        value.with_context(|| format!("{} is not set: Classroom 50 sets it for its autograders", names[0]))
+        value.with_context(|| {
+            format!(
+                "the environment variable {} is not set: use this output format only in an autograder job of \
+                 the Classroom 50 platform, which sets it",
+                names[0]
+            )
+        })
     };
     let submission = get(&["SUBMISSION_TAG"])?;
     let tests: Vec<Value> = match report.errors.is_empty() {

@@ -34,9 +34,10 @@ pub struct Report {
     pub errors: Vec<CompileError>,
     /// The results of the tests, in test order.
     pub tests: Vec<Test>,
-    /// The points for each part of the course that was tested. A part is also listed, with zero points, if
-    /// the submission contains the obfuscated reference solution for it instead of the student's own code.
-    /// Empty if no test ran.
+    /// The points for each part of the course that was tested. Empty if no test ran.
+    ///
+    /// A student can skip a part by using an obfuscated copy of its reference solution. Such a part is listed
+    /// too, with zero points.
     #[serde(default)]
     pub parts: Vec<PartPoints>,
     /// The course release from which the student's copy was generated, if it is known.
@@ -57,7 +58,8 @@ pub struct PartPoints {
     pub max: u32,
 }
 
-/// A remark about a submission that did not prevent grading.
+/// A remark by the grader about a submission, for example that one of its files was ignored. The submission
+/// was graded nonetheless.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Note {
     /// The kind of remark: `rejected`, `replaced` (a change was undone), `ignored` (a file was not used),
@@ -66,7 +68,7 @@ pub struct Note {
     pub effect: String,
     /// File and line; empty if the note concerns the whole submission.
     pub at: String,
-    /// What was found, and what to do.
+    /// The text of the note: what the grader found in the submission, and what the reader should do about it.
     pub message: String,
 }
 
@@ -201,7 +203,8 @@ impl Report {
         cut(&self.notes.iter().map(line).collect::<Vec<_>>().join("\n"), TEXT_MAX)
     }
 
-    /// Returns the compile errors or rejection reasons as text, or an empty string if there are none.
+    /// Returns the text that explains why no test ran: the submission's compile errors, or the reasons why
+    /// the grader rejected the submission. Returns an empty string if there are none.
     pub fn refusal(&self) -> String {
         let texts: Vec<&str> = self.errors.iter().map(|error| error.rendered.trim_end()).collect();
         cut(&texts.join("\n\n"), TEXT_MAX)
@@ -232,8 +235,8 @@ impl Test {
         reason.split_whitespace().collect::<Vec<_>>().join(" ")
     }
 
-    /// Returns the full explanation of the missing points for the student, or an empty string if the test
-    /// passed. `base` is the report's base seed.
+    /// Returns the text that tells the student why this test lost points, or an empty string if it passed.
+    /// `base` is the seed from which the grading run derived the random seeds of all its tests.
     pub fn explanation(&self, base: u64) -> String {
         if self.status == Status::Passed {
             return String::new();

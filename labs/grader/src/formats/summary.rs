@@ -8,7 +8,8 @@ use super::result::{Report, Status, Test, cut};
 
 /// Maximum size of a job summary. GitHub does not display a larger one.
 const BYTES_MAX: usize = 1 << 20;
-/// Number of bytes reserved for the closing lines of the summary.
+/// The number of bytes that are kept free for the closing lines of the GitHub job summary, so that they fit
+/// within its size limit.
 const RESERVE: usize = 4 << 10;
 
 /// Renders the result as at most 1 MiB of Markdown. Explanations that do not fit are omitted, and their

@@ -35,7 +35,7 @@ enum Format {
     Bzip2,
     Xz,
     Zstd,
-    /// A recognized format that is not supported.
+    /// An archive format that the grader recognizes but cannot unpack. The value is the format's name.
     Other(&'static str),
 }
 

@@ -111,7 +111,10 @@ fn loose_files(listed: &Sources, rules: &Rules) -> Result<Option<(Sources, Vec<N
         let earlier = tree.files.insert(place.clone(), listed.files[*file].clone());
         if earlier.is_some_and(|earlier| earlier != listed.files[*file]) {
             let (one, other, place) = (describe(origins[place]), describe(file), place.display());
-            bail!("{one} and {other} are different versions of {place}: submit only the one to be graded");
+            bail!(
+                "the submitted files {one} and {other} are different versions of {place}, one of the \
+                 course's source files: submit only the one to be graded"
+            );
         }
         origins.insert(place, file);
     }
@@ -120,8 +123,11 @@ fn loose_files(listed: &Sources, rules: &Rules) -> Result<Option<(Sources, Vec<N
     Ok((!places.is_empty()).then(|| (tree, vec![Note::general(Effect::Assumed, message)])))
 }
 
-/// Infers the path in the course of a submitted `file` that lies below some `src` folder. Succeeds if the
-/// file names in that folder match one of the course's crates better than any other.
+/// Works out which crate a submitted `file` belongs to, when it lies below a `src` folder of unknown origin.
+/// Returns the file's path from the root of the course, such as `raft/src/log.rs`.
+///
+/// Picks the crate that has the most file names in common with that `src` folder. Returns `None` if there is
+/// a tie, or if no name matches.
 fn in_crate(file: &Path, listed: &Sources, rules: &Rules) -> Option<PathBuf> {
     let source = file.ancestors().find(|folder| folder.ends_with("src"))?;
     let names: Vec<&Path> = listed.iter().filter_map(|(file, _)| file.strip_prefix(source).ok()).collect();

@@ -74,7 +74,7 @@ pub fn reviews(entry: &Entry) -> impl Iterator<Item = (Problem, String)> {
 }
 
 /// Lists the issues in the graded submissions `entries` that need the instructor's attention. Each issue is
-/// labelled with the name of its submission, for reports in which the students' names are not known.
+/// labelled with the submission's name, so this works even if the students' names are not known.
 pub fn actions_of(entries: &[Entry]) -> Vec<Action> {
     let mut actions = Vec::new();
     for entry in entries {

@@ -12,16 +12,18 @@ const SEEN_MAX: usize = 3;
 /// A cause of failure, and the submissions that have it.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Cause {
-    /// The identifier of this cause of failure, as computed by [`key`].
+    /// The string by which the class report groups failed tests. Tests for which [`key`] returns the same
+    /// string count as failing for the same reason.
     pub key: String,
     /// The cause's short title.
     pub title: String,
-    /// The required behaviour; may be empty.
+    /// A description of the behaviour that the failed tests expected from the student's code. Empty if the
+    /// tests gave none.
     pub promised: String,
     /// The sections of the course's book that explain the behaviour which the failed tests require. May be
     /// empty.
     pub section: String,
-    /// The names of the tests that failed for this reason.
+    /// The names of the failed tests that the class report groups under this `Cause`.
     pub tests: BTreeSet<String>,
     /// The names of the submissions with this cause.
     pub by: BTreeSet<String>,
@@ -31,8 +33,8 @@ pub struct Cause {
 }
 
 impl Cause {
-    /// Returns the wrong behaviours that were observed most often for this cause of failure, with their
-    /// counts.
+    /// Returns the most common descriptions of what the students' code did wrong, among the test failures
+    /// that are grouped under this `Cause`. Each description comes with the number of times that it occurred.
     pub fn most_seen(&self) -> Vec<(&str, usize)> {
         let mut seen: Vec<_> = self.seen.iter().map(|(seen, count)| (seen.as_str(), *count)).collect();
         seen.sort_by_key(|(_, count)| std::cmp::Reverse(*count));

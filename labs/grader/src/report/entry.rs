@@ -1,5 +1,5 @@
-//! One submission in the instructor's HTML report on a class, and the anchors that link the sections of that
-//! report.
+//! Defines `Entry`, which holds one submission's data for the instructor's HTML report on a class. Also
+//! generates the HTML ids that links within that report point to.
 
 use crate::formats::result::Report;
 use crate::gradebook::Grade;

@@ -90,8 +90,8 @@ fn cell(test: &Test, causes: &[Cause]) -> Markup {
     html! { a class=(class) title=(why) href=[cause.map(|n| format!("#{}", cause_id(n)))] { (sign) } }
 }
 
-/// Returns the heat map's columns, one per test. Their order is taken from the submission with the most test
-/// results.
+/// Returns the columns of the class report's heat map, a grid that shows which submission passed which test.
+/// There is one column per test. The order is taken from the submission with the most test results.
 fn columns<'a>(rows: &[&'a Entry]) -> Vec<Column<'a>> {
     let reports = || rows.iter().filter_map(|entry| entry.grade()).map(|(_, report)| report);
     let most = reports().max_by_key(|report| report.tests.len());

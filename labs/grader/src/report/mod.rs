@@ -77,7 +77,8 @@ pub(crate) fn page(
     page.into_string()
 }
 
-/// Renders the overview, with the distribution of points.
+/// Renders the overview section of the instructor's HTML report on a class. It shows the number of
+/// submissions with each outcome, and a histogram of their points.
 fn overview(entries: &[Entry]) -> Markup {
     let mut shares: Vec<u32> = entries.iter().filter_map(Entry::percent).collect();
     shares.sort_unstable();

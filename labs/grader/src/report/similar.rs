@@ -27,8 +27,8 @@ const PRINTS_MIN: usize = 24;
 const PERCENT_MIN: usize = 35;
 /// Maximum number of pairs of similar submissions that are reported.
 const PAIRS_MAX: usize = 40;
-/// The minimum class size, in submissions, at which the similarity check starts to ignore commonplace code.
-/// Code is commonplace if more than `1 / COMMON` of the submissions contain it.
+/// The number of submissions from which on the plagiarism check ignores code that many students share. In a
+/// smaller class, all shared code counts as a sign of copying.
 const MANY: usize = 12;
 /// The similarity check ignores code as commonplace if more than one in this many submissions contain it,
 /// provided that there are at least [`MANY`] submissions.
@@ -208,7 +208,8 @@ mod tests {
     use super::*;
     use labs::stamp::tree::Content;
 
-    /// Returns code that differs for each `seed`, even after identifiers are normalized.
+    /// Generates fake source code as input for tests of the plagiarism check. Different seeds give different
+    /// sequences of operators, so the programs still differ when the check ignores variable names.
     fn program(seed: u64) -> String {
         let signs = b"+-*/&|^<>=!,;.:?";
         let line = |n: u64| {

@@ -9,7 +9,7 @@ const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}
 pub struct Row {
     /// The line on which the row starts, counted from 1.
     pub line: usize,
-    /// The cells, without padding.
+    /// The values in this CSV row, from left to right, without leading and trailing whitespace.
     pub cells: Vec<String>,
 }
 

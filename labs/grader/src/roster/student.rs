@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Student {
-    /// The full name.
+    /// The student's full name.
     pub name: String,
     /// The institution's student id.
     pub id: String,
@@ -32,7 +32,8 @@ pub struct Student {
 }
 
 impl Student {
-    /// Returns the name, or the first identifier if the name is unknown.
+    /// Returns the text by which reports refer to this student. That is the full name if it is known.
+    /// Otherwise it is the first known one of the username, the email address and the student's other ids.
     pub fn title(&self) -> &str {
         let known =
             [&self.name, &self.login, &self.email, &self.id, &self.github, &self.canvas_id, &self.moodle_id];

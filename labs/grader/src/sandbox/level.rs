@@ -6,11 +6,14 @@ use std::fmt;
 /// before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
-    /// Resource limits and a cleared environment.
+    /// The weakest sandbox level: the student's code runs only with resource limits, and with its environment
+    /// variables cleared.
     Limits,
-    /// A seccomp filter.
+    /// The middle sandbox level: in addition to the resource limits, a seccomp filter restricts the system
+    /// calls that the student's code can make.
     Seccomp,
-    /// Landlock, at one of [`super::LANDLOCK_LEVELS`].
+    /// The strongest sandbox level: in addition to seccomp, Linux's Landlock restricts file access. The value
+    /// is the Landlock ABI version in use, one of [`super::LANDLOCK_LEVELS`].
     Landlock(u8),
 }
 
@@ -24,7 +27,7 @@ impl fmt::Display for Level {
     }
 }
 
-/// The kind of process that is confined.
+/// The kind of process that runs in the grader's sandbox. It determines what the process is allowed to do.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     /// A test process, which runs student code.

@@ -55,8 +55,11 @@ fn run(rustc: &OsStr, arguments: &[OsString], tree: &Path, toolchain: &Path) -> 
     Err(Command::new(rustc).args(arguments).exec()).context("cannot run rustc")
 }
 
-/// Runs the first of the two rustc passes, which expands macros inside Landlock, and returns whether it
-/// succeeded. Its diagnostics are shown only if it failed, because the second pass repeats the warnings.
+/// Checks that a crate includes no forbidden file, and returns whether the check succeeded. It runs rustc
+/// only far enough to expand macros, with file access restricted by Landlock.
+///
+/// The real compilation follows as a second rustc run, which repeats any warnings. So this run's diagnostics
+/// are shown only if it fails.
 fn expand(rustc: &OsStr, arguments: &[OsString], tree: &Path, toolchain: &Path) -> Result<bool> {
     let scratch = tempfile::tempdir()?;
     let diagnostics = scratch.path().join("diagnostics");

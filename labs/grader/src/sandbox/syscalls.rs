@@ -139,8 +139,11 @@ fn always(groups: &[&[c_long]]) -> Rules {
     groups.concat().into_iter().map(|call| (call, Vec::new())).collect()
 }
 
-/// Returns a rule that matches if all comparisons hold. Each has the position of an `int` argument, an
-/// operator and a value. The upper half of the register is ignored, as the kernel ignores it.
+/// Returns a seccomp rule that matches a system call if all `comparisons` hold for its arguments.
+///
+/// Each comparison consists of the position of an `int` argument, an operator, and the value to compare with.
+/// Only the low 32 bits of the argument are compared, because the kernel ignores the rest of an `int`
+/// argument.
 fn when<const N: usize>(comparisons: [(u8, SeccompCmpOp, c_int); N]) -> Result<SeccompRule> {
     let conditions = comparisons.into_iter().map(|(position, operator, value)| {
         SeccompCondition::new(position, SeccompCmpArgLen::Dword, operator, value.cast_unsigned().into())

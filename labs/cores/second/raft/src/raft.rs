@@ -36,8 +36,8 @@ pub struct Raft<S: Storage> {
     /// The leader of `term`, which may be this peer.
     leader: PeerId,
     group: Group,
-    /// The log index up to which membership changes have been applied to `group`, this peer's list of
-    /// members.
+    /// The log index up to which this peer has applied membership changes. The member list in the field
+    /// `group` reflects the log up to this index.
     changed: Index,
     clock: Clock,
 
@@ -48,8 +48,9 @@ pub struct Raft<S: Storage> {
     followers: BTreeMap<PeerId, Follower>,
     /// Reads that wait for a quorum to confirm this peer's leadership.
     reads: Vec<Read>,
-    /// The last sequence number that this peer, as leader, has assigned to a read or to a round of lease
-    /// heartbeats.
+    /// The last sequence number that this peer has assigned as leader. Each read gets a number, and so does
+    /// each broadcast of heartbeats that renews the leader's lease. Followers echo it, so the leader knows
+    /// what they confirm.
     numbered: u64,
     /// The target of the leader transfer in progress.
     heir: PeerId,

@@ -65,8 +65,10 @@ impl<S: Storage> Raft<S> {
     }
 
     /// Adds this peer's commit index, and the term of the entry at that index, to a vote request or response.
-    /// The receiver can then advance its own commit index without a leader. This matters if it has a
-    /// membership change in its log, but does not yet know that the change is committed.
+    ///
+    /// The receiver can then advance its own commit index while there is no leader. For example, the
+    /// receiver's log may hold a membership change, and this is how the receiver learns that the change is
+    /// committed.
     fn tell_commit(&self, mut message: Message) -> Message {
         if let Ok(term) = self.log.term(self.log.committed()) {
             (message.commit, message.commit_term) = (self.log.committed(), term);
