@@ -24,8 +24,9 @@ fn run(arguments: &[&str], cargo: &str) -> (Option<i32>, String, String) {
     (output.status.code(), String::from_utf8(output.stdout).unwrap(), errors)
 }
 
-/// Returns what `labs/cargo` prints to standard error when cargo fails with the output `errors`, which is a
-/// `printf` format string.
+/// Runs the wrapper script `labs/cargo` with a fake cargo that prints `errors` and fails. Returns what the
+/// wrapper prints to standard error. `errors` is passed to the shell's `printf`, so it may contain escapes
+/// such as `\n`.
 fn shown(errors: &str) -> String {
     let (status, _, shown) =
         run(&[&format!("{LABS}/cargo"), "build"], &format!("printf '{errors}' >&2; exit 101"));

@@ -36,11 +36,11 @@ macro_rules! packages {
 packages! {
     /// Messages between Raft peers, log entries, hard state, snapshots.
     eraftpb,
-    /// Stores, regions, peers.
+    /// Protobuf messages that describe the cluster's stores, regions and peers.
     metapb,
     /// Reports between stores and the scheduler, and forced recovery.
     recoverypb,
-    /// How full a store's disk is.
+    /// The protobuf enum with which a store reports whether its disk usage is normal, almost full or full.
     disk_usage,
     /// Region errors.
     errorpb,

@@ -10,8 +10,9 @@ use crate::types::Index;
 /// The data size of a contiguous range of entries. Entries are added at the end and removed from the front.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Held {
-    /// The log entries that are being counted, in groups and in log order. Each element is a group's last log
-    /// index and its size in bytes. A group is subtracted from the total as a whole.
+    /// The log entries whose sizes add up to `bytes`, in log order. One element stands for a group of
+    /// consecutive entries, and holds the group's last log index and its size in bytes. A group is only ever
+    /// removed as a whole.
     entries: VecDeque<(Index, u64)>,
     bytes: u64,
 }
@@ -22,9 +23,9 @@ impl Held {
         self.bytes
     }
 
-    /// Adds a group of consecutive entries to the total. `last` is the log index of the group's last entry,
-    /// and `bytes` is the group's data size. `free_to` subtracts the group only as a whole, once it reaches
-    /// `last`.
+    /// Adds a group of consecutive log entries to the tracked range of the log. `last` is the index of the
+    /// group's last entry, and `bytes` is the size of the group's data. The group's size stays counted in
+    /// full until all of its entries have been removed from the range.
     pub fn add(&mut self, last: Index, bytes: u64) {
         self.entries.push_back((last, bytes));
         self.bytes += bytes;
@@ -38,7 +39,8 @@ impl Held {
         self.bytes += data_bytes(entries);
     }
 
-    /// Stops counting the entries up to and including `index`, and subtracts their size from the total.
+    /// Removes the log entries up to and including `index` from the tracked range of the log, so that their
+    /// bytes no longer count towards its size.
     pub fn free_to(&mut self, index: Index) {
         while let Some(&(first, bytes)) = self.entries.front()
             && first <= index

@@ -72,8 +72,9 @@ impl<S: Storage> Raft<S> {
         self.membership.to_conf_state()
     }
 
-    /// Makes `peer` a voter. If it is already a member, a leader keeps its progress. The entries of a
-    /// promoted learner count towards the quorum immediately, so the commit index may advance.
+    /// Makes `peer` a voter. If `peer` is already a member, the leader keeps its record of how far that
+    /// peer's log is replicated. When a learner is promoted, the entries that it holds count towards the
+    /// quorum immediately, so the commit index may advance.
     fn add_node(&mut self, peer: PeerId) {
         self.membership.add_voter(peer);
         self.track(peer);

@@ -14,8 +14,9 @@ pub struct Config {
     pub election_ticks: u32,
     /// The number of ticks between a leader's heartbeats. It must be less than `election_ticks`.
     pub heartbeat_ticks: u32,
-    /// The seed for the random election timeouts. It is mixed with the peer's id, so peers may share a seed.
-    /// Do not derive it from the id, because the two could cancel out.
+    /// The seed for the random election timeouts. Raft combines the seed with the peer's id, so peers with
+    /// the same seed still get different timeouts. Do not compute the seed from the id: combining the two
+    /// could then give several peers the same timeouts.
     pub seed: u64,
     /// Last index that the caller's state machine has applied; 0 on the first start. Only later entries are
     /// returned for applying.
@@ -28,9 +29,12 @@ pub struct Config {
     /// The limit on the entry data in flight to one follower, in bytes (at least 1). The append that crosses
     /// it is still sent.
     pub max_inflight_bytes: u64,
-    /// The number of heartbeat responses after which a leader that has reached its limit of appends in flight
-    /// treats the oldest one as lost, if no append is acknowledged meanwhile. Use more than 1 if the
-    /// transport reports lost messages, because the follower is then probably just slow.
+    /// The number of heartbeat responses after which a leader assumes that its oldest unacknowledged append
+    /// to a follower was lost. Responses count only while the leader is at its limit of appends in flight to
+    /// that follower. An acknowledged append restarts the count.
+    ///
+    /// Set it above 1 if the transport reports lost messages to Raft. Without such a report, a missing
+    /// acknowledgement then probably means that the follower is just slow.
     pub inflight_lost_after: u32,
     /// The limit on the data in a leader's uncommitted entries, including inherited ones, in bytes. A
     /// proposal that would exceed it is rejected, unless nothing is uncommitted. [`u64::MAX`] means no limit.

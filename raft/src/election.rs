@@ -116,8 +116,9 @@ impl<S: Storage> Raft<S> {
     /// §9.6). Real vote requests are subject to it only with check-quorum, which makes an isolated leader
     /// step down.
     ///
-    /// The rule holds whichever leader that was and whatever the current term is, because the leader's lease
-    /// depends on it. The only exception is a campaign that the leader requested for a leader transfer.
+    /// A leader's lease depends on this rule. It therefore does not matter which leader this peer has heard
+    /// from, or whether the term has changed since. The only exception is a campaign that the leader
+    /// requested for a leader transfer.
     pub(crate) fn keeps_promise(&self, request: &Message) -> bool {
         let applies = self.config.check_quorum || request.msg_type() == MessageType::MsgRequestPreVote;
         applies && self.is_bound() && request.context != FORCED

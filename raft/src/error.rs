@@ -2,7 +2,7 @@
 
 use crate::types::{Index, PeerId};
 
-/// Result of an operation on the core.
+/// The result of an operation of this Raft library. The error says why Raft rejected the operation.
 pub type Result<T> = std::result::Result<T, Error>;
 
 /// The reason why the Raft core rejected an operation. A rejected operation changes no state.

@@ -24,12 +24,13 @@ pub struct InflightMax {
 /// 2. `bytes` is their total size.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Inflight {
-    /// The last index and the data size of each append, in ascending order.
+    /// The append messages that the leader has sent to the peer and that are not acknowledged yet, oldest
+    /// first. Each element holds the index of the message's last entry, and the size of its data in bytes.
     messages: VecDeque<(Index, u64)>,
     bytes: u64,
-    /// The number of heartbeat responses that the peer has sent, without acknowledging an append, while the
-    /// window of in-flight appends was full. When it reaches `lost_after`, the oldest append is treated as
-    /// lost.
+    /// The number of heartbeat responses from the peer since it last acknowledged an append. Only responses
+    /// that arrive while the leader is at its limit of unacknowledged appends are counted. When the count
+    /// reaches the configured `lost_after`, the leader assumes that the oldest append was lost.
     doubts: u32,
     max: InflightMax,
 }
@@ -51,7 +52,8 @@ impl Inflight {
         self.bytes += bytes;
     }
 
-    /// Removes the appends up to `index`, which have been acknowledged.
+    /// Records that the peer has acknowledged the log up to `index`. The append messages that end at or
+    /// before `index` no longer count as in flight.
     pub fn free_to(&mut self, index: Index) {
         while self.messages.front().is_some_and(|&(last, _)| last <= index) {
             self.free_oldest();
@@ -74,7 +76,8 @@ impl Inflight {
         }
     }
 
-    /// Removes all appends from the window.
+    /// Forgets all unacknowledged append messages to the peer, so that none of them counts as in flight any
+    /// more.
     pub fn clear(&mut self) {
         self.messages.clear();
         (self.bytes, self.doubts) = (0, 0);

@@ -7,9 +7,10 @@ use crate::storage::Storage;
 use crate::types::{NONE, Ticks};
 
 impl<S: Storage> Raft<S> {
-    /// Handles a request to transfer the leadership to `message.from`. A follower forwards the request to its
-    /// leader, if it knows one. It leaves `from` unchanged, and fills in its own term, because a request from
-    /// the caller has none.
+    /// Handles a request to transfer the leadership to the peer `message.from`, the transferee.
+    ///
+    /// A follower forwards the request to its leader, if it knows one. It leaves `from` unchanged. It sets
+    /// the message's term to its own, because a request that the local application made carries no term.
     ///
     /// The leader stops accepting proposals, brings the transferee's log up to date, and then tells it to
     /// campaign. A request for another voter replaces the transfer in progress, and a request for the leader

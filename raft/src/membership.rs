@@ -24,7 +24,8 @@ impl Membership {
         }
     }
 
-    /// Returns the persisted form, with the ids in ascending order.
+    /// Returns the voters and learners as a `ConfState`, the protobuf message in which a membership is
+    /// persisted. The ids are in ascending order.
     pub fn to_conf_state(&self) -> ConfState {
         ConfState {
             voters: self.voters.iter().copied().collect(),

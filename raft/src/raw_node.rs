@@ -18,8 +18,9 @@ use crate::types::{Index, LogId, PeerId, Term, Ticks};
 #[derive(Clone, Debug, Hash)]
 pub struct RawNode<S: Storage> {
     raft: Raft<S>,
-    /// The soft state and the hard state as last reported in a `Ready`. They are reported again only if they
-    /// change.
+    /// The peer's role and known leader, as last reported to the application in a `Ready`. A later `Ready`
+    /// includes them only if they have changed. The next field does the same for the term, vote and commit
+    /// index.
     soft_state: SoftState,
     hard_state: HardState,
 }

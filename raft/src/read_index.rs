@@ -77,8 +77,12 @@ impl<S: Storage> Raft<S> {
         leases.then(|| leader.lease.age(self.config.id, self.membership.voters()))?
     }
 
-    /// Returns the context for a heartbeat, which its response repeats. It consists of the lease timestamp,
-    /// if leases are enabled, and the sequence number of the most recent pending read.
+    /// Returns the bytes that the leader puts into the `context` field of a heartbeat. A follower copies them
+    /// into its response, which tells the leader what the response confirms. The bytes hold:
+    ///
+    /// 1. If lease reads are enabled, the leader's current time, from which the response can extend the
+    ///    lease.
+    /// 2. The sequence number of the most recent read that waits for confirmation, if there is one.
     pub(crate) fn heartbeat_context(&self) -> Bytes {
         let Some(leader) = self.role.leader() else { return Bytes::new() };
         let read = leader.reads.last_round().unwrap_or_default();

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::types::{Index, PeerId};
 
-/// A read that waits for confirmation.
+/// A read request that waits on the leader until a majority has confirmed that this peer is still the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PendingRead {
     /// The peer that requested the read: the leader itself, or a follower that forwarded it.
@@ -16,7 +16,8 @@ pub struct PendingRead {
     /// The commit index when the read arrived. The read must see all entries up to it.
     pub index: Index,
     /// The read's sequence number, which the leader assigns and sends in heartbeats. It is unique on this
-    /// leader, whereas two requesters may choose the same `context`.
+    /// leader. The field `context` cannot serve this purpose: each requesting peer chooses that value itself,
+    /// so two peers may choose the same.
     round: u64,
     /// The peers that have confirmed the leadership since the read arrived.
     acks: BTreeSet<PeerId>,
@@ -32,9 +33,12 @@ pub struct ReadQueue {
 }
 
 impl ReadQueue {
-    /// Adds a read that must see all entries up to `index`. It replaces a pending read with the same
-    /// requester and context. The requester cannot tell the two apart, so the response must be valid for the
-    /// later one.
+    /// Queues a read that must see all log entries up to `index`. `from` is the peer that requested the read,
+    /// and `context` is the identifier that this peer gave it.
+    ///
+    /// If a read with the same `from` and `context` is already queued, the new read replaces it. The peer
+    /// would take the response to the old read for the response to the new one, and could then read stale
+    /// data.
     pub fn push(&mut self, from: PeerId, context: Bytes, index: Index) {
         self.reads.retain(|read| (read.from, &read.context) != (from, &context));
         // Use a new round number, because confirmations of an earlier read do not count for this one.

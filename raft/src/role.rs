@@ -64,7 +64,8 @@ impl Default for RoleState {
 }
 
 impl RoleState {
-    /// Returns the role without its state.
+    /// Returns whether the peer is a follower, pre-candidate, candidate or leader, as a plain enum value that
+    /// carries no data.
     pub fn role(&self) -> Role {
         match self {
             RoleState::Follower(_) => Role::Follower,

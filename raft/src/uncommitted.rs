@@ -10,8 +10,8 @@ use crate::error::{Error, Result};
 use crate::raft::Raft;
 use crate::storage::{Storage, data_bytes};
 
-/// The number of bytes that a new leader reads at a time when it measures the uncommitted entries of earlier
-/// leaders.
+/// The number of bytes of log that a new leader reads at a time while it adds up the sizes of its uncommitted
+/// entries. It needs that sum to enforce the limit on uncommitted bytes.
 const PAGE_BYTES: u64 = 1 << 20;
 
 impl<S: Storage> Raft<S> {
@@ -55,12 +55,12 @@ impl<S: Storage> Raft<S> {
         Ok(bytes)
     }
 
-    /// Measures the uncommitted entries that a new leader has inherited from earlier leaders, for the limit
-    /// on uncommitted bytes.
+    /// Adds up the sizes of the uncommitted entries that a new leader has inherited from earlier leaders.
+    /// They count towards the limit on uncommitted bytes.
     ///
-    /// The empty entry that each new leader appends is skipped. A proposal that is larger than the limit is
-    /// accepted only while the count is zero. An empty entry would count as one byte, and so cause such a
-    /// proposal to be rejected.
+    /// Empty entries, such as the one that each new leader appends, are skipped, because each would count as
+    /// one byte. That byte matters: a proposal that is larger than the whole limit is accepted only while the
+    /// sum is exactly zero.
     fn count_inherited(&self) -> Result<Held> {
         let mut held = Held::default();
         let (mut from, until) = (self.log.committed + 1, self.log.last_index() + 1);

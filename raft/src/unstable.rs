@@ -4,9 +4,11 @@ use proto::eraftpb::{Entry, Snapshot};
 
 use crate::types::{Index, LogId, Term};
 
-/// The entries, and possibly a snapshot before them, that the caller has not yet reported as durable.
+/// The tail of the Raft log that the application has not yet reported as persisted. It consists of entries,
+/// and possibly a snapshot that precedes them.
 ///
-/// `entries[i]` has index `offset + i`. When a snapshot is restored, its index is `offset - 1`.
+/// `entries[i]` has the log index `offset + i`. When a snapshot from the leader replaces the log, `offset` is
+/// set to the snapshot's index plus 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Unstable {
     /// A snapshot from the leader that is not installed yet.

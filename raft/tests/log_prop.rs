@@ -43,29 +43,36 @@ impl Model {
 /// One random operation on the log. Its numbers are clamped to the values that are valid when it runs.
 #[derive(Clone, Debug)]
 enum Step {
-    /// Appends `count` entries as a leader. Their term is the highest term so far plus `newer`.
+    /// Appends `count` entries as a leader. `newer` is the number of terms to advance first: with 0, the
+    /// entries get the highest term used so far.
     Append { count: usize, newer: u64 },
-    /// Appends entries as a follower, after an entry at most `back` positions before the end of the log. With
-    /// `wrong_term`, the term of that preceding entry does not match, so the append must be rejected. `terms`
-    /// has one random number for each new entry, which decides whether it matches the existing entry or gets
-    /// a newer term.
+    /// Appends entries as a follower does when it receives an append message.
+    ///
+    /// - `back`: the new entries follow an existing entry that is at most this far from the end of the log.
+    /// - `wrong_term`: the message gives a wrong term for that existing entry, so the log must reject it.
+    /// - `terms`: one random number per new entry. It decides whether the entry matches the one already at
+    ///   its index, or gets a newer term.
     TryAppend { back: u64, wrong_term: bool, terms: Vec<u64> },
     /// Raises the commit index by up to `by` entries.
     Commit { by: u64 },
-    /// Applies the leader's commit rule to the index `back` positions before the end of the log. The leader's
-    /// term is `term_back` less than the term of the last entry.
+    /// Tries to commit an entry as a leader would, which succeeds only for an entry of the leader's own term.
+    /// The entry's index is the log's last index minus `back`. The leader's term is the last entry's term
+    /// minus `term_back`.
     MaybeCommit { back: u64, term_back: u64 },
     /// Takes the next committed entries for applying, at most `bytes` bytes of them.
     HandOut { bytes: u64 },
-    /// Reports the entries that were taken for applying as applied, except for the last `back` of them.
+    /// Tells the log that the committed entries which it has handed out are now applied. The last `back` of
+    /// those entries stay unapplied.
     Apply { back: u64 },
     /// Copies the currently unpersisted snapshot and entries, as a `Ready` would, without writing them yet.
     TakeWrite,
-    /// Writes the snapshot and entries that an earlier `TakeWrite` step copied, and reports them to the log
-    /// as persisted.
+    /// Completes a simulated disk write. The step `TakeWrite` began the write by copying the log's
+    /// unpersisted snapshot and entries. This step puts that copy into storage, and tells the log that it is
+    /// persisted.
     ReportWrite,
-    /// Replaces the log with a snapshot. The snapshot's index is the commit index plus `ahead`. Its term is
-    /// at least the highest term so far plus `newer`.
+    /// Replaces the log with a snapshot whose index is `ahead` entries past the commit index. The snapshot's
+    /// term is `newer` terms above the highest term so far. If the log already reaches the snapshot's index,
+    /// the term rises by at least 1, so that the two conflict.
     Restore { ahead: u64, newer: u64 },
     /// Compacts the entries that are applied and persisted, except for the last `back` of them.
     Compact { back: u64 },
@@ -173,9 +180,13 @@ impl Pair {
         self.model.terms.extend(vec![self.top_term; count]);
     }
 
-    /// Appends entries from a simulated leader to the log and the model. The leader's log matches the tested
-    /// one up to `back` entries before its end, and the first few appended entries may match too. With
-    /// `wrong_term`, checks that the append is rejected instead.
+    /// Simulates an append message from a leader. Applies it both to the log under test and to the simple
+    /// reference model that the log is compared with.
+    ///
+    /// - `back`: the new entries follow an existing entry that is at most this far from the end of the log.
+    /// - `wrong_term`: the message gives a wrong term for that existing entry. The log must then reject it.
+    /// - `terms`: one random number per new entry. Leading zeros produce entries that the log already has, as
+    ///   far as it reaches.
     fn try_append(&mut self, back: u64, wrong_term: bool, terms: &[u64]) {
         let prev =
             self.model.last_index().saturating_sub(back).max(self.model.base.index).max(self.model.committed);

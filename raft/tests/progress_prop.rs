@@ -101,7 +101,8 @@ impl Link {
         true
     }
 
-    /// Handles a response on the leader, in the same way as `replication.rs`.
+    /// Updates the simulated leader's record of the follower's progress when the follower's response arrives.
+    /// This imitates what the real leader does in `replication.rs`.
     fn on_answer(&mut self, answer: Answer) {
         match answer {
             Answer::Accepted(index) => {
@@ -336,8 +337,9 @@ fn bytes_fill_the_window() {
     progress.check();
 }
 
-/// Checks that the oldest append in a full window counts as lost only after `lost_after` heartbeat responses
-/// without an append response. Until then, the follower may just be slow.
+/// Checks when a leader gives up on an unacknowledged append. The leader is at its limit of appends in
+/// flight, and the follower responds only to heartbeats. The follower may just be slow, so the oldest append
+/// must count as lost only after the configured number of heartbeat responses (`lost_after`).
 #[test]
 fn the_oldest_append_is_doubted_as_often_as_told() {
     let mut progress = Progress::new(1, InflightMax { messages: 2, bytes: u64::MAX, lost_after: 3 });

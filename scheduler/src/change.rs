@@ -74,8 +74,9 @@ impl Change {
         self.key == TSO
     }
 
-    /// Returns whether this change only records a region heartbeat or a store's report. If it is lost, the
-    /// store sends the data again.
+    /// Returns whether this write to the scheduler's stored state only records a region heartbeat or a
+    /// store's periodic report. Losing such a write in a crash is harmless, because the store sends the data
+    /// again.
     pub fn is_news(&self) -> bool {
         self.key.starts_with(REGION) || self.key.starts_with(GENERATION)
     }

@@ -10,10 +10,12 @@ const SLEW_PERCENT: u64 = 99;
 /// A clock that combines the system clock with a monotonic one. All times are in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Clock {
-    /// The time to which this clock was last set forward, in milliseconds since 1970.
+    /// The base time of this clock, in milliseconds since 1970. The clock's current time is this base plus
+    /// the time that has passed since the base was set. The base is set again whenever the clock has to jump
+    /// forward, for example to catch up with the system clock.
     reached_ms: u64,
-    /// The reading of the operating system's monotonic clock, in milliseconds, at the moment when
-    /// `reached_ms` was set. The time that has passed since then is measured from this reading.
+    /// The reading of the operating system's monotonic clock, in milliseconds, when this clock last jumped
+    /// forward. This clock advances by measuring the time that has passed since that reading.
     monotonic_ms: u64,
 }
 

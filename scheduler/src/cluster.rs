@@ -460,12 +460,14 @@ impl Cluster {
         &self.placement
     }
 
-    /// Starts moving a region to the least loaded stores. `now_ms` is the scheduler's monotonic time in
-    /// milliseconds.
+    /// Starts moving a region's replicas to the least loaded stores. `now_ms` is the scheduler's monotonic
+    /// time in milliseconds.
     ///
     /// # Errors
-    /// [`Error::NotBootstrapped`], [`Error::RegionNotFound`]; [`Error::Busy`] if the region already has an
-    /// operator or an unhealthy peer.
+    /// - [`Error::NotBootstrapped`] if too few stores have registered to create the first region.
+    /// - [`Error::RegionNotFound`] if no region has this id.
+    /// - [`Error::Busy`] if the scheduler is already changing the region's replicas or leader, or if one of
+    ///   the region's peers is unhealthy.
     pub fn scatter(&mut self, region_id: u64, now_ms: u64) -> Result<()> {
         self.region(region_id)?;
         let begun = self.plan(now_ms, |placement, view, new_id| {
@@ -487,7 +489,8 @@ fn is_tombstone(store: &Store) -> bool {
 }
 
 fn check_region(region: &Region, leader: &Peer, term: u64) -> Result<()> {
-    let invalid = |what: &str| Err(Error::Invalid(format!("heartbeat of region {}: {what}", region.id)));
+    let invalid =
+        |what: &str| Err(Error::Invalid(format!("malformed heartbeat of region {}: {what}", region.id)));
     if region.id == 0 {
         return invalid("the region id must not be 0");
     }

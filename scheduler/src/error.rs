@@ -11,7 +11,8 @@ pub enum Error {
     NotBootstrapped {
         /// The number of stores that have registered.
         registered: usize,
-        /// The number of stores that the first region needs.
+        /// The number of stores that must register before the cluster can serve requests. It equals the
+        /// number of replicas per region.
         needed: usize,
     },
     /// No known region matches the requested id or key.
@@ -37,15 +38,16 @@ pub enum Error {
         store_id: u64,
         /// The address at which the store is registered.
         registered: String,
-        /// The address at which a store is trying to register, in the rejected `PutStore` request.
+        /// The address at which a store asked to register. The scheduler rejects this registration for now.
         address: String,
         /// The time since the store's last heartbeat, in milliseconds.
         silent_ms: u64,
         /// The time without a heartbeat after which a store counts as dead, in milliseconds.
         dead_after_ms: u64,
     },
-    /// The store is still running at its registered address, so the requester must have a copy of its
-    /// directory.
+    /// A second process tried to register with the id of a store that is still running at its registered
+    /// address. A store's id is kept in its data directory, so the second process must be running on a copy
+    /// of that directory.
     #[error(
         "store {store_id} runs at {registered}: it cannot run at {address} too. If this directory is a \
          copy, remove it, and start a store with an empty one. If you want to move the store, stop the one \
@@ -54,7 +56,7 @@ pub enum Error {
     StoreAlive {
         /// The store's id.
         store_id: u64,
-        /// The address at which the store is running.
+        /// The address at which the original store with this id is registered, and is still running.
         registered: String,
         /// The address at which a second process is trying to register with the same store id.
         address: String,
@@ -67,7 +69,7 @@ pub enum Error {
     StoreNeeded {
         /// The store's id.
         store_id: u64,
-        /// The number of other stores that are up.
+        /// The number of stores that are up, not counting the store that was to be decommissioned.
         others: usize,
         /// The number of replicas per region.
         replicas: usize,
@@ -75,7 +77,7 @@ pub enum Error {
     /// Two stores cannot share an address.
     #[error("address {address} belongs to store {owner}: choose another address")]
     AddressTaken {
-        /// The requested address.
+        /// The address at which a store tried to register, although it belongs to another store.
         address: String,
         /// The id of the store that is registered at the address.
         owner: u64,
@@ -94,13 +96,15 @@ pub enum Error {
     /// heartbeat.
     #[error("the scheduler knows no region that contains the key {0:?} yet: retry shortly")]
     Gap(String),
-    /// The region already has an operator, or one of its replicas is missing or unhealthy.
+    /// The region with this id cannot be moved now. Either the scheduler is already changing its replicas or
+    /// its leader, or one of its replicas is missing or unhealthy.
     #[error("region {0} is being moved, or lacks a healthy replica: retry later")]
     Busy(u64),
     /// The request is malformed, or one of its values is out of range.
     #[error("invalid request: {0}")]
     Invalid(String),
-    /// The stored value under this key cannot be decoded.
+    /// A value in the scheduler's persisted state cannot be decoded. The field is the key under which that
+    /// value is stored.
     #[error(
         "the scheduler's state is corrupt at the key {0}: move the state away, and start the scheduler with \
          --rebuild to recover it from the stores"

@@ -8,9 +8,15 @@
 //! | a replica | its store is working, it responds to its leader, and it is not waiting for a snapshot |
 //! | a region | its leader's heartbeat is not overdue, and it has the configured number of working voters |
 //!
-//! Normal operation is not reported as a problem. Learners are ignored, because every move has one. The gap
-//! that a split leaves in the region map, and the followers that a new leader has not yet heard from, are
-//! ignored until the timeout has passed. A hibernating leader keeps sending heartbeats to the scheduler.
+//! Normal operation is not reported as a problem:
+//!
+//! - Learners are ignored, because moving a replica always adds a temporary learner.
+//! - After a split, some keys may briefly belong to no region that the scheduler knows. This is ignored until
+//!   the timeout has passed.
+//! - A new leader may not have heard from all its followers yet. This is also ignored until the timeout has
+//!   passed.
+//! - An idle region that hibernates still counts as working, because its leader keeps sending heartbeats to
+//!   the scheduler.
 
 mod assess;
 mod evidence;

@@ -6,9 +6,10 @@ use crate::change::{self, Change};
 /// ids.
 pub(crate) const BLOCK: u64 = 1000;
 
-/// Allocates the ids 1, 2, 3, and so on.
+/// Allocates the ids 1, 2, 3, and so on, and never repeats one, even after a restart.
 ///
-/// Invariant: `next <= saved`. After a restart, every id below `saved` counts as used.
+/// Ids are reserved in blocks, and only the end of the reserved range (`saved`) is persisted. The next id
+/// (`next`) never exceeds that end. After a restart, every id below it counts as used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdAllocator {
     /// The next id to allocate. It is not persisted.

@@ -27,10 +27,11 @@ const PROOF: u64 = 2;
 #[derive(Debug, Default)]
 pub struct Liveness {
     stores: BTreeMap<u64, Heard>,
-    /// The last time at which any store made contact.
+    /// The time, in milliseconds, at which the scheduler last received a heartbeat or an address change
+    /// request from any store.
     at_ms: u64,
-    /// The time from which a store's silence is measured if the store has sent no heartbeat since the
-    /// scheduler started.
+    /// The time, in milliseconds, that stands in for the last heartbeat of a store that has sent none since
+    /// the scheduler started.
     since_ms: u64,
 }
 
@@ -43,12 +44,14 @@ struct Heard {
     count: u64,
     /// The time of the first heartbeat after the store's latest restart, if the scheduler has seen one.
     restarted_ms: Option<u64>,
-    /// The other address from which a process last claimed this store's id, and the number of heartbeats
-    /// (`count`) that the store had sent when that claim first arrived.
+    /// The pending request to register this store's id at a new address, if there is one. The pair holds the
+    /// new address, and the store's heartbeat count when the request first arrived. Further heartbeats from
+    /// the old address show that the original store is still running.
     asked: Option<(String, u64)>,
 }
 
-/// The decision about a store that registers from a new address.
+/// The scheduler's decision on whether a known store may register at a new address: granted, rejected, or not
+/// decided yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Move {
     /// The store may register at the new address, because its old address has sent no heartbeat for long

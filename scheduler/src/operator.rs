@@ -88,9 +88,10 @@ pub enum Kind {
 pub struct Operator {
     /// The id of the region.
     pub region_id: u64,
-    /// The purpose of the operator.
+    /// The reason why the scheduler is making this change to the region, such as repair or balancing.
     pub kind: Kind,
-    /// All steps, in order.
+    /// The steps that make up this change to the region, such as adding a learner or removing a peer, in the
+    /// order of execution. Completed steps stay in the list.
     steps: Vec<Step>,
     /// The number of completed steps.
     taken: usize,
@@ -109,15 +110,17 @@ pub struct Operator {
 /// The slowest expected rate of copying a region, in bytes per millisecond.
 const SLOWEST_COPY: u64 = 1_000;
 
-/// The state of an operator after a heartbeat.
+/// How far an operator has got, judged by the region's latest heartbeat. An operator is the scheduler's
+/// step-by-step plan for changing one region's replicas or leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// The leader should execute this instruction, which may be a repetition.
+    /// The region's leader should execute this instruction next. The scheduler may already have sent the same
+    /// instruction in response to an earlier heartbeat.
     Next(Instruction),
     /// The scheduler has no instruction for the region's leader now. The operator is waiting for a new peer
     /// to catch up, or for a peer that can take over leadership.
     Waits,
-    /// All steps are complete.
+    /// The region has completed all steps of the planned change to its replicas or leader.
     Finished,
     /// The region has split or changed its members outside the operator, so the remaining steps no longer
     /// apply.

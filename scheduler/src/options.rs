@@ -61,17 +61,19 @@ pub struct Tunable {
     pub range: (u64, u64),
     /// Reads this option's current value from an `Options`.
     pub get: fn(&Options) -> u64,
-    /// Sets the value, which must lie in `range`.
+    /// Writes a new value of this option into an `Options`. The caller must first check that the value is
+    /// within the option's allowed `range`.
     pub set: fn(&mut Options, u64),
 }
 
 impl Tunable {
-    /// Returns whether the option is either on or off.
+    /// Returns `true` if this is an on/off option, and `false` if it is a numeric one.
     pub fn is_switch(&self) -> bool {
         self.range == ON_OFF
     }
 
-    /// Returns the values about which `tinykv-ctl` does not warn, or `None` for a switch.
+    /// Returns the recommended range of values for this option, or `None` if it is an on/off option.
+    /// `tinykv-ctl` warns an administrator who sets a value outside this range.
     pub fn sensible_range(&self) -> Option<RangeInclusive<u64>> {
         const MINUTE: u64 = 60_000;
         const DAY: u64 = 24 * 60 * MINUTE;

@@ -68,9 +68,10 @@ impl Placement {
         None
     }
 
-    /// Runs the region balancer and the leader balancer if enough time has passed since their last run, and
-    /// starts their operators. Each leader receives its first instruction in the response to its next
-    /// heartbeat. `new_id` allocates ids for new peers.
+    /// Runs the region balancer and the leader balancer, if enough time has passed since their last run.
+    /// Starts the replica moves and leader transfers that they propose. The leader of each affected region
+    /// receives its first instruction in the response to its next heartbeat. `new_id` allocates ids for new
+    /// peers.
     pub fn balance(&mut self, view: View<'_>, new_id: &mut dyn FnMut() -> u64) {
         let is_early = view.now_ms.saturating_sub(self.last_balance_ms) < view.options.balance_ms;
         if view.options.is_manual || is_early || !view.is_warm() {
@@ -92,12 +93,13 @@ impl Placement {
         }
     }
 
-    /// Starts the moves that the region balancer proposes. If a region does not fit on its target, the
-    /// balancer sees that store as full for the rest of this pass, and so chooses another.
+    /// Repeatedly asks the region balancer for a replica to move, and starts each move. If the target store
+    /// lacks the disk space, it is marked as full for the rest of this call, so that the balancer chooses
+    /// another.
     ///
-    /// The pass ends if the balancer proposes a region that has a peer on a store that is not working. That
-    /// peer may soon need a replacement, and the store that the balancer wants to move the region off may be
-    /// the place for it. The repair would then undo the move. The next pass starts at a different region.
+    /// Stops early if the proposed region has a peer on a store that is not working. That peer may soon need
+    /// a replacement. The replacement could land on the very store that the move takes the region off, which
+    /// would undo the move. The next call starts at a different region.
     fn balance_regions(&mut self, view: View<'_>, new_id: &mut dyn FnMut() -> u64) {
         let mut stats = view.stats.clone();
         while let Some(operator) = balance::region(View { stats: &stats, ..view }, self, new_id) {

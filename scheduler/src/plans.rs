@@ -1,7 +1,8 @@
-//! The load that each store will have after all running operators finish.
+//! Predicts the load that each store will have once all running operators have finished. An operator is the
+//! scheduler's plan for changing one region's replicas or leader.
 //!
-//! Placement decisions use this expected load. With the current load, every region would move to the store
-//! that is emptiest at the moment.
+//! The scheduler chooses stores by this predicted load. If it used the current load, it would move every
+//! region to the store that is emptiest at the moment.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use crate::loads::weight;
 use crate::operator::{Kind, Operator};
 use crate::view::View;
 
-/// The expected load of one store.
+/// The load that one store will have once all replica moves and leader transfers in progress have finished.
 #[derive(Clone, Copy, Debug, Default)]
 struct Plan {
     weight: i64,
@@ -22,7 +23,7 @@ struct Plan {
     incoming_bytes: u64,
 }
 
-/// The expected load of all stores.
+/// The load that each store will have once all replica moves and leader transfers in progress have finished.
 #[derive(Debug)]
 pub struct Plans {
     stores: BTreeMap<u64, Plan>,
@@ -71,7 +72,8 @@ impl Plans {
         self.of(store_id).weight
     }
 
-    /// Returns the number of leaders that a store will have once all running operators have finished.
+    /// Returns the number of region leaders that a store will have once all replica moves and leader
+    /// transfers in progress have finished.
     pub fn leaders(&self, store_id: u64) -> i64 {
         self.of(store_id).leaders
     }
@@ -81,7 +83,8 @@ impl Plans {
         self.of(store_id).moves
     }
 
-    /// Returns the number of replicas that repairs are adding to a store.
+    /// Returns the number of replicas that the scheduler is currently adding to a store in order to replace
+    /// lost or missing replicas. Moves that only balance load are not counted.
     pub fn repairs(&self, store_id: u64) -> usize {
         self.of(store_id).repairs
     }

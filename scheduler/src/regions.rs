@@ -18,7 +18,8 @@ pub struct RegionInfo {
     pub leader: Option<Peer>,
     /// The leader's Raft term, or 0 before the first heartbeat.
     pub term: u64,
-    /// The ids of the peers that are still waiting for their data.
+    /// The ids of the peers that do not have the region's data yet, such as a new peer that is waiting for a
+    /// snapshot from the leader.
     pub pending: Vec<u64>,
     /// The ids of the peers that have not responded to the leader for a long time. Their stores may still be
     /// sending heartbeats to the scheduler.
@@ -55,8 +56,9 @@ impl RegionInfo {
 pub struct Regions {
     by_start: BTreeMap<Bytes, RegionInfo>,
     start_of: BTreeMap<u64, Bytes>,
-    /// The regions that used to cover the key ranges that no known region covers now, by start key. A lookup
-    /// in such a gap returns the former region, whose peers can redirect the client.
+    /// Outdated regions that are kept to fill gaps in this map, by start key. A gap is a key range that no
+    /// current region in the map covers, for example just after a split. A lookup in a gap returns the region
+    /// that used to cover it, whose peers can redirect the client.
     former: BTreeMap<Bytes, Former>,
     loads: Loads,
 }
@@ -219,7 +221,8 @@ impl Regions {
         *known = info;
     }
 
-    /// Returns the first key of `region`, at or after `from`, that no known region covers.
+    /// Searches the key range of `region`, starting at the key `from`, for a gap in this map. Returns the
+    /// first key that no region in the map covers, or `None` if there is no gap.
     fn gap(&self, from: &Bytes, region: &Region) -> Option<Bytes> {
         let mut covered = from.clone();
         for info in self.scan(from, &region.end_key, usize::MAX) {

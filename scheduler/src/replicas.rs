@@ -15,7 +15,10 @@ pub fn has_lost(view: View<'_>, info: &RegionInfo) -> bool {
 }
 
 /// Returns the steps that repair a region's replicas, or `None` if no repair is needed or possible now. A
-/// peer counts as *lost* if its store is down or is being decommissioned.
+/// repair brings the region back to the configured number of voters, all on live stores.
+///
+/// The table shows the steps for each state of the region. "Enough", "too few" and "too many" compare with
+/// the configured number of voters. A peer counts as *lost* if its store is down or is being decommissioned.
 ///
 /// | state of the region | steps |
 /// |---|---|
@@ -66,8 +69,9 @@ pub fn check(
     (!steps.is_empty()).then_some(steps)
 }
 
-/// Returns the steps that move the peer `old` to another store, or `None` if no suitable store would keep one
-/// and a half times its disk reserve free. `new_id` allocates the new peer's id.
+/// Returns the steps that move the peer `old` to another store, or `None` if no suitable store has enough
+/// disk space. After receiving the replica, the store must still have 1.5 times its reserve free. The reserve
+/// is the disk space that a store must always keep free. `new_id` allocates the new peer's id.
 pub(crate) fn relocate(
     view: View<'_>,
     placement: &Placement,
@@ -81,7 +85,11 @@ pub(crate) fn relocate(
 }
 
 /// Returns the id of the store on which to create a missing replica of the region, or `None` if no store can
-/// take it. Stores that would keep one and a half times their disk reserve free are preferred.
+/// take it.
+///
+/// Each store has a reserve of disk space that it must keep free. The first choice is a store that would
+/// still have 1.5 times that reserve after receiving the replica. If there is none, a store that would keep
+/// just the reserve is accepted.
 fn target(view: View<'_>, placement: &Placement, info: &RegionInfo) -> Option<u64> {
     let plans = placement.plans(view);
     least_loaded(view, &plans, info, |id| fits_easily(view, &plans, id, info.bytes))

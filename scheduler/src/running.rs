@@ -54,12 +54,14 @@ impl Placement {
         self.ended.iter().rev()
     }
 
-    /// Returns the number of operators that have ended since the scheduler started.
+    /// Returns the number of operators that have ended since the scheduler started. An operator is a plan for
+    /// changing one region's replicas or leader.
     pub fn ended_count(&self) -> u64 {
         self.ended_count
     }
 
-    /// Returns the loads that the stores will have after all running operators finish.
+    /// Returns the load that each store will have once all replica moves and leader transfers in progress
+    /// have finished.
     pub fn plans(&self, view: View<'_>) -> Plans {
         Plans::new(view, self.operators())
     }

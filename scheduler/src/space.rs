@@ -55,8 +55,9 @@ pub(crate) struct Shortages(BTreeMap<u64, Shortage>);
 struct Shortage {
     /// The time, on the scheduler's clock, from which replicas are moved off this store to free disk space.
     moves_from_ms: u64,
-    /// The total size in bytes of the replicas that have begun to move off this store since `moves_from_ms`.
-    /// Their disk space is reclaimed only later, so the store's reported free space does not include it yet.
+    /// The total size in bytes of the replicas that the scheduler has begun to move off this store in the
+    /// current attempt to free disk space. The store reclaims their space only later, so the free space that
+    /// it reports does not include these bytes yet.
     leaving_bytes: u64,
 }
 

@@ -36,8 +36,9 @@ impl Tso {
         Tso { physical: saved, logical: 0, saved }
     }
 
-    /// Returns the physical time of the last timestamp, in milliseconds. Before the first allocation after a
-    /// start, it returns the persisted bound.
+    /// Returns the time part of the last allocated timestamp, in milliseconds. If none has been allocated
+    /// since the scheduler started, returns the upper limit on timestamps that the previous run saved to
+    /// disk.
     pub fn physical(&self) -> u64 {
         self.physical
     }

@@ -1,4 +1,5 @@
-//! The health assessment: failures are reported, and normal operation is not.
+//! Tests the scheduler's assessment of the cluster's health. Failures must be reported as problems, and
+//! normal operation must not be.
 
 #![allow(clippy::unwrap_used)]
 
@@ -55,7 +56,8 @@ impl Fixture {
         fixture
     }
 
-    /// Lets `seconds` pass, and returns the health.
+    /// Simulates `seconds` seconds, in which the running stores and their region leaders send heartbeats.
+    /// Returns the scheduler's report on the cluster's health afterwards.
     fn after(&mut self, seconds: u64) -> Health {
         for _ in 0..seconds {
             self.now_ms += 1000;

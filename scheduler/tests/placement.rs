@@ -1,7 +1,9 @@
-//! Simulates placement without Raft. Stores join, are decommissioned and die, regions have uneven sizes, and
-//! leaders follow instructions, sometimes late.
+//! Tests how the scheduler distributes replicas and leaders across stores, in a simulated cluster without
+//! Raft. Stores join, are decommissioned and die, and regions have uneven sizes. The simulated region leaders
+//! carry out the scheduler's instructions, such as adding a peer, sometimes after a delay.
 //!
-//! `make placement` runs the simulation with 100 stores and 100,000 regions (`STORES`, `REGIONS`).
+//! `make placement` runs the simulation with 100 stores and 100,000 regions. The variables `STORES` and
+//! `REGIONS` change these numbers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,8 +24,9 @@ const MIB: u64 = 1 << 20;
 const STORE_MS: u64 = 2000;
 /// The time between two heartbeats of a region that is unchanged and has no operator, in milliseconds.
 const REGION_MS: u64 = 10_000;
-/// The maximum number of periodic heartbeats that all regions together send per `STORE_MS` of simulated time.
-/// In a cluster with many regions, each region therefore sends its heartbeat less often.
+/// The maximum number of periodic heartbeats that all regions together send between two heartbeats of a
+/// store. In a cluster with many regions, each region sends its heartbeat less often to stay within this
+/// limit.
 const TELL_MAX: u64 = 100;
 /// The time without a heartbeat after which a store's replicas are recreated, in milliseconds.
 const DOWN_MS: u64 = 60_000;
@@ -47,7 +50,8 @@ struct Simulation {
     transfers: usize,
     /// The rate at which a new peer receives its data, in bytes per millisecond.
     copied_a_ms: u64,
-    /// The time at which each pending peer will have received its data.
+    /// The simulated time, in milliseconds, at which each newly added peer will have finished copying its
+    /// region's data, by peer id.
     whole_at_ms: BTreeMap<u64, u64>,
     /// The capacity in bytes of each store whose disk is not unlimited.
     disks: BTreeMap<u64, u64>,
@@ -133,8 +137,8 @@ impl Simulation {
         self.cluster.leave(store_id)
     }
 
-    /// Returns the interval between two periodic heartbeats of a region, as a number of store heartbeat
-    /// intervals.
+    /// Returns how many simulation rounds pass between two periodic heartbeats of a region. One round lasts
+    /// from one heartbeat of a store to the next.
     fn rounds(&self) -> u64 {
         (REGION_MS / STORE_MS).max(self.regions.len() as u64 / TELL_MAX)
     }
@@ -253,7 +257,8 @@ impl Simulation {
         true
     }
 
-    /// Executes an instruction. Asserts that it is valid and leaves a majority of live voters.
+    /// Carries out an instruction from the scheduler, such as adding a peer, as the region's leader would.
+    /// Asserts that the instruction is valid, and that a majority of the region's voters is alive afterwards.
     fn obey(&mut self, region_id: u64, instruction: Instruction) {
         let info = self.regions.get_mut(&region_id).expect("it is one of ours");
         let leader = info.leader.expect("it has told");

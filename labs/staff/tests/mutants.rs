@@ -1,5 +1,8 @@
-//! Tests mutant generation on a tiny tree: each function is assigned to the right part, and the list entry
-//! that is printed for a mutant matches exactly that mutant.
+//! Tests the generation of mutants, which are copies of the code with one small deliberate change. The tests
+//! run on a source tree of a few files.
+//!
+//! They check that each function is assigned to the right part of the course. They also check the TOML entry
+//! that the tool prints for listing a mutant: it must match that mutant and no other.
 
 use std::path::{Path, PathBuf};
 

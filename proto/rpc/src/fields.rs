@@ -27,7 +27,7 @@ pub trait Request: Message + Default {
 /// A decoded request, together with the result of checking it for fields that TinyKV does not support.
 #[derive(Debug, Default)]
 pub struct Checked<T> {
-    /// The request.
+    /// The decoded gRPC request, as the client sent it. It may be a batch of several requests.
     pub message: T,
     /// The index and the error message of each request in `message` that sets an unsupported field. The index
     /// is 0 unless `message` is a batch. See [`Request::rejections`].

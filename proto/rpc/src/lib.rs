@@ -36,9 +36,11 @@ pub mod tikvpb {
     include!(concat!(env!("OUT_DIR"), "/tikvpb.rs"));
 }
 
-/// A second generated server for the gRPC service `Tikv`. It differs from the one in `tikvpb` in that it
-/// decodes each request as a [`fields::Checked`] message, which also carries the result of checking the
-/// request's fields.
+/// Generated server code for the gRPC service `Tikv` that detects request fields which TinyKV does not
+/// support.
+///
+/// Unlike the plain generated server in `tikvpb`, it decodes each request as a [`fields::Checked`]. That type
+/// holds the request, together with an error message if the request sets an unsupported field.
 #[allow(missing_docs, clippy::all, clippy::too_many_lines, rust_2018_idioms)]
 pub mod checked {
     include!(concat!(env!("OUT_DIR"), "/checked/tikvpb.rs"));

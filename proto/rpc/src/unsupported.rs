@@ -3,8 +3,9 @@
 use tonic::Status;
 use tonic::codegen::http;
 
-/// The features of TiKV and PD that TinyKV does not implement. Each element pairs the words that identify a
-/// feature's RPCs, by occurring in their gRPC paths, with the feature's description for the error message.
+/// The features of TiKV and PD that TinyKV does not implement. Each element has a list of keywords and a
+/// description. An RPC belongs to the feature if its gRPC path contains one of the keywords. The description
+/// goes into the error message for that RPC.
 const FEATURES: [(&[&str], &str); 9] = [
     (&["Coprocessor", "MPP"], "the coprocessor, which TiDB needs"),
     (&["Keyspace"], "keyspaces, so use API V1"),
@@ -22,7 +23,7 @@ const FEATURES: [(&[&str], &str); 9] = [
 pub fn status(path: &str) -> Status {
     let feature = FEATURES.iter().find(|(words, _)| words.iter().any(|word| path.contains(word)));
     let feature = feature.map_or("this part of TiKV's protocol", |(_, feature)| feature);
-    Status::unimplemented(format!("cannot serve {path}: TinyKV does not support {feature}"))
+    Status::unimplemented(format!("cannot serve the RPC {path}: TinyKV does not support {feature}"))
 }
 
 /// Improves the error for a call of an unsupported RPC. If `response`, the response to a gRPC call of `path`,

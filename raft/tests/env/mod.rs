@@ -31,8 +31,8 @@ pub struct Cluster {
     /// The peers on one side of a network partition. All other peers are on the other side. Empty if there is
     /// no partition.
     side: BTreeSet<PeerId>,
-    /// Whether the script runs each step of a `Ready` with a command. Otherwise peers process their `Ready`s
-    /// automatically.
+    /// Whether the test script controls how each `Ready` is processed, with separate commands to persist,
+    /// send and apply it. If false, peers process their `Ready`s automatically.
     manual: bool,
     /// The cluster's initial voters and learners.
     first_members: ConfState,
@@ -51,8 +51,9 @@ struct Node {
     /// The last persisted hard state. The script's output shows only the parts of a new hard state that
     /// differ from it.
     written: HardState,
-    /// The `Ready` that was taken and has not been passed to `advance` yet. Used only if the script runs each
-    /// step of a `Ready` with a command (`manual`).
+    /// The `Ready` that the peer is processing: it has been taken from Raft, and not yet passed to `advance`.
+    /// Used only in `manual` mode, in which the test script has separate commands to persist, send and apply
+    /// a `Ready`.
     held: Option<Ready>,
     /// The committed entries that a `Ready` has returned and that are not applied yet. Used only in `manual`
     /// mode, in which the test script has separate commands to persist, send and apply a `Ready`.

@@ -192,7 +192,8 @@ pub enum Command {
     Status(#[arg(optional)] Option<Ids>),
     /// Shows the log on a peer's disk.
     Log(Ids),
-    /// Shows a leader's replication progress for each other member.
+    /// A script command that prints, in the test's output, how far the given leader has replicated its log to
+    /// each other member.
     Progress(PeerId),
     /// Shows the applied index and the applied commands of each given peer's state machine.
     App(Ids),
@@ -206,19 +207,21 @@ pub enum Command {
     /// Persists the snapshot, entries and hard state of a peer's current `Ready`. For clusters that do not
     /// process `Ready`s automatically (`manual`).
     Write(PeerId),
-    /// Sends the messages of a peer's current `Ready`. For clusters that do not process `Ready`s
-    /// automatically (`manual`).
+    /// A script command that sends the messages in the given peer's current `Ready`. It is for scripts in
+    /// `manual` mode, in which peers do not process their `Ready`s automatically.
     Send(PeerId),
-    /// Applies the committed entries of all `Ready`s that a peer has taken, without reporting that to Raft.
-    /// For clusters that do not process `Ready`s automatically (`manual`).
+    /// A script command that applies committed entries to the given peer's state machine. It covers the
+    /// entries of all `Ready`s taken so far. Raft learns of this only through a later `Applied` command. It
+    /// is for scripts in `manual` mode, in which peers do not process their `Ready`s automatically.
     Apply(PeerId),
     /// Reports a peer's current `Ready` to Raft as done (`advance`). For clusters that do not process
     /// `Ready`s automatically (`manual`).
     Advance(PeerId),
-    /// Reports the applied index of a peer's state machine to Raft (`advance_apply`). For clusters that do
-    /// not process `Ready`s automatically (`manual`).
+    /// A script command that calls `advance_apply` on the given peer, to tell Raft how far the state machine
+    /// has applied the log. It is for scripts in `manual` mode, in which peers do not process their `Ready`s
+    /// automatically.
     Applied(PeerId),
-    /// Processes `Ready`s of a peer completely until it has no more. For clusters that do not do that
-    /// automatically (`manual`).
+    /// A script command that makes the given peer persist, send and apply its `Ready`s until none is left. It
+    /// is for scripts in `manual` mode, in which peers do not process their `Ready`s automatically.
     Work(PeerId),
 }

@@ -39,8 +39,10 @@ fn an_unheard_leader_steps_down() {
     assert_eq!((leader.raw.status().role, leader.raw.status().leader_id), (Role::Follower, NONE));
 }
 
-/// "The leader saves its current commit index in a local variable readIndex. ... It issues a new round of
-/// heartbeats and waits for their acknowledgments from a majority of the cluster." (thesis §6.4)
+/// Checks that a leader releases a read only after a majority has responded to a new round of heartbeats.
+///
+/// The Raft thesis says (§6.4): "The leader saves its current commit index in a local variable readIndex. ...
+/// It issues a new round of heartbeats and waits for their acknowledgments from a majority of the cluster."
 #[test]
 fn a_read_needs_a_round_of_heartbeats() {
     let mut cluster = cluster(|_| ());

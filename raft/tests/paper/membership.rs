@@ -23,8 +23,10 @@ fn leader() -> Peer {
     leader
 }
 
-/// "the cluster configuration is stored and communicated using special entries in the replicated log" (thesis
-/// §4.1)
+/// Checks that a leader replicates a proposed membership change as a log entry of type `EntryConfChange`.
+///
+/// The Raft thesis says (§4.1): "the cluster configuration is stored and communicated using special entries
+/// in the replicated log".
 #[test]
 fn changes_are_log_entries() {
     let mut leader = leader();

@@ -132,8 +132,11 @@ fn appends_name_the_preceding_entry() {
     assert_eq!((append.index, append.log_term), (3, 4));
 }
 
-/// "If the follower does not find an entry in its log with the same index and term, then it refuses the new
-/// entries." (§5.3)
+/// Checks that a follower rejects an append if its log lacks the entry that precedes the new ones, and that
+/// its log then stays unchanged.
+///
+/// The Raft paper says (§5.3): "If the follower does not find an entry in its log with the same index and
+/// term, then it refuses the new entries."
 #[test]
 fn followers_refuse_what_does_not_fit() {
     let cases =
@@ -244,9 +247,12 @@ fn a_slow_follower_does_not_matter() {
     assert_eq!(cluster.peer(2).raw.status().commit, 11);
 }
 
-/// "If a follower or candidate crashes, then future RequestVote and AppendEntries RPCs sent to it will fail.
-/// Raft handles these failures by retrying indefinitely; ... Raft RPCs are idempotent, so this causes no
-/// harm." (§5.5)
+/// Checks that a duplicated append is harmless: the follower sends the same response, keeps the same log, and
+/// applies each entry only once.
+///
+/// The Raft paper says (§5.5): "If a follower or candidate crashes, then future RequestVote and AppendEntries
+/// RPCs sent to it will fail. Raft handles these failures by retrying indefinitely; ... Raft RPCs are
+/// idempotent, so this causes no harm."
 #[test]
 fn appends_are_idempotent() {
     let mut follower = Peer::new(2, THREE);

@@ -70,8 +70,9 @@ fn a_transfer_ends_after_an_election_timeout() {
     assert_eq!(leader.raw.propose("x"), Ok(()));
 }
 
-/// Checks that voters respond to the vote request of a transfer target even though they have a live leader:
-/// "the messages [of a transfer] need to include a special flag". (thesis §4.2.3)
+/// Checks that the target of a leader transfer can win an election while the old leader is still alive.
+/// Voters that have a live leader normally ignore vote requests. The target's requests therefore carry a
+/// special flag that overrides this rule (Raft thesis, §4.2.3).
 #[test]
 fn a_transfer_overrides_what_keeps_campaigns_down() {
     let start = |id| {

@@ -96,7 +96,8 @@ fn without_a_limit_all_is_taken() {
     }
 }
 
-/// Returns the leader of a group of one, with ten committed but unapplied entries of 10 bytes each.
+/// Returns the leader of a one-member group, with ten committed but unapplied entries of 10 bytes each.
+/// `max_unapplied_bytes` becomes the leader's configured limit on the size of unapplied entries.
 fn slow(max_unapplied_bytes: u64) -> RawNode<MemStorage> {
     let mut node = leader(&Config { max_unapplied_bytes, ..Config::new(1) }, &[1]);
     for _ in 0..10 {

@@ -182,7 +182,8 @@ enum Damage {
     Byte(usize, u8),
     /// Inverts the message's `reject` flag.
     Refused,
-    /// Duplicates the message's last entry if `true`, and removes it if `false`.
+    /// Corrupts a Raft message by changing its list of log entries. `true` duplicates the last entry, and
+    /// `false` removes it.
     Entries(bool),
 }
 

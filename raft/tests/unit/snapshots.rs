@@ -17,9 +17,12 @@ fn of_leader(kind: MessageType) -> Message {
     Message { to: 2, ..answer(kind, 1) }
 }
 
-/// Returns a follower, and an outdated membership change that the follower has not applied yet. The change
-/// adds peer 4 and is committed. After a `Ready` returned it, the follower received a newer snapshot whose
-/// membership lacks peer 4.
+/// Returns a follower, and a membership change that a snapshot has made obsolete. The follower is set up in
+/// three steps:
+///
+/// 1. It commits a change that adds peer 4.
+/// 2. It hands the change out in a `Ready`, but the change is not applied yet.
+/// 3. It receives a newer snapshot, in which peer 4 is not a member.
 fn overtaken() -> (RawNode<MemStorage>, ConfChange) {
     let mut node = RawNode::new(&Config::new(2), MemStorage::new(&[1, 2, 3])).expect("a good configuration");
     let add = change(ConfChangeType::AddNode, 4);

@@ -28,7 +28,7 @@ const ASKING: Duration = Duration::from_secs(3);
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    println!("On one core of this machine:");
+    println!("Speed of the scheduler's logic, called directly on one core of this machine:");
     let before = resident_bytes();
     let began = Instant::now();
     let cluster = register(MANY)?;
@@ -48,7 +48,7 @@ async fn main() -> Result<()> {
     let rate = (ROUNDS * REGIONS) as f64 / began.elapsed().as_secs_f64();
     println!("  {rate:.0} region heartbeats a second, with {REGIONS} regions");
     let rate = timestamps().await?;
-    println!("Through gRPC, client and scheduler on this machine:");
+    println!("Speed of the scheduler over gRPC, with the client on the same machine:");
     println!("  {rate:.0} timestamp responses a second, on one stream");
     Ok(())
 }
@@ -104,7 +104,7 @@ async fn timestamps() -> Result<f64> {
     let mut answers = pd.tso(UnboundedReceiverStream::new(questions)).await?.into_inner();
     let (began, mut count) = (Instant::now(), 0u64);
     while began.elapsed() < ASKING {
-        answers.message().await?.context("the timestamp stream was closed")?;
+        answers.message().await?.context("the scheduler closed the timestamp stream mid-benchmark")?;
         ask.send(question)?;
         count += 1;
     }

@@ -73,7 +73,9 @@ pub fn heard(cluster: &Cluster, store: &Store, now: u64) -> Store {
     heard_at(cluster, store, now, now_ms())
 }
 
-/// Works like [`heard`], but takes the current wall-clock time as `time_ms`, in milliseconds since 1970.
+/// Returns a copy of `store` for a response, with its version and the wall-clock time of its last heartbeat
+/// filled in. `now` is the current time on the scheduler's monotonic clock, in milliseconds. `time_ms` is the
+/// current wall-clock time, in milliseconds since 1970.
 pub(crate) fn heard_at(cluster: &Cluster, store: &Store, now: u64, time_ms: u64) -> Store {
     let heard_ms = time_ms.saturating_sub(cluster.silent_ms(store.id, now));
     Store { last_heartbeat: 1_000_000 * heard_ms as i64, version: STORE_VERSION.to_owned(), ..store.clone() }

@@ -16,7 +16,7 @@ use crate::durable::{Durable, check_format};
 /// The name of the fjall keyspace that holds the state.
 const KEYSPACE: &str = "scheduler";
 
-/// An open state directory, with its database.
+/// The open database in which the scheduler persists its state, in a directory on the local disk.
 pub struct Disk {
     database: Database,
     state: Keyspace,
@@ -29,7 +29,8 @@ pub struct Disk {
 const LOCK: &str = "scheduler.lock";
 /// The longest time to wait for the directory lock.
 const LOCK_MAX: Duration = Duration::from_secs(1);
-/// The pause between two attempts to take the lock.
+/// The pause between two attempts to lock the scheduler's data directory while another process holds the
+/// lock.
 const LOCK_PAUSE: Duration = Duration::from_millis(20);
 /// A marker file that exists while a new database is being created. A half-created database cannot be opened
 /// and holds no data, so a scheduler that finds the marker creates the database again.

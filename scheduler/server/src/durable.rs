@@ -15,7 +15,7 @@ pub trait Durable: Send {
     fn read(&mut self) -> Result<Vec<Pair>>;
 
     /// Persists `changes`, which must have distinct keys. A crash during the call may persist only some of
-    /// them, but never a deletion without all the new values.
+    /// them. Even then, a deletion is persisted only if all the new values in `changes` are persisted too.
     ///
     /// # Errors
     /// After an error the stored state is unknown. The caller must send no response and write nothing more.

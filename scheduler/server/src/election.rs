@@ -1,4 +1,5 @@
-//! Leader election among several schedulers. The others are standbys, which redirect clients to the leader.
+//! Elects one leader among several schedulers. The scheduler that creates the leader key in etcd wins. The
+//! others are standbys, which redirect clients to the leader.
 //!
 //! ```text
 //!            no leader exists, and it wins the key         state is loaded
@@ -7,10 +8,13 @@
 //!      └──────────── the lease ran out, or a write has failed ◀───────────────┘
 //! ```
 //!
-//! Leadership depends on an etcd lease, which the leader renews several times per lease period. By the
-//! leader's own clock, the lease ends earlier than by etcd's. The old leader has therefore stopped responding
-//! before a new one is elected, and the new leader's ids and timestamps are all higher. This assumes that
-//! clock rates differ by less than 10 %, and that no clock stops while its machine is suspended.
+//! The leader holds an etcd lease, which it renews several times per lease period. If renewal fails, the
+//! leader considers the lease expired earlier than etcd does. The old leader has therefore stopped responding
+//! before a new one is elected. As a result, all ids and timestamps of the new leader are higher than the old
+//! leader's.
+//!
+//! This assumes that clock rates differ by less than 10 %, and that no clock stops while its machine is
+//! suspended.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -38,8 +42,9 @@ const RENEW: Duration = Duration::from_millis(500);
 const LOOK: Duration = Duration::from_millis(200);
 /// The pause before a retry after a failure.
 const AGAIN: Duration = Duration::from_millis(500);
-/// The time for which a new etcd lease must last before the log says that this scheduler has rejoined the
-/// election. A lease that ends earlier is logged as one more failed attempt.
+/// How long a new etcd lease must last before the connection to etcd counts as recovered after a failure.
+/// Only then does the scheduler log that it takes part in the leader election again. If the lease ends
+/// sooner, the log treats that as a continuation of the failure.
 const STABLE: Duration = Duration::from_secs(5);
 
 /// A scheduler that takes part in the election.
@@ -66,11 +71,15 @@ impl Candidate {
         }
     }
 
-    /// Works like [`Candidate::run`]. `rebuilds` is set for `--rebuild`: `config` then has the id of an
-    /// existing cluster, whose state is recreated if etcd lacks it.
+    /// Takes part in the schedulers' leader elections until `stopped` becomes true.
+    ///
+    /// `rebuilds` says whether the scheduler was started with `--rebuild`. In that case, `self.config` holds
+    /// the id of an existing cluster. If etcd lacks the scheduler state of that cluster, the state is
+    /// recreated.
     ///
     /// # Errors
-    /// A newer release wrote the state. This scheduler could never serve it, so it stays out of the election.
+    /// The scheduler state in etcd was written by a newer release. This scheduler cannot use that state, so
+    /// it stays out of the election.
     pub(crate) async fn run_with(self, mut stopped: watch::Receiver<bool>, rebuilds: bool) -> Result<()> {
         let mut failures = ThrottledLog::default();
         loop {
@@ -125,8 +134,8 @@ impl Candidate {
                 if let Some(other) = members.cluster_id.filter(|id| rebuilds && *id != self.config.cluster_id)
                 {
                     bail!(
-                        "the leading scheduler serves cluster {other}, which is not the cluster to rebuild: \
-                         stop it, so that --rebuild can take effect"
+                        "cannot rebuild: the leading scheduler serves cluster {other}, but --rebuild names a \
+                         different cluster. Stop the leading scheduler, so that --rebuild can take effect"
                     );
                 }
                 self.service.follow(members, "no scheduler has been elected yet").await;
@@ -180,7 +189,9 @@ async fn log_recovery(failures: &mut ThrottledLog) -> Infallible {
     let began = Instant::now();
     tokio::time::sleep(STABLE).await;
     if let Some(time) = failures.on_success(began) {
-        log::info!("this scheduler has rejoined the election after {time}");
+        log::info!(
+            "etcd works again after {time}: this scheduler has rejoined the schedulers' leader election"
+        );
     }
     std::future::pending().await
 }

@@ -54,8 +54,8 @@ const GIVE_UP: Duration = Duration::from_secs(10);
 const PAIRS_MAX: i64 = 1000;
 /// The maximum size of a response in bytes. It fits [`PAIRS_MAX`] regions with the longest keys.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
-/// The maximum number of changes in one transaction. By default etcd allows 128 operations, and the write
-/// counter needs one.
+/// The maximum number of changes to the scheduler's state in one etcd transaction. By default, etcd allows
+/// 128 operations per transaction. One of them is needed to update the key that counts the leader's writes.
 const CHANGES_MAX: usize = 127;
 /// The maximum total size, in bytes, of the scheduler state that is written in one etcd transaction.
 const CHANGES_BYTES_MAX: usize = 1 << 20;
@@ -274,13 +274,14 @@ impl Etcd {
 
 /// The cluster's state in etcd, as the current leader reads and writes it.
 pub struct LeaderStorage {
-    /// The etcd cluster that holds the state.
+    /// The client for the etcd cluster in which the schedulers persist their shared state.
     pub etcd: Etcd,
     /// The etcd revision at which this scheduler was elected leader.
     pub revision: i64,
     /// The number of writes that this scheduler has made to etcd since it was elected leader.
     pub writes: i64,
-    /// The leader's lease. Failed writes are not retried after it ends.
+    /// The etcd lease that makes this scheduler the leader. A failed write to etcd is retried only while this
+    /// lease is valid.
     pub lease: Lease,
     /// The Tokio runtime that drives the connection to etcd. Reads and writes block the calling thread, so
     /// the runtime must run on other threads.
@@ -324,8 +325,11 @@ impl Durable for LeaderStorage {
 }
 
 impl LeaderStorage {
-    /// Writes `changes` in one etcd transaction. Retries while the leader's lease lasts, but for at most
-    /// [`GIVE_UP`], because an etcd that is out of space rejects writes and still renews leases.
+    /// Writes `changes` in one etcd transaction. A failed write is retried until this scheduler's leader
+    /// lease ends, or until [`GIVE_UP`] has passed.
+    ///
+    /// The time limit is needed when etcd is out of space. It then rejects every write but still renews the
+    /// lease, so the retries would never end.
     fn write_at_once(&mut self, mut changes: Vec<RequestOp>) -> Result<()> {
         let (began, before) = (Instant::now(), self.writes);
         changes.push(put(WRITES, "", 0));

@@ -1,6 +1,7 @@
-//! Logs the changes in the condition of stores, and the operators that have ended.
+//! Writes a log line when a store's condition changes, for example from up to down, and when an operator
+//! ends. An operator is the scheduler's plan for changing one region's replicas or leader.
 //!
-//! A timer drives this, because no request announces that a store has died.
+//! A timer triggers the check for such events, because no request announces that a store has died.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,17 +35,20 @@ pub(crate) async fn log_until(service: Service, mut stopped: watch::Receiver<boo
 /// Only changes from it are logged.
 #[derive(Default)]
 struct Logged {
-    /// The time of the last check for changes to log, in milliseconds since this scheduler became the leader.
+    /// The time at which the event logger last inspected the cluster, in milliseconds since this scheduler
+    /// became the leader.
     at_ms: u64,
     /// Each store's condition, and the start time of its process, which is 0 before its first heartbeat.
     stores: BTreeMap<u64, (StoreCondition, u32)>,
-    /// The number of operators that had ended at the last check for changes to log.
+    /// The number of operators (plans that change a region's replicas or leader) that had ended when the
+    /// event logger last inspected the cluster.
     operators: u64,
 }
 
 impl Logged {
-    /// Returns a log line for each store whose condition has changed, and for the operators that have ended,
-    /// since the last call. A store counts as down after `timeout_ms` without a heartbeat.
+    /// Returns log lines for what has happened since the last call. They report each store whose condition
+    /// has changed, and the operators that have ended. An operator is a plan for changing one region's
+    /// replicas or leader. A store counts as down after `timeout_ms` without a heartbeat.
     fn update(&mut self, cluster: &Cluster, now_ms: u64, timeout_ms: u64) -> Vec<(Level, String)> {
         if now_ms < self.at_ms {
             // A new leadership has begun between two checks.

@@ -34,8 +34,9 @@ pub(crate) async fn guard(State(hosts): State<AllowedHosts>, request: Request, n
     }
 }
 
-/// Returns the value of the header `name`, if the request has it. A value that is not valid text is returned
-/// as `not.text`, so that the request is rejected for a wrong host or content type.
+/// Returns the value of the HTTP header `name`, or `None` if the request lacks it. A value that is not valid
+/// text is replaced by the placeholder `not.text`. The placeholder is neither an allowed host nor an allowed
+/// content type, so the checks of those headers reject the request.
 fn text(request: &Request, name: header::HeaderName) -> Option<&str> {
     request.headers().get(name).map(|value| value.to_str().unwrap_or("not.text"))
 }

@@ -65,8 +65,9 @@ pub enum RestsOn {
     /// The response contains timestamps. It waits until an upper bound on them is on disk, so that a
     /// restarted scheduler cannot allocate them again.
     Time,
-    /// The response waits until all earlier changes to state such as allocated ids, stores and options are on
-    /// disk. It does not wait for the upper bound on timestamps.
+    /// Marks a response that depends on the scheduler's decisions, such as allocated ids, registered stores
+    /// and options. The response is sent only after all earlier changes to those are on disk. It does not
+    /// wait for disk writes that only reserve future timestamps.
     Decisions,
 }
 
@@ -94,8 +95,9 @@ struct Core {
     /// The sequence number of the last queued disk write that raises the upper bound on timestamps. A
     /// response with timestamps waits until that write is durable.
     last_of_time: u64,
-    /// The sequence number of the last queued disk write that changes state such as reserved ids, a store's
-    /// registration or an option. A response without timestamps waits until that write is durable.
+    /// The sequence number of the latest queued disk write that records a decision of the scheduler, such as
+    /// reserving ids, registering a store or setting an option. A response that depends on such decisions,
+    /// rather than on timestamps, is held back until that write is on disk.
     last_decision: u64,
 }
 
@@ -226,17 +228,18 @@ impl Leadership {
 }
 
 impl<T> Decided<T> {
-    /// Converts the response with the function `tell`. Like the original, the converted response is not sent
-    /// until the state that it depends on is durable.
+    /// Applies the function `tell` to the RPC response that this value holds back. The converted response is
+    /// still held back until the scheduler state that it depends on is on disk.
     pub fn map<U>(self, tell: impl FnOnce(T) -> U) -> Decided<U> {
         let Decided { answer, rests_on, leadership } = self;
         Decided { answer: tell(answer), rests_on, leadership }
     }
 
-    /// Waits until the state that the response depends on is durable, and returns the response.
+    /// Returns the RPC response that this value holds back, after waiting until the scheduler state that it
+    /// depends on is on disk.
     ///
     /// # Errors
-    /// Returns the reason if the leadership has ended.
+    /// This scheduler is no longer the leader. The error text says why.
     pub async fn settle(self) -> Result<T, String> {
         let shared = &self.leadership.shared;
         let mut safe = shared.safe.subscribe();

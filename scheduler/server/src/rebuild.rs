@@ -34,7 +34,7 @@ pub async fn cluster_id_with(source: &str, security: &Security) -> Result<u64> {
         return Ok(cluster_id);
     }
     if runtime::address::check_call(source).is_err() {
-        bail!("--rebuild {source:?}: give the address of a running store, or the cluster's id");
+        bail!("invalid --rebuild {source:?}: give the address of a running store, or the cluster's id");
     }
     let identified = async {
         let mut store = StoreRecoveryClient::new(security.connect(security.endpoint(source)?).await?);
@@ -49,11 +49,12 @@ pub async fn cluster_id_with(source: &str, security: &Security) -> Result<u64> {
     })
 }
 
-/// Initializes `storage` with an empty state for the cluster in `config`.
+/// Prepares `storage` for `--rebuild` by writing an empty scheduler state for the cluster in `config`. If
+/// `storage` already holds a state, that state is treated as follows:
 ///
-/// - Existing state of the same cluster is kept, because the stores' reports will update it.
-/// - State of another cluster without stores is replaced. A scheduler creates such state when it is restarted
-///   on an empty directory.
+/// - If it belongs to the same cluster, it is kept. The stores' reports will update it.
+/// - If it belongs to another cluster and lists no stores, it is replaced. A scheduler creates such a state
+///   when it is restarted on an empty directory.
 ///
 /// # Errors
 /// `storage` fails, or holds the state of another cluster that has stores.

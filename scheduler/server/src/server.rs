@@ -72,7 +72,8 @@ pub struct Options {
     /// The time without a heartbeat after which a store counts as dead and may register at another address.
     /// It should be several heartbeat intervals.
     pub store_dead_after: Duration,
-    /// The default placement options.
+    /// The options that control how the scheduler places and balances replicas across stores. They are
+    /// defaults, which an administrator can override while the cluster runs.
     pub placement: placement::Options,
 }
 
@@ -138,7 +139,7 @@ pub async fn start_with(options: Options, security: Security, rebuilt: Option<u6
             }
             let mut cluster = load(&mut disk, config).with_context(|| path.display().to_string())?;
             cluster.set_options(placement);
-            log::info!("cluster {}: scheduler at {address}", cluster.config().cluster_id);
+            log::info!("the scheduler of cluster {} is starting at {address}", cluster.config().cluster_id);
             tokio::spawn(work_alone(service.lead_alone(cluster, Box::new(disk)), stopped.clone()))
         }
         State::Etcd(urls) => {

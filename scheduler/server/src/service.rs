@@ -27,8 +27,9 @@ use crate::durable::Durable;
 use crate::etcd::{self, Members};
 use crate::leadership::{Decided, Leadership, Lease, RestsOn};
 
-/// The longest time that a request waits while a scheduler that has just started is still collecting the
-/// stores' reports of the ids and timestamps in use. It is below the 3 s timeout of TinyKV's clients.
+/// The longest time that a client's request waits for a newly started scheduler to become ready. The
+/// scheduler is ready once enough stores have told it which ids and timestamps are already in use. This limit
+/// is below the 3 s timeout of TinyKV's clients.
 const WAIT_FOR_REPORTS: Duration = Duration::from_millis(2500);
 /// The polling interval of a request that waits for a newly started scheduler to become ready. The scheduler
 /// is ready once enough stores have told it which ids and timestamps are already in use.
@@ -190,11 +191,12 @@ impl Service {
         decided.settle().await.map_err(stops)
     }
 
-    /// Runs the closure `question` on the cluster state, after waiting until that state can be trusted.
+    /// Waits until the scheduler's state can be trusted, and then runs the closure `question` on it. Requests
+    /// that allocate ids or timestamps, or that change stores or options, use this function.
     ///
-    /// A scheduler that has just started may have loaded an outdated state. It therefore waits until the
-    /// stores, normally at least a majority, have reported upper bounds on the ids and timestamps allocated
-    /// so far. Requests that allocate ids or timestamps, or that change stores or options, use this function.
+    /// A scheduler that has just started may have loaded an outdated state, and could allocate an id or
+    /// timestamp a second time. To prevent that, each store reports how high the ids and timestamps allocated
+    /// so far can be. This function waits for those reports, normally from at least a majority of the stores.
     pub(crate) async fn ask_informed<T>(
         &self,
         question: impl FnOnce(&mut Cluster, u64) -> T,
@@ -234,7 +236,7 @@ impl Service {
                 lag_ms / 1000
             );
         } else if lag_ms == 0 && is_behind.swap(false, Ordering::Relaxed) {
-            log::info!("the system clock has caught up with the timestamps");
+            log::info!("the system clock is no longer behind the timestamps that the scheduler allocates");
         }
         time_ms
     }

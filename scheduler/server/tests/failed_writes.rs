@@ -38,8 +38,8 @@ enum Left {
     Everything,
 }
 
-/// A disk on which only the write after the first `good` ones fails. Later writes would succeed, which
-/// exposes a scheduler that keeps writing.
+/// A disk that fails exactly one write. The first `good` writes succeed, and the next one fails. Later writes
+/// succeed again, so that the test can detect a scheduler that wrongly keeps writing after a failure.
 struct Faulty {
     disk: Disk,
     good: u64,
@@ -69,8 +69,9 @@ impl Durable for Faulty {
     }
 }
 
-/// The scheduler's gRPC service, run without the code that shuts the server down after a failure. A stream
-/// therefore ends only if the service itself ends it.
+/// The scheduler's gRPC service under test, with a client for it. The real server shuts down after a disk
+/// failure, which closes all streams. This one keeps running, so the test can check that the service itself
+/// closes its streams.
 struct Served {
     pd: PdClient<Channel>,
     service: Service,
@@ -101,14 +102,15 @@ async fn serve(path: &Path, good: u64, left: Left) -> Served {
 
 const HEADER: Option<RequestHeader> = Some(RequestHeader { cluster_id: CONFIG.cluster_id });
 
-/// The highest id and the highest timestamp that the scheduler has returned so far, over all restarts.
+/// The highest id and the highest timestamp that the test has received from the scheduler so far. They are
+/// kept across restarts of the scheduler, to check that no value is allocated twice.
 #[derive(Debug, Default)]
 struct LeftBefore {
     id: u64,
     version: u64,
 }
 
-/// A stream of timestamps.
+/// The test's end of a bidirectional gRPC stream, on which it requests timestamps from the scheduler.
 struct Timestamps {
     requests: mpsc::Sender<TsoRequest>,
     answers: tonic::Streaming<TsoResponse>,
@@ -148,9 +150,11 @@ fn check_id(id: u64, before: &mut LeftBefore) {
     before.id = id;
 }
 
-/// Sends the scheduler a series of requests that make it write to its disk many times. Returns the error of
-/// the first request that is rejected. `round` is the number of restarts so far. `before` tracks the returned
-/// ids and timestamps, to check that none repeats.
+/// Sends the scheduler a series of requests that make it write to its disk many times. Stops at the first
+/// rejected request, and returns its error.
+///
+/// - `round` is the number of times that the scheduler has been restarted.
+/// - `before` holds the highest id and timestamp received so far. New ones must be higher.
 async fn run(served: &mut Served, round: u64, before: &mut LeftBefore) -> Result<(), Status> {
     let Served { pd, service, .. } = served;
     let store_id = id(pd, before).await?;

@@ -49,10 +49,11 @@ struct Shared {
     done: AtomicBool,
     /// The number of times that the test has killed the leading scheduler so far.
     round: AtomicU64,
-    /// The number of leader kills that preceded the latest successful request. Once it equals `round`, the
-    /// number of kills so far, the schedulers have recovered from the last kill.
+    /// The value of `round` for the latest successful request. `round` counts how often the test has killed
+    /// the leading scheduler. When the two are equal, a request has succeeded since the last kill.
     answered: AtomicU64,
-    /// The total number of responses.
+    /// How many times any of the test's clients has obtained both an id and a batch of timestamps from the
+    /// schedulers.
     count: AtomicU64,
 }
 
@@ -93,8 +94,9 @@ async fn timestamp(leader: &mut Leader) -> Result<Given, Status> {
     Ok(Given { asked, got: Instant::now(), first: last + 1 - u64::from(AT_ONCE), last })
 }
 
-/// Checks that no value was returned twice, and that a request sent after another had completed got a greater
-/// value.
+/// Checks the ids or timestamps that the test's clients received from the schedulers. No value may occur
+/// twice. If one request completed before another was sent, the later request must have received greater
+/// values.
 fn check_order(mut given: Vec<Given>) {
     given.sort_by_key(|one| one.first);
     for pair in given.windows(2) {
@@ -234,8 +236,11 @@ async fn without_etcd_everything_is_refused_and_then_all_goes_on() {
     assert_eq!(moves(&leader.address).await, 9);
 }
 
-/// Writes `value` to the scheduler's state in etcd, posing as a leader that was elected at `revision` and has
-/// made `writes` writes since. Returns the whole state afterwards.
+/// Writes `value` to a fixed key of the scheduler's state in etcd, as a leading scheduler would. Returns the
+/// whole stored state afterwards.
+///
+/// The pair identifies the leader that the test imitates. `revision` is the etcd revision at which that
+/// leader was elected, and `writes` is the number of writes that it has made since.
 async fn write(etcd: &Etcd, (revision, writes): (i64, i64), value: &str) -> anyhow::Result<Vec<Pair>> {
     let (etcd, runtime, value) = (etcd.clone(), Handle::current(), value.as_bytes().to_vec());
     let written = tokio::task::spawn_blocking(move || {

@@ -41,9 +41,13 @@ async fn ask<T>(
     leadership.decide(rests_on, question)?.settle().await
 }
 
-/// Starts a scheduler's core on a slow disk, with one registered store and no write in progress. Returns the
-/// core, the first region, a sender that lets one disk write complete per message, and the number of changes
-/// in each completed write.
+/// Starts a leading scheduler, without a gRPC server, on a disk whose writes block until the test allows
+/// them. One store is registered, and no write is in progress. Returns:
+///
+/// 1. The scheduler.
+/// 2. The cluster's first region.
+/// 3. A channel on which each message allows one disk write to complete.
+/// 4. A list with the number of changes in each completed write.
 async fn start() -> (Arc<Leadership>, Region, Sender<()>, Arc<Mutex<Vec<usize>>>) {
     let cluster = Cluster::new(ClusterConfig { cluster_id: 7, replicas: 1 });
     let ((allow, allowed), written) = (channel(), Arc::new(Mutex::new(Vec::new())));

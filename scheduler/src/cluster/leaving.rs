@@ -12,11 +12,13 @@ use proto::metapb::StoreState;
 use super::{Cluster, is_tombstone};
 use crate::error::{Error, Result};
 
-/// The time without a heartbeat, in milliseconds, after which decommissioning treats a store as not running.
-/// It is measured up to the last time that the scheduler heard from any store, rather than up to now.
+/// The time without a heartbeat, in milliseconds, after which a store counts as not running when an
+/// administrator asks to decommission it. The time runs from that store's last heartbeat to the scheduler's
+/// latest contact with any store.
 ///
-/// A running store may be decommissioned only if enough stores remain for all replicas. A store that is not
-/// running is exempt, because its replicas are already unavailable.
+/// The distinction matters because a running store may be decommissioned only if enough other stores remain
+/// to hold all replicas. This check is skipped for a store that is not running, because its replicas are
+/// already unavailable.
 const SILENT_MS: u64 = 5000;
 
 impl Cluster {

@@ -45,9 +45,9 @@ const TIME_MS_MAX: u64 = 1 << 43;
 /// or a store's directory is an old copy.
 #[derive(Debug, Default)]
 pub(super) struct Reports {
-    /// The version number of the part of the scheduler's state that is backed up on the stores. That part
-    /// includes the list of stores and the options. The number rises when that part changes, and is
-    /// persisted.
+    /// The version number of the backup that the stores keep of the scheduler's state. The backup includes
+    /// the list of stores and the options. The scheduler increases this number whenever the contents of the
+    /// backup change, and persists it.
     pub(super) revision: u64,
     /// The highest generation that each store has reported, by store id. The map is persisted.
     ///
@@ -59,8 +59,9 @@ pub(super) struct Reports {
     /// highest ids and timestamps that its store has seen, so that the scheduler does not allocate them
     /// again.
     heard: BTreeSet<u64>,
-    /// Whether enough stores have reported the ids and timestamps in use since the scheduler started. Until
-    /// then, it allocates and decides nothing.
+    /// Whether enough stores have told the scheduler, since its start, how high the ids and timestamps
+    /// allocated earlier can be. While this is false, the scheduler's state may be outdated. It therefore
+    /// allocates no ids or timestamps, and does not change stores or options.
     pub(super) are_enough: bool,
 }
 
@@ -72,10 +73,11 @@ pub(super) struct Reports {
      {heard} have reported, and the stores {missing:?} have not. Start those stores"
 )]
 pub struct Uninformed {
-    /// The number of stores that have told the scheduler, since its start, which ids and timestamps are in
-    /// use.
+    /// The number of stores that have reported to the scheduler since it started. A report says how high the
+    /// ids and timestamps allocated earlier can be, so that the scheduler does not allocate them again.
     pub heard: usize,
-    /// The ids of the known stores that have not reported yet.
+    /// The ids of the registered stores that have not yet told the newly started scheduler which ids and
+    /// timestamps are already in use.
     pub missing: Vec<u64>,
 }
 
@@ -115,9 +117,9 @@ impl Cluster {
         }
         if !(has_all || has_majority) {
             log::warn!(
-                "the scheduler continues although stores {missing:?} have not reported. If its state is an \
-                 old copy, it may allocate ids a second time, because only those stores may know that they \
-                 are in use"
+                "the scheduler continues although stores {missing:?} have not reported which ids are in use. \
+                 If the scheduler was restored from an old backup, it may allocate ids that those stores \
+                 already use"
             );
         }
         self.reports.are_enough = true;
@@ -240,12 +242,14 @@ impl Cluster {
         Ok(())
     }
 
-    /// Builds the response to the periodic report in which a store sends its backup of the scheduler's state.
-    /// The response brings that backup up to date.
+    /// Builds the response to a store's periodic report. Each store keeps a backup of the scheduler's state,
+    /// and sends it in the report. The response brings that backup up to date. `time_ms` is the scheduler's
+    /// time, from [`Cluster::time_ms`].
     ///
-    /// The scheduler's own state must be current first: [`Cluster::learn_from`] must have accepted the
-    /// report, and [`Cluster::check_informed`] must have confirmed that enough stores have reported.
-    /// `time_ms` is the scheduler's time, from [`Cluster::time_ms`].
+    /// The scheduler's own state must be current, so two calls must succeed first:
+    ///
+    /// 1. [`Cluster::learn_from`], which takes in the contents of this report.
+    /// 2. [`Cluster::check_informed`], which confirms that enough stores have reported.
     pub fn respond_to(&mut self, report: &ReportRequest, time_ms: u64) -> ReportResponse {
         let store = report.store.clone().unwrap_or_default();
         // A rebuilt scheduler does not know the stores if none of them had a copy of the decisions.
@@ -284,9 +288,9 @@ impl Cluster {
         is_new
     }
 
-    /// Increments the revision number of the state that stores keep a backup of, such as the list of stores
-    /// and the options, if that state has changed since the last increment. Does nothing if no store keeps
-    /// such a backup.
+    /// Increments the version number of the scheduler's backup if the contents of the backup have changed
+    /// since the last increment. The backup is kept on the stores, and includes the list of stores and the
+    /// options. Does nothing if no store keeps a backup.
     pub(super) fn revise_if_decided(&mut self) {
         let mut since = self.changes.iter().rev().take_while(|change| change.key != change::REVISION);
         if !self.reports.generations.is_empty() && since.any(Change::is_copied_to_stores) {
@@ -342,19 +346,21 @@ impl Cluster {
         self.key_format
     }
 
-    /// Checks the highest id and the highest epoch counter that a store says are in use, and ensures that ids
-    /// up to `highest_id` are not allocated again.
+    /// Checks the highest id and the highest region epoch counter that a store claims are in use. Also
+    /// ensures that ids up to `highest_id` are not allocated again.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if either value is far above all allocated ids. The same bound works for epochs,
-    /// because they grow no faster than ids are allocated. If the scheduler accepted an epoch that is too
-    /// high, it would reject all later heartbeats of that region as stale.
+    /// [`Error::Invalid`] if either value is far above the highest allocated id, and so cannot be real.
+    /// Epochs can be compared with ids, because they grow no faster than ids are allocated.
+    ///
+    /// Accepting an epoch that is too high would be harmful: the scheduler would reject all later heartbeats
+    /// of that region as stale.
     pub fn check_in_use(&mut self, highest_id: u64, highest_epoch: u64) -> Result<()> {
         let (highest, most) = (highest_id.max(highest_epoch), self.ids.next() + 1000 * BLOCK);
         if highest > most {
             return Err(Error::Invalid(format!(
-                "the id or epoch {highest} cannot be in use, because it is far above all allocated ids: the \
-                 highest allocated id is {}",
+                "the store reports {highest} as its highest id or region epoch, which is implausible: that \
+                 is far above all allocated ids, and the highest allocated id is {}",
                 self.ids.next() - 1
             )));
         }

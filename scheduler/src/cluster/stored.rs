@@ -1,4 +1,5 @@
-//! Loading the cluster from its stored keys and values, and upgrading older formats.
+//! Restores the scheduler's in-memory state from the key-value pairs that it has persisted. Also upgrades
+//! state that an older release wrote.
 
 use std::collections::BTreeMap;
 

@@ -9,8 +9,9 @@ use crate::change::{self, Change};
 use crate::error::{Error, Result};
 use crate::tso::LOGICAL_MAX;
 
-/// The most timestamps that one request may ask for while the allocated timestamps are far ahead of the
-/// clock.
+/// The maximum number of timestamps in one request while the scheduler is throttling. Each timestamp contains
+/// a time in milliseconds, and very heavy allocation pushes that time ahead of the real clock. The scheduler
+/// throttles while the lead exceeds `LEAD_MS_MAX`.
 const SMALL_BATCH: u32 = 256;
 /// The furthest that timestamps may run ahead of the clock, in milliseconds, before the scheduler rejects
 /// requests for many timestamps at once.
@@ -28,7 +29,8 @@ const HOLD_NAME_BYTES_MAX: usize = 256;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Hold {
     pub(super) safe_point: u64,
-    /// The time at which the hold expires, on the clock of [`Cluster::time_ms`].
+    /// The time at which this request to delay garbage collection expires, in milliseconds on the clock of
+    /// [`Cluster::time_ms`].
     pub(super) until_ms: u64,
 }
 
@@ -47,24 +49,28 @@ impl Cluster {
         self.tso.allocate(count, now_ms, &mut self.changes)
     }
 
-    /// Allocates timestamps for a client. `time_ms` comes from [`Cluster::time_ms`].
+    /// Allocates `count` timestamps for a client. `time_ms` comes from [`Cluster::time_ms`].
     ///
     /// # Errors
-    /// [`Error::Invalid`] if `count` is out of range, or if it is large and the timestamps are already far
-    /// ahead of the clock. Without that limit, a flood of large requests would move the GC safe point past
-    /// every running transaction.
+    /// [`Error::Invalid`] if `count` is out of range. Also if `count` is large while the time in the
+    /// allocated timestamps is already far ahead of the clock.
+    ///
+    /// The second rule protects running transactions. A flood of large requests pushes timestamps into the
+    /// future. The garbage collection safe point follows the timestamps, so versions that those transactions
+    /// still need could be deleted.
     pub fn client_timestamp(&mut self, count: u32, time_ms: u64) -> Result<Timestamp> {
         if count > SMALL_BATCH && self.tso.physical() > time_ms + LEAD_MS_MAX {
             return Err(Error::Invalid(format!(
-                "cannot allocate {count} timestamps at once, because clients use more than {LOGICAL_MAX} \
-                 per millisecond, which has pushed the timestamps far ahead of the clock. Ask for at most \
-                 {SMALL_BATCH}, or retry later"
+                "cannot allocate {count} timestamps at once: the scheduler is throttling large requests. Ask \
+                 for at most {SMALL_BATCH}, or retry later. Clients have used more than the {LOGICAL_MAX} \
+                 timestamps that exist per millisecond, so timestamps are far ahead of the clock"
             )));
         }
         self.timestamp(count, time_ms)
     }
 
-    /// Returns the GC safe point. Versions that only older transactions can see may be deleted.
+    /// Returns the garbage collection safe point, which is a timestamp. Stores may delete an old version of a
+    /// key if only reads at timestamps before the safe point could see it.
     pub fn gc_safe_point(&self) -> u64 {
         self.gc_safe_point
     }

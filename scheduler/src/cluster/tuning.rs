@@ -19,7 +19,7 @@ pub struct Setting {
     pub name: &'static str,
     /// A one-line description of the option.
     pub what: &'static str,
-    /// The current value. For a switch, 0 is off and 1 is on.
+    /// The current value of this scheduler option. For an on/off option, 0 means off and 1 means on.
     pub value: u64,
     /// Whether an administrator has set the value, which then overrides the scheduler's flags.
     pub is_set: bool,
@@ -45,14 +45,20 @@ impl Cluster {
     pub fn tune(&mut self, name: &str, value: Option<u64>) -> Result<()> {
         if name == REPLICAS {
             let value = value.ok_or_else(|| {
-                Error::Invalid("the option replicas has no default to restore: specify a value".to_owned())
+                Error::Invalid(
+                    "cannot reset the option `replicas`, because it has no default: specify a value"
+                        .to_owned(),
+                )
             })?;
             return self.set_replicas(value);
         }
         let tunable = TUNABLES.iter().find(|tunable| tunable.name == name);
         let (low, high) = tunable.map(|tunable| tunable.range).ok_or_else(|| {
             let names: Vec<&str> = TUNABLES.iter().map(|tunable| tunable.name).collect();
-            Error::Invalid(format!("there is no option {name}: choose {REPLICAS}, {}", names.join(", ")))
+            Error::Invalid(format!(
+                "there is no option {name}: the valid names are {REPLICAS}, {}",
+                names.join(", ")
+            ))
         })?;
         let key = change::named(change::OPTION, name);
         match value {

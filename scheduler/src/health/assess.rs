@@ -134,11 +134,14 @@ impl Assessor<'_> {
         }
     }
 
-    /// Returns the key ranges that no known region covers, except for gaps that a recent split has left.
+    /// Returns the gaps in the key space: the ranges that no region known to the scheduler covers. Gaps left
+    /// by a recent split are ignored.
     ///
-    /// Shortly after the scheduler starts, a gap may only mean that a region has not sent its first
-    /// heartbeat. In that period, this function returns no ranges, and sets the boolean if there are gaps.
-    /// Afterwards, the boolean is always false.
+    /// The result has one of two forms:
+    ///
+    /// - Normally, it is the list of gaps and `false`.
+    /// - Shortly after the scheduler starts, a gap may only mean that a region has not sent its first
+    ///   heartbeat. The list is then empty, and the boolean says whether there are any gaps.
     fn gaps(&self) -> (Vec<(Bytes, Bytes)>, bool) {
         let has_just_split = |info: &RegionInfo| {
             self.evidence.regions.get(&info.region.id).is_some_and(|it| !self.has_timed_out(it.version_ms))

@@ -1,7 +1,8 @@
 //! The times of the latest heartbeats of stores and regions, from which the cluster's health is assessed.
 //!
-//! [`crate::liveness`] also tracks heartbeats, but adjusts their times in favour of a silent store, because
-//! its decisions move data. A health report must not do that, so it uses these unadjusted times.
+//! [`crate::liveness`] also tracks heartbeats, to decide when to move replicas off a dead store. Moving data
+//! is expensive, so that module shifts the recorded times to give a silent store the benefit of the doubt. A
+//! health report must show what really happened, so this module keeps the times unchanged.
 
 use std::collections::BTreeMap;
 
@@ -67,7 +68,8 @@ impl Evidence {
         known.pending = pending.map(|peer| since(peer.id).unwrap_or((peer.id, now_ms))).collect();
     }
 
-    /// Forgets regions that have left the region map.
+    /// Deletes the recorded heartbeat times of the given regions. Call it when the scheduler removes those
+    /// regions from its map of the cluster's regions.
     pub(crate) fn forget_regions(&mut self, region_ids: &[u64]) {
         for id in region_ids {
             self.regions.remove(id);

@@ -38,7 +38,8 @@ pub struct StoreHealth {
     pub id: u64,
     /// The store's address for clients.
     pub address: String,
-    /// What the store's heartbeats show.
+    /// The store's condition, such as up, full or down, as the scheduler concludes it from the store's
+    /// heartbeats.
     pub condition: StoreCondition,
     /// Whether the store is being decommissioned.
     pub is_leaving: bool,
@@ -84,7 +85,8 @@ pub struct GcHold {
     pub safe_point: u64,
     /// The age of the timestamp `safe_point`, in milliseconds.
     pub age_ms: u64,
-    /// The milliseconds until this request to delay garbage collection expires, unless it is renewed.
+    /// The remaining time, in milliseconds, for which the program delays garbage collection. The program can
+    /// extend it by renewing its request.
     pub expires_in_ms: u64,
 }
 
@@ -116,7 +118,8 @@ impl Health {
         self.count_regions(|state| state == RegionState::UnderReplicated)
     }
 
-    /// Returns the number of voters in unhealthy regions that do not run or do not respond.
+    /// Returns the number of voters that are down or do not respond to their leader. The count covers all
+    /// unhealthy regions.
     pub fn down_peers(&self) -> usize {
         self.count_faults(|fault| matches!(fault, Fault::Down | Fault::Unresponsive))
     }

@@ -38,8 +38,8 @@ pub enum StoreCondition {
     Up,
     /// The store works, but has too little free disk space to receive more replicas.
     LowSpace,
-    /// The store's free disk space is down to the amount that it must keep free (its reserve). It does not
-    /// count towards the majority for a write.
+    /// The store's disk is full: only the reserve that the store must keep free is left. Replicas on this
+    /// store do not count towards the majority that a write needs.
     Full,
     /// The store has announced that it is shutting down.
     Stopping,
@@ -50,11 +50,11 @@ pub enum StoreCondition {
 }
 
 impl StoreCondition {
-    /// All conditions.
+    /// All conditions that a store can be in.
     pub const ALL: &[Self] =
         &[Self::Up, Self::LowSpace, Self::Full, Self::Stopping, Self::Down, Self::Unknown];
 
-    /// Returns the condition's name.
+    /// Returns the name of this store condition for display, such as `up` or `low-space`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Up => "up",
@@ -90,7 +90,8 @@ pub enum RegionState {
 }
 
 impl RegionState {
-    /// Returns the state's name.
+    /// Returns the name of this unhealthy region state for display, such as `no-quorum` or
+    /// `under-replicated`.
     pub fn name(self) -> &'static str {
         match self {
             Self::NoQuorum => "no-quorum",
@@ -115,7 +116,8 @@ pub enum Fault {
     Down,
     /// The voter's store is up, but the voter does not respond to its leader.
     Unresponsive,
-    /// The free disk space of the voter's store is down to the amount that the store must keep free.
+    /// A voting replica is not working because its store's disk is full. Only the reserve that the store must
+    /// keep free is left.
     Full,
     /// The voter lacks entries that the leader has compacted, and waits for a snapshot.
     Lagging,

@@ -20,8 +20,8 @@ pub trait Cluster: Sync {
     /// Returns a client with its own connection to the leader.
     fn client(&self) -> impl Future<Output = Result<Self::Client>> + Send;
 
-    /// Splits a region at `key`, which is a key as transactions use it. Does nothing on etcd, which has no
-    /// regions.
+    /// Splits the region that contains `key` at that key. Pass the same plain key that a transaction would
+    /// read or write. Does nothing if the benchmarked system is etcd, which has no regions.
     fn split(&self, _key: Bytes) -> impl Future<Output = Result<()>> + Send {
         async { Ok(()) }
     }
@@ -54,7 +54,7 @@ pub trait Client: Clone + Send + 'static {
 
 /// Parses the balance in an account's value.
 pub fn balance(value: Option<&Bytes>) -> Result<u64> {
-    let value = value.context("the account does not exist")?;
+    let value = value.context("the transfer benchmark read an account that is not in the database")?;
     Ok(std::str::from_utf8(value)?.parse()?)
 }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-/// The duration of the fsync measurement.
+/// How long the benchmark writes and fsyncs a file in order to measure the disk's raw fsync rate.
 const TRIAL: Duration = Duration::from_millis(500);
 /// The data that is appended before each fsync. It is about as long as a log entry with a 128-byte value.
 const WRITE: [u8; 256] = [0x5a; 256];

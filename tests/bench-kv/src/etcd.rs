@@ -49,7 +49,8 @@ impl Drop for Etcd {
     }
 }
 
-/// Returns the address of the leader on which all members agree.
+/// Asks each etcd server in `addresses` for its status, and returns the address of the one that is the
+/// leader. Fails if any of the servers knows no leader, or if none of them is the leader.
 async fn find_leader(addresses: &[SocketAddr]) -> Result<String> {
     let mut leader = None;
     for address in addresses.iter().map(SocketAddr::to_string) {
@@ -104,7 +105,9 @@ impl Client for KvClient<Channel> {
     async fn transfer(&mut self, from: Bytes, to: Bytes) -> Result<bool> {
         let keys = [from, to];
         let found = found(self.txn(reads(&keys)).await?.into_inner());
-        let [from, to] = &found[..] else { anyhow::bail!("one of the accounts {keys:?} is missing") };
+        let [from, to] = &found[..] else {
+            anyhow::bail!("the transfer benchmark cannot find one of its account keys {keys:?} in etcd")
+        };
         let (has, gets) = (balance(Some(&from.value))?, balance(Some(&to.value))?);
         let moved = has.min(1);
         let unchanged = |pair: &KeyValue| Compare {

@@ -48,7 +48,8 @@ pub enum Operation {
     TxnGet,
     /// A transaction that moves money between two of many accounts, which are in one region.
     Transfer,
-    /// A transfer to an account in a second region. etcd has no regions, so for it only the keys differ.
+    /// A transaction that moves money between two accounts in different regions. etcd has no regions, so
+    /// there it is an ordinary transfer that merely uses other keys.
     CrossTransfer,
     /// A transaction that reads ten accounts.
     Snapshot,
@@ -280,7 +281,8 @@ fn key(number: u64) -> Bytes {
     format!("key-{number:012}").into()
 }
 
-/// Returns the key of an account in the first region.
+/// Returns the key of the bank account with the given number, for the money transfer benchmarks. All of these
+/// keys lie in one region. Cross-region transfers take their other account from a second region.
 pub fn account(number: u64) -> Bytes {
     format!("account-{number:06}").into()
 }

@@ -12,12 +12,13 @@ use crate::load::{Case, Operation, Sample};
 /// Threads that use less CPU time per operation than this, in microseconds, are not printed.
 const LEAST_MICROS: f64 = 0.1;
 
-/// The systems that are compared.
+/// The databases and configurations whose performance this benchmark compares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum System {
-    /// A TinyKV cluster of three stores with default settings, which reads under a lease.
+    /// TinyKV with three stores and default settings. Leaders serve reads locally under a lease.
     Ours,
-    /// The same cluster with `read_mode = "index"`. It skips raw puts, which read nothing.
+    /// TinyKV with three stores and `read_mode = "index"`, so that a majority confirms each read. The raw put
+    /// benchmark is skipped, because it reads nothing.
     OursIndex,
     /// Three members of etcd.
     Etcd,

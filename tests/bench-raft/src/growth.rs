@@ -28,7 +28,8 @@ pub struct Panel {
     pub title: &'static str,
     /// The name of the varied parameter, such as `entries in the log`.
     pub axis: &'static str,
-    /// The values of the varied parameter, formatted as labels.
+    /// The labels of this chart's measuring points, such as `1k` for a log of 1,000 entries. There is one
+    /// label for each value of the parameter that the benchmark varies.
     pub names: Vec<String>,
     /// Each Raft library's nanoseconds per entry at each value of the varied parameter.
     pub lines: Vec<(Contender, Vec<f64>)>,
@@ -77,7 +78,7 @@ fn name(value: u64) -> String {
 /// Prints the numbers behind the chart's `panels` as text.
 pub fn print(panels: &[Panel]) {
     for panel in panels {
-        println!("Benchmark: {}, in nanoseconds (batches of {BATCH} entries)", panel.title);
+        println!("Benchmark \"{}\": CPU time in nanoseconds, with batches of {BATCH} entries", panel.title);
         print!("  {:<22}", panel.axis);
         panel.names.iter().for_each(|name| print!("{name:>9}"));
         println!();
@@ -106,7 +107,8 @@ pub fn chart(panels: &[Panel]) -> Chart {
     Chart { title: "CPU time in nanoseconds (less is better)".into(), bars }
 }
 
-/// Measures the cost of an entry that is appended to a log of `length` entries.
+/// A benchmark that measures how the CPU time per newly appended entry depends on the length of the Raft log.
+/// `length` is the number of entries that the log holds beforehand.
 struct Longer {
     length: u64,
 }

@@ -59,7 +59,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     if let Some((contender, batch)) = options.profile {
         let sample = measure::sample(contender, 3, batch, options.entries);
         println!(
-            "{} with batches of {batch} entries: {:.0} entries/s",
+            "the Raft library {} processed batches of {batch} entries at {:.0} entries/s",
             contender.name(),
             sample.entries_per_second()
         );

@@ -41,7 +41,7 @@ impl Contender {
         }
     }
 
-    /// Returns the name used on the command line.
+    /// Returns the name that selects this Raft library on the benchmark's command line, such as `ours`.
     pub fn flag(self) -> &'static str {
         match self {
             Contender::Ours => "ours",

@@ -7,7 +7,7 @@ use Treatment::{Ignored, Rejected, RejectedAboveOne, Served};
 
 /// The fields of one message of TiKV's protocol (kvproto), and how a store handles each of them.
 pub struct Fields {
-    /// The message's name in kvproto.
+    /// The name of the protobuf message whose fields are listed here, as TiKV's protocol (kvproto) spells it.
     pub message: &'static str,
     /// The protobuf field number under which this type of request appears in a `BatchCommands` message, or 0
     /// if it cannot be sent in one.

@@ -1,6 +1,8 @@
-//! Serves the two calls of etcd's API that TiKV's Go client sends to the scheduler. The client expects them
-//! there because TiKV's scheduler, PD, embeds etcd. It reads the GC safe point in this way, and rejects all
-//! reads if it cannot do so for 100 seconds.
+//! Serves the two calls of etcd's API that TiKV's Go client sends to the scheduler. The client expects the
+//! scheduler to offer them, because TiKV's own scheduler, PD, embeds etcd.
+//!
+//! The Go client uses etcd's API to fetch the garbage collection safe point. If that fails for 100 seconds,
+//! the client rejects all reads.
 
 use rpc::etcdserverpb::cluster_server::Cluster;
 use rpc::etcdserverpb::kv_server::Kv;

@@ -15,7 +15,8 @@ use crate::{control, etcd};
 
 /// The maximum number of regions in one response.
 const SCAN_LIMIT: usize = 1024;
-/// The size in bytes at which a response takes no more regions. Most clients accept at most 4 MiB.
+/// The size limit for the response to a scan of regions, in bytes. Once the regions in the response reach
+/// this size, no more are added. Most gRPC clients accept at most 4 MiB.
 const SCAN_BYTES: usize = 2 << 20;
 /// The upper bound, in bytes, to which the disk sizes in store heartbeats are clamped, so that arithmetic on
 /// them cannot overflow.

@@ -25,8 +25,9 @@ impl SchedulerRecovery for Service {
         if let (Some(highest), Some(store)) = (response.outdated_by, &report.store) {
             let (id, generation) = (store.id, report.generation);
             log::warn!(
-                "store {id} runs from an old copy of its directory: its generation, a counter that rises \
-                 while it writes, is {generation}, but had reached {highest}"
+                "store {id} runs from an old copy of its directory. It now reports generation {generation}, \
+                 but reported {highest} earlier. The generation is a counter on the store's disk that only \
+                 rises"
             );
         }
         Ok(Response::new(response))

@@ -1,4 +1,5 @@
-//! Bidirectional streams, whose requests are answered in order.
+//! Serves the scheduler's bidirectional gRPC streams, such as the one for timestamps. Responses are sent in
+//! the order of their requests.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,8 +13,8 @@ use tonic::{Request, Response, Status, Streaming};
 use super::{Service, stops};
 use crate::leadership::Decided;
 
-/// The maximum number of responses that are queued on one stream. A response is queued until the state that
-/// it depends on has been persisted and the client is ready to read it.
+/// The maximum number of responses that may wait to be sent on one gRPC stream. A response waits for two
+/// things: the scheduler state that it depends on must be on disk, and the client must be ready to read it.
 const STREAM_BUFFER: usize = 64;
 /// The time after which a stream is closed if its client reads no response.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(10);

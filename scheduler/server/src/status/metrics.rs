@@ -7,7 +7,9 @@ use scheduler::health::{ClusterState, GcStatus, Health, StoreCondition};
 
 use super::overview::Snapshot;
 
-/// Returns all metrics in Prometheus' text format. A standby has no `snapshot`, and reports only its process.
+/// Returns the scheduler's metrics in Prometheus' text format. `snapshot` is the current state of the
+/// cluster, or `None` if this scheduler is not the leader. With `None`, the output has no cluster metrics. It
+/// only says that this scheduler does not lead, and gives process metrics such as the uptime.
 pub fn render(snapshot: Option<&Snapshot>, uptime: Duration) -> String {
     let mut scrape = Scrape::default();
     let help = "1 if this scheduler is the leader, and 0 if it is a standby.";

@@ -20,7 +20,8 @@ pub(super) struct Snapshot {
     pub overview: Overview,
     pub health: Health,
     pub gc: GcStatus,
-    /// The total number of running operators. The field `overview` may list fewer.
+    /// The total number of running operators, which are plans that change a region's replicas or leader. The
+    /// list of operators in the field `overview` may be cut short, so it cannot be used to count them.
     pub running_operators: usize,
 }
 
@@ -52,7 +53,8 @@ impl Snapshot {
     }
 }
 
-/// Returns the regions for the page: the unhealthy ones, and then the others in key order.
+/// Returns the regions that the scheduler's status web page lists, at most `REGIONS_SHOWN`. Unhealthy regions
+/// come first, followed by the others in key order.
 fn regions_shown(cluster: &Cluster, health: &Health) -> Vec<RegionInfo> {
     let unhealthy = health.unhealthy.iter().take(REGIONS_SHOWN).map(|region| region.id);
     let listed: BTreeSet<u64> = unhealthy.clone().collect();
@@ -77,7 +79,8 @@ pub struct Overview {
     pub region_count: usize,
     /// The number of regions that have a working leader.
     pub led: usize,
-    /// The running and the recently ended operators.
+    /// The operators that are running or have recently ended. An operator is the scheduler's plan for
+    /// changing one region's replicas or leader.
     pub operators: ListOperatorsResponse,
 }
 

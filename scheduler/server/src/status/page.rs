@@ -12,7 +12,8 @@ use scheduler::regions::RegionInfo;
 use super::overview::Snapshot;
 use crate::health::problems;
 
-/// The maximum number of ended operators on the page.
+/// The maximum number of past operators that the scheduler's status web page lists. An operator is a plan for
+/// changing one region's replicas or leader.
 const ENDED_SHOWN: usize = 10;
 
 /// Renders the state of the cluster.

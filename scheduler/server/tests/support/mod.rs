@@ -76,7 +76,7 @@ impl Schedulers {
 pub struct Leader {
     /// The gRPC client.
     pub pd: PdClient<Channel>,
-    /// The header for all requests.
+    /// The header that the test puts into each gRPC request to this scheduler. It carries the cluster's id.
     pub header: Option<RequestHeader>,
     /// The leader's address.
     pub address: String,

@@ -19,7 +19,8 @@ use bytes::Bytes;
 use super::rules::SNAPSHOT_READ;
 use super::{Verdict, Violation};
 
-/// A transaction that appends its id to lists stored under keys, as its client observed it.
+/// A client's record of one transaction in the list-append workload. In that workload, each key holds a list
+/// of transaction ids. A transaction reads some keys, and appends its own id to the lists that it writes.
 #[derive(Clone, Debug, Default)]
 pub struct Appender {
     /// The transaction's id. Each key holds a list of ids, and the transaction appends this id to the lists
@@ -27,8 +28,8 @@ pub struct Appender {
     pub name: u64,
     /// Whether the client was told that the transaction had no effect.
     pub has_failed: bool,
-    /// The keys that the transaction read before it wrote, each with its value: the list of the ids of the
-    /// transactions that had appended to that key.
+    /// The reads that the transaction made before it wrote. Each element holds a key and the value that was
+    /// read. A value is a list of transaction ids, because every transaction writes by appending its own id.
     pub reads: Vec<(Bytes, Vec<u64>)>,
 }
 
@@ -124,9 +125,14 @@ impl Graph {
         graph
     }
 
-    /// Returns the transactions reachable from `from` by one dependency edge (write-read or write-write),
-    /// optionally followed by one anti-dependency edge (read-write). A cycle of such steps has no two
-    /// consecutive anti-dependencies, so snapshot isolation forbids it.
+    /// Returns the successors of transaction `from` in the search for cycles that snapshot isolation forbids.
+    /// A successor is reached in one of two ways:
+    ///
+    /// - By one dependency edge (write-read or write-write).
+    /// - By one dependency edge, followed by one anti-dependency edge (read-write).
+    ///
+    /// Snapshot isolation allows a cycle only if it has two anti-dependency edges in a row. These steps never
+    /// produce two in a row, so every cycle that they form is a violation.
     fn next(&self, from: u64) -> BTreeSet<u64> {
         let direct = self.depends.get(&from).into_iter().flatten().copied();
         let further =
@@ -134,7 +140,8 @@ impl Graph {
         direct.chain(further).collect()
     }
 
-    /// Returns a cycle that snapshot isolation forbids, if there is one.
+    /// Searches the graph of dependencies between transactions for a cycle that snapshot isolation forbids.
+    /// Returns the ids of the transactions on the cycle, or `None` if there is none.
     fn cycle(&self) -> Option<Vec<u64>> {
         let mut over = BTreeSet::new();
         for start in self.depends.keys() {
@@ -162,9 +169,11 @@ impl Graph {
 mod tests {
     use super::*;
 
-    /// Returns a test transaction with the id `name`. `reads` holds each key that it read, with the list of
-    /// transaction ids that it found there. Writes need not be listed: if a key's list contains an id, the
-    /// checker concludes that this transaction appended to the key.
+    /// Returns a test transaction with the id `name`. In this workload, each key holds a list of ids, and a
+    /// transaction writes a key by appending its own id.
+    ///
+    /// `reads` holds each key that the transaction read, with the list that it found there. Writes need not
+    /// be given, because the checker infers them from the ids in the lists.
     fn txn(name: u64, reads: &[(&'static str, &[u64])]) -> Appender {
         let reads = reads.iter().map(|(key, list)| (Bytes::from(*key), list.to_vec())).collect();
         Appender { name, has_failed: false, reads }

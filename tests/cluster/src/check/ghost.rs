@@ -26,7 +26,8 @@ pub struct Committed {
     pub digest: Digest,
     /// The time at which the first store applied the entry.
     pub at: Micros,
-    /// The term of the peer that first applied the entry.
+    /// The Raft term that the first peer to apply this entry was in at that moment. The entry was committed
+    /// in this term or an earlier one.
     pub commit_term: Term,
     /// The entry's command, or `None` if it has none or cannot be decoded.
     pub request: Option<RaftCmdRequest>,
@@ -45,7 +46,8 @@ pub struct Group {
     /// A hash of the region's initial key-value data. A region created by a split inherits that data from its
     /// parent.
     base_digest: Digest,
-    /// Committed entries; the first is at `base + 1`.
+    /// The region's committed log entries, in order. The first has the log index `base + 1`, where `base` is
+    /// the index at which the checker's record of this region starts.
     log: Vec<Committed>,
     /// The checker's reference copy of the region's data, built by applying the committed entries.
     pub model: Model,
@@ -78,7 +80,9 @@ impl Group {
         group
     }
 
-    /// Returns the initial history of a region created by a split. `model` holds the data that it inherits.
+    /// Creates the checker's record of a region that a split has just created. The region's log starts after
+    /// index `base`, whose term is `base_term`. `model` holds the key-value data that the region inherits
+    /// from its parent.
     pub fn born(base: Index, base_term: Term, region: Region, model: Model) -> Group {
         Group { base_digest: model.digest(), model, ..Group::new(base, base_term, region) }
     }
@@ -115,8 +119,9 @@ impl Group {
         self.regions.push((index, region));
     }
 
-    /// Records the membership change or split that the entry at `index` performs. `descent` holds the
-    /// resulting regions. Returns the initial histories of the regions that a split creates.
+    /// Updates the checker's record of this region for the membership change or split at log index `index`.
+    /// `descent` holds the region's new metadata, and the regions that a split creates. Returns a new record
+    /// for each created region, with its share of the data.
     pub fn follow(&mut self, index: Index, descent: Descent) -> Vec<Group> {
         let Descent { region, born } = descent;
         self.set_region(index, region);
@@ -254,8 +259,9 @@ pub struct Ghost {
     /// Maps a store id and a region id to the id of that region's peer that was last removed from that store.
     /// Peer ids increase, so this is also the highest removed id.
     pub tombstones: BTreeMap<(u64, u64), u64>,
-    /// The removed peers whose apply state has been deleted too, a subset of `tombstones`. Maps a store id
-    /// and a region id to the id of the last such peer of that region on that store.
+    /// The removed peers that have been fully destroyed: their store has written a tombstone, and has also
+    /// deleted their apply state. The key is a store id and a region id. The value is the id of the latest
+    /// such peer.
     pub buried: BTreeMap<(u64, u64), u64>,
     /// The store and region of each command whose callback a running store dropped. Dropping a callback is
     /// legal only if the command's peer is then destroyed.

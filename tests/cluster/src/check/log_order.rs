@@ -5,8 +5,9 @@
 //!
 //! 1. Every write in the log belongs to one client request and was applied between that request and its
 //!    response, and every acknowledged write is in the log exactly once.
-//! 2. Every read matches the state after some entry. That entry is no earlier than what clients could know
-//!    when the read was requested, and no later than what was applied when it returned.
+//! 2. Every read returns the data as it was after some log entry. The read must not be stale: it includes
+//!    every entry that clients could know of when the read was sent. It must not include an entry that was
+//!    applied only after the read returned.
 //!
 //! A history passes if and only if it is linearizable in the order of the log. Failure reports name the index
 //! and the time.
@@ -118,10 +119,12 @@ pub fn check(history: &History, log: &[Applied]) -> Verdict {
 /// starts later and sees only a shorter prefix is stale.
 #[derive(Default)]
 struct Shown<'a> {
-    /// The highest number of log entries whose effects any response has shown.
+    /// The length of the longest log prefix that a client has seen: some response reflected this many applied
+    /// entries. A later read that reflects fewer may be stale.
     most: usize,
-    /// Whether the log has entries of several regions. If so, a response sets a minimum freshness only for
-    /// later reads of the same keys, because the entries of different regions have no common order.
+    /// Whether the log has entries of several regions. Normally, a read must be at least as recent as every
+    /// earlier response. Entries of different regions have no common order, so with several regions a read is
+    /// compared only with earlier responses about the same keys.
     has_regions: bool,
     keys: BTreeMap<&'a DataKey, usize>,
     scans: Vec<(&'a Range, usize)>,
@@ -133,7 +136,8 @@ impl<'a> Shown<'a> {
         Shown { has_regions, ..Shown::default() }
     }
 
-    /// Records that the response to `call` showed the data as of the first `place` log entries.
+    /// Records that a client has seen the effects of the first `place` log entries, in the response to its
+    /// request `call`. Later reads must not return older data.
     fn note(&mut self, call: &'a Call, place: usize) {
         self.most = self.most.max(place);
         match call.keys() {
@@ -146,8 +150,9 @@ impl<'a> Shown<'a> {
         }
     }
 
-    /// Returns how many log entries must already be applied in the data that `call` reads. Earlier responses
-    /// have shown clients the effects of that many entries, so older data would be a stale read.
+    /// Returns the minimum number of log entries that the result of the read `call` must reflect. Clients
+    /// have already seen the effects of that many entries in earlier responses, so a result that reflects
+    /// fewer is stale.
     fn to(&self, call: &Call) -> usize {
         if !self.has_regions {
             return self.most;
@@ -171,8 +176,8 @@ impl<'a> Shown<'a> {
     }
 }
 
-/// The data as it was after each log entry, computed by replaying the log. Versions are identified by their
-/// *place*: the number of entries applied so far, from 0.
+/// The history of every key's value, computed by replaying the log. A point in this history is called a
+/// *place*. Place `n` is the state after the first `n` log entries, so place 0 is the initial state.
 struct Replay<'a> {
     log: &'a [Applied],
     versions: BTreeMap<DataKey, Vec<(usize, Option<Bytes>)>>,
@@ -247,8 +252,9 @@ impl<'a> Replay<'a> {
         )))
     }
 
-    /// Finds the log prefix that explains a read: applying the prefix gives the data that the read returned.
-    /// Returns the length of the shortest such prefix that has at least `known` entries.
+    /// Finds the point in the log at which the data equals `answer`, the result of the read `operation`.
+    /// Returns the number of entries applied at that point, and the lowest number if several match. `known`
+    /// is the minimum: clients had already seen that many entries, so an earlier match is a stale read.
     fn read(&self, operation: &Operation, answer: &Answer, known: usize) -> Result<usize, Violation> {
         let fits = |place: usize| match (&operation.call, answer) {
             (Call::Get { key }, Answer::Value(value)) => self.value(key, place) == value.as_ref(),

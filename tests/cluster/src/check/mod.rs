@@ -71,9 +71,10 @@ impl Checker {
         Checker::default()
     }
 
-    /// Returns a checker for a new cluster whose leaders serve reads locally under a lease. The rule for
-    /// stale reads is then weaker. A read need not reflect every entry that some store has applied, only the
-    /// entries whose effects may already have reached a client.
+    /// Returns a checker for a new cluster whose leaders serve reads locally under a lease.
+    ///
+    /// Without leases, a read must reflect every entry that any store has applied. This checker demands less:
+    /// a read must reflect only the entries whose effects a client may already have seen.
     pub fn with_lease_reads() -> Checker {
         let mut checker = Checker::default();
         checker.world.lease_reads = true;
@@ -102,7 +103,8 @@ impl Checker {
         self.world.now = now;
     }
 
-    /// Checks the databases of `store`, which is about to start or restart.
+    /// Checks that the two databases of `store` are consistent when it is about to start or restart. Each
+    /// region's Raft log must agree with its applied state, and its data must match its applied index.
     pub fn on_open(&mut self, store: StoreId, raft: &dyn Read, kv: &dyn Read) {
         self.judge(|world| invariant::restart::on_open(world, store, raft, kv));
     }
@@ -175,7 +177,8 @@ impl Checker {
         self.world.store(store).deserted.insert(region_id, now);
     }
 
-    /// Checks the status that a peer of `store` reports.
+    /// Checks the Raft status that a peer on `store` reports. Each term may have only one leader, and the
+    /// peer's term and indexes must never decrease.
     pub fn on_peer(&mut self, store: StoreId, status: &PeerStatus) {
         self.judge(|world| invariant::peer::on_peer(world, store, status));
     }

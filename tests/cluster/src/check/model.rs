@@ -34,7 +34,8 @@ pub struct Model {
 }
 
 impl Model {
-    /// Returns the digest of the current data.
+    /// Returns a hash of the key-value data that the region should hold now, according to the checker's
+    /// reference copy.
     pub fn digest(&self) -> Digest {
         self.digest
     }
@@ -114,8 +115,8 @@ impl Model {
     }
 }
 
-/// Returns the data key for a request's column family name and key, or `None` if clients may not use that
-/// family.
+/// Combines the column family name `cf` and the `key` of a client's request into a `DataKey`, which
+/// identifies one stored value. Returns `None` if clients may not use that column family.
 pub fn data_key(cf: &str, key: &Bytes) -> Option<DataKey> {
     Some(DataKey { cf: Cf::of_client(cf)?, key: key.clone() })
 }

@@ -12,7 +12,7 @@ pub type CommandId = u64;
 /// One of the two databases of a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Db {
-    /// Raft logs and states.
+    /// The store's Raft database (raftdb), which holds each region's Raft log and Raft state.
     Raft,
     /// The data, apply states and region states.
     Kv,
@@ -46,7 +46,7 @@ pub struct SnapshotFile {
 pub enum FileEvent {
     /// The store opens the file to send or install it.
     Opened,
-    /// The store closes the file, whether or not reading succeeded.
+    /// The store closes a snapshot file that it had opened for reading, whether or not reading succeeded.
     Closed,
     /// The store deletes the file.
     Deleted,

@@ -38,8 +38,9 @@ struct Records {
     values: BTreeSet<u64>,
 }
 
-/// Maps each transaction's start timestamp to its commit timestamp, or to the start timestamp itself if it
-/// was rolled back. The outcome is taken from the first record that replaced one of the transaction's locks.
+/// The outcome of each transaction, by start timestamp. The value is the commit timestamp, or the start
+/// timestamp itself if the transaction was rolled back. The outcome is recorded when the first of the
+/// transaction's locked keys is committed or rolled back.
 type Ends = BTreeMap<u64, u64>;
 
 /// Replays the applied `log`, and checks that each entry changes the locks, write records and values of
@@ -183,9 +184,11 @@ mod tests {
 
     use super::*;
 
-    /// Parses a test's description of a change, such as `lock a 5` or `commit a 5 7`: the action, the key,
-    /// the start timestamp and the commit timestamp. The resulting locks and write records never contain the
-    /// value, which the action `value` stores separately.
+    /// Parses a test's short description of a database change, such as `lock a 5` or `commit a 5 7`. The
+    /// words are the action, the key, the start timestamp and, for a commit, the commit timestamp.
+    ///
+    /// `lock` and `commit` create records without an inline user value. To store the user value, a test adds
+    /// a separate change such as `value a 5`.
     fn change(words: &str) -> Change {
         let words: Vec<&str> = words.split_whitespace().collect();
         let (key, start_ts) = (words[1].as_bytes(), words[2].parse().unwrap());

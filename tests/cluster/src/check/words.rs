@@ -9,8 +9,9 @@ use proto::metapb::{Peer, Region, RegionEpoch};
 use proto::raft_serverpb::RaftMessage;
 use raft_tests::check::{describe_message, describe_status};
 
-/// Returns the id of the store that hosts `peer` in `region`. An id that is not in the region, including 0,
-/// is returned unchanged.
+/// Returns the id of the store that hosts the peer with the id `peer`, for use in failure reports. If
+/// `region` has no such peer, the store is unknown, and the peer's id is returned as a fallback. In
+/// particular, 0 (no peer) gives 0.
 pub fn store_of(region: &Region, peer: u64) -> StoreId {
     region.peers.iter().find(|known| known.id == peer).map_or(peer, |known| known.store_id)
 }

@@ -19,8 +19,9 @@ pub struct World {
     pub ghost: Ghost,
     /// The view of each store, by store id.
     pub stores: BTreeMap<StoreId, Store>,
-    /// Whether leaders may serve reads locally under a lease, which relaxes the check for stale reads. See
-    /// `Checker::with_lease_reads`.
+    /// Whether leaders may serve reads locally under a lease. If so, a read must reflect only the entries
+    /// whose effects a client may already have seen. Otherwise, it must reflect every entry that any store
+    /// has applied.
     pub lease_reads: bool,
 }
 
@@ -62,7 +63,9 @@ pub struct Store {
     pub open_files: BTreeMap<SnapshotFile, u32>,
     /// The time at which each region last began to install a snapshot.
     pub installed: BTreeMap<u64, Micros>,
-    /// The time at which the store last abandoned each region's proposals because the region had no leader.
+    /// The time at which the store last stopped waiting for a region's proposed commands to commit, by region
+    /// id. A store does so when the region has had no leader for a long time. The outcome of those commands
+    /// is then unknown.
     pub deserted: BTreeMap<u64, Micros>,
     /// The last status that each peer reported since the store started, by region id.
     pub peers: BTreeMap<u64, ::raft::Status>,
@@ -82,7 +85,9 @@ impl Store {
         }
     }
 
-    /// Records changes that were written to raftdb but not yet synced.
+    /// Records one write batch to the store's Raft database that is not yet synced, and so could be lost in a
+    /// power failure. `changes` maps each region id to the batch's changes to that region's Raft log and Raft
+    /// state.
     pub fn note_unsynced(&mut self, changes: BTreeMap<u64, Change>) {
         self.unsynced.push(changes);
     }

@@ -19,8 +19,8 @@ use super::super::world::World;
 use super::super::{Verdict, ensure};
 use super::fail_stop;
 
-/// The maximum number of key-value pairs that a store may hold for the checker to compare the contents of its
-/// read snapshots with the expected data.
+/// The size limit for verifying the data of read snapshots, in key-value pairs. If a store holds more pairs
+/// than this, the checker does not compare its read snapshots with the expected data.
 const PAIRS_MAX: usize = 512;
 
 /// Records that `store` has received a command.
@@ -225,9 +225,12 @@ fn read(world: &mut World, store: StoreId, id: CommandId, command: &Command, res
     }
 }
 
-/// Checks the applied index and term of the snapshot `view`, which a store returned for a read that has its
-/// own log entry at index `place`. The term must be that entry's. The applied index may be `place` or
-/// `place - 1`, because a read's entry changes no data.
+/// Checks the term and the applied index that the read snapshot `view` reports. The read went through the
+/// Raft log, and its entry is at index `place`.
+///
+/// - The term must equal the term of that entry.
+/// - The applied index must be `place` or `place - 1`. Both show the same data, because a read's entry
+///   changes nothing.
 fn stands(group: &Group, window: &Window, view: &RegionSnapshot, place: Index) -> Verdict {
     let Some(entry) = group.committed(place) else { return Ok(()) };
     let counts = view.applied_index == place || view.applied_index + 1 == place;
@@ -240,25 +243,30 @@ fn stands(group: &Group, window: &Window, view: &RegionSnapshot, place: Index) -
     })
 }
 
-/// The range of log indexes whose data a read may return: from `fresh` to `applied`, inclusive.
+/// The range of log indexes that a correct read may reflect. The read must return the data as it was at some
+/// index in this range. `fresh` is the lowest index that is not stale, and `applied` is the highest allowed
+/// index.
 struct Window {
     store: StoreId,
     told: String,
     fresh: Index,
     /// Whether the store may have served the read under a lease.
     is_leased: bool,
-    /// An explanation of why the read may not return data from before index `fresh`, for the failure report.
+    /// Text for the failure report about a stale read. It explains why the read had to reflect the log at
+    /// least up to `fresh`, the lowest allowed index.
     why: String,
     applied: Index,
 }
 
 impl Window {
-    /// Finds the log index whose data a read has returned. `fits` says whether the data at an index matches
-    /// the read's result. Returns the lowest match among the indexes that the read may see,
-    /// `self.fresh..=self.applied`.
+    /// Finds the log index at which the region's data matches the result of a read. `fits` says whether the
+    /// data at a given index matches.
     ///
-    /// If there is none, searches the older indexes, down to `base`, where the region's known history starts.
-    /// The error holds the latest match among those, if any. Such a match means that the read was stale.
+    /// - `Ok(index)`: the lowest match among the indexes that a correct read may reflect.
+    /// - `Err(Some(index))`: only older indexes match, so the read was stale. This is the latest of them.
+    /// - `Err(None)`: no allowed or older index matches.
+    ///
+    /// The search goes back no further than `base`, where the checker's record of the region starts.
     fn find(&self, base: Index, fits: impl Fn(Index) -> bool) -> Result<Index, Option<Index>> {
         let within = (self.fresh.max(base)..=self.applied).find(|&index| fits(index));
         within.ok_or_else(|| (base..self.fresh).rev().find(|&index| fits(index)))

@@ -170,8 +170,9 @@ fn command(entry: &proto::eraftpb::Entry) -> Option<RaftCmdRequest> {
     if data.is_empty() { None } else { RaftCmdRequest::decode(data).ok() }
 }
 
-/// Checks that the command `id` has not taken effect or been rejected before. It takes effect now, at
-/// `place`: a region id and a log index.
+/// Records that the command `id` takes effect at `place`, which is a region id and a log index. Reports a
+/// violation if the command already took effect earlier, or if it is a write that the store has already
+/// rejected.
 fn once(world: &mut World, store: StoreId, id: u64, place: (u64, Index)) -> Verdict {
     let other = world.ghost.places.insert(id, place);
     let (region_id, index) = place;

@@ -1,8 +1,9 @@
 //! Checks that a message is sent only after the state that it depends on is durable (Raft paper, figure 2).
 //! Failure reports call these rules R9, R10 and R11.
 //!
-//! A peer that has persisted a higher term may still send messages of an earlier term. It can never act in
-//! that term again, so those messages stay true.
+//! One exception is allowed: a peer that has persisted a higher term may still send messages of an earlier
+//! term. Even after a crash, the peer can never return to that earlier term, so it cannot contradict those
+//! messages.
 
 use ::kv::raftstore::StoreId;
 use proto::eraftpb::{Message, MessageType};

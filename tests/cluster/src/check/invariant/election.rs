@@ -13,9 +13,12 @@ use raft_tests::check::rules::{LEADER_COMPLETENESS, ONE_LEADER, ONE_VOTE};
 use super::super::world::World;
 use super::super::{Verdict, ensure};
 
-/// Checks that the sender of `message` votes at most once per term. Only leaders send appends, heartbeats and
-/// snapshots, so these count as the sender's vote for itself. For them, also checks that the sender is the
-/// term's only leader, and holds the entries committed in earlier terms.
+/// Checks Raft's election rules for a message that `store` sends.
+///
+/// - A peer votes at most once per term. Only a leader sends appends, heartbeats and snapshots, so each of
+///   these counts as the sender's vote for itself.
+/// - A peer that sends one of these messages must be the only leader of its term.
+/// - That leader must hold all entries that were committed in earlier terms.
 pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verdict {
     use MessageType::*;
     let region_id = message.region_id;

@@ -10,7 +10,8 @@ use super::super::words;
 use super::super::world::World;
 use super::super::{Verdict, ensure};
 
-/// Checks that `store`, which has written to `db`, has had no disk failure.
+/// Reports a violation if `store` writes to the database `db` after one of its disk writes or syncs has
+/// failed. A store must stop after such a failure.
 pub fn on_write(world: &mut World, store: StoreId, db: Db) -> Verdict {
     silent(world, store, || format!("writes to {}", db.name()))
 }

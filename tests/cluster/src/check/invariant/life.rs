@@ -11,7 +11,8 @@ use super::super::world::World;
 use super::super::{Verdict, ensure};
 use super::Case;
 
-/// Records new tombstones, and checks that a write does not revive a removed peer.
+/// Checks that a store's write to its key-value database does not bring back a peer that was removed. If the
+/// write marks a peer as removed (a tombstone), the checker remembers that peer for later checks.
 pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
     let Case { store, region_id, old, new, writes_data } = *case;
     let peer_of = |states: &States| {
@@ -55,8 +56,9 @@ pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verd
     })
 }
 
-/// Returns whether `message` rejects a vote or pre-vote. A store may send such a rejection, which carries the
-/// commit index, on behalf of a peer that it has destroyed.
+/// Returns whether `message` rejects a vote or pre-vote request. The checker treats these messages specially,
+/// because a store may send one even for a peer that it has destroyed. Such a rejection tells the candidate
+/// the commit index.
 pub fn is_refusal(message: &RaftMessage) -> bool {
     use MessageType::{MsgRequestPreVoteResponse, MsgRequestVoteResponse};
     message.message.as_ref().is_some_and(|message| {

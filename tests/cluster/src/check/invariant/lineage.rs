@@ -34,7 +34,8 @@ pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
     Ok(())
 }
 
-/// Checks the region metadata of a snapshot that a store has begun to install.
+/// Checks the region metadata in a snapshot that a store has begun to install. It must equal the metadata
+/// that results from applying the region's committed log up to the snapshot's index.
 pub fn on_snapshot(world: &World, case: &Case<'_>) -> Verdict {
     let known = world.ghost.groups.get(&case.region_id).zip(case.new.held());
     known.map_or(Ok(()), |(group, region)| check(group, case, region))
@@ -75,8 +76,9 @@ pub fn on_birth(world: &World, case: &Case<'_>) -> Verdict {
     })
 }
 
-/// Records the regions created by the split at `index`, which `store` is the first to apply. Their ids must
-/// be new.
+/// Adds the regions that a split creates (`born`) to the checker's records, and checks that their ids are not
+/// in use yet. It is called when the first store applies the split. `store` is that store, and `index` is the
+/// log index of the split.
 pub fn on_split(
     world: &mut World,
     store: StoreId,

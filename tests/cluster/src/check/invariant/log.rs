@@ -1,11 +1,12 @@
-//! Checks what a store writes to raftdb:
+//! Checks each write of a store to its Raft log database (raftdb). Each rule is listed with the code under
+//! which failure reports name it:
 //!
-//! - R3: Log Matching.
+//! - R3: two logs with the same term at some index are identical up to that index (Log Matching).
 //! - R5: no applied entry is overwritten.
 //! - R6, R7: the term and the commit index never decrease.
-//! - S3: the log has no gaps and reaches its recorded last index.
-//! - S16: no entry is deleted too early.
-//! - S23: no entry remains after the last index.
+//! - S3: the log has no gaps, and reaches its recorded last index.
+//! - S16: log compaction deletes an entry only after the truncated index that covers it is durable.
+//! - S23: no entry remains after the log's last index.
 
 use ::kv::raftstore::StoreId;
 use ::raft::Index;
@@ -21,8 +22,12 @@ use super::super::rules::{LOG_GC, NO_LEFTOVERS, RESTARTABLE};
 use super::super::world::World;
 use super::super::{Verdict, ensure};
 
-/// Checks a `change` that `store` has written to a region's Raft log and state. Also fills in, for each entry
-/// that `change` writes, the hash of the log up to that entry.
+/// Checks a `change` that `store` has written to a region's Raft log and Raft state. For example, the term
+/// and the commit index must not decrease, the log must have no gaps, and no entry that is still needed may
+/// be deleted.
+///
+/// Also stores with each new entry in `change` a hash of the log up to that entry, so that the logs of
+/// different stores can be compared.
 pub fn on_write(world: &mut World, store: StoreId, region_id: u64, change: &mut Change) -> Verdict {
     let view = world.stores.entry(store).or_default();
     let states = view.kv.states.get(&region_id).cloned().unwrap_or_default();

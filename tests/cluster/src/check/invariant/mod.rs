@@ -60,7 +60,9 @@ pub fn on_raft_write(world: &mut World, store: StoreId, batch: &WriteBatch) -> V
     Ok(())
 }
 
-/// Checks a batch that `store` has written to kvdb.
+/// Checks a batch that `store` has written to its key-value database (kvdb), and updates the checker's copy
+/// of that database. Every key that the batch sets must belong to one of the store's regions. Each affected
+/// region must also obey the rules for removed peers, snapshots, key ranges and applied entries.
 pub fn on_kv_write(world: &mut World, store: StoreId, batch: &WriteBatch) -> Verdict {
     let batch = read_batch(store, Db::Kv, batch)?;
     let changes = readable(store, kv::changes(&batch))?;

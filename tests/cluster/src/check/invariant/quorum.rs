@@ -8,11 +8,14 @@ use raft_tests::check::rules::COMMITTED_DURABLE;
 use super::super::world::World;
 use super::super::{Verdict, ensure};
 
-/// Checks that `entry`, which `store` is the first to apply, is durable on a majority of voters.
+/// Checks that a committed `entry` is durable on a majority of the region's voters. It is called when the
+/// first store applies the entry, and `store` is that store.
 ///
-/// The leader may not yet have applied the last membership change when it committed the entry, and proposes
-/// no further change until it has. So a majority of the current or the previous membership is accepted. The
-/// log of a destroyed peer cannot be inspected, so that peer is assumed to have held every entry.
+/// A majority of either the current or the previous membership is accepted. The leader may have committed the
+/// entry before it applied the latest membership change. It cannot be two changes behind, because it proposes
+/// a change only after applying the one before.
+///
+/// The log of a destroyed peer cannot be inspected, so such a peer is assumed to have held every entry.
 pub fn on_commit(world: &World, store: StoreId, region_id: u64, entry: &Entry) -> Verdict {
     let (index, term) = (entry.index, entry.term);
     let group = &world.ghost.groups[&region_id];

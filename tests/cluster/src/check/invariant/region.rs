@@ -9,7 +9,8 @@ use super::super::world::World;
 use super::super::{Verdict, ensure};
 use super::Case;
 
-/// Checks the range and epoch of a region whose metadata a batch has changed.
+/// Checks a region's metadata after a store has rewritten it. The region must not overlap another region on
+/// that store. Its key range and peers must equal those that any store has recorded for the same epoch.
 pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
     let Case { store, region_id, old, new, .. } = *case;
     let Some(region) = new.held().filter(|_| !new.has_region_of(old)) else { return Ok(()) };

@@ -12,7 +12,9 @@ use super::super::rules::{RESTARTABLE, SAME_DATA};
 use super::super::world::{Store, World};
 use super::super::{Verdict, Violation, ensure};
 
-/// Checks the databases with which `store` is about to start.
+/// Checks that the two databases of `store` are consistent when it is about to start, possibly after losing
+/// unsynced writes. Each region's Raft log must agree with its applied state, and its data must match its
+/// applied index.
 pub fn on_open(world: &mut World, store: StoreId, raftdb: &dyn Read, kvdb: &dyn Read) -> Verdict {
     let broken = |what: String| Violation {
         rule: &RESTARTABLE,

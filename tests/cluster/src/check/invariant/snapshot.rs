@@ -36,7 +36,9 @@ pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verd
     })
 }
 
-/// Checks a kvdb write that begins, continues or finishes a snapshot installation.
+/// Checks a store's write to its key-value database if the write is part of installing a Raft snapshot. The
+/// installed snapshot must hold the committed state at its index. The store must apply no log entries to the
+/// region until the installation has finished.
 pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
     let Case { old, new, .. } = *case;
     match (old.is_applying(), new.is_applying()) {

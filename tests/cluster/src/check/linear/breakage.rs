@@ -33,8 +33,9 @@ pub enum Breakage {
     SwapsSeeNothing,
     /// A planted bug: the checker accepts every read, whatever it returned.
     ReadsAlwaysFit,
-    /// A planted bug: the checker lets a compare-and-swap set its key even if the current value differs from
-    /// the expected one.
+    /// A bug that the linearizability checker's own tests switch on in the checker, to show that they detect
+    /// it. With this bug, the checker treats a compare-and-swap as successful even if the key's value differs
+    /// from the expected one.
     SwapAlwaysSets,
     /// A planted bug: the checker ignores the value returned by a compare-and-swap that did not swap.
     RefusedSwapIsFree,

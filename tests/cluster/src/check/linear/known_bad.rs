@@ -1,7 +1,15 @@
-//! Histories that are known not to be linearizable, each with a one-line edit that makes it valid.
+//! Test cases for the linearizability checker. Each is a history that is not linearizable, together with a
+//! one-line edit that makes it linearizable.
 //!
-//! A line has the form `client invoked-returned call`. It ends with `-> result` if the call has one, `!` if
-//! it was rejected without effect, or `?` if its outcome is unknown. `-` means no value, or no bound.
+//! Each line of a history describes one operation, with these parts in order:
+//!
+//! 1. The client.
+//! 2. The times of the request and of the response, joined by a dash.
+//! 3. The call.
+//! 4. The outcome: `-> result` if the call has a result, `!` if it was rejected without effect, or `?` if the
+//!    outcome is unknown.
+//!
+//! A `-` on its own stands for a missing value, or for a scan without a bound.
 
 use bytes::Bytes;
 use kv::engine::Cf;
@@ -21,7 +29,8 @@ pub struct Case {
 }
 
 impl Case {
-    /// Returns the invalid history and its corrected version.
+    /// Returns two histories: this test case's history, which is not linearizable, and the same history with
+    /// one line corrected, which is.
     pub fn histories(&self) -> (History, History) {
         let mut lines = self.lines.to_vec();
         let bad = parse(&lines);

@@ -62,7 +62,8 @@ pub struct Illegal {
     /// The keys involved in the violation: a single key, or a group of keys that were checked together
     /// because scans cover them.
     pub keys: Vec<DataKey>,
-    /// The longest valid order found, as positions in [`History::operations`].
+    /// The longest sequence of operations that the checker could put into a valid sequential order before it
+    /// got stuck. Each element is a position in [`History::operations`].
     pub prefix: Vec<usize>,
     /// The operation that no valid order can include, as a position in [`History::operations`].
     pub stuck: usize,

@@ -22,7 +22,8 @@ use super::super::history::{Answer, Call, DataKey, History, Operation, Outcome, 
 use super::super::observe::Micros;
 use super::{Breakage, broken};
 
-/// A stored value, encoded as an integer. Within the input of one search, equal values have equal numbers.
+/// A small integer that stands for a key's value during the linearizability check. Within one group of keys
+/// that are checked together, equal values get the same integer.
 pub(super) type Value = u32;
 
 /// The number that represents an absent key.
@@ -32,7 +33,7 @@ pub(super) const ABSENT: Value = 0;
 /// once.
 #[derive(Debug)]
 pub(super) struct Component {
-    /// The keys, in sorted order.
+    /// The keys whose operations must be checked for linearizability together, in sorted order.
     pub keys: Vec<DataKey>,
 }
 
@@ -44,16 +45,20 @@ pub(super) enum Effect {
     Read(Vec<(usize, Value)>),
     /// Sets a key.
     Write { key: usize, value: Value },
-    /// A compare-and-swap from the value `from` to the value `to`. If it is known to have swapped
-    /// (`certain`), it can be ordered only where the key has the value `from`. If its outcome is unknown, it
-    /// can also be ordered elsewhere, and then has no effect.
+    /// A compare-and-swap that changes the key's value from `from` to `to`.
+    ///
+    /// - If `certain` is true, the client saw it succeed. The key must have had the value `from` at the
+    ///   moment when the operation took effect.
+    /// - If `certain` is false, the outcome is unknown. The operation may also have found another value, and
+    ///   then changed nothing.
     Swap { key: usize, from: Value, to: Value, certain: bool },
     /// An operation whose response is malformed, such as a scan with keys out of order. No state of the data
     /// can explain it, so the history is not linearizable.
     Impossible,
 }
 
-/// An operation in the form that the search uses.
+/// A client operation, simplified for the linearizability checker: its keys and values are replaced by small
+/// integers.
 #[derive(Clone, Debug)]
 pub(super) struct Op {
     /// The position of the original operation in the client history.
@@ -76,7 +81,8 @@ pub(super) struct Task {
     pub initial: Vec<Value>,
 }
 
-/// Partitions the keys of a history so that keys covered by the same scan are in the same component.
+/// Splits the keys of `history` into groups, called components, that can be checked for linearizability
+/// independently. Keys that the same scan covers go into the same group.
 pub(super) fn components(history: &History) -> Vec<Component> {
     let keys: Vec<DataKey> = keys(history).into_iter().collect();
     let mut group: Vec<usize> = (0..keys.len()).collect();
@@ -128,7 +134,8 @@ pub(super) fn covers(range: &Range, pairs: &[(bytes::Bytes, bytes::Bytes)], key:
     pairs.last().is_some_and(|(last, _)| if range.reverse { key.key >= *last } else { key.key <= *last })
 }
 
-/// Builds the search input from the operations of `history` that involve `keys`.
+/// Builds the input for the linearizability check of one group of `keys`. It consists of their initial
+/// values, and the operations of `history` that involve them.
 pub(super) fn task(history: &History, keys: &[DataKey]) -> Task {
     let mut values = Values::default();
     let initial = |key: &DataKey| history.initial.get(key).filter(|_| !broken(Breakage::EmptyStart));
@@ -202,8 +209,9 @@ fn swap_effect(key: usize, [from, to]: [Value; 2], told: Option<(bool, Value)>) 
     }
 }
 
-/// Converts a scan into one atomic read of several of `keys`. A key that the scan returned is read with that
-/// value. A key that the scan passed over without returning it is read as absent.
+/// Converts a scan of `range` that returned `pairs` into one atomic read of several keys. Only the keys in
+/// `keys`, which are being checked together, are included. A key that the scan returned must have had the
+/// returned value. A key that the scan passed over without returning it must have been absent.
 fn scan(
     range: &Range,
     pairs: &[(bytes::Bytes, bytes::Bytes)],
@@ -248,9 +256,14 @@ impl Values {
     }
 }
 
-/// Simplifies the writes of unknown outcome whose value no other write uses. If no operation observed the
-/// value, the write is dropped. If a response showed the value, the write must have taken effect by then, so
-/// the time of the earliest such response becomes its return time. See the module documentation.
+/// Makes the linearizability check cheaper by resolving writes whose outcome is unknown. This works only for
+/// a write whose value no other write uses:
+///
+/// - If no operation observed the value, the write is dropped from `ops`.
+/// - If a response contained the value, the write must have taken effect before that response. The time of
+///   the earliest such response becomes the write's return time.
+///
+/// The module documentation explains why this does not change the result.
 fn close(ops: &mut Vec<Op>, initial: &[Value]) {
     let writers = writers(ops, initial);
     // Dropping or closing one operation can affect others, so repeat until nothing changes.
@@ -298,8 +311,9 @@ fn writers(ops: &[Op], initial: &[Value]) -> BTreeMap<(usize, Value), usize> {
     writers
 }
 
-/// Returns, for each pair of key and value that some operation reads or expects, the time of the earliest
-/// response that shows the pair. The time is `None` if all such operations have an unknown outcome.
+/// Returns the earliest time at which each value of each key was observed. A read observes the value that it
+/// returns, and a compare-and-swap observes the value that it expects. The time is that of the operation's
+/// response. It is `None` if only operations with an unknown outcome observe the value.
 fn seen(ops: &[Op]) -> BTreeMap<(usize, Value), Option<Micros>> {
     let mut seen: BTreeMap<(usize, Value), Option<Micros>> = BTreeMap::new();
     for op in ops {
@@ -321,7 +335,8 @@ fn seen(ops: &[Op]) -> BTreeMap<(usize, Value), Option<Micros>> {
 }
 
 impl Effect {
-    /// Returns the key and value that this effect writes, if any.
+    /// Returns the key and the new value if the operation is a write or a compare-and-swap, and `None`
+    /// otherwise.
     pub fn sets(&self) -> Option<(usize, Value)> {
         match *self {
             Effect::Write { key, value } | Effect::Swap { key, to: value, .. } => Some((key, value)),
@@ -330,7 +345,8 @@ impl Effect {
     }
 }
 
-/// Returns whether `operation` succeeded, so that any valid order must explain it.
+/// Returns whether the client received a successful response to `operation`. A linearization of the history
+/// must include every such operation, with the result that the client saw.
 pub fn is_answered(operation: &Operation) -> bool {
     matches!(operation.outcome, Outcome::Ok(_))
 }

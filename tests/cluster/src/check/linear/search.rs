@@ -22,8 +22,9 @@ pub(super) enum Found {
     Stuck {
         /// The longest prefix of a linearization that the search found.
         prefix: Vec<usize>,
-        /// The operation at which the search was stuck after `prefix`: real-time order required it to come
-        /// next, but its response did not match the data.
+        /// The operation that the linearizability checker could not place after `prefix`, the longest valid
+        /// order of operations that it found. Real-time order required this operation to come next, but its
+        /// response did not match the data at that point.
         stuck: usize,
     },
     /// The search reached its step limit without a result.
@@ -222,8 +223,8 @@ impl<'a> Search<'a> {
 struct List {
     next: Vec<usize>,
     previous: Vec<usize>,
-    /// For each node of this list, which is an operation's call or return, its rank when all calls and
-    /// returns are sorted by time.
+    /// The position in time order of each event, indexed by the event's node number. An event is the call or
+    /// the return of an operation.
     position: Vec<usize>,
     has_return: Vec<bool>,
     head: usize,

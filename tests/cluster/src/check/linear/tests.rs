@@ -142,7 +142,9 @@ fn show(history: &History) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// Returns a history that is long enough for the search to backtrack and to reach one state by several paths.
+/// Returns a random history of `operations` operations by `clients` concurrent clients. It is long enough to
+/// make the linearizability checker backtrack, and reach the same state through different orders of
+/// operations.
 fn long(seed: u64, operations: u64, clients: u64) -> History {
     let mut rng = Rng::new(seed, 23);
     let mut data: BTreeMap<DataKey, Bytes> = BTreeMap::new();

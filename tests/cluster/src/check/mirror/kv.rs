@@ -1,4 +1,6 @@
-//! The checker's copy of a store's kvdb: the states of each region, and digests of the data.
+//! Tracks the contents of a store's key-value database (kvdb), so that the simulation can verify each write
+//! to it. Each region's metadata, such as its key range and applied index, is kept in full. The users' values
+//! are kept only as hashes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,8 +19,8 @@ use super::super::observe::Db;
 use super::super::words;
 use super::Changes;
 
-/// The metadata records that kvdb holds for one region: its apply state, region state and snapshot Raft
-/// state.
+/// The metadata that a store's key-value database (kvdb) holds for one region. It consists of the apply
+/// state, the region state and, while a snapshot is being installed, a copy of the peer's Raft state.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct States {
     /// Applied index and truncated state.
@@ -26,7 +28,8 @@ pub struct States {
     /// The region's range, epoch and peers, and whether its peer is normal, installing a snapshot, or a
     /// tombstone.
     pub region: Option<Arc<RegionLocalState>>,
-    /// The Raft state of the snapshot that is being installed.
+    /// The copy of the peer's Raft state (hard state and last log index) that the store keeps in its
+    /// key-value database while it installs a snapshot.
     pub snapshot: Option<RaftLocalState>,
 }
 
@@ -64,8 +67,9 @@ impl States {
         self.region.as_ref().is_some_and(|state| state.state() == PeerState::Applying)
     }
 
-    /// Returns whether the region state record was left untouched between `self` and `other`, or is absent in
-    /// both. A record that was written again counts as changed, even if its contents are equal.
+    /// Returns whether `self` and `other` hold the very same region state record, or both hold none. The
+    /// caller compares a region's metadata before and after a write, to learn whether the write touched that
+    /// record. A record that was rewritten with equal contents counts as different.
     pub fn has_region_of(&self, other: &States) -> bool {
         match (&self.region, &other.region) {
             (Some(a), Some(b)) => Arc::ptr_eq(a, b),
@@ -96,7 +100,8 @@ pub struct Change {
 }
 
 impl Change {
-    /// Returns `states` with these changes applied.
+    /// Returns a region's metadata after a write. `states` is the metadata before the write, and `self` holds
+    /// the records that the write sets or deletes.
     pub fn on(&self, states: &States) -> States {
         States {
             apply: self.apply.unwrap_or(states.apply),
@@ -120,7 +125,8 @@ pub struct Mirror {
 }
 
 impl Mirror {
-    /// Builds a mirror of the current contents of `db`.
+    /// Reads a store's key-value database `db`, and builds the checker's copy of it. The copy holds each
+    /// region's metadata, and a hash of each key-value pair.
     ///
     /// # Errors
     /// A description of the record that could not be read.
@@ -178,7 +184,8 @@ impl Mirror {
         }
     }
 
-    /// Recomputes the digests of all regions. Call it after a region's range has changed.
+    /// Recomputes each region's checksum, which is the sum of the hashes of the key-value pairs in its range.
+    /// Call it after a region's range has changed.
     pub fn sum_up(&mut self) {
         self.digests.clear();
         let sums: Vec<(u64, Digest)> =

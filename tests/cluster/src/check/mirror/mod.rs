@@ -24,7 +24,8 @@ pub struct Changes {
     pub misplaced: Option<Bytes>,
 }
 
-/// An encoded Raft log or metadata key. These keys sort by region and index.
+/// The encoded database key of either a Raft log entry or a metadata record. These keys sort by region, and
+/// then by log index.
 pub type SortedKey = Bytes;
 
 impl Changes {

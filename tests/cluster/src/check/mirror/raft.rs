@@ -16,7 +16,7 @@ use super::Changes;
 /// One stored log entry.
 #[derive(Clone, Debug)]
 pub struct Slot {
-    /// The entry.
+    /// The Raft log entry, as the store wrote it to its database.
     pub entry: Entry,
     /// The digest of the log up to and including this entry, if that whole prefix is known.
     pub chain: Option<u64>,
@@ -27,7 +27,8 @@ pub struct Slot {
 pub struct Group {
     /// Hard state and last index.
     pub state: Option<RaftLocalState>,
-    /// All stored entries, including any beyond the last index, which are not part of the log.
+    /// All of the region's entries in the store's Raft database, by log index. This may include leftovers
+    /// above the last index that the Raft state records. Those are on disk, but no longer belong to the log.
     pub log: BTreeMap<Index, Slot>,
 }
 
@@ -47,7 +48,8 @@ impl Group {
         self.slot(index).map(|slot| slot.entry.term)
     }
 
-    /// Returns the entry at `index`, if it is stored and not beyond the last index.
+    /// Returns the log entry at `index`, or `None` if the log has none there. A leftover entry on disk above
+    /// the log's recorded last index does not count.
     pub fn slot(&self, index: Index) -> Option<&Slot> {
         self.log.get(&index).filter(|_| index <= self.last_index())
     }

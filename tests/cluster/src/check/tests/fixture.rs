@@ -172,15 +172,16 @@ impl Fixture {
         self.checker.on_answer(store, id, Err(Dropped));
     }
 
-    /// Reports that `store` responds to the read `id` with a snapshot of its own data, or of the engine
-    /// `other` if it is given.
+    /// Simulates a response of `store` to the read command `id`, and passes it to the checker. The response
+    /// holds a snapshot of the store's key-value database. If `other` is given, the snapshot is taken from
+    /// that database instead.
     pub fn answer_snap(&mut self, store: u64, id: CommandId, other: Option<&MemEngine>) {
         self.answer_snap_of(store, id, other, 6);
     }
 
-    /// Shows the checker that `store` responds to the read `id` with a database snapshot, labelled with the
-    /// Raft term `term`. The snapshot is taken from the engine `other`, or from the store's own data if that
-    /// is `None`.
+    /// Simulates a response of `store` to the read command `id`, and passes it to the checker. The response
+    /// holds a snapshot of the store's key-value database, and claims the Raft term `term`. If `other` is
+    /// given, the snapshot is taken from that database instead.
     pub fn answer_snap_of(&mut self, store: u64, id: CommandId, other: Option<&MemEngine>, term: u64) {
         let place = self.checker.world.ghost.places.get(&id).map_or(0, |&(_, index)| index);
         let snapshot = other.map_or_else(|| self.engines[&store].kv.snapshot(), |engine| engine.snapshot());

@@ -174,7 +174,9 @@ fn a_cleared_range_is_empty() {
     fine(vec![put(0, 10, "a"), get(10, 20, Some("a")), get(30, 40, None)], &log);
 }
 
-/// Returns the history and log of a random run without faults, in which one response may be altered.
+/// Generates 40 random client operations on a correct key-value store. Returns what the clients observed, and
+/// the log of applied writes. In some runs, one read is given the result of another read, which may make the
+/// history invalid.
 fn run(seed: u64) -> (History, Vec<Applied>) {
     let mut rng = Rng::new(seed, 41);
     let mut data: BTreeMap<DataKey, Bytes> = BTreeMap::new();
