@@ -13,17 +13,20 @@ use crate::engine::{Cf, FjallOptions};
 pub enum Per {
     /// The limit bounds a use of memory, and applies once to the whole store rather than to each region.
     Store,
-    /// A memory limit for each region on the store.
+    /// The scope of a memory limit that applies to each region separately. A store with `n` regions may use
+    /// `n` times that much memory.
     Region,
-    /// The limit bounds the memory that this store uses to communicate with one other store. It applies
-    /// separately to each store with which this one shares a region.
+    /// The scope of a memory limit on the communication with one other store. Such a limit applies separately
+    /// to each store that shares a region with this one.
     OtherStore,
-    /// The limit bounds the size of a single message or log entry. It is left out when the store's memory
-    /// limits are added up, because the queues that hold these items have limits of their own.
+    /// The scope of a size limit on a single message or log entry. Such a limit is not added to the store's
+    /// total memory use. The messages and entries are already counted in the limits of the queues that hold
+    /// them.
     Piece,
-    /// A disk space limit for each region.
+    /// The scope of a disk space limit that applies to each region separately. A store with `n` regions may
+    /// use `n` times that much space.
     DiskOfRegion,
-    /// A disk space limit for the whole store.
+    /// The scope of a disk space limit that applies once to the whole store, however many regions it has.
     Disk,
 }
 
@@ -43,16 +46,18 @@ impl Per {
 /// One limit in bytes, with its name, scope and description.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limit {
-    /// The name of the configuration option that sets the limit.
+    /// The name of the configuration option that sets this memory or disk limit, such as
+    /// `entry_cache_bytes_max`.
     pub name: &'static str,
-    /// The value of the limit, in bytes.
+    /// The configured maximum of memory or disk space, in bytes.
     pub bytes: u64,
-    /// The number of bytes by which actual use can exceed the value in the field `bytes`. That can happen
-    /// because a log entry or message is never split to fit.
+    /// How many bytes of memory or disk space the store may use beyond the configured maximum. An overshoot
+    /// is possible because a log entry or message is never split to fit.
     pub over: u64,
     /// The scope to which the limit applies, such as the whole store, each region or one message.
     pub per: Per,
-    /// A description of the data that the limit bounds.
+    /// A human-readable description of the data that takes up the memory or disk space, such as "recent
+    /// entries of all logs".
     pub what: &'static str,
 }
 
@@ -99,9 +104,12 @@ impl Limits {
         limits
     }
 
-    /// Appends to this list the memory limits for processing Raft log entries. They bound the entries written
-    /// to the log in one batch, the entries applied in one batch, and the entry cache. `piece` is the size
-    /// limit of one message.
+    /// Adds the memory limits for processing Raft log entries to this list of a store's limits. They cover
+    /// the entries that are written to the log in one batch, the entries that are applied in one batch, and
+    /// the entry cache.
+    ///
+    /// `piece` is the maximum size of one message in bytes. It determines how far a batch can overshoot its
+    /// limit.
     fn add_rounds(&mut self, config: &RaftStoreConfig, piece: u64) {
         let entry = config.raft_entry_bytes_max;
         self.add_over(

@@ -17,7 +17,7 @@ pub fn channel() -> (Stop, Stopping) {
 }
 
 impl Stop {
-    /// Fires the signal, which wakes all receivers.
+    /// Sends the stop signal. Every task that waits on a matching `Stopping` handle wakes up.
     pub fn stop(&self) {
         self.0.send_replace(true);
     }

@@ -29,8 +29,8 @@ enum End {
     /// The server sends an HTTP/2 GOAWAY frame with this error code. The frame's last stream id tells the
     /// client that its request may have been processed.
     GoAway(u32),
-    /// The server sends an HTTP/2 GOAWAY frame with this error code, which falsely states that no stream was
-    /// processed.
+    /// The server sends an HTTP/2 GOAWAY frame with this error code. The frame's last stream id falsely tells
+    /// the client that none of its requests were processed.
     GoAwayFromAll(u32),
 }
 

@@ -1,4 +1,5 @@
-//! Many requests on one stream, as the official Go client sends them.
+//! Tests the `BatchCommands` RPC, which carries many requests on one gRPC stream. The official Go client
+//! sends its requests this way.
 
 #![allow(clippy::unwrap_used)]
 

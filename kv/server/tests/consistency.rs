@@ -68,8 +68,11 @@ async fn a_corrupt_leader_halts_and_is_replaced() {
     assert!((2..=3).all(|id| !processes.log(id).contains(HALTED)));
 }
 
-/// Tests that `tinykv-ctl unhalt` brings back two healthy replicas that are marked as corrupt, and that the
-/// corrupt third replica then halts. Older versions wrongly marked both followers of a corrupt leader.
+/// Tests recovery from a consistency check that blamed the wrong replicas, as older versions could.
+///
+/// The leader's data is corrupt, but the two healthy followers are recorded as corrupt, so they take no part
+/// in Raft. The command `tinykv-ctl unhalt` must put both back into service. A later check must then stop the
+/// corrupt replica.
 #[tokio::test(flavor = "multi_thread")]
 async fn wrongly_marked_replicas_are_brought_back_and_outvote_the_corrupt_one() {
     let mut processes = start(FREQUENT_CHECKS).await;

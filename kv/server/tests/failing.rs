@@ -41,9 +41,11 @@ fn barren() -> Option<&'static Path> {
     candidates.into_iter().map(Path::new).filter(is_empty).find(is_barren)
 }
 
-/// Prepares a database at `path` whose background flush will fail when it is next opened. The database has
-/// unflushed writes in its write-ahead logs, as after a crash. Its table directories are links to a directory
-/// in which no file can be created. Returns `None` if this system has no such directory.
+/// Creates a database at `path` that is set up to fail in a background flush, once the test opens it.
+///
+/// The database has unflushed writes in its write-ahead logs, as after a crash, so opening it starts a flush.
+/// That flush cannot create its files, because the table directories are links to an unwritable directory.
+/// Returns `None` if this system has no unwritable directory.
 fn unwritten_memory(path: &Path) -> Option<()> {
     let barren = barren()?;
     let engine = FjallEngine::open(path, &Cf::ALL).unwrap();

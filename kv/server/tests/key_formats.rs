@@ -274,10 +274,13 @@ async fn raw_data_from_before_an_upgrade_is_protected() {
 
 /// Tests that a cluster with both raw and transactional data works after an upgrade.
 ///
-/// Splits the cluster at raw (unencoded) keys, commits transactions on both sides of those boundaries, and
-/// writes the raw key `hello` to each column family in `families`. Then restarts the store with no recorded
-/// choice between raw and transactional data, as an older release would leave it. Finally checks that scans,
-/// lock resolution and garbage collection work.
+/// The steps are:
+///
+/// 1. Write the raw key `hello` to each column family in `families`.
+/// 2. Split the cluster at raw (unencoded) keys, and commit transactions on both sides of the splits.
+/// 3. Simulate the upgrade. Erase the setting that says whether the cluster holds raw or transactional data,
+///    which older releases lack, and restart the store.
+/// 4. Check that scans, lock resolution and garbage collection work.
 async fn heal(families: &[&str]) -> (Cluster, Client) {
     let mut cluster = Cluster::start(1).await;
     cluster.set_key_format(KeyFormat::Mixed).await;

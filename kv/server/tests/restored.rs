@@ -67,9 +67,11 @@ fn a_store_that_has_lost_writes_refuses_to_start() {
     assert_eq!(site.ctl("get x"), "1\n");
 }
 
-/// Tests that a store that was restored from an old copy stops when it gets a heartbeat from the Raft leader.
-/// The scheduler cannot detect this restore, because it is down while the copy is made and the later writes
-/// happen.
+/// Tests that a Raft leader's heartbeat exposes a store that was restored from an old copy, and that the
+/// store then stops.
+///
+/// Normally the scheduler detects such a store. Here it cannot, because the test keeps the scheduler down
+/// while it makes the copy and writes more data.
 #[test]
 fn a_leader_stops_a_store_whose_copy_the_scheduler_cannot_recognise() {
     let mut site = Site::start(3, "--manual");

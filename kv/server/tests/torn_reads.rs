@@ -1,7 +1,8 @@
-//! A standalone store never returns part of a batch, even while its engine flushes and compacts.
+//! Tests that a read from a standalone store never sees only part of a write batch, even while the engine
+//! flushes and compacts.
 //!
-//! The server's memtables are large, so a run has few flushes and can miss a defect. The engine's own tests
-//! are the sensitive ones; this test covers the path from gRPC to the engine.
+//! This test covers the whole path from gRPC to the engine. It can miss a bug in flushing, because the
+//! server's large memtables are rarely flushed. The engine's own tests are more likely to find such a bug.
 
 #![allow(clippy::unwrap_used)]
 

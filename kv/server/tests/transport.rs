@@ -59,7 +59,7 @@ struct Inbox {
     opened: Condvar,
     /// The number of received messages of each type.
     came: Mutex<BTreeMap<i32, usize>>,
-    /// The sender of the last message.
+    /// The peer that sent the most recent Raft message that this test inbox has received.
     last_sender: Mutex<Option<Peer>>,
     /// The number of messages that were rejected because they were for [`FULL`], the region whose mailbox is
     /// always full.
@@ -368,7 +368,9 @@ struct OldStream {
 }
 
 impl Pair {
-    /// Registers and serves another store of the cluster. Returns its peer and its inbox.
+    /// Starts another test store, and registers it with the scheduler. With `is_first_release`, the store
+    /// imitates TinyKV's first release. Returns a peer on the new store, and the inbox that records the Raft
+    /// messages that the store receives.
     async fn add_store(&mut self, is_first_release: bool) -> (Peer, Arc<Inbox>) {
         let listener = tokio::net::TcpListener::bind(ANY_PORT).await.unwrap();
         let (id, address) = (self.pd.alloc_id().await.unwrap(), listener.local_addr().unwrap().to_string());
@@ -382,7 +384,8 @@ impl Pair {
         (Peer::voter(11, id), inbox)
     }
 
-    /// Opens a stream that claims to come from `from`, and sends a vote request on it.
+    /// Opens a Raft stream without a cluster id, as stores of TinyKV's first release do. Sends a vote request
+    /// on it that names the peer `from` as its sender.
     async fn old_stream(&self, from: Peer) -> OldStream {
         let mut client = TikvClient::connect(format!("http://{}", self.addr)).await.unwrap();
         let (messages, stream) = tokio::sync::mpsc::unbounded_channel();

@@ -61,7 +61,8 @@ pub(crate) enum FsmState<F> {
 }
 
 impl<F> FsmState<F> {
-    /// Returns whether the FSM is idle and need not be woken for `message`.
+    /// Returns whether `message` can be queued without waking the FSM. That is the case if the FSM is idle,
+    /// and its own `can_wait` method says that the message is not urgent.
     pub(crate) fn can_wait(&self, message: &F::Message) -> bool
     where
         F: Fsm,

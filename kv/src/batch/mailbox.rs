@@ -13,7 +13,7 @@ pub enum SendError<T> {
     #[error("the mailbox is full")]
     Full(T),
     /// The mailbox does not exist or has been closed.
-    #[error("no mailbox is registered at this address")]
+    #[error("cannot deliver the message: the receiving state machine has stopped or does not exist")]
     Disconnected(T),
 }
 

@@ -71,7 +71,8 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> ManualPoller<N, C, H> {
     /// ready list.
     ///
     /// # Panics
-    /// If no poller is free.
+    /// Panics if every simulated polling thread is still busy with a batch that `begin` has started and
+    /// `finish` has not ended.
     pub fn poll(&mut self, choice: &[Address]) {
         let poller = self.begin(choice);
         self.finish(poller);
@@ -128,8 +129,9 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> ManualPoller<N, C, H> {
         }
     }
 
-    /// Returns the message handler of the first poller, so that the caller can inspect or change it between
-    /// two batches of FSMs.
+    /// Returns the message handler, so that the caller can inspect or change it between two batches of FSMs.
+    /// Each simulated polling thread has its own handler. If there are several, this is the handler of thread
+    /// 0.
     pub fn handler(&mut self) -> &mut H {
         self.pollers[0].poller.handler()
     }

@@ -64,7 +64,8 @@ pub struct BatchConfig {
     pub batch_size_max: usize,
     /// Maximum number of messages that an FSM receives each time it is polled. Must be at least 1.
     pub messages_per_round: usize,
-    /// The payload bytes after which an FSM receives no more messages until it is polled again.
+    /// The limit on the total size of the messages that an FSM receives each time it is polled, in bytes.
+    /// Once the limit is reached, the remaining messages wait for the next poll.
     pub bytes_per_round: u64,
     /// The capacity of the control FSM's mailbox.
     pub control_capacity: Capacity,

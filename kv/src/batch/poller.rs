@@ -31,14 +31,16 @@ pub trait PollHandler<N: Fsm, C: Fsm>: Send {
     /// [`PollHandler::handle_normal`].
     fn handle_control(&mut self, control: &mut C, messages: &mut Vec<C::Message>) -> Option<usize>;
 
-    /// Handles the next `messages` of a normal FSM, which are ordered oldest first. There may be none if the
-    /// previous call returned `None`. Messages that are left in the vector return to the front of the
-    /// mailbox, or are dropped if the FSM has stopped.
+    /// Lets the FSM `normal` handle its next `messages`, oldest first. Every FSM except the control FSM is
+    /// handled here.
     ///
-    /// The result says when to poll the FSM again:
-    /// - `Some(n)`: when its mailbox holds more than `n` messages, including those that were left. An FSM
-    ///   that has handled all its messages returns `Some(0)`.
-    /// - `None`: in the next round, because it has more work.
+    /// Remove each handled message from the vector. The rest go back to the front of the FSM's mailbox, or
+    /// are dropped if the FSM has stopped.
+    ///
+    /// Return when the FSM should be polled again:
+    /// - `Some(0)`: when the next message arrives. This is the result if all messages were handled.
+    /// - `Some(n)`: when the mailbox holds more than `n` messages, counting those that went back.
+    /// - `None`: in the poller's next pass, because the FSM has more work. `messages` may then be empty.
     fn handle_normal(&mut self, normal: &mut N, messages: &mut Vec<N::Message>) -> Option<usize>;
 
     /// Called after each FSM in `normals` has handled its messages, so that the handler can write their
@@ -52,11 +54,11 @@ pub trait PollHandler<N: Fsm, C: Fsm>: Send {
 /// The FSMs that a poller works on. It keeps them over several rounds, until it releases them.
 struct Batch<N: Fsm, C: Fsm> {
     control: Option<Ready<C>>,
-    /// The batch's FSMs, apart from the control FSM. They are stored separately from `slots`, so that the
-    /// handler's `end` can receive them as a slice.
+    /// The FSMs in this batch, except the control FSM. Their mailboxes are kept in a separate vector, so that
+    /// these FSMs can be passed to `PollHandler::end` as one slice.
     normals: Vec<Box<N>>,
-    /// The mailbox of the FSM at the same position in `normals`, and the number of rounds that it has spent
-    /// in this batch.
+    /// The bookkeeping for each FSM in the batch: its mailbox, and how often it has been polled since it
+    /// joined the batch. `slots[i]` belongs to the FSM `normals[i]`.
     slots: Vec<Slot<N>>,
 }
 
@@ -71,8 +73,8 @@ struct Slot<N: Fsm> {
 enum Outcome {
     /// Keep the FSM in the poller's batch, so that it is polled again in the next pass.
     Stay,
-    /// Return the FSM to its mailbox as idle. If more than this number of messages are queued, poll it again
-    /// instead.
+    /// `Release(n)` takes the FSM out of the poller's batch, and leaves it idle until a message wakes it. If
+    /// its mailbox already holds more than `n` messages, the FSM is polled again instead.
     Release(usize),
     /// Move the FSM to the end of the queue of FSMs that wait for a poller, so that another FSM can take its
     /// place in the batch.
@@ -85,8 +87,8 @@ enum Outcome {
 /// made after the messages are handled, and carried out when the round ends.
 pub(crate) struct Polled {
     control: Option<Outcome>,
-    /// Whether to keep, release, reschedule or drop each FSM other than the control FSM, by its position in
-    /// the batch.
+    /// What the poller will do next with each FSM in its batch, for example poll it again or leave it idle.
+    /// The order is that of the batch. The control FSM is not included.
     normals: Vec<Outcome>,
 }
 
@@ -140,7 +142,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
         Arrivals { control: self.batch.control.take(), normals }
     }
 
-    /// Tells the handler that there is nothing to do.
+    /// Calls `PollHandler::pause`, to tell the code that handles the FSMs' messages that no FSM has work.
     pub(crate) fn pause(&mut self) {
         self.handler.pause();
     }
@@ -222,10 +224,12 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
 
     /// Lets each FSM except the control FSM handle its messages, and returns what to do with each afterwards.
     ///
-    /// An FSM that has stayed in the batch for several rounds is *hot*. Every second hot FSM is moved to the
-    /// end of the ready list, so that waiting FSMs get a turn. Moving all of them would only bring them back
-    /// together in another batch. The moves normally start with the second hot FSM. If the batch is full,
-    /// they start with the first, so that even a single hot FSM makes room.
+    /// Busy FSMs must not keep waiting FSMs from getting a turn. An FSM is called *hot* once it has been
+    /// polled several times without leaving the batch. Every second hot FSM is sent to the back of the queue
+    /// of waiting FSMs. If all hot FSMs were sent there, they would only meet again in another batch.
+    ///
+    /// Normally the second, fourth and so on are sent. In a full batch, the first, third and so on are sent,
+    /// so that even a single hot FSM frees its place.
     fn handle_normals(&mut self) -> Vec<Outcome> {
         let mut hot = usize::from(self.batch.normals.len() >= self.config.batch_size_max);
         let mut outcomes = Vec::with_capacity(self.batch.normals.len());
@@ -282,9 +286,14 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
     }
 }
 
-/// Decides whether to keep, release or drop an FSM that has just been polled. `wish` is the handler's result:
-/// `Some(n)` to idle until more than `n` messages are queued, or `None` to be polled again. Puts the
-/// unhandled messages in `left` back into the mailbox, or drops them if the FSM has stopped.
+/// Decides what the poller does next with `fsm`, which has just handled its messages.
+///
+/// A stopped FSM is dropped. For any other FSM, the handler's return value `wish` decides:
+/// - `Some(n)`: the FSM idles until more than `n` messages are queued.
+/// - `None`: the FSM stays in the batch and is polled again, unless its mailbox is closed.
+///
+/// `left` holds the messages that the FSM did not handle. They go back into `mailbox`, or are dropped if the
+/// FSM has stopped.
 fn outcome<F: Fsm>(
     fsm: &F,
     mailbox: &BasicMailbox<F>,

@@ -106,7 +106,8 @@ impl<N: Fsm, C: Fsm> ReadyList<N, C> {
         waiting.take(max)
     }
 
-    /// Closes the list: wakes all blocked pollers so that they exit, and discards the waiting FSMs.
+    /// Closes the queue of FSMs that wait to be polled. Discards the queued FSMs, and wakes all blocked
+    /// poller threads so that they exit.
     pub(crate) fn close(&self) {
         let mut waiting = lock(&self.waiting);
         waiting.open = false;

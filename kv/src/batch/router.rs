@@ -182,7 +182,7 @@ impl<N: Fsm, C: Fsm> Router<N, C> {
         lock(&self.0.awake).append(&mut awake);
     }
 
-    /// Returns the addresses of all normal FSMs, in ascending order.
+    /// Returns the addresses of all registered FSMs except the control FSM, in ascending order.
     pub fn addresses(&self) -> Vec<u64> {
         let normals = self.0.normals.read().expect("the lock is not poisoned");
         normals.mailboxes.keys().copied().collect()

@@ -54,8 +54,14 @@ pub(super) async fn send_once<C: Call>(
     check_response(link, start_ts, sent, take_errors).await
 }
 
-/// Examines `sent`, the result of sending a request, and tries to resolve the locks that blocked the request.
-/// Returns `Ok(Err(reason))` if the request should be retried, and `Err` if the transaction must end.
+/// Decides how the transaction `start_ts` continues after a request. `sent` is the response, or the failure
+/// to get one. `take_errors` extracts the per-key errors from a response. If locks of other transactions
+/// blocked the request, this function tries to resolve them.
+///
+/// The result is one of:
+/// - `Ok(Ok(response))`: the request succeeded.
+/// - `Ok(Err(reason))`: the caller should retry the request.
+/// - `Err(error)`: the transaction has failed, and must end.
 pub(super) async fn check_response<A>(
     link: &mut impl Link,
     start_ts: u64,

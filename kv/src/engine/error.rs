@@ -36,7 +36,8 @@ pub enum Error {
     Foreign {
         /// The path that was opened as an engine's directory.
         path: PathBuf,
-        /// A description of the unexpected contents.
+        /// A description of what was found in the directory and does not belong there, such as unrelated
+        /// files.
         what: String,
     },
     /// The directory was written by a newer version of this program.

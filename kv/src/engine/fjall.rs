@@ -81,9 +81,11 @@ struct Open {
     /// One lock per column family, taken in the order of [`Cf::ALL`]. A writer holds the locks of its batch's
     /// column families from its backpressure check (`make_room`) to the end of the commit.
     cf_locks: [Mutex<()>; Cf::ALL.len()],
-    /// Serializes commits, as fjall's journal lock does. Each commit first stores a snapshot in
-    /// `before_commit`, which readers use so that they never see a half-written batch. This lock keeps two
-    /// commits from replacing each other's snapshot.
+    /// A lock that allows only one commit at a time, as fjall's own journal lock does.
+    ///
+    /// During a commit, readers use a snapshot from just before it, so that they never see a half-written
+    /// batch. There is only one slot for that snapshot, the field `before_commit`. Without this lock, a
+    /// second commit could overwrite the slot.
     commit_lock: Mutex<()>,
     /// Serializes syncs, so that each sync sees the failure of the previous one.
     sync_lock: Mutex<()>,
@@ -315,9 +317,11 @@ const WAIT: Duration = Duration::from_millis(5);
 impl Open {
     /// Commits `batch`, and hides it from readers until all of it is in the memtables.
     ///
-    /// A fjall snapshot shows every change below the visible sequence number. A flush or compaction that
-    /// finishes during a commit raises that number past the batch, so a snapshot taken then would show the
-    /// keys inserted so far, and later the rest. Readers therefore share a snapshot from before the commit.
+    /// fjall alone does not guarantee this. Its snapshots show all writes up to a global sequence number. A
+    /// background flush or compaction can advance that number while the batch is still being inserted. A
+    /// snapshot from that moment would show half of the batch.
+    ///
+    /// So this function takes a snapshot before the commit, and all readers use it until the commit ends.
     fn commit(&self, batch: fjall::OwnedWriteBatch) -> Result<()> {
         // After a panic in a commit, readers keep the snapshot from before it and writes fail.
         let _commit = self.commit_lock.lock().map_err(|_| Error::Poisoned)?;
@@ -345,17 +349,21 @@ impl Open {
         self.poison_if_failed(self.db.persist(PersistMode::Buffer))
     }
 
-    /// Applies backpressure before a write, so that a writer cannot outrun the disk for long. If the column
-    /// family's memtable is full, seals it: makes it read-only and queues it for flushing. If too many
-    /// memtables are queued already, first waits for their flushes.
+    /// Slows a writer down if the disk cannot keep up. Called before each write to the column family
+    /// `keyspace`.
     ///
-    /// Sealing is not left to fjall, which does it on its background thread. While that thread is busy
-    /// compacting, the memtable would stay open and grow without bound.
+    /// If the memtable is full, this function *seals* it: the memtable becomes read-only and is queued for
+    /// flushing. If too many memtables are queued already, it first waits for their flushes. fjall would seal
+    /// on its background thread. But while that thread is busy compacting, the memtable would grow without
+    /// bound.
     ///
-    /// The journal is synced before a memtable is sealed or flushed. Otherwise a power loss could keep the
-    /// flushed part of a batch, and lose its writes to other column families with the journal. The background
-    /// thread syncs too, but then also flushes memtables that were sealed after its sync. The caller holds
-    /// the column family's lock, so no batch enters the memtable between the sync and the sealing.
+    /// The journal, fjall's write-ahead log, is fsynced before a memtable is sealed or flushed. The reason is
+    /// that a batch can span several column families. A power loss must not keep the flushed part of a batch
+    /// and lose the rest.
+    ///
+    /// The background thread's own fsync is not enough, because that thread also flushes memtables that were
+    /// sealed after the fsync. The caller holds the column family's lock, so no write arrives between this
+    /// function's fsync and the sealing.
     fn make_room(&self, keyspace: &Keyspace) -> Result<()> {
         let is_full = || {
             let memtable = keyspace.tree.active_memtable();

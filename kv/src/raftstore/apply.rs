@@ -32,8 +32,8 @@ pub struct Apply {
     apply_state: RaftApplyState,
     /// Term of the last applied entry. It is not persisted, because it can be read from the Raft log.
     applied_term: u64,
-    /// Whether the latest applied index has been added to a write batch, and whether the peer FSM has been
-    /// notified of it.
+    /// How far the latest applied index has got on its way to the peer FSM. The index is first only in
+    /// memory, then added to a write batch, and finally reported to the peer FSM.
     stage: Stage,
     /// The Raft term that the peer had when it last passed committed entries to this apply FSM.
     term: u64,
@@ -68,19 +68,21 @@ pub struct Apply {
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// The peer FSM has been notified of the latest applied index.
+    /// The apply FSM has nothing left to report: it has already sent its latest applied index to the peer
+    /// FSM.
     Reported,
     /// Entries were applied, but the new apply state is not in a write batch yet.
     Applied,
-    /// The apply FSM has put its new applied index into a write batch, but has not reported that index to the
-    /// peer FSM yet. It does so after the batch is written to the engine.
+    /// The apply FSM is waiting for a write batch to be written to the engine. The batch contains its new
+    /// applied index. After the write, the apply FSM reports that index to the peer FSM.
     Put,
     /// The peer is being destroyed or halted, and the apply FSM sends it no further progress reports.
     Destroyed,
 }
 
 impl Apply {
-    /// Creates the state of an apply FSM from the state that its peer has registered.
+    /// Creates the state of an apply FSM. `registration` holds the starting values that the peer supplies:
+    /// its id, region and term, and how far it has applied its log.
     pub fn new(registration: Registration) -> Apply {
         let Registration { peer_id, region, apply_state, applied_term, term } = registration;
         Apply {
@@ -166,8 +168,8 @@ impl Apply {
         self.term
     }
 
-    /// Records the peer's Raft term at the time when the peer passed its latest committed entries to this
-    /// apply FSM.
+    /// Records the peer's current Raft term. The peer sends its term to the apply FSM with each batch of
+    /// committed entries.
     pub fn set_term(&mut self, term: u64) {
         self.term = term;
     }
@@ -211,8 +213,8 @@ impl Apply {
         self.is_urgent = true;
     }
 
-    /// Makes the next progress report wake the peer FSM up, because that FSM is waiting for the applied index
-    /// to advance.
+    /// Marks the apply FSM's next report of its applied index as urgent, because the peer FSM is waiting for
+    /// it. An urgent report wakes the peer FSM. An ordinary one may wait in the peer's mailbox.
     pub fn hurry(&mut self) {
         self.is_urgent = true;
     }
@@ -292,8 +294,8 @@ pub struct ApplyContext {
     /// The pending writes to kvdb, for all regions that are applied together: user data, apply states and
     /// region states.
     pub(super) batch: WriteBatch,
-    /// Whether the batch changes a region's metadata, and must be fsynced before any response or report is
-    /// sent.
+    /// Whether the pending writes to kvdb must be fsynced, because they change a region's metadata. The fsync
+    /// happens before clients get their responses, and before peer FSMs learn the new applied indexes.
     pub(super) must_sync: bool,
     answers: Vec<(Callback, CmdResult)>,
     reports: Vec<Report>,

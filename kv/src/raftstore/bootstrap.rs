@@ -87,9 +87,11 @@ pub fn bootstrap_store(engines: &Engines, cluster_id: u64, store_id: StoreId) ->
     Ok(())
 }
 
-/// Writes the store's first region with its initial Raft state and apply state. Does nothing if the region
-/// already exists here, because it may have been serving for a long time. [`states::load_prepare_bootstrap`]
-/// returns the region until [`clear_prepare_bootstrap`] is called.
+/// Writes the cluster's first region to this store, with its initial Raft state and apply state. Does nothing
+/// if the region already exists here, because it may have been serving for a long time.
+///
+/// Also writes a record that the bootstrap is unfinished, so that the store can resume it after a crash.
+/// [`states::load_prepare_bootstrap`] reads that record, and [`clear_prepare_bootstrap`] deletes it.
 ///
 /// # Crash
 /// Writes and fsyncs raftdb first, then kvdb. The region exists only once kvdb has its state, and by then its

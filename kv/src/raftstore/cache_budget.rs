@@ -51,8 +51,11 @@ impl CacheBudget {
         self.0.used.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Returns whether an entry cache that holds `bytes` bytes uses more than its share of the store's memory
-    /// budget, and so must evict entries. Those bytes must already be counted in the budget.
+    /// Returns whether one region's cache of log entries must evict entries, because it uses more than its
+    /// share of the store's memory budget.
+    ///
+    /// `bytes` is the size of that cache. The caller must already have added it to the total that the budget
+    /// tracks for all caches.
     pub(super) fn is_exceeded_by(&self, bytes: u64) -> bool {
         let (max, caches) = (self.0.bytes_max, self.0.caches.load(Ordering::Relaxed));
         if caches <= 1 {

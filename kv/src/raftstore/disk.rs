@@ -55,10 +55,13 @@ pub fn usage_with_merges(free_bytes: u64, reserve_bytes: u64, merge_bytes: u64) 
     }
 }
 
-/// Returns the free disk space below which a store rejects new data. That is
-/// `reserve_bytes / 2 + merge_bytes`, but at least `reserve_bytes`. `merge_bytes` is the space that the
-/// storage engines need for their next compactions of data files. Returns 0 if `reserve_bytes` is 0, which
-/// disables the check.
+/// Returns how many bytes of disk space a store keeps free. With less free space, it rejects new data.
+///
+/// `reserve_bytes` is the configured reserve. `merge_bytes` is the space that the storage engines need for
+/// their next LSM compactions. Compactions may use up to half of the reserve. If they need more, the result
+/// grows by the excess, to `reserve_bytes / 2 + merge_bytes`.
+///
+/// Returns 0 if `reserve_bytes` is 0, which disables the check.
 pub fn reserve_with_merges(reserve_bytes: u64, merge_bytes: u64) -> u64 {
     if reserve_bytes == 0 { 0 } else { reserve_bytes.max(merge_bytes.saturating_add(reserve_bytes / 2)) }
 }
@@ -68,7 +71,8 @@ pub struct Disk {
     /// The store's directory of snapshot files, which is used here only to ask the file system for its free
     /// space. With `None`, the space is treated as unlimited.
     files: Option<Arc<dyn SnapFiles>>,
-    /// The storage engines for whose next merges of table files (LSM compactions) disk space is kept free.
+    /// The store's storage engines. They are asked how much disk space their next LSM compactions need, so
+    /// that this space can be kept free.
     engines: Option<Engines>,
     reserve_bytes: u64,
     usage: AtomicI32,
@@ -137,7 +141,8 @@ impl Disk {
         }
     }
 
-    /// Measures the free space and updates the usage level. If the query fails, the level is `Normal`.
+    /// Asks the file system for its free space, and records whether the disk is `Normal`, `AlmostFull` or
+    /// `AlreadyFull`. If the file system returns an error, the disk counts as `Normal`.
     pub fn look(&self) {
         let Some(files) = self.files.as_ref().filter(|_| self.reserve_bytes > 0) else { return };
         self.unseen.store(0, Ordering::Relaxed);
@@ -197,10 +202,11 @@ impl MateDisks {
         self.recent_usage(peer_id, now, ticks) == Some(DiskUsage::Normal)
     }
 
-    /// Returns whether `peer_id` has recently reported that its disk can still take log entries. A follower
-    /// takes entries even if its disk is `AlmostFull`, and drops them only at `AlreadyFull`. A report is
-    /// recent if its age at the time `now` is below `ticks`. Both are measured in ticks of the local peer's
-    /// clock.
+    /// Returns whether the peer `peer_id` has recently reported that its disk has space for more log entries.
+    /// A nearly full disk still counts, because a follower drops entries only when it reports `AlreadyFull`.
+    ///
+    /// A report is recent if it is less than `ticks` ticks old. `now` is the current time, in ticks of the
+    /// local peer's clock.
     pub fn accepts_entries(&self, peer_id: u64, now: u64, ticks: u64) -> bool {
         let word = self.0.get(&peer_id).filter(|word| now.saturating_sub(word.at) < ticks);
         word.is_some_and(|word| word.usage != DiskUsage::AlreadyFull)

@@ -88,11 +88,12 @@ impl LocalReader {
         serve(reads, snapshot).ok()
     }
 
-    /// Returns whether the region's data is still in place, so that a read under the leader's lease is valid.
-    /// `delegate` is the copy of the lease that the reading thread looked up earlier.
+    /// Returns whether the region's data is still on this store. A thread that reads under the leader's lease
+    /// uses this to rule out that the data was deleted, or replaced by a snapshot, in the meantime.
     ///
-    /// A peer always withdraws its lease before its data is deleted or replaced by a snapshot. So the data is
-    /// in place if the store still lists a lease with the same peer, term and epoch version.
+    /// `delegate` is the thread's earlier copy of the lease. A peer always withdraws its lease before its
+    /// data is removed. So the data is intact if the store still has a lease for the same peer, term and key
+    /// range (epoch version).
     fn is_whole(&self, region_id: RegionId, delegate: &ReadDelegate) -> bool {
         let meta = self.store_meta.lock().expect("the lock is not poisoned");
         // Compare the version as well: a part of the range may have been split off and then deleted.

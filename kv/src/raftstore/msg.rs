@@ -41,7 +41,7 @@ pub struct CmdResult {
 pub struct RegionSnapshot {
     /// An engine snapshot of the whole store. Readers must stay within the range of `region`.
     pub snapshot: engine::Snapshot,
-    /// The region's range and epoch when the view was taken.
+    /// The region's key range and epoch at the moment when the engine snapshot for this read was taken.
     pub region: Arc<metapb::Region>,
     /// Term in which the read was served.
     pub term: u64,
@@ -173,7 +173,7 @@ pub enum SignificantMsg {
         /// Whether the transfer succeeded.
         status: SnapshotStatus,
     },
-    /// A message could not be delivered.
+    /// The transport could not deliver a Raft message from this peer to another peer of the region.
     Unreachable {
         /// Raft id of the receiver.
         to_peer_id: u64,
@@ -220,8 +220,8 @@ pub enum CasualMsg {
     Gone {
         /// Raft id of the removed peer.
         peer_id: u64,
-        /// A region epoch at which the peer is not in the region's member list. It is the scheduler's
-        /// evidence that the peer was removed.
+        /// The region epoch from the scheduler's member list, which does not include this peer. The peer
+        /// compares it with its own epoch, to ignore a notice from before it joined the region.
         since: metapb::RegionEpoch,
     },
 }
@@ -265,7 +265,7 @@ impl StoreMsg {
 /// A new peer that a split has created and that the store FSM must start.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Birth {
-    /// The new region that the peer belongs to.
+    /// The region that the split has created. The store must start its own peer of this region.
     pub region: Arc<metapb::Region>,
     /// Whether the peer should start an election at once. True if this store leads the region that was split.
     pub campaigns: bool,
@@ -377,7 +377,7 @@ pub enum ExecResult {
         index: u64,
         /// The kind of change, and the peer that it affects.
         change: ChangePeer,
-        /// The region after the change.
+        /// The region's metadata after the membership change, with its new peer list and epoch.
         region: Arc<metapb::Region>,
     },
     /// The leader has announced the checksum on which a majority of the voters agrees.

@@ -88,7 +88,8 @@ pub struct Peer {
     // ---- Raft ----
     /// The Raft node, which owns the peer's storage.
     pub(super) raft_group: RawNode<PeerStorage>,
-    /// The stores of the peers that have sent messages to this peer, for addressing responses.
+    /// A cache that says on which store each recent sender of a message lives. This peer uses it to address
+    /// its responses.
     pub(super) peer_cache: PeerCache,
     /// The disk usage that the other peers have reported.
     pub(super) mate_disks: MateDisks,
@@ -111,8 +112,9 @@ pub struct Peer {
     pub(super) pending_reads: PendingReads,
     /// The leader's lease, during which reads need no confirmation from a quorum.
     pub(super) lease: Lease,
-    /// The membership change and the leader transfer that the leader holds back until the peers involved have
-    /// responded to a heartbeat.
+    /// The leader's health checks (probes) that are in progress. Before a membership change or a leader
+    /// transfer, the leader sends heartbeats to test that the peers involved are alive. The request waits
+    /// here until they respond.
     pub(super) quorum_probes: QuorumProbes,
 
     // ---- apply, log compaction ----
@@ -423,7 +425,8 @@ pub struct PeerCache(BTreeMap<u64, metapb::Peer>);
 const STRANGERS_MAX: usize = 64;
 
 impl PeerCache {
-    /// Records the sender of a message.
+    /// Adds `peer`, the sender of a Raft message, to this cache, so that a response can be sent to its store.
+    /// If the cache is full, evicts the peer with the lowest id.
     pub fn insert(&mut self, peer: metapb::Peer) {
         self.0.insert(peer.id, peer);
         if self.0.len() > STRANGERS_MAX {
@@ -460,7 +463,7 @@ impl Admitted {
     /// Abandons a received snapshot. Its key range, which was reserved so that no overlapping snapshot is
     /// accepted, becomes free again. Its file is deleted unless it is still in use elsewhere.
     pub fn discard(self) {
-        log::debug!("the snapshot of {} is no longer needed", self.pin.key());
+        log::debug!("discarding the received snapshot of {}: it will not be installed", self.pin.key());
         self.pin.discard();
     }
 }

@@ -30,8 +30,9 @@ pub struct PeerMessage {
     /// The region's start key. It is sent only with messages that may make the receiving store create a new
     /// peer.
     ///
-    /// In a [`PeerContent::WakeUp`] message, this field has a different use. It can carry a replica's encoded
-    /// checksum for a consistency check (`ChecksumReport`).
+    /// A [`PeerContent::WakeUp`] message needs no key range, so it reuses this field for another purpose.
+    /// There the field can hold an encoded `ChecksumReport`, with which a replica sends its checksum to the
+    /// leader during a consistency check.
     pub start_key: Bytes,
     /// The region's end key, where empty means no upper bound. It is sent only with messages that may make
     /// the receiving store create a new peer. The store needs the key range to decide whether it may do so.

@@ -4,10 +4,17 @@
 //! was restored from an old copy can help elect a leader that lacks committed writes, so it must not run at
 //! all.
 //!
-//! Each store keeps two counters. The *run* counter increases in both databases at each start and stop. The
-//! *generation* counter increases while the store writes, and the store sends it to the scheduler in periodic
-//! *reports*. The scheduler responds with its *limits* (on ids and timestamps) and its *decisions* (such as
-//! which stores have left the cluster), of which the store keeps a backup.
+//! To detect an old copy, each store keeps two counters:
+//!
+//! - The *run* counter increases at each start and stop. It is written to both of the store's databases.
+//! - The *generation* counter increases while the store writes. The store periodically sends it to the
+//!   scheduler, in a message called a *report*.
+//!
+//! The scheduler's directory can be an old copy too, so each store keeps a backup of its essential state. The
+//! scheduler sends that state in its response to a report. It has two parts:
+//!
+//! - The *limits* are upper bounds on the ids and timestamps that the scheduler has handed out.
+//! - The *decisions* are facts such as which stores have left the cluster.
 //!
 //! | what was restored | how it is detected |
 //! |---|---|
@@ -145,11 +152,13 @@ impl RestoreGuard {
         Ok(pairs.next().transpose()?.and_then(|(key, _)| keys::decode_region_raft_key(&key)))
     }
 
-    /// Makes all earlier copies of the store's data recognizable as outdated, by incrementing two counters.
+    /// Increments two counters on disk, so that a later restore from an earlier copy can be detected. Also
+    /// upgrades an older data format.
     ///
-    /// The run counter counts starts and stops, and is incremented first, in both databases. The generation
-    /// counter, which the store reports to the scheduler, is incremented last. This function also upgrades an
-    /// older data format.
+    /// 1. The *run* counter is incremented in both databases. If only one of them is restored later, their
+    ///    counters disagree.
+    /// 2. The *generation* counter is incremented, and the store later reports it to the scheduler. If the
+    ///    whole store is restored, its counter is lower than the one that the scheduler has seen.
     ///
     /// # Crash
     /// There are three fsynced writes: to raftdb, to kvdb, and to raftdb again. Between the first and the

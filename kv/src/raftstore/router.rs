@@ -68,7 +68,10 @@ impl RaftRouter {
     /// Notifies the store FSM that store `store_id` is unreachable.
     pub fn report_store_unreachable(&self, store_id: super::StoreId) {
         if self.peers.send_control(StoreMsg::StoreUnreachable { store_id }).is_err() {
-            log::debug!("dropped the report that store {store_id} is unreachable");
+            log::debug!(
+                "cannot notify the local peers that store {store_id} is unreachable: this store is \
+                 overloaded or stopping. Raft resends the lost messages anyway"
+            );
         }
     }
 
@@ -84,10 +87,12 @@ impl RaftRouter {
     /// Sends a tick like [`RaftRouter::tick`], but skips each peer that already has `queued_max` unhandled
     /// ticks.
     ///
-    /// A store that stalls, for example in a slow fsync, would otherwise handle a whole election timeout of
-    /// ticks at once, with no time for responses in between. All its leaders would then step down, and the
-    /// elections would stall it again. With `raft_heartbeat_ticks` as the bound, a leader that is behind
-    /// still sends heartbeats each time it is polled.
+    /// The bound protects a store that has stalled, for example in a slow fsync. Without it, ticks pile up
+    /// during the stall, and each leader then handles a whole election timeout at once. The leader sees no
+    /// responses in that time, and steps down. The resulting elections stall the store again.
+    ///
+    /// A good bound is `raft_heartbeat_ticks`. A delayed leader then still gets enough ticks to send
+    /// heartbeats each time it is polled.
     pub fn tick_bounded(&self, queued_max: usize) {
         self.peers.tick_bounded(queued_max, |message| matches!(message, PeerMsg::Tick), || PeerMsg::Tick);
         self.tick_store();
@@ -160,7 +165,7 @@ impl RaftRouter {
     /// Starts the store FSM by sending it its first message, `Start`.
     pub(super) fn start_store(&self, store: metapb::Store) {
         if self.peers.force_send_control(StoreMsg::Start { store }).is_err() {
-            log::debug!("the store was stopped before it started");
+            log::debug!("cannot send the start message to the store: it is already shutting down");
         }
     }
 }

@@ -95,25 +95,27 @@ pub enum Job {
     /// A job in which the listed apply FSMs handle their messages and write their changes. The list may be
     /// any subset of the FSMs that [`ManualStore::jobs`] reports for this job.
     Apply(Vec<Address>),
-    /// A job in which the snapshot worker runs its oldest queued task. That worker generates snapshots and
-    /// scans regions.
+    /// One step of a manually driven store: the snapshot worker runs its oldest queued task. That task
+    /// generates a snapshot or scans a region.
     Snapshot,
-    /// A job in which the region worker runs its oldest queued task. That worker installs snapshots and
-    /// deletes key ranges.
+    /// One step of a manually driven store: the region worker runs its oldest queued task. That task installs
+    /// a snapshot or deletes a key range.
     Region,
     /// A job in which the log GC worker runs its next batch of tasks. That worker deletes compacted log
     /// entries.
     RaftLogGc,
 }
 
-/// A job that [`ManualStore::begin`] has started: its FSMs have handled their messages, but their changes are
-/// not written yet. It is identified by the index of the poller that holds those FSMs. A poller stands for
-/// one polling thread of a real store.
+/// A handle to a half-finished step of a store that a test drives by hand, returned by
+/// [`ManualStore::begin`]. Some FSMs have handled their messages, but their changes are not written yet.
+///
+/// The store simulates several polling threads. The handle holds the index of the one that runs this step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenRound {
     /// An unfinished job of peer or store FSMs. The number is the index of the raft poller that runs it.
     Raft(usize),
-    /// An unfinished job of apply FSMs. The number is the index of the apply poller that runs it.
+    /// A half-finished step in which apply FSMs have executed committed entries, but have not written the
+    /// changes yet. The number is the index of the simulated apply thread that runs the step.
     Apply(usize),
 }
 
@@ -125,8 +127,8 @@ struct Shared {
     stats: Arc<StoreStats>,
 }
 
-/// The parts of a store that are built before its workers start, and that are the same with and without
-/// threads.
+/// The components that every store needs, whether it runs on its own threads or a test drives it by hand.
+/// They are built before the store's background workers start.
 struct Parts {
     router: RaftRouter,
     raft: BatchSystem<PeerFsm, StoreFsm>,
@@ -201,8 +203,8 @@ impl StoreBuilder {
         })
     }
 
-    /// Checks that the databases belong to this store, and builds the parts that do not depend on the
-    /// workers.
+    /// Checks that the databases belong to this store. Then builds the store's message router, its two batch
+    /// systems and its shared state. The background workers, such as the snapshot worker, are created later.
     fn prepare(&self) -> Result<Parts> {
         match check_store_ident(&self.engines)? {
             Some(ident) if ident.store_id == self.store.id => {}
@@ -324,14 +326,15 @@ fn register_peer(ctx: &StoreContext, router: &RaftRouter, region: metapb::Region
     router.create_peer(ctx, region, own)
 }
 
-/// Deletes the log of a peer that was destroyed.
+/// Deletes the Raft log that a destroyed peer has left behind. `tombstone` is the record of that peer's
+/// destruction, and stays on disk.
 ///
 /// # Crash
-/// Destroying a peer writes kvdb first, so a crash can leave its log in raftdb. Deleting the log is
-/// idempotent, and keeps the tombstone.
+/// Destroying a peer writes the tombstone to kvdb first, and deletes the log from raftdb second. A crash in
+/// between leaves the log behind. It is safe to call this function again after another crash.
 ///
-/// A Raft state without a log is kept. It belongs to the destroyed peer, or to a newer peer that is waiting
-/// for its first snapshot. Either may have voted, and a vote must not be forgotten.
+/// The region's term and vote are never deleted, because Raft must not forget a vote. They belong to the
+/// destroyed peer, or to a newer peer that is waiting for its first snapshot.
 fn forget_log(engines: &Engines, tombstone: &RegionLocalState) -> Result<()> {
     let Some(region) = &tombstone.region else { return Ok(()) };
     if states::load_raft_state(&*engines.raft, region.id)?.is_none_or(|state| state.last_index == 0) {
@@ -439,8 +442,8 @@ impl ManualStore {
         if self.raft.has_free() { self.raft.ready() } else { Vec::new() }
     }
 
-    /// Returns the apply FSMs that have work. Returns none if no further `Job::Apply` can begin, because
-    /// every apply poller is busy with a job that has begun but not finished.
+    /// Returns the addresses of the apply FSMs that have work and can be run now. The list is empty while all
+    /// simulated apply threads are busy with unfinished jobs.
     pub fn apply_ready(&mut self) -> Vec<Address> {
         if self.apply.has_free() { self.apply.ready() } else { Vec::new() }
     }

@@ -86,7 +86,8 @@ pub enum RegionTask {
     Apply {
         /// Id of the region that installs the snapshot.
         region_id: RegionId,
-        /// The shared handle through which the peer watches and cancels the installation.
+        /// The handle that the peer and the worker share for this snapshot installation. The peer uses it to
+        /// see whether the installation has finished, and to cancel it.
         job: Arc<Job>,
     },
     /// Delete all data of `start_key..end_key`, which no region of this store holds any more.

@@ -32,9 +32,10 @@ pub enum StoreTick {
 
 /// An enum of periodic jobs that a [`Ticker`] can schedule.
 pub trait Job: Copy {
-    /// The number of different jobs.
+    /// The number of variants in the enum that implements this trait. Each variant is one kind of periodic
+    /// job.
     const COUNT: usize;
-    /// Returns this job's index, which is below `COUNT`.
+    /// Returns the position of this periodic job among the variants of its enum, from 0 to `Self::COUNT - 1`.
     fn number(self) -> usize;
     /// Returns how long after being scheduled this periodic job is due, in ticks of `raft_base_tick_ms`
     /// milliseconds.

@@ -32,7 +32,7 @@ pub(super) fn detach(bytes: Bytes) -> Bytes {
 /// exceeds `bytes_max`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AnswerLimits {
-    /// Maximum total length of keys and values, in bytes.
+    /// The maximum total size of all keys and values in one response, in bytes.
     pub bytes_max: u64,
     /// Maximum number of pairs. Each pair takes memory in addition to its key and value.
     pub pairs_max: u64,
@@ -87,8 +87,8 @@ struct Tally {
 }
 
 impl BoundedReader {
-    /// Wraps `reader`, so that `meter` counts every pair that is read against the size limits of the
-    /// response.
+    /// Wraps `reader` to enforce the size limits of a response. Each key-value pair that is read is added to
+    /// `meter`, which tracks the size of the response so far.
     pub fn new(reader: Box<dyn Reader>, meter: Meter) -> BoundedReader {
         BoundedReader { reader, meter }
     }
@@ -104,8 +104,12 @@ impl BoundedReader {
 }
 
 impl Meter {
-    /// Creates a counter for the size of one response. It reserves the counted bytes from the store's memory
-    /// budget through `charge`, which the caller must keep for as long as the response is in memory.
+    /// Creates a counter for the size of one response.
+    ///
+    /// - `limits` gives the maximum number of bytes and pairs in the response.
+    /// - `kept` says whether the response includes the values, or only the keys.
+    /// - `charge` reserves the counted bytes from the store's memory budget. The caller must keep it for as
+    ///   long as the response is in memory.
     pub fn new(limits: AnswerLimits, kept: Kept, charge: Arc<Charge>) -> Meter {
         Meter { limits, kept, charge, tally: Mutex::default() }
     }
@@ -120,11 +124,12 @@ impl Meter {
         self.count_bytes(key.len() + value)
     }
 
-    /// Counts one key-value pair of `bytes` bytes against the response's size limits. Unlike `count`, it
-    /// takes the size as given, even if the response omits values ([`Kept`]).
+    /// Adds one key-value pair of `bytes` bytes to the size of the response. All of `bytes` is counted, even
+    /// if the response is set to include only keys.
     ///
     /// # Errors
-    /// The same as [`BoundedReader::verdict`].
+    /// Fails if the response would exceed its size limits, or the store's memory budget for responses.
+    /// [`BoundedReader::verdict`] returns the same errors.
     pub fn count_bytes(&self, bytes: usize) -> Result<()> {
         let mut tally = self.tally();
         if let Some(refused) = &tally.refused {
@@ -140,7 +145,8 @@ impl Meter {
             // Waiting for other responses would not help.
             Err(Error::TooLarge(format!(
                 "the response would need more than the {budget} bytes of memory that the store allows for \
-                 responses: raise its option answers_bytes_max, or ask for {} or fewer pairs per request",
+                 responses: raise the store option answers_bytes_max, or ask for {} or fewer pairs per \
+                 request",
                 tally.pairs
             )))
         } else if self.charge.grow(memory) {

@@ -50,9 +50,11 @@ impl RaftStreams {
         RaftStreams { first_release: gate, ..self }
     }
 
-    /// Returns this receiver, changed so that `gate` checks each incoming Raft stream. If the stream's sender
-    /// might vote for a new leader too early, its heartbeat responses do not extend this store's leader
-    /// leases.
+    /// Adds the lease safety check `gate` to this receiver of Raft streams.
+    ///
+    /// A leader's lease is safe only if its followers vote for no other candidate until the lease expires.
+    /// `gate` checks that the sending store waits that long before it votes. If it does not, its heartbeat
+    /// responses do not extend the leases of this store's leaders.
     pub(crate) fn with_lease_gate(self, gate: LeaseGate) -> RaftStreams {
         RaftStreams { leases: gate, ..self }
     }
@@ -83,7 +85,10 @@ impl RaftStreams {
         let mut deliver = |mut message: RaftMessage| {
             if let Some(why) = lease_problem.take() {
                 let sender = message.from_peer.unwrap_or_default().store_id;
-                log::warn!("store {sender} does not count towards this store's leader leases, because {why}");
+                log::warn!(
+                    "heartbeat responses from store {sender} will not extend this store's leader leases, \
+                     because {why}"
+                );
             }
             if let Some(message) = message.message.as_mut().filter(|_| withholds_leases) {
                 withhold_lease(message);

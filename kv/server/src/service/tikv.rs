@@ -108,13 +108,13 @@ fn abort(why: String) -> KeyRejection {
     KeyRejection { error: Some(KeyError { abort: why, ..KeyError::default() }) }
 }
 
-/// Expands to the call that serves one request. The last argument has one of three forms:
+/// Expands to the call that serves one gRPC request. The macro's last argument selects the handler:
 ///
-/// - `as NAME by WAY` calls the method `$method` of [`KvService`], on the threads that the method `WAY` of
-///   `ReadPools` chooses. `NAME` is the request's name in the metrics.
-/// - `as NAME by size` does the same for a batch get, whose threads depend on its number of keys and the size
-///   of its response.
-/// - `with METHOD` calls the method `METHOD` of [`Service`].
+/// - `as "name" by pool` calls the [`KvService`] method that is given as the third argument. `"name"` labels
+///   the request in the metrics. `pool` is the method of `ReadPools` that chooses the threads for the call.
+/// - `as "name" by size` does the same for a batch get. Its threads are chosen by its number of keys and the
+///   size of its response.
+/// - `with handler` calls the method `handler` of [`Service`] instead.
 macro_rules! serve {
     ($service:ident, $request:ident, $method:ident, as $name:literal by size) => {
         answer_batch_get($service, $name, $request, KvService::$method)

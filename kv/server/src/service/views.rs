@@ -14,27 +14,30 @@ use proto::kvrpcpb::Context;
 use super::bounds::LOCK_TTL_LIMIT_MS;
 use crate::key_format::is_transactional_key;
 
-/// The TTL, in milliseconds, that replaces a stored lock's TTL of 24 hours or more when a transaction reads
-/// the lock. Otherwise the lock would hold back garbage collection for that long. This value is the default
-/// TTL of all clients.
+/// The TTL, in milliseconds, that transactions see for a lock whose stored TTL is 24 hours or more. Without
+/// this substitute, such a lock would block garbage collection for its whole TTL. The value equals the
+/// default TTL of all clients.
 const REPLACEMENT_TTL_MS: u64 = 3_000;
 
 /// A filter on the stored records, which hides raw records from transactions or transactional records from
 /// raw requests.
 #[derive(Clone)]
 pub(crate) enum View {
-    /// The filter through which transactions read the stored data. It hides raw keys in the column families
-    /// `lock` and `write`, because scans and garbage collection would fail when they try to decode them. It
-    /// also shortens excessive lock TTLs, which would hold back the GC safe point forever.
+    /// The filter through which transactions read the stored data. It makes two changes:
+    ///
+    /// - It hides keys that the raw (non-transactional) API wrote to the column families `lock` and `write`.
+    ///   Scans and garbage collection cannot decode such keys, and would fail.
+    /// - It shortens excessive lock TTLs. Such a lock would otherwise block garbage collection forever.
     Transactional,
-    /// The view for raw requests. Scans skip the keys that transactions use, and the boolean is set to `true`
-    /// when one is skipped.
+    /// The filter through which raw (non-transactional) requests read the stored data. Their scans skip the
+    /// keys that transactions use. A scan that skips a key sets the shared flag to `true`, so that the caller
+    /// can tell that data was hidden.
     Raw(Arc<AtomicBool>),
 }
 
 impl View {
-    /// Returns a copy of `service` that reads the storage through this filter, and so does not see the
-    /// records that the filter hides.
+    /// Returns a copy of `service` that sees only one kind of stored records. `self` selects the kind: the
+    /// records of transactions, or those of the raw API.
     pub(crate) fn of(self, service: &KvService) -> KvService {
         service.by_way_of(Arc::new(Viewed { inner: service.storage(), view: self }))
     }

@@ -44,8 +44,8 @@ pub(crate) struct PeerSummary {
     pub(crate) count: usize,
     /// The number of peers that are installing a snapshot.
     pub(crate) applying_snapshots: usize,
-    /// The region with the highest region id or peer id, among all regions that the store has held since it
-    /// started.
+    /// The region that contains the highest id that this store has held since it started. Region ids and peer
+    /// ids are compared together, so that id is either the region's own or that of one of its peers.
     pub(crate) with_highest_id: Option<Arc<Region>>,
 }
 
@@ -83,7 +83,8 @@ pub struct Board {
     /// The regions in which this store's peer knows no leader, with the time since which it has known none.
     leaderless: Mutex<BTreeMap<u64, Instant>>,
     phase: Mutex<String>,
-    /// The regions that this store leads and whose changes have not been sent to the scheduler yet.
+    /// The ids of the regions that this store leads and whose status has changed since the store last
+    /// reported them to the scheduler.
     led: Mutex<BTreeSet<u64>>,
     leads: Notify,
     store_heartbeat: Notify,
@@ -129,7 +130,7 @@ impl Board {
         lock(&self.identity).clone()
     }
 
-    /// Sets the store's identity.
+    /// Records the store's id, addresses and cluster id, for the status page and for heartbeats.
     pub fn set_identity(&self, identity: Identity) {
         *lock(&self.identity) = identity;
     }
@@ -139,7 +140,8 @@ impl Board {
         lock(&self.phase).clone()
     }
 
-    /// Sets the phase of the process, and records a change as an event.
+    /// Sets the text that says what the server is doing, such as "serving" or "stopping". If the text has
+    /// changed, it is also added to the store's event log.
     pub fn set_phase(&self, phase: &str) {
         let mut current = lock(&self.phase);
         if *current != phase {

@@ -67,7 +67,7 @@ impl axum::serve::Listener for Listener {
 pub struct Seated {
     /// The listening socket.
     pub listener: TcpListener,
-    /// The connection limit.
+    /// The limit on how many connections to the HTTP status server may be open at once.
     pub seats: Arc<Seats>,
 }
 

@@ -11,9 +11,9 @@ use super::board::role_name;
 use super::{SERVING, Status, problems};
 use crate::metrics::Metrics;
 
-/// Maximum number of regions on the page.
+/// The maximum number of regions that the store's status page lists.
 const REGIONS_SHOWN: usize = 100;
-/// Maximum number of events on the page.
+/// The maximum number of entries from the store's event log that its status page shows.
 const EVENTS_SHOWN: usize = 40;
 
 /// Renders the current state of the store.

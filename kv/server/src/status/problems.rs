@@ -45,9 +45,10 @@ pub fn find(status: &Status) -> Vec<(Tone, String)> {
     problems
 }
 
-/// Returns a sentence for each store that has sent the scheduler no heartbeat for a while. The newest
-/// heartbeat in `stores` serves as the scheduler's current time, because this store fetches `stores` right
-/// after sending its own heartbeat.
+/// Returns a warning for each store in `stores` that has not sent the scheduler a heartbeat for a while.
+///
+/// Heartbeat times come from the scheduler's clock, so the newest one stands in for the current time. It is
+/// always recent, because this store sends its own heartbeat just before it fetches `stores`.
 fn silent_stores(stores: &[Store]) -> impl Iterator<Item = String> + '_ {
     let latest = stores.iter().map(|store| store.last_heartbeat).max().unwrap_or_default();
     stores.iter().filter_map(move |store| {

@@ -1,4 +1,4 @@
-//! The sources from which the status page and the metrics are rendered.
+//! Handles to the parts of a running store that supply the data for its status page and its metrics.
 
 use std::path::PathBuf;
 use std::sync::Arc;

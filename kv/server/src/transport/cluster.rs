@@ -22,10 +22,12 @@ pub(super) const NO_CLUSTER: u64 = 0;
 pub(super) const UPGRADE_THE_SENDER: &str = "stores of the first release send no cluster id, and are \
     accepted only until the scheduler is upgraded, so upgrade the sender";
 
-/// Rejects the streams of other clusters and of newer protocols.
+/// A check on the gRPC streams that other stores open to this store. It rejects a stream if the sender
+/// belongs to another cluster, or uses a newer protocol version than this store.
 pub struct ClusterGate {
     cluster_id: u64,
-    /// The connections whose rejection has been logged.
+    /// The remote addresses whose streams were rejected, remembered so that each address is logged only once.
+    /// `None` stands for a connection whose address is unknown.
     strangers: Mutex<BTreeSet<Option<SocketAddr>>>,
 }
 

@@ -1,8 +1,9 @@
 //! Accepts the streams of stores that run TinyKV's first release (protocol 1), so that their cluster can be
 //! upgraded one store at a time.
 //!
-//! Such a stream carries no cluster id, and its store, region and peer ids exist in other clusters too. The
-//! store that receives it therefore checks the sender in another way:
+//! Newer stores send their cluster id with each stream, so that the receiver can reject other clusters.
+//! Stores of the first release do not. Their store, region and peer ids prove nothing, because other clusters
+//! use the same ids. The receiving store therefore applies three other checks:
 //!
 //! 1. The cluster's scheduler must be of the first release as well. The scheduler is upgraded last, so a
 //!    cluster with a newer one has no such stores. They could not apply its splits and membership changes
@@ -37,24 +38,30 @@ const CHALLENGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time between two checks whether the scheduler has been upgraded.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Verifies that an incoming stream of Raft messages or snapshot data comes from a store of this cluster. It
-/// is needed for stores that run TinyKV's first release, because they send no cluster id.
+/// A check that keeps out streams from other clusters when the sender gives no cluster id. Stores that run
+/// TinyKV's first release give none.
+///
+/// The check sends a test message to the address that this cluster has on record for the sender. It accepts
+/// the Raft stream only if the reply arrives on that stream. Snapshots are accepted only from a store that
+/// has passed this test.
 pub struct FirstReleaseGate {
-    /// A made-up peer, used to check that an incoming Raft stream comes from the store that it names as its
-    /// sender.
+    /// The made-up peer in whose name this store sends test messages, to verify the sender of a Raft stream.
     ///
-    /// This store sends a Raft message from the made-up peer to the real store's address. No other store sees
-    /// that message. If the reply arrives on the incoming stream, the stream therefore belongs to the real
-    /// store. The peer's id is above all real ids, and differs between clusters.
+    /// Suppose that a stream claims to come from store 5. This store sends a test message to the registered
+    /// address of store 5. Only the real store 5 can reply. So the stream is genuine if the reply arrives on
+    /// it.
+    ///
+    /// The peer's id is above all real ids, and differs between clusters.
     challenger: Peer,
     resolver: Resolver,
     closed: Stopping,
-    /// The number of open Raft streams, by the sender's store id, that have been verified to come from this
-    /// cluster.
+    /// Maps a store id to the number of verified Raft streams that this sender has open. A verified stream
+    /// has proved that it comes from this cluster.
     verified: Mutex<BTreeMap<u64, usize>>,
 }
 
-/// A Raft stream without a cluster id whose sender has been verified to be a store of this cluster.
+/// An incoming Raft stream from a store that runs TinyKV's first release. Such a store sends no cluster id,
+/// so a test message has been used to verify that it belongs to this cluster.
 pub(crate) struct VerifiedStream<'a> {
     gate: &'a FirstReleaseGate,
     store_id: u64,
@@ -62,8 +69,9 @@ pub(crate) struct VerifiedStream<'a> {
 }
 
 impl FirstReleaseGate {
-    /// Creates the verifier with which the store `ident` checks streams that carry no cluster id. It rejects
-    /// all such streams once `closed` fires.
+    /// Creates the check for incoming streams from stores of TinyKV's first release, which send no cluster
+    /// id. `ident` identifies the local store, and `resolver` looks up the addresses of other stores. After
+    /// the signal `closed` has been sent, the check rejects all such streams.
     pub fn new(ident: StoreIdent, resolver: Resolver, closed: Stopping) -> FirstReleaseGate {
         let challenger = Peer::voter(ident.cluster_id | 1 << 63, ident.store_id);
         FirstReleaseGate { challenger, resolver, closed, verified: Mutex::default() }
@@ -175,8 +183,10 @@ impl Drop for VerifiedStream<'_> {
     }
 }
 
-/// Fires the signal `close` once the scheduler no longer runs TinyKV's first release, so that streams without
-/// a cluster id are rejected from then on. Returns early if `stopping` fires.
+/// Waits until the scheduler has been upgraded from TinyKV's first release, and then sends the signal
+/// `close`. The signal makes this store reject streams from stores that still run the first release.
+///
+/// If the server is shutting down (`stopping`), sends the signal without waiting any longer.
 pub(crate) async fn close_after_upgrade(mut pd: Pd, close: Stop, stopping: Stopping) {
     let upgraded = async {
         while !matches!(pd.is_first_release().await, Ok(false)) {

@@ -16,31 +16,41 @@ use proto::eraftpb::{Message, MessageType};
 use rpc::streams::VOTE_DELAY_MS;
 use tonic::Request;
 
-/// The value that replaces the lease timestamp in a heartbeat response that must not extend the lease. It
-/// lies in the future, so Raft ignores it.
+/// A timestamp that Raft ignores, because it lies in the future.
+///
+/// A heartbeat response echoes the heartbeat's timestamp, and the leader extends its lease from that time. To
+/// prevent an extension, the store overwrites the echoed timestamp with this value.
 const IGNORED_STAMP: [u8; 4] = u32::MAX.to_be_bytes();
 
 /// The possible lengths in bytes of a heartbeat's `context` field when lease reads are on. The field holds a
 /// 4-byte lease timestamp, which may be followed by the 8-byte sequence number of a ReadIndex request.
 const CONTEXT_BYTES: [usize; 2] = [4, 12];
 
-/// A check that decides whether the heartbeat responses on an incoming Raft stream may extend the leases of
-/// this store's leaders.
+/// A check that protects leader leases from stores with a shorter election timeout.
+///
+/// A lease is safe only if the followers vote for no other candidate until it expires. Each incoming Raft
+/// stream announces how long its sender waits before voting. If that is too short, the stream's heartbeat
+/// responses do not extend the leases of this store's leaders.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LeaseGate {
-    /// The minimum time in milliseconds for which a follower must grant no vote after a heartbeat, so that
-    /// this store's leases are safe. It is `None` if this store uses no leases.
+    /// How long a follower must refuse to vote after a heartbeat, in milliseconds. With a shorter wait, a new
+    /// leader could be elected while a leader on this store still serves reads under its lease. It is `None`
+    /// if this store uses no leases.
     needed_ms: Option<u64>,
 }
 
 impl LeaseGate {
-    /// Creates the check for a store with the options `config`.
+    /// Creates the check that other stores wait long enough before voting to keep this store's leader leases
+    /// safe. `config` determines the required wait. If it turns lease reads off, every store passes.
     pub(crate) fn new(config: &RaftStoreConfig) -> LeaseGate {
         LeaseGate { needed_ms: (config.read_mode == ReadMode::Lease).then(|| config.vote_delay_ms()) }
     }
 
-    /// Returns the reason why the heartbeat responses on `stream` must not extend this store's leases, or
-    /// `None` if they may. If there is a reason, the caller must pass each message to [`withhold_lease`].
+    /// Checks that the store that opened `stream` waits long enough after a heartbeat before it votes. An
+    /// earlier vote could elect a new leader while a leader on this store still holds a lease.
+    ///
+    /// Returns `None` if the wait is long enough. Otherwise returns a description of the problem. The caller
+    /// must then pass each message of the stream to [`withhold_lease`], so that it extends no lease.
     pub(crate) fn problem_of<S>(&self, stream: &Request<S>) -> Option<String> {
         let needed_ms = self.needed_ms?;
         let announced = stream.metadata().get(VOTE_DELAY_MS);

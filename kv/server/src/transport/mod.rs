@@ -112,9 +112,11 @@ impl ServerTransport {
         })
     }
 
-    /// Makes this store's outgoing Raft streams announce that its peers grant no vote for `delay_ms`
-    /// milliseconds after a message from a leader. Without this announcement, leaders on other stores do not
-    /// count this store's heartbeat responses towards their leases.
+    /// Sets the vote delay that this store announces when it opens a Raft stream to another store.
+    ///
+    /// The vote delay, `delay_ms`, is the time in milliseconds for which a follower refuses to vote after it
+    /// hears from its leader. Leaders need it to know that their leases are safe. If a store announces none,
+    /// its heartbeat responses do not extend leases.
     pub(crate) fn with_vote_delay(self, delay_ms: u64) -> ServerTransport {
         self.shared.vote_delay_ms.get_or_init(|| delay_ms);
         self

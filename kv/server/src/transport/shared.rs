@@ -71,15 +71,19 @@ pub(super) struct Shared {
     pub(super) runtime: Handle,
 }
 
-/// The parts of the local raftstore that the transport uses.
+/// The transport's handles to the local raftstore: the inbox for Raft messages and delivery reports, and the
+/// manager of snapshot files.
 pub(super) struct Attached {
     pub(super) inbox: Arc<dyn RaftInbox>,
     pub(super) snapshots: SnapManager,
 }
 
 impl Shared {
-    /// Counts a dropped message. A dropped append is reported to Raft, which would otherwise consider its
-    /// entries in flight. Raft resends other messages by itself.
+    /// Counts the Raft message `lost` as dropped in the metrics.
+    ///
+    /// If the message is an append, also tells Raft that the receiver is unreachable. Otherwise the leader
+    /// would assume that the appended entries are still in flight. Other messages need no report, because
+    /// Raft resends them by itself.
     pub(super) fn lose(&self, lost: &RaftMessage) {
         self.metrics.raft_dropped.add(1);
         let peer = (lost.region_id, peer_of(lost));

@@ -95,8 +95,8 @@ fn does_not_answer() -> String {
     format!("the other store has not responded for {} s", TAKEN_MAX.as_secs())
 }
 
-/// Reads the snapshot `file` in chunks, and passes them to the callback `take` for sending. `first` is the
-/// snapshot's opening chunk, and is passed before them.
+/// Feeds a snapshot to the callback `take`, which sends it chunk by chunk. `take` first receives the header
+/// chunk `first`. It then receives the contents of `file`, in chunks of at most `chunk_bytes` bytes.
 ///
 /// `take` returns `false` if the gRPC stream to the receiving store has closed. Reading then stops without an
 /// error, because the caller learns the reason from the result of that gRPC call.

@@ -26,7 +26,8 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub type Pairs = Vec<(Bytes, Bytes)>;
 
-/// Store processes, and a scheduler in this process.
+/// A test cluster with a connected client. Each store runs as a separate process, and the scheduler runs
+/// inside the test's process.
 pub struct Cluster {
     stores: LocalCluster,
     scheduler: Option<scheduler::Running>,

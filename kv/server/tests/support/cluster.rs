@@ -57,7 +57,8 @@ impl Cluster {
         cluster
     }
 
-    /// Returns the configuration of the store at `place`, with short election timeouts.
+    /// Returns the configuration of one store of the test cluster, with short election timeouts. `place` is
+    /// the store's index in the cluster, counted from 0.
     pub fn config(&self, place: usize) -> Config {
         let mut config = Config::default();
         config.server.addr = ANY_PORT.to_owned();
@@ -69,7 +70,8 @@ impl Cluster {
         config
     }
 
-    /// Directory of the store at `place`.
+    /// Returns the data directory of one store. `place` is the store's index in the test cluster, counted
+    /// from 0.
     pub fn path(&self, place: usize) -> PathBuf {
         self.dir.path().join(format!("store{place}"))
     }
@@ -107,7 +109,7 @@ impl Cluster {
         Client::connect(&self.scheduler_addr(), Options::default()).await.unwrap()
     }
 
-    /// Stops the store at `place`.
+    /// Stops one store. `place` is the store's index in the test cluster, counted from 0.
     pub async fn stop_store(&mut self, place: usize) {
         self.stores[place].take().unwrap().stop().await.unwrap();
     }
@@ -117,7 +119,7 @@ impl Cluster {
         self.stores[place] = Some(server::server::start(self.config(place)).await.unwrap());
     }
 
-    /// Stops everything.
+    /// Stops all running stores of the test cluster, and then its scheduler.
     pub async fn stop(mut self) {
         for place in 0..self.stores.len() {
             if self.stores[place].is_some() {

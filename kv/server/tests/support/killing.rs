@@ -54,8 +54,11 @@ pub struct Fight {
 }
 
 impl Fight {
-    /// Starts the cluster, and the background task that splits and moves regions. `cut` returns a split key,
-    /// given the number of store kills so far and an RNG.
+    /// Starts a cluster for a test that repeatedly kills stores. A background task keeps splitting and moving
+    /// its regions.
+    ///
+    /// The task calls `cut` to choose each split key. `cut` receives the number of times that the test has
+    /// killed a store so far, and an RNG.
     pub async fn start(cut: fn(u64, &mut Draws) -> Bytes) -> Fight {
         // The test moves the regions, so the scheduler must not.
         let placement = scheduler::placement::Options { is_manual: true, ..Default::default() };
@@ -65,8 +68,8 @@ impl Fight {
         fight
     }
 
-    /// Starts the cluster without the task that splits and moves regions, so that only the scheduler moves
-    /// them.
+    /// Starts a cluster for a test that repeatedly kills stores. The test itself does not split or move
+    /// regions in the background. Only the scheduler moves them, according to the options in `placement`.
     pub async fn start_quiet(placement: scheduler::placement::Options) -> Fight {
         let dir = tempfile::tempdir().unwrap();
         let scheduler = start_scheduler(dir.path(), placement).await;
@@ -123,7 +126,7 @@ impl Fight {
         kills
     }
 
-    /// Stops everything.
+    /// Stops the test cluster's scheduler and stores, and deletes their data directory.
     pub async fn stop(self) {
         self.scheduler.stop().await.unwrap();
         drop((self.cluster, self.dir));

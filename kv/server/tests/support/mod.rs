@@ -49,12 +49,12 @@ pub fn spawn_store(path: &Path, flags: &[&str]) -> Process {
     Process::spawn(&mut command, &path.with_extension("log")).unwrap()
 }
 
-/// Returns the read pools that a gRPC service needs to serve requests from `storage`.
+/// Returns the thread pools on which a gRPC service runs its reads of `storage`.
 pub fn ways(storage: Arc<dyn Storage>) -> ReadPools {
     ReadPools::new(&KvService::new(storage.clone()), storage)
 }
 
-/// Returns `BatchCommands` settings for a test whose clients do not use that stream.
+/// Returns placeholder settings for the streaming RPC `BatchCommands`, for tests that never call that RPC.
 pub fn no_streams() -> CommandStreams {
     let (_, stopping) = server::stopping::channel();
     CommandStreams { requests_max: 1, stopping }

@@ -66,8 +66,11 @@ impl Cluster {
         self.client().await.pd().claim_key_format(format, true).await.unwrap();
     }
 
-    /// Simulates an upgrade from a release without key formats: restarts the store with the format (raw or
-    /// transactional) undecided, and with fast garbage collection.
+    /// Simulates an upgrade from an older release, and returns a new client.
+    ///
+    /// Older releases did not record whether a cluster holds raw or transactional keys. So this function
+    /// resets that setting to "undecided", and restarts the store. The restarted store keeps old versions for
+    /// only 2 seconds, so that tests can observe garbage collection.
     pub async fn upgrade(&mut self) -> Client {
         self.stop_store(0).await;
         self.set_key_format(KeyFormat::Undecided).await;

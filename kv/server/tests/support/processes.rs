@@ -92,7 +92,8 @@ impl Processes {
     }
 }
 
-/// Writes the stores' configuration file into `dir`, and returns its path.
+/// Writes the stores' configuration file into `dir`, and returns its path. `raftstore` is the TOML text for
+/// the file's `[raftstore]` section.
 fn write_config(dir: &Path, raftstore: &str) -> PathBuf {
     let path = dir.join("store.toml");
     std::fs::write(&path, format!("[server]\nreserve_bytes = 0\n[raftstore]\n{raftstore}\n")).unwrap();

@@ -30,7 +30,7 @@ const CONFIG: &str =
 /// failed.
 pub struct Site {
     dir: TempDir,
-    /// The folder from which programs are started.
+    /// The directory that holds the TinyKV executables that the test runs, such as `tinykv-server`.
     programs: PathBuf,
     /// The free loopback address that replaces each port of the operating guide ([`PORTS`]) in this test.
     addresses: BTreeMap<u16, String>,
@@ -110,12 +110,13 @@ impl Site {
         self.addresses.insert(port, address.to_owned());
     }
 
-    /// Starts all further programs from `dir`.
+    /// Sets the directory that holds the TinyKV executables. Every process that the test starts after this
+    /// call runs an executable from `dir`.
     pub fn set_programs(&mut self, dir: &Path) {
         self.programs = dir.to_owned();
     }
 
-    /// Sets an environment variable for all further programs.
+    /// Sets an environment variable for every process that the test starts after this call.
     pub fn set_env(&mut self, name: &str, value: &str) {
         self.env.insert(name.to_owned(), value.to_owned());
     }
@@ -176,8 +177,11 @@ impl Site {
         until("the store serves", || if starts(self) > before { Ok(()) } else { Err(self.log(&name)) });
     }
 
-    /// Makes sure that a store has an up-to-date backup of the scheduler's list of stores and options. To do
-    /// so, restarts store 3, which then fetches them immediately instead of at its next heartbeat.
+    /// Restarts store 3, so that it refreshes its backup of the scheduler's state.
+    ///
+    /// Each store keeps a copy of the scheduler's store list and options, in case the scheduler loses its
+    /// data. A starting store fetches that copy immediately, so the test need not wait for the next
+    /// heartbeat.
     pub fn spread_decisions(&mut self) {
         self.kill("store3");
         self.start_store(3);
@@ -282,7 +286,7 @@ impl Site {
         ('a'..='z').for_each(|key| _ = self.ctl(&format!("put {key} {value}")));
     }
 
-    /// Checks that the keys `a` to `z` have the value `value`, and that there are no others.
+    /// Checks that the cluster holds exactly the 26 keys `a` to `z`, and that each has the value `value`.
     pub fn expect_letters(&self, value: &str) {
         assert_eq!(self.ctl("scan"), ('a'..='z').map(|key| format!("{key}\t{value}\n")).collect::<String>());
     }

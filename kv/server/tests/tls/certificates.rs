@@ -19,7 +19,8 @@ pub fn flags(ca: &str, name: &str) -> String {
     format!("--cacert {ca}.pem --cert {name}.pem --key {name}-key.pem")
 }
 
-/// Like [`flags`], for a client in the test's own process.
+/// Returns the TLS settings for a client that runs inside the test's process. The client trusts the CA in
+/// `<ca>.pem`. It presents the certificate `<name>.pem`, with the key `<name>-key.pem`.
 pub fn security(site: &Site, ca: &str, name: &str) -> Security {
     let [ca, cert, key] = [ca, name, &format!("{name}-key")].map(|name| site.path(&format!("{name}.pem")));
     Security::load(ca, cert, key).unwrap()

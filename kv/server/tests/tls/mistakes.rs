@@ -1,4 +1,4 @@
-//! Wrong TLS settings end with a message that says what to do.
+//! Tests that each mistake in the TLS settings produces an error message that says how to fix it.
 
 use crate::certificates::{PLAIN, SERVER, flags, one_store, site_with_tls};
 use crate::cluster::expect_log;

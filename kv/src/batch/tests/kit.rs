@@ -14,13 +14,14 @@ pub(super) enum Order {
     /// A numbered message that does not wake an idle FSM. When the FSM does handle it, the number is
     /// recorded, so that the test can check that it arrived.
     Patient(u32),
-    /// `Busy(number, polls)` keeps the FSM busy for `polls` further polls. `number` is recorded, so that the
-    /// test can check that the message arrived.
+    /// `Busy(number, polls)` makes the test FSM report unfinished work, so that it is polled `polls` more
+    /// times. `number` identifies the message in the test's event log.
     Busy(u32, usize),
-    /// Leave this message and all later ones in the mailbox until another message arrives.
+    /// A test message that makes the FSM stop reading its mailbox. This message and those after it stay
+    /// queued, and the FSM is not polled again until a new message arrives.
     Wait,
-    /// Hibernate until another message arrives, and count each check of the hibernation state in this
-    /// counter.
+    /// A test message that makes the FSM hibernate until its next message. The counter is incremented each
+    /// time the batch system calls the FSM's `is_asleep` method.
     Sleep(Arc<AtomicUsize>),
     /// Stop the FSM.
     Stop,
@@ -59,7 +60,8 @@ pub(super) struct Puppet {
     pub(super) address: Address,
     busy: usize,
     pub(super) stopped: bool,
-    /// A counter of the calls to `is_asleep`. It is `Some` exactly while the FSM hibernates.
+    /// `None` while this test FSM is awake. While it hibernates, this holds a counter of the calls to its
+    /// `is_asleep` method, so that a test can check how often the batch system asks.
     pub(super) sleep: Option<Arc<AtomicUsize>>,
     /// A token that increments a counter when the FSM is dropped.
     _token: Option<Token>,
@@ -109,7 +111,8 @@ pub(super) enum Event {
     Begin(usize),
     /// The FSM at this address was polled, and received messages with these numbers.
     Polled(Address, Vec<u32>),
-    /// The handler's `end` was called with the FSMs at these addresses.
+    /// The poller has finished a pass over its batch, and has called `PollHandler::end`. The addresses are
+    /// those of the FSMs in the batch.
     End(Vec<Address>),
     Pause,
 }
@@ -194,7 +197,8 @@ pub(super) fn single(batch_size_max: usize, messages_per_round: usize) -> (Route
 pub(super) struct Stepper(pub(super) Poller<Puppet, Puppet, Recorder>);
 
 impl Stepper {
-    /// Polls one batch of FSMs, and returns each of them with the numbers in the messages that it received.
+    /// Polls one batch of FSMs. Returns the address of each polled FSM, with the test messages that it
+    /// received. Each message is represented by the number that the test gave it.
     pub(super) fn step(&mut self) -> Vec<(Address, Vec<u32>)> {
         self.0.top_up();
         self.0.round();

@@ -114,8 +114,8 @@ fn dropping_the_driver_drops_everything() {
     assert!(router.send(3, Order::Number(1)).is_err());
 }
 
-/// Lets the FSMs receive messages for a while, polls them in an order drawn from `seed`, and returns the
-/// events.
+/// Sends 500 messages to 8 test FSMs, and polls one FSM after each message. `seed` determines the receivers
+/// and the polling order. Returns the log of all calls to the poll handler.
 fn run(seed: u64) -> Vec<Event> {
     let (router, mut puppets) = puppets(8);
     let (mut state, mut events) = (seed, Vec::new());

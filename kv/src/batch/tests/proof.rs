@@ -1,8 +1,8 @@
 //! Tests the threaded batch system under the Shuttle model checker. Run them with `make proof`.
 //!
 //! The checker chooses the next thread at every lock, wait and thread start. A lost wake-up appears as a
-//! deadlock, because all threads then wait. A lost or duplicated message appears in the counts. An FSM cannot
-//! have two owners, because it is a single `Box`.
+//! deadlock, because all threads then wait. The tests count the handled messages, to detect a lost or
+//! duplicated one. An FSM cannot have two owners, because it is a single `Box`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -241,7 +241,8 @@ fn a_new_owner_survives_the_old_one() {
     shuttle::check_random(succession, RUNS);
 }
 
-/// The message that an FSM is registered with arrives first, even with concurrent senders.
+/// Tests registering an FSM together with an initial message. The FSM must receive that message first, even
+/// if another thread sends to the same address at the same time.
 #[test]
 fn the_chosen_message_is_the_first() {
     let registration = || {
@@ -256,7 +257,8 @@ fn the_chosen_message_is_the_first() {
     shuttle::check_random(registration, RUNS);
 }
 
-/// Two pollers never work on the same FSM. If they did, the FSM would count two concurrent handlers.
+/// Tests that two poller threads never work on the same FSM at once. A counter in the FSM tracks how many
+/// threads are handling it, and must never reach two.
 #[test]
 fn an_fsm_has_one_poller_at_a_time() {
     shuttle::check_random(
@@ -297,7 +299,8 @@ impl Fsm for Lonely {
     }
 }
 
-/// A handler that counts messages, and lets other threads run while it holds an FSM.
+/// A test handler that counts the messages that it handles. It yields to other threads in the middle of
+/// handling an FSM, to give a second thread the chance to take the same FSM by mistake.
 struct Watch(Arc<(Mutex<usize>, Condvar)>);
 
 impl PollHandler<Lonely, Lonely> for Watch {

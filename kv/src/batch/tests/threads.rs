@@ -184,11 +184,12 @@ struct Walker {
     done: Tally,
 }
 
-/// An FSM that forwards each test message (`Walker`) to another FSM.
+/// A test FSM that passes each message on to another FSM. It counts the messages per sender and per receiver,
+/// so that the test can detect lost or reordered messages.
 struct Place {
     address: u64,
     passed: u64,
-    /// The number of messages that this FSM has forwarded to each receiver.
+    /// Maps the address of another test FSM to the number of messages that this FSM has sent to it so far.
     sent: BTreeMap<u64, u64>,
     /// The number of messages received from each sender. The next message from that sender must carry this
     /// number as its `ticket`.

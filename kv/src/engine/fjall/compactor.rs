@@ -115,7 +115,8 @@ struct Known {
     samples: Option<Samples>,
     /// The estimated size of the table's deleted and overwritten data, in bytes.
     garbage_bytes: u64,
-    /// Whether the table's estimated garbage has changed since the compactor last ran.
+    /// Whether the estimated amount of deleted and overwritten data in this table file (SST) has changed
+    /// since the compactor last ran.
     is_changing: bool,
     /// Set when a full read of the table's key range has shown too little garbage to compact it. Holds two
     /// values from that moment: the estimated garbage in bytes, and the configured garbage threshold in
@@ -230,9 +231,11 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Updates each table's garbage estimate, and returns the tables whose key ranges are worth compacting.
-    /// Compacting needs free disk space for a copy of the live data. The tables with the least live data
-    /// therefore come first: they need the least space, and what they free is available for the later ones.
+    /// Returns the table files (SSTs) whose key ranges are worth compacting. First updates the estimate of
+    /// how much deleted and overwritten data each file holds.
+    ///
+    /// The files with the least live data come first. A compaction copies the live data, so these files need
+    /// the least free disk space. Compacting them frees space for the larger ones.
     fn choose(&mut self, keyspace: &Keyspace, family: &mut Family) -> Result<Vec<TableId>> {
         let tables = tables_of(&keyspace.tree);
         self.sample(&tables, family)?;
@@ -383,9 +386,11 @@ impl Pass<'_> {
     /// families. `before` holds the journals' sizes when the compactor last ran, and `now` their current
     /// sizes.
     ///
-    /// Returns `false`, and does nothing, if the journals are too small to matter, if the database is still
-    /// being written to, or if the disk lacks the space. A forced compaction also runs while the database is
-    /// being written to.
+    /// Returns `false`, and does nothing, in these cases:
+    /// - The journals are too small to matter.
+    /// - The disk lacks the space for the flush.
+    /// - The database is still being written to. This case does not apply if the compaction was explicitly
+    ///   requested (`is_forced`).
     fn delete_journals(&mut self, before: Journals, now: Journals) -> Result<bool> {
         let mut families = self.families();
         let bytes_of = |cf: &Cf| self.open.keyspace(*cf).map_or(0, Keyspace::disk_space);

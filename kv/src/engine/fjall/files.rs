@@ -94,8 +94,10 @@ impl Open {
         Ok(())
     }
 
-    /// Flushes the memtables of `cf` to a table file. A flush by fjall's background thread can go on to merge
-    /// table files. This one does not, because the disk may be too full for a merge.
+    /// Flushes the memtables of the column family `cf` to a table file, on the calling thread.
+    ///
+    /// fjall's background thread may follow a flush with a merge of table files. This function starts no
+    /// merge, because the disk may be too full for one.
     pub(super) fn flush_now(&self, cf: Cf) -> Result<()> {
         let keyspace = self.keyspace(cf)?;
         let writers = self.lock(cf)?;
@@ -113,23 +115,29 @@ impl Open {
         strategy.choose(&tree.current_version(), tree.tree_config(), &Default::default())
     }
 
-    /// Runs the merge or move that [`Open::due_merge`] returns, on the calling thread.
+    /// Runs the LSM compaction that is due for `keyspace` ([`Open::due_merge`]), on the calling thread. The
+    /// compaction either merges table files, or moves them to another level of the LSM tree.
     pub(super) fn merge(&self, keyspace: &Keyspace) -> Result<()> {
         let unseen_below = self.db.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
         self.checked(keyspace.tree.compact(keyspace.config.compaction_strategy.clone(), unseen_below))
     }
 
-    /// Deletes the table files that lie within the key range of `overlap`. `kept` holds the entries of those
-    /// files that are still needed, and they are first written to the database again. Returns `false`, and
-    /// changes nothing, if the set of table files has changed since `kept` was collected, or may be about to
-    /// change.
+    /// Frees disk space by deleting the table files that lie entirely within the key range of `overlap`.
+    /// `kept` holds the entries of those files that reads still need. They are written to the database again
+    /// before the files are deleted.
+    ///
+    /// Returns `false`, and changes nothing, if the set of table files has changed since `kept` was
+    /// collected, or may be about to change.
     ///
     /// # Concurrency
-    /// The deletion selects tables by range, so the set of tables must not change between the comparison and
-    /// the deletion. The flush lock keeps new tables out. The function also checks that no merge is running
-    /// or due. Whether a merge is due depends only on the set of tables, so none can start while that set is
-    /// unchanged. The column family's lock keeps a writer from changing a key just before its old value is
-    /// written again.
+    /// Files are deleted by key range. A file that appeared in the range after the check would be deleted by
+    /// mistake. Two things could create one:
+    /// - A flush. This function holds the flush lock, so none can run.
+    /// - A merge. This function checks that none is running or due. A merge becomes due only when the set of
+    ///   files changes, so none can start later.
+    ///
+    /// The function also holds the column family's lock. Otherwise an old value from `kept` could overwrite a
+    /// concurrent write of the same key.
     ///
     /// # Crash
     /// The journal is synced before the tables are deleted, so the rewritten entries survive a crash. An
@@ -179,8 +187,11 @@ impl Open {
         self.sync()
     }
 
-    /// Asks fjall's thread to flush `cf`. That thread then replaces a full journal, and deletes the journals
-    /// whose entries are all in tables.
+    /// Asks fjall's background thread to flush the column family `cf`.
+    ///
+    /// After a flush, that thread also cleans up the write-ahead log, which fjall calls the journal. It
+    /// starts a new journal file if the current one is full. It deletes each old journal file whose writes
+    /// have all been flushed.
     pub(super) fn flush_in_background(&self, cf: Cf) -> Result<()> {
         let keyspace = self.keyspace(cf)?;
         let _writers = self.lock(cf)?;
@@ -190,16 +201,17 @@ impl Open {
         self.poison_if_failed(keyspace.rotate_memtable()).map(drop)
     }
 
-    /// Returns a marker: a batch that rewrites one key with its current state, and so changes no data. The
-    /// caller holds the column family's lock.
+    /// Returns a *marker*: a write batch that sets one key to its current state, and so changes no data.
+    /// Flushing a marker lets fjall delete old journal (write-ahead log) files. The caller holds the column
+    /// family's lock.
     ///
-    /// fjall deletes a journal file only when each column family's writes in it have been flushed. It judges
-    /// that by the newest sequence number in the column family's table files. If the compactor has deleted
-    /// the newest entries as garbage, the journal looks unflushed. Flushing a marker supplies a new enough
-    /// entry again.
+    /// fjall deletes a journal file once all writes in it have been flushed. To check that, it looks at the
+    /// newest sequence number in each column family's table files. But the compactor may have deleted the
+    /// newest entries as garbage. The journal then looks unflushed, and stays on disk. A flushed marker fixes
+    /// this, because it has a new sequence number.
     ///
-    /// The batch also writes `padding_bytes` of filler, which serves to fill up the current journal file. The
-    /// same batch overwrites the filler, so it takes space only in the journal.
+    /// To fill up the current journal file, the batch also writes `padding_bytes` bytes of filler. The same
+    /// batch overwrites the filler, so it takes space only in the journal.
     fn marker(&self, keyspace: &Keyspace, padding_bytes: u64) -> Result<OwnedWriteBatch> {
         // A key next to the newest table does not widen the range of the next merge.
         let version = keyspace.tree.current_version();

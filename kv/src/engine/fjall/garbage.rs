@@ -12,8 +12,8 @@ use lsm_tree::{InternalValue, KeyRange, Result, Table};
 const SAMPLES: u64 = 32;
 /// The approximate size of an entry in a table, apart from its key and value, in bytes.
 const ENTRY_BYTES: u64 = 8;
-/// The memory that an entry rewritten by a compaction takes in a memtable, apart from its key and value, in
-/// bytes.
+/// The memory overhead of one memtable entry in bytes, in addition to its key and value. The compactor saves
+/// live entries by writing them to the memtable again, and uses this value to estimate the memory for that.
 const KEPT_ENTRY_BYTES: u64 = 128;
 
 /// Returns the tables of `tree`, from the newest to the oldest.
@@ -37,7 +37,8 @@ struct Sample {
 }
 
 impl Samples {
-    /// Reads all of `table`, and samples its entries at roughly equal distances. A table never changes, so
+    /// Picks sample entries from the table file (SST) `table`, to estimate later how much of it is garbage.
+    /// Reads the whole file, and spreads the samples evenly over its bytes. A table file never changes, so
     /// this is needed only once.
     pub(super) fn draw(table: &Table) -> Result<Samples> {
         let stride = (table.metadata.file_size / SAMPLES).max(1);
@@ -76,8 +77,8 @@ impl Samples {
 }
 
 impl Sample {
-    /// Returns whether this sampled entry shadows an older value of its key in another table file (SST).
-    /// `own` is the file that holds the entry, and `tables` are the files to search.
+    /// Returns whether another table file (SST) holds an older value for the key of `self`. `self` is an
+    /// entry that was sampled from the file `own`, and `tables` are the files to search.
     fn hides_a_value(&self, own: &Table, tables: &[Table]) -> Result<bool> {
         let may_have = |table: &&Table| table.metadata.key_range.contains_key(&self.key);
         for table in tables.iter().filter(may_have).filter(|table| table.id() != own.id()) {
@@ -90,8 +91,10 @@ impl Sample {
     }
 }
 
-/// The tables that overlap a key range. lsm-tree can delete tables only by range, so all tables that lie
-/// within the range are deleted together.
+/// A key range that is considered for compaction, with the table files (SSTs) that overlap it.
+///
+/// The `lsm-tree` library cannot delete a single chosen file. It can only delete all files inside a key range
+/// at once.
 pub(super) struct Overlap {
     pub(super) range: KeyRange,
     /// The table files whose keys all lie within `range`. A compaction of the range deletes them.
@@ -110,8 +113,8 @@ pub(super) struct Kept {
     pub(super) entries: Vec<(Slice, Option<Slice>)>,
     /// The size of `entries` on disk, in bytes.
     pub(super) bytes: u64,
-    /// The total size of the entries, both live and garbage, in the table files that the compactor is about
-    /// to delete, in bytes.
+    /// The size in bytes of all entries that were examined to find the live ones. This is the live data plus
+    /// the garbage in the table files that are about to be deleted.
     pub(super) out_of_bytes: u64,
 }
 
@@ -126,14 +129,18 @@ impl Overlap {
         Overlap { range: range.clone(), inside, outside }
     }
 
-    /// Returns the total size in bytes of the table files that lie entirely within this overlap's key range.
+    /// Returns the total size in bytes of the table files that lie entirely within the key range
+    /// `self.range`.
     pub(super) fn bytes(&self) -> u64 {
         self.inside.iter().map(|table| table.metadata.file_size).sum()
     }
 
-    /// Collects the entries that reads still depend on from the table files that lie within this overlap's
-    /// key range. Once those entries have been written again, the files can be deleted safely. Returns `None`
-    /// if the entries would take more than `memory_bytes_max`, or if `go_on` returns `false`.
+    /// Collects the entries that must be saved before the table files inside the key range `self.range` are
+    /// deleted. These are the entries that reads still depend on. The caller writes them to the database
+    /// again.
+    ///
+    /// Returns `None` if the entries would take more than `memory_bytes_max` bytes of memory. Also returns
+    /// `None` if the callback `go_on` cancels the work by returning `false`.
     pub(super) fn kept(&self, memory_bytes_max: u64, go_on: &dyn Fn() -> bool) -> Result<Option<Kept>> {
         let bounds = || self.range.min().clone()..=self.range.max().clone();
         let merge =

@@ -15,7 +15,8 @@ pub struct EpochParts {
 impl EpochParts {
     /// The command does not depend on the epoch.
     pub const NONE: EpochParts = EpochParts { version: false, conf_ver: false };
-    /// The command depends only on the region's range (`version`).
+    /// The epoch check for a Raft command that depends only on the region's key range. The epoch's `version`,
+    /// which counts range changes, must match. Membership changes are ignored.
     pub const RANGE: EpochParts = EpochParts { version: true, conf_ver: false };
     /// The command depends only on the region's membership (`conf_ver`).
     pub const MEMBERS: EpochParts = EpochParts { version: false, conf_ver: true };

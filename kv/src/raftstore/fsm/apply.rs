@@ -23,7 +23,8 @@ impl Fsm for ApplyFsm {
 }
 
 impl ApplyFsm {
-    /// Creates an apply FSM with the initial state in `registration`.
+    /// Creates the FSM that applies a peer's committed entries. `registration` holds the starting values that
+    /// the peer supplies: its id, region and term, and how far it has applied its log.
     pub fn new(registration: Registration) -> ApplyFsm {
         ApplyFsm { apply: Apply::new(registration) }
     }

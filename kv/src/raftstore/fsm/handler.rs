@@ -34,16 +34,19 @@ impl RaftPoller {
     /// Writes the changes that a batch of peers has collected to both databases, with an fsync where Raft
     /// requires one.
     ///
-    /// First, kvdb is written and fsynced. It has writes only if a snapshot replaces a peer's state or a peer
-    /// is destroyed, and then the same round deletes the old log from raftdb. After a crash between the two
-    /// writes, kvdb shows that a snapshot is being installed, and the next start resumes the installation
-    /// regardless of what raftdb holds. In the opposite order, a peer could lose its log without getting the
-    /// snapshot.
+    /// Step 1 writes and fsyncs kvdb, the database for data and region states. This is needed only if a peer
+    /// accepts a snapshot or is destroyed. In both cases, step 2 deletes the peer's old log.
     ///
-    /// Second, raftdb is written in one atomic batch for all peers. It is fsynced if any peer's term, vote or
-    /// entries changed. A new commit index alone needs no fsync, because the leader sends it again. At this
-    /// point, no message that depends on these writes has been sent, and none of their entries has been
-    /// applied.
+    /// The order matters if the store crashes between the steps. kvdb then shows that a snapshot is being
+    /// installed, so the next start resumes the installation. In the opposite order, the peer could lose its
+    /// log without getting the snapshot.
+    ///
+    /// Step 2 writes raftdb, the database for Raft logs, in one atomic batch for all peers. It is fsynced if
+    /// any peer's term, vote or entries changed. A new commit index alone needs no fsync, because the leader
+    /// sends it again.
+    ///
+    /// Only after both steps do the peers send the messages that depend on these writes, or apply the new
+    /// entries.
     fn write(&mut self) -> engine::Result<()> {
         let RoundWrites { kv, raft, sync_raft } = std::mem::take(&mut self.writes);
         let StoreContext { engines, observer, disk, .. } = &*self.ctx;

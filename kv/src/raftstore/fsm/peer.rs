@@ -57,7 +57,8 @@ impl PeerFsm {
         self.peer.region_id()
     }
 
-    /// Handles one message.
+    /// Dispatches one message from the peer's mailbox, such as a Raft message, a client command or a tick, to
+    /// its handler. If the peer is hibernating and the message needs it awake, wakes it first.
     pub fn on_msg(&mut self, ctx: &StoreContext, message: PeerMsg) {
         let peer = &mut self.peer;
         if disturbs(&message) && peer.hibernation.wake() {

@@ -16,16 +16,19 @@ use crate::raftstore::RegionId;
 pub struct RoundBudget {
     bytes_max: u64,
     used: u64,
-    /// The peers that could not handle any commands or entries because a round's byte budget was used up,
-    /// longest waiting first.
+    /// The queue of peers that are waiting to handle commands or log entries, longest waiting first. A peer
+    /// must wait when other peers have used up the bytes that are allowed between two writes to the Raft log.
     waiting: VecDeque<RegionId>,
-    /// Whether the first peer in the queue `waiting` has asked to handle a message since the last write to
-    /// the Raft log. If it has not asked by the next write, it has moved to another poller thread or was
-    /// destroyed, and is removed from the queue.
+    /// Whether the peer at the front of the `waiting` queue is still active on this thread. It is set when
+    /// that peer asks to handle a message.
+    ///
+    /// If it is still `false` at the next write to the Raft log, the peer is removed from the queue. Such a
+    /// peer has been destroyed, or has moved to another thread.
     has_first_come: bool,
-    /// Whether the peer that has waited longest has already handled its one guaranteed message since the last
-    /// write to the Raft log. That message is allowed even if other peers have used up the byte limit, so
-    /// that no peer starves.
+    /// Whether the longest-waiting peer has used its exemption from the byte limit.
+    ///
+    /// Peers share a limit on the bytes that they handle between two writes to the Raft log. So that no peer
+    /// starves, the longest-waiting peer may handle one message per write even if the limit is reached.
     is_turn_over: bool,
 }
 
@@ -49,8 +52,11 @@ impl RoundBudget {
     /// Returns whether the region's peer may handle a message of `bytes` bytes now, and counts those bytes if
     /// so. All peers share a limit on the bytes that they handle between two writes to the Raft log.
     ///
-    /// A rejected peer joins a queue, whose first peer may exceed the limit by one message. The peer does not
-    /// join if `has_taken` is set, which means that it has already handled data since the last write.
+    /// Once the limit is reached, the result is `false`, and the peer joins a waiting queue. The peer at the
+    /// front of that queue may handle one message despite the limit, so that no peer starves.
+    ///
+    /// `has_taken` says that the peer has already handled data since the last write. Such a peer has had its
+    /// turn, and does not join the queue.
     pub fn take(&mut self, region_id: RegionId, bytes: u64, has_taken: bool) -> bool {
         if bytes == 0 {
             return true;

@@ -156,8 +156,8 @@ impl StoreFsm {
             let message = PeerMsg::SignificantMsg(SignificantMsg::Unreachable { to_peer_id });
             if ctx.mailboxes.force_send_peer(region_id, message).is_err() {
                 log::debug!(
-                    "dropped a report of an unreachable store, because the peer of region {region_id} was \
-                     just destroyed"
+                    "cannot notify this store's peer of region {region_id} that another store is \
+                     unreachable: the peer was just destroyed, so it no longer needs to know"
                 );
             }
         }

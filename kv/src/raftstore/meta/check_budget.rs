@@ -1,16 +1,15 @@
-//! Rate limiting of consistency checks, over all regions of a store.
+//! Limits how much work a store spends on consistency checks, over all its regions.
 //!
-//! Computing a checksum has a cost in bytes. That cost divided by `consistency_check_bytes_per_second` is the
-//! checksum's *pause*: the time that the store must wait to stay within the rate limit. Two rules apply,
-//! whichever stores lead the store's regions:
+//! In a consistency check, each replica computes a checksum of its region. A store may spend
+//! `consistency_check_bytes_per_second` on this. For example, at 1 MiB per second, a checksum that costs 60
+//! MiB requires a *pause* of 60 seconds. Two rules apply, whichever stores lead the regions:
 //!
-//! 1. **Debt.** The store's debt is the waiting time that it still owes. Every checksum adds its pause to the
-//!    debt, which shrinks as time passes. The store starts a check only when it has no debt. It also skips a
-//!    check that another store started if its debt is longer than the pause for `BURST_BYTES` bytes. This
-//!    rule enforces the limit.
-//! 2. **Equal shares.** On a store with `n` regions, a region is not checked again for `n` times its pause.
-//!    Replicas report that time to their leader. This rule keeps some regions from using up the whole rate
-//!    and starving the others.
+//! 1. **The store stays within the rate.** It adds up the pauses of all checksums that it computes. It starts
+//!    no check of its own until that time has passed. If it is more than `BURST_BYTES` bytes over the rate,
+//!    it also skips the checks that other stores start.
+//! 2. **Every region gets its turn.** On a store with `n` regions, a checked region waits for `n` times its
+//!    pause before its next check. Replicas report that waiting time to their leader. So a few regions cannot
+//!    use up the whole rate.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -20,13 +19,17 @@ use crate::raftstore::RegionId;
 /// The number of bytes that each consistency check counts towards the rate limit, in addition to the bytes
 /// that it reads. It accounts for one log entry, a few messages, and waking a hibernating region.
 const FIXED_COST_BYTES: u64 = 1 << 20;
-/// Converts the duration of a checksum scan into bytes for the rate limit. A scan is charged this many bytes
-/// per microsecond, or the bytes that it read if that is more. This matters for scans that take long but read
-/// few bytes, because of tiny pairs, tombstones or a slow machine. At the default rate limit, even such scans
-/// then run for at most 0.5 % of the time.
+/// The number of bytes that one microsecond of checksum scanning counts as, in the rate limit for consistency
+/// checks.
+///
+/// A scan can be slow and still read few bytes, because of tiny pairs, tombstones or a slow machine. So a
+/// scan is charged for its duration or for the bytes that it read, whichever costs more. At the default rate
+/// limit, scans then run for at most 0.5 % of the time.
 const COST_BYTES_PER_MICROSECOND: u64 = 210;
-/// The burst size of the rate limit for consistency checks. A store that has exceeded the limit by more than
-/// this many bytes skips the checks that other stores start.
+/// How many bytes a store may compute checksums for in excess of its rate limit for consistency checks.
+///
+/// Leaders on other stores start checks too, so a store can exceed its limit without starting any. Beyond
+/// this excess, it skips those checks.
 const BURST_BYTES: u64 = 256 << 20;
 /// Maximum number of checksums that are queued or being computed. Each one pins an engine snapshot.
 const IN_PROGRESS_MAX: usize = 4;
@@ -40,9 +43,10 @@ pub struct CheckBudget {
     /// The time before which the store must start no consistency check, to stay within its rate limit. Each
     /// computed checksum moves this time forward by its cost in bytes divided by the allowed rate.
     debt_until: Micros,
-    /// The earliest time at which this store may start another consistency check. A check counts against the
-    /// rate limit only after its log entry is committed and its checksum is computed. This delay keeps a
-    /// second check from starting in the meantime.
+    /// The earliest time at which this store may start another consistency check.
+    ///
+    /// The rate limit learns the cost of a check only when its checksum has been computed. Without this
+    /// minimum gap, the store could start more checks before the first one is counted.
     next_start: Micros,
     /// Number of checksums that are queued or being computed. [`CheckBudget::admit`] increments it. It is
     /// decremented when a computation ends, which is also when its cost is counted against the rate limit.

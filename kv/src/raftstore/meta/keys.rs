@@ -74,13 +74,14 @@ pub fn scheduler_limits_key() -> Bytes {
     Bytes::from_static(&SCHEDULER_LIMITS)
 }
 
-/// Returns the key of the store's backup of the scheduler's decisions, such as which stores have left the
-/// cluster permanently.
+/// Returns the key under which a store keeps a backup of scheduler state. The backup records, for example,
+/// which stores have left the cluster permanently.
 pub fn scheduler_decisions_key() -> Bytes {
     Bytes::from_static(&SCHEDULER_DECISIONS)
 }
 
-/// Returns the key that holds the cluster's first region until the cluster has accepted that region.
+/// Returns the key of the record that marks an unfinished cluster bootstrap. Its value is the first region
+/// that this store has created. The record is deleted once the scheduler has registered that region.
 pub fn prepare_bootstrap_key() -> Bytes {
     Bytes::from_static(&PREPARE_BOOTSTRAP)
 }

@@ -1,4 +1,5 @@
-//! Region metadata: its keys and encoding on disk, its index in memory, and checks against it.
+//! Region metadata: how it is stored on disk, how it is indexed in memory, and how requests are validated
+//! with it.
 //!
 //! | file | content |
 //! |---|---|
@@ -6,7 +7,7 @@
 //! | `states.rs` | loading and encoding of the values, and the checksum of log entries |
 //! | `region.rs` | checks of a region's epoch and key range, and lookup of its peers |
 //! | `store_meta.rs` | the in-memory index of all regions on a store and of their key ranges |
-//! | `newcomers.rs` | uninitialized peers, which a Raft message has created |
+//! | `newcomers.rs` | peers that were created on receiving a Raft message, and have no data yet |
 //! | `check_budget.rs` | the rate limit of consistency checks, over all regions of a store |
 
 pub mod check_budget;

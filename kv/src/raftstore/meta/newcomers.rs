@@ -38,7 +38,8 @@ enum Stage {
     /// A region split is initializing this peer with its key range, members and data. The peer must not be
     /// destroyed meanwhile.
     IsBorn,
-    /// The peer is being destroyed.
+    /// The uninitialized peer's life is ending: its destruction has begun, so a region split must not
+    /// initialize it.
     Ends,
 }
 
@@ -76,8 +77,11 @@ impl Newcomers {
         }
     }
 
-    /// Returns whether a region split that is being applied has started to initialize the region's peer,
-    /// which so far had no key range or data. The peer itself may not know of the split yet.
+    /// Returns whether a split is currently initializing this store's peer of the region.
+    ///
+    /// A Raft message can create an empty peer before this store has applied the split that creates the
+    /// region. The split later gives that peer its key range and data. The result can be `true` before the
+    /// peer itself has been notified.
     pub fn is_born(&self, region_id: RegionId) -> bool {
         self.peers.get(&region_id).is_some_and(|known| known.stage == Stage::IsBorn)
     }

@@ -71,9 +71,12 @@ pub fn ranges_overlap(a: &Region, b: &Region) -> bool {
     begins_before_end(a, b) && begins_before_end(b, a)
 }
 
-/// Checks that the epoch `known` from a command equals the epoch of `region` in the selected `parts`. A newer
-/// epoch is rejected as well as an older one. If `include_region` is set, the error carries the current
-/// region, so that the client can update its region cache.
+/// Checks that a command's region epoch, `known`, matches the current epoch of `region`. A newer epoch is
+/// rejected as well as an older one.
+///
+/// An epoch has two counters: `version` for the key range, and `conf_ver` for the membership. `parts` says
+/// which of them to compare. If `include_region` is set, the error carries the current region, so that the
+/// client can update its region cache.
 ///
 /// # Errors
 /// [`Error::EpochNotMatch`].
@@ -117,11 +120,12 @@ pub fn describe_peers(region: &Region) -> String {
     region.peers.iter().map(describe).collect::<Vec<_>>().join(", ")
 }
 
-/// Builds the tombstone state for the destroyed peer `ended`. `region` is the region's metadata at the time
-/// of the removal, and `applied` is the last entry that the peer applied.
+/// Builds the tombstone for the peer `ended`: the record that stays on disk after a peer is destroyed.
+/// `region` is the region's metadata at the time of the removal. `applied` is the last entry that the peer
+/// applied.
 ///
-/// The tombstone lists `ended` among the region's peers, although it is not a member, to record the last peer
-/// that this store had. [`take_ended`] removes it from that list.
+/// The store must remember which peer it destroyed. The tombstone stores `ended` in the region's peer list
+/// for that purpose only, and not as a member. [`take_ended`] takes it out again.
 pub fn tombstone(mut region: Region, ended: Peer, applied: Option<RaftTruncatedState>) -> RegionLocalState {
     region.peers.retain(|peer| peer.store_id != ended.store_id);
     region.peers.push(ended);
@@ -129,9 +133,11 @@ pub fn tombstone(mut region: Region, ended: Peer, applied: Option<RaftTruncatedS
     RegionLocalState { state, region: Some(region), applied, ..RegionLocalState::default() }
 }
 
-/// Removes the peer on `store_id` from `region`, and returns its id, or 0 if there is none. `region` comes
-/// from a tombstone, the record of a destroyed peer, which lists that peer along with the region's members.
-/// Afterwards it lists only the members.
+/// Extracts the destroyed peer from `region`, which was read from a tombstone on the store `store_id`.
+///
+/// A tombstone records the destroyed peer as an extra item in the region's peer list. This function removes
+/// that item, so that only real members remain. Returns the destroyed peer's id, or 0 if there is no such
+/// item.
 pub fn take_ended(region: &mut Region, store_id: StoreId) -> u64 {
     let ended = find_peer(region, store_id).map_or(0, |peer| peer.id);
     region.peers.retain(|peer| peer.store_id != store_id);

@@ -23,7 +23,8 @@ pub struct ReadDelegate {
     pub peer_id: u64,
     /// The leader's term.
     pub term: u64,
-    /// A lower bound of the leader's applied index.
+    /// The leader's applied index at the time when it published this lease. The leader may have applied more
+    /// entries since.
     pub applied_index: u64,
     /// The time at which the lease expires. No other peer can become the leader before then.
     pub lease_until: Micros,
@@ -113,11 +114,12 @@ impl StoreMeta {
         self.put_region(region);
     }
 
-    /// Replaces a region that was split with the resulting `parts`, one of which keeps the original id.
+    /// Updates the store's index of regions after a split. The regions in `parts` replace the original
+    /// region, and one of them keeps its id.
     ///
-    /// Other stores may have applied the split earlier, and their Raft messages may have created an
-    /// uninitialized peer of a new region here. This function leaves such a peer in the list of uninitialized
-    /// peers (`newcomers`), where it stays until it is notified of the split.
+    /// A new region may already have an uninitialized peer here, created by a message from a store that
+    /// applied the split sooner. This function does not change the list of uninitialized peers (`newcomers`).
+    /// Such a peer leaves that list later, when it is told about the split.
     pub fn split_region(&mut self, parts: &[Arc<Region>]) {
         parts.iter().for_each(|part| self.remove_range(part.id));
         parts.iter().for_each(|part| self.put_region(Arc::clone(part)));
@@ -203,8 +205,9 @@ impl StoreMeta {
         found
     }
 
-    /// Publishes the state of a leader whose lease was renewed, so that any thread can serve reads under that
-    /// lease.
+    /// Stores a leader's renewed lease where all threads can see it, so that they can serve reads without
+    /// asking the leader. `delegate` holds the lease's expiry time, and the leader's region, term and applied
+    /// index.
     pub fn set_reader(&mut self, delegate: ReadDelegate) {
         if let Some(known) = self.regions.get_mut(&delegate.region.id) {
             known.reader = Some(delegate);
@@ -251,9 +254,11 @@ impl StoreMeta {
         }
     }
 
-    /// Checks early whether this store can accept a write to a region from a client that knows `epoch`.
-    /// Returns the region, or `None` if the store does not know the region or its peer has not reported a
-    /// leader yet.
+    /// Checks that this store leads the region, and that the client's `epoch` matches the region's key range.
+    /// This lets the store reject a write before it is queued for the region's peer.
+    ///
+    /// Returns the region if both checks pass. Returns `None` if the checks cannot be made, because the store
+    /// does not know the region or does not know its leader yet.
     ///
     /// # Errors
     /// `NotLeader` if the peer on `store_id` is not the leader, or `EpochNotMatch` if the region's range has
@@ -277,10 +282,12 @@ impl StoreMeta {
         Ok(Some(region.clone()))
     }
 
-    /// Returns the regions for an `EpochNotMatch` error to a client that knows `epoch`: `region` itself, and
-    /// its neighbors on this store that may have been split off since. A split raises the epoch's version by
-    /// the number of new regions, so the difference between the client's version and the current one limits
-    /// how many neighbors are listed.
+    /// Returns the regions to list in an `EpochNotMatch` error, so that the client can update its region
+    /// cache. These are `region` itself, and the neighbors on this store that may have been split off it.
+    ///
+    /// `epoch` is the client's outdated epoch. Each region that is split off raises the epoch's version by
+    /// one. So a client that is two versions behind has missed at most two new regions, and the version
+    /// difference limits the list.
     pub fn regions_since(&self, epoch: RegionEpoch, region: &Region) -> Vec<Region> {
         let version = region.region_epoch.unwrap_or_default().version;
         let splits = usize::try_from(version.saturating_sub(epoch.version)).unwrap_or(usize::MAX);

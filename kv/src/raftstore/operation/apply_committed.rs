@@ -4,8 +4,9 @@
 //! See [`super::propose`].
 //!
 //! # Apply
-//! [`Apply::handle_committed_entries`] executes each entry once and in order, and adds its changes to the
-//! round's batch. The response is sent after that batch is written.
+//! [`Apply::handle_committed_entries`] executes each entry once and in order. It adds the entry's changes to
+//! a write batch, which is shared by all regions that are applied together. The client gets its response
+//! after that batch is written.
 //!
 //! # After apply
 //! [`Peer::on_apply_res`] updates the peer's applied index, and handles the results of admin commands.

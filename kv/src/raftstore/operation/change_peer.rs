@@ -110,17 +110,20 @@ impl Peer {
         self.apply_proposals.push(Proposal { index, term, callback });
     }
 
-    /// Checks that `change` is valid, and that the region would stay available after it. May start a leader
-    /// transfer.
+    /// Checks that the membership change `change` is valid, and that the region would stay available after
+    /// it. May start a leader transfer.
     ///
     /// # Errors
-    /// The errors of [`changed_region`], and `ServerIsBusy` in these cases:
-    /// - The change removes this leader and leaves a single voter. If the leader were gone before that voter
-    ///   learned of the commit, the voter would need the removed leader's vote to be elected. So this
-    ///   function starts a leader transfer to that voter instead.
+    /// Returns the errors of [`changed_region`] for an invalid change. Returns `ServerIsBusy` in three cases:
+    ///
     /// - The change promotes a learner that lags far behind.
-    /// - No majority of the new voters could catch up from the log, without a snapshot. A region with a
-    ///   single voter is exempt.
+    /// - So many of the new voters need a snapshot that the others are not a majority. This check is skipped
+    ///   if the region has a single voter now.
+    /// - The change removes this leader, and leaves only one voter. This function then starts a leader
+    ///   transfer to that voter.
+    ///
+    /// The last case prevents a deadlock. The leader could be gone before the other voter learns that the
+    /// removal is committed. That voter would then wait forever for the removed leader's vote.
     fn check_goes_on(&mut self, change: ChangePeer) -> Result<()> {
         let after = changed_region(self.region(), change)?;
         let voters: Vec<u64> =

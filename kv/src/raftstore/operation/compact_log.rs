@@ -39,29 +39,31 @@ pub struct LogExtent {
     pub replicated_index: u64,
     /// The last entry that the leader has applied.
     pub applied_index: u64,
-    /// The upper limit for compaction. It is the applied index, or lower if the receiver of a snapshot will
-    /// need the entries after it.
+    /// The highest log index that is free to be compacted. Normally this is the applied index. It is lower
+    /// while a follower is receiving a snapshot, because that follower will need the entries after the
+    /// snapshot.
     pub last_free_index: u64,
     /// The approximate size of the applied entries in the log, in bytes.
     pub bytes: u64,
 }
 
-/// Returns the last index to compact (inclusive), or `None` if the log should not be compacted now.
+/// Decides how much of the Raft log to compact. Returns the last index to remove (inclusive), or `None` if
+/// the log should not be compacted now. The indexes and `bytes` below are fields of `log`, and the limits are
+/// options in `config`.
 ///
-/// The indexes below are fields of `log`. `replicated_index` is the last entry that all peers have.
-/// `last_free_index` is the upper limit for compaction: the applied index, or lower if the receiver of a
-/// snapshot will need the later entries.
+/// First choose the *target*, the first entry to keep. Use the first case that applies:
 ///
-/// The *target* is the first entry to keep. It comes from the first case that applies:
+/// 1. The log is too large. That means that `applied_index - first_index` is at least
+///    `raft_log_gc_count_limit`, or that `bytes` is at least `raft_log_gc_bytes_limit`. The older half of the
+///    log is removed, even if a peer still needs it. So the target is the midpoint between `first_index` and
+///    `applied_index`, rounded down. If `replicated_index` is higher, it is the target instead.
+/// 2. Enough entries have reached all peers: `replicated_index - first_index` exceeds
+///    `raft_log_gc_threshold`. The target is `replicated_index`, the last entry that all peers have.
+/// 3. Otherwise there is no target, and the result is `None`.
 ///
-/// - The log is too large: `applied_index - first_index` is at least `raft_log_gc_count_limit`, or `bytes` is
-///   at least `raft_log_gc_bytes_limit`. The target is the midpoint between `first_index` and
-///   `applied_index`, rounded down, even if a peer still needs those entries. If `replicated_index` is
-///   higher, it is the target instead.
-/// - `replicated_index - first_index` exceeds `raft_log_gc_threshold`. The target is `replicated_index`.
-///
-/// The target is capped at `last_free_index`. The result is one less than the target, so that the log is
-/// never empty. If that is below `first_index`, the result is `None`.
+/// Entries after `last_free_index` must stay, because they are unapplied or the receiver of a snapshot will
+/// need them. The target is capped at `last_free_index`. The result is one less than the target, so that the
+/// log is never empty. If that is below `first_index`, the result is `None`.
 pub fn compact_index(log: &LogExtent, config: &RaftStoreConfig) -> Option<u64> {
     let applied = log.applied_index.saturating_sub(log.first_index);
     let replicated = log.replicated_index.saturating_sub(log.first_index);
@@ -141,9 +143,13 @@ impl Peer {
         sent.into_iter().chain(made).fold(applied, u64::min)
     }
 
-    /// Handles an applied compaction, which removed the entries from `first_index` to `truncated_index`
-    /// (inclusive). Updates the recorded size of the log (`handed.truncate`), evicts the entries from the
-    /// cache, and schedules a task that deletes them from disk.
+    /// Cleans up after a log compaction has been applied. The compaction removed the entries from
+    /// `first_index` to `truncated_index` (inclusive).
+    ///
+    /// - Updates the recorded size of the log. The peer's field `handed` tracks that size, and its method
+    ///   `truncate` reduces it.
+    /// - Evicts the entries from the entry cache.
+    /// - Schedules a task that deletes them from disk.
     pub fn on_ready_compact_log(&mut self, ctx: &StoreContext, first_index: u64, truncated_index: u64) {
         self.handed.truncate(first_index, truncated_index);
         self.mut_store().compact_cache_to(truncated_index + 1);

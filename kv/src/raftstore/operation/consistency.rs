@@ -140,9 +140,14 @@ impl Peer {
         self.ticker.now() + u64::from(ctx.config.peer_down_ticks)
     }
 
-    /// Advances the leader's current consistency check. Proposes the majority's checksum once a majority
-    /// agrees and some replica differs. Ends the check when all replicas have reported, or at its deadline.
-    /// Called for each checksum report and each base tick.
+    /// Evaluates the checksums that the replicas have reported to the leader in the current consistency
+    /// check.
+    ///
+    /// If a majority agrees and some replica differs, the leader proposes a log entry with the majority's
+    /// checksum. A replica that applies this entry and has another checksum halts. The check ends when all
+    /// replicas have reported, or at its deadline.
+    ///
+    /// Called for each reported checksum, and on each tick of the peer's clock.
     pub(super) fn advance_consistency_check(&mut self, ctx: &StoreContext) {
         let (leads, term) = (self.is_alive() && self.is_leader(), self.term());
         let Some(mut round) = self.check_round.take().filter(|round| leads && round.term == term) else {

@@ -104,7 +104,10 @@ pub fn create_by_message(ctx: &StoreContext, message: Box<PeerMessage>) -> Resul
     }
     ctx.mailboxes.create_peer(ctx, Region { id: region_id, ..Region::default() }, peer)?;
     if ctx.mailboxes.send_peer(region_id, PeerMsg::RaftMessage(message)).is_err() {
-        log::debug!("region {region_id}: the first message for the new peer could not be delivered");
+        log::debug!(
+            "region {region_id}: a Raft message made this store create a new peer, but could not be \
+             delivered to that peer. The message is dropped, which Raft tolerates"
+        );
     }
     Ok(())
 }

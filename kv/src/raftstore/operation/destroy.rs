@@ -75,23 +75,26 @@ impl Peer {
 
     /// Handles the apply FSM's confirmation that it has stopped.
     pub fn on_apply_destroyed(&mut self, ctx: &StoreContext) {
-        log::info!("{} has stopped its apply FSM", self.tag());
+        log::info!("peer {} applies no more log entries: it is being destroyed or halted", self.tag());
         self.life.on_apply_ended();
         if self.life.is_halted() {
             self.finish_halt(ctx);
         }
     }
 
-    /// Continues to destroy this peer after its apply FSM was asked to stop. It writes nothing until neither
-    /// the apply FSM nor the region worker, which installs snapshots, can touch the data. Then it adds two
-    /// changes to `writes`: it deletes the peer's persisted states, and it writes a tombstone.
+    /// Performs the second step of destroying this peer, after its apply FSM has been asked to stop.
+    ///
+    /// The function does nothing while the apply FSM or a snapshot installation can still touch the region's
+    /// data. Once both have stopped, it adds two changes to `writes`: the deletion of the peer's persisted
+    /// states, and a tombstone that records the destruction.
     ///
     /// Returns `true` if the peer is halted or being destroyed, in which case the caller must not process its
     /// `Ready`.
     ///
     /// # Crash
-    /// kvdb is fsynced first. After a crash before raftdb is written, the next start finds the tombstone and
-    /// deletes the log. It also deletes the data, which then belongs to no region.
+    /// The tombstone is fsynced to kvdb before the log is deleted from raftdb. If the store crashes in
+    /// between, the next start finds the tombstone and deletes the log. That start also deletes the region's
+    /// data, which no longer belongs to any region.
     pub fn collect_end(&mut self, ctx: &StoreContext, writes: &mut RoundWrites) -> bool {
         if self.life.speaks() {
             return false;
@@ -125,9 +128,12 @@ impl Peer {
         Ok(applied)
     }
 
-    /// Completes the destruction after the tombstone is durable: schedules the deletion of the data, and then
-    /// releases the key range. Returns `true` if the peer is halted or being destroyed, in which case the
-    /// caller must not process its `Ready`.
+    /// Performs the last step of destroying this peer, once its tombstone is durable. Schedules the deletion
+    /// of the region's data, and then releases the key range for other regions. Does nothing for a peer that
+    /// is running normally.
+    ///
+    /// Returns whether the peer is out of service, because it is halted or being destroyed. If so, the caller
+    /// must not process the peer's `Ready`.
     pub fn finish_end(&mut self, ctx: &StoreContext) -> bool {
         if self.life.speaks() {
             return false;

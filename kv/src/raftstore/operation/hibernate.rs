@@ -92,10 +92,12 @@ impl Peer {
     /// Returns whether the queued reads must wait until heartbeats have renewed the leader's lease, and sends
     /// these heartbeats when the wait begins.
     ///
-    /// Raft counts the lease's age in ticks, and a hibernating leader gets none. So after waking up, Raft
-    /// still trusts a lease that has expired by the clock. Without this wait, [`Peer::ask_read_index`] would
-    /// serve the reads by appending them to the Raft log, which costs an fsync and fails on full disks. If no
-    /// quorum responds to the heartbeats, the wait ends when Raft itself stops trusting the lease.
+    /// This matters after hibernation. Raft measures the lease in ticks, and a hibernating leader gets no
+    /// ticks. So Raft can consider the lease valid although it has expired in real time.
+    ///
+    /// [`Peer::ask_read_index`] would then have to send the reads through the Raft log. That costs an fsync,
+    /// and fails on a full disk. Waiting for a renewed lease avoids this. If no quorum responds to the
+    /// heartbeats, the wait ends when the lease has expired in ticks too.
     pub(crate) fn waits_for_lease(&mut self, ctx: &StoreContext) -> bool {
         let has_expired = |peer: &Peer| {
             ctx.config.hibernate_ticks > 0

@@ -4,9 +4,9 @@
 //! few large entries would therefore stay forever once the writes stop.
 //!
 //! # Propose
-//! When its log has not grown for `raft_log_idle_ticks`, the leader proposes to compact all of it. A follower
-//! that still lacks entries would then need a snapshot, so the leader waits longer in that case, and does it
-//! only for a large log.
+//! When its log has not grown for `raft_log_idle_ticks`, the leader proposes to compact all of it. If a
+//! follower still lacks entries, that would force the follower to fetch a snapshot. In that case the leader
+//! waits longer, and leaves a small log uncompacted.
 //!
 //! # Apply
 //! See [`super::compact_log`].
@@ -20,8 +20,8 @@ use crate::raftstore::peer::Peer;
 /// The minimum size in bytes at which an idle region's log is compacted. A smaller log is not worth the
 /// compaction's own log entry.
 const LOG_BYTES_MIN: u64 = 16 << 10;
-/// The minimum size in bytes at which an idle region's log is compacted although a follower lags, and will
-/// then need a snapshot.
+/// The log size in bytes from which an idle region compacts its log even though a follower still lacks
+/// entries. That follower will need a snapshot afterwards, which is not worth it for a smaller log.
 const LAGGING_LOG_BYTES_MIN: u64 = 1 << 20;
 /// The multiplier for `raft_log_idle_ticks` while a follower lags. A leader normally compacts its whole log
 /// after that many ticks without a write. The longer wait gives the follower time to restart and catch up

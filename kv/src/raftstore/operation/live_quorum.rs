@@ -1,18 +1,21 @@
-//! Rejection of membership changes that would leave a region without a live quorum.
+//! Rejects a membership change if a majority of the resulting voters is not alive. Such a change would make
+//! the region unavailable.
 //!
 //! # Propose
-//! What a leader remembers about its followers cannot show that they are alive now: a store may have died a
-//! moment ago, the leader may be new, or the region may have been hibernating. So the leader holds back a
-//! change of the voters and *probes* the future voters, with heartbeats whose context is unique to this
-//! change (`Peer::admit_change_peer`). Raft followers echo the context, so a response proves that the
-//! follower was alive after the change arrived.
+//! The leader cannot rely on earlier responses from its followers. A store may have died a moment ago, the
+//! leader may be new, or the region may have been hibernating. So the leader runs a fresh test, called a
+//! *probe* (`Peer::admit_change_peer`):
 //!
-//! A voter counts if it responds and holds all entries that were committed when the change arrived. As soon
-//! as a majority of the future voters counts, the leader proposes the change ([`super::change_peer`]). After
-//! `change_peer_probe_ticks` it rejects the change and names the stores that do not count.
+//! 1. It holds the change back, and sends a heartbeat to each future voter. The heartbeat's `context` field
+//!    is unique to this change.
+//! 2. Followers echo that field. So a response proves that the follower was alive after the change arrived.
+//! 3. A voter passes if it responds, and has all entries that were committed when the change arrived.
+//! 4. As soon as a majority has passed, the leader proposes the change ([`super::change_peer`]).
+//! 5. If that takes more than `change_peer_probe_ticks`, the leader rejects the change. The error names the
+//!    stores that did not pass.
 //!
-//! The voter that a change adds does not exist yet. The probe creates it, as any first heartbeat does. It
-//! counts if it responds and its disk has space for the snapshot that will follow.
+//! A voter that is being added does not exist yet. The heartbeat creates it. That voter passes if it
+//! responds, and its disk has space for the snapshot that will follow.
 
 use std::collections::BTreeMap;
 
@@ -32,15 +35,15 @@ use crate::raftstore::peer::Peer;
 use crate::raftstore::peer_message::{PeerContent, PeerMessage};
 use crate::raftstore::quorum_probe::{QuorumProbe, is_probe_context, probe_context};
 
-/// The reason why a peer that would be a voter after a membership change does not count towards the live
-/// quorum.
+/// The reason why a voter failed the leader's health check before a membership change. The leader proposes
+/// the change only if a majority of the future voters passes that check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Unfit {
     /// The voter has not responded to the heartbeat that the leader sent to check that it is alive.
     Silent,
     /// The voter lacks committed entries, or is busy with a snapshot.
     Lagging,
-    /// The voter is being added on a store whose disk is almost full.
+    /// The voter would be new, and its store's disk is too full to receive the region's snapshot.
     DiskFull,
 }
 
@@ -118,10 +121,14 @@ impl Peer {
         true
     }
 
-    /// Checks the responses to the heartbeats (probes) that test whether the voters after a pending
-    /// membership change are alive. Proposes the change once a majority of them is, and rejects it at the
-    /// deadline. Until then, repeats the probe heartbeats once per tick. Called each time the peer has
-    /// handled a batch of messages.
+    /// Decides on the membership change that the leader is holding back. The leader has sent heartbeats to
+    /// the future voters, to test which of them are alive.
+    ///
+    /// - If a majority is alive and up to date, proposes the change.
+    /// - If the deadline has passed, rejects the change.
+    /// - Otherwise repeats the unanswered heartbeats, once per tick.
+    ///
+    /// Called each time the peer has handled a batch of messages.
     pub(crate) fn advance_quorum_probe(&mut self, ctx: &StoreContext) {
         let Some(mut probe) = self.quorum_probes.pending.take() else { return };
         if !self.is_alive() || !self.is_leader() {
@@ -143,7 +150,7 @@ impl Peer {
         let now = self.ticker.now();
         if now >= probe.deadline {
             let error = rejection(self.region_id(), voter_count, live, &unfit);
-            log::warn!("{} rejects a membership change: {error}", self.tag());
+            log::warn!("leader {} rejects a membership change: {error}", self.tag());
             return self.refuse(probe.command.callback, &error);
         }
         for (voter, _) in unfit.iter().filter(|(voter, _)| !probe.responses.contains_key(&voter.id)) {

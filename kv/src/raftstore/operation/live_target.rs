@@ -92,12 +92,14 @@ impl Peer {
         }
     }
 
-    /// Drives a leader transfer that is waiting for proof that its target can take over. There may be several
-    /// candidate targets if the store is stopping.
+    /// Decides on the leader transfer that the leader is holding back. The leader has sent heartbeats to test
+    /// whether the target can take over. If the store is stopping, there may be several possible targets.
     ///
-    /// The transfer starts as soon as one candidate has shown that it is alive and up to date, and is
-    /// rejected at its deadline. Until then, the leader sends heartbeats once per tick. Called each time the
-    /// peer has handled a batch of messages.
+    /// - If a target is alive and up to date, starts the transfer.
+    /// - If no target has qualified by the deadline, gives up the transfer.
+    /// - Otherwise repeats the heartbeats, once per tick.
+    ///
+    /// Called each time the peer has handled a batch of messages.
     pub(crate) fn advance_transfer_probe(&mut self, ctx: &StoreContext) {
         let Some(mut probe) = self.quorum_probes.transfer.take() else { return };
         if !self.is_alive() || !self.is_leader() || self.term() != probe.term {
@@ -158,9 +160,13 @@ impl Peer {
         }
     }
 
-    /// Returns whether `message` is a heartbeat that checks whether this peer can take over the leadership,
-    /// and this peer must ignore it. The peer ignores it if its store is stopping, or if it has not applied
-    /// its own promotion to a voter. It also ignores it if it lags in applying committed entries.
+    /// Returns whether this peer must ignore `message`, in order to decline a leader transfer.
+    ///
+    /// Before a transfer, the leader sends the target a special heartbeat, and proceeds only if the target
+    /// responds. The result is `true` for such a heartbeat in these cases:
+    /// - This peer's store is stopping.
+    /// - This peer has not applied its own promotion from learner to voter.
+    /// - This peer lags in applying committed entries.
     pub(crate) fn declines_transfer(&self, ctx: &StoreContext, message: &PeerMessage) -> bool {
         let PeerContent::Raft(heartbeat) = &message.content else { return false };
         let lags = || self.get_store().applied_index() < self.quorum_probes.commits[0];
@@ -178,10 +184,12 @@ impl Peer {
     }
 }
 
-/// Returns the delay, in ticks, that is tolerated from the target of a leader transfer. The target may
-/// respond to a heartbeat this much later than the majority, and may apply committed entries this much later.
+/// Returns how many ticks the target of a leader transfer may lag, and still be accepted. The allowance
+/// applies to two delays:
+/// - The time between the majority's responses to a heartbeat and the target's response.
+/// - The time that the target takes to apply committed entries.
 ///
-/// The delay is a third of the election timeout, but at least 2 ticks. A wait of 1 tick could end
+/// The allowance is a third of the election timeout, but at least 2 ticks. A wait of 1 tick could end
 /// immediately, if it began just before a tick.
 fn grace_ticks(ctx: &StoreContext) -> u64 {
     u64::from(ctx.config.raft_election_timeout_ticks / 3).max(2)

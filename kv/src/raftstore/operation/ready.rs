@@ -103,17 +103,19 @@ impl Peer {
 
     /// Finishes the `Ready` whose writes have just become durable, if there is one:
     ///
-    /// - The peer's storage updates its in-memory Raft state and apply state (`post_ready`).
+    /// - The peer's storage updates its in-memory Raft state and apply state, in `PeerStorage::post_ready`.
     /// - The messages that had to wait for the writes are sent, and the committed entries go to the apply
     ///   FSM.
     /// - Raft is advanced, and the confirmed reads are served.
     /// - If Raft's unapplied entries total `UNREPORTED_BYTES_MAX` or more, the peer requests a report from
-    ///   the apply FSM. Call `handed.want_report` to request this report of the applied index.
-    /// - The peer is woken up if Raft already has another `Ready`, or if more reads are waiting to be
-    ///   submitted to Raft. `pending_reads.are_to_be_asked` says whether there are such reads.
+    ///   the apply FSM. The report tells the peer how far the log has been applied. The method
+    ///   `self.handed.want_report` makes this request.
+    /// - The peer is woken up if Raft already has another `Ready`. It is also woken up if more reads are
+    ///   waiting to be submitted to Raft, which the method `self.pending_reads.are_to_be_asked` checks.
     ///
-    /// If the `Ready` has a snapshot, this calls [`Peer::on_snapshot_accepted`]. The messages and entries are
-    /// then not passed on, but kept in the peer's `work` field until the snapshot is installed.
+    /// A `Ready` with a snapshot is different. This function calls [`Peer::on_snapshot_accepted`] for it. Its
+    /// messages and committed entries must wait until the snapshot is installed. They are stored in
+    /// `self.work`, which tracks the `Ready` in progress.
     pub fn post_raft_ready(&mut self, ctx: &StoreContext) {
         let Some(Writing { mut ready, invoke }) = self.work.finish() else { return };
         let messages = std::mem::take(&mut ready.messages);
@@ -141,7 +143,7 @@ impl Peer {
     /// Ensures that this peer is polled again.
     pub fn wake(&self, ctx: &StoreContext) {
         if ctx.mailboxes.force_send_peer(self.region_id(), PeerMsg::Noop).is_err() {
-            log::debug!("{} cannot send a message to its own mailbox: the peer was destroyed", self.tag());
+            log::debug!("peer {} cannot schedule itself to run again: it was destroyed", self.tag());
         }
     }
 
@@ -174,7 +176,7 @@ impl Peer {
     fn report_lost_snapshot(&self, ctx: &StoreContext, to_peer_id: u64) {
         let lost = SignificantMsg::SnapshotStatus { to_peer_id, status: SnapshotStatus::Failure };
         if ctx.mailboxes.force_send_peer(self.region_id(), PeerMsg::SignificantMsg(lost)).is_err() {
-            log::debug!("{} cannot send a message to its own mailbox: the peer was destroyed", self.tag());
+            log::debug!("peer {} cannot report a lost snapshot to Raft: the peer was destroyed", self.tag());
         }
     }
 
@@ -208,8 +210,9 @@ impl Peer {
     }
 
     /// Sends committed entries to the apply FSM, together with the current term. Each entry is sent once, in
-    /// order and without gaps, and is recorded in the field `handed`, an `ApplyProgress`. Does nothing if
-    /// `entries` is empty.
+    /// order and without gaps. Does nothing if `entries` is empty.
+    ///
+    /// Also records the entries in `self.handed`, the peer's record of what it has sent to the apply FSM.
     pub fn apply_committed(&mut self, ctx: &StoreContext, entries: Vec<Entry>) {
         if entries.is_empty() {
             return;

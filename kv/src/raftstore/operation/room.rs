@@ -123,9 +123,12 @@ impl Peer {
 
     /// Returns whether the leader must drop the heartbeat response in `message`, to avoid wasting a snapshot.
     ///
-    /// Raft sends a newly generated snapshot to the first lagging follower that responds. If that follower's
-    /// disk is full, it rejects the snapshot, and other followers must wait for a new one. So the response is
-    /// dropped if it comes from such a follower while another one, with free space, needs a snapshot too.
+    /// Raft sends a newly generated snapshot to whichever lagging follower responds first. A follower with a
+    /// full disk would reject it, and the other followers would have to wait for a new snapshot.
+    ///
+    /// So the result is `true` if both of these hold:
+    /// - The sender needs a snapshot, but its disk is full.
+    /// - Another follower needs a snapshot too, and has space for it.
     pub(crate) fn would_waste_snapshot(&self, ctx: &StoreContext, message: &PeerMessage) -> bool {
         let PeerContent::Raft(response) = &message.content else { return false };
         message.disk_usage == DiskUsage::AlreadyFull

@@ -70,9 +70,14 @@ impl Peer {
     /// Checks whether this peer may install the snapshot in `message`. Returns `None` if the message has no
     /// snapshot.
     ///
-    /// The file must have arrived, the disk must not be full, and the snapshot must belong to this region. No
-    /// other region on this store may own or have claimed keys in its range. If the checks pass, the range is
-    /// claimed and the file is pinned. Otherwise the file is deleted.
+    /// The conditions are:
+    /// - The snapshot's file has arrived, and the disk is not full.
+    /// - The snapshot belongs to this region.
+    /// - No other region on this store owns keys in the snapshot's range, or has reserved them for a snapshot
+    ///   of its own.
+    ///
+    /// If they hold, this function reserves the key range, and protects the file from deletion. Otherwise it
+    /// deletes the file.
     ///
     /// # Errors
     /// `Invalid` if the message must not be passed to Raft.
@@ -157,9 +162,14 @@ impl Peer {
 
     /// Resumes the peer after a snapshot's data has been durably installed.
     ///
-    /// Reports the new applied index to Raft, and sends a registration to the apply FSM. Then sends the
-    /// messages and the committed entries that the field `work`, a `ReadyState`, has held back. Finally
-    /// wakes the peer, because it has taken no `Ready` during the installation.
+    /// The steps are:
+    ///
+    /// 1. Reports the new applied index to Raft.
+    /// 2. Sends the apply FSM a `Registration` message, which resets it to the peer's new region and apply
+    ///    state.
+    /// 3. Sends the messages and the committed entries that were held back during the installation. They are
+    ///    stored in `self.work`, which tracks the `Ready` in progress.
+    /// 4. Wakes the peer, because it has taken no `Ready` during the installation.
     fn on_snapshot_applied(&mut self, ctx: &StoreContext) {
         self.raft_group.advance_apply(self.get_store().applied_index());
         let registration = ApplyMsg::Registration(Box::new(self.registration()));

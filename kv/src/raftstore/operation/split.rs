@@ -119,18 +119,20 @@ impl Peer {
         self.size.is_splitting(self.get_store().applied_index())
     }
 
-    /// Updates the state in memory after the apply FSM has persisted a split. `parts` are all resulting
-    /// regions, and `born` holds the ids of the new regions for which the split creates a peer on this store.
+    /// Updates the state in memory after the apply FSM has persisted a split.
     ///
-    /// Afterwards:
+    /// `parts` are all regions that result from the split. `born` holds the ids of those new regions that get
+    /// a peer on this store through the split.
+    ///
+    /// The *store map* is the store's index from key ranges to regions, in `StoreMeta`. After this call:
     /// - The store map assigns each key to the right region: this peer's region, a region in `born`, or none.
-    ///   This map from key ranges to regions is in `StoreMeta`. It changes atomically, so other threads never
-    ///   see a half-finished split.
+    ///   The map changes atomically, so other threads never see a half-finished split.
     /// - This peer has its smaller region, and treats the size of that region as unknown until it is measured
     ///   again.
     /// - The store starts a peer for each region in `born`.
-    /// - The data in the ranges of the other new regions is deleted. The deletion must be scheduled before
-    ///   the store map releases those ranges, or it could erase a snapshot that another peer installs there.
+    /// - The data of the new regions that are not in `born` is deleted. The deletion must be scheduled before
+    ///   the store map releases their ranges. Otherwise it could erase a snapshot that another peer installs
+    ///   there.
     pub fn on_ready_split(&mut self, ctx: &StoreContext, parts: &[Arc<Region>], born: &[u64]) {
         let own_id = self.region_id();
         let is_here = |part: &Arc<Region>| part.id == own_id || born.contains(&part.id);
@@ -143,9 +145,11 @@ impl Peer {
         self.bring_to_life(ctx, new);
     }
 
-    /// Schedules the deletion of this store's data in the key ranges of `regions`. A split has cut these
-    /// regions off this peer's region, but creates no peer for them here. The region worker runs its tasks in
-    /// order, so a snapshot that is scheduled later finds the range empty.
+    /// Schedules the deletion of this store's data in the key ranges of `regions`.
+    ///
+    /// These regions have just been split off this peer's region. The split gave them no peer on this store,
+    /// so nothing owns their data here. The deletion cannot erase a snapshot that is installed there later,
+    /// because one worker runs both tasks in order.
     fn clear_ranges(&self, regions: &[Arc<Region>]) {
         for region in regions {
             let (start_key, end_key) = (region.start_key.clone(), region.end_key.clone());
@@ -214,11 +218,13 @@ impl Apply {
         Ok(AdminResponse { splits, ..cmd_resp::empty_admin(AdminCmdType::BatchSplit) })
     }
 
-    /// Returns whether the split may create the peer of the new `region` on this store. The result is `false`
-    /// if the store has a different peer of that region, or a stored state such as a tombstone.
+    /// Returns whether the split that is being applied may create this store's peer of the new `region`. It
+    /// may not if the store already has a different peer of that region. It also may not if the region has a
+    /// state on disk, such as a tombstone.
     ///
-    /// A Raft message may already have created the same peer, uninitialized. This function then marks that
-    /// peer, so that it is not destroyed before the split has initialized it.
+    /// The right peer may already exist without data, because a Raft message for it arrived before the split.
+    /// This function then reserves that peer for the split, so that it cannot be destroyed before it is
+    /// initialized.
     fn may_be_born(&self, ctx: &ApplyContext, region: &Region) -> Result<bool> {
         let store = &ctx.store;
         let Some(own) = find_peer(region, store.store_id) else { return Ok(false) };
@@ -233,12 +239,13 @@ impl Apply {
     }
 }
 
-/// Checks that the scheduler has not allocated a region id twice. `part` is a region that a split is
-/// creating, and `stored` is a region on disk with the same id. `stored` must be a later state of `part`, so
-/// their key ranges must overlap.
+/// Checks that the scheduler has not given the same id to two different regions.
 ///
-/// A split creates no peer for a region that is already on disk, and deletes the data in its range. With a
-/// duplicate id, every store would do that, and the data of `part` would be lost.
+/// A split is about to create the region `part`, but the disk already holds the region `stored` with the same
+/// id. That is fine if `stored` is a later state of the same region. Their key ranges then overlap.
+///
+/// If they are different regions, the split must not go on. Every store would assume that `part` exists
+/// already, create no peer for it, and delete the data in its range. That data would be lost.
 ///
 /// # Errors
 /// Fails if the ranges do not overlap. The failure is reported as an engine error, because that kind of error

@@ -69,7 +69,7 @@ impl Peer {
         self.peer_cache.insert(from);
         let first_index_before = self.raft_group.first_index();
         if let Err(error) = self.raft_group.step(message) {
-            log::debug!("{} drops a message: {error}", self.tag());
+            log::debug!("peer {} drops an incoming Raft message that Raft has rejected: {error}", self.tag());
         }
         if let Some(snapshot) = snapshot {
             self.on_snapshot_stepped(snapshot, first_index_before);
@@ -96,7 +96,12 @@ impl Peer {
             return false;
         }
         if to.id < self.peer_id() {
-            log::debug!("{} drops a message for peer {}, its predecessor on this store", self.tag(), to.id);
+            log::debug!(
+                "peer {} drops a message that is addressed to peer {}, an earlier replica of the same \
+                 region on this store",
+                self.tag(),
+                to.id
+            );
             return false;
         }
         match content {
@@ -119,12 +124,14 @@ impl Peer {
         }
     }
 
-    /// Returns whether a notice that this peer is not a member at the epoch `since` is recent enough to act
-    /// on. An old notice could date from before the peer was added. So `since.conf_ver` must be higher than
-    /// the `conf_ver` of this peer's region.
+    /// Returns whether this peer should believe a notice that it has been removed from its region.
     ///
-    /// An uninitialized peer does not know its region's epoch. So `since.conf_ver` must also exceed the
-    /// highest `conf_ver` in the messages that the peer received while it was uninitialized.
+    /// The notice says that the peer is not a member at the epoch `since`. An old notice could date from
+    /// before the peer was added. So its membership version, `since.conf_ver`, must be higher than both of
+    /// these:
+    /// - The `conf_ver` of this peer's region.
+    /// - The highest `conf_ver` in the messages that this peer received while it was uninitialized. An
+    ///   uninitialized peer has no epoch of its own, and these messages show when it was a member.
     fn may_be_gone(&self, since: RegionEpoch) -> bool {
         let own_epoch = self.region().region_epoch.unwrap_or_default();
         since.conf_ver > own_epoch.conf_ver.max(self.contact.counted_at())

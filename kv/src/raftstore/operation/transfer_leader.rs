@@ -16,9 +16,10 @@ use crate::raftstore::peer::Peer;
 impl Peer {
     /// Starts a leader transfer to `target`, without writing a log entry.
     ///
-    /// `callback` is called before this function returns. If `target` is a voter of the current region, it
-    /// gets an empty `TransferLeader` response with the current term, which means only that the transfer has
-    /// started. Otherwise it gets `Invalid`, and no transfer starts.
+    /// `callback` is called before this function returns:
+    /// - If `target` is a voter of the current region, the callback gets an empty `TransferLeader` response
+    ///   with the current term. That means only that the transfer has started.
+    /// - Otherwise the callback gets the error `Invalid`, and no transfer starts.
     pub fn propose_transfer_leader(&mut self, target: metapb::Peer, callback: Callback) {
         if find_peer_by_id(self.region(), target.id).is_none_or(|known| known.is_learner()) {
             let stranger = Error::Invalid(format!(

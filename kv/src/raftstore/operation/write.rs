@@ -1,13 +1,14 @@
 //! Executes write commands: put, delete and delete range.
 //!
 //! # Propose
-//! See [`super::propose`].
+//! The leader proposes a write like any other command, as described in [`super::propose`].
 //!
 //! # Apply
-//! [`Apply::exec_write`] adds the changes to the round's batch.
+//! Once the command is committed, [`Apply::exec_write`] adds its changes to a write batch. All regions that
+//! are applied together share that batch.
 //!
 //! # After apply
-//! The response is sent once the batch is written.
+//! The client gets its response once the batch has been written to the storage engine.
 
 use std::ops::Bound;
 

@@ -4,12 +4,13 @@
 use proto::eraftpb::Entry;
 use raft::LogId;
 
-/// Tracks the entries that a peer has sent to its apply FSM. Not persisted.
+/// A peer's bookkeeping for its committed log entries. It records which entries were sent to the apply FSM,
+/// their size, and how far the peer has proposed to compact them. It is not persisted.
 ///
 /// Invariants:
 /// - Each entry is sent once, in order and without gaps.
-/// - The index of the latest proposed log compaction (`compacting`) never decreases.
-/// - At most one request for a progress report is outstanding.
+/// - The index up to which compaction has been proposed never decreases.
+/// - The peer has at most one unanswered request for the apply FSM's applied index.
 #[derive(Debug, Default)]
 pub struct ApplyProgress {
     /// Index of the last entry that was sent to the apply FSM.
@@ -39,7 +40,8 @@ impl ApplyProgress {
         ApplyProgress { last_index: applied_index, bytes, bytes_at_most: bytes, ..ApplyProgress::default() }
     }
 
-    /// Resets the state after a snapshot has replaced the log up to `applied_index`.
+    /// Resets the record of the entries that were sent to the apply FSM, after a snapshot has replaced the
+    /// log. The next entry to send is the one after `applied_index`, and the log's estimated size becomes 0.
     pub fn restart(&mut self, applied_index: u64) {
         (self.last_index, self.bytes, self.bytes_at_most) = (applied_index, 0, 0);
     }
@@ -85,15 +87,20 @@ impl ApplyProgress {
         now - self.idle.1
     }
 
-    /// Notes that the peer is waiting for the applied index to advance, so that it requests a report from the
-    /// apply FSM after it has handled its current messages.
+    /// Notes that the peer needs to know how far the apply FSM has applied the log. This only sets a flag.
+    /// The peer sends the request to the apply FSM later, after it has handled its current messages.
     pub fn want_report(&mut self) {
         self.wants_report = true;
     }
 
-    /// Returns whether the peer should now ask the apply FSM to report its applied index, and records the
-    /// request if so. It should if it is waiting for that index to advance, has no request outstanding, and
-    /// has sent entries beyond `applied_index`, the index from the previous report.
+    /// Returns whether the peer should now ask the apply FSM how far it has applied the log. If so, records
+    /// that the request has been made.
+    ///
+    /// `applied_index` is the last applied index that the peer knows. The result is `true` if all of these
+    /// hold:
+    /// - `want_report` has been called since the last call of this function.
+    /// - No earlier request is still unanswered.
+    /// - Entries after `applied_index` have been sent to the apply FSM.
     pub fn maybe_ask_report(&mut self, applied_index: u64) -> bool {
         // Do not ask if everything is applied. No report would come, and the outstanding request would block
         // later ones.
@@ -108,8 +115,8 @@ impl ApplyProgress {
         self.report_asked = false;
     }
 
-    /// Reduces the size estimate after the entries from `first_index` to `truncated_index` (inclusive) were
-    /// compacted.
+    /// Reduces the estimated size of the Raft log after a compaction. The compaction removed the entries from
+    /// `first_index` to `truncated_index` (inclusive).
     pub fn truncate(&mut self, first_index: u64, truncated_index: u64) {
         // Assume that all entries have the same size, because their actual sizes are no longer known.
         let before = u128::from(self.last_index.saturating_sub(first_index - 1));

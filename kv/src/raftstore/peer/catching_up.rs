@@ -59,13 +59,17 @@ impl CatchingUp {
         self.term == term && self.snapshots.get(&peer_id).is_some_and(|index| matched < *index)
     }
 
-    /// Records this peer's applied index at a periodic log compaction check.
+    /// Saves this peer's applied index as the mark that followers must reach in order not to count as far
+    /// behind. Called each time the peer's periodic timer checks whether to compact the log.
     pub fn on_look(&mut self, applied_index: u64) {
         self.applied_at_look = applied_index;
     }
 
-    /// Returns whether a follower with the match index `matched` lacks entries that this peer had already
-    /// applied at its latest log compaction check.
+    /// Returns whether a follower lags far behind this leader. `matched` is the last log index that the
+    /// follower is known to have.
+    ///
+    /// The leader saves its applied index each time it checks whether to compact its log. A follower is far
+    /// behind if it has not reached that saved index.
     pub fn is_far_behind(&self, matched: u64) -> bool {
         matched < self.applied_at_look
     }
@@ -82,11 +86,13 @@ impl CatchingUp {
 mod tests {
     use super::*;
 
-    /// Returns the highest index up to which a leader may compact its log in this test's scenario: it has
-    /// sent one follower a snapshot at index 20, and another a snapshot at index 30.
+    /// Sets up a test scenario, and returns the highest index up to which the leader may compact its log.
     ///
-    /// `matched` holds the match indexes of the two followers, and `truncated` is the last compacted index. A
-    /// follower no longer limits compaction once its match index reaches `caught_up`.
+    /// The leader has sent peer 2 a snapshot at index 20, and peer 3 a snapshot at index 30. The parameters
+    /// are:
+    /// - `matched`: the last log index that peer 2 and peer 3 are each known to have.
+    /// - `truncated`: the last index that has already been compacted.
+    /// - `caught_up`: the index that a follower must reach before the leader stops keeping entries for it.
     fn floor(matched: [Option<u64>; 2], truncated: u64, caught_up: u64) -> Option<u64> {
         let mut peers = CatchingUp::default();
         peers.sent(6, 2, 10);

@@ -45,7 +45,8 @@ impl Checksums {
         self.compare()
     }
 
-    /// Excludes checksums before `index` from comparisons, including those that are still being computed.
+    /// Invalidates this replica's data checksums for log indexes below `index`. Consistency checks will not
+    /// compare them with those of other replicas. This includes checksums that are still being computed.
     pub fn discard_before(&mut self, index: u64) {
         self.valid_from = index;
     }
@@ -63,7 +64,7 @@ impl Checksums {
 /// The checksums that the replicas have reported to the leader in one consistency check. Not persisted.
 #[derive(Debug)]
 pub struct CheckRound {
-    /// The term in which the leader started the check.
+    /// The Raft term in which the leader started this consistency check of the replicas' data.
     pub(in crate::raftstore) term: u64,
     /// Index of the log entry that started the check, at which each replica computes its checksum.
     pub(in crate::raftstore) index: u64,

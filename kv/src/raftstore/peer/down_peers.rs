@@ -23,7 +23,8 @@ impl DownPeers {
         }
     }
 
-    /// Resets the timer of `peer_id`, because a message from it has arrived.
+    /// Records that a message has arrived from the follower `peer_id`. This restarts the countdown after
+    /// which the leader reports a silent follower as down.
     pub fn on_heard(&mut self, peer_id: u64) {
         self.patience.remove(&peer_id);
     }

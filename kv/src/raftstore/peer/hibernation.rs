@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-/// The number of periodic checks in a row in which a hibernating follower may find no message from its
-/// leader. If the next check finds none either, the follower wakes up.
+/// How many liveness checks in a row a hibernating follower may go without a message from its leader. After
+/// one more, the follower wakes up.
 ///
-/// Each store runs these checks on its own timer, and a hibernating leader sends one message per check. The
-/// timers are not synchronized, and a message can be slightly late. So even with a healthy leader, the
-/// follower's store may run two checks between two messages.
+/// Every store runs a periodic liveness check, in which each hibernating leader sends its followers one
+/// message. The stores' timers are not synchronized, and a message can be late. So a follower can see two
+/// checks without a message although its leader is healthy.
 const SILENT_ROLL_CALLS_MAX: u32 = 2;
 
 /// Whether a peer is awake or hibernating. A hibernating peer receives no ticks. Not persisted: peers start
@@ -85,8 +85,8 @@ impl Hibernation {
         true
     }
 
-    /// Puts the peer into hibernation. A hibernating follower periodically checks whether it has heard from
-    /// its leader, and this call resets its count of the checks that found no message.
+    /// Puts the peer into hibernation, and restarts its count of missed messages from the leader. A
+    /// hibernating follower wakes up if that count gets too high.
     pub fn sleep(&mut self) {
         *self = Hibernation::Asleep { roll_calls: 0 };
     }

@@ -75,16 +75,21 @@ impl Lease {
         }
     }
 
-    /// Returns the expiry time of a lease that is `age` ticks old. That time may be in the past. Returns
-    /// `None` if there is no lease, or if it is so old that Raft no longer trusts it.
+    /// Converts the age of the leader's lease, in Raft ticks, into the clock time at which the lease expires.
+    /// That time may be in the past.
+    ///
+    /// Returns `None` if `age` is `None`, which means that the leader has no lease. Also returns `None` if
+    /// the lease has expired even by Raft's own count of ticks.
     pub fn until(&self, age: Option<Ticks>) -> Option<Micros> {
         let sent_after = self.ticks.iter().rev().nth(age?.0 as usize)?;
         Some(Micros(sent_after.0.saturating_add(self.length_micros)))
     }
 
-    /// Returns whether a lease that is `age` ticks old has expired in real time, although Raft, which only
-    /// counts ticks, still trusts it. That happens if ticks were delayed, as in a paused process. The peer
-    /// must then not serve a read just because Raft has confirmed it.
+    /// Returns whether the leader's lease has expired by the clock at `now`, although Raft still considers it
+    /// valid. `age` is the age of the lease in ticks.
+    ///
+    /// Raft measures time only in ticks, so it misses time that passes without them, as in a paused process.
+    /// If the result is `true`, the peer must not serve a read on the strength of the lease.
     pub fn is_overrun(&self, age: Option<Ticks>, now: Micros) -> bool {
         self.until(age).is_some_and(|until| until <= now)
     }
@@ -191,7 +196,8 @@ mod tests {
         sent: u64,
         /// Network delay of the heartbeat, in microseconds.
         under_way: u64,
-        /// Microseconds between the arrival of the leader's heartbeat at a voter and that voter's next tick.
+        /// The time until a voter's first tick, in microseconds, measured from the arrival of the leader's
+        /// heartbeat. The voter's election timeout starts to count down with that tick.
         first: u64,
         longer: Vec<u64>,
     }

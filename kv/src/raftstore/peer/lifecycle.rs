@@ -29,7 +29,8 @@ enum Stage {
     Ended,
     /// The deletion of the peer's persisted state has been added to a write batch, but is not durable yet.
     Fading,
-    /// The peer is destroyed. Only messages in its mailbox may remain.
+    /// The peer's destruction is complete, and its persisted state is deleted. Its mailbox may still hold
+    /// unhandled messages.
     Destroyed,
 }
 
@@ -70,8 +71,10 @@ impl Lifecycle {
         self.advance(Stage::Ended, Stage::Fading);
     }
 
-    /// Records that the pending write batches are durable. Returns `true` if they contained the deletion of
-    /// this peer's persisted state, which completes its destruction. Later calls return `false`.
+    /// Marks the peer as destroyed if it was only waiting for the deletion of its persisted state to become
+    /// durable. Call this after the pending writes have been fsynced.
+    ///
+    /// Returns `true` if this call completed the destruction, which happens at most once.
     pub fn maybe_finish(&mut self) -> bool {
         self.advance(Stage::Fading, Stage::Destroyed)
     }
@@ -131,15 +134,20 @@ impl Lifecycle {
     }
 }
 
-/// A peer's last contact with the rest of its region. Not persisted. Both fields only increase.
+/// The information that a peer uses to find out whether it has been removed from its region. It consists of
+/// the time of the last contact with a leader, and the highest membership version in received messages. Both
+/// values only increase, and neither is persisted.
 #[derive(Debug, Default)]
 pub struct LeaderContact {
     /// The time from which the peer measures how long it has been without a leader, in ticks of its clock. It
     /// is reset while the peer is the leader, when it hears from the leader, and when it asks the scheduler
     /// whether it is still a member.
     at: u64,
-    /// For an uninitialized peer, the highest membership version (`conf_ver`) in the messages that it has
-    /// received. The peer was a member at that version, so a notice of its removal must have a higher one.
+    /// The highest membership version (`conf_ver`) in the messages that this peer received while it was
+    /// uninitialized.
+    ///
+    /// Other peers send messages only to members, so this peer was a member at that version. It therefore
+    /// ignores a removal notice unless the notice has a higher version.
     counted_at: u64,
 }
 
@@ -150,20 +158,22 @@ impl LeaderContact {
         self.at = self.at.max(now);
     }
 
-    /// Returns for how many ticks this peer has been without a leader at the tick `now`, counted from the
-    /// last call of `renew`.
+    /// Returns the number of ticks for which this peer has had no contact with a leader. `now` is the current
+    /// tick. The count starts again from 0 whenever the method `renew` is called.
     pub fn silence(&self, now: u64) -> u64 {
         now - self.at
     }
 
-    /// Records that this uninitialized peer has received a message whose sender counts it as a member at the
-    /// membership version `conf_ver`.
+    /// Records the membership version `conf_ver` of a message that this uninitialized peer has received. The
+    /// message shows that the peer was a member of the region at that version. Only the highest version is
+    /// kept.
     pub fn on_counted(&mut self, conf_ver: u64) {
         self.counted_at = self.counted_at.max(conf_ver);
     }
 
-    /// Returns the highest membership version (`conf_ver`) at which the sender of a message has counted this
-    /// peer as a member, or 0 if no sender has.
+    /// Returns the highest membership version (`conf_ver`) in the messages that this peer received while it
+    /// was uninitialized, or 0 if there were none. The peer is known to have been a member of the region at
+    /// that version.
     pub fn counted_at(&self) -> u64 {
         self.counted_at
     }

@@ -1,5 +1,7 @@
-//! The membership change and the leader transfer that a leader holds back until it knows that the peers
-//! involved are alive.
+//! The state of a leader's health checks, called *probes*.
+//!
+//! Before a leader changes the membership or transfers leadership, it sends heartbeats to test that the peers
+//! involved are alive. The types in this module hold the waiting request and the responses so far.
 
 use std::collections::BTreeMap;
 
@@ -22,19 +24,22 @@ pub fn is_probe_context(context: &[u8]) -> bool {
     context.starts_with(CONTEXT_PREFIX)
 }
 
-/// Returns the context for the heartbeats that check the voters before a membership change. It is unique to
-/// the leader's `term` and the check's sequence `number`.
+/// Returns a unique tag for the heartbeats with which a leader tests, before a membership change, that the
+/// voters are alive. The tag goes into the heartbeat's `context` field, and followers echo it. It is built
+/// from the leader's `term` and the test's sequence `number`.
 pub fn probe_context(term: u64, number: u64) -> Bytes {
     [CONTEXT_PREFIX, &term.to_be_bytes(), &number.to_be_bytes()].concat().into()
 }
 
-/// Returns whether a heartbeat with this context checks the target of a leader transfer.
+/// Returns whether a heartbeat's `context` field marks it as a test before a leader transfer. The leader
+/// sends such heartbeats to find out whether the intended new leader is alive and ready.
 pub(in crate::raftstore) fn is_transfer_context(context: &[u8]) -> bool {
     context.starts_with(TRANSFER_PREFIX)
 }
 
-/// Returns the context for the heartbeats that check the target of a leader transfer. It is unique to the
-/// leader's `term` and the check's sequence `number`.
+/// Returns a unique tag for the heartbeats with which a leader tests, before a leader transfer, that the
+/// intended new leader is alive. The tag goes into the heartbeat's `context` field, and followers echo it. It
+/// is built from the leader's `term` and the test's sequence `number`.
 pub(in crate::raftstore) fn transfer_context(term: u64, number: u64) -> Bytes {
     [TRANSFER_PREFIX, &term.to_be_bytes(), &number.to_be_bytes()].concat().into()
 }
@@ -79,8 +84,8 @@ pub struct QuorumProbe {
     /// The leader's commit index when the membership change was requested. The change waits for responses
     /// from a majority of the new voters, and a voter counts only if it has the log up to this index.
     pub(in crate::raftstore) commit: u64,
-    /// The context of the heartbeats that check the voters for this membership change. Their responses repeat
-    /// it.
+    /// The unique tag in the heartbeats that test whether the voters are alive before this membership change.
+    /// Followers echo the tag, so the leader can tell their responses from older ones.
     pub(in crate::raftstore) context: Bytes,
     /// The time at which the leader rejects the membership change if a majority of the new voters has not
     /// responded to a heartbeat by then. The time is in ticks of the leader's clock.
@@ -96,7 +101,8 @@ pub struct QuorumProbe {
 /// disk space.
 #[derive(Debug)]
 pub(in crate::raftstore) struct TransferProbe {
-    /// The command that requests the transfer, or `None` if the leader's store is stopping.
+    /// The command that asked for the leader transfer. It is `None` if the leader started the transfer on its
+    /// own, because its store is shutting down.
     pub command: Option<RaftCommand>,
     /// The voters that are candidates for the leadership transfer.
     pub targets: Vec<metapb::Peer>,
@@ -105,8 +111,8 @@ pub(in crate::raftstore) struct TransferProbe {
     /// The time after which the leader gives up the leader transfer, if no target has shown that it is alive
     /// and up to date. The time is in ticks of the leader's clock.
     pub deadline: u64,
-    /// The leader's current attempt to find out, with heartbeats, whether one of the `targets` can become the
-    /// leader.
+    /// The leader's current round of heartbeats to the candidates for the leadership. Their responses show
+    /// whether one of them is ready to take over.
     pub attempt: Attempt,
 }
 
@@ -123,8 +129,8 @@ pub(in crate::raftstore) struct Attempt {
     /// The time by which a target of the leader transfer must have responded to a heartbeat and caught up, in
     /// ticks of the leader's clock. After that, the leader retries or gives up.
     pub ends_at: u64,
-    /// The time at which the leader last sent heartbeats to the targets of a leader transfer that have not
-    /// responded yet, in ticks of its clock.
+    /// The tick at which the leader last sent heartbeats to the candidates for a leader transfer, or `None`
+    /// before the first ones. The leader repeats unanswered heartbeats at most once per tick.
     pub sent_at: Option<u64>,
     /// The voters that have responded to the heartbeats which the leader sent to prepare a leader transfer.
     /// Maps each voter's Raft id to the disk usage that it reported.

@@ -5,15 +5,15 @@ use raft::Ready;
 
 use crate::raftstore::peer_storage::InvokeContext;
 
-/// The progress of the `Ready` that a peer is processing. The peer takes the next one from Raft only when
-/// this one is done.
+/// Tracks how far a peer has got with its current `Ready`, the batch of work that Raft hands out. The peer
+/// takes the next `Ready` only when this one is done.
 ///
-/// | state | meaning | next state |
-/// |---|---|---|
-/// | `Idle` | there is no `Ready` | `Writing` (by `begin`), or `Postponed` |
-/// | `Postponed` | it has a snapshot, and waits until the apply FSM is idle | `Idle` (by `take_postponed`), then `Writing` |
-/// | `Writing` | its writes are not durable yet | `Idle` (by `finish`); with a snapshot, then `Installing` (by `hold`) |
-/// | `Installing` | its snapshot is being installed | `Idle` (by `take_held`) |
+/// - `Idle`: no `Ready` is in progress. `begin` starts one, and leads to `Writing`.
+/// - `Postponed`: the `Ready` has a snapshot, and must wait until the apply FSM is idle. `take_postponed`
+///   returns to `Idle`, so that the `Ready` can begin.
+/// - `Writing`: the writes of the `Ready` are not durable yet. `finish` returns to `Idle`. If the `Ready` has
+///   a snapshot, `hold` then leads to `Installing`.
+/// - `Installing`: the snapshot is being installed. `take_held` returns to `Idle`.
 #[derive(Debug, Default)]
 pub struct ReadyState(State);
 
@@ -31,7 +31,8 @@ enum State {
     /// The writes of the `Ready` have been added to the write batches that all polled peers share, but are
     /// not durable yet.
     Writing(Writing),
-    /// The snapshot of the `Ready` is being installed. Its messages and committed entries wait for that.
+    /// Raft's `Ready` contained a snapshot, which is now being installed. The outgoing messages and committed
+    /// entries of the same `Ready` are held here until the installation ends.
     Installing(Held),
 }
 

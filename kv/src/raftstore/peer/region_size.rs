@@ -30,8 +30,9 @@ pub struct RegionSize {
     written: u64,
     /// Estimated bytes that were deleted since the last scan of the region's size began.
     deleted: u64,
-    /// The number of puts that were sent to this peer, and their total size in bytes. A delete does not say
-    /// how large the deleted value is, so the average size of a put serves as the estimate.
+    /// The number of puts that were sent to this peer, and their total size in bytes. Their average size is
+    /// used to estimate how much a delete shrinks the region, because a delete does not carry the size of the
+    /// deleted value.
     puts: (u64, u64),
     is_being_measured: bool,
     /// Log index of the latest split that this peer proposed as the leader, or 0 if there is none.

@@ -38,12 +38,15 @@ pub fn clear_meta(engines: &Engines, region_id: RegionId, writes: &mut RoundWrit
     Ok(())
 }
 
-/// Adds the same deletions as [`clear_meta`] for a destroyed peer, but keeps the term and the vote.
+/// Adds the deletion of a destroyed peer's log and states to `writes`. Unlike [`clear_meta`], it keeps the
+/// Raft term and vote.
 ///
-/// The term and the vote are stored per region, not per peer, so they may belong to a newer peer of the
-/// region. For example, a message creates the newer peer, which votes, and then the store restarts. The
-/// startup loads the older peer, whose region state is still on disk. Destroying that peer must not erase the
-/// newer peer's vote.
+/// The term and vote are stored per region, so they may belong to a newer peer of the same region. For
+/// example:
+///
+/// 1. A message creates a new peer of the region on this store, and the new peer votes.
+/// 2. The store restarts. It loads the old peer, whose region state is still on disk.
+/// 3. The old peer is destroyed. This must not erase the new peer's vote.
 ///
 /// # Errors
 /// Fails if the engine cannot be read.
@@ -89,12 +92,14 @@ impl PeerStorage {
         }
     }
 
-    /// Sends a task to the worker that installs snapshots and deletes key ranges. This fails only during
-    /// shutdown, and the store then does the task's work at its next startup.
+    /// Sends a task to the worker that installs snapshots and deletes key ranges.
+    ///
+    /// If the store is shutting down, the task is logged and dropped. That is safe, because the store does
+    /// the same work at its next startup.
     pub fn schedule(&self, task: RegionTask) {
         if let Err(stopped) = self.region_scheduler.schedule(task) {
             log::info!(
-                "{} drops the background task {:?}, because the store is stopping",
+                "peer {} drops the background task {:?}, because the store is stopping",
                 self.tag,
                 stopped.0
             );

@@ -10,15 +10,17 @@ use crate::engine::{AFTER_DAMAGE, Cf};
 use crate::raftstore::meta::{keys, states};
 
 impl PeerStorage {
+    /// Appends entries to the Raft log. Nothing is written to disk yet. The changes are collected in
+    /// `writes`, the *round's writes*: write batches that are shared by all peers that are polled together.
+    ///
     /// Adds `entries` to the round's writes and to the entry cache. Records the index and term of the new
-    /// last entry in `ctx`. Does nothing if `entries` is empty. The round's writes, `writes`, are the write
-    /// batches that all peers which are polled together share.
+    /// last entry in `ctx`. Does nothing if `entries` is empty.
     ///
     /// The entries are consecutive, and replace the existing log from their first index on. Old entries after
     /// the last new one were never committed, and must be deleted from disk.
     ///
-    /// The existing log is the one that `ctx` describes. It differs from the log on disk if the same `Ready`
-    /// has a snapshot.
+    /// `ctx` holds the peer's state including the unwritten changes, so it says where the existing log ends.
+    /// The log on disk may be outdated, because a snapshot in the same `Ready` may just have replaced it.
     pub fn append(&mut self, ctx: &mut InvokeContext, entries: &[Entry], writes: &mut RoundWrites) {
         let Some(last) = entries.last() else { return };
         for entry in entries {

@@ -75,7 +75,7 @@ struct Found {
 /// The values that are computed by scanning a peer's log at startup: the terms of its applied and last
 /// entries, and the size of its applied entries.
 struct LogTerms {
-    /// Term of the entry applied last.
+    /// The Raft term (not the index) of the last log entry that the peer has applied.
     applied: u64,
     /// Term of the last entry.
     last: u64,
@@ -128,12 +128,13 @@ fn resume_snapshot(engines: &Engines, region_id: RegionId) -> Result<()> {
     Ok(())
 }
 
-/// Loads the Raft state of a peer of `region`. If the region has members but no log yet, creates the initial
-/// state and writes it without an fsync.
+/// Loads the Raft state of this store's peer of `region`.
 ///
-/// Such a region was created by a split, and its log starts at [`RAFT_INIT_LOG_INDEX`]. The peer may have
-/// voted if messages reached it before the split was applied. So a stored term of at least
-/// [`RAFT_INIT_LOG_TERM`] is kept, together with its vote.
+/// A region that a split has just created has members, but no log yet. For such a region, this function
+/// creates the initial state and writes it without an fsync. The new log starts at [`RAFT_INIT_LOG_INDEX`].
+///
+/// The peer may already have voted, because vote requests can arrive before the split is applied. That vote
+/// must not be lost. So the stored term and vote are kept if the term is at least [`RAFT_INIT_LOG_TERM`].
 fn init_raft_state(raftdb: &dyn Engine, region: &Region) -> Result<RaftLocalState> {
     let stored = states::load_raft_state(raftdb, region.id)?.unwrap_or_default();
     if region.peers.is_empty() && stored == initial_raft_state() {

@@ -9,9 +9,12 @@ use super::{ApplySnapResult, InvokeContext, PeerStorage, RoundWrites};
 use crate::raftstore::Result;
 
 impl PeerStorage {
-    /// Adds everything in `ready` that must be persisted to the round's writes. Returns the states that the
-    /// peer will have afterwards. The storage's own states do not change until [`PeerStorage::post_ready`].
-    /// The round's writes, `writes`, are the write batches that all peers which are polled together share.
+    /// Prepares the disk writes for a `Ready`. They are collected in `writes`, the *round's writes*: write
+    /// batches that are shared by all peers that are polled together.
+    ///
+    /// Adds everything in `ready` that must be persisted to the round's writes. Returns the Raft state and
+    /// apply state that the peer will have once these are written. The storage keeps its old states in memory
+    /// until [`PeerStorage::post_ready`].
     ///
     /// - A snapshot comes first, because it clears the log. The entries follow it, and then the hard state,
     ///   whose commit index may refer to them.

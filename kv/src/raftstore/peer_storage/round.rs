@@ -30,7 +30,7 @@ pub struct RoundWrites {
 }
 
 impl RoundWrites {
-    /// Returns whether both batches are empty.
+    /// Returns whether there is nothing to write to either of the store's databases, kvdb and raftdb.
     pub fn is_empty(&self) -> bool {
         self.kv.is_empty() && self.raft.is_empty()
     }
@@ -52,7 +52,9 @@ pub struct InvokeContext {
 }
 
 impl InvokeContext {
-    /// Creates a context with a copy of the current states of `storage`.
+    /// Creates a working copy of the Raft state, apply state and last log term in `storage`. The peer changes
+    /// this copy while it prepares the writes for a `Ready`. `storage` itself changes only once those writes
+    /// are durable.
     pub fn new(storage: &PeerStorage) -> InvokeContext {
         InvokeContext {
             region_id: storage.region_id(),

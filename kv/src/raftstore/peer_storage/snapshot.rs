@@ -84,7 +84,9 @@ impl PeerStorage {
             && region.is_some_and(|region| conf_ver(&region) >= conf_ver(&self.region))
     }
 
-    /// Starts to install `snapshot`, by adding these changes to the round's writes:
+    /// Starts to install `snapshot`. This function only prepares the changes to the metadata, and does not
+    /// touch the region's data. It adds the changes to `writes`, the write batches that are shared by all
+    /// peers that are polled together:
     ///
     /// - The peer's old states and log entries are deleted. The region state becomes *Applying*, with the
     ///   snapshot's region.

@@ -26,12 +26,14 @@ impl RaftLogGcRunner {
         RaftLogGcRunner { engines, observer, fatal }
     }
 
-    /// Deletes each region's log entries below its index in `ends`, but none after the truncated index stored
-    /// in kvdb. Each batch deletes at most `ENTRIES_PER_BATCH` entries, and kvdb is synced at most once.
-    /// Returns the last deleted index of each region that had entries to delete.
+    /// Deletes compacted Raft log entries from disk. `ends` maps each region id to the first index to keep.
     ///
-    /// Because of the limit from kvdb, a late task is harmless if the peer has since been destroyed or has
-    /// installed a snapshot.
+    /// Deletes each region's log entries below its index in `ends`, but none after the truncated index stored
+    /// in kvdb. The truncated index is the last entry that the region has compacted. Checking it makes an
+    /// outdated task harmless, for example after the peer was destroyed or has installed a snapshot.
+    ///
+    /// Each write batch deletes at most `ENTRIES_PER_BATCH` entries, and kvdb is synced at most once. Returns
+    /// the last deleted index of each region that had entries to delete.
     ///
     /// # Crash
     ///

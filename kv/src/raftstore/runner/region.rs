@@ -155,10 +155,10 @@ impl Runnable for RegionRunner {
 
 /// The outcome of a snapshot installation.
 enum Installed {
-    /// The data is installed and durable.
+    /// This task has installed the snapshot with the given key, and the snapshot's data is durable.
     Now(SnapKey),
-    /// There was nothing to install, because the region's stored state is not *Applying*, the state that
-    /// marks a snapshot installation in progress.
+    /// This task found nothing to install, for example because an earlier task had finished the installation.
+    /// The region's state on disk no longer says that a snapshot is being installed (*Applying*).
     Before,
     /// The installation was cancelled.
     Cancelled,

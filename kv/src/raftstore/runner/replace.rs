@@ -30,14 +30,16 @@ pub(super) struct Replacement<'a, G: Fn() -> bool> {
     go_on: G,
     /// The index in `Cf::DATA` of the column family whose data is being replaced.
     family: usize,
-    /// Lower bound of the keys in the current column family that have not been processed yet.
+    /// The position that the snapshot installation has reached in the current column family. The region's
+    /// keys before this bound have already been replaced with the snapshot's data.
     lower: Bound<Bytes>,
     batch: WriteBatch,
 }
 
 impl<'a, G: Fn() -> bool> Replacement<'a, G> {
-    /// Creates the state for replacing a region's data with that of a snapshot, starting at the region's
-    /// first key.
+    /// Prepares to replace the data of `region` in `kvdb` with the data of a snapshot, starting at the
+    /// region's first key. The callback `go_on` is called before each batch is written, and cancels the work
+    /// by returning `false`.
     pub(super) fn new(kvdb: &'a dyn Engine, region: &'a Region, go_on: G) -> Replacement<'a, G> {
         let lower = Bound::Included(region.start_key.clone());
         Replacement { kvdb, region, go_on, family: 0, lower, batch: WriteBatch::new() }
@@ -77,9 +79,9 @@ impl<'a, G: Fn() -> bool> Replacement<'a, G> {
         Ok(true)
     }
 
-    /// Finishes the replacement of the current column family: deletes the region's keys after the last one
-    /// that the snapshot has for it, and moves on to the next column family. Returns `false` if the snapshot
-    /// installation was cancelled.
+    /// Finishes installing the snapshot's data in the current column family, and moves on to the next one.
+    /// The region may still have old keys beyond the snapshot's last key in this column family. This function
+    /// deletes them. Returns `false` if the installation was cancelled.
     fn finish_family(&mut self) -> Result<bool> {
         let start = Bound::Included(self.region.start_key.clone());
         let (lower, region) = (std::mem::replace(&mut self.lower, start), self.region);
@@ -88,8 +90,9 @@ impl<'a, G: Fn() -> bool> Replacement<'a, G> {
         Ok(goes_on)
     }
 
-    /// Writes and deletes keys of the current column family, so that the range between `lower` and `upper`
-    /// holds exactly the pairs in `wanted`. Returns `false` if the replacement was cancelled.
+    /// Installs one part of a snapshot in the current column family. Writes and deletes keys until the range
+    /// from `lower` to `upper` holds exactly the pairs in `wanted`. Returns `false` if the snapshot
+    /// installation was cancelled.
     fn walk(
         &mut self,
         (lower, upper): (Bound<&[u8]>, Bound<&[u8]>),

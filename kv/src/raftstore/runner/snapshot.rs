@@ -80,10 +80,13 @@ impl SnapshotRunner {
         }
     }
 
-    /// Writes the snapshot file for the region and log position in `order` from `data`, or reuses the
-    /// previous file if it is still valid. Sends the snapshot's description to the waiting peer through
-    /// `notifier`, and wakes the peer. On failure the peer finds the channel closed, and retries when Raft
-    /// requests a snapshot again.
+    /// Generates a snapshot file from `data`, a consistent view of the engine. `order` says which region and
+    /// log position the snapshot is for. If the region's previous snapshot file is still valid, it is reused
+    /// instead.
+    ///
+    /// On success, sends the snapshot's description to the waiting peer through `notifier`, and wakes the
+    /// peer. On failure, closes `notifier` without sending. The peer then retries when Raft next asks for a
+    /// snapshot.
     fn generate(&self, order: &Order, data: engine::Snapshot, notifier: SyncSender<Snapshot>) {
         if let Some((key, built)) = self.snaps.reusable(&order.region, order.truncated) {
             // The previous transfer failed, or another follower also needs a snapshot.
