@@ -37,7 +37,7 @@ pub enum Error {
     /// installing a snapshot of the same region, or it is already receiving the same snapshot or a newer one.
     #[error(
         "rejected an incoming snapshot: this store is installing a snapshot of the same region, or is \
-         already receiving the same or a newer one (conflicting snapshot: {0})"
+         already receiving the same or a newer one (the snapshot of {0} is in use or was superseded)"
     )]
     InUse(SnapKey),
     /// The store already runs the maximum number of concurrent snapshot transfers. The value is that number.

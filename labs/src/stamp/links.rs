@@ -23,9 +23,9 @@ pub fn check_docs(file: &Path, text: &str, gone: &[Edit], dropped: &[&str]) -> R
             if let Some(path) = dropped.iter().find(|path| means(&link, path)) {
                 let number = text[..at].lines().count().max(1);
                 bail!(
-                    "{}:{number}: the doc link `{link}` would break in the starter code, because its \
-                     target `{path}` is removed there. Delete the link, or keep the target by deleting \
-                     its [[drop]] entry in labs/parts",
+                    "{}:{number}: a doc comment links to `{link}`, but the link would break in the starter \
+                     code, because its target `{path}` is removed there. Delete the link, or keep the target \
+                     by deleting its [[drop]] entry in labs/parts",
                     file.display()
                 );
             }
