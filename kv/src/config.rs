@@ -39,27 +39,30 @@ pub struct RaftStoreConfig {
     pub raft_inflight_bytes_max: u64,
     /// The maximum size of a leader's uncommitted entries. Further writes are rejected with `ServerIsBusy`.
     pub raft_uncommitted_bytes_max: u64,
-    /// The maximum size of a region's committed entries that are queued for the apply FSM. Further entries
-    /// wait in the log. With 1 MiB or less, they may wait for a tick.
+    /// The maximum size of a region's committed entries that are queued to be applied. Further entries wait
+    /// in the Raft log until the queue has room. If this limit is 1 MiB or less, they may not be queued until
+    /// the next Raft tick.
     pub raft_unapplied_bytes_max: u64,
     /// The maximum size of one write. A larger write is rejected with `RaftEntryTooLarge`, and the client
     /// must split it.
     pub raft_entry_bytes_max: u64,
     /// The ticks between two checks of whether a Raft log should be compacted.
     pub raft_log_gc_ticks: u32,
-    /// The leader compacts the log when all peers hold more than this many of its entries.
+    /// The leader compacts its Raft log when more than this many entries in the log have been replicated to
+    /// all peers.
     pub raft_log_gc_threshold: u64,
     /// The leader compacts the first half of the log when it holds this many applied entries, even if a
     /// follower then needs a snapshot.
     pub raft_log_gc_count_limit: u64,
-    /// The leader compacts the first half of the log when its applied entries reach this size, even if a
-    /// follower then needs a snapshot.
+    /// The total size of the applied entries in a Raft log at which the leader discards the older half of the
+    /// log. It does so even if a follower then needs a snapshot.
     pub raft_log_gc_bytes_limit: u64,
     /// The ticks without a write after which the leader compacts the whole log. It waits twelve times as long
     /// if a follower would then need a snapshot. With 0, an idle region keeps its log.
     pub raft_log_idle_ticks: u32,
-    /// The size at which a log is compacted even though a snapshot in flight still needs its entries. It must
-    /// hold what is written while the largest snapshot is generated, sent and installed.
+    /// The size at which a Raft log is compacted even if the receiver of a snapshot still needs the entries
+    /// after that snapshot. Choose more than a region writes while the largest snapshot is generated, sent
+    /// and installed.
     pub raft_log_bytes_max: u64,
     /// The approximate size of the batches in which applied writes and range deletions go to the database.
     pub apply_batch_bytes_max: usize,
@@ -79,9 +82,9 @@ pub struct RaftStoreConfig {
     /// The average rate at which a store reads for consistency checks, over all of its regions. 0 means
     /// unlimited.
     pub consistency_check_bytes_per_second: u64,
-    /// The ticks for which a leader waits for proof that a quorum will be alive after a membership change, or
-    /// that the target of a leader transfer can take over, before it rejects the request. With 0, it needs no
-    /// such proof.
+    /// The ticks for which a leader waits to confirm that a membership change or a leader transfer is safe. A
+    /// membership change is safe if a quorum will be alive after it. A transfer is safe if its target can
+    /// take over. Without confirmation in time, the leader rejects the request. 0 disables the check.
     pub change_peer_probe_ticks: u32,
     /// The idle ticks after which a region hibernates, and stops its ticks and Raft heartbeats. With 0, no
     /// region that has a replica on this store hibernates.
@@ -103,11 +106,11 @@ pub struct RaftStoreConfig {
     /// snapshots. A single larger snapshot is still allowed.
     pub snap_bytes_max: u64,
     /// The interval between checks for disk space that a compaction can free, in milliseconds. With 0, the
-    /// store compacts only on request, and as a side effect of writes. A standalone store uses this option
-    /// and the next one too.
+    /// store compacts only on request, and as a side effect of writes. This option and
+    /// `compaction_garbage_percent` also apply to a standalone store.
     pub compaction_check_ms: u64,
-    /// The percentage of deleted or overwritten data from which a table file is compacted. A lower value
-    /// frees more disk space, and rewrites more live data for it.
+    /// A table file of the database is compacted when at least this percentage of its data is deleted or
+    /// overwritten. A lower value frees more disk space, but rewrites more live data.
     pub compaction_garbage_percent: u64,
     /// The ticks between a store's heartbeats to the scheduler. The interval must stay well below the
     /// scheduler's `--store-dead-after`.

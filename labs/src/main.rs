@@ -18,7 +18,8 @@ use labs::report::text::{say, width};
 use labs::report::{costs, explain, json, notes, scorecard};
 use labs::{handin, home};
 
-/// Grades the course's parts. In the reference tree, `lab staff` lists further commands for maintainers.
+/// Grades the course's parts. In the repository with the reference solution, `lab staff` lists further
+/// commands for maintainers.
 #[derive(Parser)]
 #[command(name = "lab", version, max_term_width = 108)]
 struct Lab {

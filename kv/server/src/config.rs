@@ -66,12 +66,14 @@ pub struct ServerConfig {
     /// The memory for all requests that are still being received. Further requests are rejected with the gRPC
     /// status `ResourceExhausted`, have no effect, and can be retried.
     pub requests_bytes_max: u64,
-    /// The maximum size of the keys and values in one response to a scan or a batch get. One pair always fits.
-    /// A larger response is rejected with an error that says how many pairs fit. TiKV's clients have fixed
-    /// page sizes, so the default is all of `answers_bytes_max`.
+    /// The maximum size of the keys and values in one response to a scan or a batch get. A larger response is
+    /// rejected with an error that says how many key-value pairs fit. A response with a single pair is always
+    /// allowed. By default, one response may use all the memory for responses (`answers_bytes_max`), because
+    /// TiKV's clients request a fixed number of pairs at a time.
     pub answer_bytes_max: u64,
-    /// The memory for the pairs of all responses, until their last byte is sent. With encoding and the
-    /// allocator's overhead, they take up to twice as much. Further requests are rejected with `ServerIsBusy`.
+    /// The memory for the keys and values of all responses that are not yet completely sent. While it is used
+    /// up, further requests are rejected with `ServerIsBusy`. Encoding and the allocator's overhead can make
+    /// the actual memory use up to twice as high.
     pub answers_bytes_max: u64,
     /// The memory for all writes that have no response yet. Further writes are rejected with `ServerIsBusy`.
     pub writes_bytes_max: u64,
@@ -93,9 +95,10 @@ pub struct ServerConfig {
     pub reconnect_ms_max: u64,
     /// The size of the chunks in which a snapshot is sent. It must fit into `request_bytes_max`.
     pub snapshot_chunk_bytes: usize,
-    /// The disk space to keep free, because a full disk stops a store. A region accepts only deletions while
-    /// fewer than a majority of its stores have this much free space. Below half of it, a store accepts no
-    /// deletions either, and a follower accepts no entries. 0 disables the check.
+    /// The disk space to keep free, because a full disk stops a store. A region accepts all writes while a
+    /// majority of its stores have this much free space. Otherwise it accepts only deletions. A store with
+    /// less than half of this space also rejects deletions, and its followers accept no log entries. 0
+    /// disables the check.
     pub reserve_bytes: u64,
     /// The time for which old versions of transactional keys are kept, in milliseconds. Transactions that
     /// began earlier are rejected. With 0, versions are kept until a client advances the safe point. Use the

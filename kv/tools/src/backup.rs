@@ -43,8 +43,8 @@ pub enum Command {
     Backup {
         /// A new or empty directory, or an unfinished backup to resume
         directory: PathBuf,
-        /// Time for which garbage collection still waits after an interruption: seconds, or a duration such
-        /// as 2h
+        /// Time within which an interrupted backup can be resumed, in seconds or as a duration such as 2h.
+        /// Garbage collection keeps the versions that the backup needs for this long
         #[arg(
             long, value_name = "DURATION", allow_hyphen_values = true, default_value_t = 3600,
             value_parser = Unit::Seconds.parser(1..=86_400)

@@ -83,11 +83,12 @@ enum Command {
     Store(stores::Command),
     /// Print the scheduler's run-time options, or change one permanently
     Config(tuning::Args),
-    /// Print whether the cluster's keys are raw or transactional, or override that
+    /// Print or override the key format: whether the cluster holds raw or transactional keys
     ///
-    /// The first transactional write makes a cluster transactional. The first split at a raw key, or the
-    /// first raw write to keys that transactions use, makes it raw. Requests that would damage the other kind
-    /// are then rejected. An override converts no data, and reaches all stores in about five seconds.
+    /// A cluster chooses its format on first use. A transactional write makes it transactional. A split at a
+    /// raw key makes it raw, and so does a raw write to keys that transactions would use. The cluster then
+    /// rejects requests that would damage data of the chosen format. An override converts no data, and
+    /// reaches all stores in about five seconds.
     KeyFormat {
         /// The format to set
         format: Option<crate::key_format::Choice>,
@@ -108,7 +109,8 @@ enum Command {
         #[arg(long, default_value_t = 10)]
         entries: u64,
     },
-    /// Clear the halt of a replica in a stopped store; only if its data is known to be correct
+    /// Let a replica run again after a failed consistency check halted it. Stop the store first, and use this
+    /// only if the replica's data is known to be correct
     Unhalt {
         /// The store's directory
         path: PathBuf,

@@ -28,7 +28,7 @@ struct Flags {
     /// Run three schedulers on etcd, and kill their leader
     #[arg(long, env, value_parser = FalseyValueParser::new())]
     etcd: bool,
-    /// Run only the steps that need no later part of the course than this one
+    /// The last part of the course that you have implemented. Demo steps that need a later part are skipped
     #[arg(long, env, value_enum, default_value_t = Part::Transactions)]
     part: Part,
     /// Run this program against the cluster instead of the demonstration. TINYKV_SCHEDULER is set to the

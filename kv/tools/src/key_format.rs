@@ -11,11 +11,12 @@ use serde_json::json;
 /// allows raw requests, transactions, or both.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub enum Choice {
-    /// Allow all raw requests. Reject transactions, and stop collecting their old versions
+    /// Allow all raw (non-transactional) requests. Reject transactions, and stop the garbage collection of
+    /// old transactional versions
     Raw,
-    /// Allow transactions. Reject the raw writes and splits that would damage them
+    /// Allow transactions. Reject any raw write or region split that would damage transactional data
     Transactional,
-    /// Allow everything. Raw requests can then destroy the data of transactions
+    /// Allow both raw requests and transactions. Raw requests can then destroy transactional data
     Mixed,
 }
 

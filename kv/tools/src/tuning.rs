@@ -31,7 +31,7 @@ pub(crate) struct Args {
 enum Command {
     /// Print all options, or one; the same as `config [NAME]`
     Show {
-        /// The name of an option, or `all`
+        /// The scheduler option to print, or `all` to print every option
         name: Option<String>,
     },
     /// Change an option; the same as `config NAME VALUE`

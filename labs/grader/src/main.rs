@@ -66,7 +66,8 @@ enum Command {
         /// The folder that `grade-all` wrote.
         #[arg(long, value_name = "FOLDER")]
         out: PathBuf,
-        /// A CSV file that lists the students. It replaces the remembered roster.
+        /// A CSV file that lists the students. It replaces the list that an earlier run saved in the `--out`
+        /// folder.
         #[arg(long, value_name = "FILE")]
         roster: Option<PathBuf>,
         #[command(flatten)]
@@ -82,7 +83,7 @@ enum Command {
         /// The folder with the results.
         #[arg(long, value_name = "FOLDER")]
         out: PathBuf,
-        /// Percentage of the submissions that are graded again.
+        /// Percentage of the submissions that the audit grades again, to check their stored results.
         #[arg(long, value_name = "PERCENT", default_value_t = 5, value_parser = clap::value_parser!(u8).range(..=100))]
         sample: u8,
     },
@@ -114,7 +115,8 @@ enum Command {
     InitCourse {
         /// The folder to create.
         out: PathBuf,
-        /// The part that the autograders, such as Gradescope's, grade until you publish another.
+        /// The part of the course to grade on platforms such as Gradescope. Change it later with
+        /// `publish --part`.
         #[arg(long, value_name = "PART", default_value = "course")]
         part: String,
         /// The level of the student tree, which determines how much code students are given.
@@ -123,8 +125,8 @@ enum Command {
         #[command(flatten)]
         course: CourseFlag,
     },
-    /// Commit the current state of the course to a folder that `init-course` created, or to a student tree,
-    /// and push it.
+    /// Update a published course: regenerate its files, commit them and push them. Works on a folder that
+    /// `init-course` created, or on a student tree (the students' starter repository).
     Publish {
         /// The course folder or student tree to update.
         out: PathBuf,

@@ -59,9 +59,10 @@ pub struct Settings {
 /// unsolved parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Level {
-    /// Students get everything except the function bodies that they write.
+    /// All types and function signatures are given. Students fill in the missing function bodies.
     Guided,
-    /// Students get only the items that other code uses, and design the rest.
+    /// Only the types and functions that the rest of the project uses are declared. Students design the
+    /// internals.
     Open,
 }
 

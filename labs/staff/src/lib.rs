@@ -48,10 +48,11 @@ pub enum Staff {
         /// Update a student tree that was generated earlier, instead of requiring a new folder.
         #[arg(long)]
         again: bool,
-        /// How much of the reference solution's structure remains in the parts that students write.
+        /// How much code students are given in the parts that they must implement.
         #[arg(long, default_value = "guided")]
         level: Level,
-        /// Obfuscate the solved parts. They also earn no points in this tree.
+        /// Obfuscate the code of the parts that students receive already solved, and award no points for
+        /// those parts.
         #[arg(long)]
         sealed: bool,
         /// The folder to write the tree to.
@@ -62,7 +63,7 @@ pub enum Staff {
     Check,
     /// Run the checks of `make test`.
     Test,
-    /// Run the checks of `make test-full` that have not yet passed on this tree.
+    /// Run the checks of `make test-full`, except those that have already passed on the current source code.
     TestFull(checks::FullOptions),
     /// Test the course's tests and student trees.
     Selftest {
@@ -72,11 +73,11 @@ pub enum Staff {
     },
     /// Find out which checks catch each planted bug, and write this kill matrix to labs/bugs/matrix.md.
     Bugs {
-        /// Test only the bugs whose ids contain this text, and do not write the file.
+        /// Test only the planted bugs whose ids contain this text, and do not write labs/bugs/matrix.md.
         #[arg(long)]
         only: Option<String>,
-        /// Do not measure how reliably the simulations catch the bugs that no unit test catches, which takes
-        /// 100 gradings with different base seeds.
+        /// Skip the slow measurement of how reliably simulations catch planted bugs. It takes 100 gradings
+        /// with different base seeds, and covers the bugs that no unit test catches.
         #[arg(long)]
         quick: bool,
     },
@@ -86,7 +87,7 @@ pub enum Staff {
         /// The test suite: `raft` or `cluster`.
         #[arg(default_value = "raft")]
         suite: String,
-        /// The number of runs that must pass.
+        /// The number of simulation runs that must pass before the soak test ends.
         #[arg(long, default_value_t = 300_000, value_parser = clap::value_parser!(u64).range(1..))]
         runs: u64,
         /// Run only the simulations whose names contain this text.
@@ -102,9 +103,9 @@ pub enum Staff {
     /// Run mutation tests on the functions that students write. Resumes after an interruption. A complete run
     /// writes labs/mutants/table.md.
     Mutants(mutants::Wanted),
-    /// Build test executables in which one change to the reference solution can be switched on at run time: a
-    /// planted bug, an alternative solution, or a function replaced by `todo!`. List each change with the
-    /// value of `TINYKV_PLANTED` that selects it.
+    /// Build test executables with switchable changes to the reference solution, and list the changes. Each
+    /// is a planted bug, an alternative solution, or a function body replaced by `todo!`. To switch one on at
+    /// run time, set `TINYKV_PLANTED` to its listed value.
     Zoo,
 }
 
@@ -117,8 +118,8 @@ pub enum Selftest {
         #[arg(long, default_value = "0/1")]
         shard: Shard,
     },
-    /// Check the grader's defense against faked passes: it must be able to replay unit tests and simulations
-    /// from the recorded responses of a student's code, without calling that code.
+    /// Check the grader's defense against faked passes. The grader records what a student's code returns in
+    /// unit tests and simulations. It must be able to replay these tests from the recording alone.
     Judges,
     /// Check that each part's tests fail when any one of the functions that students write is left
     /// unimplemented.
@@ -128,7 +129,7 @@ pub enum Selftest {
     },
     /// Check that each alternative correct solution (variant) gets full points in every part.
     Variants {
-        /// Check only the variants whose ids contain this text.
+        /// Check only the alternative correct solutions (variants) whose ids contain this text.
         #[arg(long, default_value = "")]
         only: String,
         /// Grade only this part.
@@ -138,26 +139,27 @@ pub enum Selftest {
         #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
         seeds: Option<u64>,
     },
-    /// Check that each student tree builds without warnings, passes its solved parts and fails its unsolved
-    /// parts.
+    /// Check each student tree (starter repository). It must build without warnings, pass the tests of the
+    /// parts that come solved, and fail the tests of the parts left to students.
     Parts {
-        /// Check only the student tree in which this part is the first unsolved one.
+        /// Check only the starter repository for students who begin at this part.
         part: Option<String>,
         /// Run only shard `i` of `n`, such as `2/3`.
         #[arg(long, default_value = "0/1")]
         shard: Shard,
-        /// Obfuscate the solved parts of the trees.
+        /// Obfuscate the already solved parts in each starter repository that is checked.
         #[arg(long)]
         sealed: bool,
         /// The number of seeds for each simulation.
         #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
         seeds: Option<u64>,
     },
-    /// Check the student trees in which students design the internals (the open level): as handed out, with
-    /// the reference solution, and with the alternative Raft implementations in labs/cores.
+    /// Check the starter repositories of the open level, where students design the internals. They are tested
+    /// as handed out, with the reference solution, and with the alternative Raft implementations in
+    /// labs/cores.
     Open {
-        /// Check only the student tree in which this part is the first unsolved one, or only the Raft
-        /// implementation of this name.
+        /// A part, or a Raft implementation in labs/cores. Check only the starter repository that begins at
+        /// that part, or only that implementation.
         name: Option<String>,
         /// Run only shard `i` of `n`, such as `2/9`.
         #[arg(long, default_value = "0/1")]

@@ -94,7 +94,8 @@ pub struct Flags {
     /// schedulers
     #[arg(long, value_delimiter = ',', value_name = "URL,URL", conflicts_with = "path")]
     pub etcd: Vec<String>,
-    /// Rebuilds lost state from the stores. The value is the address of a running store, or the cluster's id
+    /// Rebuilds the scheduler's state from the stores after its data was lost. Identify the cluster by its
+    /// id, or by the address of one of its running stores
     #[arg(long, value_name = "STORE_OR_CLUSTER_ID")]
     pub rebuild: Option<String>,
     /// The number of replicas per region in a new cluster, from 1 to 7. The cluster serves once this many

@@ -87,10 +87,10 @@ struct Flags {
     /// Directory for the data, on the disk to be measured; by default the temporary directory
     #[arg(long)]
     data: Option<PathBuf>,
-    /// Number of runs of each system
+    /// Number of times to benchmark each system (TinyKV and etcd)
     #[arg(long, default_value_t = 3)]
     turns: usize,
-    /// Length of each case, in seconds
+    /// Seconds for which each workload is measured with each number of clients
     #[arg(long, default_value_t = 3.0)]
     seconds: f64,
     /// Measure only this system

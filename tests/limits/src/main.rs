@@ -85,7 +85,8 @@ struct Flags {
     /// Scale data sizes and durations by this factor; the limits stay the same
     #[arg(long, default_value_t = 1.0)]
     scale: f64,
-    /// Give the scenarios that use one region this many in all, so that the balancer is active
+    /// Total number of regions in the scenarios that normally use one. More regions keep the scheduler's
+    /// balancer active
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1000))]
     regions: u64,
     /// Directory for the data, with 20 GB of free space; by default the temporary directory

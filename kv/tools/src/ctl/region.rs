@@ -15,10 +15,10 @@ use crate::show::Printer;
 /// The command-line arguments of `tinykv-ctl region`.
 #[derive(clap::Args)]
 pub(super) struct Args {
-    /// Short for `show KEY`
+    /// Print the region that holds this key; the same as `region show KEY`
     #[arg(default_value = "")]
     key: String,
-    /// Short for `show --id ID`
+    /// Print the region with this id; the same as `region show --id ID`
     #[arg(long, conflicts_with = "key")]
     id: Option<u64>,
     #[command(subcommand)]
@@ -44,10 +44,10 @@ enum RegionCommand {
         #[command(flatten)]
         kind: KeyKind,
     },
-    /// Print the region that holds a key; pd-ctl's name for `show`
+    /// Print the region that holds a key, like `region show`; exists for compatibility with TiKV's pd-ctl
     #[command(hide = true)]
     Key {
-        /// The key. `region key` alone is short for `region show key`
+        /// The key whose region is printed. If it is omitted, the word "key" itself is looked up
         #[arg(default_value = "key")]
         key: String,
         #[command(flatten)]

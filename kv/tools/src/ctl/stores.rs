@@ -34,7 +34,7 @@ pub(super) enum Command {
     /// Print the scheduler's running and recently ended operators, which move peers and leaders
     #[command(visible_alias = "operator")]
     Operators {
-        /// Has no effect; pd-ctl calls this command `operator show`
+        /// The optional word `show`, which is ignored. It lets `operator show` work as in TiKV's pd-ctl
         #[arg(value_parser = ["show"], hide = true)]
         show: Option<String>,
     },

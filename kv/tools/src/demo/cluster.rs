@@ -37,15 +37,18 @@ impl Demo {
 
     pub(super) fn show_cluster(&self) {
         let schedulers: Vec<&str> = self.cluster.scheduler.split(',').collect();
-        let count = if schedulers.len() > 1 { "Three schedulers on etcd," } else { "A scheduler" };
-        println!("{count} and three stores on this machine\n");
+        let one_or_three_schedulers =
+            if schedulers.len() > 1 { "Three schedulers on etcd," } else { "A scheduler" };
+        println!("{one_or_three_schedulers} and three stores on this machine\n");
         for scheduler in schedulers {
             println!("  scheduler   {scheduler}   status page http://{scheduler}/");
         }
         for store in self.cluster.stores() {
             println!(
-                "  store {}     {}   status page http://{}/",
-                store.number, store.addr, store.status_addr
+                "  store {store_number}     {store_address}   status page http://{status_address}/",
+                store_number = store.number,
+                store_address = store.addr,
+                status_address = store.status_addr
             );
         }
         println!();

@@ -28,16 +28,16 @@ const TELLERS: u64 = 4;
 /// The latest part of the course that has been implemented. Each later part enables more steps of the demo.
 #[derive(Clone, Copy, PartialEq, PartialOrd, ValueEnum)]
 pub(super) enum Part {
-    /// Replication of one region.
+    /// Demonstrate only the replication of one region.
     #[value(name = "2b")]
     Replicas,
-    /// Splits and leader transfers.
+    /// Also demonstrate region splits and leader transfers.
     #[value(name = "3b")]
     Regions,
-    /// Adding and decommissioning stores.
+    /// Also demonstrate adding and decommissioning stores.
     #[value(name = "3c")]
     Placement,
-    /// Transactions.
+    /// Run the whole demo, including transactions.
     #[value(name = "4c")]
     Transactions,
 }

@@ -18,13 +18,14 @@ use runner::{Outcome, Runner, Step};
 /// Options of `make test-full`.
 #[derive(clap::Args)]
 pub struct FullOptions {
-    /// Run only shard `i` of `n`, such as `2/4`. The shards 1 to `n` together run every step once.
+    /// Split the checks of `make test-full` into `n` shards and run only shard `i`, such as `2/4`. Shards 1
+    /// to `n` together run every check once.
     #[arg(long, value_name = "I/N", default_value = "1/1")]
     shard: Shard,
-    /// Run only the steps whose names contain this text.
+    /// Run only the checks of `make test-full` whose names contain this text.
     #[arg(long, value_name = "TEXT", default_value = "")]
     only: String,
-    /// List the steps and say which have passed, without running any.
+    /// List the checks of `make test-full` and say which have passed, without running any.
     #[arg(long)]
     list: bool,
 }

@@ -65,8 +65,8 @@ pub struct Wanted {
     /// Only report the code that no graded test reaches in the functions that students write.
     #[arg(long, conflicts_with = "known")]
     coverage: bool,
-    /// The number of seeds per simulation for mutants that labs/mutants lists as correct implementations.
-    /// With 0, only unit tests run.
+    /// The number of seeds per simulation for harmless mutants: code changes that labs/mutants lists as still
+    /// correct. With 0, all mutants are checked by unit tests only.
     #[arg(long)]
     seeds: Option<u64>,
 }

@@ -25,36 +25,36 @@ use crate::table::Rows;
 /// The scenarios that can be run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Scenario {
-    /// A follower catches up after an outage.
+    /// Test how a follower catches up after an outage.
     CatchUp,
-    /// Two million keys are deleted at once.
+    /// Test the deletion of a range of two million keys at once.
     DeleteRange,
-    /// One request reads a gigabyte.
+    /// Test a single scan request that reads a gigabyte of data.
     Scan,
-    /// Reads run after short and long histories of versions, locks and deleted keys.
+    /// Test that reads do not slow down as old versions, locks and deleted keys accumulate.
     History,
-    /// Many large values are written.
+    /// Test writing many large values.
     BigWrites,
-    /// The leader gets SIGTERM.
+    /// Test stopping the leader's store with SIGTERM.
     Sigterm,
-    /// Disks of followers fill up.
+    /// Test a cluster in which the disks of followers fill up.
     FullDisk,
-    /// A store must free disk space after 400 MB are removed by point deletes, a range delete, MVCC garbage
-    /// collection, or moving regions away.
+    /// Test that a store frees disk space after 400 MB of data are removed. The data is removed by point
+    /// deletes, a range delete, MVCC garbage collection, or moving regions away.
     DiskSpace,
-    /// In a cluster with thirty regions, one store is killed, stopped or frozen, or its disk fills up.
+    /// Test a cluster of thirty regions while one store is killed, stopped or frozen, or has a full disk.
     SickStore,
-    /// More idle clients connect than a store has file descriptors.
+    /// Test a store with more idle client connections than it has file descriptors.
     IdleConnections,
-    /// Clients vanish without closing their connections.
+    /// Test a store whose clients vanish without closing their connections.
     AbsentClient,
-    /// One region is split into a thousand, which are measured under load and idle.
+    /// Split one region into a thousand, and measure their cost both under load and when idle.
     Regions,
-    /// Up to ten thousand regions are idle.
+    /// Measure the cost of up to ten thousand regions that receive no requests.
     IdleRegions,
-    /// Prometheus watches a cluster whose stores die.
+    /// Test monitoring with Prometheus while the cluster's stores die.
     Monitoring,
-    /// A gigabyte is backed up and restored. Runs only if it is named.
+    /// Test the backup and restore of a gigabyte of data. Runs only if `--only` selects it.
     Backup,
 }
 
