@@ -75,7 +75,7 @@ impl Peer {
 
     /// Handles the apply FSM's confirmation that it has stopped.
     pub fn on_apply_destroyed(&mut self, ctx: &StoreContext) {
-        log::info!("peer {} applies no more log entries: it is being destroyed or halted", self.tag());
+        log::info!("{} applies no more log entries: it is being destroyed or halted", self.tag());
         self.life.on_apply_ended();
         if self.life.is_halted() {
             self.finish_halt(ctx);

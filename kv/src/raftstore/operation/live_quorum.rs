@@ -150,7 +150,7 @@ impl Peer {
         let now = self.ticker.now();
         if now >= probe.deadline {
             let error = rejection(self.region_id(), voter_count, live, &unfit);
-            log::warn!("leader {} rejects a membership change: {error}", self.tag());
+            log::warn!("{} rejects a membership change: {error}", self.tag());
             return self.refuse(probe.command.callback, &error);
         }
         for (voter, _) in unfit.iter().filter(|(voter, _)| !probe.responses.contains_key(&voter.id)) {

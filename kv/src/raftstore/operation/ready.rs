@@ -143,7 +143,7 @@ impl Peer {
     /// Ensures that this peer is polled again.
     pub fn wake(&self, ctx: &StoreContext) {
         if ctx.mailboxes.force_send_peer(self.region_id(), PeerMsg::Noop).is_err() {
-            log::debug!("peer {} cannot schedule itself to run again: it was destroyed", self.tag());
+            log::debug!("{} cannot schedule itself to run again: it was destroyed", self.tag());
         }
     }
 
@@ -176,7 +176,7 @@ impl Peer {
     fn report_lost_snapshot(&self, ctx: &StoreContext, to_peer_id: u64) {
         let lost = SignificantMsg::SnapshotStatus { to_peer_id, status: SnapshotStatus::Failure };
         if ctx.mailboxes.force_send_peer(self.region_id(), PeerMsg::SignificantMsg(lost)).is_err() {
-            log::debug!("peer {} cannot report a lost snapshot to Raft: the peer was destroyed", self.tag());
+            log::debug!("{} cannot report a lost snapshot to Raft: the peer was destroyed", self.tag());
         }
     }
 

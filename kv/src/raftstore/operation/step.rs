@@ -69,7 +69,7 @@ impl Peer {
         self.peer_cache.insert(from);
         let first_index_before = self.raft_group.first_index();
         if let Err(error) = self.raft_group.step(message) {
-            log::debug!("peer {} drops an incoming Raft message that Raft has rejected: {error}", self.tag());
+            log::debug!("{} drops an incoming Raft message that Raft has rejected: {error}", self.tag());
         }
         if let Some(snapshot) = snapshot {
             self.on_snapshot_stepped(snapshot, first_index_before);
@@ -97,7 +97,7 @@ impl Peer {
         }
         if to.id < self.peer_id() {
             log::debug!(
-                "peer {} drops a message that is addressed to peer {}, an earlier replica of the same \
+                "{} drops a message that is addressed to peer {}, an earlier replica of the same \
                  region on this store",
                 self.tag(),
                 to.id

@@ -99,7 +99,7 @@ impl PeerStorage {
     pub fn schedule(&self, task: RegionTask) {
         if let Err(stopped) = self.region_scheduler.schedule(task) {
             log::info!(
-                "peer {} drops the background task {:?}, because the store is stopping",
+                "{} drops the background task {:?}, because the store is stopping",
                 self.tag,
                 stopped.0
             );
