@@ -7,6 +7,7 @@ use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use client::pd::Pd;
 use client::{Client, Options};
+use kv::codec::encode_key;
 use launcher::usage::Growth;
 use progress::Progress;
 use tempfile::TempDir;
@@ -106,7 +107,9 @@ impl Cluster {
     /// evenly over the stores. The split keys sort after all printable keys, so the first region still holds
     /// the scenario's data.
     pub async fn split_into(&self, count: u64) -> Result<()> {
-        let keys: Vec<Bytes> = (1..count).map(|n| format!("\x7f{n:04}").into()).collect();
+        // A split at a key that is not encoded would make the cluster reject transactions.
+        let boundary = |n: u64| encode_key(format!("\x7f{n:04}").as_bytes()).into();
+        let keys: Vec<Bytes> = (1..count).map(boundary).collect();
         let mut regions = Regions::new(Pd::connect(&self.scheduler()).await?, TIMEOUT);
         regions.split(&keys).await?;
         let began = Instant::now();
