@@ -39,7 +39,8 @@ impl Rows {
         self.scenario = scenario;
     }
 
-    /// Records a check that passes if `holds` is true.
+    /// Adds a row to the table of results. `must` states a requirement, `measured` is the observed value, and
+    /// `holds` says whether the requirement is met.
     pub fn check(&mut self, must: impl Into<String>, measured: impl Into<String>, holds: bool) {
         self.push(must.into(), measured.into(), if holds { Verdict::Holds } else { Verdict::Fails });
     }
