@@ -136,7 +136,12 @@ async fn catch_up(cluster: &mut Cluster, follower: usize, began: Instant) -> Res
         if has >= goal || took > GIVE_UP {
             return Ok((took, largest));
         }
-        goal = cluster.store(cluster.leader().await?).applied()?;
+        let Ok(applied) = cluster.store(cluster.leader().await?).applied() else {
+            // The leader is too busy to respond. Its earlier index would be too easy a goal to reach.
+            goal = u64::MAX;
+            continue;
+        };
+        goal = applied;
         let occupied = megabytes(largest);
         cluster.progress.detail(format!(
             "the follower is {} entries behind; its directory peaked at {occupied:.0} MB",
