@@ -189,10 +189,11 @@ fn the_check_is_on_by_default() {
 /// per second.
 ///
 /// The cluster has three stores and six regions, and each store leads two of them. One check of a region
-/// counts as 2 MiB, and the limit is 4 MiB per second.
+/// counts as 5 MiB, and the limit is 10 MiB per second.
 #[test]
 fn all_regions_are_checked_within_the_budget_of_each_store() {
-    let limited = RaftStoreConfig { consistency_check_bytes_per_second: 4 << 20, ..checked(ReadMode::Index) };
+    let limited =
+        RaftStoreConfig { consistency_check_bytes_per_second: 10 << 20, ..checked(ReadMode::Index) };
     let (mut cluster, ..) = start(3, limited);
     for id in 2..=6 {
         cluster.split(REGION, &format!("k{id}"), id, true).unwrap();

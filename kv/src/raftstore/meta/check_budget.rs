@@ -18,7 +18,10 @@ use crate::raftstore::RegionId;
 
 /// The number of bytes that each consistency check counts towards the rate limit, in addition to the bytes
 /// that it reads. It accounts for one log entry, a few messages, and waking a hibernating region.
-const FIXED_COST_BYTES: u64 = 1 << 20;
+///
+/// These take a few milliseconds of CPU time. The value keeps them to about 0.2 % of a core at the default
+/// rate limit, even if a store has thousands of small regions.
+const FIXED_COST_BYTES: u64 = 4 << 20;
 /// The number of bytes that one microsecond of checksum scanning counts as, in the rate limit for consistency
 /// checks.
 ///
@@ -171,8 +174,8 @@ mod tests {
         assert!(budget.admit(second(0)));
         budget.charge(1, 1, 0, second(0), second(1));
         budget.request(2, second(1));
-        assert_eq!(budget.start_next(second(200)), None);
-        assert_eq!(budget.start_next(second(203)), Some(2));
+        assert_eq!(budget.start_next(second(205)), None);
+        assert_eq!(budget.start_next(second(206)), Some(2));
     }
 
     #[test]
@@ -197,11 +200,11 @@ mod tests {
     fn a_region_waits_for_its_share_and_is_queued_once() {
         let mut budget = budget();
         budget.charge(1, 10, 4 * MIB, second(0), second(0));
-        assert_eq!(budget.wait_ms(1, second(0)), 50_000);
-        budget.request(1, second(49));
-        assert_eq!(budget.start_next(second(50)), None);
-        (0..2).for_each(|_| budget.request(1, second(50)));
-        assert_eq!(budget.start_next(second(50)), Some(1));
-        assert_eq!(budget.start_next(second(60)), None);
+        assert_eq!(budget.wait_ms(1, second(0)), 80_000);
+        budget.request(1, second(79));
+        assert_eq!(budget.start_next(second(80)), None);
+        (0..2).for_each(|_| budget.request(1, second(80)));
+        assert_eq!(budget.start_next(second(80)), Some(1));
+        assert_eq!(budget.start_next(second(90)), None);
     }
 }
