@@ -22,8 +22,9 @@ const FILE: &str = "target/progress.json";
 #[derive(Deserialize, Serialize)]
 struct Last {
     points: u32,
-    /// The reason why this course part counts as 0 points, if there is one. The part was handed out solved,
-    /// the student's code does not compile, or the grader would refuse the submission.
+    /// The reason why this course part counts as 0 points, if there is one. The part still has the
+    /// obfuscated reference solution (it is sealed), the student's code does not compile, or the grader would
+    /// refuse the submission.
     problem: Option<String>,
     /// A hash of the source code of the crates that students edit, taken when the result was recorded.
     sources: String,

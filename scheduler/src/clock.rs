@@ -11,8 +11,8 @@ const SLEW_PERCENT: u64 = 99;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Clock {
     /// The base time of this clock, in milliseconds since 1970. The clock's current time is this base plus
-    /// the time that has passed since the base was set. The base is set again whenever the clock has to jump
-    /// forward, for example to catch up with the system clock.
+    /// `SLEW_PERCENT` percent of the time that has passed since the base was set. The base is set again
+    /// whenever the clock has to jump forward, for example to catch up with the system clock.
     reached_ms: u64,
     /// The reading of the operating system's monotonic clock, in milliseconds, when this clock last jumped
     /// forward. This clock advances by measuring the time that has passed since that reading.

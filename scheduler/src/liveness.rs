@@ -27,7 +27,7 @@ const PROOF: u64 = 2;
 #[derive(Debug, Default)]
 pub struct Liveness {
     stores: BTreeMap<u64, Heard>,
-    /// The time, in milliseconds, at which the scheduler last received a heartbeat or an address change
+    /// The time, in milliseconds, at which the scheduler last received a heartbeat or a registration
     /// request from any store.
     at_ms: u64,
     /// The time, in milliseconds, that stands in for the last heartbeat of a store that has sent none since

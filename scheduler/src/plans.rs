@@ -84,7 +84,8 @@ impl Plans {
     }
 
     /// Returns the number of replicas that the scheduler is currently adding to a store in order to replace
-    /// lost or missing replicas. Moves that only balance load are not counted.
+    /// lost or missing replicas, or to relieve a store that is short of disk space. Moves that only balance
+    /// load are not counted.
     pub fn repairs(&self, store_id: u64) -> usize {
         self.of(store_id).repairs
     }

@@ -97,7 +97,7 @@ pub struct ServerConfig {
     pub snapshot_chunk_bytes: usize,
     /// The disk space to keep free, because a full disk stops a store. A region accepts all writes while a
     /// majority of its stores have this much free space. Otherwise it accepts only deletions. A store with
-    /// less than half of this space also rejects deletions, and its followers accept no log entries. 0
+    /// less than half of this space also rejects deletions, and the followers on it accept no log entries. 0
     /// disables the check.
     pub reserve_bytes: u64,
     /// The time for which old versions of transactional keys are kept, in milliseconds. Transactions that

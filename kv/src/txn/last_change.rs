@@ -38,11 +38,12 @@ const RUN_MAX: usize = 64;
 /// it.
 const POINTER: u8 = b'c';
 
-/// Adds pointers to the lock and rollback records in `modifies`, so that reads can skip long runs of such
-/// records. A pointer is the commit timestamp of the key's last put or delete.
+/// Adds pointers to the locks of the kind `Lock` and to the rollback records in `modifies`, so that reads can
+/// skip long runs of lock and rollback records. A pointer is the commit timestamp of the key's last put or
+/// delete. A lock passes its pointer on to its write record at the commit.
 ///
-/// A record gets a pointer only if the key's previous 64 records (`RUN_MAX`) are all lock or rollback records
-/// without a pointer.
+/// A pointer is added only if the key's previous 64 write records (`RUN_MAX`) are all lock or rollback
+/// records without a pointer.
 ///
 /// `reader` must be the snapshot from which `modifies` was computed. The caller must hold the latches of the
 /// keys in `modifies`.

@@ -20,7 +20,7 @@ use crate::common::{Cluster, REGION, config, delete, first_region, put, take};
 
 const RESERVE: u64 = 1000;
 /// An amount of free disk space, in bytes, that makes a store report `AlmostFull`. It is one byte less than
-/// the configured `disk_reserve_bytes`.
+/// the configured `disk_reserve_bytes`. The next constant, `FULL`, is just below the `AlreadyFull` threshold.
 const ALMOST_FULL: Option<u64> = Some(RESERVE - 1);
 const FULL: Option<u64> = Some(RESERVE / 2 - 1);
 

@@ -368,10 +368,9 @@ fn step_until(cluster: &mut Cluster, done: impl Fn(&Cluster) -> bool) {
 /// remaining voter. The region starts with the peers A and B:
 ///
 /// 1. A is the leader, and proposes to remove B.
-/// 2. A goes offline before it learns that the removal is committed.
-/// 3. B becomes the leader, commits its own removal and is destroyed. Its last messages to A are lost.
-/// 4. A returns, and still believes that it needs B's vote. The tombstone message from B's store corrects
-///    that.
+/// 2. A stops before it can commit the removal, and restarts as a follower.
+/// 3. B is elected with A's vote, commits its own removal and is destroyed. Its last messages to A are lost.
+/// 4. A still believes that it needs B's vote. The tombstone message from B's store corrects that.
 #[test]
 fn the_last_member_learns_from_a_tombstone_that_it_is_alone() {
     let mut cluster = Cluster::new(2, config(ReadMode::Log));

@@ -219,8 +219,9 @@ fn too_much(limits: Limits) -> String {
 /// Fills in why a test process died, if `ending` says that it died but gives no reason. Any other `ending` is
 /// returned unchanged.
 ///
-/// Waits briefly for the process `child` to exit. If it printed more than `limits` allows, that is the
-/// reason. Otherwise the reason comes from its exit status.
+/// Waits briefly for the process `child` to exit. If it keeps running, the reason is that it closed its
+/// socket. If it printed more than `limits` allows, that is the reason. Otherwise the reason comes from its
+/// exit status.
 fn finish(child: &mut Child, ending: Ending, printed: &Printed, limits: Limits) -> Ending {
     let gone = match &ending {
         Ending::Done => return ending,

@@ -129,7 +129,7 @@ pub fn left_out(file: &Path, leave_out: &[String]) -> bool {
 }
 
 /// Reads into memory the files below `root` that [`names`] lists: those that git tracks or would track,
-/// except for the paths in `leave_out`.
+/// or all files if `root` is not a git repository, except for the paths in `leave_out`.
 pub fn files(root: &Path, leave_out: &[String]) -> Result<Files> {
     read(root, names(root, leave_out)?)
 }

@@ -59,7 +59,8 @@ struct Row {
     /// if no exhaustive search catches the bug.
     search: Option<Hit>,
     /// How reliably this planted bug is caught. The buggy code is graded [`BASES`] times with different
-    /// random seeds, and this is the number of gradings that fail it. `None` if a unit test catches the bug.
+    /// random seeds, and this is the number of gradings that fail it. `None` if a unit test catches the bug,
+    /// or if the measurement was skipped (`--quick`).
     bases: Option<u64>,
 }
 

@@ -359,8 +359,8 @@ impl Cluster {
         let (highest, most) = (highest_id.max(highest_epoch), self.ids.next() + 1000 * BLOCK);
         if highest > most {
             return Err(Error::Invalid(format!(
-                "the store reports {highest} as its highest id or region epoch, which is implausible: that \
-                 is far above all allocated ids, and the highest allocated id is {}",
+                "the id or epoch {highest} cannot be in use, because it is far above all allocated ids: the \
+                 highest allocated id is {}",
                 self.ids.next() - 1
             )));
         }

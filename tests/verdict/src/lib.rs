@@ -231,7 +231,7 @@ pub enum TestKind {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cost {
     /// Number of runs that the test made. A simulation makes one run per seed. A test that explores event
-    /// orders counts each randomly chosen sequence of events as a run.
+    /// orders counts each randomly chosen sequence of events as a run, and also each exhaustive search.
     pub runs: u64,
     /// Number of simulated events, such as ticks and message deliveries, in all of the test's runs.
     pub events: u64,

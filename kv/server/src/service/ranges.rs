@@ -23,6 +23,9 @@ impl Service {
     /// allow raw data, the deletion protects those values: it skips every key that has the form of a
     /// transactional key. It does not reject the request. In a cluster that allows raw data, it deletes all
     /// keys in the range.
+    ///
+    /// If the cluster's key format is still undecided, such keys are skipped at first. If there were any, the
+    /// store tries to reserve the cluster for raw data, and deletes them too if that succeeds.
     pub(super) async fn delete_raw_range(
         &self,
         request: RawDeleteRangeRequest,

@@ -36,8 +36,8 @@ pub(crate) enum View {
 }
 
 impl View {
-    /// Returns a copy of `service` that sees only one kind of stored records. `self` selects the kind: the
-    /// records of transactions, or those of the raw API.
+    /// Returns a copy of `service` that reads the storage through the filter `self`, and so does not see the
+    /// records that the filter hides.
     pub(crate) fn of(self, service: &KvService) -> KvService {
         service.by_way_of(Arc::new(Viewed { inner: service.storage(), view: self }))
     }

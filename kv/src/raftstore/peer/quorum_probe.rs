@@ -111,8 +111,8 @@ pub(in crate::raftstore) struct TransferProbe {
     /// The time after which the leader gives up the leader transfer, if no target has shown that it is alive
     /// and up to date. The time is in ticks of the leader's clock.
     pub deadline: u64,
-    /// The leader's current round of heartbeats to the candidates for the leadership. Their responses show
-    /// whether one of them is ready to take over.
+    /// The leader's current round of heartbeats to all other voters. The responses show whether one of the
+    /// `targets` is ready to take over.
     pub attempt: Attempt,
 }
 
@@ -129,7 +129,7 @@ pub(in crate::raftstore) struct Attempt {
     /// The time by which a target of the leader transfer must have responded to a heartbeat and caught up, in
     /// ticks of the leader's clock. After that, the leader retries or gives up.
     pub ends_at: u64,
-    /// The tick at which the leader last sent heartbeats to the candidates for a leader transfer, or `None`
+    /// The tick at which the leader last sent heartbeats to the other voters before a transfer, or `None`
     /// before the first ones. The leader repeats unanswered heartbeats at most once per tick.
     pub sent_at: Option<u64>,
     /// The voters that have responded to the heartbeats which the leader sent to prepare a leader transfer.

@@ -84,9 +84,9 @@ impl SnapshotRunner {
     /// log position the snapshot is for. If the region's previous snapshot file is still valid, it is reused
     /// instead.
     ///
-    /// On success, sends the snapshot's description to the waiting peer through `notifier`, and wakes the
-    /// peer. On failure, closes `notifier` without sending. The peer then retries when Raft next asks for a
-    /// snapshot.
+    /// On success, sends the snapshot's description to the waiting peer through `notifier`. On failure,
+    /// closes `notifier` without sending, and the peer retries when Raft next asks for a snapshot. Wakes the
+    /// peer in both cases.
     fn generate(&self, order: &Order, data: engine::Snapshot, notifier: SyncSender<Snapshot>) {
         if let Some((key, built)) = self.snaps.reusable(&order.region, order.truncated) {
             // The previous transfer failed, or another follower also needs a snapshot.

@@ -27,8 +27,8 @@ const PRINTS_MIN: usize = 24;
 const PERCENT_MIN: usize = 35;
 /// Maximum number of pairs of similar submissions that are reported.
 const PAIRS_MAX: usize = 40;
-/// The number of submissions from which on the plagiarism check ignores code that many students share. In a
-/// smaller class, all shared code counts as a sign of copying.
+/// The minimum number of submissions at which the plagiarism check ignores code that many students share. In
+/// a smaller class, it ignores only the code that the course provides.
 const MANY: usize = 12;
 /// The similarity check ignores code as commonplace if more than one in this many submissions contain it,
 /// provided that there are at least [`MANY`] submissions.

@@ -178,7 +178,7 @@ impl Checker {
     }
 
     /// Checks the Raft status that a peer on `store` reports. Each term may have only one leader, and the
-    /// peer's term and indexes must never decrease.
+    /// peer's term, commit index and applied index must never decrease.
     pub fn on_peer(&mut self, store: StoreId, status: &PeerStatus) {
         self.judge(|world| invariant::peer::on_peer(world, store, status));
     }

@@ -254,8 +254,8 @@ impl Walker {
         (0..world.net.len()).max_by_key(rank).map(|at| world.net[at].key)
     }
 
-    /// Returns the kinds of Raft events, such as crashes or leader transfers, from which this random test run
-    /// may pick its steps.
+    /// Returns the kinds of Raft events, such as proposals or leader transfers, from which this random test
+    /// run may pick its steps.
     pub fn scope(&self) -> &Scope {
         &self.scope
     }

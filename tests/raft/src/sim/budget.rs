@@ -24,8 +24,8 @@ pub struct Budget {
     /// A counter that detects a peer that returns `Ready`s forever. It counts the peer's consecutive
     /// `ready`/`advance` cycles. It restarts when the peer gets new input or has an entry to apply.
     rounds: u32,
-    /// The names of the non-empty parts of each `Ready` that the peer has returned since it last made
-    /// progress. If the peer returns `Ready`s in an endless loop, the failure message lists these names.
+    /// The names of the non-empty parts of the last few `Ready`s before `rounds` reaches its limit. If the
+    /// peer returns `Ready`s in an endless loop, the failure message lists these names.
     held: Vec<&'static str>,
 }
 

@@ -33,9 +33,9 @@ pub struct Doing {
     pub message: Option<Box<Message>>,
     /// The sequence number of the delivered message among all messages sent in the run.
     pub number: u64,
-    /// Number of I/O calls (writes, syncs, sends and applies) that the peer has completed while handling the
-    /// current simulation event. Each such call is a "seam": a point at which the simulation can inject a
-    /// crash.
+    /// Number of I/O calls (writes, syncs, sends, applies and compactions) that the peer has completed while
+    /// handling the current simulation event. Each such call is a "seam": a point at which the simulation can
+    /// inject a crash.
     pub seams: u64,
     /// Number of `Ready`s that the peer has returned so far while handling the current simulation event, such
     /// as a tick or a message delivery.

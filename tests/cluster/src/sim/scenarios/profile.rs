@@ -64,8 +64,7 @@ pub enum Regions {
     One,
     /// Regions change their members and leaders.
     Members,
-    /// During the simulated run, regions split and their leadership is transferred, but no peers are added or
-    /// removed.
+    /// During the simulated run, regions split, but no peers are added or removed.
     Splits,
     /// During the simulated run, regions split, peers are added and removed, and leadership is transferred.
     All,
