@@ -62,7 +62,7 @@ pub fn grade(
     })?;
     let programs: Vec<_> = match programs {
         Ok(programs) => {
-            programs.into_iter().map(|(part, program)| (part, program.by(&options.starter))).collect()
+            programs.into_iter().map(|(part, program)| (part, launcher(program, options))).collect()
         }
         Err(errors) => {
             graded.max = parts.iter().map(|part| part.points).sum::<u32>() + graded.sealed_points();
@@ -86,6 +86,12 @@ pub fn grade(
         graded.target
     );
     Ok(graded)
+}
+
+/// Returns the command that starts `program`: in the instructor's sandbox if there is one, and otherwise with
+/// its output captured for the student.
+fn launcher(program: Program, options: &Options) -> Program {
+    if options.starter.is_empty() { program.capturing_output() } else { program.by(&options.starter) }
 }
 
 /// Calls `build` once for each test suite that `parts` need. Returns each part with its test executable, or

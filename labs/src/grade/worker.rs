@@ -4,6 +4,7 @@
 //! kept only for display, and the exit status matters only if the process ends without [`Record::End`].
 
 mod limits;
+mod output;
 mod program;
 
 use std::io::Read;
@@ -11,9 +12,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Child, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -23,6 +22,7 @@ use verdict::{Job, Record};
 
 pub use self::limits::Limits;
 use self::limits::{MemoryWatch, Method};
+use self::output::Printed;
 pub use self::program::Program;
 
 /// The outcome of one test process (worker).
@@ -49,8 +49,6 @@ pub enum Ending {
 
 /// The time that a test process gets to exit after it has sent its final message, [`Record::End`].
 const GRACE: Duration = Duration::from_secs(1);
-/// The number of bytes that are kept from the end of a test process's output.
-const TAIL: usize = 8 << 10;
 
 enum News {
     Record(Box<Record>),
@@ -79,24 +77,20 @@ fn run_with(
     mut on_record: impl FnMut(Record),
 ) -> Result<Outcome> {
     let (ours, theirs) = UnixStream::pair().context("cannot create a socket pair for the test process")?;
+    let printed = Printed::new().context("cannot create a temporary file for the test process's output")?;
     let mut child = method
         .command(program, limits)
         .args(&program.args)
         .env_clear()
         .envs(program.env.iter().cloned())
         .stdin(Stdio::from(OwnedFd::from(theirs)))
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
+        .stdout(printed.stream()?)
+        .stderr(printed.stream()?)
         .process_group(0)
         .spawn()
         .with_context(|| format!("cannot start {}", program.path.display()))?;
     let guard = Guard(Pid::from_child(&child));
     let memory = method.apply(guard.0, limits);
-    let printed = Arc::new(Printed::default());
-    let readers = [
-        printed.clone().follow(child.stdout.take().context("the test process has no stdout pipe")?),
-        printed.clone().follow(child.stderr.take().context("the test process has no stderr pipe")?),
-    ];
     let (sender, news) = channel();
     let reader = std::thread::spawn({
         let (job, key) = (job.clone(), random_key()?);
@@ -112,9 +106,6 @@ fn run_with(
     let ending = finish(&mut child, ending, &printed, limits);
     drop(guard);
     let _ = child.wait();
-    for thread in readers {
-        let _ = thread.join();
-    }
     let _ = reader.join();
     let ending = match ending {
         Ending::Died(how) => Ending::Died(explain(&how, &printed.text())),
@@ -280,37 +271,5 @@ fn explain(how: &str, printed: &str) -> String {
         format!("panicked while it was already panicking (a panic in `Drop`?): {how}")
     } else {
         how.into()
-    }
-}
-
-/// The output of a test process: the total number of bytes printed, and the most recent bytes.
-#[derive(Default)]
-struct Printed {
-    length: AtomicU64,
-    tail: Mutex<Vec<u8>>,
-}
-
-impl Printed {
-    fn follow(self: Arc<Self>, mut from: impl Read + Send + 'static) -> std::thread::JoinHandle<()> {
-        std::thread::spawn(move || {
-            let mut buffer = vec![0; 64 << 10];
-            while let Ok(n @ 1..) = from.read(&mut buffer) {
-                self.length.fetch_add(n as u64, Ordering::Relaxed);
-                let mut tail = self.tail.lock().unwrap_or_else(|e| e.into_inner());
-                tail.extend_from_slice(&buffer[n.saturating_sub(TAIL)..n]);
-                let surplus = tail.len().saturating_sub(TAIL);
-                tail.drain(..surplus);
-            }
-        })
-    }
-
-    fn length(&self) -> u64 {
-        self.length.load(Ordering::Relaxed)
-    }
-
-    /// Returns the end of the output, without control characters that a terminal would interpret.
-    fn text(&self) -> String {
-        let tail = self.tail.lock().unwrap_or_else(|e| e.into_inner());
-        String::from_utf8_lossy(&tail).chars().filter(|c| *c == '\n' || !c.is_control()).collect()
     }
 }

@@ -181,6 +181,11 @@ fn commands(page: &mut Page, result: &TestResult, options: &Options) {
         None if plan.is_some() || seed.is_some() => {
             page.command("picture", &format!("{} TRACE=1", result.replay(options)));
         }
+        None if options.trace => page.item(
+            "picture",
+            "none, because a unit test has no simulated time or network to draw. The report shows all that \
+             the test has recorded, including what your code printed",
+        ),
         None => {}
     }
 }

@@ -270,6 +270,7 @@ function drawDot(event, x, y, root) {
     Tick: () => svg("path", { d: `M${x} ${y - 6}L${x + 6} ${y}L${x} ${y + 6}L${x - 6} ${y}Z`, class: "dot" }, root),
     Client: () => svg("path", { d: `M${x - 12} ${y - 5}L${x - 3} ${y}L${x - 12} ${y + 5}Z`, class: "dot client" }, root),
     Lose: () => {},
+    Output: () => {},
     Send: () => svg("circle", { cx: x, cy: y, r: 3, class: "dot send" }, root),
     Apply: () => svg("path", { d: `M${x - 6} ${y}L${x - 1.5} ${y + 5}L${x + 7} ${y - 6}`, class: "dot apply" }, root),
     Violation: () => {

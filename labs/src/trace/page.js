@@ -81,7 +81,7 @@ function findingCard(finding, k) {
   return card;
 }
 
-const ICONS = { Start: "▲", Crash: "✗", Tick: "◆", Send: "○", Receive: "●", Lose: "✗", Client: "▶", Sync: "■", Apply: "✓", Fault: "ϟ", Violation: "✗" };
+const ICONS = { Start: "▲", Crash: "✗", Tick: "◆", Send: "○", Receive: "●", Lose: "✗", Client: "▶", Sync: "■", Apply: "✓", Output: "│", Fault: "ϟ", Violation: "✗" };
 
 /** Describes an event. For a lost message, the description names the message. */
 function wordsOf(event) {

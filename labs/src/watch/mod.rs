@@ -106,7 +106,7 @@ fn run(root: &Path, course: &Course, name: &str, parts: &[&Part], options: &Opti
         options.untouched = Untouched::find(root, course, parts.iter().copied());
         for (part, program) in programs {
             let mut graded = Graded::new(name);
-            graded.add(run_part(part, program, course, &options, &scorecard)?.1);
+            graded.add(run_part(part, program.capturing_output(), course, &options, &scorecard)?.1);
             if options.cancelled.load(Ordering::Relaxed) {
                 return Ok(());
             }

@@ -96,6 +96,7 @@ pub fn answer<T>(
     write: fn(&T, &mut Vec<u8>),
     read: fn(&mut &[u8]) -> Option<T>,
 ) -> T {
+    crate::output::count_call();
     match MODE.get() {
         Mode::Used => ask(),
         Mode::Written => {

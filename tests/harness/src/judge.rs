@@ -3,6 +3,7 @@
 use verdict::{Cost, Failure, FailureKind, Finding, Layers, Plan, Strength, Trace};
 
 use crate::audit;
+use crate::output;
 use crate::panics::Panic;
 use crate::record::STORY_LINES;
 use crate::simulation::{Place, Played, Simulation, Wrong};
@@ -47,7 +48,10 @@ pub fn run(simulation: &dyn Simulation, plan: &Plan, layers: Layers, audit: bool
     if !again {
         return Outcome { verdict: Verdict::Passed, hash: played.hash, cost: played.cost, trace: None };
     }
-    let told = simulation.play(plan, layers, played.result.is_err() || trace);
+    let told = match played.result.is_err() || trace {
+        true => output::capture(|| simulation.play(plan, layers, true)),
+        false => simulation.play(plan, layers, false),
+    };
     let differs = told.hash != played.hash || told.result.is_err() != played.result.is_err();
     if differs && layers.determinism {
         let failure = Box::new(audit::explain(simulation, plan, layers, &played));

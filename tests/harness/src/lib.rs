@@ -18,6 +18,7 @@
 //!              └── progress_timeout, budget        progress timeouts and resource limits
 //!   evidence      records return values of the code under test for replay; answer: their encoding
 //!   rule          the texts of rules; panics: catches panics of the code under test
+//!   output        captures what the code under test prints and logs
 //!   bench         measures simulation speed
 //! ```
 
@@ -30,6 +31,7 @@ pub mod exact;
 pub mod hunt;
 pub mod judge;
 pub mod links;
+pub mod output;
 pub mod panics;
 pub mod plan;
 pub mod progress_timeout;

@@ -1,14 +1,27 @@
 //! The recording of a simulation run's events, from which the event log of a failure report and the input of
 //! the trace viewer are built.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use verdict::{Event, EventKind, Finding, Step, Trace};
+
+use crate::output;
 
 /// Number of final events that the event log shows for a run that makes no progress.
 const TAIL_LINES: usize = 9;
 /// Maximum number of events in the event log of a failure report.
 pub const STORY_LINES: usize = 25;
+/// Maximum number of lines of output in a trace. The newest are kept.
+const OUTPUT_LINES_MAX: usize = 20_000;
+
+/// A line that the code under test has printed or logged.
+struct OutputLine {
+    /// The number of events that were recorded before this line.
+    position: usize,
+    at_us: u64,
+    node: u64,
+    text: String,
+}
 
 /// A recorder of a run's events and of their causal order.
 #[derive(Default)]
@@ -34,6 +47,9 @@ pub struct Recorder {
     /// For each recorded event, the position in `steps` of the step (such as a tick or a message delivery)
     /// that produced it.
     made_by: Vec<usize>,
+    /// The output of the code under test. It is kept apart from `events`, so that printing does not change
+    /// how a run is shrunk or which events a report shows.
+    output: VecDeque<OutputLine>,
 }
 
 impl Recorder {
@@ -79,7 +95,17 @@ impl Recorder {
         self.causes.push([before, cause]);
         self.weighty.push(weighty);
         self.made_by.push(self.begun);
+        let (at_us, node) = (event.at_us, event.node);
         self.events.push(event);
+        self.collect_output(at_us, node);
+    }
+
+    /// Records what the code under test has printed since the last event, as the output of peer `node` at the
+    /// virtual time `at_us`. A simulation calls this after each step that may have recorded no event.
+    pub fn collect_output(&mut self, at_us: u64, node: u64) {
+        let position = self.events.len();
+        self.output.extend(output::take().into_iter().map(|text| OutputLine { position, at_us, node, text }));
+        self.output.drain(..self.output.len().saturating_sub(OUTPUT_LINES_MAX));
     }
 
     /// Marks the most recently recorded event as one that changed a peer's state. A failure report picks the
@@ -155,8 +181,26 @@ impl Recorder {
         if skipped > 0 {
             lines.push(format!("... {skipped} earlier events"));
         }
-        lines.extend(past[skipped..].iter().map(|at| told(&self.events[*at])));
+        lines.extend(self.lines_with_output(&past[skipped..]));
         lines.extend(tail);
+        lines
+    }
+
+    /// Formats the events at the ascending `positions`, with the newest lines of output between them.
+    fn lines_with_output(&self, positions: &[usize]) -> Vec<String> {
+        let hidden = self.output.len().saturating_sub(output::REPORT_LINES);
+        let mut output = self.output.range(hidden..).peekable();
+        let format =
+            |line: &OutputLine| timed(line.at_us, line.node, &format!("{}{}", output::MARKER, line.text));
+        let mut lines = Vec::new();
+        if hidden > 0 {
+            lines.push(format!("... only the last {} printed lines are shown", output::REPORT_LINES));
+        }
+        for &at in positions {
+            lines.extend(std::iter::from_fn(|| output.next_if(|line| line.position <= at)).map(format));
+            lines.push(told(&self.events[at]));
+        }
+        lines.extend(output.map(format));
         lines
     }
 
@@ -178,7 +222,7 @@ impl Recorder {
     pub fn trace(self, title: String, replay: String, findings: Vec<Finding>) -> Trace {
         let nodes: BTreeSet<u64> =
             self.events.iter().map(|event| event.node).filter(|node| *node != 0).collect();
-        let mut events = self.events;
+        let mut events = with_output(self.events, self.output);
         let last = events.last().cloned();
         for (nth, finding) in findings.iter().enumerate() {
             let here = events
@@ -196,10 +240,30 @@ impl Recorder {
     }
 }
 
+/// Inserts an event for each line of `output` into `events`. It repeats the state of its peer's last event.
+fn with_output(events: Vec<Event>, output: VecDeque<OutputLine>) -> Vec<Event> {
+    let (mut all, mut last_at) = (Vec::<Event>::new(), BTreeMap::new());
+    let mut output = output.into_iter().peekable();
+    for (at, event) in events.into_iter().enumerate() {
+        last_at.insert(event.node, all.len());
+        all.push(event);
+        while let Some(OutputLine { at_us, node, text, .. }) = output.next_if(|line| line.position <= at + 1)
+        {
+            let state = all[last_at.get(&node).copied().unwrap_or(all.len() - 1)].clone();
+            all.push(Event { at_us, node, kind: EventKind::Output, text, ..state });
+        }
+    }
+    all
+}
+
 /// Formats an event as a line of the event log.
 pub fn told(event: &Event) -> String {
-    let who = if event.node == 0 { "--".to_owned() } else { format!("n{}", event.node) };
-    format!("{:>9.3} ms  {who}  {}", event.at_us as f64 / 1_000.0, event.text)
+    timed(event.at_us, event.node, &event.text)
+}
+
+fn timed(at_us: u64, node: u64, text: &str) -> String {
+    let who = if node == 0 { "--".to_owned() } else { format!("n{node}") };
+    format!("{:>9.3} ms  {who}  {text}", at_us as f64 / 1_000.0)
 }
 
 fn is_sending(event: &Event) -> bool {

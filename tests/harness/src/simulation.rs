@@ -97,6 +97,9 @@ pub fn play(mut world: impl World) -> Played {
     }
     let mut played = world.close(result);
     let place = world.place();
+    if let Some(recorder) = &mut played.recorder {
+        recorder.collect_output(played.now, place.node);
+    }
     if let Err(panic) = panics::catch(|| drop(world))
         && played.result.is_ok()
     {

@@ -6,6 +6,8 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
+use crate::output;
+
 /// Maximum number of lines kept. The oldest lines are dropped first.
 const LONGEST: usize = 400;
 /// The number of lines at the end of a unit test's event log in which a failure report also shows events that
@@ -21,6 +23,8 @@ struct Line {
     from: u64,
     /// Whether the event changed nothing.
     idle: bool,
+    /// What the code under test printed between the previous line and this one.
+    printed: Vec<String>,
 }
 
 thread_local! {
@@ -39,7 +43,7 @@ pub fn note_at(peer: u64, from: u64, text: String) {
         if lines.len() == LONGEST {
             lines.remove(0);
         }
-        lines.push(Line { text, peer, from, idle: false });
+        lines.push(Line { text, peer, from, idle: false, printed: output::take() });
     });
 }
 
@@ -63,6 +67,7 @@ pub fn was_idle() {
 /// Clears the event log.
 pub fn forget() {
     LINES.take();
+    output::take();
 }
 
 /// Clears the test's event log. Returns its last `most` relevant lines, oldest first, and its total number of
@@ -70,20 +75,28 @@ pub fn forget() {
 ///
 /// A line is relevant if it is about a peer that the failure message `seen` mentions as `peer N`. If such a
 /// line shows a message from another peer, that sender's earlier lines are relevant too. If `seen` mentions
-/// no peer, the lines of all peers are relevant.
+/// no peer, the lines of all peers are relevant. The newest lines that the code under test has printed are
+/// returned as well, and do not count towards `most`.
 pub fn take_last(most: usize, seen: &str) -> (Vec<String>, u64) {
     let lines = LINES.take();
     let mut matter: BTreeSet<u64> = seen.split("peer ").skip(1).filter_map(leading_number).collect();
     let all = matter.is_empty();
-    let mut told = Vec::new();
+    let mut printed_left = output::REPORT_LINES;
+    let mut newest = |printed: &[String]| {
+        let count = printed.len().min(printed_left);
+        printed_left -= count;
+        printed.iter().rev().take(count).map(|text| format!("{}{text}", output::MARKER)).collect::<Vec<_>>()
+    };
+    let (mut told, mut shown) = (newest(&output::take()), 0);
     for (nth, line) in lines.iter().rev().enumerate() {
         let matters = all || line.peer == 0 || matter.contains(&line.peer);
-        if matters && (nth < TAIL || !line.idle) {
+        if matters && (nth < TAIL || !line.idle) && shown < most {
             matter.insert(line.from);
             told.push(line.text.clone());
+            shown += 1;
         }
+        told.extend(newest(&line.printed));
     }
-    told.truncate(most);
     told.reverse();
     (told, lines.len() as u64)
 }

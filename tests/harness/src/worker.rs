@@ -23,6 +23,7 @@ use crate::evidence;
 use crate::exact::{self, Check};
 use crate::hunt;
 use crate::judge::{self, Verdict};
+use crate::output;
 use crate::panics::{self, Panic};
 use crate::shrink;
 use crate::simulation::Simulation;
@@ -91,10 +92,10 @@ fn serve(suites: &'static Suites) -> Result<(), Box<dyn std::error::Error>> {
     let job: Job = channel.receive()?;
     let worker = Worker { channel, suites };
     let thread = std::thread::Builder::new().name("test".to_owned()).stack_size(STACK_BYTES);
-    let thread = thread.spawn(move || worker.run(job))?;
+    let thread = thread.spawn(move || output::install().map(|()| worker.run(job)))?;
     // A panic that reaches this point is a harness bug. The final record is then missing, so the supervisor
     // reports a crash.
-    thread.join().map_err(|_| "the worker panicked")?;
+    thread.join().map_err(|_| "the worker panicked")??;
     Ok(())
 }
 
@@ -140,7 +141,7 @@ impl Worker {
             return self.send(&Record::Failed(Box::new(unknown(&run.test))));
         };
         match test.body {
-            Body::Exact(body) | Body::Real(body) => self.run_exact(test, body),
+            Body::Exact(body) | Body::Real(body) => output::capture(|| self.run_exact(test, body)),
             Body::Simulation(simulation, _) => match &run.plan {
                 Some(plan) => self.run_plan(simulation, plan, run),
                 None => self.run_seeds(simulation, run),

@@ -94,6 +94,8 @@ pub enum EventKind {
     Apply,
     /// A fault began or ended.
     Fault,
+    /// The code under test printed or logged a line.
+    Output,
     /// A rule was violated here. Contains an index into [`Trace::findings`].
     Violation(usize),
 }

@@ -6,6 +6,7 @@
 mod attacks;
 mod blame;
 mod class;
+mod debugging;
 mod ordinary;
 mod shell;
 mod term;

@@ -34,7 +34,7 @@ struct Cases {
 }
 
 /// Returns the files of a student who received the skeleton for part 2aa, and has solved that part correctly.
-fn solution() -> Files {
+pub fn solution() -> Files {
     let files = |from: &str| Stamper::new(&root()).unwrap().files(&Open::From(from.into())).unwrap().0;
     let mut tree = handout::add_to(files("2aa")).unwrap();
     tree.extend(files("2ab").into_iter().filter(|(file, _)| file.starts_with("raft/src")));

@@ -14,6 +14,13 @@ pub struct Program {
 }
 
 impl Program {
+    /// Returns this command with `RUST_LOG` set, which makes the worker put printed and logged lines into its
+    /// failure reports. As with `env_logger`, only errors are logged by default.
+    pub fn capturing_output(mut self) -> Program {
+        self.env.push(("RUST_LOG".into(), std::env::var("RUST_LOG").unwrap_or_else(|_| "error".into())));
+        self
+    }
+
     /// Returns this command with the prefix `starter` in front. The prefix is a launcher, such as a sandbox,
     /// that executes the program.
     pub fn by(self, starter: &[String]) -> Program {

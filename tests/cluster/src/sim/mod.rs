@@ -394,6 +394,7 @@ impl<'a> World<'a> {
         self.hash = hash;
         if let Some(recorder) = &mut self.recorder {
             recorder.mark(hash);
+            recorder.collect_output(self.now, self.stores[i].id);
         }
     }
 }

@@ -254,6 +254,7 @@ impl<'a> World<'a> {
         self.hash = hash;
         if let Some(recorder) = &mut self.recorder {
             recorder.mark(hash);
+            recorder.collect_output(self.now, self.nodes[i].id);
         }
     }
 

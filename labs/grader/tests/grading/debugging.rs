@@ -1,0 +1,43 @@
+//! Tests that a student can debug with `println!`, `eprintln!`, `dbg!` and the `log` crate.
+
+use labs::stamp::tree;
+
+use crate::ordinary::solution;
+use crate::shell::Shell;
+
+/// Makes a candidate win without votes, and print in every way when it campaigns.
+const EDIT: &str = r#"
+change raft/src/election.rs 'if result == VoteResult::Won {' 'if result != VoteResult::Lost {'
+change raft/src/election.rs 'self.become_candidate();' '
+    let id = self.config.id;
+    println!("stdout of {id}"); eprintln!("stderr of {id}"); dbg!(id);
+    log::debug!("debug of {id}"); log::error!("error of {id}");
+    self.become_candidate();'
+"#;
+
+#[test]
+fn a_failure_report_shows_what_the_code_has_printed_and_logged() {
+    let shell = Shell::new();
+    tree::write(&solution(), &shell.path("tinykv"), true).unwrap();
+    shell.run("tinykv", EDIT, "");
+    let report = |variables: &str| shell.try_run("tinykv", &format!("make project2aa {variables}"), &[]).1;
+
+    let simulation = report("TEST=elections_of_three TRACE=1");
+    assert!(simulation.contains("(open it in a browser)"), "{simulation}");
+    let trace = shell.read("tinykv/target/trace/2aa-elections_of_three.html");
+    for text in ["stdout of ", "stderr of ", "[ERROR raft::election] error of "] {
+        let line = simulation.lines().find(|line| line.contains(text)).expect(&simulation);
+        let peer = &line[line.len() - 1..];
+        assert!(line.ends_with(&format!(" ms  n{peer}  │ {text}{peer}")), "{simulation}");
+        assert!(trace.contains(text), "the trace lacks `{text}`");
+    }
+    assert!(simulation.contains("] id = ") && !simulation.contains("debug of"), "{simulation}");
+
+    let filtered = report("TEST=elections_of_three RUST_LOG=raft::election=debug");
+    assert!(filtered.contains("[DEBUG raft::election] debug of "), "{filtered}");
+    let filtered = report("TEST=elections_of_three RUST_LOG=raft::log=debug");
+    assert!(filtered.contains("stdout of ") && !filtered.contains("raft::election]"), "{filtered}");
+
+    let unit = report("TEST=majority_wins TRACE=1");
+    assert!(unit.contains("│ stdout of ") && unit.contains("none, because a unit test"), "{unit}");
+}
