@@ -34,15 +34,18 @@ pub fn handin(root: &Path, target: Option<&str>) -> Result<u8> {
     let course = Course::load(root)?;
     let (_, parts) = CourseConfig::load(root, &course)?.target(&course, target.unwrap_or("course"))?;
     let suites = if target.is_some() { Part::suites(&parts) } else { changed_suites(&tree, &parts)? };
-    let mut accepted = 0;
+    let (mut accepted, mut rejected) = (0, 0);
     for suite in &suites {
-        let ids: Vec<&str> = parts.iter().filter(|part| part.suite == *suite).map(|part| &*part.id).collect();
-        if is_accepted(root, &tree, suite)? {
-            accepted += 1;
-            say(paint(GOOD, format!("The grader accepts this tree for {}.", ids.join(", "))));
-        } else {
-            say(paint(BAD, format!("The grader would give 0 points for {}.", ids.join(", "))));
+        let parts: Vec<&Part> = parts.iter().copied().filter(|part| part.suite == *suite).collect();
+        let (good, bad) = parts.split_at(count_accepted(root, &tree, suite, &parts)?);
+        let ids = |parts: &[&Part]| parts.iter().map(|part| &*part.id).collect::<Vec<_>>().join(", ");
+        if !good.is_empty() {
+            say(paint(GOOD, format!("The grader accepts this tree for {}.", ids(good))));
         }
+        if !bad.is_empty() {
+            say(paint(BAD, format!("The grader would give 0 points for {}.", ids(bad))));
+        }
+        (accepted, rejected) = (accepted + good.len(), rejected + bad.len());
     }
     let file = root.join(FILE);
     if accepted == 0 {
@@ -63,7 +66,7 @@ pub fn handin(root: &Path, target: Option<&str>) -> Result<u8> {
     say(format!(
         "Wrote {FILE}: submit this file. The tests were not run; `make progress` shows your last results."
     ));
-    Ok(if accepted == suites.len() { 0 } else { 2 })
+    Ok(if rejected == 0 { 0 } else { 2 })
 }
 
 /// Returns the test suites to check a submission with, when the student has not named a course part. For each
@@ -90,15 +93,22 @@ fn changed_suites<'a>(tree: &StudentTree, parts: &[&'a Part]) -> Result<Vec<&'a 
 }
 
 /// Builds the test suite `suite` in the student's tree, checks the submission rules, and prints any problems.
-/// Returns whether the code compiles and the grader would accept it.
-fn is_accepted(root: &Path, tree: &StudentTree, suite: &str) -> Result<bool> {
-    let built = build::build(root, suite)?;
-    if let Build::Broken(errors) = &built {
-        let is_students = tree.rules.course().student_crates().contains(errors.crate_name.as_str());
-        say(explain::compile_errors(errors, is_students, width()));
+/// `parts` are parts of that suite, in course order. Returns for how many of them, from the first, the grader
+/// would accept the tree.
+fn count_accepted(root: &Path, tree: &StudentTree, suite: &str, parts: &[&Part]) -> Result<usize> {
+    let Build::Broken(errors) = build::build(root, suite)? else {
+        let found = tree.check(&[suite], true)?;
+        notes::print(&found);
+        return Ok(if found.iter().any(Note::is_rejection) { 0 } else { parts.len() });
+    };
+    let is_students = tree.rules.course().student_crates().contains(errors.crate_name.as_str());
+    say(explain::compile_errors(&errors, is_students, width()));
+    for count in (1..=parts.len()).rev() {
+        if let Some((_, found)) = tree.without_later_parts(&parts[..count], &errors)? {
+            notes::print(&found);
+            return Ok(count);
+        }
     }
-    let compiles = matches!(built, Build::Done { .. });
-    let found = tree.check(&[suite], compiles)?;
-    notes::print(&found);
-    Ok(compiles && !found.iter().any(Note::is_rejection))
+    notes::print(&tree.check(&[suite], false)?);
+    Ok(0)
 }

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use crate::grade::build;
+use crate::grade::build::{self, CompileErrors};
+use crate::manifest::Part;
 use crate::report::text::say;
 use crate::stamp::MARK;
 use crate::stamp::tree::{self, Files};
@@ -103,6 +104,45 @@ impl StudentTree {
         }
         Ok(assembly.notes)
     }
+
+    /// Writes the tree that the grader would build for `parts` after the student's code has failed with
+    /// `errors`, in which the files of later parts are as they were handed out. Returns its folder and the
+    /// grader's notes, or `None` if the grader has no such tree that compiles.
+    ///
+    /// # Errors
+    /// The tree cannot be written, or the compiler cannot be run.
+    pub fn without_later_parts(
+        &self,
+        parts: &[&Part],
+        errors: &CompileErrors,
+    ) -> Result<Option<(PathBuf, Vec<Note>)>> {
+        let suites = Part::suites(parts);
+        let assembly = self.assemble(&suites)?;
+        let last = parts.last().filter(|_| !assembly.is_rejected());
+        let Some(assembly) = last.and_then(|last| self.rules.without_later_parts(&assembly, last, errors))
+        else {
+            return Ok(None);
+        };
+        say("The file of a later part does not compile. Compiling a copy of your code without that part.");
+        let folder = self.root.join(BUILD_FOLDER);
+        tree::write(&assembly.files, &folder, true)?;
+        for suite in suites {
+            if build::check(&folder, suite)?.is_some() {
+                return Ok(None);
+            }
+        }
+        Ok(Some((folder, assembly.notes)))
+    }
+}
+
+/// Calls [`StudentTree::without_later_parts`] for the tree at `root`. Returns `None` if that fails, or if
+/// `root` is the course's own repository; the caller then reports `errors`.
+pub fn without_later_parts(
+    root: &Path,
+    parts: &[&Part],
+    errors: &CompileErrors,
+) -> Option<(PathBuf, Vec<Note>)> {
+    StudentTree::open(root).ok()??.without_later_parts(parts, errors).ok()?
 }
 
 /// Returns messages for the student about what the grader would reject, replace or ignore in the code at

@@ -143,7 +143,14 @@ fn grade(root: &Path, asked: &Grade) -> Result<u8> {
         Some(file) => Some((File::create(file).with_context(|| unwritable(file))?, file)),
         None => None,
     };
-    let mut graded = grade::grade(root, &course, &asked.target, &options, &scorecard::Scorecard::new())?;
+    let (_, parts) = options.config.target(&course, &asked.target)?;
+    let grade =
+        |tree: &Path| grade::grade(tree, &course, &asked.target, &options, &scorecard::Scorecard::new());
+    let mut graded = grade(root)?;
+    let fallback = graded.broken.as_ref().and_then(|errors| home::without_later_parts(root, &parts, errors));
+    if let Some((tree, _)) = &fallback {
+        graded = grade(tree)?;
+    }
     match &graded.broken {
         Some(errors) => compile_errors(&course, errors),
         None => say(explain::failures(&graded, &options)),
@@ -155,8 +162,10 @@ fn grade(root: &Path, asked: &Grade) -> Result<u8> {
     }
     costs::costs(&graded).into_iter().for_each(say);
     say(scorecard::total(&graded));
-    let (_, parts) = options.config.target(&course, &asked.target)?;
-    graded.notes = home::check(root, &Part::suites(&parts), graded.broken.is_none());
+    graded.notes = match fallback {
+        Some((_, notes)) => notes,
+        None => home::check(root, &Part::suites(&parts), graded.broken.is_none()),
+    };
     notes::print_at_home(&graded.notes);
     if let Some((mut open, file)) = json {
         open.write_all(json::render(&graded, &options).as_bytes()).with_context(|| unwritable(file))?;
@@ -190,7 +199,7 @@ fn fixcheck(root: &Path, file: &Path, runs: u64) -> Result<u8> {
     let options = Options { plan_path: Some(file.into()), width: width(), ..Options::bare() };
     let part = course.part(plan.test.split("::").next().unwrap_or_default())?;
     let program = match grade::build::build(root, &part.suite)? {
-        grade::build::Build::Done { worker, .. } => grade::program(worker),
+        grade::build::Build::Done { worker, .. } => grade::program(worker).capturing_output(),
         grade::build::Build::Broken(errors) => {
             compile_errors(&course, &errors);
             return Ok(2);

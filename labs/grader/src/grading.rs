@@ -192,15 +192,28 @@ impl Grader {
             true => self.grade_first_release(prepared, watch)?,
             false => self.grade_current(&prepared.assembly, watch)?,
         };
-        if let Some(fallback) = prepared.fallback.as_ref().filter(|_| graded.broken.is_some()) {
-            graded = Some(self.grade_current(fallback, watch)?)
-                .filter(|again| again.broken.is_none())
-                .unwrap_or(graded);
+        let without_later_parts = self.without_later_parts(prepared, &graded)?;
+        for fallback in without_later_parts.iter().chain(&prepared.fallback) {
+            if graded.broken.is_some() {
+                graded = Some(self.grade_current(fallback, watch)?)
+                    .filter(|again| again.broken.is_none())
+                    .unwrap_or(graded);
+            }
         }
         if let Some(broken) = graded.broken.as_mut().filter(|broken| broken.has_place()) {
             explain_compile_errors(prepared, &mut graded.notes, broken);
         }
         Ok(graded)
+    }
+
+    /// Returns the tree to build if `graded` has compile errors only in the files of later parts.
+    fn without_later_parts(&self, prepared: &Prepared, graded: &Graded) -> Result<Option<Assembly>> {
+        let (Some(errors), Some(last)) = (&graded.broken, self.parts()?.pop()) else { return Ok(None) };
+        if prepared.uses_first_release() {
+            return Ok(None);
+        }
+        let rules = self.build_dir.preparer.rules_of(&prepared.assembly)?;
+        Ok(rules.without_later_parts(&prepared.assembly, last, errors))
     }
 
     fn grade_current(&self, assembly: &Assembly, watch: &dyn Watch) -> Result<Graded> {

@@ -202,6 +202,12 @@ impl Preparer {
         Ok(Prepared { assembly, is_outdated: true, ..Prepared::default() })
     }
 
+    /// Returns the rules of the difficulty level for which `assembly` was made.
+    pub(crate) fn rules_of(&self, assembly: &Assembly) -> Result<&Rules> {
+        let mark = assembly.files.get(Path::new(MARK)).and_then(|mark| handout::Mark::parse(&mark.bytes));
+        if mark.is_some_and(|mark| mark.is_open_level()) { self.open_level() } else { Ok(&self.rules) }
+    }
+
     fn open_level(&self) -> Result<&Rules> {
         if self.rules.mark().is_open_level() {
             return Ok(&self.rules);

@@ -24,7 +24,7 @@ pub struct Rules {
     pub(super) untrimmed: Files,
     course: Course,
     /// The source folder of each crate that students edit, by crate name.
-    folders: BTreeMap<String, PathBuf>,
+    pub(super) folders: BTreeMap<String, PathBuf>,
     /// The source files that the course provides complete, now or in an earlier release, as opposed to those
     /// that students write.
     pub(super) given: BTreeSet<PathBuf>,

@@ -5,6 +5,7 @@
 mod agreement;
 mod archives;
 mod code;
+mod later_parts;
 mod moves;
 mod trees;
 
