@@ -6,18 +6,17 @@ use proto::kvrpcpb::{CommitRequest, CommitResponse, KeyError};
 
 use super::mvcc_rows::{MvccRows, Row, done, lock, long, long_value, refused, rollback, write};
 use crate::unit::p1::describe::Describe;
-use crate::unit::{Check, Promise, ensure, story};
+use crate::unit::{Check, Promise, ensure};
 
 fn commit(books: &MvccRows, keys: &[&'static str]) -> (String, kv::txn::Result<CommitResponse>, MvccRows) {
     let what = format!("transaction 5 commits the keys {} with commit timestamp 9", keys.join(", "));
-    story::note(what.clone());
     let request = CommitRequest {
         start_version: 5,
         keys: keys.iter().map(|key| (*key).into()).collect(),
         commit_version: 9,
         ..CommitRequest::default()
     };
-    let (answer, after) = books.run(5, |txn| commands::commit(txn, &request));
+    let (answer, after) = books.run(&what, 5, |txn| commands::commit(txn, &request));
     (what, answer, after)
 }
 

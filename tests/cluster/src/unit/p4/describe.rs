@@ -2,6 +2,7 @@
 
 use kv::txn::Error;
 use kv::txn::mvcc::{Lock, Write};
+use kv::txn::time::{at_ms, physical_ms};
 use proto::kvrpcpb::{
     AlreadyExist, BatchRollbackResponse, CheckTxnStatusResponse, CommitResponse, GetResponse, KeyError,
     LockInfo, PrewriteResponse, TxnNotFound, WriteConflict,
@@ -9,11 +10,22 @@ use proto::kvrpcpb::{
 
 use crate::unit::p1::describe::{Describe, describe_fields, message_field, show, text_field};
 
+/// Formats a timestamp. One with a physical part is shown as milliseconds plus its logical counter, such as
+/// `1000ms+5`.
+pub fn show_ts(ts: u64) -> String {
+    match (physical_ms(ts), ts - at_ms(physical_ms(ts))) {
+        _ if ts == u64::MAX => "u64::MAX".to_owned(),
+        (0, logical) => logical.to_string(),
+        (ms, 0) => format!("{ms}ms"),
+        (ms, logical) => format!("{ms}ms+{logical}"),
+    }
+}
+
 impl Describe for Lock {
     fn describe(&self) -> String {
         describe_fields(&[
             ("primary", Some(show(&self.primary))),
-            ("ts", Some(self.ts.to_string())),
+            ("ts", Some(show_ts(self.ts))),
             ("ttl_ms", Some(self.ttl_ms.to_string())),
             ("kind", Some(format!("{:?}", self.kind))),
             ("short_value", self.short_value.as_deref().map(show)),
@@ -25,7 +37,10 @@ impl Describe for Lock {
 impl Describe for (u64, Write) {
     fn describe(&self) -> String {
         let (ts, write) = self;
-        format!("a {:?} record of transaction {} at timestamp {ts}", write.kind, write.start_ts)
+        let value =
+            write.short_value.as_ref().map_or(String::new(), |value| format!(" with {}", show(value)));
+        let (kind, start_ts, ts) = (write.kind, show_ts(write.start_ts), show_ts(*ts));
+        format!("a {kind:?} record{value} of transaction {start_ts} at timestamp {ts}")
     }
 }
 
@@ -56,7 +71,7 @@ impl Describe for LockInfo {
         describe_fields(&[
             ("key", Some(show(&self.key))),
             ("primary_lock", Some(show(&self.primary_lock))),
-            ("lock_version", Some(self.lock_version.to_string())),
+            ("lock_version", Some(show_ts(self.lock_version))),
             ("lock_ttl", Some(self.lock_ttl.to_string())),
             ("txn_size", (self.txn_size != 0).then(|| self.txn_size.to_string())),
             ("lock_type", Some(format!("{:?}", self.lock_type()))),
@@ -69,9 +84,9 @@ impl Describe for WriteConflict {
         describe_fields(&[
             ("key", Some(show(&self.key))),
             ("primary", Some(show(&self.primary))),
-            ("start_ts", Some(self.start_ts.to_string())),
-            ("conflict_ts", Some(self.conflict_ts.to_string())),
-            ("conflict_commit_ts", Some(self.conflict_commit_ts.to_string())),
+            ("start_ts", Some(show_ts(self.start_ts))),
+            ("conflict_ts", Some(show_ts(self.conflict_ts))),
+            ("conflict_commit_ts", Some(show_ts(self.conflict_commit_ts))),
         ])
     }
 }
@@ -86,7 +101,7 @@ impl Describe for TxnNotFound {
     fn describe(&self) -> String {
         describe_fields(&[
             ("primary_key", Some(show(&self.primary_key))),
-            ("start_ts", Some(self.start_ts.to_string())),
+            ("start_ts", Some(show_ts(self.start_ts))),
         ])
     }
 }
@@ -135,7 +150,7 @@ impl Describe for CheckTxnStatusResponse {
             ("region_error", message_field(self.region_error.as_ref())),
             ("error", message_field(self.error.as_ref())),
             ("lock_ttl", Some(self.lock_ttl.to_string())),
-            ("commit_version", Some(self.commit_version.to_string())),
+            ("commit_version", Some(show_ts(self.commit_version))),
             ("action", Some(format!("{:?}", self.action()))),
             ("lock_info", message_field(self.lock_info.as_ref())),
         ])

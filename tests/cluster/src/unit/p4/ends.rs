@@ -8,20 +8,19 @@ use proto::kvrpcpb::{BatchRollbackRequest, BatchRollbackResponse, Op};
 use super::mvcc_rows::{MvccRows, Row, done, lock, long, long_value, refused, rollback, write};
 use super::prewrite::prewrite;
 use crate::unit::p1::describe::Describe;
-use crate::unit::{Check, Promise, ensure, story};
+use crate::unit::{Check, Promise, ensure};
 
 fn roll_back(
     rows: &[Row],
     keys: &[&'static str],
 ) -> (String, kv::txn::Result<BatchRollbackResponse>, MvccRows) {
     let what = format!("transaction 5 is rolled back on the keys {}", keys.join(", "));
-    story::note(what.clone());
     let request = BatchRollbackRequest {
         start_version: 5,
         keys: keys.iter().map(|key| (*key).into()).collect(),
         ..BatchRollbackRequest::default()
     };
-    let (answer, after) = MvccRows::of(rows).run(5, |txn| commands::batch_rollback(txn, &request));
+    let (answer, after) = MvccRows::of(rows).run(&what, 5, |txn| commands::batch_rollback(txn, &request));
     (what, answer, after)
 }
 
@@ -112,7 +111,9 @@ pub fn late_prewrites_are_refused() -> Check {
          {}",
         answer.describe()
     );
-    ensure!(LATE, then.0 == after.0, "the rejected prewrite changed the data to {then}");
+    if let Some(difference) = then.difference(&after) {
+        return Err(LATE.broken(format!("the prewrite was rejected, but {difference}")));
+    }
     let (answer, _) = prewrite(&LATE, &after, 7, &[(Op::Put, "a", "another")])?;
     ensure!(
         LATE,
@@ -160,10 +161,10 @@ pub fn locks_go_as_the_primary_has_decided() -> Check {
         let what = format!(
             "the locks of transaction 5 are resolved with commit timestamp {commit_ts} (0 means rollback)"
         );
-        story::note(what.clone());
         let rows: Vec<Row> = others.iter().chain(&own).cloned().collect();
         let keys = ["g", "a", "d", "b", "e", "f", "c", "h"].map(Bytes::from);
-        let (answer, after) = MvccRows::of(&rows).run(5, |txn| commands::resolve_lock(txn, &keys, commit_ts));
+        let (answer, after) =
+            MvccRows::of(&rows).run(&what, 5, |txn| commands::resolve_lock(txn, &keys, commit_ts));
         done(&RESOLVE, &what, answer)?;
         let expected: Vec<Row> = others.iter().chain(ends).cloned().collect();
         after.check(&RESOLVE, &what, &expected)?;

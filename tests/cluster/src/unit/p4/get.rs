@@ -4,6 +4,7 @@ use kv::txn::commands;
 use kv::txn::mvcc::Kind;
 use proto::kvrpcpb::{LockInfo, Op};
 
+use super::describe::show_ts;
 use super::mvcc_rows::{MvccRows, TTL_MS, done, lock, refused, write};
 use crate::unit::p1::describe::Describe;
 use crate::unit::p1::table_reader::{ReadFault, elsewhere};
@@ -60,7 +61,8 @@ pub fn get_waits_for_earlier_locks() -> Check {
         let books = MvccRows::of(&[before.clone(), lock("k", 20, kind, value)]);
         for ts in [20, 21, u64::MAX] {
             let answer = books.read(|reader| commands::get(reader, b"k", ts));
-            let what = format!("the key k is locked by transaction 20, and is read at timestamp {ts}");
+            let what =
+                format!("the key k is locked by transaction 20, and is read at timestamp {}", show_ts(ts));
             let told = refused(&WAITS, &what, answer)?.locked;
             let expected = LockInfo {
                 primary_lock: "a".into(),

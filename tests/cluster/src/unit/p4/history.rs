@@ -7,11 +7,12 @@ use harness::rng::Rng;
 use kv::txn::mvcc::Kind;
 use kv::txn::time::at_ms;
 
+use super::describe::show_ts;
 use super::mvcc_rows::{MvccRows, Row, lock, long, long_value, rollback, write};
 use crate::unit::p1::bench::show;
 use crate::unit::p1::describe::Describe;
 use crate::unit::p1::table_reader::ReadFault;
-use crate::unit::{Check, Promise, ensure};
+use crate::unit::{Check, Promise, ensure, story};
 
 const VALUE: Promise = Promise::new(
     "4a-mvcc.md#reading",
@@ -59,7 +60,8 @@ pub fn value_by_the_table() -> Check {
         ensure!(
             VALUE,
             right,
-            "k at timestamp {ts}: {why}; it should be {}, but is {}",
+            "k at timestamp {}: {why}; it should be {}, but is {}",
+            show_ts(ts),
             expected.map_or("nothing".to_owned(), |value| show(value.as_bytes())),
             found.map_or_else(
                 |error| format!("an error: {error}"),
@@ -202,7 +204,7 @@ pub fn current_write_by_the_table() -> Check {
             CURRENT,
             right,
             "current_write for transaction {start_ts} should return {}, but returns {}",
-            expected.map(|(ts, kind)| format!("a {kind:?} record at timestamp {ts}")).describe(),
+            expected.map(|(ts, kind)| format!("a {kind:?} record at timestamp {}", show_ts(ts))).describe(),
             found.describe()
         );
     }
@@ -288,9 +290,14 @@ pub fn any_history_is_read_as_it_was() -> Check {
         for (key, ts) in (0..40).map(|_| (rng.pick(&keys), rng.range(1, 220))) {
             let expected = was.range((key, 0)..=(key, ts)).next_back().and_then(|(_, value)| value.clone());
             let found = books.read(|reader| reader.get_value(key.as_bytes(), ts));
+            let right = found == Ok(expected.clone().map(Bytes::from));
+            if !right {
+                books.of_key(key).begin_case();
+                story::note("the records of other keys are not shown".to_owned());
+            }
             ensure!(
                 ANY,
-                found == Ok(expected.clone().map(Bytes::from)),
+                right,
                 "{} at timestamp {ts} should be {}, but is read as {}",
                 show(key.as_bytes()),
                 expected.map(|value| show(value.as_bytes())).describe(),

@@ -7,7 +7,9 @@
 //! | [`records`], [`history`] | 4a | locks, values and write records |
 //! | [`get`], [`prewrite`], [`commit`], [`whole`] | 4b | reads and two-phase commit |
 //! | [`scan`], [`status`], [`ends`] | 4c | scans, status checks, rollback and lock resolution |
+//! | [`combinations`] | all | each command in every state of its keys, and with each of its reads failing |
 
+pub mod combinations;
 pub mod commit;
 mod describe;
 pub mod ends;

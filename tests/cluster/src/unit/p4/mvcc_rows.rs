@@ -6,10 +6,11 @@ use kv::engine::Cf;
 use kv::txn::mvcc::{Kind, Lock, MvccReader, MvccTxn, Write};
 use proto::kvrpcpb::KeyError;
 
+use super::describe::show_ts;
 use crate::unit::p1::bench::{Table, changed, show};
 use crate::unit::p1::describe::Describe;
 use crate::unit::p1::table_reader::{ReadFault, TableReader};
-use crate::unit::{Check, Promise, ensure, story};
+use crate::unit::{Check, Promise, story};
 use crate::witness::{Evidence, call};
 
 /// The length of the shortest value that is too long to be inlined in a lock or write record.
@@ -38,8 +39,12 @@ fn short(kind: Kind, value: &str) -> Option<Bytes> {
 /// `start_ts` has locked `key`, and that its primary key is `a`. If `kind` is a put and `value` is short
 /// enough, the value is stored inside the lock.
 pub fn lock(key: &str, start_ts: u64, kind: Kind, value: &str) -> Row {
-    let lock =
-        Lock { primary: "a".into(), ts: start_ts, ttl_ms: TTL_MS, kind, short_value: short(kind, value) };
+    let short_value = short(kind, value);
+    lock_row(key, &Lock { primary: "a".into(), ts: start_ts, ttl_ms: TTL_MS, kind, short_value })
+}
+
+/// Returns the row that stores `lock` on `key`.
+pub fn lock_row(key: &str, lock: &Lock) -> Row {
     Row { place: (Cf::Lock, encode_key(key.as_bytes())), value: lock.encode().to_vec() }
 }
 
@@ -52,7 +57,7 @@ pub fn endless_lock(key: &str, start_ts: u64) -> Row {
         kind: Kind::Put,
         short_value: short(Kind::Put, "x"),
     };
-    Row { place: (Cf::Lock, encode_key(key.as_bytes())), value: lock.encode().to_vec() }
+    lock_row(key, &lock)
 }
 
 /// Returns a corrupt row in the lock column family: it is stored under `key`, but cannot be decoded as a
@@ -96,17 +101,36 @@ pub fn long(letter: char) -> String {
 pub struct MvccRows(pub Table);
 
 impl MvccRows {
-    /// Creates an in-memory MVCC database that holds the records in `rows`. Also logs the records, so that
-    /// they appear in the report if the test fails.
+    /// Creates an in-memory MVCC database that holds the records in `rows`.
     pub fn of(rows: &[Row]) -> MvccRows {
-        let books = MvccRows(rows.iter().cloned().map(|row| (row.place, row.value)).collect());
-        story::note(format!("the data is: {books}"));
-        books
+        MvccRows(rows.iter().cloned().map(|row| (row.place, row.value)).collect())
+    }
+
+    /// Returns the rows that belong to `key`.
+    pub fn of_key(&self, key: &str) -> MvccRows {
+        let prefix = encode_key(key.as_bytes());
+        let mut rows = self.0.clone();
+        rows.retain(|(_, stored), _| stored.starts_with(&prefix));
+        MvccRows(rows)
+    }
+
+    /// Replaces the event log with this data, so that a failure report shows only the case that failed.
+    pub fn begin_case(&self) {
+        story::forget();
+        story::note(format!("the data is: {self}"));
     }
 
     /// Runs `read` with an `MvccReader` on this data.
     pub fn read<T: Evidence>(&self, read: impl FnOnce(MvccReader<'_>) -> T) -> T {
         self.read_in(ReadFault::None, read).0
+    }
+
+    /// Runs `read` with an `MvccReader` on this data, and logs it as the request `what`.
+    pub fn read_as<T: Evidence>(&self, what: &str, read: impl FnOnce(MvccReader<'_>) -> T) -> T {
+        self.begin_case();
+        story::note(what.to_owned());
+        let reader = TableReader::silent(self.0.clone(), ReadFault::None);
+        call(|| read(MvccReader::new(&reader)))
     }
 
     /// Runs the closure `read` with an `MvccReader` over this in-memory test database. `trouble` selects a
@@ -117,6 +141,7 @@ impl MvccRows {
         trouble: ReadFault,
         read: impl FnOnce(MvccReader<'_>) -> T,
     ) -> (T, usize) {
+        self.begin_case();
         let shelf = TableReader::silent(self.0.clone(), trouble);
         let answer = call(|| read(MvccReader::new(&shelf)));
         (answer, shelf.taken())
@@ -124,31 +149,30 @@ impl MvccRows {
 
     /// Runs the closure `command` in a transaction (`MvccTxn`) that starts at `start_ts` and reads this
     /// in-memory test database. Returns the closure's result, and a copy of the database with the
-    /// transaction's writes applied.
+    /// transaction's writes applied. `what` describes the request in the event log.
     pub fn after<T: Evidence>(
         &self,
+        what: &str,
         start_ts: u64,
         command: impl FnOnce(&mut MvccTxn<'_>) -> T,
     ) -> (T, MvccRows) {
-        let shelf = TableReader::silent(self.0.clone(), ReadFault::None);
-        let (answer, modifies) = call(|| {
-            let mut txn = MvccTxn::new(MvccReader::new(&shelf), start_ts);
+        let (answer, modifies) = self.read_as(what, |reader| {
+            let mut txn = MvccTxn::new(reader, start_ts);
             (command(&mut txn), txn.into_modifies())
         });
-        let books = MvccRows(changed(self.0.clone(), &modifies));
-        story::note(format!("the data afterwards is: {books}"));
-        (answer, books)
+        (answer, MvccRows(changed(self.0.clone(), &modifies)))
     }
 
     /// Runs the closure `command` in a transaction that starts at `start_ts` and reads this in-memory test
     /// database. Returns the closure's result and a copy of the database. The copy includes the transaction's
-    /// writes only if the closure returned `Ok`.
+    /// writes only if the closure returned `Ok`. `what` describes the request in the event log.
     pub fn run<T: Evidence>(
         &self,
+        what: &str,
         start_ts: u64,
         command: impl FnOnce(&mut MvccTxn<'_>) -> kv::txn::Result<T>,
     ) -> (kv::txn::Result<T>, MvccRows) {
-        let (answer, after) = self.after(start_ts, command);
+        let (answer, after) = self.after(what, start_ts, command);
         let after = if answer.is_ok() { after } else { self.clone() };
         (answer, after)
     }
@@ -158,9 +182,29 @@ impl MvccRows {
     /// # Errors
     /// A violation of the requirement `promise`, if the data differs. Its message starts with `what`.
     pub fn check(&self, promise: &Promise, what: &str, rows: &[Row]) -> Check {
-        let expected = MvccRows(rows.iter().cloned().map(|row| (row.place, row.value)).collect());
-        ensure!(promise, self.0 == expected.0, "{what}: expected {expected}, but found {self}");
-        Ok(())
+        match self.difference(&MvccRows::of(rows)) {
+            None => Ok(()),
+            Some(difference) => Err(promise.broken(format!("{what}: {difference}"))),
+        }
+    }
+
+    /// Describes the rows in which this data, the result of a command, differs from `expected`. Returns
+    /// `None` if there are none.
+    pub fn difference(&self, expected: &MvccRows) -> Option<String> {
+        if self.0 == expected.0 {
+            return None;
+        }
+        let only_in = |one: &MvccRows, other: &MvccRows| {
+            let mut rows = one.0.clone();
+            rows.retain(|place, value| other.0.get(place) != Some(value));
+            MvccRows(rows)
+        };
+        let (missing, unexpected) = (only_in(expected, self), only_in(self, expected));
+        Some(match (missing.0.is_empty(), unexpected.0.is_empty()) {
+            (false, true) => format!("the data afterwards lacks [{missing}]"),
+            (true, false) => format!("the data afterwards should not have [{unexpected}]"),
+            _ => format!("the data afterwards should have [{missing}], but has [{unexpected}] instead"),
+        })
     }
 }
 
@@ -186,23 +230,27 @@ impl std::fmt::Display for MvccRows {
     }
 }
 
-/// Formats a row, or returns `None` if it is not a valid MVCC row.
+/// Formats a row, or returns `None` if its key is not a valid MVCC key.
 fn describe(cf: Cf, key: &[u8], value: &[u8]) -> Option<String> {
     let value = Bytes::copy_from_slice(value);
     let text = |value: Option<Bytes>| value.map_or(String::new(), |value| format!(" {}", show(&value)));
     if cf == Cf::Lock {
-        let (key, lock) = (decode_key(key)?, Lock::decode(value).ok()?);
+        let key = decode_key(key)?;
+        let Ok(lock) = Lock::decode(value) else { return Some(format!("lock {}: malformed", show(&key))) };
         let what = format!("{:?}{}", lock.kind, text(lock.short_value));
-        return Some(format!("lock {}: {what} of transaction {}", show(&key), lock.ts));
+        let details = format!("primary {}, TTL {} ms", show(&lock.primary), lock.ttl_ms);
+        return Some(format!("lock {}: {what} of transaction {} ({details})", show(&key), show_ts(lock.ts)));
     }
     let (key, ts) = split_version(key)?;
-    let key = decode_key(key)?;
+    let (key, ts) = (decode_key(key)?, show_ts(ts));
     if cf == Cf::Default {
         return Some(format!("value {}@{ts}: {}", show(&key), show(&value)));
     }
-    let write = Write::decode(value).ok()?;
+    let Ok(write) = Write::decode(value) else {
+        return Some(format!("write {}@{ts}: malformed", show(&key)));
+    };
     let what = format!("{:?}{}", write.kind, text(write.short_value));
-    Some(format!("write {}@{ts}: {what} of transaction {}", show(&key), write.start_ts))
+    Some(format!("write {}@{ts}: {what} of transaction {}", show(&key), show_ts(write.start_ts)))
 }
 
 /// Unwraps `answer`, the result of a transaction command that must succeed.

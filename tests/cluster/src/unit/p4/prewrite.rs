@@ -8,7 +8,7 @@ use proto::kvrpcpb::{KeyError, Mutation, Op, PrewriteRequest, PrewriteResponse};
 use super::mvcc_rows::{MvccRows, Row, TTL_MS, done, lock, long, long_value, rollback, write};
 use crate::unit::p1::describe::Describe;
 use crate::unit::p1::table_reader::ReadFault;
-use crate::unit::{Check, Promise, ensure, story};
+use crate::unit::{Check, Promise, ensure};
 
 /// Returns a prewrite request of the transaction `start_ts`, whose primary key is `a`.
 pub fn request(start_ts: u64, mutations: &[(Op, &str, &str)]) -> PrewriteRequest {
@@ -35,9 +35,8 @@ pub fn prewrite(
 ) -> Check<(PrewriteResponse, MvccRows)> {
     let named: Vec<String> = mutations.iter().map(|(op, key, _)| format!("{op:?} {key}")).collect();
     let what = format!("transaction {start_ts} prewrites {}", named.join(", "));
-    story::note(what.clone());
     let request = request(start_ts, mutations);
-    let (answer, after) = books.run(start_ts, |txn| commands::prewrite(txn, &request));
+    let (answer, after) = books.run(&what, start_ts, |txn| commands::prewrite(txn, &request));
     Ok((done(promise, &what, answer)?, after))
 }
 

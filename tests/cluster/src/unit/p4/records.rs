@@ -20,7 +20,8 @@ fn a_lock(ts: u64) -> Lock {
 /// Writes a lock, and checks that it is found under its key and no other.
 pub fn locks_are_found_again() -> Check {
     for key in ["a", "a key that is longer than eight bytes", "\u{0}"] {
-        let ((), books) = MvccRows::of(&[]).after(5, |txn| txn.put_lock(key.as_bytes(), &a_lock(5)));
+        let ((), books) = MvccRows::of(&[])
+            .after(&format!("put_lock of {key:?}"), 5, |txn| txn.put_lock(key.as_bytes(), &a_lock(5)));
         books.check(&LOCKS, &format!("{key:?} was locked"), &[lock(key, 5, Kind::Put, "x")])?;
         let found = books.read(|reader| reader.get_lock(key.as_bytes()));
         ensure!(
@@ -44,10 +45,10 @@ pub fn locks_are_found_again() -> Check {
 /// Checks that a new lock replaces the old one, and that deleting a lock affects only its key.
 pub fn a_key_has_one_lock() -> Check {
     let books = MvccRows::of(&[lock("a", 5, Kind::Delete, ""), lock("b", 5, Kind::Put, "x")]);
-    let ((), after) = books.after(7, |txn| txn.put_lock(b"a", &a_lock(7)));
+    let ((), after) = books.after("put_lock of a for transaction 7", 7, |txn| txn.put_lock(b"a", &a_lock(7)));
     let rows = [lock("a", 7, Kind::Put, "x"), lock("b", 5, Kind::Put, "x")];
     after.check(&LOCKS, "the key a was locked again", &rows)?;
-    let ((), after) = books.after(5, |txn| txn.delete_lock(b"a"));
+    let ((), after) = books.after("delete_lock of a", 5, |txn| txn.delete_lock(b"a"));
     after.check(&LOCKS, "the lock on the key a was removed", &[lock("b", 5, Kind::Put, "x")])
 }
 
@@ -63,14 +64,15 @@ const VALUES: Promise = Promise::new(
 /// `delete_value` removes it again. Values of other keys and other transactions must stay unchanged.
 pub fn values_stand_at_the_start() -> Check {
     let others = [long_value("a", 3, &long('x')), long_value("b", 5, &long('y'))];
-    let ((), after) = MvccRows::of(&others).after(5, |txn| txn.put_value(b"a", long('z').into()));
+    let ((), after) = MvccRows::of(&others)
+        .after("put_value of a for transaction 5", 5, |txn| txn.put_value(b"a", long('z').into()));
     let [x, y] = others.clone();
     after.check(
         &VALUES,
         "transaction 5 has put a value for the key a",
         &[x, y, long_value("a", 5, &long('z'))],
     )?;
-    let ((), after) = after.after(5, |txn| txn.delete_value(b"a"));
+    let ((), after) = after.after("delete_value of a for transaction 5", 5, |txn| txn.delete_value(b"a"));
     after.check(&VALUES, "transaction 5 has deleted its value again", &others)
 }
 
@@ -85,7 +87,8 @@ const WRITES: Promise = Promise::new(
 pub fn writes_stand_at_their_timestamp() -> Check {
     let before = [write("a", 4, 3, Kind::Put, "x")];
     let record = Write { kind: Kind::Delete, start_ts: 5, short_value: None };
-    let ((), after) = MvccRows::of(&before).after(5, |txn| txn.put_write(b"a", 9, &record));
+    let ((), after) = MvccRows::of(&before)
+        .after("put_write of a at timestamp 9", 5, |txn| txn.put_write(b"a", 9, &record));
     let [x] = before;
     after.check(
         &WRITES,

@@ -8,7 +8,7 @@ use super::mvcc_rows::{MvccRows, Row, TTL_MS, lock, long, long_value, no_version
 use crate::unit::p1::bench::show;
 use crate::unit::p1::describe::Describe;
 use crate::unit::p1::table_reader::ReadFault;
-use crate::unit::{Check, Promise, ensure, story};
+use crate::unit::{Check, Promise, ensure};
 
 /// The result of a scan: each key with its value, or with the start timestamp of the lock that blocks it.
 type Found = Vec<(String, std::result::Result<String, u64>)>;
@@ -30,9 +30,8 @@ fn scan(
     ts: u64,
 ) -> Check<Found> {
     let what = format!("scan {direction:?} {start:?}..{end:?} at timestamp {ts}");
-    story::note(what.clone());
     let failed = |error: Error| promise.broken(format!("{what} fails: {}", error.describe()));
-    let pairs = books.read(|reader| {
+    let pairs = books.read_as(&what, |reader| {
         let scanner = Scanner::new(reader, (start.as_bytes(), end.as_bytes()), direction, ts);
         scanner.map(pairs_of)
     });
@@ -58,7 +57,7 @@ fn scan(
 }
 
 /// Collects a scanner's items up to the first storage error, and at most 100 in case it never ends.
-fn pairs_of(scanner: Scanner<'_>) -> Vec<kv::txn::Result<(Bytes, Bytes)>> {
+pub(super) fn pairs_of(scanner: Scanner<'_>) -> Vec<kv::txn::Result<(Bytes, Bytes)>> {
     let mut pairs = Vec::new();
     for pair in scanner.take(100) {
         pairs.push(pair);

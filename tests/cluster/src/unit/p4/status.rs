@@ -5,11 +5,12 @@ use kv::txn::mvcc::Kind;
 use kv::txn::time::at_ms;
 use proto::kvrpcpb::{Action, CheckTxnStatusRequest, CheckTxnStatusResponse, TxnNotFound};
 
+use super::describe::show_ts;
 use super::mvcc_rows::{
     MvccRows, Row, TTL_MS, done, endless_lock, lock, long, long_value, refused, rollback, write,
 };
 use crate::unit::p1::describe::Describe;
-use crate::unit::{Check, Promise, ensure, story};
+use crate::unit::{Check, Promise, ensure};
 
 /// The start time of the checked transaction, in milliseconds.
 const BEGAN_MS: u64 = 1_000;
@@ -29,10 +30,14 @@ fn ask_at(
     lock_ts: u64,
     current_ts: u64,
 ) -> Check<(CheckTxnStatusResponse, MvccRows)> {
-    let what = format!("a client checks the status of transaction {lock_ts} at timestamp {current_ts}");
-    story::note(what.clone());
+    let what = format!(
+        "a client checks the status of transaction {} at timestamp {}",
+        show_ts(lock_ts),
+        show_ts(current_ts)
+    );
     let request = request(lock_ts, current_ts);
-    let (answer, after) = MvccRows::of(rows).run(lock_ts, |txn| commands::check_txn_status(txn, &request));
+    let (answer, after) =
+        MvccRows::of(rows).run(&what, lock_ts, |txn| commands::check_txn_status(txn, &request));
     Ok((done(promise, &what, answer)?, after))
 }
 
@@ -134,11 +139,10 @@ fn nobody_ends_what_may_begin() -> Check {
     let what = "the transaction has no lock or record, and rollback_if_not_exist is not set";
     let old = write("a", 7, 5, Kind::Put, "old");
     for rows in [vec![old.clone()], vec![old, lock("a", start_ts + 50, Kind::Put, "theirs")]] {
-        story::note(what.to_owned());
         let request =
             CheckTxnStatusRequest { rollback_if_not_exist: false, ..request(start_ts, at_ms(BEGAN_MS) + 9) };
         let (answer, after) =
-            MvccRows::of(&rows).run(start_ts, |txn| commands::check_txn_status(txn, &request));
+            MvccRows::of(&rows).run(what, start_ts, |txn| commands::check_txn_status(txn, &request));
         let told = refused(&ALIVE, what, answer)?;
         let is_named = |told: &TxnNotFound| told.start_ts == start_ts && told.primary_key == "a";
         ensure!(

@@ -43,6 +43,7 @@ enum Step {
 pub fn transactions_are_isolated() -> Check {
     let mut rng = Rng::new(0x4b, 1);
     for _ in 0..12 {
+        story::forget();
         let bench = Bench::new();
         let service = KvService::new(bench.storage.clone());
         let (mut ts, mut under_way, mut history) = (1, Vec::new(), Vec::new());

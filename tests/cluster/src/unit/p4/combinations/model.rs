@@ -1,0 +1,200 @@
+//! The results that the course book allows for a command. Where it leaves a choice, the model returns every
+//! alternative.
+
+use kv::txn::Error;
+use kv::txn::mvcc::Direction;
+use kv::txn::time::physical_ms;
+use proto::kvrpcpb::{Action, CheckTxnStatusResponse, Op};
+
+use super::command::{Command, PREWRITE_TTL_MS};
+use super::reply::Reply;
+use super::states::{Change, KeyLock, KeyState, Record, START, Size};
+
+/// The placeholder for the text of an error, which is not compared.
+const ANY_TEXT: &str = "any text";
+
+/// An allowed result of a command: its response, and the state of the keys afterwards.
+pub struct Outcome {
+    pub replies: Vec<Reply>,
+    pub keys: Vec<KeyState>,
+}
+
+/// The allowed results for one key of a request: its state afterwards, or an error.
+type Choices = Vec<Result<KeyState, Error>>;
+
+/// Returns the allowed results of `command` for `keys`.
+pub fn allowed(command: &Command, keys: &[KeyState]) -> Vec<Outcome> {
+    let first = &keys[0];
+    let record = |record: &Record| Reply::Record(record.ts, record.stored(first.key));
+    let read = |reply: Option<Reply>| vec![Outcome { replies: Vec::from_iter(reply), keys: keys.to_vec() }];
+    match *command {
+        Command::GetLock => read(first.lock.map(|lock| Reply::Lock(lock.stored(first.key)))),
+        Command::GetValue { ts } => read(value_at(first, ts).map(|value| Reply::Value(value.into()))),
+        Command::MostRecentWrite => read(first.records.first().map(record)),
+        Command::CurrentWrite { start_ts } => read(first.record_of(start_ts).map(record)),
+        Command::Get { ts } => read(get(first, ts)),
+        Command::Scan { direction, ts } => vec![scan(keys, direction, ts)],
+        Command::Prewrite { start_ts, primary, ref mutations } => {
+            let choices = |(state, &mutation)| prewrite(state, start_ts, primary, mutation);
+            listing_every_error(keys, keys.iter().zip(mutations).map(choices))
+        }
+        Command::Commit { commit_ts } => all_or_one_error(keys, |state| commit(state, commit_ts)),
+        Command::Status { current_ts, rollback_if_not_exist } => {
+            let (reply, after) = status(first, current_ts, rollback_if_not_exist);
+            vec![Outcome { replies: vec![reply], keys: vec![after] }]
+        }
+        Command::Rollback { start_ts } => all_or_one_error(keys, |state| rollback(state, start_ts)),
+        Command::Resolve { commit_ts } => all_or_one_error(keys, |state| Ok(resolve(state, commit_ts))),
+    }
+}
+
+/// Combines the results of single keys for a request that fails with the error of any one key.
+fn all_or_one_error(keys: &[KeyState], apply: impl Fn(&KeyState) -> Result<KeyState, Error>) -> Vec<Outcome> {
+    if let Ok(keys) = keys.iter().map(&apply).collect() {
+        return vec![Outcome { replies: Vec::new(), keys }];
+    }
+    let errors = keys.iter().filter_map(|state| apply(state).err());
+    errors.map(|error| Outcome { replies: vec![Reply::Failed(error)], keys: keys.to_vec() }).collect()
+}
+
+/// Combines the choices of single keys for a request that lists one error for each failed key, and then
+/// writes nothing.
+fn listing_every_error(keys: &[KeyState], choices: impl Iterator<Item = Choices>) -> Vec<Outcome> {
+    let mut outcomes = vec![Outcome { replies: Vec::new(), keys: Vec::new() }];
+    for choices in choices {
+        let extend = |outcome: &Outcome, choice: &Result<KeyState, Error>| {
+            let (mut replies, mut keys) = (outcome.replies.clone(), outcome.keys.clone());
+            match choice.clone() {
+                Ok(after) => keys.push(after),
+                Err(Error::Key(error)) => replies.push(Reply::Listed(error)),
+                Err(error) => unreachable!("the model has no storage errors: {error}"),
+            }
+            Outcome { replies, keys }
+        };
+        let extended =
+            outcomes.iter().flat_map(|outcome| choices.iter().map(|choice| extend(outcome, choice)));
+        outcomes = extended.collect();
+    }
+    for failed in outcomes.iter_mut().filter(|outcome| !outcome.replies.is_empty()) {
+        failed.keys = keys.to_vec();
+    }
+    outcomes
+}
+
+fn value_at(state: &KeyState, ts: u64) -> Option<String> {
+    let changes_value = |record: &&Record| matches!(record.change, Change::Put(_) | Change::Delete);
+    let visible = state.records.iter().filter(changes_value).find(|record| record.ts <= ts)?;
+    visible.change.value(state.key, visible.start_ts)
+}
+
+fn locked(state: &KeyState, lock: KeyLock) -> Error {
+    Error::locked(state.key.as_bytes(), &lock.stored(state.key))
+}
+
+fn get(state: &KeyState, ts: u64) -> Option<Reply> {
+    match state.lock {
+        Some(lock) if lock.start_ts <= ts && lock.change != Change::Lock => {
+            Some(Reply::Failed(locked(state, lock)))
+        }
+        _ => value_at(state, ts).map(|value| Reply::Value(value.into())),
+    }
+}
+
+fn scan(keys: &[KeyState], direction: Direction, ts: u64) -> Outcome {
+    let mut in_order: Vec<&KeyState> = keys.iter().collect();
+    in_order.sort_by_key(|state| state.key);
+    if direction == Direction::Backward {
+        in_order.reverse();
+    }
+    let reply = |state: &KeyState| match get(state, ts)? {
+        Reply::Value(value) => Some(Reply::Pair(state.key.into(), value)),
+        error => Some(error),
+    };
+    Outcome { replies: in_order.into_iter().filter_map(reply).collect(), keys: keys.to_vec() }
+}
+
+/// Returns the allowed results of one mutation. If it fails for several reasons, any of them may be reported.
+fn prewrite(state: &KeyState, start_ts: u64, primary: &'static str, (op, size): (Op, Size)) -> Choices {
+    if state.lock_of(start_ts).is_some() {
+        return vec![Ok(state.clone())];
+    }
+    let key = state.key.as_bytes();
+    let conflicts = state.records.iter().filter(|record| record.ts >= start_ts);
+    let conflict = |record: &Record| {
+        Error::conflict(key, primary.as_bytes(), start_ts, (record.ts, &record.stored(state.key)))
+    };
+    let exists = matches!(op, Op::Insert | Op::CheckNotExists) && value_at(state, start_ts).is_some();
+    let mut choices: Choices = Vec::new();
+    choices.extend(state.lock.map(|lock| Err(locked(state, lock))));
+    choices.extend(conflicts.clone().map(|record| Err(conflict(record))));
+    choices.extend(exists.then(|| Err(Error::already_exists(key))));
+
+    // The contract of `prewrite_key` does not say that another transaction's rollback is a conflict.
+    let must_conflict = conflicts.clone().any(|record| record.is_commit() || record.start_ts == start_ts);
+    if state.record_of(start_ts).is_some_and(Record::is_commit) {
+        // A duplicate that arrives after the commit may get the same response as the original.
+        choices.push(Ok(state.clone()));
+    } else if state.lock.is_none() && !must_conflict && !exists {
+        let change = match op {
+            Op::Put | Op::Insert => Some(Change::Put(size)),
+            Op::Del => Some(Change::Delete),
+            Op::Lock => Some(Change::Lock),
+            _ => None,
+        };
+        let lock = change.map(|change| KeyLock { start_ts, change, primary, ttl_ms: PREWRITE_TTL_MS });
+        choices.push(Ok(KeyState { lock, ..state.clone() }));
+    }
+    choices
+}
+
+fn committed(state: &KeyState, lock: KeyLock, commit_ts: u64) -> KeyState {
+    state.finished_with(Record { start_ts: lock.start_ts, ts: commit_ts, change: lock.change })
+}
+
+/// Rolls back the transaction `start_ts`. A record that is already stored at `start_ts` stays.
+fn rolled_back(state: &KeyState, start_ts: u64) -> KeyState {
+    let is_occupied = state.records.iter().any(|record| record.ts == start_ts);
+    if is_occupied { state.clone() } else { state.finished_with(Record::rollback(start_ts)) }
+}
+
+fn commit(state: &KeyState, commit_ts: u64) -> Result<KeyState, Error> {
+    match (state.lock_of(START), state.record_of(START)) {
+        (Some(lock), _) => Ok(committed(state, lock, commit_ts)),
+        (None, Some(record)) if record.is_commit() => Ok(state.clone()),
+        (None, Some(_)) => Err(Error::abort(ANY_TEXT.to_owned())),
+        (None, None) => Err(Error::retry(ANY_TEXT.to_owned())),
+    }
+}
+
+fn rollback(state: &KeyState, start_ts: u64) -> Result<KeyState, Error> {
+    if state.record_of(start_ts).is_some_and(Record::is_commit) {
+        return Err(Error::abort(ANY_TEXT.to_owned()));
+    }
+    Ok(rolled_back(state, start_ts))
+}
+
+fn resolve(state: &KeyState, commit_ts: u64) -> KeyState {
+    match state.lock_of(START) {
+        None => state.clone(),
+        Some(_) if commit_ts == 0 => rolled_back(state, START),
+        Some(lock) => committed(state, lock, commit_ts),
+    }
+}
+
+fn status(state: &KeyState, current_ts: u64, rollback_if_not_exist: bool) -> (Reply, KeyState) {
+    let age_ms = physical_ms(current_ts) - physical_ms(START);
+    let mut response = CheckTxnStatusResponse::default();
+    match (state.lock_of(START), state.record_of(START)) {
+        (Some(lock), _) if age_ms < lock.ttl_ms => {
+            response.lock_ttl = lock.ttl_ms;
+            response.lock_info = Some(lock.stored(state.key).info(state.key.as_bytes()));
+        }
+        (Some(_), _) => response.set_action(Action::TtlExpireRollback),
+        (None, Some(record)) if record.is_commit() => response.commit_version = record.ts,
+        (None, Some(_)) => {}
+        (None, None) if rollback_if_not_exist => response.set_action(Action::LockNotExistRollback),
+        (None, None) => return (Reply::Failed(Error::not_found(state.key.as_bytes(), START)), state.clone()),
+    }
+    let after = if response.action() == Action::NoAction { state.clone() } else { rolled_back(state, START) };
+    (Reply::Status(Box::new(response)), after)
+}
