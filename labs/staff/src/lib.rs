@@ -76,6 +76,9 @@ pub enum Staff {
         /// Test only the planted bugs whose ids contain this text, and do not write labs/bugs/matrix.md.
         #[arg(long)]
         only: Option<String>,
+        /// Test only the planted bugs that labs/bugs/matrix.md lacks, and add their rows to it.
+        #[arg(long, conflicts_with = "only")]
+        missing: bool,
         /// Skip the slow measurement of how reliably simulations catch planted bugs. It takes 100 gradings
         /// with different base seeds, and covers the bugs that no unit test catches.
         #[arg(long)]
@@ -206,7 +209,8 @@ pub fn run(root: &Path, command: Staff) -> Result<u8> {
                 levels::open(root, &Checkpoints { only: name.as_deref(), shard, seeds })
             }
         },
-        Staff::Bugs { only, quick } => matrix::run(root, only.as_deref(), !quick),
+        Staff::Bugs { missing: true, quick, .. } => matrix::add_missing(root, !quick),
+        Staff::Bugs { only, quick, .. } => matrix::run(root, only.as_deref(), !quick),
         Staff::Soak { suite, runs, test } => soak::soak(root, &suite, runs, test.as_deref()),
         Staff::BenchEdit { part } => wait::measure(root, &part),
         Staff::Mutants(wanted) => mutants::run(root, &wanted),

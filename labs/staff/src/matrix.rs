@@ -124,25 +124,55 @@ pub fn run(root: &Path, only: Option<&str>, sure: bool) -> Result<u8> {
     let bugs: Vec<&Injection> =
         switchable.of(Kind::Bug).filter(|bug| only.is_none_or(|o| bug.id.contains(o))).collect();
     let rows = all_rows(root, &stamper, &switchable, &bugs, sure)?;
-    let table = render(&bugs, &rows);
+    let table = render(&bugs.iter().zip(&rows).map(|(bug, row)| line(bug, row)).collect::<Vec<_>>());
     print!("{table}");
     if only.is_none() {
         std::fs::write(root.join(FILE), &table).with_context(|| format!("cannot write {FILE}"))?;
     }
+    Ok(summarize(&rows))
+}
+
+/// Tests only the planted bugs that have no row in [`FILE`], prints their rows, and adds them to the file.
+/// Also removes the rows of bugs that no longer exist. `sure` and the exit status are as for [`run`].
+pub fn add_missing(root: &Path, sure: bool) -> Result<u8> {
+    let stamper = Stamper::new(root)?;
+    let switchable = SwitchableBuild::open(root, &stamper)?;
+    let mut lines = stored_lines(root)?;
+    let missing: Vec<&Injection> =
+        switchable.of(Kind::Bug).filter(|bug| !lines.contains_key(&bug.id)).collect();
+    let rows = all_rows(root, &stamper, &switchable, &missing, sure)?;
+    for (bug, row) in missing.iter().zip(&rows) {
+        println!("{}", line(bug, row));
+        lines.insert(bug.id.clone(), line(bug, row));
+    }
+    let lines: Vec<String> = switchable.of(Kind::Bug).filter_map(|bug| lines.remove(&bug.id)).collect();
+    std::fs::write(root.join(FILE), render(&lines)).with_context(|| format!("cannot write {FILE}"))?;
+    Ok(summarize(&rows))
+}
+
+/// Prints how many of the bugs are caught reliably, and returns the exit status.
+fn summarize(rows: &[Row]) -> u8 {
     let good = rows.iter().filter(|row| row.sure()).count();
     println!("\nbugs: {good}/{} caught", rows.len());
-    Ok(u8::from(good < rows.len()))
+    u8::from(good < rows.len())
+}
+
+/// Returns the rows of the table in [`FILE`], by the bug's id.
+fn stored_lines(root: &Path) -> Result<BTreeMap<String, String>> {
+    let table = std::fs::read_to_string(root.join(FILE)).with_context(|| format!("cannot read {FILE}"))?;
+    let with_id =
+        |line: &str| Some((line.strip_prefix("| `")?.split('`').next()?.to_owned(), line.to_owned()));
+    Ok(table.lines().filter_map(with_id).collect())
 }
 
 /// Checks that the table in `labs/bugs/matrix.md` has a row for each planted bug, and no other rows. Returns
 /// an error message for each mismatch.
 pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
-    let table = std::fs::read_to_string(root.join(FILE)).with_context(|| format!("cannot read {FILE}"))?;
-    let listed: BTreeSet<&str> =
-        table.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect();
+    let lines = stored_lines(root)?;
+    let listed: BTreeSet<&str> = lines.keys().map(String::as_str).collect();
     let all = switchable::injections(root, stamper)?;
     let planted = all.iter().filter(|bug| bug.kind == Kind::Bug).map(|bug| bug.id.as_str()).collect();
-    let complain = |id| format!("{FILE} is out of date for the bug `{id}`: run `make bugs`");
+    let complain = |id| format!("{FILE} is out of date for the bug `{id}`: run `lab-staff bugs --missing`");
     Ok(listed.symmetric_difference(&planted).map(complain).collect())
 }
 
@@ -217,48 +247,64 @@ fn row(stamper: &Stamper, switchable: &SwitchableBuild, bug: &Injection, sure: b
     Ok(Row { exact, random, alone, search, bases })
 }
 
-fn render(bugs: &[&Injection], rows: &[Row]) -> String {
-    let mut text = String::new();
-    let count = |test: &dyn Fn(&Row) -> bool| rows.iter().filter(|row| test(row)).count();
-    let _ = writeln!(
-        text,
-        "{} bugs are planted, {} are caught by their part. A bug that a unit test catches is run with only {GLANCE} seeds of each simulation. Each kind of check alone catches this many:\n",
-        rows.len(),
-        count(&Row::caught)
+/// The cell of a check that does not catch the bug.
+const MISSED: &str = "–";
+/// The cell "caught by" of a bug that no test catches.
+const NOTHING: &str = "**nothing**";
+const COLUMNS: [&str; 12] = [
+    "bug",
+    "part",
+    "the fault, and the misconception behind it",
+    "caught by",
+    "runs",
+    "unit tests",
+    "relation",
+    "invariants",
+    "liveness",
+    "determinism",
+    "search",
+    "base seeds",
+];
+
+/// Returns the text of [`FILE`]: a summary, and the table with the rows `lines`.
+fn render(lines: &[String]) -> String {
+    let count = |column: &str, missed: &str| {
+        let at = COLUMNS.iter().position(|name| *name == column).unwrap_or_default();
+        lines.iter().filter(|line| line.split(" | ").nth(at) != Some(missed)).count()
+    };
+    let mut text = format!(
+        "{} bugs are planted, {} are caught by their part. A bug that a unit test catches is run with only \
+         {GLANCE} seeds of each simulation. Each kind of check alone catches this many:\n\n",
+        lines.len(),
+        count("caught by", NOTHING)
     );
-    let _ = writeln!(text, "| layer | bugs |\n|---|---|");
-    let _ = writeln!(text, "| unit tests | {} |", count(&|row| !row.exact.is_empty()));
-    for (n, (name, _)) in ALONE.iter().enumerate() {
-        let _ = writeln!(text, "| random runs, {name} only | {} |", count(&|row| row.alone[n].is_some()));
+    let _ = writeln!(text, "| layer | bugs |\n|---|---|\n| unit tests | {} |", count("unit tests", "0"));
+    for (name, _) in ALONE {
+        let _ = writeln!(text, "| random runs, {name} only | {} |", count(name, MISSED));
     }
-    let _ = writeln!(text, "| random runs, all checks | {} |", count(&|row| row.random.is_some()));
-    let _ = writeln!(text, "| search | {} |", count(&|row| row.search.is_some()));
-    let _ = writeln!(
-        text,
-        "\n| bug | part | the fault, and the misconception behind it | caught by | runs | unit tests | relation | invariants | liveness | determinism | search | base seeds |"
-    );
-    let _ = writeln!(text, "|---|---|---|---|---|---|---|---|---|---|---|---|");
-    for (bug, row) in bugs.iter().zip(rows) {
-        let cell =
-            |hit: &Option<Hit>| hit.as_ref().map_or("–".into(), |hit| format!("{} ({})", hit.by, hit.runs));
-        let (by, runs) = match (row.exact.first(), &row.random, &row.search) {
-            (Some(test), ..) => (format!("`{test}`"), String::from("1")),
-            (None, Some(hit), _) => (format!("{} in `{}`", hit.by, hit.test), hit.runs.to_string()),
-            (None, None, Some(hit)) => (format!("{} in `{}`", hit.by, hit.test), hit.runs.to_string()),
-            (None, None, None) => ("**nothing**".into(), String::new()),
-        };
-        let alone: Vec<String> = row.alone.iter().map(cell).collect();
-        let bases = row.bases.map_or(String::new(), |caught| format!("{caught} of {BASES}"));
-        let what = format!("{}. *{}*", bug.title, bug.misconception).replace('|', "\\|");
-        let _ = writeln!(
-            text,
-            "| `{}` | {} | {what} | {by} | {runs} | {} | {} | {} | {bases} |",
-            bug.id,
-            bug.part,
-            row.exact.len(),
-            alone.join(" | "),
-            cell(&row.search)
-        );
-    }
-    text
+    let _ = writeln!(text, "| search | {} |", count("search", MISSED));
+    let _ = writeln!(text, "\n| {} |\n|{}", COLUMNS.join(" | "), "---|".repeat(COLUMNS.len()));
+    text + &lines.join("\n") + "\n"
+}
+
+/// Returns the table row for `bug`.
+fn line(bug: &Injection, row: &Row) -> String {
+    let cell =
+        |hit: &Option<Hit>| hit.as_ref().map_or(MISSED.into(), |hit| format!("{} ({})", hit.by, hit.runs));
+    let (by, runs) = match (row.exact.first(), row.random.as_ref().or(row.search.as_ref())) {
+        (Some(test), _) => (format!("`{test}`"), String::from("1")),
+        (None, Some(hit)) => (format!("{} in `{}`", hit.by, hit.test), hit.runs.to_string()),
+        (None, None) => (NOTHING.into(), String::new()),
+    };
+    let alone: Vec<String> = row.alone.iter().map(cell).collect();
+    let bases = row.bases.map_or(String::new(), |caught| format!("{caught} of {BASES}"));
+    let what = format!("{}. *{}*", bug.title, bug.misconception).replace('|', "\\|");
+    format!(
+        "| `{}` | {} | {what} | {by} | {runs} | {} | {} | {} | {bases} |",
+        bug.id,
+        bug.part,
+        row.exact.len(),
+        alone.join(" | "),
+        cell(&row.search)
+    )
 }

@@ -23,6 +23,8 @@
 //! path = "…"                                      # with find and replace
 //! ```
 //!
+//! Instead of `find` and `replace`, a change may have `body`, which replaces the function's whole body.
+//!
 //! A variant has `why_legal` instead of `misconception`. It sets `only = "random"` if the unit tests do not
 //! apply to it.
 
@@ -105,8 +107,11 @@ pub enum Only {
 #[serde(deny_unknown_fields)]
 struct Change {
     path: String,
+    #[serde(default)]
     find: String,
+    #[serde(default)]
     replace: String,
+    body: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -135,6 +140,7 @@ struct Entry {
     find: String,
     #[serde(default)]
     replace: String,
+    body: Option<String>,
     #[serde(default, rename = "edit")]
     edits: Vec<Change>,
     /// The kinds of test that this variant of the solution must pass; by default, all. Write
@@ -268,7 +274,7 @@ pub fn injections(root: &Path, stamper: &Stamper) -> Result<Vec<Injection>> {
 }
 
 fn injection(kind: Kind, entry: Entry) -> Injection {
-    let first = Change { path: entry.path, find: entry.find, replace: entry.replace };
+    let first = Change { path: entry.path, find: entry.find, replace: entry.replace, body: entry.body };
     let first = Some(first).filter(|change| !change.path.is_empty());
     Injection {
         number: 0,
@@ -344,7 +350,11 @@ pub fn bodies(stamper: &Stamper, injection: &Injection) -> Result<BTreeMap<Strin
             Some(body) => body,
             None => planted::body(stamper, &change.path)?,
         };
-        bodies.insert(change.path.clone(), replace(&body, &change.find, &change.replace)?);
+        let changed = match &change.body {
+            Some(whole) => format!("{{\n{whole}}}"),
+            None => replace(&body, &change.find, &change.replace)?,
+        };
+        bodies.insert(change.path.clone(), changed);
     }
     Ok(bodies)
 }
