@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
+use proto::eraftpb::ConfState;
 use proto::metapb;
 use proto::raft_serverpb::{RaftApplyState, RaftMessage};
 
@@ -220,6 +221,10 @@ pub trait Observer: Send + Sync {
     fn on_event(&self, event: StoreEvent);
     /// Receives a peer's status each time the peer has handled messages that may have changed it.
     fn on_peer(&self, status: PeerStatus);
+    /// Called each time a peer of `region_id` has handled its messages and its `Ready`, after any call of
+    /// [`Observer::on_peer`]. `membership` returns the voters and learners of the peer's Raft core. It is a
+    /// function so that an observer that does not need them does not pay for the copy.
+    fn on_raft_membership(&self, _region_id: RegionId, _membership: &dyn Fn() -> ConfState) {}
     /// Called at each fail point: a step of a write at which tests can inject a crash. The names are those of
     /// TiKV.
     fn on_fail_point(&self, _name: &'static str) {}

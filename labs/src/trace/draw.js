@@ -155,7 +155,7 @@ function drawLifeline(trace, place, node, root) {
 }
 
 function roleClass(role) {
-  return { F: "role-f", P: "role-p", C: "role-c", L: "role-l" }[role] || "down";
+  return { F: "role-f", P: "role-p", C: "role-c", L: "role-l", T: "role-f" }[role] || "down";
 }
 
 function drawMessage(trace, place, message, layer) {
@@ -269,6 +269,7 @@ function drawDot(event, x, y, root) {
     Sync: () => svg("rect", { x: x - 4.5, y: y - 4.5, width: 9, height: 9, class: "dot" }, root),
     Tick: () => svg("path", { d: `M${x} ${y - 6}L${x + 6} ${y}L${x} ${y + 6}L${x - 6} ${y}Z`, class: "dot" }, root),
     Client: () => svg("path", { d: `M${x - 12} ${y - 5}L${x - 3} ${y}L${x - 12} ${y + 5}Z`, class: "dot client" }, root),
+    Metadata: () => svg("rect", { x: x - 4.5, y: y - 4.5, width: 9, height: 9, class: "dot send" }, root),
     Lose: () => {},
     Send: () => svg("circle", { cx: x, cy: y, r: 3, class: "dot send" }, root),
     Apply: () => svg("path", { d: `M${x - 6} ${y}L${x - 1.5} ${y + 5}L${x + 7} ${y - 6}`, class: "dot apply" }, root),
@@ -287,7 +288,7 @@ function pillWidth(place) {
 }
 
 function drawPill(event, x, y, width, root) {
-  const words = width < PILL_WIDTH ? event.role : `${event.role} · ${event.term}`;
+  const words = width < PILL_WIDTH ? event.role : event.role === "T" ? event.term : `${event.role} · ${event.term}`;
   svg("rect", { x, y: y - 8, width, height: 16, rx: 8, class: `pill ${roleClass(event.role)}` }, root);
   svg("text", { x: x + width / 2, y: y + 4, class: `pill-text ${roleClass(event.role)}` }, root, words);
 }

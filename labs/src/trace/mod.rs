@@ -5,6 +5,7 @@
 //! | `page.html` | the empty skeleton of the page |
 //! | `page.css` | the light and dark styles |
 //! | `model.js` | the order of events, the matching of sends to deliveries, and the causal past of a failure |
+//! | `transactions.js` | the view of transactions, with one lane per client, and its filters |
 //! | `draw.js` | the diagram, as SVG with one lane per node |
 //! | `page.js` | the event list, the state at the cursor, and keyboard shortcuts |
 //!
@@ -22,7 +23,12 @@ use verdict::{Event, EventKind, Trace};
 
 const HTML: &str = include_str!("page.html");
 const CSS: &str = include_str!("page.css");
-const SCRIPTS: [&str; 3] = [include_str!("model.js"), include_str!("draw.js"), include_str!("page.js")];
+const SCRIPTS: [&str; 4] = [
+    include_str!("model.js"),
+    include_str!("transactions.js"),
+    include_str!("draw.js"),
+    include_str!("page.js"),
+];
 
 /// The content security policy, with which the browser stops the page from loading or sending anything.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; base-uri 'none'; form-action 'none'";
@@ -36,6 +42,7 @@ const EVENTS_AFTER: usize = 500;
 
 /// Returns an HTML page that shows the simulation run `trace`. The output is deterministic. If the trace has
 /// more than 10,000 events, the page shows only 10,000 of them, including the first violation, and says so.
+/// Earlier requests of transactions and changes of regions are shown in addition, again up to 10,000.
 pub fn render(trace: &Trace) -> String {
     let data = json(trace);
     let scripts = SCRIPTS.concat();
@@ -51,17 +58,30 @@ pub fn render(trace: &Trace) -> String {
 
 /// Returns the trace as JSON that is safe inside a `<script>` element: `<`, `>` and `&` are escaped.
 fn json(trace: &Trace) -> String {
-    let kept = window(trace);
+    let window = window(trace);
+    let mut kept = earlier_causes(trace, window.start);
+    kept.extend(window);
+    let events: Vec<&Event> = kept.iter().map(|at| &trace.events[*at]).collect();
     let value = serde_json::json!({
         "title": trace.title,
         "replay": trace.replay,
         "nodes": trace.nodes,
-        "before": before(trace, kept.start),
-        "events": &trace.events[kept.clone()],
+        "before": before(trace, kept.first().copied().unwrap_or(0)),
+        "events": events,
         "findings": trace.findings,
         "left_out": trace.events.len() - kept.len(),
     });
     value.to_string().replace('<', "\\u003c").replace('>', "\\u003e").replace('&', "\\u0026")
+}
+
+/// Returns the positions of the transactions' requests and the regions' changes before index `first`. They
+/// often cause a violation that is detected only much later, so a truncated trace keeps them.
+fn earlier_causes(trace: &Trace, first: usize) -> Vec<usize> {
+    let is_cause =
+        |at: &usize| matches!(trace.events[*at].kind, EventKind::Transaction(_) | EventKind::Metadata(_));
+    let mut causes: Vec<usize> = (0..first).rev().filter(is_cause).take(EVENTS_MAX).collect();
+    causes.reverse();
+    causes
 }
 
 /// Returns, for each node and region, the last event before index `first`, sorted by node and time. These

@@ -2,7 +2,12 @@
 // causal past of a failure.
 "use strict";
 
-const ROLE_NAMES = { F: "follower", P: "pre-candidate", C: "candidate", L: "leader", "-": "down" };
+const ROLE_NAMES = { F: "follower", P: "pre-candidate", C: "candidate", L: "leader", T: "in a transaction", "-": "down" };
+
+/** Returns the ids of the regions that the trace's events concern, in ascending order. */
+function regionsOf(raw) {
+  return [...new Set(raw.events.map((event) => event.region).filter((region) => region > 0))].sort((a, b) => a - b);
+}
 
 /**
  * Filters a multi-region trace to one region: `wanted`, or else the region that a violation names, or else
@@ -11,7 +16,7 @@ const ROLE_NAMES = { F: "follower", P: "pre-candidate", C: "candidate", L: "lead
  */
 function ofRegion(raw, wanted) {
   const named = raw.events.map((event) => event.region).filter((region) => region > 0);
-  const regions = [...new Set(named)].sort((a, b) => a - b);
+  const regions = regionsOf(raw);
   if (regions.length < 2) return { ...raw, regions: [] };
   const blamed = /[Rr]egion (\d+)/.exec(raw.findings.length > 0 ? raw.findings[0].seen : "") || [];
   const region = [wanted, Number(blamed[1]), named[named.length - 1]].find((id) => regions.includes(id));
@@ -49,6 +54,8 @@ function readTrace(raw) {
     event.newRole = event.node !== 0 && (!old || old.role !== event.role || old.term !== event.term);
     event.newLog = event.node !== 0 && (!old ? event.last > 0 : !sameLog(old, event));
     event.changed = event.newRole || event.newLog;
+    // The range, epoch and members of the node's peer, which last until they change or the peer stops.
+    event.metadata = event.kind === "Metadata" ? event.data : old && event.role !== "-" ? old.metadata : undefined;
     latest.set(event.node, event.i);
   }
   const trace = { ...raw, before, events, messages: readMessages(events) };

@@ -2,9 +2,14 @@
 // shortcuts.
 "use strict";
 
-const wantedRegion = Number(new URLSearchParams(location.search).get("region"));
-const trace = readTrace(ofRegion(JSON.parse(document.getElementById("trace").textContent), wantedRegion));
-const options = { idle: false, causal: trace.violations.length > 0, target: trace.violations[0] };
+const query = new URLSearchParams(location.search);
+const whole = JSON.parse(document.getElementById("trace").textContent);
+/** The transaction and the key that the view of transactions shows, or null if a region is shown. */
+const filter = transactionFilter(whole, query);
+const trace = readTrace(filter ? ofTransactions(whole, filter) : ofRegion(whole, Number(query.get("region"))));
+/** Clients exchange no messages, so the view of transactions has no causal past. */
+const hasCausalPast = trace.violations.length > 0 && !filter;
+const options = { idle: false, causal: hasCausalPast, target: trace.violations[0] };
 /**
  * Minimum width of the event list, and width of the state panel. The panel docks at the bottom if the lanes
  * need its space.
@@ -33,7 +38,14 @@ function el(name, attributes, ...children) {
 
 const byId = (id) => document.getElementById(id);
 
+/** Returns the name of a lane: a store or peer, or a client in the view of transactions. */
+function laneName(node) {
+  if (node === 0) return filter ? "no client" : "surroundings";
+  return `${filter ? "c" : "n"}${node}`;
+}
+
 function badge(event) {
+  if (filter) return el("span", { class: `badge ${event && event.role === "T" ? "" : "down"}` }, event && event.role === "T" ? event.term : "idle");
   const role = event ? event.role : "-";
   const words = role === "-" ? "down" : role;
   return el("span", { class: `badge ${roleClass(role)}`, title: ROLE_NAMES[role] || role }, words);
@@ -63,7 +75,8 @@ function showFindings() {
 }
 
 function findingCard(finding, k) {
-  const event = trace.violations.find((i) => trace.events[i].data.finding === k);
+  const request = filter && k === 0 ? violatingRequest(trace, finding.seen) : undefined;
+  const event = request === undefined ? trace.violations.find((i) => trace.events[i].data.finding === k) : request;
   const mild = finding.strength === "should";
   const kind = mild ? "probable cause" : `${finding.strength} broken`;
   const where = finding.node === 0 ? "" : ` by n${finding.node}`;
@@ -81,18 +94,19 @@ function findingCard(finding, k) {
   return card;
 }
 
-const ICONS = { Start: "▲", Crash: "✗", Tick: "◆", Send: "○", Receive: "●", Lose: "✗", Client: "▶", Sync: "■", Apply: "✓", Fault: "ϟ", Violation: "✗" };
+const ICONS = { Start: "▲", Crash: "✗", Tick: "◆", Send: "○", Receive: "●", Lose: "✗", Client: "▶", Sync: "■", Apply: "✓", Metadata: "□", Transaction: "◈", Fault: "ϟ", Violation: "✗" };
 
 /** Describes an event. For a lost message, the description names the message. */
 function wordsOf(event) {
+  if (filter && event.kind === "Transaction") return [event.text, ...recordLines(event.data, filter.key)].join("\n");
   if (event.kind !== "Lose" || event.message.name === "") return event.text;
   return `${event.text}: ${shortName(event.message.name)} ${event.message.from}→${event.message.to}`;
 }
 
 function listRow(event, k) {
   const who = event.node === 0 ? "" : String(event.node);
-  const state = event.node === 0 ? "" : `; then ${ROLE_NAMES[event.role] || event.role}, term ${event.term}, last ${event.last}, commit ${event.commit}`;
-  const label = `${clock(event.at_us)}, ${event.node === 0 ? "surroundings" : "n" + event.node}: ${wordsOf(event)}${state}`;
+  const state = event.node === 0 || filter ? "" : `; then ${ROLE_NAMES[event.role] || event.role}, term ${event.term}, last ${event.last}, commit ${event.commit}`;
+  const label = `${clock(event.at_us)}, ${laneName(event.node)}: ${wordsOf(event)}${state}`;
   const when = place.time > 0 ? "" : `${clock(event.at_us)} `;
   const row = el("li", {
     role: "option", id: `e${event.i}`, class: `row kind-${event.kind.toLowerCase()}`, "aria-label": label,
@@ -211,10 +225,10 @@ function goTo(i) {
 function showHeads(event) {
   const heads = trace.nodes.map((node) => {
     const state = stateAt(trace, node, event.i);
-    const words = state && state.role !== "-" ? `term ${state.term}` : "";
+    const words = state && state.role !== "-" && !filter ? `term ${state.term}` : "";
     const x = place.x.get(node);
     if (place.detail === 0) return el("div", { class: "head", style: `left:${x - 8}px` }, el("strong", {}, String(node)));
-    const parts = [el("strong", {}, `n${node}`), badge(state)];
+    const parts = [el("strong", {}, laneName(node)), badge(state)];
     if (place.detail === 2) parts.push(el("span", { class: "faint" }, words));
     return el("div", { class: "head", style: `left:${x - 16}px` }, ...parts);
   });
@@ -222,15 +236,28 @@ function showHeads(event) {
 }
 
 function showSide(event, before) {
-  const where = event.node === 0 ? "surroundings" : `n${event.node}`;
+  const where = event.store ? `${laneName(event.node)} at n${event.store}` : laneName(event.node);
   const parts = [
     el("h2", {}, `Event ${cursor + 1} of ${shown.length}`, el("small", {}, ` · ${clock(event.at_us)} · ${where}`)),
-    el("p", { class: "full", id: "now" }, wordsOf(event)),
+    el("p", { class: "full", id: "now" }, filter ? event.text : wordsOf(event)),
   ];
   const link = messageLine(event);
   if (link) parts.push(link);
-  parts.push(el("h3", {}, "All nodes after this event"), stateTable(event, before), flightList(event));
+  if (event.kind === "Transaction") parts.push(...event.data.keys.flatMap(recordList));
+  if (!filter) parts.push(el("h3", {}, "All nodes after this event"), stateTable(event, before), flightList(event));
   byId("state").replaceChildren(...parts);
+}
+
+/** Renders the records of one key before and after a request. */
+function recordList({ key, before, after }) {
+  const rows = before === after ? [["unchanged", before]] : [["before", before], ["after", after]];
+  return [el("h3", {}, key), el("dl", { class: "records" }, ...rows.flatMap(([name, text]) => [el("dt", {}, name), el("dd", {}, text)]))];
+}
+
+/** Renders a peer's range, epoch and members, and Raft's voters. Lines that differ from `old` are highlighted. */
+function metadataCell(metadata, old) {
+  const line = (label, field) => el("div", { class: old && old[field] !== metadata[field] ? "changed" : null }, `${label}${metadata[field]}`);
+  return el("td", { colspan: "7" }, line(`peer ${metadata.peer}: `, "region"), line("members ", "members"), line("Raft: ", "raft"));
 }
 
 function messageLine(event) {
@@ -280,6 +307,7 @@ function stateTable(event, before) {
     });
     const own = node === event.node ? "own" : "";
     body.append(el("tr", { class: own }, el("th", { scope: "row" }, `n${node}`), ...cells));
+    if (state && state.metadata) body.append(el("tr", { class: `logrow metadata ${own}` }, metadataCell(state.metadata, old && old.metadata)));
     if (state && state.log.length > 0) body.append(el("tr", { class: `logrow ${own}` }, el("td", { colspan: "7" }, logCells(state))));
   }
   return el("table", {}, el("thead", {}, head), body);
@@ -297,7 +325,7 @@ function flightList(event) {
 }
 
 function toggle(name) {
-  if (name === "causal" && trace.violations.length === 0) return;
+  if (name === "causal" && !hasCausalPast) return;
   options[name] = !options[name];
   const seat = () => byId("plane").getBoundingClientRect().top + place.rows[cursor];
   const before = seat();
@@ -345,27 +373,41 @@ const KEYS = {
 };
 
 function onKey(event) {
-  if (event.ctrlKey || event.metaKey || event.altKey || byId("help").open || event.target === byId("region")) return;
+  if (event.ctrlKey || event.metaKey || event.altKey || byId("help").open || event.target.tagName === "SELECT") return;
   const act = KEYS[event.key];
   if (!act || shown.length === 0) return;
   event.preventDefault();
   act();
 }
 
-function showRegions() {
-  const choice = byId("region");
-  choice.hidden = trace.regions.length === 0;
-  choice.append(...trace.regions.map((id) => el("option", { value: id, selected: id === trace.region ? "" : null }, `region ${id}`)));
-  choice.addEventListener("change", () => location.assign(`?region=${choice.value}`));
+/** Fills a selection with `choices`, pairs of a value and a label. A new choice loads the query `queryOf(value)`. */
+function showChoices(id, choices, selected, queryOf) {
+  const choice = byId(id);
+  choice.hidden = choices.length < 2;
+  choice.append(...choices.map(([value, label]) => el("option", { value, selected: value === selected ? "" : null }, label)));
+  choice.addEventListener("change", () => location.assign(`?${new URLSearchParams(queryOf(choice.value))}`));
+}
+
+function showViews() {
+  const { transactions, keys } = transactionChoices(whole);
+  const regions = regionsOf(whole);
+  const views = regions.map((id) => [id, `region ${id}`]);
+  if (transactions.length > 0) views.unshift(["transactions", "transactions"]);
+  showChoices("region", views, filter ? "transactions" : trace.region || regions[0], (region) => ({ region }));
+  if (!filter) return;
+  const base = { region: "transactions", ...filter };
+  showChoices("txn", [["", "all transactions"], ...transactions.map((txn) => [txn, `txn ${txn}`])], filter.txn, (txn) => ({ ...base, txn }));
+  showChoices("key", [["", "all keys"], ...keys.map((key) => [key, key])], filter.key, (key) => ({ ...base, key }));
 }
 
 function start() {
   document.title = document.querySelector("h1").textContent = trace.title;
-  showRegions();
+  showViews();
   byId("replay").textContent = trace.replay;
   byId("replay").parentElement.hidden = trace.replay === "";
   showFindings();
-  byId("causal").disabled = trace.violations.length === 0;
+  byId("causal").hidden = byId("idle").hidden = filter !== null;
+  byId("causal").disabled = !hasCausalPast;
   byId("next").disabled = trace.violations.length === 0;
   byId("idle").addEventListener("click", () => toggle("idle"));
   byId("causal").addEventListener("click", () => toggle("causal"));

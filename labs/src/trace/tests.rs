@@ -113,6 +113,17 @@ fn a_cut_run_keeps_its_first_broken_promise() {
 }
 
 #[test]
+fn a_truncated_run_keeps_its_early_transactions_and_region_changes() {
+    let mut trace = long(EVENTS_MAX + 500);
+    trace.events[20].kind = EventKind::Transaction(Box::default());
+    trace.events[30].kind = EventKind::Metadata(Box::default());
+    let data = embedded(&render(&trace));
+    assert!(data["events"][0]["kind"]["Transaction"].is_object());
+    assert!(data["events"][1]["kind"]["Metadata"].is_object());
+    assert_eq!(data["left_out"], 498);
+}
+
+#[test]
 fn an_empty_trace_is_a_page_too() {
     assert!(render(&Trace::default()).ends_with("</html>\n"));
 }

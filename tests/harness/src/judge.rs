@@ -62,7 +62,10 @@ fn judged(simulation: &dyn Simulation, plan: &Plan, played: Played, told: Played
     let (verdict, findings) = match result {
         Ok(()) => (Verdict::Passed, Vec::new()),
         Err(wrong) => {
-            let failure = explain(plan, &wrong, &told);
+            let mut failure = explain(plan, &wrong, &told);
+            if let Some(sections) = simulation.sections(&wrong.rule()) {
+                failure.findings[0].section = sections;
+            }
             let findings = failure.findings.clone();
             (Verdict::Failed(Box::new(failure)), findings)
         }

@@ -34,6 +34,9 @@ pub struct Recorder {
     /// For each recorded event, the position in `steps` of the step (such as a tick or a message delivery)
     /// that produced it.
     made_by: Vec<usize>,
+    /// The lines of the failure report's event log, if the simulation has selected them itself. If this is
+    /// `None`, [`Recorder::story`] selects them.
+    pub event_log: Option<Vec<String>>,
 }
 
 impl Recorder {
@@ -82,6 +85,12 @@ impl Recorder {
         self.events.push(event);
     }
 
+    /// Returns the recorded events, oldest first. A simulation may complete an event later, for example with
+    /// the response to a request.
+    pub fn events_mut(&mut self) -> &mut [Event] {
+        &mut self.events
+    }
+
     /// Marks the most recently recorded event as one that changed a peer's state. A failure report picks the
     /// events for its event log from those with this mark.
     pub fn last_matters(&mut self) {
@@ -93,7 +102,7 @@ impl Recorder {
     /// Returns the events that led to the last event at peer `node`, as indexes into `events`. If `node` is
     /// 0, it starts from the last event of every peer. Events that changed no state and the sending of
     /// messages are left out.
-    fn past(&self, node: u64) -> Vec<usize> {
+    pub fn past(&self, node: u64) -> Vec<usize> {
         // Show messages only where they arrive. A message that does not arrive in this causal past is
         // irrelevant.
         let matters = |at: &usize| self.weighty[*at] && !is_sending(&self.events[*at]);
@@ -148,6 +157,9 @@ impl Recorder {
     /// `most` events. Set `stuck` if the run failed by making no progress. The log then also shows the run's
     /// final events, although they changed nothing.
     pub fn story(&self, node: u64, most: usize, stuck: bool) -> Vec<String> {
+        if let Some(lines) = &self.event_log {
+            return lines.clone();
+        }
         let past = self.past(node);
         let tail = if stuck { self.tail(past.last().copied()) } else { Vec::new() };
         let skipped = past.len().saturating_sub(most - tail.len());

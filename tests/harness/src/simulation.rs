@@ -28,6 +28,11 @@ pub trait Simulation: Sync {
     /// Returns a simpler replacement for the client `operation`, if there is one, for use in shrinking a
     /// failing run.
     fn simpler(&self, operation: &Operation) -> Option<Operation>;
+    /// Returns the sections of the book that a failure report of this simulation recommends for the rule with
+    /// the id `rule`. `None` means the sections that the rule itself names.
+    fn sections(&self, _rule: &str) -> Option<String> {
+        None
+    }
 }
 
 /// A function that resets some run parameters (first argument) to their fault-free values (second argument).

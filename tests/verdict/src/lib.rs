@@ -31,7 +31,7 @@ pub use store::{
     ClientRequest, FailPoint, Oddity, Request, RestoreFault, RestoredPart, StoreFault, StoreKnobs,
 };
 pub use timed::Timed;
-pub use trace::{Event, EventKind, Trace};
+pub use trace::{Event, EventKind, KeyRecords, PeerMetadata, Trace, TransactionStep};
 pub use txn::TxnAct;
 
 use std::fmt;

@@ -52,6 +52,49 @@ pub struct Event {
     pub log: Vec<(u64, u64)>,
 }
 
+/// A request of a transaction, or the end of a transaction. A transaction is named by its formatted start
+/// timestamp.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TransactionStep {
+    /// The number of the client, counted from 1. It is 0 for a log entry whose request is unknown.
+    pub client: u64,
+    /// The transaction that the client is running, or an empty string if there is none.
+    pub transaction: String,
+    /// The transactions that the request names, or whose records it changed.
+    pub affected: Vec<String>,
+    /// The index of the request's entry in the Raft log of the event's region, or 0 if it has none.
+    pub entry: u64,
+    /// The records of each key that the request read or wrote.
+    pub keys: Vec<KeyRecords>,
+}
+
+/// The lock, write records and long values of one key, formatted.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct KeyRecords {
+    /// The user key.
+    pub key: String,
+    /// The records before the request.
+    pub before: String,
+    /// The records after the request.
+    pub after: String,
+}
+
+/// The region metadata that a peer holds in memory, and the membership of its Raft core, formatted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PeerMetadata {
+    /// The peer's id.
+    pub peer: u64,
+    /// The region's key range and epoch.
+    pub region: String,
+    /// The region's members.
+    pub members: String,
+    /// The voters and learners of the Raft core.
+    pub raft: String,
+}
+
 /// The kind of an event in a trace.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum EventKind {
@@ -88,6 +131,10 @@ pub enum EventKind {
     },
     /// A client made a request.
     Client,
+    /// A store executed a request of a transaction, or a transaction ended.
+    Transaction(Box<TransactionStep>),
+    /// The range, epoch or membership that the peer holds in memory changed.
+    Metadata(Box<PeerMetadata>),
     /// The disk is synced.
     Sync,
     /// The state machine applied entries.

@@ -139,6 +139,7 @@ impl PeerFsm {
         }
         peer.ask_for_report(ctx);
         peer.tell_status(ctx);
+        ctx.observer.on_raft_membership(peer.region_id(), &|| peer.raft_group.conf_state());
         peer.check();
         peer.maybe_leave(ctx);
     }

@@ -127,8 +127,8 @@ fn check_first_wins(key: &Bytes, versions: &[Version<'_>]) -> Verdict {
         let [(earlier, one, _), (later, other, _)] = pair else { continue };
         if other <= earlier {
             let seen = format!(
-                "{} was written by two overlapping transactions, so neither saw the other's write. Their \
-                 start and commit timestamps are {one}..{earlier} and {other}..{later}",
+                "{} was written by two overlapping transactions, so neither saw the other's write. \
+                 Transaction {one} committed at timestamp {earlier}, and transaction {other} at {later}",
                 name(key)
             );
             return Err(Violation { rule: &FIRST_WINS, node: 0, seen });

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use kv::engine::Cf;
 use raft::Index;
 
-use super::ghost::Group;
+use super::ghost::{Committed, Group};
 use super::history::{Answer, Call, DataKey, History, Operation, Outcome, Range, milliseconds, value_text};
 use super::model::data_key;
 use super::observe::Micros;
@@ -57,29 +57,31 @@ pub enum Change {
 /// Returns the committed entries that changed data, in the order in which they were first applied. `groups`
 /// holds the history of each region.
 pub(super) fn applied<'a>(groups: impl Iterator<Item = &'a Group>) -> Vec<Applied> {
-    let mut log: Vec<Applied> = Vec::new();
-    for entry in groups.flat_map(|group| group.log()).filter(|entry| entry.is_effective) {
-        let requests = entry.request.iter().flat_map(|request| &request.requests);
-        let change = |request: &proto::raft_cmdpb::Request| {
-            if let Some(put) = &request.put {
-                return Some(Change::Set(data_key(&put.cf, &put.key)?, Some(put.value.clone())));
-            }
-            if let Some(delete) = &request.delete {
-                return Some(Change::Set(data_key(&delete.cf, &delete.key)?, None));
-            }
-            let range = request.delete_range.as_ref()?;
-            let DataKey { cf, key: start } = data_key(&range.cf, &range.start_key)?;
-            Some(Change::Clear { cf, start, end: range.end_key.clone() })
-        };
-        let mut changes: Vec<Change> = requests.filter_map(change).collect();
-        // Within one entry, a repeated change is indistinguishable from a single one.
-        changes.dedup();
-        if !changes.is_empty() {
-            log.push(Applied { region_id: entry.region_id, index: entry.index, at: entry.at, changes });
-        }
-    }
+    let entries = groups.flat_map(|group| group.log()).map(changes_of);
+    let mut log: Vec<Applied> = entries.filter(|entry| !entry.changes.is_empty()).collect();
     log.sort_by_key(|entry| entry.at);
     log
+}
+
+/// Returns the changes that the committed `entry` made to the data. The list is empty for a read, for an
+/// admin command, and for a write that was rejected when it was applied.
+pub(super) fn changes_of(entry: &Committed) -> Applied {
+    let requests = entry.request.iter().filter(|_| entry.is_effective).flat_map(|request| &request.requests);
+    let change = |request: &proto::raft_cmdpb::Request| {
+        if let Some(put) = &request.put {
+            return Some(Change::Set(data_key(&put.cf, &put.key)?, Some(put.value.clone())));
+        }
+        if let Some(delete) = &request.delete {
+            return Some(Change::Set(data_key(&delete.cf, &delete.key)?, None));
+        }
+        let range = request.delete_range.as_ref()?;
+        let DataKey { cf, key: start } = data_key(&range.cf, &range.start_key)?;
+        Some(Change::Clear { cf, start, end: range.end_key.clone() })
+    };
+    let mut changes: Vec<Change> = requests.filter_map(change).collect();
+    // Within one entry, a repeated change is indistinguishable from a single one.
+    changes.dedup();
+    Applied { region_id: entry.region_id, index: entry.index, at: entry.at, changes }
 }
 
 /// Checks the `history` that clients observed against the `log` of applied entries.

@@ -14,6 +14,7 @@
 //! | [`log_order`] | the check that the order of the log explains every response |
 //! | [`isolation`], [`cycles`] | snapshot isolation checkers, with and without timestamps |
 //! | [`records`] | the consistency check of locks, write records and values |
+//! | `inspect` | read access to the checker's state, for traces |
 //! | [`words`] | formatting of regions, peers and messages for reports |
 //!
 //! A [`Checker`] observes one run of one cluster. The simulation reports every side effect of every store to
@@ -28,6 +29,7 @@ pub mod cycles;
 mod ensure;
 mod ghost;
 pub mod history;
+mod inspect;
 mod invariant;
 pub mod isolation;
 mod keys;
@@ -51,6 +53,7 @@ use ::kv::raftstore::msg::{CmdResult, Dropped};
 use ::raft::Index;
 
 pub use harness::rule::{Rule, Violation};
+use proto::eraftpb::ConfState;
 use proto::raft_cmdpb::RaftCmdRequest;
 use proto::raft_serverpb::RaftMessage;
 
@@ -181,6 +184,12 @@ impl Checker {
     /// peer's term, commit index and applied index must never decrease.
     pub fn on_peer(&mut self, store: StoreId, status: &PeerStatus) {
         self.judge(|world| invariant::peer::on_peer(world, store, status));
+    }
+
+    /// Checks that `membership`, the voters and learners of a peer's Raft core, agrees with the region in the
+    /// peer's `status`. Both must be from the same moment, at which the peer has finished its `Ready`.
+    pub fn on_raft_membership(&mut self, store: StoreId, status: &PeerStatus, membership: &ConfState) {
+        self.judge(|_| invariant::membership::check(store, status, membership));
     }
 
     /// Runs the final checks. Call it when the faults have long ended and nothing is in flight.

@@ -28,14 +28,15 @@ use super::rules::RECORDS;
 use super::{Verdict, Violation};
 
 /// The MVCC records of one key.
-#[derive(Clone, Default)]
-struct Records {
-    lock: Option<Lock>,
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct Records {
+    /// The key's lock.
+    pub lock: Option<Lock>,
     /// The write records, by the timestamp in their key.
-    writes: BTreeMap<u64, Write>,
+    pub writes: BTreeMap<u64, Write>,
     /// The start timestamps under which this key has a value in the default column family. A value is stored
     /// there if it is too long to fit into its lock or write record.
-    values: BTreeSet<u64>,
+    pub values: BTreeSet<u64>,
 }
 
 /// The outcome of each transaction, by start timestamp. The value is the commit timestamp, or the start
@@ -80,13 +81,15 @@ pub fn check<'a>(log: impl IntoIterator<Item = &'a Applied>, one_phase: bool) ->
 
 /// Decodes the stored key of a lock, a write record or a value into the user key and the timestamp. A lock's
 /// key has no timestamp, so 0 is returned for it.
-fn parse(place: &DataKey) -> Option<(Vec<u8>, u64)> {
+pub(crate) fn parse(place: &DataKey) -> Option<(Vec<u8>, u64)> {
     let (key, ts) = if place.cf == Cf::Lock { (&place.key[..], 0) } else { split_version(&place.key)? };
     Some((decode_key(key)?, ts))
 }
 
 impl Records {
-    fn set(&mut self, cf: Cf, ts: u64, value: Option<Bytes>) -> Option<()> {
+    /// Stores or deletes the record at timestamp `ts` of column family `cf`. Returns `None` if `value` cannot
+    /// be decoded.
+    pub fn set(&mut self, cf: Cf, ts: u64, value: Option<Bytes>) -> Option<()> {
         match (cf, value) {
             (Cf::Lock, value) => self.lock = value.map(Lock::decode).transpose().ok()?,
             (Cf::Write, Some(value)) => _ = self.writes.insert(ts, Write::decode(value).ok()?),

@@ -108,6 +108,11 @@ rules! {
             write"
         why "the leftover entries were never committed; a peer that later reads them as part of its log \
             diverges from all other peers"
+    SAME_MEMBERS "S24" Safety "invariant" "3b-regions.md#members" "Raft and the region have the same members"
+        promised "once a peer has handled an applied membership change or installed a snapshot, the voters \
+            and learners of its Raft core are exactly those of its region"
+        why "Raft counts votes and acknowledgements among its own voters; if those are not the region's, \
+            it elects leaders and commits entries without a true majority, or waits for a removed peer"
     LOG_EXPLAINS "H1" Safety "history" "§8, reading-a-failure.md#failures-of-the-store" "the log explains every response"
         promised "every response equals the result that the committed log gives at some moment between the \
             request and the response"

@@ -1,10 +1,11 @@
-//! Formats regions, peers and messages for reports. Statuses and messages show peers by store id, as do the
-//! event log and the trace viewer.
+//! Formats regions, peers, messages and timestamps for reports. Statuses and messages show peers by store
+//! id, as do the event log and the trace viewer.
 
 use ::kv::raftstore::StoreId;
+use ::kv::txn::time::{at_ms, physical_ms};
 use ::raft::Status;
 use bytes::Bytes;
-use proto::eraftpb::Message;
+use proto::eraftpb::{ConfState, Message};
 use proto::metapb::{Peer, Region, RegionEpoch};
 use proto::raft_serverpb::RaftMessage;
 use raft_tests::check::{describe_message, describe_status};
@@ -42,20 +43,73 @@ pub fn message(message: &RaftMessage) -> String {
 pub fn describe_region(region: &Region) -> String {
     let key = |key: &Bytes| String::from_utf8_lossy(key).into_owned();
     let RegionEpoch { conf_ver, version } = region.region_epoch.unwrap_or_default();
+    let (start, end) = (key(&region.start_key), key(&region.end_key));
+    format!(
+        "region {} \"{start}\"..\"{end}\", conf_ver {conf_ver}, version {version}, peers {}",
+        region.id,
+        describe_members(region)
+    )
+}
+
+/// Formats a region's members as `peer id@store id`, as in `[1002@1, 1005@3 (learner)]`.
+pub fn describe_members(region: &Region) -> String {
     let member = |peer: &Peer| {
         format!("{}@{}{}", peer.id, peer.store_id, if peer.is_learner() { " (learner)" } else { "" })
     };
     let peers: Vec<String> = region.peers.iter().map(member).collect();
-    let (start, end) = (key(&region.start_key), key(&region.end_key));
-    format!(
-        "region {} \"{start}\"..\"{end}\", conf_ver {conf_ver}, version {version}, peers [{}]",
-        region.id,
-        peers.join(", ")
-    )
+    format!("[{}]", peers.join(", "))
+}
+
+/// Formats the membership of a Raft core, as in `voters [1002, 1003], learners [1005]`.
+pub fn describe_membership(membership: &ConfState) -> String {
+    let ConfState { voters, learners } = membership;
+    if learners.is_empty() {
+        format!("voters {voters:?}")
+    } else {
+        format!("voters {voters:?}, learners {learners:?}")
+    }
+}
+
+/// Formats a timestamp as its physical part in milliseconds, a dot, and its logical counter, as in `412.0`.
+pub fn timestamp(ts: u64) -> String {
+    match ts {
+        0 => "0".to_owned(),
+        u64::MAX => "u64::MAX".to_owned(),
+        _ => format!("{}.{}", physical_ms(ts), ts - at_ms(physical_ms(ts))),
+    }
+}
+
+/// Rewrites each timestamp in `text`, a message or a value of the transaction workload, with [`timestamp`].
+/// Every number from the first millisecond's timestamp on counts as a timestamp: the other numbers in such
+/// texts, such as log indexes and account balances, are far smaller.
+pub fn shorten_timestamps(text: &str) -> String {
+    let mut short = String::new();
+    for piece in text.split_inclusive(|letter: char| !letter.is_ascii_digit()) {
+        let digits = piece.trim_end_matches(|letter: char| !letter.is_ascii_digit());
+        match digits.parse() {
+            Ok(ts) if ts >= at_ms(1) => short.extend([&timestamp(ts), &piece[digits.len()..]]),
+            _ => short.push_str(piece),
+        }
+    }
+    short
 }
 
 /// Formats a list of regions like [`describe_region`].
 pub fn describe_regions<'a>(regions: impl IntoIterator<Item = &'a Region>) -> String {
     let described: Vec<String> = regions.into_iter().map(describe_region).collect();
     if described.is_empty() { "no region".to_owned() } else { described.join("; ") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_timestamps_are_shortened() {
+        let (start, commit) = (at_ms(412), at_ms(415) + 2);
+        assert_eq!(
+            shorten_timestamps(&format!("entry 17 of region 1001, at t003: \"by {start}\" → {commit}")),
+            "entry 17 of region 1001, at t003: \"by 412.0\" → 415.2"
+        );
+    }
 }

@@ -5,6 +5,7 @@
 //! | [`world`] | stores, the network and the scheduler | |
 //! | [`faults`] | fault injection | `world` |
 //! | `workloads` | clients and administrators | `world` |
+//! | `recording` | regions and transactions in traces and event logs | `world`, `workloads` |
 //! | [`scenarios`] | plans from seeds, and the checks of a whole run | `world`, `workloads` |
 //!
 //! This file has the state of a run and its event loop. Each of the modules adds the methods that handle its
@@ -12,6 +13,7 @@
 //! [`Simulation`](harness::simulation::Simulation).
 
 pub mod faults;
+mod recording;
 pub mod scenarios;
 mod workloads;
 pub mod world;
@@ -41,6 +43,7 @@ use verdict::{Cost, Layers, Operation, Plan};
 use self::faults::bootstrap::Cut;
 use self::faults::restores::Restores;
 use self::faults::strays::Strays;
+use self::recording::Recording;
 use self::scenarios::checks::acts::Acts;
 use self::workloads::client::Clients;
 use self::workloads::txn_client::TxnClients;
@@ -106,6 +109,8 @@ struct World<'a> {
     cost: Cost,
     /// The recorder of events, if this run is repeated to produce an event log for a failure report.
     recorder: Option<Box<Recorder>>,
+    /// The state needed to describe regions and transactions. It stays empty unless `recorder` is set.
+    recording: Recording,
     /// The store whose code is currently running, and the call that it is in. A panic report names both.
     doing: Place,
     /// Whether the simulation slows down the stores' pollers and workers with random delays. It becomes
@@ -129,6 +134,8 @@ impl<'a> World<'a> {
         let regions = &plan.knobs.store.beyond.regions;
         let scheduler = (regions.replicas > 0).then(|| Scheduler::new(nodes, regions));
         let first = scheduler.as_ref().map(|scheduler| scheduler.regions()[0].region.clone());
+        let shared = Shared::new(nodes, noise, plan.knobs.slow_disk_ppm, checker);
+        shared.lock().expect("the lock is new").checks_membership = scheduler.is_some();
         World {
             plan,
             layers,
@@ -144,7 +151,7 @@ impl<'a> World<'a> {
             scheduler,
             restores: Restores::of(plan),
             comings_and_goings: 0,
-            shared: Shared::new(nodes, noise, plan.knobs.slow_disk_ppm, checker),
+            shared,
             clients: Clients::new(plan),
             txn_clients: TxnClients::new(plan),
             acts: Acts::new(&plan.knobs),
@@ -153,6 +160,7 @@ impl<'a> World<'a> {
             held_most: 0,
             cost: Cost { runs: 1, ..Cost::default() },
             recorder: None,
+            recording: Recording::default(),
             doing: Place::default(),
             slow_machines: true,
             disk_calls: Vec::new(),

@@ -18,7 +18,7 @@ use kv::raftstore::task::JobStatus;
 use kv::storage::{Error as StorageError, Modify};
 use kv::txn::Error as TxnError;
 use kv::txn::mvcc::{Kind, Lock, Write};
-use proto::eraftpb::{ConfChangeType, Entry, HardState, Snapshot};
+use proto::eraftpb::{ConfChangeType, ConfState, Entry, HardState, Snapshot};
 use proto::errorpb::Error as RegionError;
 use proto::kvrpcpb::{
     BatchRollbackResponse, CheckTxnStatusResponse, CommitResponse, GetResponse, KeyError, KvPair,
@@ -39,7 +39,7 @@ answers! { OfCluster, messages:
     Entry HardState Snapshot Peer Region RegionEpoch RegionError RaftApplyState RaftCmdRequest RaftCmdResponse RaftMessage
     KvPair RawDeleteResponse RawGetResponse RawPutResponse RawScanResponse
     KeyError BatchRollbackResponse CheckTxnStatusResponse CommitResponse GetResponse PrewriteResponse
-    ReportResponse
+    ReportResponse ConfState
 }
 
 answers! { OfCluster, structs:

@@ -15,6 +15,7 @@
 //! | `restart` | S2, S3: the databases at start-up |
 //! | `answer` | S12 to S15: commands and their responses |
 //! | `peer` | R1, R6, R7: the status that peers report |
+//! | `membership` | S24: Raft and the region have the same members |
 //! | `fail_stop` | S22: no side effects after a disk failure |
 //!
 //! This file parses write batches, and checks S20 while doing so.
@@ -28,6 +29,7 @@ pub mod fail_stop;
 pub mod life;
 pub mod lineage;
 pub mod log;
+pub mod membership;
 pub mod peer;
 pub mod quorum;
 pub mod region;

@@ -9,6 +9,7 @@
 //! | `many.rs`, `transactions.rs` | add region changes and transactions to a plan |
 //! | `script.rs` | builds plans with a fixed sequence of faults |
 //! | `beyond.rs`, `leases.rs`, `load.rs`, `harsh.rs` | build plans for features outside the course |
+//! | `reading.rs` | chooses the sections of the book that a failure report recommends |
 //! | `play.rs`, `checks/` | execute a plan and check the run |
 
 mod beyond;
@@ -21,6 +22,7 @@ pub mod many;
 mod modes;
 mod play;
 pub mod profile;
+mod reading;
 pub mod script;
 mod swarm;
 mod transactions;

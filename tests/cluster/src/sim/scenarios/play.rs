@@ -8,6 +8,7 @@ use verdict::{ClientRequest, Knobs, Layers, Oddity, Operation, Plan};
 
 use super::draw::draw_plan;
 use super::profile::StoreTest;
+use super::reading;
 use super::swarm::calm_store_knobs;
 use crate::check::rules;
 use crate::check::{linear, log_order};
@@ -50,6 +51,10 @@ impl Simulation for StoreTest {
             _ => None,
         }
     }
+
+    fn sections(&self, rule: &str) -> Option<String> {
+        reading::sections(self, rule)
+    }
 }
 
 impl simulation::World for World<'_> {
@@ -74,6 +79,9 @@ impl simulation::World for World<'_> {
         // A panic may have poisoned the lock, and then no side effect gets through anyway.
         if let Ok(mut shared) = self.shared.lock() {
             shared.stores.iter_mut().for_each(|store| store.up = false);
+        }
+        if let Err(wrong) = &result {
+            self.select_event_log(wrong);
         }
         Played {
             result,

@@ -12,6 +12,7 @@ use kv::service::KvService;
 use kv::storage;
 use prost::Message as _;
 use proto::kvrpcpb::Context;
+use proto::metapb::Region;
 
 use crate::sim::world::reply::Reply;
 
@@ -73,6 +74,24 @@ pub struct LinkSlot {
     /// policy of graded tests, which never changes so that their seeds keep producing the same runs.
     /// `routing.rs` lists the differences.
     is_shipped: bool,
+    /// Whether the run's events are being recorded.
+    pub is_recorded: bool,
+    /// The gRPC method path and the encoded request of the latest RPC, if `is_recorded` is set.
+    pub rpc: Option<(&'static str, Bytes)>,
+}
+
+/// A transaction's RPC, as a recorded run describes it.
+pub struct SentRequest {
+    /// The index of the client.
+    pub client: usize,
+    /// The start timestamp of the client's transaction, or 0 if the client runs garbage collection.
+    pub start_ts: u64,
+    /// The region to which the request is addressed.
+    pub region: Region,
+    /// The gRPC method path.
+    pub path: &'static str,
+    /// The encoded request.
+    pub request: Bytes,
 }
 
 /// A transaction client's simulated connection to the cluster: a handle to the mailbox that it shares with
@@ -125,6 +144,9 @@ impl Link for SimLink {
     }
 
     async fn send<C: Call>(&mut self, key: &[u8], mut call: C) -> Result<C::Answer, Lost> {
+        if self.lock().is_recorded {
+            self.lock().rpc = Some((C::PATH, call.encode_to_vec().into()));
+        }
         let serve: Serve = Box::new(move |service, context, told| {
             call.set_context(context);
             let callback = move |answer: storage::Result<C::Answer>| {

@@ -10,7 +10,7 @@
 
 pub(super) mod client;
 mod garbage;
-mod link;
+pub(super) mod link;
 pub(super) mod money;
 pub(super) mod request;
 mod reshape;

@@ -18,6 +18,7 @@ use crate::check::isolation::{self, Seen};
 use crate::check::log_order::{Applied, Change};
 use crate::check::records;
 use crate::check::rules::ALL_OR_NOTHING;
+use crate::check::words::shorten_timestamps;
 use crate::sim::World;
 use crate::sim::world::stop::Stop;
 
@@ -211,11 +212,17 @@ pub fn is_of_transactions(entry: &Applied) -> bool {
 }
 
 impl World<'_> {
-    /// Checks the MVCC records, snapshot isolation, and the final data.
+    /// Checks the MVCC records, snapshot isolation, and the final data. A violation shows timestamps in the
+    /// short form that the event log and the trace use.
     pub fn check_transactions(&self) -> Result<(), Stop> {
         if self.txn_clients.notes.is_empty() || !self.layers.relation {
             return Ok(());
         }
+        self.check_transaction_rules()
+            .map_err(|violation| Violation { seen: shorten_timestamps(&violation.seen), ..violation }.into())
+    }
+
+    fn check_transaction_rules(&self) -> Result<(), Violation> {
         let log = self.shared().checker.log();
         let one_phase = self.has_transaction(|act| act.one_phase);
         records::check(log.iter().filter(|entry| is_of_transactions(entry)), one_phase)?;
@@ -237,8 +244,12 @@ impl World<'_> {
         if self.has_transaction(|act| act.pays) {
             isolation::check_sums(&history, KEYS as usize)?;
         }
-        isolation::check_end(&history, &found)?;
-        Ok(())
+        isolation::check_end(&history, &found).map_err(|violation| {
+            let reader = history.last().map_or(0, |seen| seen.start_ts);
+            let outcome = if audit.is_empty() { "failed" } else { "succeeded" };
+            let seen = format!("{}. The final scan, by transaction {reader}, {outcome}", violation.seen);
+            Violation { seen, ..violation }
+        })
     }
 }
 

@@ -18,7 +18,7 @@ use crate::sim::World;
 use crate::sim::world::scheduler::Scheduler;
 use crate::sim::world::scheduler_core::Core;
 use crate::sim::world::stop::Stop;
-use crate::sim::world::story::What;
+use crate::sim::world::story::{What, describe_admin};
 
 impl World<'_> {
     /// Starts the admin operation at position `index` in the run's list of scheduled operations: a leader
@@ -63,6 +63,7 @@ impl World<'_> {
         self.told(i, What::Change { region: region.id, admin: &admin });
         // A leader transfer has no log entry against which the checker could verify its response.
         let is_watched = !matches!(admin, AdminCommand::TransferLeader { .. });
+        let description = self.recorder.is_some().then(|| describe_admin(&admin));
         let header = RaftRequestHeader {
             region_id: region.id,
             peer: Some(leader),
@@ -72,6 +73,9 @@ impl World<'_> {
         // Skip commands that are malformed, such as a split at an empty key.
         let Ok(command) = Command::new(header, CommandBody::Admin(admin)) else { return Ok(()) };
         let command = RaftCommand { command, guard_term: 0, callback: Callback::none() };
+        if let Some(description) = description.filter(|_| is_watched) {
+            self.record_admin_command(i, region.id, description);
+        }
         let seam = self.seam(i);
         self.at(i, "handles an admin command", |running| {
             running.router.send_command(if is_watched { seam.watch(command) } else { command });

@@ -10,12 +10,13 @@ use bytes::Bytes;
 use harness::rng::Stream;
 use harness::slab::Slab;
 use kv::client::{Failure, Route, backoff};
+use proto::metapb::Region;
 use scheduler::regions::RegionInfo;
 use verdict::{Operation, Plan, TxnAct};
 
 use super::garbage::{self, SafePoint};
-use super::link::{LinkRequest, LinkResponse, Serve, SimLink};
-use super::money::{self, AUDIT, Notes};
+use super::link::{LinkRequest, LinkResponse, SentRequest, Serve, SimLink};
+use super::money::{self, AUDIT, Notes, Told};
 use super::routing::Routing;
 use crate::sim::World;
 use crate::sim::world::event::{Event, TxnClientEvent};
@@ -50,6 +51,8 @@ pub struct TxnClient {
     todo: VecDeque<(u64, TxnAct)>,
     program: Option<(Program, TxnAct)>,
     link_slot: SimLink,
+    /// The record of the running transaction. It is empty while the client runs garbage collection.
+    notes: Notes,
     /// The sequence number of the request or backoff that the client is waiting for. Responses with an
     /// earlier number are ignored.
     wish: u64,
@@ -70,6 +73,17 @@ struct TxnMessage {
     route: Route,
     serve: Option<Serve>,
     answer: Result<Bytes, Reply>,
+    /// The description of the request, if the run is being recorded.
+    recorded: Option<Box<SentRequest>>,
+}
+
+impl TxnClient {
+    /// Returns the start timestamp of the client's latest transaction, and the outcome that the client knows.
+    /// The timestamp is 0 if the client has not received one, or runs garbage collection.
+    pub fn progress(&self) -> (u64, Told) {
+        let memory = self.notes.lock().expect("no panic poisons this lock");
+        (memory.seen.start_ts, memory.told)
+    }
 }
 
 impl TxnClients {
@@ -165,13 +179,14 @@ impl World<'_> {
             return Ok(());
         }
         txn_client.todo.pop_front();
+        txn_client.notes = Notes::default();
+        txn_client.link_slot = SimLink::new(txn_client.routing.is_shipped);
+        txn_client.link_slot.lock().is_recorded = self.recorder.is_some();
         if act.collects {
-            txn_client.link_slot = SimLink::new(txn_client.routing.is_shipped);
             txn_client.program = Some((Box::pin(garbage::run(txn_client.link_slot.clone(), act)), act));
             return self.go_on(at);
         }
-        let notes = Notes::default();
-        txn_client.link_slot = SimLink::new(txn_client.routing.is_shipped);
+        let notes = txn_client.notes.clone();
         txn_client.program =
             Some((Box::pin(money::run(txn_client.link_slot.clone(), act, notes.clone())), act));
         self.txn_clients.notes.push(notes);
@@ -195,6 +210,7 @@ impl World<'_> {
             // The client crashes: its locks stay, and its requests in flight still arrive.
             txn_client.program = None;
             txn_client.wish += 1;
+            self.record_transaction_end(at, true);
             self.ring(at, 1, TxnClientEvent::Next);
             return Ok(());
         }
@@ -211,6 +227,7 @@ impl World<'_> {
             let Some((program, _)) = &mut txn_client.program else { return Ok(()) };
             if let Poll::Ready(()) = program.as_mut().poll(&mut Waking::from_waker(Waker::noop())) {
                 txn_client.program = None;
+                self.record_transaction_end(at, false);
                 self.ring(at, 1, TxnClientEvent::Next);
                 return Ok(());
             }
@@ -266,8 +283,13 @@ impl World<'_> {
         txn_client.tries += 1;
         txn_client.sent = Some(route.clone());
         let store = (route.peer.store_id as usize).saturating_sub(1).min(self.stores.len() - 1);
-        let letter =
-            TxnMessage { txn_client: at, wish, store, route, serve: Some(serve), answer: Err(Reply::Broken) };
+        let rpc = txn_client.link_slot.lock().rpc.take();
+        let recorded = rpc.map(|(path, request)| {
+            let (start_ts, region) = (txn_client.progress().0, Region::clone(&route.region));
+            Box::new(SentRequest { client: at, start_ts, region, path, request })
+        });
+        let (serve, answer) = (Some(serve), Err(Reply::Broken));
+        let letter = TxnMessage { txn_client: at, wish, store, route, serve, answer, recorded };
         let slot = self.txn_clients.letters.hold(letter);
         self.ring(at, way, TxnClientEvent::Arrive { slot });
     }
@@ -315,9 +337,13 @@ impl World<'_> {
         let letter = self.txn_clients.letters.get_mut(slot);
         let (store, context) = (letter.store, letter.route.context());
         let Some(serve) = letter.serve.take() else { return Ok(()) };
+        let recorded = letter.recorded.take();
         if !self.stores[store].is_up() {
             self.on_served(slot, 0, Err(Reply::Unreachable));
             return Ok(());
+        }
+        if let Some(request) = recorded {
+            self.record_arrival(slot, store, *request);
         }
         let seam = self.seam(store);
         self.at(store, "handles a transaction's request", |running| {

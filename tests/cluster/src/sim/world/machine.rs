@@ -78,6 +78,7 @@ fn repeat(side_effect: SideEffect, seam: &Seam, engines: [&SimEngine; 2]) {
         SideEffect::Send(message) => seam.send(message),
         SideEffect::Tell(event) => seam.on_event(event),
         SideEffect::Show(peer) => seam.on_peer(peer),
+        SideEffect::Membership(region, membership) => seam.on_raft_membership(region, &|| membership.clone()),
         SideEffect::ComeBy(place) => seam.on_fail_point(place),
         SideEffect::AskSplit(region, leader, keys) => seam.ask_split(region, leader, keys),
         SideEffect::Validate(region, peer) => seam.validate_peer(region, peer),

@@ -19,6 +19,7 @@ use harness::rng::{Noise, Stream};
 use kv::engine::{Op, WriteBatch};
 use kv::raftstore::context::{Observer, PeerStatus, Placement, StoreEvent, Transport};
 use kv::raftstore::msg::{Callback, CmdResult, Dropped, RaftCommand};
+use proto::eraftpb::ConfState;
 use proto::metapb::{Peer, Region};
 use proto::raft_cmdpb::RaftCmdRequest;
 use proto::raft_serverpb::RaftMessage;
@@ -54,6 +55,8 @@ pub enum Effect {
         slot: usize,
         /// The encoded response, or the failure.
         answer: Result<Bytes, Reply>,
+        /// The command whose result caused the response: the request's write, or else its read.
+        command: Option<CommandId>,
     },
     /// The store notified the simulation of a change in its state, for example that a peer was started or
     /// destroyed.
@@ -83,6 +86,11 @@ pub struct Shared {
     pub writes: u64,
     /// The number of database syncs so far.
     pub syncs: u64,
+    /// Whether peers are asked for the membership of their Raft cores. That is only needed in runs in which
+    /// regions can change.
+    pub checks_membership: bool,
+    /// The command that has just received its result, until a response to a transaction client follows.
+    last_result: Option<CommandId>,
     noise: Noise,
     slow_disk_ppm: u32,
 }
@@ -112,6 +120,11 @@ pub struct StoreSeam {
     pub stall_us: u64,
     /// The latest status of each of the store's peers, by region id.
     pub peers: BTreeMap<u64, PeerStatus>,
+    /// The voters and learners of each peer's Raft core, by region id. Empty unless
+    /// [`Shared::checks_membership`] is set.
+    pub memberships: BTreeMap<u64, ConfState>,
+    /// The region whose peer has just reported a new status, until its membership has been checked.
+    unchecked: Option<u64>,
     /// The reason for the store's fatal error, if it has reported one.
     pub fatal: Option<String>,
     /// Whether the store's disk has failed.
@@ -145,6 +158,8 @@ impl Shared {
             commands: 0,
             writes: 0,
             syncs: 0,
+            checks_membership: false,
+            last_result: None,
             noise,
             slow_disk_ppm,
         }))
@@ -170,6 +185,7 @@ impl Shared {
     /// spent in slow fsyncs. Returns whether an injected crash may hit the store during the event.
     pub fn begin_event(&mut self, store: usize) -> bool {
         self.calls = 0;
+        self.last_result = None;
         let seam = &mut self.stores[store];
         seam.stall_us = 0;
         seam.fuse.is_some() || seam.disk_fuse.is_some() || seam.point_fuse.is_some() || seam.zombie
@@ -295,7 +311,8 @@ impl Seam {
         note(|| SideEffect::Serve(slot, answer.clone()));
         let mut shared = self.lock();
         if shared.pass(self.store, self.life) {
-            shared.leave(self.store, Effect::Served { slot, answer });
+            let command = shared.last_result.take();
+            shared.leave(self.store, Effect::Served { slot, answer, command });
         }
     }
 
@@ -400,7 +417,23 @@ impl Observer for Seam {
             return;
         }
         shared.checker.on_peer(self.id(), &status);
+        shared.stores[self.store].unchecked = shared.checks_membership.then_some(status.region.id);
         shared.stores[self.store].peers.insert(status.region.id, status);
+    }
+
+    fn on_raft_membership(&self, region_id: u64, membership: &dyn Fn() -> ConfState) {
+        // A change of the region or of Raft's membership always comes with a new status.
+        if self.lock().stores[self.store].unchecked.take_if(|region| *region == region_id).is_none() {
+            return;
+        }
+        let membership = membership();
+        note(|| SideEffect::Membership(region_id, membership.clone()));
+        let Shared { checker, stores, .. } = &mut *self.lock();
+        let seam = &mut stores[self.store];
+        if let Some(status) = seam.peers.get(&region_id) {
+            checker.on_raft_membership(self.id(), status, &membership);
+        }
+        seam.memberships.insert(region_id, membership);
     }
 
     fn on_fail_point(&self, name: &'static str) {
@@ -480,6 +513,7 @@ impl Seam {
         shared.come_by(self.store, self.life, FailPoint::RaftkvAsyncWriteFinish.name());
         if shared.pass(self.store, self.life) {
             shared.checker.on_answer(self.id(), id, result);
+            shared.last_result = Some(id);
         }
     }
 }

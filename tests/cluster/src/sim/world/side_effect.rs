@@ -8,6 +8,7 @@ use harness::answers;
 use kv::engine::WriteBatch;
 use kv::raftstore::context::{PeerStatus, StoreEvent};
 use kv::raftstore::msg::CmdResult;
+use proto::eraftpb::ConfState;
 use proto::metapb::{Peer, Region};
 use proto::raft_cmdpb::RaftCmdRequest;
 use proto::raft_serverpb::RaftMessage;
@@ -38,6 +39,8 @@ pub enum SideEffect {
     Tell(StoreEvent),
     /// The store reports a peer's status.
     Show(PeerStatus),
+    /// The store reports the voters and learners of the Raft core of its peer of this region.
+    Membership(u64, ConfState),
     /// The store passes a named fail point.
     ComeBy(&'static str),
     /// The store asks the scheduler for a split.
@@ -68,7 +71,7 @@ answers! { OfCluster, enums:
     SideEffect {
         0 Write(db batch) 1 Sync(db) 2 Grow(bytes) 3 Change 4 File(file event) 5 Send(message) 6 Tell(event) 7 Show(peer)
         8 ComeBy(place) 9 AskSplit(region leader keys) 10 Validate(region peer) 11 Command(request) 12 Result(id result)
-        13 Answer(attempt reply) 14 Serve(slot answer) 15 AskTimestamp(request)
+        13 Answer(attempt reply) 14 Serve(slot answer) 15 AskTimestamp(request) 16 Membership(region membership)
     }
     Db { 0 Raft 1 Kv }
     FileEvent { 0 Opened 1 Closed 2 Deleted }

@@ -5,7 +5,8 @@
 
 use harness::links::{MOST_PEERS, Report};
 use harness::plan;
-use kv::raftstore::command::{AdminCommand, ChangePeer};
+use kv::codec::{decode_key, encode_key};
+use kv::raftstore::command::{AdminCommand, ChangePeer, Cut};
 use kv::raftstore::context::{PeerStatus, StoreEvent};
 use kv::raftstore::meta::states;
 use proto::eraftpb::MessageType;
@@ -71,11 +72,32 @@ impl What<'_> {
                 | StoreEvent::PeerDestroyed { region_id, .. }
                 | StoreEvent::ReplicaDiffers { region_id, .. }
                 | StoreEvent::Deserted { region_id }
+                | StoreEvent::RegionSplit { region_id, .. }
                 | StoreEvent::SnapshotGenerated { region_id, .. }
                 | StoreEvent::SnapshotInstalled { region_id, .. }
                 | StoreEvent::LogCompacted { region_id, .. },
             ) => *region_id,
             _ => 0,
+        }
+    }
+
+    /// Returns the regions whose range, members or peers the event concerns, or `None` if it is not such an
+    /// *admin event*. The list is empty for a crash, which concerns all peers of its store.
+    fn admin_regions(self) -> Option<Vec<u64>> {
+        match self {
+            What::Change { region, admin: AdminCommand::Split(split) } => {
+                Some(split.cuts.iter().map(|cut| cut.region_id).chain([region]).collect())
+            }
+            What::Event(StoreEvent::RegionSplit { parts, .. }) => {
+                Some(parts.iter().map(|part| part.id).collect())
+            }
+            What::Change { .. }
+            | What::Event(StoreEvent::PeerDestroyed { .. } | StoreEvent::SnapshotInstalled { .. }) => {
+                Some(vec![self.region()])
+            }
+            What::Receive { message, .. } if message.is_tombstone => Some(vec![message.region_id]),
+            What::Crash { .. } => Some(Vec::new()),
+            _ => None,
         }
     }
 }
@@ -94,7 +116,8 @@ impl World<'_> {
             return;
         }
         let (kind, text, weighty) = in_words(what);
-        self.write_down((i, what.region()), kind, text, weighty);
+        let at = self.write_down((i, what.region()), kind, text, weighty);
+        self.recording.admin_events.extend(at.zip(what.admin_regions()));
     }
 
     /// Logs what a poller or worker (`duty`) has just changed on store `i`. Compares each peer's current
@@ -145,16 +168,25 @@ impl World<'_> {
         let text = self.doing.call.clone();
         if self.recorder.is_some() {
             self.write_down((i, 0), EventKind::Tick, text, true);
+            self.record_changes(i);
+            self.record_unanswered(i, "no response yet");
         }
     }
 
     /// Records an event, if the run is being recorded. `place` is the index of the store and the id of the
     /// region, or 0 for no region. `weighty` says whether the event may appear in the event log of a failure
-    /// report.
-    fn write_down(&mut self, place: (usize, u64), kind: EventKind, text: String, weighty: bool) {
-        let Some(mut recorder) = self.recorder.take() else { return };
-        recorder.push(self.event(place, kind, text), weighty);
-        self.recorder = Some(recorder);
+    /// report. Returns the event's position in the recording.
+    pub fn write_down(
+        &mut self,
+        place: (usize, u64),
+        kind: EventKind,
+        text: String,
+        weighty: bool,
+    ) -> Option<usize> {
+        let event = self.recorder.is_some().then(|| self.event(place, kind, text))?;
+        let recorder = self.recorder.as_mut()?;
+        recorder.push(event, weighty);
+        Some(recorder.events_mut().len() - 1)
     }
 
     fn event(&self, (i, region): (usize, u64), kind: EventKind, text: String) -> Event {
@@ -257,13 +289,15 @@ fn in_words(what: What<'_>) -> (EventKind, String, bool) {
 
 fn told_event(event: &StoreEvent) -> String {
     match event {
-        StoreEvent::PeerStarted { region_id, .. } => format!("{}its peer starts", of_region(*region_id)),
+        StoreEvent::PeerStarted { region_id, peer_id } => {
+            format!("{}starts its peer {peer_id}", of_region(*region_id))
+        }
         StoreEvent::RoleChanged { region_id, term, role, leader_id, .. } => {
             let (role, leader) = (role_name(*role), peer_name(*leader_id));
             format!("{}is {role} in term {term} (leader: {leader})", of_region(*region_id))
         }
-        StoreEvent::PeerDestroyed { region_id, .. } => {
-            format!("{}has destroyed its peer", of_region(*region_id))
+        StoreEvent::PeerDestroyed { region_id, peer_id } => {
+            format!("{}has destroyed its peer {peer_id}", of_region(*region_id))
         }
         StoreEvent::ReplicaDiffers { region_id, index, .. } => {
             format!("{}has data that differs from the majority's at log index {index}", of_region(*region_id))
@@ -291,7 +325,16 @@ fn told_event(event: &StoreEvent) -> String {
 }
 
 fn described(message: &RaftMessage) -> String {
-    format!("{}{}", of_region(message.region_id), words::message(message))
+    let text = format!("{}{}", of_region(message.region_id), words::message(message));
+    let kind = message.message.as_ref().map(|message| message.msg_type());
+    let asks_for_vote = matches!(kind, Some(MessageType::MsgRequestVote | MessageType::MsgRequestPreVote));
+    if message.region_id == REGION || !(asks_for_vote || message.is_tombstone) {
+        return text;
+    }
+    // These fields decide whether the sender or the recipient counts as a stale peer.
+    let [from, to] = [message.from_peer, message.to_peer].map(|peer| peer.unwrap_or_default().id);
+    let conf_ver = message.region_epoch.unwrap_or_default().conf_ver;
+    format!("{text}, from peer {from} with conf_ver {conf_ver} to peer {to}")
 }
 
 /// Returns the prefix `region N: ` for a line of the event log, or an empty string for the initial region.
@@ -351,7 +394,7 @@ fn peer_name(id: u64) -> String {
 }
 
 /// Formats an admin command, as in `AddNode of peer 9 on n4`.
-fn describe_admin(admin: &AdminCommand) -> String {
+pub fn describe_admin(admin: &AdminCommand) -> String {
     match admin {
         AdminCommand::CompactLog(last) => format!("compact the log up to index {}", last.index),
         AdminCommand::TransferLeader { to } => format!("transfer leadership to n{}", to.store_id),
@@ -359,11 +402,20 @@ fn describe_admin(admin: &AdminCommand) -> String {
             format!("{} of peer {} on n{}", change_type.as_str_name(), peer.id, peer.store_id)
         }
         AdminCommand::Split(split) => {
-            let keys: Vec<String> = split.cuts.iter().map(|cut| cut.key.escape_ascii().to_string()).collect();
-            format!("split at {}", keys.join(", "))
+            let cut = |cut: &Cut| format!("{} (new region {})", describe_bound(&cut.key), cut.region_id);
+            let cuts: Vec<String> = split.cuts.iter().map(cut).collect();
+            let kept = if split.right_derive { "last" } else { "first" };
+            format!("split at {}, keeping the {kept} part", cuts.join(", "))
         }
         AdminCommand::ComputeHash | AdminCommand::VerifyHash { .. } => "consistency check".to_owned(),
     }
+}
+
+/// Formats a split key or a bound of a region's range, in quotes. An encoded key of a transaction is shown as
+/// its user key.
+pub fn describe_bound(key: &[u8]) -> String {
+    let user_key = decode_key(key).filter(|user_key| encode_key(user_key) == key);
+    format!("\"{}\"", user_key.as_deref().unwrap_or(key).escape_ascii())
 }
 
 fn fault_in_words(fault: &Fault) -> String {

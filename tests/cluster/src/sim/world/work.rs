@@ -137,6 +137,7 @@ impl World<'_> {
         for (stall_us, effect) in effects {
             self.on_effect(i, stall_us, effect)?;
         }
+        self.record_changes(i);
         if !zombie && self.layers.invariants {
             check_failure(i, failed, fatal.as_deref())?;
         }
@@ -160,7 +161,10 @@ impl World<'_> {
         match effect {
             Effect::Send(message) => self.send(i, stall_us, *message)?,
             Effect::Answer { attempt, reply } => self.reply(attempt, stall_us, reply),
-            Effect::Served { slot, answer } => self.on_served(slot, stall_us, answer),
+            Effect::Served { slot, answer, command } => {
+                self.record_response(slot, command, &answer);
+                self.on_served(slot, stall_us, answer);
+            }
             Effect::Told(event) => self.on_told(i, &event),
             Effect::Ask(word) => self.say(*word),
             Effect::Synced(db) => self.told(i, What::Sync(db)),
@@ -170,6 +174,9 @@ impl World<'_> {
 
     fn on_told(&mut self, i: usize, event: &StoreEvent) {
         self.told(i, What::Event(event));
+        if let StoreEvent::RegionSplit { region_id, .. } = event {
+            self.record_split(i, *region_id);
+        }
         match event {
             // Send heartbeats at once, so that the scheduler does not serve the old region for long.
             StoreEvent::RegionSplit { .. } | StoreEvent::RoleChanged { role: Role::Leader, .. } => {
@@ -445,6 +452,7 @@ impl World<'_> {
         self.end_transfers(i);
         self.break_connections(i, life);
         self.told(i, What::Crash { power: power || failed, raft: lost[0], kv: lost[1] });
+        self.record_crash(i);
         self.fold_event(i, 8, (lost[0] << 16 | lost[1]) as u64);
         self.queue.push(self.now + down_ms.max(1) * 1_000, Event::End(End::Down { store: i, life }));
     }

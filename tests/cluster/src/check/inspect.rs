@@ -1,0 +1,45 @@
+//! Read access to the checker's state, from which a recorded run describes regions and transactions.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ::kv::raftstore::StoreId;
+use ::raft::Index;
+use proto::raft_serverpb::RegionLocalState;
+
+use super::Checker;
+use super::ghost::End;
+use super::log_order::{Applied, changes_of};
+use super::observe::{CommandId, stamped};
+
+impl Checker {
+    /// Returns the applied entries after the indexes in `known`, each with the id of its command, and
+    /// advances those indexes. `known` maps region ids to log indexes.
+    pub(crate) fn entries_after(
+        &self,
+        known: &mut BTreeMap<u64, Index>,
+    ) -> Vec<(Option<CommandId>, Applied)> {
+        let mut entries = Vec::new();
+        for (region_id, group) in &self.world.ghost.groups {
+            let from = known.insert(*region_id, group.commit()).unwrap_or(group.base);
+            let new = (from + 1..=group.commit()).filter_map(|index| group.committed(index));
+            entries.extend(new.map(|entry| (entry.request.as_ref().and_then(stamped), changes_of(entry))));
+        }
+        entries
+    }
+
+    /// Returns the region states in the kvdb of `store`, each with its region id and its applied index.
+    pub(crate) fn region_states(&self, store: StoreId) -> Vec<(u64, Index, Arc<RegionLocalState>)> {
+        let states = self.world.stores.get(&store).into_iter().flat_map(|store| &store.kv.states);
+        states.filter_map(|(id, states)| Some((*id, states.applied(), states.region.clone()?))).collect()
+    }
+
+    /// Describes the outcome of the command `id`, or returns `None` if it has none yet.
+    pub(crate) fn describe_outcome(&self, id: CommandId) -> Option<String> {
+        Some(match self.world.ghost.commands.get(&id)?.end.as_ref()? {
+            End::Done => "succeeds".to_owned(),
+            End::Refused(error) => format!("is rejected with {error}"),
+            End::Open => "fails with another error, such as Invalid, or is abandoned".to_owned(),
+        })
+    }
+}
