@@ -50,6 +50,9 @@ pub struct Recorder {
     /// The output of the code under test. It is kept apart from `events`, so that printing does not change
     /// how a run is shrunk or which events a report shows.
     output: VecDeque<OutputLine>,
+    /// The lines of the failure report's event log, if the simulation has selected them itself. If this is
+    /// `None`, [`Recorder::story`] selects them.
+    pub event_log: Option<Vec<String>>,
 }
 
 impl Recorder {
@@ -108,6 +111,12 @@ impl Recorder {
         self.output.drain(..self.output.len().saturating_sub(OUTPUT_LINES_MAX));
     }
 
+    /// Returns the recorded events, oldest first. A simulation may complete an event later, for example with
+    /// the response to a request.
+    pub fn events_mut(&mut self) -> &mut [Event] {
+        &mut self.events
+    }
+
     /// Marks the most recently recorded event as one that changed a peer's state. A failure report picks the
     /// events for its event log from those with this mark.
     pub fn last_matters(&mut self) {
@@ -119,7 +128,7 @@ impl Recorder {
     /// Returns the events that led to the last event at peer `node`, as indexes into `events`. If `node` is
     /// 0, it starts from the last event of every peer. Events that changed no state and the sending of
     /// messages are left out.
-    fn past(&self, node: u64) -> Vec<usize> {
+    pub fn past(&self, node: u64) -> Vec<usize> {
         // Show messages only where they arrive. A message that does not arrive in this causal past is
         // irrelevant.
         let matters = |at: &usize| self.weighty[*at] && !is_sending(&self.events[*at]);
@@ -174,6 +183,12 @@ impl Recorder {
     /// `most` events. Set `stuck` if the run failed by making no progress. The log then also shows the run's
     /// final events, although they changed nothing.
     pub fn story(&self, node: u64, most: usize, stuck: bool) -> Vec<String> {
+        if let Some(lines) = &self.event_log {
+            // The selection may be far apart in time from the output, so the output gets its own section.
+            let output = self.lines_with_output(&[]);
+            let heading = (!output.is_empty()).then(|| "... what your code printed:".to_owned());
+            return lines.iter().cloned().chain(heading).chain(output).collect();
+        }
         let past = self.past(node);
         let tail = if stuck { self.tail(past.last().copied()) } else { Vec::new() };
         let skipped = past.len().saturating_sub(most - tail.len());
@@ -240,7 +255,8 @@ impl Recorder {
     }
 }
 
-/// Inserts an event for each line of `output` into `events`. It repeats the state of its peer's last event.
+/// Inserts an event for each line of `output` into `events`. It repeats the state of its peer's last event,
+/// and belongs to no region, so that the view of every region shows it.
 fn with_output(events: Vec<Event>, output: VecDeque<OutputLine>) -> Vec<Event> {
     let (mut all, mut last_at) = (Vec::<Event>::new(), BTreeMap::new());
     let mut output = output.into_iter().peekable();
@@ -250,7 +266,7 @@ fn with_output(events: Vec<Event>, output: VecDeque<OutputLine>) -> Vec<Event> {
         while let Some(OutputLine { at_us, node, text, .. }) = output.next_if(|line| line.position <= at + 1)
         {
             let state = all[last_at.get(&node).copied().unwrap_or(all.len() - 1)].clone();
-            all.push(Event { at_us, node, kind: EventKind::Output, text, ..state });
+            all.push(Event { at_us, node, region: 0, kind: EventKind::Output, text, ..state });
         }
     }
     all
