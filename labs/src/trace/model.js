@@ -50,7 +50,8 @@ function readTrace(raw) {
     const old = prev === undefined ? before.get(event.node) || null : events[prev];
     // Whether this is the node's last action before a violation was detected on it.
     event.fatal = false;
-    if (old && event.kind === "Violation") old.fatal = true;
+    const action = event.kind === "Violation" && events.slice(0, event.i).findLast((other) => other.node === event.node && other.kind !== "Output");
+    if (action) action.fatal = true;
     event.newRole = event.node !== 0 && (!old || old.role !== event.role || old.term !== event.term);
     event.newLog = event.node !== 0 && (!old ? event.last > 0 : !sameLog(old, event));
     event.changed = event.newRole || event.newLog;
