@@ -2,7 +2,9 @@
 
 use harness::suite::{Test, exact, real as on_threads};
 
-use crate::unit::p2b::{answers, apply, log, propose, read, ready, refusals, restart, save, whole, write};
+use crate::unit::p2b::{
+    answers, apply, log, modes, propose, read, ready, refusals, restart, save, whole, write,
+};
 use crate::unit::real;
 
 const PART: &str = "2b";
@@ -59,7 +61,7 @@ pub static EXACT: &[Test] = &[
     exact(PART, "a_burst_is_applied_at_once", 1, READY, "a burst of writes is applied without waiting for a tick", whole::a_burst_is_applied_at_once),
     exact(PART, "work_is_in_proportion", 1, COSTS, "the number of writes, fsyncs and messages is proportional to the number of entries", whole::work_is_in_proportion),
     exact(PART, "data_and_applied_index_survive_together", 2, APPLY, "data and applied index are written in the same batch", apply::data_and_applied_index_survive_together),
-    exact(PART, "applied_index_moves_with_every_entry", 2, APPLY, "the applied index advances with every entry", apply::applied_index_moves_with_every_entry),
+    exact(PART, "applied_index_moves_with_every_entry", 1, APPLY, "the applied index advances with every entry", apply::applied_index_moves_with_every_entry),
     exact(PART, "restart_applies_what_is_missing", 2, APPLY, "after a restart, unapplied entries are applied and none is applied twice", apply::restart_applies_what_is_missing),
     exact(PART, "old_values_do_not_come_back", 1, APPLY, "a later batch never restores an overwritten value", apply::old_values_do_not_come_back),
     exact(PART, "overwritten_commands_are_stale", 2, APPLY, "a command whose entry was overwritten fails with StaleCommand", apply::overwritten_commands_are_stale),
@@ -84,6 +86,7 @@ pub static EXACT: &[Test] = &[
     exact(PART, "store_goes_on_after_a_restart", 1, RESTART, "a store resumes serving after a restart", restart::store_goes_on_after_a_restart),
     exact(PART, "acknowledged_writes_survive_power_cuts", 2, RESTART, "acknowledged writes survive a power loss after any write", restart::acknowledged_writes_survive_power_cuts),
     exact(PART, "follower_replays_its_log", 1, RESTART, "a follower recovers unsynced data by replaying its log", restart::follower_replays_its_log),
+    exact(PART, "commands_apply_in_every_role", 1, APPLY, "commands have the same effect in every role, with a lagging apply FSM, and with hibernation", modes::commands_apply_in_every_role),
     exact(PART, "failing_disk_silences_the_store", 1, READY, "after a failed disk write, the store reports no success to clients", restart::failing_disk_silences_the_store),
     exact(PART, "failing_disk_silences_a_follower", 1, READY, "after a failed disk write, a follower sends no messages", restart::failing_disk_silences_a_follower),
 ];

@@ -4,7 +4,7 @@
 
 use harness::suite::{Test, exact, real as on_threads};
 
-use crate::unit::p2c::{compact, generate, install, left, states};
+use crate::unit::p2c::{compact, generate, install, left, modes, states};
 use crate::unit::real;
 
 const PART: &str = "2c-store";
@@ -28,7 +28,7 @@ pub static EXACT: &[Test] = &[
     exact(PART, "failed_attempt_is_repeated", 1, GENERATE, "failed snapshot generation is retried", generate::failed_attempt_is_repeated),
     exact(PART, "snapshots_are_made_in_turn", 1, GENERATE, "a new snapshot can be generated after the previous one was delivered", generate::snapshots_are_made_in_turn),
     exact(PART, "old_snapshot_is_not_sent", 1, GENERATE, "a snapshot older than the truncated index is not sent", generate::old_snapshot_is_not_sent),
-    exact(PART, "snapshot_is_of_one_moment", 2, GENERATE, "a snapshot contains exactly the data at its index", generate::snapshot_is_of_one_moment),
+    exact(PART, "snapshot_is_of_one_moment", 1, GENERATE, "a snapshot contains exactly the data at its index", generate::snapshot_is_of_one_moment),
     exact(PART, "snapshot_bears_the_term_of_its_entry", 1, GENERATE, "a snapshot carries the term of the entry at its index", generate::snapshot_bears_the_term_of_its_entry),
     exact(PART, "lost_snapshot_is_sent_again", 1, GENERATE, "a lost snapshot is sent again", generate::lost_snapshot_is_sent_again),
     exact(PART, "snapshot_replaces_the_states", 1, INSTALL, "a snapshot replaces a peer's log, states and region metadata together", states::snapshot_replaces_the_states),
@@ -46,6 +46,7 @@ pub static EXACT: &[Test] = &[
     exact(PART, "damaged_file_stops_the_store", 1, INSTALL, "a corrupt snapshot file stops the store", install::damaged_file_stops_the_store),
     exact(PART, "kvdb_is_durable_before_the_log_goes", 1, INSTALL, "kvdb is synced before the old log is deleted", install::kvdb_is_durable_before_the_log_goes),
     exact(PART, "power_cut_anywhere_in_an_installation", 2, INSTALL, "a power loss at any point of a snapshot installation loses nothing", install::power_cut_anywhere_in_an_installation),
+    exact(PART, "log_is_truncated_in_every_role", 1, COMPACT, "repeated compactions and snapshots work in every role, with a lagging apply FSM, and with hibernation", modes::log_is_truncated_in_every_role),
 ];
 
 /// The test on real threads and disks. It runs last, after the simulations.

@@ -4,6 +4,7 @@ pub mod answers;
 pub mod apply;
 mod by_quorum;
 pub mod log;
+pub mod modes;
 pub mod propose;
 pub mod read;
 pub mod ready;

@@ -14,7 +14,7 @@ use crate::unit::fixture::ask::{Answer, Ask};
 use crate::unit::fixture::power::{Db, DiskOp, Tail};
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{
-    INIT, ME, REGION, THREE, TWO, apply_state, command, command_to, data, get, put, put_entry, region,
+    INIT, ME, REGION, THREE, TWO, apply_state, command, command_to, data, entry, get, put, put_entry, region,
     region_beside, snap, text,
 };
 use crate::unit::{Check, Promise, ensure};
@@ -309,6 +309,31 @@ pub fn a_burst_is_applied_at_once() -> Check {
         long.succeeded(),
         "a short put and a put of 3 MiB arrived together; the large one should succeed, but got {}",
         long.describe()
+    );
+    follower_applies_a_burst()
+}
+
+/// Checks that a follower applies a burst without a tick, even if its apply FSM starts late. The commands
+/// have a wrong epoch, so applying them writes no data.
+fn follower_applies_a_burst() -> Check {
+    let mut setup = Setup::new(3);
+    setup.config.raft_unapplied_bytes_max = 2 << 20;
+    let mut store = setup.follower()?;
+    let mut request = command(&[put("k", &"v".repeat(400 << 10))]);
+    request.header.get_or_insert_default().region_epoch.get_or_insert_default().version += 1;
+    // The apply FSM reports the first entry of a term without being asked, so that entry comes separately.
+    store.is_sent(6, (INIT, INIT), &[put_entry(6, 6, "k", "1")], 6);
+    store.runs()?;
+    let log: Vec<_> = (7..=13).map(|index| entry(index, 6, &request)).collect();
+    store.is_sent(6, (6, 6), &log, 13);
+    store.runs_but(|job| matches!(job, Job::Apply(_)))?;
+    store.runs()?;
+    let applied = apply_state(&store.data()).applied_index;
+    ensure!(
+        GOES_ON,
+        applied == 13,
+        "a follower received 7 committed entries of 400 KiB, with a limit of 2 MiB of unapplied entries; its \
+         applied index should be 13, but is {applied}"
     );
     Ok(())
 }

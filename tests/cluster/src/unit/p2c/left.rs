@@ -276,15 +276,43 @@ fn grows(store: &mut Store, puts: usize) -> Check<u64> {
     Ok(truncated(&apply_state(&store.data())).0)
 }
 
-/// Checks that a leader tracks the size of its log in bytes: it alternates small and large batches of writes,
-/// and only those that exceed the size limit may trigger a compaction.
-pub fn size_of_the_log_is_known() -> Check {
+/// Returns the setup of a store that compacts its log only if it exceeds 10000 bytes.
+fn limited_by_size() -> Setup {
     let mut setup = Setup::new(3);
     setup.config.raft_log_gc_ticks = 2;
     setup.config.raft_log_gc_threshold = 10_000;
     setup.config.raft_log_gc_count_limit = 10_000;
     setup.config.raft_log_gc_bytes_limit = 10_000;
-    let mut store = setup.serving()?;
+    setup
+}
+
+/// Checks that a follower tracks the size of its log too, because it needs the size once it is the leader.
+fn new_leader_knows_the_size() -> Check {
+    let request = command(&[put("k", &"v".repeat(500))]);
+    for (compacted, compacts) in [(6, true), (28, false)] {
+        let mut store = limited_by_size().follower()?;
+        let mut log: Vec<_> = (6..36).map(|index| entry(index, 6, &request)).collect();
+        log.push(entry(36, 6, &compact_log(compacted, 6)));
+        store.is_sent(6, (INIT, INIT), &log, 36);
+        store.runs()?;
+        store.wins()?;
+        let now = grows(&mut store, 0)?;
+        ensure!(
+            SIZE,
+            (now > compacted) == compacts,
+            "a follower applied 30 puts of 500 bytes and a compaction up to index {compacted}, and became \
+             the leader. With a limit of 10000 bytes, it should {}compact again, but the truncated index is \
+             {now}",
+            if compacts { "" } else { "not " }
+        );
+    }
+    Ok(())
+}
+
+/// Checks that a leader tracks the size of its log in bytes: it alternates small and large batches of writes,
+/// and only those that exceed the size limit may trigger a compaction.
+pub fn size_of_the_log_is_known() -> Check {
+    let mut store = limited_by_size().serving()?;
     let mut before = INIT;
     for (puts, moves) in [(8, false), (16, true), (8, false), (16, true), (8, false)] {
         let now = grows(&mut store, puts)?;
@@ -308,7 +336,7 @@ pub fn size_of_the_log_is_known() -> Check {
         "after 14 puts of 500 bytes, a compaction of one entry and 10 more puts, the log exceeds its limit \
          of 10000 bytes, but the truncated index is still {now}"
     );
-    Ok(())
+    new_leader_knows_the_size()
 }
 
 const BEGINS: Promise = Promise::new(

@@ -4,4 +4,5 @@ pub mod compact;
 pub mod generate;
 pub mod install;
 pub mod left;
+pub mod modes;
 pub mod states;

@@ -10,14 +10,15 @@ use proto::raft_cmdpb::{AdminCmdType, AdminResponse, RaftCmdRequest};
 use proto::raft_serverpb::PeerState;
 use raft_tests::unit::msg;
 
+use super::identity::check_invalid_changes_on_a_store;
 use crate::unit::fixture::power::Tail;
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{
     INIT, ME, REGION, THREE, TWO, change_entry, change_peer, command, data, describe, describe_region,
-    error_of, log, put, put_entry, region, region_on,
+    error_of, log, put, put_entry, region, region_on, transfer_leader,
 };
 use crate::unit::p2b::propose::refused;
-use crate::unit::{Check, Promise, ensure};
+use crate::unit::{Check, Promise, ensure, story};
 
 /// The peer that the tests add.
 const FOUR: Peer = Peer::voter(104, 4);
@@ -92,7 +93,8 @@ const ANSWERED: Promise = Promise::new(
     "the scheduler would time out and then request a change that is already done",
 );
 
-/// Tests that a membership change gets an immediate error if it is invalid, or if another one is in progress.
+/// Tests that a membership change gets an immediate error if it is invalid, or if another change or a
+/// leader transfer is in progress.
 pub fn refused_changes_are_answered() -> Check {
     let mut store = Setup::new(3).serving()?;
     for (change_type, peer) in [
@@ -101,8 +103,14 @@ pub fn refused_changes_are_answered() -> Check {
         (RemoveNode, FOUR),
         (RemoveNode, Peer::voter(TWO, 3)),
     ] {
+        story::forget();
+        story::note(format!(
+            "the leader of {} is asked for {change_type:?} of {peer:?}",
+            describe_region(&region(3))
+        ));
         refused(&mut store, &ANSWERED, change_peer(change_type, peer))?;
     }
+    story::forget();
     let first = store.is_asked(change_peer(AddNode, FOUR));
     store.runs()?;
     let response = refused(&mut store, &ANSWERED, change_peer(AddNode, Peer::voter(105, 5)))?;
@@ -120,9 +128,14 @@ pub fn refused_changes_are_answered() -> Check {
         "the first change is committed; its client got {}",
         first.describe()
     );
+    let mut store = Setup::new(3).serving()?;
+    store.is_asked(transfer_leader(region(3).peers[1]));
+    story::note("Raft rejects proposals during a leader transfer".to_owned());
+    refused(&mut store, &ANSWERED, change_peer(AddNode, FOUR))?;
     a_leader_of_two_hands_over_first()?;
     most_must_keep_up()?;
-    learners_catch_up_before_they_vote()
+    learners_catch_up_before_they_vote()?;
+    check_invalid_changes_on_a_store()
 }
 
 /// Tests membership changes in a region with exactly two voters. If the leader is asked to remove itself, it

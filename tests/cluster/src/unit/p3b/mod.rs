@@ -1,7 +1,11 @@
 //! Unit tests of part 3b: membership changes, splits, leader transfers, and messages from removed peers.
 
+pub mod filter;
+mod identity;
 mod late;
 pub mod members;
+pub mod modes;
+pub mod skipped_parts;
 pub mod split;
 pub mod stale_peers;
 pub mod tables;

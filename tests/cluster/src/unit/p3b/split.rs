@@ -18,7 +18,7 @@ use crate::unit::fixture::power::Tail;
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{
     REGION, addressed, command, data, describe_region, entry, error_of, get, pairs, put, put_entry, region,
-    region_on, snap, split, text, truncated,
+    region_on, snap, split, text, transfer_leader, truncated,
 };
 use crate::unit::p2b::propose::refused;
 use crate::unit::{Check, Promise, ensure, story};
@@ -150,26 +150,32 @@ fn all_of_four_serve() -> Check {
 
 const REFUSED: Promise = Promise::new(
     "3b-regions.md#split",
-    "an invalid split is rejected immediately, with one response and no log entry",
+    "a split that is invalid or cannot be proposed is rejected immediately, with one response and no log \
+     entry",
     "every peer would have to reject it when applying it, and the client could get two responses or none",
 );
 
 /// Tests that a split at a key outside the region, or with too few peer ids, gets an error immediately and is
-/// not appended to the log.
+/// not appended to the log. The same holds for a split that Raft does not accept.
 pub fn refused_splits_are_answered() -> Check {
     let mut setup = Setup::new(3);
     (setup.region.start_key, setup.region.end_key) = (text("b"), text("y"));
     let mut store = setup.serving()?;
     for (key, peers) in [("a", 3), ("b", 3), ("y", 3), ("z", 3), ("m", 2)] {
+        story::forget();
         story::note(format!(
             "region {REGION} (keys b..y, 3 peers) is asked to split at {key}, with {peers} new peer ids"
         ));
         refused(&mut store, &REFUSED, split(&[(key, NEW)], peers, false))?;
     }
+    story::forget();
     let fine = store.is_asked(split(&[("m", NEW)], 3, false));
     store.replicates()?;
     ensure!(REFUSED, fine.succeeded(), "a valid split should succeed; the client got {}", fine.describe());
-    Ok(())
+    let mut store = Setup::new(3).serving()?;
+    store.is_asked(transfer_leader(region(3).peers[1]));
+    story::note("Raft rejects proposals during a leader transfer".to_owned());
+    refused(&mut store, &REFUSED, split(&[("m", NEW)], 3, false)).map(drop)
 }
 
 const EPOCH: Promise = Promise::new(
@@ -364,19 +370,28 @@ const ANYWHERE: Promise = Promise::new(
     "the new region would be lost with all its data, or two regions would write the same keys",
 );
 
-/// Tests that a store recovers from a power loss after any write or sync of a split.
+/// Tests that a store recovers from a power loss after any write or sync of a split, at one key or at two.
 pub fn power_cut_anywhere_in_a_split() -> Check {
+    power_cut_anywhere(&[("m", NEW)], false)?;
+    power_cut_anywhere(&[("g", NEW), ("m", NEW + 1)], true)
+}
+
+fn power_cut_anywhere(cuts: &[(&str, u64)], right_derive: bool) -> Check {
+    let request = split(cuts, 1, right_derive);
     let mut whole = alone()?;
     whole.disks.power.forget();
-    whole.is_asked(split(&[("m", NEW)], 1, false));
+    whole.is_asked(request.clone());
     whole.runs()?;
     let calls = whole.disks.power.calls();
     for cut in 0..=calls {
         let mut store = alone()?;
         store.disks.power.forget();
         store.disks.power.cut_after(cut);
-        story::note(format!("power fails after {cut} of {calls} writes and syncs"));
-        let ask = store.is_asked(split(&[("m", NEW)], 1, false));
+        let parts = cuts.len() + 1;
+        let failure =
+            format!("a split into {parts} regions loses power after {cut} of {calls} writes and syncs");
+        story::note(failure.clone());
+        let ask = store.is_asked(request.clone());
         store.runs()?;
         let was_answered = ask.succeeded() && !ask.was_late();
         for (raft, kv) in Tail::ALL.into_iter().flat_map(|raft| Tail::ALL.map(|kv| (raft, kv))) {
@@ -384,6 +399,8 @@ pub fn power_cut_anywhere_in_a_split() -> Check {
                 "power loss after {cut} of {calls} writes and syncs; unsynced writes: raftdb {raft:?}, kvdb \
                  {kv:?}"
             );
+            story::forget();
+            story::note(failure.clone());
             let mut reborn = store.reborn(raft, kv)?;
             reborn.ticks(2)?;
             let stopped = reborn.why_it_stopped();
@@ -392,15 +409,15 @@ pub fn power_cut_anywhere_in_a_split() -> Check {
                 stopped.is_none(),
                 "{when}: the store stops right after the restart: {stopped:?}"
             );
-            goes_on(&mut reborn, &when, was_answered)?;
+            goes_on(&mut reborn, &when, was_answered.then_some(parts))?;
         }
     }
     Ok(())
 }
 
 /// Checks that the store's regions cover every key exactly once and serve writes. If the split was
-/// acknowledged (`was_split`), there must be two regions. `when` starts the failure message.
-fn goes_on(store: &mut Store, when: &str, was_split: bool) -> Check {
+/// acknowledged, `parts` is the number of regions that must exist. `when` starts the failure message.
+fn goes_on(store: &mut Store, when: &str, parts: Option<usize>) -> Check {
     let regions = regions_on(&store.data());
     let told: Vec<String> = regions.iter().map(describe_region).collect();
     let begins = regions.first().is_some_and(|first| first.start_key.is_empty());
@@ -414,12 +431,12 @@ fn goes_on(store: &mut Store, when: &str, was_split: bool) -> Check {
     );
     ensure!(
         ANYWHERE,
-        regions.len() == 2 || !was_split,
+        parts.is_none_or(|parts| regions.len() == parts),
         "{when}: the split was acknowledged, but the regions on disk are {told:?}"
     );
     for region in &regions {
-        let key = if region.end_key.is_empty() { "z" } else { "b" };
-        let ask = asks(store, region, command(&[put(key, "2")]))?;
+        let key = format!("{}b", String::from_utf8_lossy(&region.start_key));
+        let ask = asks(store, region, command(&[put(&key, "2")]))?;
         ensure!(ANYWHERE, ask.succeeded(), "{when}: a put to region {}: {}", region.id, ask.describe());
     }
     let holds = data(&store.data(), Cf::Default);

@@ -110,6 +110,10 @@ pub fn late_echoes_are_dropped() -> Check {
         msg::append_reject(THREE, ME, 50, 7, msg::at(5, 5)),
         msg::heartbeat(THREE, ME, 50, 5),
     ] {
+        story::forget();
+        story::note(format!(
+            "peer {ME} is the leader of term {term}, and has applied the removal of peer {THREE}"
+        ));
         story::note(format!("the removed peer {THREE} sends {}", msg::describe(&message)));
         store.receives(store.envelope(message));
         store.runs()?;
@@ -317,6 +321,7 @@ pub fn late_words_revive_nobody() -> Check {
         }
         store.runs()?;
         for (id, conf_ver, comes) in [(ME, since - 1, false), (ME, since, false), (201, next, true)] {
+            story::forget();
             story::note(format!(
                 "peer {TWO} sends a message with conf_ver {conf_ver} to peer {id} on this store"
             ));
@@ -328,8 +333,8 @@ pub fn late_words_revive_nobody() -> Check {
             ensure!(
                 REVIVED,
                 is_there == comes,
-                "peer {ME} was destroyed at conf_ver {since}; a message for peer {id} was handled wrongly \
-                 (peer created: {is_there})"
+                "peer {ME} was destroyed at conf_ver {since}; whether the message creates peer {id}: \
+                 expected {comes}, but found {is_there}"
             );
         }
     }

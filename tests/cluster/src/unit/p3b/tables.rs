@@ -8,6 +8,7 @@ use proto::eraftpb::ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
 use proto::metapb::{Peer, Region, RegionEpoch};
 use proto::raft_cmdpb::RaftRequestHeader;
 
+use super::identity::check_every_change;
 use crate::unit::fixture::words::{describe_region, text};
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::call;
@@ -57,6 +58,7 @@ pub fn members_by_the_table() -> Check {
     ];
     for (what, change_type, peer, after) in table {
         let before = region(&[A, B, C]);
+        story::forget();
         story::note(format!("{what}: {change_type:?} {}@{}", peer.id, peer.store_id));
         let mut expected = region(&after);
         expected.region_epoch = Some(RegionEpoch { conf_ver: 31, version: 7 });
@@ -71,6 +73,7 @@ pub fn members_by_the_table() -> Check {
             describe_region(&expected)
         );
     }
+    story::forget();
     let left = call(|| changed_region(&region(&[A, C]), ChangePeer { change_type: RemoveNode, peer: C }));
     ensure!(
         CHANGED,
@@ -117,6 +120,7 @@ pub fn impossible_changes_by_the_table() -> Check {
     let last_voter = ("the last voter is removed", RemoveNode, A);
     let cases = table.map(|case| (vec![A, B, C], case)).into_iter().chain([(vec![A, C], last_voter)]);
     for (before, (what, change_type, peer)) in cases {
+        story::forget();
         story::note(format!("{what}: {change_type:?} {}@{}", peer.id, peer.store_id));
         match call(|| changed_region(&region(&before), ChangePeer { change_type, peer })) {
             Err(Error::Invalid(_)) => {}
@@ -129,7 +133,7 @@ pub fn impossible_changes_by_the_table() -> Check {
             }
         }
     }
-    Ok(())
+    check_every_change()
 }
 
 /// Returns a split point at `key`, which creates the region `region_id` with `peers` new peers.
@@ -203,6 +207,7 @@ pub fn parts_by_the_table() -> Check {
             "region 9 (keys b..y) is split at {}, with right_derive = {right_derive}",
             keys.join(" and ")
         );
+        story::forget();
         story::note(what.clone());
         let split = split(cuts, right_derive);
         let parts = call(|| split_region(&region(&[A, B, C]), &split))
@@ -227,6 +232,7 @@ const NO_SPLIT: Promise = Promise::new(
 /// next to valid split points.
 pub fn impossible_splits_by_the_table() -> Check {
     let refused = |what: &str, cuts: Vec<Cut>| {
+        story::forget();
         story::note(what.to_owned());
         let split = split(cuts, false);
         match call(|| split_region(&region(&[A, B, C]), &split)) {

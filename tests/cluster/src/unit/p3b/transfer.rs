@@ -5,11 +5,12 @@ use proto::metapb::Peer;
 use proto::raft_cmdpb::AdminCmdType;
 use raft_tests::unit::msg;
 
+use super::identity::check_every_transfer_target;
 use crate::unit::fixture::store::{Setup, answer_of};
 use crate::unit::fixture::stores::Stores;
 use crate::unit::fixture::words::{REGION, THREE, TWO, command, put, region, transfer_leader};
 use crate::unit::p2b::propose::refused;
-use crate::unit::{Check, Promise, ensure};
+use crate::unit::{Check, Promise, ensure, story};
 
 const NO_ENTRY: Promise = Promise::new(
     "3b-regions.md#transfer",
@@ -86,12 +87,13 @@ pub fn only_a_voter_is_asked_to_lead() -> Check {
         let mut setup = Setup::new(3);
         setup.region.peers[2] = Peer::learner(THREE, 3);
         let mut store = setup.serving()?;
+        story::note(format!("peer {THREE} is a learner, and the transfer's target is {to:?}"));
         refused(&mut store, &VOTER, transfer_leader(to))?;
         let ask = store.is_asked(command(&[put("a", "1")]));
         store.replicates()?;
         ensure!(VOTER, ask.succeeded(), "a put after the rejected transfer got {}", ask.describe());
     }
-    Ok(())
+    check_every_transfer_target()
 }
 
 const MOVES: Promise = Promise::new(

@@ -119,18 +119,33 @@ const ONE_PEER: Promise = Promise::new(
 );
 
 /// Tests that a region does not move to a store that already has a peer of it, even if that store is the
-/// emptiest.
+/// emptiest. The region must move to the next emptiest store instead.
 pub fn no_second_peer_on_a_store() -> Check {
     let mut cluster =
         TestCluster::new(3).with(&[1, 2], 20).with(&[1, 2], 20).with(&[1, 3], 1).with(&[1, 3], 1);
     for _ in 0..10 {
-        let Some(found) = cluster.next_move() else { return Ok(()) };
+        let Some(found) = cluster.next_move() else { break };
         let is_there = cluster.known(found.0).is_some_and(|info| info.has_peer_on(found.2));
         ensure!(ONE_PEER, !is_there, "region {} has a peer on store {} already", found.0, found.2);
         cluster.carry_out(found);
     }
+    let mut cluster =
+        TestCluster::new(4).with(&[1, 2], 500).with(&[1, 3], 10).with(&[2, 3], 10).with(&[4], 30);
+    let found = cluster.next_move();
+    ensure!(
+        NEXT_TARGET,
+        matches!(found, Some((2, 1, 4) | (3, 2, 4))),
+        "only regions 2 and 3 can move, and store 3 has a peer of both; expected a move to store 4, but the \
+         move (region, from, to) is {found:?}"
+    );
     Ok(())
 }
+
+const NEXT_TARGET: Promise = Promise::new(
+    "3c-scheduler.md#balance",
+    "a region's target is the least loaded eligible store that has no peer of that region",
+    "a region with a peer on the emptiest store could never move",
+);
 
 const ABLE: Promise = Promise::new(
     "3c-scheduler.md#balance",
@@ -141,7 +156,7 @@ const ABLE: Promise = Promise::new(
 /// Tests that no region moves to a draining, disconnected, busy or full store. The test makes the emptiest
 /// store unhealthy, with and without a healthy alternative.
 pub fn stores_in_trouble_get_nothing() -> Check {
-    for trouble in [StoreProblem::Leaves, StoreProblem::Silent, StoreProblem::Busy, StoreProblem::Full] {
+    for trouble in StoreProblem::ALL {
         let cluster = |stores| TestCluster::new(stores).with(&[1, 2], 30).with(&[1, 2], 30).with(&[1, 2], 30);
         let found = cluster(3).in_trouble(3, trouble).next_move();
         ensure!(
@@ -162,6 +177,7 @@ pub fn stores_in_trouble_get_nothing() -> Check {
         (TestCluster::new(3), "all stores are empty"),
         (TestCluster::new(1).in_trouble(1, StoreProblem::Leaves), "no store is up"),
     ] {
+        story::forget();
         story::note(what.to_owned());
         let found = cluster.next_move();
         ensure!(ABLE, found.is_none(), "{what}, but the move is {found:?}");

@@ -6,7 +6,7 @@ use scheduler::Error;
 use scheduler::regions::{RegionInfo, Regions};
 
 use crate::unit::fixture::words::{describe_region, text};
-use crate::unit::{Check, Promise, ensure, story};
+use crate::unit::{Check, Fail, Promise, ensure, story};
 use crate::witness::{Tested, call};
 
 /// Returns a region heartbeat from a leader in `term`. `epoch` is the version and the `conf_ver`.
@@ -37,8 +37,9 @@ pub(super) fn learn(regions: &mut Tested<Regions>, info: &RegionInfo) {
     }
 }
 
-/// Returns a region table that has accepted these heartbeats in order.
+/// Returns a region table that has accepted these heartbeats in order. Clears the event log first.
 fn knowing(news: &[RegionInfo]) -> Tested<Regions> {
+    story::forget();
     let mut regions = call(|| Tested::new(Regions::default()));
     for info in news {
         story::note(format!("the scheduler knows {}, term {}", describe_region(&info.region), info.term));
@@ -47,11 +48,18 @@ fn knowing(news: &[RegionInfo]) -> Tested<Regions> {
     regions
 }
 
-fn is_believed(regions: &Tested<Regions>, info: &RegionInfo) -> bool {
-    let believed = regions.call(|regions| regions.check_newest(info).is_ok());
-    let verdict = if believed { "accepted" } else { "rejected" };
-    story::note(format!("heartbeat for {}, term {}: {verdict}", describe_region(&info.region), info.term));
-    believed
+/// Checks that a scheduler that knows the heartbeats `known` accepts `info` exactly if `is_new` is set.
+fn check_heartbeat(promise: &Promise, known: &[RegionInfo], info: &RegionInfo, is_new: bool) -> Check {
+    let is_accepted = knowing(known).call(|regions| regions.check_newest(info).is_ok());
+    let [expected, actual] = [is_new, is_accepted].map(|is| if is { "accepted" } else { "rejected" });
+    ensure!(
+        promise,
+        is_accepted == is_new,
+        "the heartbeat for {}, term {}, should be {expected}, but is {actual}",
+        describe_region(&info.region),
+        info.term
+    );
+    Ok(())
 }
 
 const SAME: Promise = Promise::new(
@@ -63,7 +71,7 @@ const SAME: Promise = Promise::new(
 /// Tests that the scheduler rejects a region heartbeat with a lower version or `conf_ver` than it knows.
 /// Covers lower, equal and higher values of both.
 pub fn old_epochs_are_refused() -> Check {
-    let regions = knowing(&[told(1, ("a", "m"), (5, 5), 7)]);
+    let known = [told(1, ("a", "m"), (5, 5), 7)];
     for (epoch, is_new) in [
         ((5, 5), true),
         ((6, 5), true),
@@ -73,23 +81,11 @@ pub fn old_epochs_are_refused() -> Check {
         ((4, 9), false),
         ((9, 4), false),
     ] {
-        let later = is_believed(&regions, &told(1, ("a", "m"), epoch, 9));
-        ensure!(
-            SAME,
-            later == is_new,
-            "the known (version, conf_ver) is (5, 5); a heartbeat with the epoch {epoch:?} from a leader of \
-             a later term was handled wrongly (accepted: {later})"
-        );
-        let believed = is_believed(&regions, &told(1, ("a", "m"), epoch, 7));
-        ensure!(
-            SAME,
-            believed == is_new,
-            "the known (version, conf_ver) is (5, 5); a heartbeat with ({}, {}) was handled wrongly \
-             (accepted: {believed})",
-            epoch.0,
-            epoch.1
-        );
+        for term in [9, 7] {
+            check_heartbeat(&SAME, &known, &told(1, ("a", "m"), epoch, term), is_new)?;
+        }
     }
+    let regions = knowing(&known);
     let (stale, told) = regions.call(|regions| match regions.check_newest(&told(1, ("a", "m"), (4, 4), 7)) {
         told @ Err(Error::Stale { region_id, .. }) => (Some(region_id), format!("{told:?}")),
         told => (None, format!("{told:?}")),
@@ -111,23 +107,12 @@ const TERMS: Promise = Promise::new(
 
 /// Tests that the scheduler rejects a region heartbeat whose leader has a lower term than the known leader.
 pub fn deposed_leaders_are_refused() -> Check {
-    let regions = knowing(&[told(1, ("a", "m"), (5, 5), 7)]);
+    let known = [told(1, ("a", "m"), (5, 5), 7)];
     for (term, is_new) in [(7, true), (8, true), (6, false), (0, true)] {
-        let believed = is_believed(&regions, &told(1, ("a", "m"), (5, 5), term));
-        ensure!(
-            TERMS,
-            believed == is_new,
-            "the known leader has term 7; a heartbeat with term {term} was handled wrongly (accepted: \
-             {believed})"
-        );
+        check_heartbeat(&TERMS, &known, &told(1, ("a", "m"), (5, 5), term), is_new)?;
     }
-    let believed = is_believed(&regions, &told(1, ("a", "m"), (6, 6), 6));
-    ensure!(
-        TERMS,
-        !believed,
-        "the known leader has term 7, but a heartbeat with term 6 and a newer epoch was accepted"
-    );
-    Ok(())
+    // A newer epoch does not make up for a lower term.
+    check_heartbeat(&TERMS, &known, &told(1, ("a", "m"), (6, 6), 6), false)
 }
 
 const OTHERS: Promise = Promise::new(
@@ -139,12 +124,12 @@ const OTHERS: Promise = Promise::new(
 /// Tests that the heartbeat of a known or unknown region is rejected if its range overlaps a region with an
 /// equal or higher version.
 pub fn keys_that_others_hold_are_not_taken() -> Check {
-    let regions = knowing(&[
+    let known = [
         told(1, ("", "d"), (3, 1), 7),
         told(2, ("d", "m"), (5, 1), 7),
         told(3, ("m", "t"), (5, 1), 7),
         told(4, ("t", ""), (2, 1), 7),
-    ]);
+    ];
     for (info, is_new, why) in [
         (told(9, ("e", "f"), (5, 1), 7), false, "region 2 has version 5, and already holds these keys"),
         (told(9, ("e", "f"), (6, 1), 7), true, "it is newer than region 2"),
@@ -160,13 +145,8 @@ pub fn keys_that_others_hold_are_not_taken() -> Check {
         (told(9, ("", ""), (5, 9), 9), false, "it covers all keys, and is no newer than regions 2 and 3"),
         (told(9, ("", ""), (6, 1), 1), true, "it is newer than all known regions"),
     ] {
-        let believed = is_believed(&regions, &info);
-        let what = describe_region(&info.region);
-        ensure!(
-            OTHERS,
-            believed == is_new,
-            "the heartbeat for {what} was handled wrongly (accepted: {believed}): {why}"
-        );
+        check_heartbeat(&OTHERS, &known, &info, is_new)
+            .map_err(|fail| Fail { seen: format!("{}: {why}", fail.seen), ..fail })?;
     }
     Ok(())
 }
@@ -184,7 +164,7 @@ pub fn news_in_any_order_end_in_the_newest() -> Check {
     let mut rng = Rng::new(0x3c, 1);
     for _ in 0..40 {
         let (news, last) = a_lineage(&mut rng);
-        let mut regions = call(|| Tested::new(Regions::default()));
+        let mut regions = knowing(&[]);
         let mut versions = [0; 26];
         for _ in 0..4 * news.len() {
             let info = &news[rng.below(news.len() as u64) as usize];

@@ -2,4 +2,5 @@
 
 pub mod balance;
 pub mod heartbeats;
+pub mod random_clusters;
 pub mod test_cluster;

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use proto::disk_usage::DiskUsage;
 use proto::metapb::{Peer, Region, RegionEpoch, Store, StoreState};
 use proto::pdpb::StoreStats;
 use scheduler::balance;
 use scheduler::liveness::Liveness;
-use scheduler::operator::Operator;
+use scheduler::operator::{Instruction, Operator, Progress};
 use scheduler::placement::{Options, Placement, View};
 use scheduler::regions::{RegionInfo, Regions};
 
@@ -22,12 +23,13 @@ const NOW_MS: u64 = 1_000_000;
 /// Ids allocated for new peers are greater than this.
 const FIRST_ID: u64 = 1000;
 
-/// The scheduler's view of a test cluster with two replicas per region.
+/// The scheduler's view of a test cluster with two replicas per region, unless a test sets another number.
 pub struct TestCluster {
     stores: BTreeMap<u64, Store>,
     stats: BTreeMap<u64, StoreStats>,
     liveness: Liveness,
     regions: Tested<Regions>,
+    replicas: usize,
     options: Options,
     /// The scheduler's record of the operators in progress. An operator is a series of steps that changes one
     /// region, for example to move a peer.
@@ -46,17 +48,41 @@ pub enum StoreProblem {
     Busy,
     /// The store's disk is nearly full.
     Full,
+    /// The store has less free disk space than its reserve.
+    BelowReserve,
+    /// The store has sent no heartbeat for so long that it counts as failed.
+    Down,
+    /// The store is shutting down.
+    Stopping,
+    /// The store has just restarted.
+    Restarted,
+}
+
+impl StoreProblem {
+    /// All problems. Each of them makes a store ineligible as the target of a move.
+    pub const ALL: [StoreProblem; 8] = {
+        use StoreProblem::{BelowReserve, Busy, Down, Full, Leaves, Restarted, Silent, Stopping};
+        [Leaves, Silent, Busy, Full, BelowReserve, Down, Stopping, Restarted]
+    };
+
+    /// Returns whether a store with this problem still counts as working ([`View::is_working`]).
+    pub fn keeps_working(self) -> bool {
+        matches!(self, StoreProblem::Busy | StoreProblem::Full | StoreProblem::Restarted)
+    }
 }
 
 impl TestCluster {
-    /// Returns a cluster of the stores `1..=stores`, without regions.
+    /// Returns a cluster of the stores `1..=stores`, without regions. A new cluster begins a new test case,
+    /// so it clears the event log.
     pub fn new(stores: u64) -> TestCluster {
+        story::forget();
         let mut cluster = TestCluster {
             stores: BTreeMap::new(),
             stats: BTreeMap::new(),
             liveness: Liveness::default(),
             regions: call(|| Tested::new(Regions::default())),
-            options: Options::default(),
+            replicas: 2,
+            options: Options { down_ms: NOW_MS / 2, ..Options::default() },
             placement: Placement::default(),
             last_id: FIRST_ID,
         };
@@ -103,15 +129,35 @@ impl TestCluster {
             StoreProblem::Leaves => {
                 self.stores.entry(id).or_default().set_state(StoreState::Offline);
             }
-            StoreProblem::Silent => {
-                self.liveness = Liveness::default();
-                let others = self.stores.keys().filter(|other| **other != id);
-                others.for_each(|other| self.liveness.heard(*other, NOW_MS));
-                self.liveness.heard(id, NOW_MS - self.options.disconnected_ms);
-            }
+            StoreProblem::Silent => self.silence(id, self.options.disconnected_ms),
+            StoreProblem::Down => self.silence(id, self.options.down_ms),
             StoreProblem::Busy => stats.is_busy = true,
             StoreProblem::Full => stats.available = MIB,
+            StoreProblem::BelowReserve => stats.set_disk_usage(DiskUsage::AlmostFull),
+            StoreProblem::Stopping => stats.is_stopping = true,
+            StoreProblem::Restarted => self.liveness.restarted(id, NOW_MS),
         }
+        self
+    }
+
+    /// Moves the last heartbeat of store `id` to `silent_ms` milliseconds ago.
+    fn silence(&mut self, id: u64, silent_ms: u64) {
+        let old = std::mem::take(&mut self.liveness);
+        let silence = |other: u64| if other == id { silent_ms } else { old.silent_ms(other, NOW_MS) };
+        let mut ids: Vec<u64> = self.stores.keys().copied().collect();
+        // The latest heartbeats come first, because `Liveness` treats a jump forward in time as a pause.
+        ids.sort_by_key(|other| silence(*other));
+        for other in ids {
+            self.liveness.heard(other, NOW_MS - silence(other));
+            if old.has_restarted(other, NOW_MS, 1) {
+                self.liveness.restarted(other, NOW_MS);
+            }
+        }
+    }
+
+    /// Sets the number of peers that each region should have.
+    pub fn with_replicas(mut self, replicas: usize) -> TestCluster {
+        self.replicas = replicas;
         self
     }
 
@@ -123,7 +169,7 @@ impl TestCluster {
             stats: &self.stats,
             liveness: &self.liveness,
             regions: self.regions.inner(),
-            replicas: 2,
+            replicas: self.replicas,
             options: &self.options,
             now_ms: NOW_MS,
         }
@@ -161,6 +207,36 @@ impl TestCluster {
         });
         self.last_id = last_id;
         operator
+    }
+
+    /// Lets the scheduler start as many moves of replicas as it can. Returns their operators in the order in
+    /// which the balancer proposed them.
+    pub fn start_moves(&mut self) -> Vec<Tested<Operator>> {
+        self.options.balances_leaders = false;
+        let mut placement = std::mem::take(&mut self.placement);
+        let (region_ids, last_id): (Vec<u64>, u64) = call(|| {
+            let mut last_id = self.last_id;
+            placement.balance(self.view(), &mut || {
+                last_id += 1;
+                last_id
+            });
+            // The ids of the new peers reveal the order.
+            let new_id = |operator: &&Operator| {
+                let info = self.regions.inner().get(operator.region_id)?;
+                match Operator::clone(operator).advance(info, &|_| true) {
+                    Progress::Next(Instruction::ChangePeer(_, peer)) => Some(peer.id),
+                    _ => None,
+                }
+            };
+            let mut operators: Vec<&Operator> = placement.operators().collect();
+            operators.sort_by_key(new_id);
+            (operators.iter().map(|operator| operator.region_id).collect(), last_id)
+        });
+        self.last_id = last_id;
+        region_ids
+            .into_iter()
+            .filter_map(|id| call(|| placement.operator(id).cloned().map(Tested::new)))
+            .collect()
     }
 
     /// Returns whether this test cluster has given out `id` in response to a request for a new peer id.

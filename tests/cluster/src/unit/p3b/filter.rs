@@ -1,0 +1,306 @@
+//! Tests of the message filter, with every combination of the receiver's role, the sender, its epoch, the
+//! recipient id and the kind of message.
+
+use proto::eraftpb::Message;
+use proto::eraftpb::MessageType::{self, MsgAppend, MsgAppendResponse, MsgHeartbeat, MsgHeartbeatResponse};
+use proto::eraftpb::MessageType::{MsgRequestPreVote, MsgRequestVote, MsgTimeoutNow};
+use proto::metapb::{Peer, Region, RegionEpoch};
+use proto::raft_serverpb::ExtraMessageType::{
+    self, MsgHibernateRequest, MsgHibernateResponse, MsgRegionWakeUp,
+};
+use proto::raft_serverpb::RaftMessage;
+use raft_tests::unit::msg;
+
+use crate::unit::fixture::diff::Diff;
+use crate::unit::fixture::remote::{envelope, extra, response_to};
+use crate::unit::fixture::store::{Setup, Store};
+use crate::unit::fixture::words::{INIT, ME, THREE, TWO, describe_region, region};
+use crate::unit::{Check, Promise, story};
+
+/// The epoch of the receiver's region.
+const OWN: RegionEpoch = epoch(5, 5);
+const MEMBER: Peer = Peer::voter(TWO, 2);
+/// Peers that are not members: on a member's store with a lower and a higher id than that member's, and on a
+/// store without a member. The id of the last one equals the id of a member's store.
+const OUTSIDERS: [Peer; 4] =
+    [Peer::voter(92, 2), Peer::voter(203, 3), Peer::voter(109, 9), Peer::voter(3, 9)];
+
+const fn epoch(conf_ver: u64, version: u64) -> RegionEpoch {
+    RegionEpoch { conf_ver, version }
+}
+
+/// The role of the peer under test.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Receiver {
+    Leader,
+    Follower,
+    Learner,
+}
+
+const RECEIVERS: [Receiver; 3] = [Receiver::Leader, Receiver::Follower, Receiver::Learner];
+
+/// The content of a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Content {
+    Raft(MessageType),
+    Hibernation(ExtraMessageType),
+    Tombstone,
+}
+
+/// The messages that ask for a vote come first, because the later ones make the sender the leader.
+const CONTENTS: [Content; 10] = [
+    Content::Raft(MsgRequestPreVote),
+    Content::Raft(MsgRequestVote),
+    Content::Hibernation(MsgHibernateRequest),
+    Content::Hibernation(MsgHibernateResponse),
+    Content::Hibernation(MsgRegionWakeUp),
+    Content::Raft(MsgAppendResponse),
+    Content::Raft(MsgHeartbeatResponse),
+    Content::Raft(MsgHeartbeat),
+    Content::Raft(MsgAppend),
+    Content::Raft(MsgTimeoutNow),
+];
+
+/// A store with hibernation turned on, whose peer has the epoch [`OWN`].
+struct Fixture {
+    store: Store,
+    receiver: Receiver,
+    region: Region,
+}
+
+impl Fixture {
+    fn start(receiver: Receiver) -> Check<Fixture> {
+        let mut region = Region { region_epoch: Some(OWN), ..region(4) };
+        region.peers[3] = Peer::learner(104, 4);
+        if receiver == Receiver::Learner {
+            region.peers[0] = Peer::learner(ME, 1);
+        }
+        let mut setup = Setup::new(4);
+        (setup.region, setup.config.hibernate_ticks) = (region.clone(), 2);
+        let store = if receiver == Receiver::Leader { setup.serving()? } else { setup.follower()? };
+        Ok(Fixture { store, receiver, region })
+    }
+
+    /// Delivers a message to the peer id `to`, and returns the messages that the store then sends. A Raft
+    /// message has a higher term than the receiver. The event log shows only this message.
+    fn deliver(
+        &mut self,
+        (from, epoch): (Peer, RegionEpoch),
+        to: u64,
+        content: Content,
+    ) -> Check<Vec<RaftMessage>> {
+        self.store.posts();
+        let (term, last) = (self.store.term(), self.store.last_index());
+        story::forget();
+        story::note(format!(
+            "peer {ME} is in term {term}, and began as a {:?} of {}",
+            self.receiver,
+            describe_region(&self.region)
+        ));
+        story::note(format!(
+            "peer {} on store {}, with {epoch:?}, sends {content:?} to peer {to}",
+            from.id, from.store_id
+        ));
+        let region = Region { region_epoch: Some(epoch), ..self.region.clone() };
+        let mut message = envelope(&region, from, Peer::voter(to, 1));
+        match content {
+            Content::Raft(kind) => {
+                let empty = msg::message(kind, from.id, to, term + 1);
+                let has_position = matches!(kind, MsgAppend | MsgRequestVote | MsgRequestPreVote);
+                message.message =
+                    Some(if has_position { Message { index: INIT, log_term: INIT, ..empty } } else { empty });
+            }
+            Content::Hibernation(kind) => message.extra_msg = extra(kind, last),
+            Content::Tombstone => message.is_tombstone = true,
+        }
+        self.store.receives(message);
+        self.store.runs()?;
+        Ok(self.store.posts())
+    }
+
+    /// Returns whether the peer under test still exists.
+    fn is_alive(&self) -> bool {
+        self.store.status().is_some_and(|status| status.peer.id == ME)
+    }
+
+    fn term_and_leader(&self) -> Option<(u64, u64)> {
+        self.store.status().map(|status| (status.raft.term, status.raft.leader_id))
+    }
+}
+
+/// Returns the peer id, the store id and the `conf_ver` of each tombstone message in `sent`.
+fn tombstones(sent: &[RaftMessage]) -> Vec<(u64, u64, u64)> {
+    let fields =
+        |sent: &RaftMessage| Some((sent.to_peer?.id, sent.to_peer?.store_id, sent.region_epoch?.conf_ver));
+    sent.iter().filter(|sent| sent.is_tombstone).filter_map(fields).collect()
+}
+
+fn count_to(sent: &[RaftMessage], id: u64) -> usize {
+    sent.iter().filter(|sent| sent.to_peer.is_some_and(|peer| peer.id == id)).count()
+}
+
+/// Tests the message filter on a leader, a follower and a learner.
+pub fn messages_are_filtered_by_peer_id() -> Check {
+    for receiver in RECEIVERS {
+        check_stale_senders(receiver)?;
+        check_accepted_senders(receiver)?;
+        check_recipients(receiver)?;
+        check_tombstones(receiver)?;
+    }
+    check_hibernation()
+}
+
+const STALE: Promise = Promise::new(
+    "3b-regions.md#strangers",
+    "a sender is stale if its epoch is older and its peer id is not in the region, even if its store has a \
+     member. None of its messages reach Raft, and each of its vote requests gets a tombstone message",
+    "a peer that was replaced on its store would depose the leader, and would never be destroyed",
+);
+
+fn check_stale_senders(receiver: Receiver) -> Check {
+    let mut fixture = Fixture::start(receiver)?;
+    let before = fixture.term_and_leader();
+    for sender in OUTSIDERS.into_iter().flat_map(|from| [epoch(4, 5), epoch(1, 1)].map(|epoch| (from, epoch)))
+    {
+        for content in CONTENTS {
+            let sent = fixture.deliver(sender, ME, content)?;
+            let is_vote = matches!(content, Content::Raft(MsgRequestVote | MsgRequestPreVote));
+            let expected = Vec::from_iter(is_vote.then_some((sender.0.id, sender.0.store_id, OWN.conf_ver)));
+            let mut diff = Diff::default();
+            diff.value("the receiver's (term, leader)", before, fixture.term_and_leader());
+            diff.value("the number of replies", expected.len(), count_to(&sent, sender.0.id));
+            diff.value("the tombstone messages, as (peer, store, conf_ver)", expected, tombstones(&sent));
+            diff.check(&STALE)?;
+        }
+    }
+    Ok(())
+}
+
+const ACCEPTED: Promise = Promise::new(
+    "3b-regions.md#strangers",
+    "a message is accepted if its sender is a member, or if the sender's epoch is not older, even if the \
+     region has another peer on the sender's store",
+    "a lagging peer would ignore the new leader, or tell a member to destroy itself",
+);
+
+fn check_accepted_senders(receiver: Receiver) -> Check {
+    let epochs = [OWN, epoch(7, 5), epoch(7, 8), epoch(4, 5), epoch(5, 4), epoch(1, 1)];
+    // Peer 104 may have been promoted without the receiver knowing.
+    let members =
+        [MEMBER, Peer::voter(104, 4)].into_iter().flat_map(|from| epochs.map(|epoch| (from, epoch)));
+    // A new peer has a higher id than the members.
+    let added = OUTSIDERS[1..3].iter().flat_map(|from| epochs[..3].iter().map(|epoch| (*from, *epoch)));
+    for sender in members.chain(added) {
+        let mut fixture = Fixture::start(receiver)?;
+        for content in CONTENTS.into_iter().filter(|content| *content != Content::Raft(MsgTimeoutNow)) {
+            let term = fixture.store.term();
+            let sent = fixture.deliver(sender, ME, content)?;
+            let mut diff = Diff::default();
+            diff.value("whether the receiver still exists", true, fixture.is_alive());
+            diff.value("the tombstone messages, as (peer, store, conf_ver)", Vec::new(), tombstones(&sent));
+            if matches!(content, Content::Raft(MsgHeartbeat | MsgAppend)) {
+                diff.value(
+                    "the receiver's (term, leader)",
+                    Some((term + 1, sender.0.id)),
+                    fixture.term_and_leader(),
+                );
+            }
+            diff.check(&ACCEPTED)?;
+        }
+    }
+    Ok(())
+}
+
+const RECIPIENT: Promise = Promise::new(
+    "3b-regions.md#strangers",
+    "a message of any kind for a lower peer id is dropped, and one for a higher id destroys the current \
+     peer, whatever that peer's role is",
+    "a peer would act on a message for another peer, or would keep its successor off the store",
+);
+
+fn check_recipients(receiver: Receiver) -> Check {
+    let mut kept = Fixture::start(receiver)?;
+    let before = kept.term_and_leader();
+    for sender in [MEMBER, OUTSIDERS[1]].map(|from| (from, epoch(7, 5))) {
+        for content in CONTENTS.into_iter().chain([Content::Tombstone]) {
+            let sent = kept.deliver(sender, ME - 10, content)?;
+            let mut diff = Diff::default();
+            diff.value("the receiver's (term, leader)", before, kept.term_and_leader());
+            diff.value("the number of replies", 0, count_to(&sent, sender.0.id));
+            diff.check(&RECIPIENT)?;
+        }
+        let raft = [MsgRequestVote, MsgHeartbeat, MsgAppend].map(Content::Raft);
+        for content in raft.into_iter().chain([Content::Hibernation(MsgHibernateRequest), Content::Tombstone])
+        {
+            let mut replaced = Fixture::start(receiver)?;
+            replaced.deliver(sender, ME + 100, content)?;
+            let mut diff = Diff::default();
+            diff.value(format_args!("whether peer {ME} still exists"), false, replaced.is_alive());
+            diff.check(&RECIPIENT)?;
+        }
+    }
+    Ok(())
+}
+
+const REMOVED: Promise = Promise::new(
+    "3b-regions.md#strangers",
+    "a tombstone message destroys a peer exactly if its conf_ver is higher than the peer's own. The version, \
+     the sender and the receiver's role do not matter",
+    "an old message would destroy a member, or a removed leader would keep its data forever",
+);
+
+fn check_tombstones(receiver: Receiver) -> Check {
+    for from in [Peer::voter(THREE, 3), OUTSIDERS[1], OUTSIDERS[2]] {
+        let mut fixture = Fixture::start(receiver)?;
+        for epoch in [epoch(4, 5), OWN, epoch(5, 8), epoch(6, 5)] {
+            let sent = fixture.deliver((from, epoch), ME, Content::Tombstone)?;
+            let mut diff = Diff::default();
+            diff.value(
+                format_args!("whether peer {ME} still exists"),
+                epoch.conf_ver <= OWN.conf_ver,
+                fixture.is_alive(),
+            );
+            diff.value("the tombstone messages, as (peer, store, conf_ver)", Vec::new(), tombstones(&sent));
+            diff.check(&REMOVED)?;
+        }
+    }
+    Ok(())
+}
+
+const HIBERNATION: Promise = Promise::new(
+    "3b-regions.md#strangers",
+    "a hibernation message that is addressed to this peer is processed",
+    "idle regions would never stop their heartbeats",
+);
+
+fn check_hibernation() -> Check {
+    let mut diff = Diff::default();
+    for receiver in [Receiver::Follower, Receiver::Learner] {
+        let sent = Fixture::start(receiver)?.deliver(
+            (MEMBER, OWN),
+            ME,
+            Content::Hibernation(MsgHibernateRequest),
+        )?;
+        let replies = sent.iter().filter_map(|sent| Some(sent.extra_msg?.r#type())).collect();
+        diff.value("the idle peer's replies", vec![MsgHibernateResponse], replies);
+        std::mem::take(&mut diff).check(&HIBERNATION)?;
+    }
+    let Fixture { mut store, .. } = Fixture::start(Receiver::Leader)?;
+    story::note(
+        "the region is idle, and all peers agree whenever the leader asks them to hibernate".to_owned(),
+    );
+    let mut requests = 0;
+    for _ in 0..30 {
+        store.ticks(1)?;
+        let sent = store.posts();
+        requests +=
+            sent.iter().filter(|sent| sent.extra_msg.is_some() && sent.to_peer == Some(MEMBER)).count();
+        sent.iter().filter_map(response_to).for_each(|response| store.receives(response));
+        store.runs()?;
+    }
+    // Whether the leader asks at all depends on the Raft core's record of its followers.
+    if requests > 1 {
+        diff.text("the number of hibernate requests in 30 ticks", "at most 1", &requests.to_string());
+    }
+    diff.check(&HIBERNATION)
+}

@@ -1,0 +1,156 @@
+//! Tests of commands that name a peer, with every combination of a known or unknown peer id and a store.
+
+use std::collections::BTreeSet;
+
+use kv::engine::Cf;
+use kv::raftstore::Error;
+use kv::raftstore::command::ChangePeer;
+use kv::raftstore::operation::change_peer::{changed_region, check_change};
+use proto::eraftpb::ConfChangeType::{self, AddLearnerNode, AddNode, RemoveNode};
+use proto::eraftpb::MessageType::MsgTimeoutNow;
+use proto::metapb::{Peer, Region};
+use raft_tests::unit::msg;
+
+use super::modes::{ADD_SUCCESSOR, PROMOTE, REMOVE_VOTER, region_with_learner};
+use crate::unit::fixture::diff::Diff;
+use crate::unit::fixture::mode::Mode;
+use crate::unit::fixture::model::{Step, changed, describe};
+use crate::unit::fixture::replica::Replica;
+use crate::unit::fixture::words::{
+    ME, TWO, addressed, change_peer, describe_region, region, transfer_leader,
+};
+use crate::unit::p2b::propose::refused;
+use crate::unit::{Check, Promise, story};
+use crate::witness::call;
+
+const KINDS: [ConfChangeType; 3] = [AddNode, AddLearnerNode, RemoveNode];
+
+/// Returns a voter and a learner for each combination of one of the `ids` and one of the `stores`.
+fn combinations(ids: &[u64], stores: &[u64]) -> Vec<Peer> {
+    let with_role = |peer: fn(u64, u64) -> Peer| {
+        stores.iter().flat_map(move |store| ids.iter().map(move |id| peer(*id, *store)))
+    };
+    with_role(Peer::voter).chain(with_role(Peer::learner)).collect()
+}
+
+fn describe_peer(peer: Peer) -> String {
+    let role = if peer.is_learner() { "learner" } else { "voter" };
+    format!("{role} {} on store {}", peer.id, peer.store_id)
+}
+
+const ID_AND_STORE: Promise = Promise::new(
+    "3b-regions.md#members",
+    "a membership change is valid only if it names a member with that member's own store, or a new peer id \
+     with a store that has no member. The role in the command does not matter",
+    "a delayed command for a replaced peer would remove or promote its successor on the same store",
+);
+
+/// Checks the pure functions for every change of small regions. Peer ids and store ids are taken from the
+/// same numbers, which exposes code that compares one with the other.
+pub(super) fn check_every_change() -> Check {
+    let all = [Peer::voter(1, 2), Peer::learner(3, 1), Peer::voter(2, 3)];
+    let named = combinations(&[1, 2, 3, 4], &[1, 2, 3, 4]);
+    for members in 1..=all.len() {
+        let before = Region { peers: all[..members].to_vec(), ..region(1) };
+        for (change_type, peer) in
+            KINDS.into_iter().flat_map(|kind| named.iter().map(move |peer| (kind, *peer)))
+        {
+            story::forget();
+            story::note(format!(
+                "{change_type:?} of {} in {}",
+                describe_peer(peer),
+                describe_region(&before)
+            ));
+            let change = ChangePeer { change_type, peer };
+            let outcome = |result: Result<String, Error>| match result {
+                Ok(text) => text,
+                Err(Error::Invalid(_)) => "Error::Invalid".to_owned(),
+                Err(other) => format!("the error \"{other}\""),
+            };
+            let expected = changed(&before, change_type, peer).ok_or(Error::Invalid(String::new()));
+            let (mut diff, is_valid) = (Diff::default(), expected.is_ok());
+            let checked = outcome(call(|| check_change(&before, change)).map(|()| "Ok".to_owned()));
+            diff.text("the result of check_change", if is_valid { "Ok" } else { "Error::Invalid" }, &checked);
+            let results = [expected, call(|| changed_region(&before, change))];
+            let [expected, actual] = results.map(|result| outcome(result.map(|region| describe(&region))));
+            diff.text("the result of changed_region", &expected, &actual);
+            diff.check(&ID_AND_STORE)?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a leader proposes no invalid change, and that a follower that finds one in its log ignores it.
+pub(super) fn check_invalid_changes_on_a_store() -> Check {
+    let region = region_with_learner();
+    let mut leader = Replica::start(Mode::Leader, &region)?;
+    leader.run(Step::Put(Cf::Default, &["m"]))?;
+    for peer in
+        combinations(&[ME, TWO, 105, 109], &[1, 2, 5, 9]).into_iter().filter(|peer| !peer.is_learner())
+    {
+        for kind in KINDS.into_iter().filter(|kind| changed(&region, *kind, peer).is_none()) {
+            let step = Step::Change(kind, peer);
+            story::forget();
+            story::note(format!("the store leads {}, and is asked for {step}", describe_region(&region)));
+            refused(&mut leader.store, &ID_AND_STORE, change_peer(kind, peer))?;
+            let mut follower = Replica::start(Mode::HibernatingFollower, &region)?;
+            follower.run(step)?;
+            follower.verify(&ID_AND_STORE)?;
+        }
+    }
+    Ok(())
+}
+
+const CURRENT_VOTER: Promise = Promise::new(
+    "3b-regions.md#transfer",
+    "a transfer starts if the current region has a voter with the target's id, and is rejected with Invalid \
+     otherwise. Neither the role in the command nor another peer on the target's store matters",
+    "leadership would move to a peer that the caller did not name, or could never move to a promoted learner",
+);
+
+/// Checks transfers to every combination of a peer id, a store and a role, after membership changes. The
+/// leader has recently received messages from the removed peer 104 and from the unknown peer 109.
+pub(super) fn check_every_transfer_target() -> Check {
+    for mode in [Mode::Leader, Mode::LaggingLeader, Mode::HibernatingLeader] {
+        let mut replica = Replica::start(mode, &region_with_learner())?;
+        for step in
+            [PROMOTE, REMOVE_VOTER, ADD_SUCCESSOR, Step::Change(AddLearnerNode, Peer::learner(106, 6))]
+        {
+            replica.run(step)?;
+            replica.settle()?;
+        }
+        replica.ticks(3)?;
+        replica.run(Step::Put(Cf::Default, &["m"]))?;
+        for peer in [Peer::voter(104, 4), Peer::voter(109, 9)] {
+            replica.deliver(peer, msg::heartbeat_ok(peer.id, ME, replica.store.term()));
+        }
+        replica.exchange()?;
+        for target in combinations(&[TWO, 104, 105, 106, 109, 204, ME], &[1, 2, 4, 5, 6, 9]) {
+            story::forget();
+            story::note(format!("peer {ME} {}", mode.describe()));
+            check_transfer(&mut replica, target)?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks one transfer. An earlier one may still be in progress, because no target ever campaigns.
+fn check_transfer(replica: &mut Replica, target: Peer) -> Check {
+    let region = replica.model.region.clone();
+    story::note(format!("{} is asked for a transfer to {}", describe_region(&region), describe_peer(target)));
+    let last = replica.store.last_index();
+    replica.sent.clear();
+    let ask = replica.store.is_asked(addressed(transfer_leader(target), &region, 1));
+    replica.exchange()?;
+    let voter = region.peers.iter().find(|peer| peer.id == target.id && !peer.is_learner());
+    // A voter's id with the wrong store may be either accepted or rejected.
+    let starts = voter.is_some_and(|voter| voter.store_id == target.store_id || ask.succeeded());
+    let (mut diff, response) = (Diff::default(), ask.describe());
+    if !response.starts_with(if starts { "success" } else { "an error with no specific kind" }) {
+        diff.text("the response", if starts { "success" } else { "the error Invalid" }, &response);
+    }
+    let expected = BTreeSet::from_iter(Some(target.id).filter(|id| starts && *id != ME));
+    diff.value("the peers that get MsgTimeoutNow", expected, replica.recipients(&[MsgTimeoutNow]));
+    diff.value("the last log index", last, replica.store.last_index());
+    diff.check(&CURRENT_VOTER)
+}

@@ -1,0 +1,93 @@
+//! Tests of sequences of membership changes and splits in every role, with a lagging apply FSM, and with
+//! hibernation.
+
+use kv::engine::Cf;
+use proto::eraftpb::ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
+use proto::metapb::{Peer, Region};
+
+use crate::unit::fixture::mode::Mode;
+use crate::unit::fixture::model::Step::{self, Change, Compact, Restart, Snapshot, Split};
+use crate::unit::fixture::replica::check_histories;
+use crate::unit::fixture::words::{ME, TWO, region};
+use crate::unit::{Check, Promise};
+
+/// Returns the region under test with the voters 101 to 104, and the learners 105 and 110. No test changes
+/// peer 110, which the check of the vote requests relies on.
+pub(super) fn region_with_learner() -> Region {
+    let mut region = region(5);
+    region.peers[4] = Peer::learner(105, 5);
+    region.peers.push(Peer::learner(110, 10));
+    region
+}
+
+const PUT: Step = Step::Put(Cf::Default, &["m"]);
+const ADD_VOTER: Step = Change(AddNode, Peer::voter(106, 6));
+const ADD_LEARNER: Step = Change(AddLearnerNode, Peer::learner(107, 7));
+pub(super) const PROMOTE: Step = Change(AddNode, Peer::voter(105, 5));
+pub(super) const REMOVE_VOTER: Step = Change(RemoveNode, Peer::voter(104, 4));
+/// Adds a peer on the store that [`REMOVE_VOTER`] has left.
+pub(super) const ADD_SUCCESSOR: Step = Change(AddNode, Peer::voter(204, 4));
+const REMOVE_LEARNER: Step = Change(RemoveNode, Peer::learner(105, 5));
+/// Removes the peer that leads the region whenever the peer under test does not.
+const REMOVE_LEADER: Step = Change(RemoveNode, Peer::voter(TWO, 2));
+const REMOVE_SELF: Step = Change(RemoveNode, Peer::voter(ME, 1));
+
+const EACH_CHANGE: Promise = Promise::new(
+    "3b-regions.md#members",
+    "every peer applies each valid membership change to its disk, its Raft core and the store map, whatever \
+     its role is, and even if it applies several changes at once",
+    "the replicas would disagree about the members, and two majorities could elect a leader each",
+);
+
+/// Tests every pair of kinds of membership change in every mode. Some pairs end with an invalid change. Also
+/// combines changes with log compaction, snapshots and restarts.
+pub fn changes_apply_in_every_role() -> Check {
+    let (region, modes) = (region_with_learner(), Mode::all());
+    let kinds = [ADD_VOTER, ADD_LEARNER, PROMOTE, REMOVE_VOTER, REMOVE_LEARNER];
+    for pair in kinds.into_iter().flat_map(|first| kinds.map(|second| [first, second])) {
+        check_histories(&EACH_CHANGE, &region, &modes, &[&pair])?;
+    }
+    let histories: [&[Step]; 11] = [
+        &[ADD_VOTER, Change(AddNode, Peer::voter(108, 8))],
+        &[ADD_LEARNER, Change(AddNode, Peer::voter(107, 7))],
+        &[ADD_VOTER, Change(RemoveNode, Peer::voter(106, 6))],
+        &[REMOVE_VOTER, ADD_SUCCESSOR],
+        &[REMOVE_LEARNER, REMOVE_LEADER],
+        &[PUT, ADD_LEARNER, REMOVE_SELF],
+        // The first change promotes the peer under test if it is a learner, and is invalid otherwise.
+        &[Change(AddNode, Peer::voter(ME, 1)), PROMOTE],
+        &[REMOVE_VOTER, Change(RemoveNode, Peer::voter(103, 3)), PUT],
+        &[PUT, PROMOTE, Compact, ADD_LEARNER],
+        &[ADD_LEARNER, Snapshot, REMOVE_VOTER],
+        &[REMOVE_VOTER, Restart, ADD_LEARNER],
+    ];
+    check_histories(&EACH_CHANGE, &region, &modes, &histories)
+}
+
+const EACH_SPLIT: Promise = Promise::new(
+    "3b-regions.md#split",
+    "every peer applies each valid split to its disk, its region, its size estimate and the store map, and \
+     starts the new peers, whatever its role is, and even if it applies several splits at once",
+    "the stores would disagree about the regions, or a later leader would report a size that is too large",
+);
+
+/// Tests two splits in a row in every mode, in all combinations of the half that keeps the region's id. Also
+/// combines splits with rejected splits, membership changes, snapshots and restarts.
+pub fn splits_apply_in_every_role() -> Check {
+    let (keep_left, keep_right) = (Split(&["w"], false), Split(&["c"], true));
+    let histories: [&[Step]; 11] = [
+        &[keep_left],
+        &[keep_left, Split(&["p", "u"], false)],
+        &[keep_left, keep_right, PUT],
+        &[keep_right, keep_left],
+        &[PUT, keep_right, Split(&["e", "g"], true), Compact],
+        // The second key of the second split is no longer in the region.
+        &[keep_left, Split(&["p", "x"], false), Step::Put(Cf::Lock, &["x"])],
+        &[ADD_LEARNER, keep_right],
+        &[REMOVE_VOTER, keep_left, PROMOTE],
+        &[keep_right, REMOVE_SELF],
+        &[keep_left, Snapshot, keep_right],
+        &[keep_right, Restart, keep_left, Restart],
+    ];
+    check_histories(&EACH_SPLIT, &region_with_learner(), &Mode::all(), &histories)
+}

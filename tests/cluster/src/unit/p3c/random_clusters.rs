@@ -1,0 +1,298 @@
+//! Tests of the balancer on random clusters with unhealthy stores and regions. Each move is run to its end.
+
+use std::collections::BTreeMap;
+
+use harness::rng::Rng;
+use proto::metapb::Peer;
+use scheduler::operator::{Instruction, Operator, Progress};
+use scheduler::regions::RegionInfo;
+
+use super::test_cluster::{MIB, StoreProblem, TestCluster, region};
+use crate::unit::fixture::diff::Diff;
+use crate::unit::fixture::model::changed;
+use crate::unit::fixture::words::describe_region;
+use crate::unit::{Check, Promise, ensure, story};
+use crate::witness::Tested;
+
+const REPLICAS: usize = 3;
+const REGIONS: u64 = 36;
+/// The size of the largest region, in MiB. The others are much smaller, so that a balancer may also base its
+/// tolerance on the average size.
+const LARGEST: u64 = 12;
+/// The maximum number of instructions that one move may need.
+const INSTRUCTIONS_MAX: usize = 10;
+
+const LEGAL: Promise = Promise::new(
+    "3c-scheduler.md#balance",
+    "a move takes one replica of a healthy region to an eligible store that has no peer of it, and leaves \
+     that store no more loaded than the source. No store takes part in more than moves_max moves at a time",
+    "a region would lose a replica, or would move back and forth",
+);
+const COMPLETE: Promise = Promise::new(
+    "3c-scheduler.md#balance",
+    "an operator runs to its end, and replaces one voter by a voter with a new id. The region never has \
+     fewer voters than before",
+    "the region would be left with a learner or with too few replicas",
+);
+const PREFERRED: Promise = Promise::new(
+    "3c-scheduler.md#balance",
+    "the most loaded source with a movable region is preferred, even if it is busy or full, and for that \
+     region the least loaded eligible target",
+    "the store that most needs relief would keep its data",
+);
+const EVEN: Promise = Promise::new(
+    "3c-scheduler.md#balance",
+    "rebalancing ends, but not while a region can move between two stores whose loads differ by more than \
+     twice the size of the largest region",
+    "one unhealthy store or region would keep the other stores uneven",
+);
+
+/// A move of one replica. `source` and `target` are store ids.
+#[derive(Clone, Copy)]
+struct Move {
+    region_id: u64,
+    source: u64,
+    target: u64,
+}
+
+/// The test's own record of a cluster, from which it computes the legal moves.
+struct Model {
+    /// The problem of each store, if it has one.
+    stores: BTreeMap<u64, Option<StoreProblem>>,
+    regions: BTreeMap<u64, RegionInfo>,
+}
+
+impl Model {
+    /// Returns a cluster whose regions are mostly on its first stores. One random store has `problem`, and
+    /// each other store may have a random one.
+    fn random(rng: &mut Rng, problem: StoreProblem) -> Model {
+        let mut ids: Vec<u64> = (1..=rng.range(5, 8)).collect();
+        shuffle(rng, &mut ids);
+        let mut stores: BTreeMap<_, _> =
+            ids.iter().map(|id| (*id, rng.one_in(6).then(|| rng.pick(&StoreProblem::ALL)))).collect();
+        stores.insert(rng.pick(&ids), Some(problem));
+        let mut regions = BTreeMap::new();
+        for number in 1..=REGIONS {
+            let mut homes = ids[..rng.pick(&[3, 3, 4, ids.len() - 1])].to_vec();
+            shuffle(rng, &mut homes);
+            let mut info =
+                region(number, &homes[..REPLICAS], if number == 1 { LARGEST } else { rng.below(5) });
+            let other = info.region.peers[rng.range(1, 2) as usize].id;
+            match rng.below(30) {
+                0 => info.leader = None,
+                1 => info.pending.push(other),
+                2 => info.down.push(other),
+                3 => info.region.peers.retain(|peer| peer.id != other),
+                4 if homes.len() > REPLICAS => info.region = region(number, &homes[..=REPLICAS], 0).region,
+                _ => {}
+            }
+            regions.insert(number, info);
+        }
+        Model { stores, regions }
+    }
+
+    /// Returns the scheduler's view of this cluster.
+    fn cluster(&self) -> TestCluster {
+        let mut cluster = TestCluster::new(self.stores.len() as u64).with_replicas(REPLICAS);
+        self.regions.values().for_each(|info| cluster.learns(info.clone()));
+        let problems = self.stores.iter().filter_map(|(id, problem)| Some((*id, (*problem)?)));
+        problems.fold(cluster, |cluster, (id, problem)| cluster.in_trouble(id, problem))
+    }
+
+    /// Returns the load of each store, in MiB.
+    fn loads(&self) -> BTreeMap<u64, u64> {
+        let mut loads: BTreeMap<u64, u64> = self.stores.keys().map(|id| (*id, 0)).collect();
+        for info in self.regions.values() {
+            info.region.peers.iter().for_each(|peer| *loads.entry(peer.store_id).or_default() += size(info));
+        }
+        loads
+    }
+
+    /// Replaces the event log by the current state of the stores.
+    fn note_stores(&self) {
+        story::forget();
+        for (id, load) in self.loads() {
+            let problem = self.stores[&id].map_or("healthy".to_owned(), |problem| format!("{problem:?}"));
+            story::note(format!("store {id} has a load of {load} MiB; its condition is {problem}"));
+        }
+    }
+
+    fn describe(&self, Move { region_id, source, target }: Move) -> String {
+        let info = &self.regions[&region_id];
+        let stores: Vec<u64> = info.region.peers.iter().map(|peer| peer.store_id).collect();
+        let size = size(info);
+        format!(
+            "region {region_id} ({size} MiB, on the stores {stores:?}) from store {source} to store {target}"
+        )
+    }
+
+    /// Returns the rule that a move breaks, if any. Any store is accepted as the source.
+    fn violation(&self, loads: &BTreeMap<u64, u64>, step: Move) -> Option<&'static str> {
+        let info = &self.regions[&step.region_id];
+        if !info.is_well(REPLICAS) {
+            Some("the region is unhealthy")
+        } else if self.stores.get(&step.target) != Some(&None) {
+            Some("the target is not eligible")
+        } else if info.has_peer_on(step.target) {
+            Some("the target already has a peer of the region")
+        } else if loads[&step.source] < loads[&step.target] + 2 * size(info) {
+            Some("the target ends up more loaded than the source")
+        } else {
+            None
+        }
+    }
+
+    /// Returns the legal moves that a balancer must consider. It may leave a region alone that has a peer on
+    /// a store that is not working, because the scheduler does not start such a move.
+    fn required_moves(&self, loads: &BTreeMap<u64, u64>) -> Vec<Move> {
+        let works = |peer: &Peer| self.stores[&peer.store_id].is_none_or(StoreProblem::keeps_working);
+        let mut moves = Vec::new();
+        for info in self.regions.values().filter(|info| info.region.peers.iter().all(works)) {
+            for source in info.region.peers.iter().map(|peer| peer.store_id) {
+                moves.extend(self.stores.keys().map(|id| Move {
+                    region_id: info.region.id,
+                    source,
+                    target: *id,
+                }));
+            }
+        }
+        moves.retain(|step| self.violation(loads, *step).is_none());
+        moves
+    }
+
+    /// Carries out the instructions of `operator` until it ends, and checks that they are a legal move.
+    /// Returns the move and the resulting region.
+    fn run(&self, cluster: &TestCluster, mut operator: Tested<Operator>) -> Check<(Move, RegionInfo)> {
+        let (region_id, steps) = operator.call(|operator| (operator.region_id, operator.describe()));
+        let Some(before) = self.regions.get(&region_id) else {
+            return Err(LEGAL.broken(format!("the operator is for region {region_id}, which does not exist")));
+        };
+        story::note(format!("the operator for {} is: {steps}", describe_region(&before.region)));
+        ensure!(LEGAL, before.is_well(REPLICAS), "expected a healthy region, but found {before:?}");
+        let mut info = before.clone();
+        let mut progress = Progress::Waits;
+        for _ in 0..INSTRUCTIONS_MAX {
+            progress = operator.call_mut(|operator| operator.advance(&info, &|_| true));
+            let Progress::Next(instruction) = progress else { break };
+            carry_out(&mut info, instruction)?;
+        }
+        let only_in = |one: &RegionInfo, other: &RegionInfo| -> Vec<Peer> {
+            one.region.peers.iter().filter(|peer| !other.region.peers.contains(peer)).copied().collect()
+        };
+        let (old, new) = (only_in(before, &info), only_in(&info, before));
+        let mut diff = Diff::default();
+        diff.value("the operator's final progress", Progress::Finished, progress);
+        diff.value("the numbers of removed and added peers", (1, 1), (old.len(), new.len()));
+        diff.value("whether the added peer votes", true, !new.iter().any(Peer::is_learner));
+        diff.value(
+            "whether its id is newly allocated",
+            true,
+            new.iter().all(|peer| cluster.has_given_id(peer.id)),
+        );
+        diff.check(&COMPLETE)?;
+        let step = Move { region_id, source: old[0].store_id, target: new[0].store_id };
+        match self.violation(&self.loads(), step) {
+            Some(rule) => {
+                Err(LEGAL.broken(format!("the balancer moves {}, but {rule}", self.describe(step))))
+            }
+            None => Ok((step, info)),
+        }
+    }
+}
+
+/// Returns the size with which a region counts towards a store's load, in MiB.
+fn size(info: &RegionInfo) -> u64 {
+    (info.bytes / MIB).max(1)
+}
+
+fn shuffle(rng: &mut Rng, ids: &mut [u64]) {
+    (1..ids.len()).for_each(|n| ids.swap(n, rng.below(n as u64 + 1) as usize));
+}
+
+/// Changes `info` as the region's leader would for `instruction`.
+fn carry_out(info: &mut RegionInfo, instruction: Instruction) -> Check {
+    let after = match instruction {
+        Instruction::ChangePeer(kind, peer) => changed(&info.region, kind, peer),
+        Instruction::TransferLeader(peer) => {
+            info.leader = Some(peer);
+            Some(info.region.clone()).filter(|region| region.peers.iter().any(|known| known.id == peer.id))
+        }
+    };
+    let has_voters = |peers: &[Peer]| peers.iter().filter(|peer| !peer.is_learner()).count() >= REPLICAS;
+    let Some(after) = after.filter(|after| has_voters(&after.peers)) else {
+        let region = describe_region(&info.region);
+        return Err(
+            COMPLETE.broken(format!("{instruction:?} is invalid or leaves too few voters in {region}"))
+        );
+    };
+    info.region = after;
+    Ok(())
+}
+
+/// Tests that every move is legal, and that rebalancing goes on until the stores are about even.
+pub fn random_clusters_are_balanced() -> Check {
+    let mut rng = Rng::new(0x3c, 3);
+    for problem in StoreProblem::ALL.repeat(5) {
+        balance_one_by_one(Model::random(&mut rng, problem))?;
+        start_many_moves(Model::random(&mut rng, problem), rng.range(1, 4) as usize)?;
+    }
+    Ok(())
+}
+
+/// Finishes each move before it asks for the next.
+fn balance_one_by_one(mut model: Model) -> Check {
+    let mut cluster = model.cluster();
+    let moves_max = 4 * REPLICAS as u64 * REGIONS;
+    for _ in 0..moves_max {
+        model.note_stores();
+        let loads = model.loads();
+        let required = model.required_moves(&loads);
+        let Some(operator) = cluster.propose() else {
+            let missed = required.iter().find(|step| loads[&step.source] > loads[&step.target] + 2 * LARGEST);
+            let Some(missed) = missed else { return Ok(()) };
+            let missed = model.describe(*missed);
+            return Err(
+                EVEN.broken(format!("expected a move, such as {missed}, but the balancer returns None"))
+            );
+        };
+        let (chosen, info) = model.run(&cluster, operator)?;
+        // A move from a fuller source to a fuller target may be put off, so it does not count as better.
+        let is_better = |other: &&Move| {
+            let [source, target] = [(other.source, chosen.source), (other.target, chosen.target)]
+                .map(|(other, chosen)| loads[&other].cmp(&loads[&chosen]));
+            let is_same_replica = (other.region_id, other.source) == (chosen.region_id, chosen.source);
+            (source.is_gt() && target.is_le()) || (is_same_replica && target.is_lt())
+        };
+        if let Some(better) = required.iter().find(is_better) {
+            let [better, chosen] = [*better, chosen].map(|step| model.describe(step));
+            return Err(PREFERRED.broken(format!("expected a move such as {better}, but found {chosen}")));
+        }
+        cluster.learns(info.clone());
+        model.regions.insert(chosen.region_id, info);
+    }
+    Err(EVEN.broken(format!("balancing {REGIONS} regions has not ended after {moves_max} moves")))
+}
+
+/// Lets the scheduler start as many moves as it can. Each must be legal for the loads that the earlier ones
+/// will leave.
+fn start_many_moves(mut model: Model, moves_max: usize) -> Check {
+    let mut cluster = model.cluster().limited(moves_max);
+    model.note_stores();
+    let mut moves = BTreeMap::<u64, usize>::new();
+    for (earlier, operator) in cluster.start_moves().into_iter().enumerate() {
+        model.note_stores();
+        story::note(format!("these loads include {earlier} moves in progress, and moves_max is {moves_max}"));
+        let (step, info) = model.run(&cluster, operator)?;
+        for id in [step.source, step.target] {
+            let count = moves.entry(id).or_default();
+            *count += 1;
+            ensure!(
+                LEGAL,
+                *count <= moves_max,
+                "expected at most {moves_max} moves of store {id}, but found {count}"
+            );
+        }
+        model.regions.insert(step.region_id, info);
+    }
+    Ok(())
+}
