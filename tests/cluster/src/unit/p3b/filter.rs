@@ -12,13 +12,15 @@ use proto::raft_serverpb::RaftMessage;
 use raft_tests::unit::msg;
 
 use crate::unit::fixture::diff::Diff;
-use crate::unit::fixture::remote::{envelope, extra, response_to};
+use crate::unit::fixture::remote::{envelope, extra};
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{INIT, ME, THREE, TWO, describe_region, region};
 use crate::unit::{Check, Promise, story};
 
 /// The epoch of the receiver's region.
 const OWN: RegionEpoch = epoch(5, 5);
+/// The number of ticks without a message after which a leader reports a peer as down.
+const DOWN_TICKS: u32 = 3;
 const MEMBER: Peer = Peer::voter(TWO, 2);
 /// Peers that are not members: on a member's store with a lower and a higher id than that member's, and on a
 /// store without a member. The id of the last one equals the id of a member's store.
@@ -77,6 +79,7 @@ impl Fixture {
         }
         let mut setup = Setup::new(4);
         (setup.region, setup.config.hibernate_ticks) = (region.clone(), 2);
+        setup.config.peer_down_ticks = DOWN_TICKS;
         let store = if receiver == Receiver::Leader { setup.serving()? } else { setup.follower()? };
         Ok(Fixture { store, receiver, region })
     }
@@ -274,33 +277,27 @@ const HIBERNATION: Promise = Promise::new(
 );
 
 fn check_hibernation() -> Check {
-    let mut diff = Diff::default();
     for receiver in [Receiver::Follower, Receiver::Learner] {
-        let sent = Fixture::start(receiver)?.deliver(
-            (MEMBER, OWN),
-            ME,
-            Content::Hibernation(MsgHibernateRequest),
-        )?;
+        let request = Content::Hibernation(MsgHibernateRequest);
+        let sent = Fixture::start(receiver)?.deliver((MEMBER, OWN), ME, request)?;
         let replies = sent.iter().filter_map(|sent| Some(sent.extra_msg?.r#type())).collect();
+        let mut diff = Diff::default();
         diff.value("the idle peer's replies", vec![MsgHibernateResponse], replies);
-        std::mem::take(&mut diff).check(&HIBERNATION)?;
+        diff.check(&HIBERNATION)?;
     }
-    let Fixture { mut store, .. } = Fixture::start(Receiver::Leader)?;
-    story::note(
-        "the region is idle, and all peers agree whenever the leader asks them to hibernate".to_owned(),
-    );
-    let mut requests = 0;
-    for _ in 0..30 {
-        store.ticks(1)?;
-        let sent = store.posts();
-        requests +=
-            sent.iter().filter(|sent| sent.extra_msg.is_some() && sent.to_peer == Some(MEMBER)).count();
-        sent.iter().filter_map(response_to).for_each(|response| store.receives(response));
-        store.runs()?;
+    // Whether a leader hibernates depends on its Raft core. But every message that it processes shows that
+    // the sender is up.
+    for kind in [MsgHibernateResponse, MsgRegionWakeUp] {
+        let mut fixture = Fixture::start(Receiver::Leader)?;
+        for _ in 0..2 * DOWN_TICKS {
+            fixture.deliver((MEMBER, OWN), ME, Content::Hibernation(kind))?;
+            fixture.store.ticks(1)?;
+        }
+        story::note(format!("peer {TWO} has sent such a message at each of {} ticks", 2 * DOWN_TICKS));
+        let is_down = fixture.store.status().is_some_and(|status| status.down.contains(&TWO));
+        let mut diff = Diff::default();
+        diff.value(format_args!("whether the leader reports peer {TWO} as down"), false, is_down);
+        diff.check(&HIBERNATION)?;
     }
-    // Whether the leader asks at all depends on the Raft core's record of its followers.
-    if requests > 1 {
-        diff.text("the number of hibernate requests in 30 ticks", "at most 1", &requests.to_string());
-    }
-    diff.check(&HIBERNATION)
+    Ok(())
 }
