@@ -257,5 +257,8 @@ pub fn impossible_splits_by_the_table() -> Check {
             ensure!(NO_SPLIT, matches!(error, Error::Invalid(_)), "{what}; the error is {error}");
         }
     }
+    let what = "region 9 has 3 peers, but one new region is given 2 peer ids, and another 4";
+    let error = refused(what, vec![cut("d", 70, 2), cut("m", 60, 4)])?;
+    ensure!(NO_SPLIT, matches!(error, Error::Invalid(_)), "{what}; the error is {error}");
     Ok(())
 }

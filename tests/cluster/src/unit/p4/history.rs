@@ -71,10 +71,14 @@ pub fn value_by_the_table() -> Check {
     }
     let mut rows = vec![write("k", 2, 1, Kind::Put, ""), write("l", 2, 1, Kind::Put, "old")];
     rows.extend((10..300).map(|start_ts| rollback("l", start_ts)));
+    // A pessimistic transaction may lock a key that was written after the transaction started.
+    rows.extend([write("m", 6, 5, Kind::Put, "new"), write("m", 8, 3, Kind::Lock, "")]);
     let books = MvccRows::of(&rows);
-    for (key, expected, why) in
-        [("k", "", "the value is empty"), ("l", "old", "290 later writes were rolled back")]
-    {
+    for (key, expected, why) in [
+        ("k", "", "the value is empty"),
+        ("l", "old", "290 later writes were rolled back"),
+        ("m", "new", "a transaction that started before the write only locked the key afterwards"),
+    ] {
         let found = books.read(|reader| reader.get_value(key.as_bytes(), 1000));
         ensure!(
             VALUE,
