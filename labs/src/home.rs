@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 use crate::grade::build::{self, CompileErrors};
+use crate::later_parts;
 use crate::manifest::Part;
 use crate::report::text::say;
 use crate::stamp::MARK;
@@ -119,7 +120,8 @@ impl StudentTree {
         let suites = Part::suites(parts);
         let assembly = self.assemble(&suites)?;
         let last = parts.last().filter(|_| !assembly.is_rejected());
-        let Some(assembly) = last.and_then(|last| self.rules.without_later_parts(&assembly, last, errors))
+        let Some(assembly) =
+            last.and_then(|last| later_parts::set_aside(&self.rules, &assembly, last, errors))
         else {
             return Ok(None);
         };

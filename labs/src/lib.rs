@@ -9,6 +9,7 @@
 //! | [`stamp`] | generates a student tree: a copy of this one in which those functions say `todo!` |
 //! | [`grade`] | compiles the test suites against a tree's code, and runs each test in separate processes |
 //! | [`submission`] | the submission rules, which the instructor's grader applies too |
+//! | [`later_parts`] | sets the files of later parts aside if they do not compile |
 //! | [`home`], [`handin`] | applies the submission rules in a student's own tree; `make handin` |
 //! | [`progress`] | the last result of each part, for `make progress` |
 //! | [`report`] | the scorecard, the explanations of failures, and JSON |
@@ -44,6 +45,7 @@ pub mod grade;
 pub mod handin;
 pub mod holes;
 pub mod home;
+pub mod later_parts;
 pub mod manifest;
 pub mod progress;
 pub mod report;

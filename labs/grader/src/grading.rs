@@ -8,6 +8,7 @@ use labs::config::CourseConfig;
 use labs::grade::build::{self, CompileError, CompileErrors};
 use labs::grade::run::Runner;
 use labs::grade::{self, Graded, Options, Watch};
+use labs::later_parts;
 use labs::manifest::{Course, Part};
 use labs::report::json;
 use labs::report::text::width;
@@ -213,7 +214,7 @@ impl Grader {
             return Ok(None);
         }
         let rules = self.build_dir.preparer.rules_of(&prepared.assembly)?;
-        Ok(rules.without_later_parts(&prepared.assembly, last, errors))
+        Ok(later_parts::set_aside(rules, &prepared.assembly, last, errors))
     }
 
     fn grade_current(&self, assembly: &Assembly, watch: &dyn Watch) -> Result<Graded> {

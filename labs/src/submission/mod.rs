@@ -20,7 +20,6 @@
 //! instructor's grader uses the latest version of the course's files instead.
 
 mod assemble;
-mod later_parts;
 pub mod layout;
 mod merge;
 mod modules;

@@ -24,7 +24,7 @@ pub struct Rules {
     pub(super) untrimmed: Files,
     course: Course,
     /// The source folder of each crate that students edit, by crate name.
-    pub(super) folders: BTreeMap<String, PathBuf>,
+    folders: BTreeMap<String, PathBuf>,
     /// The source files that the course provides complete, now or in an earlier release, as opposed to those
     /// that students write.
     pub(super) given: BTreeSet<PathBuf>,
@@ -116,6 +116,11 @@ impl Rules {
     /// Returns the source folders of the crates that students edit.
     pub fn folders(&self) -> impl Iterator<Item = &Path> {
         self.folders.values().map(PathBuf::as_path)
+    }
+
+    /// Returns the source folder of the crate `name`, if students edit it.
+    pub fn folder_of(&self, name: &str) -> Option<&Path> {
+        self.folders.get(name).map(PathBuf::as_path)
     }
 
     /// Returns whether `file` is Rust source in a crate that students edit.

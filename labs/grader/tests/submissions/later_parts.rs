@@ -1,8 +1,10 @@
 //! Tests which files the grader sets aside when a submission has compile errors in the work on a later part.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use labs::grade::build::{CompileError, CompileErrors};
+use labs::later_parts::set_aside;
 use labs::stamp::tree::Content;
 use labs::submission::Assembly;
 use labs::syntax::Crates;
@@ -18,14 +20,14 @@ fn retried(part: &str, files: &[&Path]) -> Option<Assembly> {
     let errors = CompileErrors { crate_name: String::new(), errors: files.iter().map(error).collect() };
     let files = files.iter().map(|file| (file.to_path_buf(), Content::new("broken"))).collect();
     let part = GRADER.rules.course().part(part).unwrap();
-    GRADER.rules.without_later_parts(&Assembly { files, ..Assembly::default() }, part, &errors)
+    set_aside(&GRADER.rules, &Assembly { files, ..Assembly::default() }, part, &errors)
 }
 
 #[test]
 fn a_file_is_set_aside_only_if_all_its_holes_belong_to_later_parts() {
     let (crates, parts) = (Crates::find(&root()).unwrap(), &GRADER.rules.course().parts);
     let holes = parts.iter().flat_map(|part| part.holes.iter().map(move |hole| (part, hole)));
-    let holes: Vec<_> =
+    let holes: BTreeSet<_> =
         holes.map(|(part, hole)| (part.order, crates.locate(&hole.path).unwrap().file)).collect();
     for part in parts {
         for (_, file) in &holes {
