@@ -19,8 +19,8 @@ pub struct Limits {
     pub wall: Duration,
     /// Memory in bytes: address space on Linux, resident memory elsewhere.
     pub memory: u64,
-    /// Maximum size of the test process's output, in bytes. The process discards its output between calls into
-    /// the student's code, so only a single call that prints this much is stopped.
+    /// Maximum size of the test process's output, in bytes. The process checks the size at least every 256
+    /// calls into the student's code and discards the output, so only a burst of this size stops it.
     pub output: u64,
     /// Maximum size in bytes of a file that the test process writes. It must allow for the 64 MiB journal
     /// that an on-disk database preallocates.
