@@ -15,7 +15,7 @@ use crate::unit::fixture::diff::Diff;
 use crate::unit::fixture::remote::{envelope, extra};
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{INIT, ME, THREE, TWO, describe_region, region};
-use crate::unit::{Check, Promise, story};
+use crate::unit::{Check, Promise, ensure, story};
 
 /// The epoch of the receiver's region.
 const OWN: RegionEpoch = epoch(5, 5);
@@ -142,7 +142,7 @@ fn count_to(sent: &[RaftMessage], id: u64) -> usize {
     sent.iter().filter(|sent| sent.to_peer.is_some_and(|peer| peer.id == id)).count()
 }
 
-/// Tests the message filter on a leader, a follower and a learner.
+/// Tests the message filter on a leader, a follower, a learner and an uninitialized peer.
 pub fn messages_are_filtered_by_peer_id() -> Check {
     for receiver in RECEIVERS {
         check_stale_senders(receiver)?;
@@ -150,6 +150,8 @@ pub fn messages_are_filtered_by_peer_id() -> Check {
         check_recipients(receiver)?;
         check_tombstones(receiver)?;
     }
+    check_recipient_role_is_ignored()?;
+    check_uninitialized_receiver()?;
     check_hibernation()
 }
 
@@ -242,6 +244,61 @@ fn check_recipients(receiver: Receiver) -> Check {
             diff.check(&RECIPIENT)?;
         }
     }
+    Ok(())
+}
+
+const BY_ID: Promise = Promise::new(
+    "3b-regions.md#strangers",
+    "the recipient of a message is identified by its peer id, whatever role the sender believes it to have",
+    "a promoted learner would ignore a leader that has not applied the promotion yet, or destroy itself",
+);
+
+/// Checks that a voter accepts a heartbeat from a member that still takes it for a learner.
+fn check_recipient_role_is_ignored() -> Check {
+    let mut fixture = Fixture::start(Receiver::Follower)?;
+    let term = fixture.store.term() + 1;
+    story::note(format!(
+        "peer {TWO}, the leader of term {term}, has not applied the promotion of peer {ME}, and addresses a \
+         heartbeat to it as a learner"
+    ));
+    let before_promotion = Region { region_epoch: Some(epoch(4, 5)), ..fixture.region.clone() };
+    let message = Some(msg::heartbeat(TWO, ME, term, 0));
+    fixture
+        .store
+        .receives(RaftMessage { message, ..envelope(&before_promotion, MEMBER, Peer::learner(ME, 1)) });
+    fixture.store.runs()?;
+    let mut diff = Diff::default();
+    diff.value("whether the receiver still exists", true, fixture.is_alive());
+    diff.value("the receiver's (term, leader)", Some((term, TWO)), fixture.term_and_leader());
+    diff.check(&BY_ID)
+}
+
+const UNINITIALIZED: Promise = Promise::new(
+    "3b-regions.md#strangers",
+    "an uninitialized peer accepts vote requests, because their senders are not stale",
+    "a region that needs the new peer's vote could not elect the leader that would send it a snapshot",
+);
+
+/// Checks that a vote request reaches the Raft core of an uninitialized peer. The candidate retries, because
+/// a peer may ignore vote requests for one election timeout after it starts.
+fn check_uninitialized_receiver() -> Check {
+    const RETRIES: u64 = 3;
+    let mut setup = Setup::new(3);
+    setup.is_empty = true;
+    let election_ticks = setup.config.raft_election_timeout_ticks;
+    let mut store = setup.start()?;
+    for term in 6..6 + RETRIES {
+        store.hears(msg::vote(TWO, ME, term, msg::at(INIT, INIT)));
+        store.runs()?;
+        store.ticks(election_ticks)?;
+    }
+    let has_responded = count_to(&store.posts(), TWO) > 0;
+    ensure!(
+        UNINITIALIZED,
+        has_responded || store.term() >= 6,
+        "the uninitialized peer {ME} received {RETRIES} vote requests, but has neither responded nor adopted \
+         their term"
+    );
     Ok(())
 }
 

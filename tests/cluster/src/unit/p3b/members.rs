@@ -11,6 +11,8 @@ use proto::raft_serverpb::PeerState;
 use raft_tests::unit::msg;
 
 use super::identity::check_invalid_changes_on_a_store;
+use super::power_loss::check_power_loss_during_change;
+use super::proposals::check_proposal_after_pending_entry;
 use crate::unit::fixture::power::Tail;
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{
@@ -94,7 +96,7 @@ const ANSWERED: Promise = Promise::new(
 );
 
 /// Tests that a membership change gets an immediate error if it is invalid, or if another change or a
-/// leader transfer is in progress.
+/// leader transfer is in progress. Also tests that an accepted change gets the result of its own entry.
 pub fn refused_changes_are_answered() -> Check {
     let mut store = Setup::new(3).serving()?;
     for (change_type, peer) in [
@@ -135,7 +137,8 @@ pub fn refused_changes_are_answered() -> Check {
     a_leader_of_two_hands_over_first()?;
     most_must_keep_up()?;
     learners_catch_up_before_they_vote()?;
-    check_invalid_changes_on_a_store()
+    check_invalid_changes_on_a_store()?;
+    check_proposal_after_pending_entry(&ANSWERED, &change_peer(AddNode, FOUR))
 }
 
 /// Tests membership changes in a region with exactly two voters. If the leader is asked to remove itself, it
@@ -298,7 +301,8 @@ pub fn everybody_knows_the_new_region() -> Check {
     is_with_four(
         "the error for the old conf_ver holds",
         late.and_then(|told| told.current_regions.first().cloned()),
-    )
+    )?;
+    check_power_loss_during_change(AddNode, FOUR)
 }
 
 fn is_with_four(who: &str, told: Option<Region>) -> Check {
@@ -469,7 +473,8 @@ fn is_gone(store: &Store, when: &str) -> Check {
 }
 
 /// Tests that a peer that applies its own removal deletes its log and data, and leaves a tombstone. In the
-/// test's log, one put precedes the removal and another follows it.
+/// test's log, one put precedes the removal and another follows it. Also tests the epoch in the tombstone,
+/// and a power loss at any point of the removal.
 pub fn removed_peer_ends() -> Check {
     let mut store = Setup::new(3).follower()?;
     let removal = change_entry(7, 6, &change_peer(RemoveNode, Peer::voter(ME, 1)));
@@ -483,7 +488,40 @@ pub fn removed_peer_ends() -> Check {
     reborn.ticks(30)?;
     is_gone(&reborn, "after a restart")?;
     ensure!(GONE, reborn.sends().is_empty(), "the removed peer sends messages after a restart");
-    Ok(())
+    check_tombstone_has_new_epoch()?;
+    check_power_loss_during_change(RemoveNode, Peer::voter(ME, 1))
+}
+
+const SEES_REMOVAL: Promise = Promise::new(
+    "3b-regions.md#members",
+    "a peer that applies its own removal switches to the new region like every other peer, so its tombstone \
+     records the conf_ver of the removal",
+    "the store would judge later messages by the members and the epoch from before the removal",
+);
+
+/// Checks the tombstone of a follower and of a leader that have applied their own removal. The destruction of
+/// a peer writes the region that the peer holds in memory into the tombstone.
+fn check_tombstone_has_new_epoch() -> Check {
+    let removal = change_peer(RemoveNode, Peer::voter(ME, 1));
+    let check = |store: &Store, role: &str| {
+        is_gone(store, &format!("the {role} {ME} was removed"))?;
+        let (_, stored) = region_on(&store.data(), REGION).unwrap_or_default();
+        let conf_ver = stored.region_epoch.unwrap_or_default().conf_ver;
+        ensure!(
+            SEES_REMOVAL,
+            conf_ver == 2,
+            "the removal of the {role} {ME} raised conf_ver to 2, but its tombstone has conf_ver {conf_ver}"
+        );
+        Ok(())
+    };
+    let mut follower = Setup::new(3).follower()?;
+    follower.is_sent(6, (5, 5), &[change_entry(6, 6, &removal)], 6);
+    follower.runs()?;
+    check(&follower, "follower")?;
+    let mut leader = Setup::new(3).serving()?;
+    leader.is_asked(removal);
+    leader.replicates()?;
+    check(&leader, "leader")
 }
 
 /// Promotes a learner, and checks that its acknowledgements count only afterwards.

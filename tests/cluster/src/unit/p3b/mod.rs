@@ -5,6 +5,8 @@ mod identity;
 mod late;
 pub mod members;
 pub mod modes;
+mod power_loss;
+mod proposals;
 pub mod skipped_parts;
 pub mod split;
 pub mod stale_peers;

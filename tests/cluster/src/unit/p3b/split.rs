@@ -12,6 +12,7 @@ use proto::raft_serverpb::{PeerState, RaftMessage, RegionLocalState};
 use raft_tests::unit::msg;
 
 use super::late::{snapshot_takes_no_keys_of_others, split_follower};
+use super::proposals::check_proposal_after_pending_entry;
 use crate::disk::Image;
 use crate::unit::fixture::ask::Ask;
 use crate::unit::fixture::power::Tail;
@@ -156,7 +157,8 @@ const REFUSED: Promise = Promise::new(
 );
 
 /// Tests that a split at a key outside the region, or with too few peer ids, gets an error immediately and is
-/// not appended to the log. The same holds for a split that Raft does not accept.
+/// not appended to the log. The same holds for a split that Raft does not accept. Also tests that an accepted
+/// split gets the result of its own entry.
 pub fn refused_splits_are_answered() -> Check {
     let mut setup = Setup::new(3);
     (setup.region.start_key, setup.region.end_key) = (text("b"), text("y"));
@@ -175,8 +177,15 @@ pub fn refused_splits_are_answered() -> Check {
     let mut store = Setup::new(3).serving()?;
     store.is_asked(transfer_leader(region(3).peers[1]));
     story::note("Raft rejects proposals during a leader transfer".to_owned());
-    refused(&mut store, &REFUSED, split(&[("m", NEW)], 3, false)).map(drop)
+    refused(&mut store, &REFUSED, split(&[("m", NEW)], 3, false))?;
+    check_proposal_after_pending_entry(&OWN_RESULT, &split(&[("m", NEW)], 3, false))
 }
+
+const OWN_RESULT: Promise = Promise::new(
+    "3b-regions.md#split",
+    "a split that is appended to the log gets its response when the outcome of that entry is known",
+    "the client would get the result of another command, or an error for a split that takes effect",
+);
 
 const EPOCH: Promise = Promise::new(
     "3b-regions.md#split",
@@ -532,5 +541,16 @@ pub fn new_region_begins_with_an_empty_log() -> Check {
         "the new region {NEW} should start with applied index 5 and a log truncated at index 5, term 5, but \
          has {begins:?}"
     );
+    ensure!(
+        RIGHT_DATABASE,
+        matches!(states::load_raft_state(&store.data(), NEW), Ok(None)),
+        "the split wrote a Raft state of the new region {NEW} to kvdb"
+    );
     Ok(())
 }
+
+const RIGHT_DATABASE: Promise = Promise::new(
+    "data-on-disk.md#keys",
+    "kvdb holds a region's apply state and region state, but its Raft state belongs in raftdb",
+    "a record in the wrong database is never read, and is not deleted when the peer is destroyed",
+);

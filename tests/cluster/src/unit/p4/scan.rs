@@ -127,7 +127,29 @@ pub fn scan_brings_the_snapshot() -> Check {
     check(&SNAPSHOT, &books, ("a", "c"), 31, &all[..3])?;
     check(&SNAPSHOT, &books, ("b", "b\u{0}"), 31, &all[1..2])?;
     check(&SNAPSHOT, &books, ("aa", "d-more-than-eight"), 31, &all[1..4])?;
-    check(&SNAPSHOT, &books, ("c", "c"), 31, &[])
+    check(&SNAPSHOT, &books, ("c", "c"), 31, &[])?;
+    check_long_history()
+}
+
+/// Scans a key with many write records at each point of its history. The visible record then has any number
+/// of newer and older records around it, and rollback and lock records lie between the versions.
+fn check_long_history() -> Check {
+    let rows = MvccRows::of(&[
+        write("a", 12, 10, Kind::Put, "a1"),
+        write("a", 22, 20, Kind::Put, "a2"),
+        rollback("a", 30),
+        write("a", 42, 40, Kind::Put, "a4"),
+        write("a", 52, 50, Kind::Lock, ""),
+        rollback("a", 60),
+        write("a", 72, 70, Kind::Delete, ""),
+        write("a", 82, 80, Kind::Put, "a8"),
+        write("b", 12, 10, Kind::Put, "b1"),
+    ]);
+    let other = ("b", "b1");
+    for (ts, value) in [(15, "a1"), (25, "a2"), (35, "a2"), (45, "a4"), (55, "a4"), (65, "a4"), (85, "a8")] {
+        check(&SNAPSHOT, &rows, ("", ""), ts, &[("a", value), other])?;
+    }
+    check(&SNAPSHOT, &rows, ("", ""), 75, &[other])
 }
 
 const NOTHING: Promise = Promise::new(

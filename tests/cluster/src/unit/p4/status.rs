@@ -74,17 +74,20 @@ pub fn ended_transactions_are_told() -> Check {
         (rollback("a", start_ts), 0),
     ] {
         for rows in [vec![ended.clone()], since.iter().cloned().chain([ended]).collect()] {
-            let (answer, after) = ask(&ENDED, &rows, 10 * TTL_MS)?;
-            let expected =
-                CheckTxnStatusResponse { commit_version: commit_ts, ..CheckTxnStatusResponse::default() };
-            ensure!(
-                ENDED,
-                answer == expected,
-                "the response should be {}, but is {}",
-                expected.describe(),
-                answer.describe()
-            );
-            after.check(&ENDED, "the transaction has already ended", &rows)?;
+            // A delayed request can carry a `current_ts` from before the commit.
+            for current_ts in [at_ms(BEGAN_MS + 10 * TTL_MS), start_ts + 1] {
+                let (answer, after) = ask_at(&ENDED, &rows, start_ts, current_ts)?;
+                let expected =
+                    CheckTxnStatusResponse { commit_version: commit_ts, ..CheckTxnStatusResponse::default() };
+                ensure!(
+                    ENDED,
+                    answer == expected,
+                    "the response should be {}, but is {}",
+                    expected.describe(),
+                    answer.describe()
+                );
+                after.check(&ENDED, "the transaction has already ended", &rows)?;
+            }
         }
     }
     Ok(())
