@@ -6,6 +6,7 @@
 //! | [`check`] | checks that the manifests, planted bugs and variants match the source |
 //! | [`switchable`], [`planted`] | one build that can switch on a deliberate ("planted") bug, an alternative correct solution ("variant"), or a `todo!` in place of a function that students write |
 //! | [`selftest`], [`levels`] | tests that bugs are caught, that variants pass, and that student trees work |
+//! | [`shrinking`] | tests that the reference solution passes the shrunk failing runs of planted bugs |
 //! | [`matrix`] | the kill matrix: which check catches which planted bug |
 //! | [`mutants`] | mutation testing of the functions that students write |
 //! | [`soak`] | long simulations of the reference solution |
@@ -19,6 +20,7 @@ pub mod mutants;
 pub mod planted;
 pub mod selftest;
 pub mod shard;
+pub mod shrinking;
 pub mod soak;
 pub mod switchable;
 pub mod wait;
@@ -142,6 +144,19 @@ pub enum Selftest {
         #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
         seeds: Option<u64>,
     },
+    /// Check that the reference solution passes the shrunk plan of each planted bug that a simulation
+    /// catches.
+    Shrinking {
+        /// Check only the planted bugs whose ids contain this text.
+        #[arg(long, default_value = "")]
+        only: String,
+        /// Check only the planted bugs of this part.
+        #[arg(long)]
+        part: Option<String>,
+        /// The number of seeds for each simulation.
+        #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..))]
+        seeds: u64,
+    },
     /// Check each student tree (starter repository). It must build without warnings, pass the tests of the
     /// parts that come solved, and fail the tests of the parts left to students.
     Parts {
@@ -201,6 +216,9 @@ pub fn run(root: &Path, command: Staff) -> Result<u8> {
             Selftest::Holes { part } => selftest::holes(root, part.as_deref()),
             Selftest::Variants { only, part, seeds } => {
                 selftest::variants(root, &only, part.as_deref(), seeds)
+            }
+            Selftest::Shrinking { only, part, seeds } => {
+                shrinking::check(root, &only, part.as_deref(), seeds)
             }
             Selftest::Parts { part, shard, sealed, seeds } => {
                 selftest::parts(root, &Checkpoints { only: part.as_deref(), shard, seeds }, sealed)

@@ -51,6 +51,7 @@ pub fn full(root: &Path) -> Result<Vec<Step>> {
     steps.extend(["proof", "api", "upgrades", "grader-tests", "install-check", "compat"].map(make));
     for part in &parts {
         steps.push(selftest(format!("variants-{part}"), &format!("variants --part {part}")));
+        steps.push(selftest(format!("shrinking-{part}"), &format!("shrinking --part {part}")));
     }
     // The last shard is the tree in which every part is solved.
     let checkpoints = parts.len() + 1;

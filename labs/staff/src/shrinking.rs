@@ -1,0 +1,72 @@
+//! Checks that shrinking a failing simulation run never yields a plan that correct code fails.
+//!
+//! A student's next grading replays the shrunk plan before anything else. If the reference solution failed
+//! that plan, the student would keep failing the test after fixing the bug.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use verdict::{Plan, TestKind};
+
+use super::selftest::{cause, judge, patience, say};
+use super::switchable::{Kind, SwitchableBuild};
+use labs::grade::Options;
+use labs::stamp::Stamper;
+
+/// The folder in which the plans that the reference solution fails are saved.
+const FOLDER: &str = "target/shrinking";
+
+/// Runs `seeds` seeds of each simulation with each planted bug of `part`, or of every part, whose id contains
+/// `only`. Shrinks the first failing run as a student's grading does, and checks that the reference solution
+/// passes the shrunk plan. Returns the exit status.
+pub fn check(root: &Path, only: &str, part: Option<&str>, seeds: u64) -> Result<u8> {
+    let stamper = Stamper::new(root)?;
+    let wanted = part.map(|id| stamper.course().part(id)).transpose()?;
+    let switchable = SwitchableBuild::open(root, &stamper)?;
+    let find_and_shrink = Options {
+        kinds: vec![TestKind::Simulation],
+        seeds: Some(seeds),
+        limit: Some(patience(TestKind::Simulation)),
+        stop_early: true,
+        save: false,
+        ..Options::default()
+    };
+    let (mut replayed, mut failed, mut skipped) = (0, 0, 0);
+    for bug in switchable.of(Kind::Bug) {
+        if !bug.id.contains(only) || wanted.is_some_and(|part| part.id != bug.part) {
+            continue;
+        }
+        let part = stamper.course().part(&bug.part)?;
+        let caught = judge(&stamper, part, switchable.with(bug, part), &find_and_shrink)?.first;
+        // There is no plan if every seed passes, or if the bug kills the test process.
+        let Some(plan) = caught.and_then(|result| result.failure?.plan) else {
+            skipped += 1;
+            continue;
+        };
+        replayed += 1;
+        let replay = Options { plan: Some(plan.clone()), ..Options::bare() };
+        let Some(result) = judge(&stamper, part, switchable.reference(part), &replay)?.first else {
+            say('✔', &bug.id, &plan.test);
+            continue;
+        };
+        failed += 1;
+        let file = save(root, &bug.id, &plan)?;
+        let command = format!("make project{} PLAN={file}", part.id);
+        say('✘', &bug.id, &format!("the reference solution fails ({}): {command}", cause(&result)));
+    }
+    println!(
+        "shrinking: the reference solution passes {}/{replayed} shrunk plans; {skipped} bugs left no plan in \
+         {seeds} seeds",
+        replayed - failed
+    );
+    Ok(u8::from(failed > 0))
+}
+
+/// Saves the shrunk `plan` of the planted bug `bug_id`, and returns the file's path relative to `root`.
+fn save(root: &Path, bug_id: &str, plan: &Plan) -> Result<String> {
+    let file = format!("{FOLDER}/{bug_id}.json");
+    std::fs::create_dir_all(root.join(FOLDER)).with_context(|| format!("cannot create {FOLDER}"))?;
+    std::fs::write(root.join(&file), serde_json::to_vec_pretty(plan)?)
+        .with_context(|| format!("cannot write {file}"))?;
+    Ok(file)
+}
