@@ -21,7 +21,7 @@ HOW := $(if $(SEEDS),--seeds "$$SEEDS") $(if $(SEED),--seed "$$SEED") $(if $(BAS
        $(if $(JSON),--json "$$JSON")
 
 PARTS := project1 project2aa project2ab project2ac project2a project2b project2c-raft project2c-store project2c \
-         project2 project3a project3b project3c project3 project4a project4b project4c project4
+         project2 project3a project3b project3c project3 project4a project4b project4c project4 project5
 
 .PHONY: help course $(PARTS) watch fixcheck progress handin update demo filesystem playground docs fix test
 
@@ -45,7 +45,8 @@ help:
 	@echo '  make project4b            two-phase commit'
 	@echo '  make project4c            scans and lock resolution'
 	@echo '  make project4             the three above'
-	@echo '  make course               all parts'
+	@echo '  make course               all parts above'
+	@echo '  make project5             optional: design a transaction client'
 	@echo ''
 	@echo 'How to run a part:'
 	@echo '  TEST=name SEEDS=n SEED=s BASE=n AUDIT=1 PLAN=file TRACE=1 JSON=file'

@@ -180,7 +180,7 @@ mod tests {
     #[test]
     fn mistakes_are_named() {
         for (text, expected) in [
-            ("parts = ['5']", "no target `5`"),
+            ("parts = ['6']", "no target `6`"),
             ("parts = []", "`parts` is empty"),
             ("weigths = {}", "unknown field `weigths`"),
             ("[weights]\n2aa = -1", "use 0 or more"),

@@ -32,7 +32,11 @@ pub fn handin(root: &Path, target: Option<&str>) -> Result<u8> {
          a student tree",
     )?;
     let course = Course::load(root)?;
-    let (_, parts) = CourseConfig::load(root, &course)?.target(&course, target.unwrap_or("course"))?;
+    let config = CourseConfig::load(root, &course)?;
+    let parts = match target {
+        Some(target) => config.target(&course, target)?.1,
+        None => config.graded_parts(&course).collect(),
+    };
     let suites = if target.is_some() { Part::suites(&parts) } else { changed_suites(&tree, &parts)? };
     let (mut accepted, mut rejected) = (0, 0);
     for suite in &suites {

@@ -18,7 +18,7 @@
 //! handout = "2a.md#campaign"        # section that explains it; the part's handout if left out
 //! # stub = "Ok(())"                 # placeholder instead of `todo!`, if an earlier part calls the function
 //!
-//! # A helper that would give a solution away: it is removed, with its doc comment.
+//! # A helper, a field or a module that would give a solution away: it is removed, with its doc comment or file.
 //! [[drop]]
 //! path = "raft::election::Raft::count_votes"
 //! ```
@@ -28,6 +28,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
+
+/// The ids of the parts that the target `course` leaves out.
+const OPTIONAL: [&str; 1] = ["5"];
 
 /// The course manifest: all parts, in the order in which students implement them.
 #[derive(Clone, Debug)]
@@ -104,6 +107,11 @@ impl Part {
             }
         }
         suites
+    }
+
+    /// Returns whether the part is graded only on request, and not as a part of the target `course`.
+    pub fn is_optional(&self) -> bool {
+        OPTIONAL.contains(&self.id.as_str())
     }
 
     /// Returns the name of the make target that grades this part.
@@ -207,11 +215,12 @@ impl Course {
     /// Looks up an assignment `name` such as `2aa`, `project2a` or `course`. Returns its full name, such as
     /// `project2aa`, and the parts that it consists of.
     ///
-    /// A name that is not a part's id selects all parts whose ids start with it.
+    /// A name that is not a part's id selects all parts whose ids start with it. `course` selects all parts
+    /// that are not optional.
     pub fn target(&self, name: &str) -> Result<(String, Vec<&Part>)> {
         let id = name.strip_prefix("project").unwrap_or(name);
         if id == "course" {
-            return Ok((id.into(), self.parts.iter().collect()));
+            return Ok((id.into(), self.parts.iter().filter(|part| !part.is_optional()).collect()));
         }
         let parts: Vec<&Part> = match self.parts.iter().find(|part| part.id == id) {
             Some(part) => vec![part],
@@ -272,14 +281,16 @@ mod tests {
 
     #[test]
     fn targets_stand_for_one_part_or_for_several() {
-        let course = Course::new(vec![part("2ab", 2, &[]), part("2aa", 1, &[]), part("3a", 3, &[])]).unwrap();
+        let parts = [("2ab", 2), ("2aa", 1), ("3a", 3), ("5", 4)].map(|(id, order)| part(id, order, &[]));
+        let course = Course::new(parts.into()).unwrap();
         let names = |target: &str| {
             let (name, parts) = course.target(target).unwrap();
             (name, parts.iter().map(|p| p.id.clone()).collect::<Vec<_>>())
         };
         assert_eq!(names("2aa"), ("project2aa".into(), vec!["2aa".into()]));
         assert_eq!(names("project2a"), ("project2a".into(), vec!["2aa".into(), "2ab".into()]));
-        assert_eq!(names("course").1.len(), 3);
+        assert_eq!(names("course").1, ["2aa", "2ab", "3a"]);
+        assert_eq!(names("project5").1, ["5"]);
         assert!(course.target("2b").is_err());
         assert!(course.target("project").is_err());
     }

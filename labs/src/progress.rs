@@ -84,7 +84,13 @@ pub fn show(root: &Path) -> Result<()> {
         let earned = last.map_or(0, |last| last.points);
         let score = format!("{}/{}", last.map_or("-".to_owned(), |_| earned.to_string()), part.points);
         say(format!("{:16}{score:>9}  {:36}{}", part.target(), part.title, remarks.join("; ")).trim_end());
-        (points, max, weights) = (points + earned, max + part.points, weights + config.weight(part));
+        if !part.is_optional() {
+            (points, max) = (points + earned, max + part.points);
+        } else if config.parts.is_none() && !config.weights.contains_key(&part.id) {
+            // The instructor has not chosen this part.
+            continue;
+        }
+        weights += config.weight(part);
         weighted += config.weight(part) * f64::from(earned) / f64::from(part.points.max(1));
     }
     say(format!("{:16}{:>9}", "total", format!("{points}/{max}")));

@@ -8,11 +8,12 @@ use std::path::Path;
 use anyhow::{Context, Result};
 
 /// The source files that declare the correctness rules that the tests check.
-pub const RULES: [&str; 4] = [
+pub const RULES: [&str; 5] = [
     "tests/raft/src/check/rules.rs",
     "tests/raft/src/sim/laws.rs",
     "tests/cluster/src/check/rules.rs",
     "tests/cluster/src/sim/world/laws.rs",
+    "tests/client/src/rules.rs",
 ];
 
 /// Returns Markdown for the book's page on the correctness rules that the tests check. Each rule declared in

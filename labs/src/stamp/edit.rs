@@ -16,7 +16,9 @@ pub struct Edit {
 
 impl Edit {
     /// Returns an edit that removes an item with its indentation, its line break and one adjacent blank line.
-    pub fn removal(text: &str, item: Range<usize>) -> Edit {
+    /// The comma after a field is removed too.
+    pub fn removal(text: &str, mut item: Range<usize>) -> Edit {
+        item.end += usize::from(text[item.end..].starts_with(','));
         let line_start = text[..item.start].rfind('\n').map_or(0, |at| at + 1);
         let alone = text[line_start..item.start].trim().is_empty();
         let mut start = if alone { line_start } else { item.start };
@@ -120,6 +122,7 @@ mod tests {
         let block = "impl A {\n    fn a() {}\n\n    fn b() {}\n}\n";
         assert_eq!(remove(block, "fn b() {}"), "impl A {\n    fn a() {}\n}\n");
         assert_eq!(remove(block, "fn a() {}"), "impl A {\n    fn b() {}\n}\n");
+        assert_eq!(remove("struct A {\n    a: u8,\n    b: u8,\n}\n", "a: u8"), "struct A {\n    b: u8,\n}\n");
     }
 
     #[test]

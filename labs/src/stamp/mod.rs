@@ -216,6 +216,7 @@ impl Stamper {
             let text = std::str::from_utf8(&content.bytes).with_context(|| format!("{}", file.display()))?;
             content.bytes = edit::apply(text, edits)?.into_bytes();
         }
+        self.drop_modules(&parts, &mut files);
         self.drop_tests(&mut files)?;
         let mut left_out = self.settings.leave_out.clone();
         let mut open: Vec<Part> = parts.iter().map(|part| (*part).clone()).collect();
@@ -369,6 +370,16 @@ impl Stamper {
                 && folders.iter().any(|folder| file.starts_with(folder))
         };
         files.into_iter().filter(inside).map(|file| Ok((file.clone(), self.read(&file)?))).collect()
+    }
+
+    /// Removes the files of the modules that `parts` list as helpers of the reference solution.
+    fn drop_modules(&self, parts: &[&Part], files: &mut tree::Files) {
+        for gone in parts.iter().flat_map(|part| &part.drops) {
+            let mut names = gone.path.split("::");
+            let Some(folder) = names.next().and_then(|name| self.crates.folder(name)) else { continue };
+            let module = folder.join(names.collect::<PathBuf>());
+            files.retain(|file, _| !file.starts_with(&module) && file.with_extension("") != module);
+        }
     }
 
     /// Removes the reference solution's unit tests from the crates in which students write code.

@@ -6,6 +6,11 @@ function wordsIn(seen) {
   return seen.match(/\w+(\.\d+)?/g) || [];
 }
 
+/** Returns whether the run has clients but no Raft peers, as in part 5. */
+function hasOnlyClients(raw) {
+  return raw.events.some((event) => event.kind.Transaction) && !raw.events.some((event) => event.kind === "Start" || event.kind.Send);
+}
+
 /** Returns the start timestamps of all transactions, in the order of their first events, and all keys. */
 function transactionChoices(raw) {
   const steps = raw.events.map((event) => event.kind.Transaction).filter((step) => step);
@@ -27,7 +32,7 @@ function transactionFilter(raw, query) {
   const words = raw.findings.length > 0 && raw.findings[0].layer === "history" ? wordsIn(raw.findings[0].seen) : [];
   const key = words.find((word) => keys.includes(word)) || "";
   const txn = key === "" ? words.find((word) => transactions.includes(word)) || "" : "";
-  const isDefault = raw.findings.length === 0 && transactions.length > 0;
+  const isDefault = (raw.findings.length === 0 && transactions.length > 0) || hasOnlyClients(raw);
   return query.has("region") || isDefault || key !== "" || txn !== "" ? { txn, key } : null;
 }
 
@@ -42,12 +47,13 @@ function transactionFilter(raw, query) {
 function ofTransactions(raw, { txn, key }) {
   const idle = { role: "-", term: 0, vote: 0, commit: 0, durable: 0, last: 0, log: [] };
   const active = new Set();
+  const shown = hasOnlyClients(raw) ? ["Fault", "Output"] : ["Crash", "Output"];
   const keep = ({ at_us, node, region, kind, text }) => {
     const step = kind.Transaction;
-    if (kind === "Crash" || kind === "Output") return [{ ...idle, at_us, node: 0, kind, text: `n${node} ${text}` }];
+    if (shown.includes(kind)) return [{ ...idle, at_us, node: 0, kind, text: node === 0 ? text : `n${node} ${text}` }];
     if (!step) return kind.Violation === undefined ? [] : [{ ...idle, at_us, node: 0, kind, text }];
     const event = { ...idle, at_us, node: step.client, store: node, region, kind, text };
-    if (node === 0) return active.has(step.transaction) ? [event] : [];
+    if (node === 0 && step.affected.length === 0) return active.has(step.transaction) ? [event] : [];
     if (txn !== "" && step.transaction !== txn && !step.affected.includes(txn)) return [];
     if (key !== "" && !step.keys.some((records) => records.key === key)) return [];
     active.add(step.transaction);

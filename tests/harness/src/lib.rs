@@ -19,6 +19,7 @@
 //!   evidence      records return values of the code under test for replay; answer: their encoding
 //!   rule          the texts of rules; panics: catches panics of the code under test
 //!   output        captures what the code under test prints and logs
+//!   isolation     checks snapshot isolation; timestamps: their format in reports
 //!   bench         measures simulation speed
 //! ```
 
@@ -29,6 +30,7 @@ pub mod budget;
 pub mod evidence;
 pub mod exact;
 pub mod hunt;
+pub mod isolation;
 pub mod judge;
 pub mod links;
 pub mod output;
@@ -45,4 +47,5 @@ pub mod simulation;
 pub mod slab;
 pub mod story;
 pub mod suite;
+pub mod timestamps;
 pub mod worker;

@@ -29,7 +29,7 @@ impl Panic {
 
     /// Returns whether the panic happened in the harness rather than in the code under test.
     pub fn is_ours(&self) -> bool {
-        ["tests/harness/", "tests/raft/", "tests/cluster/", "tests/verdict/"]
+        ["tests/harness/", "tests/raft/", "tests/cluster/", "tests/client/", "tests/verdict/"]
             .iter()
             .any(|folder| self.place.starts_with(folder))
     }

@@ -72,7 +72,7 @@ fn tests_name_sections_that_exist() {
 }
 
 fn names_sections(path: &str) -> bool {
-    let suites = ["tests/harness/src/", "tests/raft/src/", "tests/cluster/src/"];
+    let suites = ["tests/harness/src/", "tests/raft/src/", "tests/cluster/src/", "tests/client/src/"];
     suites.iter().any(|dir| path.starts_with(dir)) && path.ends_with(".rs") || path.starts_with("labs/parts/")
 }
 

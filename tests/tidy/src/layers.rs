@@ -17,16 +17,19 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("kv", &["proto", "raft", "sealed-body"]),
     ("kv/client", &["proto", "rpc", "runtime", "kv"]),
     ("kv/launcher", &[]),
+    // Does not use `kv`, whose client would solve the exercise.
+    ("kv/percolator", &["proto", "sealed-body"]),
     ("kv/tools", &["proto", "rpc", "runtime", "kv", "client", "launcher", "scheduler", "progress", "cli"]),
     // Needs `tools` only for the programs in `src/bin`, and for re-exports.
     ("kv/server", &["proto", "rpc", "runtime", "raft", "kv", "client", "tools", "cli"]),
     ("scheduler", &["proto", "sealed-body"]),
     ("scheduler/server", &["proto", "rpc", "runtime", "scheduler", "cli"]),
     ("tests/verdict", &[]),
-    // The code that both test suites share. It depends on neither the Raft core nor the store.
+    // The code that all test suites share. It depends on neither the Raft core nor the store.
     ("tests/harness", &["verdict"]),
     ("tests/raft", &["proto", "raft", "verdict", "harness"]),
     ("tests/cluster", &["proto", "raft", "kv", "scheduler", "verdict", "harness", "raft-tests"]),
+    ("tests/client", &["proto", "percolator", "verdict", "harness"]),
     ("tests/releases", &[]),
     ("tests/tidy", &[]),
     ("tests/chart", &[]),
@@ -50,6 +53,7 @@ const INTERNAL: &[&str] = &[
     "cli",
     "client",
     "launcher",
+    "percolator",
     "runtime",
     "server",
     "tools",

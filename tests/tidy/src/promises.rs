@@ -16,8 +16,8 @@ use crate::docs::{HANDOUTS, slug};
 use crate::links;
 use crate::tree::{Tree, complain};
 
-/// The folders that contain the lists of graded tests.
-const SUITES: [&str; 2] = ["tests/raft/src/suite/", "tests/cluster/src/suite/"];
+/// The folders and files that contain the lists of graded tests.
+const SUITES: [&str; 3] = ["tests/raft/src/suite/", "tests/cluster/src/suite/", "tests/client/src/suite.rs"];
 const PROMISES: &str = "labs/promises/";
 
 /// A graded test, as parsed from the source file that lists the tests of its course part.

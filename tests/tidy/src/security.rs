@@ -5,8 +5,8 @@ use std::process::Command;
 
 use crate::tree::{Tree, complain};
 
-/// The packages that `make project1` to `make project4c` build.
-const STUDENT_BUILDS: [&str; 3] = ["labs", "raft-tests", "cluster-tests"];
+/// The packages that `make project1` to `make project5` build.
+const STUDENT_BUILDS: [&str; 4] = ["labs", "raft-tests", "cluster-tests", "client-tests"];
 /// The crates at the base of the network stack, which take long to compile.
 const NETWORK_CRATES: [&str; 5] = ["tokio", "tonic", "rustls", "ring", "rcgen"];
 /// The source folders of the programs that connect to a cluster or are part of one.

@@ -54,9 +54,15 @@ pub fn why(
         .into_iter()
         .find(|test| is_meant(&test.name))
         .context("the result file contains no matching failed test: check the test's name")?;
-    let tree = grader.lay_out(submission)?;
     let course = &grader.course;
     let part = course.part(test.part())?;
+    ensure!(
+        !part.is_optional(),
+        "students design part {} themselves, so their functions cannot be replaced with those of the \
+         reference solution: read the test's report instead",
+        part.id
+    );
+    let tree = grader.lay_out(submission)?;
     let (swap, worker) = build_both(root, &tree, course, part, &grader.options().builder)?;
     let options = Options {
         base_seed: report.base,

@@ -37,7 +37,8 @@ pub fn course_checks() -> Vec<Step> {
         step("manifests", "lab-staff check"),
         step("book", "book --phone"),
         step("course", "lab grade course"),
-        // This tree has solved, obfuscated and open parts in both suites.
+        step("project5", "lab grade project5"),
+        // This tree has solved, obfuscated and open parts in the Raft and the cluster suite.
         step("student-tree", "lab-staff selftest parts 3a --sealed --seeds 2"),
     ]
 }

@@ -1,85 +1,38 @@
-//! A snapshot isolation checker that uses timestamps. They determine what each transaction must see, so no
-//! search is needed.
-//!
-//! | check | rule |
-//! |---|---|
-//! | each read returns the newest version committed by its transaction's start | [`SNAPSHOT_READ`] |
-//! | no two committed transactions that write the same key overlap in time | [`FIRST_WINS`] |
-//! | a transaction commits all its keys at one timestamp, or none | [`ALL_OR_NOTHING`] |
-//!
-//! Two transactions may both commit if each reads what the other writes and they write different keys (*write
-//! skew*). Snapshot isolation allows this, and so does the checker.
+//! Applies the snapshot isolation checker ([`harness::isolation`]) to the transactions of a cluster, and checks
+//! the sums of bank transfers.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+pub use harness::isolation::Seen;
+use harness::isolation::{self, Anomaly};
 
 use super::rules::{ALL_OR_NOTHING, FIRST_WINS, SNAPSHOT_READ};
 use super::{Verdict, Violation};
 
-/// A transaction, as its client saw it.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Seen {
-    /// The start timestamp.
-    pub start_ts: u64,
-    /// The commit timestamp, or 0 if the transaction did not commit.
-    pub commit_ts: u64,
-    /// The keys that the transaction read, with the values found. Reads of its own writes are omitted.
-    pub reads: Vec<(Bytes, Option<Bytes>)>,
-    /// The transaction's writes. `None` is a deletion.
-    pub writes: BTreeMap<Bytes, Option<Bytes>>,
-    /// The keys on which the transaction took pessimistic locks. Each maps to the timestamp of the lock and
-    /// the value that the transaction read under it. When the checker looks for write conflicts on such a
-    /// key, it uses the lock's timestamp instead of the transaction's start timestamp.
-    pub locked: BTreeMap<Bytes, (u64, Option<Bytes>)>,
-}
-
-/// A version of a key: commit timestamp, start timestamp, and value.
-type Version<'a> = (u64, u64, Option<&'a Bytes>);
-
 /// Checks a history of transactions whose outcomes are known.
 ///
 /// # Errors
-/// The first violated rule.
+/// A violation of [`SNAPSHOT_READ`] or [`FIRST_WINS`].
 pub fn check(history: &[Seen]) -> Verdict {
-    let versions = versions(history);
-    for (key, versions) in &versions {
-        check_first_wins(key, versions)?;
-    }
-    for seen in history {
-        for (key, found) in &seen.reads {
-            check_read(seen.start_ts, key, found.as_ref(), versions.get(key).map_or(&[], Vec::as_slice))?;
-        }
-        for (key, (locked_ts, found)) in &seen.locked {
-            let versions = versions.get(key).map_or(&[][..], Vec::as_slice);
-            check_read(*locked_ts, key, found.as_ref(), versions)?;
-            check_stays_locked(seen, key, *locked_ts, versions)?;
-        }
-    }
-    Ok(())
+    isolation::check(history).map_err(to_violation)
 }
 
-/// Checks that the data at the end of a run is what the committed transactions in `history` wrote last.
-/// `found` holds every key that has a value at that point.
+/// Checks that `found`, the data at the end of a run, is what the committed transactions wrote last.
 ///
 /// # Errors
-/// A violation of the rule [`ALL_OR_NOTHING`], if a key differs from its last committed version.
+/// A violation of [`ALL_OR_NOTHING`].
 pub fn check_end(history: &[Seen], found: &BTreeMap<Bytes, Bytes>) -> Verdict {
-    for (key, versions) in versions(history) {
-        let Some((commit_ts, start_ts, expected)) = versions.last() else { continue };
-        let is = found.get(&key);
-        if is != *expected {
-            let seen = format!(
-                "at the end of the run {} is {}, but its last writer, transaction {start_ts} with commit \
-                 timestamp {commit_ts}, set it to {}",
-                name(&key),
-                told(is),
-                told(*expected)
-            );
-            return Err(Violation { rule: &ALL_OR_NOTHING, node: 0, seen });
-        }
-    }
-    Ok(())
+    isolation::check_end(history, found).map_err(to_violation)
+}
+
+fn to_violation(anomaly: Anomaly) -> Violation {
+    let (rule, seen) = match anomaly {
+        Anomaly::WrongRead(seen) => (&SNAPSHOT_READ, seen),
+        Anomaly::LostUpdate(seen) => (&FIRST_WINS, seen),
+        Anomaly::NotAtomic(seen) => (&ALL_OR_NOTHING, seen),
+    };
+    Violation { rule, node: 0, seen }
 }
 
 /// Checks transactions that only transfer money between `accounts` accounts, each starting at 0. The check
@@ -107,79 +60,6 @@ pub fn check_sums(history: &[Seen], accounts: usize) -> Verdict {
 /// counts as 0.
 pub fn balance(value: Option<&Bytes>) -> i64 {
     value.and_then(|value| str::from_utf8(value).ok()?.trim_end().parse().ok()).unwrap_or(0)
-}
-
-/// Returns the committed versions of each key, oldest first.
-fn versions(history: &[Seen]) -> BTreeMap<Bytes, Vec<Version<'_>>> {
-    let mut versions: BTreeMap<Bytes, Vec<Version<'_>>> = BTreeMap::new();
-    for seen in history.iter().filter(|seen| seen.commit_ts > 0) {
-        for (key, value) in &seen.writes {
-            let start_ts = seen.locked.get(key).map_or(seen.start_ts, |(locked_ts, _)| *locked_ts);
-            versions.entry(key.clone()).or_default().push((seen.commit_ts, start_ts, value.as_ref()));
-        }
-    }
-    versions.values_mut().for_each(|versions| versions.sort_unstable());
-    versions
-}
-
-fn check_first_wins(key: &Bytes, versions: &[Version<'_>]) -> Verdict {
-    for pair in versions.windows(2) {
-        let [(earlier, one, _), (later, other, _)] = pair else { continue };
-        if other <= earlier {
-            let seen = format!(
-                "{} was written by two overlapping transactions, so neither saw the other's write. \
-                 Transaction {one} committed at timestamp {earlier}, and transaction {other} at {later}",
-                name(key)
-            );
-            return Err(Violation { rule: &FIRST_WINS, node: 0, seen });
-        }
-    }
-    Ok(())
-}
-
-/// Checks that a pessimistic lock kept other writers out. The transaction `seen` locked `key` at `locked_ts`,
-/// so no other transaction may have committed a write of `key` between then and the commit of `seen`.
-fn check_stays_locked(seen: &Seen, key: &Bytes, locked_ts: u64, versions: &[Version<'_>]) -> Verdict {
-    let Some((other, ..)) = versions.iter().find(|(ts, ..)| (locked_ts + 1..seen.commit_ts).contains(ts))
-    else {
-        return Ok(());
-    };
-    let seen = format!(
-        "transaction {} locked {} at timestamp {locked_ts} and committed at {}, but another transaction \
-         committed a write of that key at {other}",
-        seen.start_ts,
-        name(key),
-        seen.commit_ts
-    );
-    Err(Violation { rule: &FIRST_WINS, node: 0, seen })
-}
-
-fn check_read(start_ts: u64, key: &Bytes, found: Option<&Bytes>, versions: &[Version<'_>]) -> Verdict {
-    let visible = versions.iter().rev().find(|(commit_ts, ..)| *commit_ts <= start_ts);
-    let expected = visible.and_then(|(.., value)| *value);
-    if found == expected {
-        return Ok(());
-    }
-    let why = match visible {
-        None => "no version was committed before it started".to_owned(),
-        Some((commit_ts, start_ts, _)) => {
-            format!(
-                "transaction {start_ts} set it to {} and committed at timestamp {commit_ts}",
-                told(expected)
-            )
-        }
-    };
-    let found = told(found);
-    let seen = format!("transaction {start_ts} read {} as {found}, but {why}", name(key));
-    Err(Violation { rule: &SNAPSHOT_READ, node: 0, seen })
-}
-
-fn name(key: &Bytes) -> String {
-    key.escape_ascii().to_string()
-}
-
-fn told(value: Option<&Bytes>) -> String {
-    value.map_or("nothing".to_owned(), |value| format!("{:?}", name(value).trim_end()))
 }
 
 #[cfg(test)]

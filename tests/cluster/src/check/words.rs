@@ -10,6 +10,8 @@ use proto::metapb::{Peer, Region, RegionEpoch};
 use proto::raft_serverpb::RaftMessage;
 use raft_tests::check::{describe_message, describe_status};
 
+pub use harness::timestamps::{shorten_timestamps, timestamp};
+
 /// Returns the id of the store that hosts the peer with the id `peer`, for use in failure reports. If
 /// `region` has no such peer, the store is unknown, and the peer's id is returned as a fallback. In
 /// particular, 0 (no peer) gives 0.
@@ -68,30 +70,6 @@ pub fn describe_membership(membership: &ConfState) -> String {
     } else {
         format!("voters {voters:?}, learners {learners:?}")
     }
-}
-
-/// Formats a timestamp as its physical part in milliseconds, a dot, and its logical counter, as in `412.0`.
-pub fn timestamp(ts: u64) -> String {
-    match ts {
-        0 => "0".to_owned(),
-        u64::MAX => "u64::MAX".to_owned(),
-        _ => format!("{}.{}", physical_ms(ts), ts - at_ms(physical_ms(ts))),
-    }
-}
-
-/// Rewrites each timestamp in `text`, a message or a value of the transaction workload, with [`timestamp`].
-/// Every number from the first millisecond's timestamp on counts as a timestamp: the other numbers in such
-/// texts, such as log indexes and account balances, are far smaller.
-pub fn shorten_timestamps(text: &str) -> String {
-    let mut short = String::new();
-    for piece in text.split_inclusive(|letter: char| !letter.is_ascii_digit()) {
-        let digits = piece.trim_end_matches(|letter: char| !letter.is_ascii_digit());
-        match digits.parse() {
-            Ok(ts) if ts >= at_ms(1) => short.extend([&timestamp(ts), &piece[digits.len()..]]),
-            _ => short.push_str(piece),
-        }
-    }
-    short
 }
 
 /// Formats a list of regions like [`describe_region`].

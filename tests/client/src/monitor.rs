@@ -1,0 +1,445 @@
+//! Checks the client's guarantees, from its operations, its requests and their effects on the data.
+//!
+//! The checks must accept every design. They assume nothing about which key is the primary key, how keys are
+//! grouped into requests, or in which order the requests are sent.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use harness::isolation::{self, Anomaly, Seen};
+use harness::rule::{Rule, Violation};
+use harness::timestamps::{shorten_timestamps, timestamp};
+use percolator::{Error, Request, Response, RpcError, physical_ms};
+use proto::kvrpcpb::{Op, PrewriteRequest};
+
+use crate::describe::{self, key};
+use crate::process::{Operation, Outcome, Reply};
+use crate::rules::*;
+use crate::store::{self, Change, End};
+
+/// The least time for which an operation must retry, in microseconds. The book requires 10 seconds. A client
+/// may give up instead of starting a backoff that would end after its deadline.
+const RETRY_US_MIN: u64 = 9_000_000;
+/// The least time for which a lock is valid after `commit` was called, in milliseconds.
+const LOCK_MS_MIN: u64 = 1_000;
+/// The longest time for which a lock is valid after its prewrite was sent, in milliseconds.
+const LOCK_MS_MAX: u64 = 5_000;
+
+pub type Verdict<T = ()> = Result<T, Violation>;
+
+pub fn violation(rule: &'static Rule, seen: String) -> Violation {
+    Violation { rule, node: 0, seen }
+}
+
+macro_rules! require {
+    ($rule:expr, $condition:expr, $($seen:tt)+) => {
+        if !$condition {
+            return Err(violation(&$rule, format!($($seen)+)));
+        }
+    };
+}
+
+/// The circumstances of a request or an operation.
+#[derive(Clone, Copy, Default)]
+pub struct Origin {
+    /// The number of the client, or 0 for a transaction that a unit test scripts itself.
+    pub client: usize,
+    /// The start timestamp of the client's transaction, or 0 if it has none.
+    pub start_ts: u64,
+    /// The virtual time at which the current operation was called, in microseconds.
+    pub called_at: u64,
+    /// The scheduler's latest timestamp when the current operation was called.
+    pub issued_before: u64,
+}
+
+impl Origin {
+    /// Returns the name of the transaction, or of the client if it has none.
+    pub fn name(&self) -> String {
+        match self.start_ts {
+            0 => format!("client {}", self.client),
+            start_ts => format!("txn {}", timestamp(start_ts)),
+        }
+    }
+}
+
+/// The knowledge about one transaction.
+#[derive(Default)]
+struct Txn {
+    client: usize,
+    seen: Seen,
+    /// The duration of `begin` in milliseconds. The client knows the age of its start timestamp only to
+    /// within this time.
+    begin_ms: u64,
+    is_committing: bool,
+    primary: Option<Bytes>,
+    /// For each key that has been locked: the scheduler's latest timestamp at that moment, and the physical
+    /// time at which the lock expires.
+    locked: BTreeMap<Bytes, (u64, u64)>,
+    /// The commit timestamp at each key at which the transaction has ended, or 0 for a rollback.
+    ends: BTreeMap<Bytes, u64>,
+    /// Whether another transaction has been in the way of the commit.
+    has_met_conflict: bool,
+    /// The number of `Commit` requests whose result the client has not learned.
+    commits_in_doubt: u64,
+    /// Whether the client has received a successful response to a `Commit` request.
+    knows_commit: bool,
+    /// The error with which the client has reported that the transaction has no effect.
+    failure: Option<Error>,
+}
+
+/// The state of the checks in one run.
+#[derive(Default)]
+pub struct Monitor {
+    txns: BTreeMap<u64, Txn>,
+}
+
+impl Monitor {
+    /// Registers a transaction that a unit test scripts itself.
+    pub fn add_scripted(&mut self, start_ts: u64, primary: Bytes, writes: BTreeMap<Bytes, Option<Bytes>>) {
+        let seen = Seen { start_ts, writes, ..Seen::default() };
+        self.txns.insert(start_ts, Txn { seen, primary: Some(primary), ..Txn::default() });
+    }
+
+    /// Notes that the client has called `operation`.
+    pub fn on_operation(&mut self, origin: Origin, operation: &Operation) {
+        let Some(txn) = self.txns.get_mut(&origin.start_ts) else { return };
+        match operation {
+            Operation::Write(key, value) => _ = txn.seen.writes.insert(key.clone(), value.clone()),
+            Operation::Commit => txn.is_committing = true,
+            Operation::Begin | Operation::Get(_) | Operation::Scan { .. } => {}
+        }
+    }
+
+    /// Checks a request that the client sends at the time `now`.
+    pub fn on_send(&mut self, now: u64, origin: Origin, request: &Request) -> Verdict {
+        let sent = || format!("{} sent {}", origin.name(), describe::request(request));
+        store::validate(request)
+            .map_err(|why| violation(&VALID_REQUESTS, format!("{}, but {why}", sent())))?;
+        match (request, self.txns.get_mut(&origin.start_ts)) {
+            (Request::Prewrite(prewrite), Some(txn)) if txn.is_committing => {
+                txn.check_prewrite(now, origin, prewrite)
+            }
+            (Request::Prewrite(_), _) => Err(violation(&PREWRITES, format!("{} outside `commit`", sent()))),
+            (Request::Commit(commit), Some(txn)) if commit.start_version == origin.start_ts => {
+                txn.commits_in_doubt += 1;
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Notes that the client has received `reply` to `request`.
+    pub fn on_reply(&mut self, origin: Origin, request: &Request, reply: &Reply) {
+        let Some(txn) = self.txns.get_mut(&origin.start_ts) else { return };
+        let response = if let Reply::Response(response) = reply { Some(&**response) } else { None };
+        txn.has_met_conflict |=
+            matches!(response, Some(Response::Prewrite(prewrite)) if !prewrite.errors.is_empty());
+        if matches!(request, Request::Commit(commit) if commit.start_version == origin.start_ts) {
+            txn.commits_in_doubt -= u64::from(!matches!(reply, Reply::Failed(RpcError::Timeout)));
+            txn.knows_commit |= matches!(response, Some(Response::Commit(commit)) if commit.error.is_none());
+        }
+    }
+
+    /// Checks the `changes` that one request has made at the time `now`. `issued` lists all timestamps of the
+    /// scheduler in order.
+    pub fn on_changes(&mut self, now: u64, origin: Origin, changes: &[Change], issued: &[u64]) -> Verdict {
+        let mut ends = Vec::new();
+        for change in changes {
+            match change {
+                Change::Locked(key, lock) => {
+                    let moment = (issued.last().copied().unwrap_or(0), lock.expiry_ms());
+                    self.txns.entry(lock.start_ts).or_default().locked.insert(key.clone(), moment);
+                }
+                Change::Ended(key, start_ts, End::Committed(ts, _)) => ends.push((key, *start_ts, *ts)),
+                Change::Ended(key, start_ts, End::RolledBack) => ends.push((key, *start_ts, 0)),
+            }
+        }
+        // A request is atomic, so it ends the primary key no later than its other keys.
+        ends.sort_by_key(|(key, start_ts, _)| self.txns.get(start_ts).is_none_or(|txn| !txn.is_primary(key)));
+        for (key, start_ts, commit_ts) in ends {
+            let Some(txn) = self.txns.get_mut(&start_ts).filter(|txn| txn.seen.writes.contains_key(key))
+            else {
+                continue;
+            };
+            if commit_ts > 0 {
+                txn.check_commit(key, commit_ts, issued)?;
+            } else if origin.client != txn.client {
+                txn.has_met_conflict = true;
+                txn.check_foreign_rollback(now, origin, key)?;
+            }
+            txn.end(key, commit_ts)?;
+        }
+        Ok(())
+    }
+
+    /// Checks the `outcome` with which `operation` returns at the time `now`. `universe` lists all keys that
+    /// a store may hold.
+    pub fn on_outcome<'a>(
+        &mut self,
+        now: u64,
+        origin: Origin,
+        (operation, outcome): (&Operation, &Outcome),
+        (issued, universe): (&[u64], impl Iterator<Item = &'a Bytes>),
+    ) -> Verdict {
+        let said = || {
+            let (operation, outcome) = (describe::operation(operation), describe::outcome(outcome));
+            format!("{operation} of {} returned {outcome}", origin.name())
+        };
+        let took = now - origin.called_at;
+        let gives_up = matches!(outcome, Outcome::Failed(Error::Unavailable | Error::Unknown));
+        match (operation, outcome, self.txns.get_mut(&origin.start_ts)) {
+            (Operation::Begin, Outcome::Began(start_ts), _) => {
+                let is_new = *start_ts > origin.issued_before && !self.txns.contains_key(start_ts);
+                require!(
+                    FRESH_START,
+                    is_new && issued.binary_search(start_ts).is_ok(),
+                    "{}, which the scheduler has not issued for this call",
+                    said()
+                );
+                let seen = Seen { start_ts: *start_ts, ..Seen::default() };
+                self.txns.insert(
+                    *start_ts,
+                    Txn { client: origin.client, seen, begin_ms: took.div_ceil(1_000), ..Txn::default() },
+                );
+            }
+            (Operation::Get(key), Outcome::Value(found), Some(txn)) => txn.read(key, found.as_ref())?,
+            (Operation::Scan { start, end, limit }, Outcome::Pairs(pairs), Some(txn)) => {
+                let in_range = |key: &Bytes| key >= start && (end.is_empty() || key < end);
+                require!(
+                    SNAPSHOT_READ,
+                    pairs.is_sorted_by(|a, b| a.0 < b.0),
+                    "{}, whose keys do not ascend",
+                    said()
+                );
+                require!(
+                    SNAPSHOT_READ,
+                    pairs.iter().all(|(key, _)| in_range(key)),
+                    "{}, with a key outside the range",
+                    said()
+                );
+                require!(SNAPSHOT_READ, pairs.len() <= *limit, "{}, which exceeds the limit", said());
+                // A result that reaches its limit says nothing about the keys after its last one.
+                let is_covered =
+                    |key: &Bytes| pairs.len() < *limit || pairs.last().is_some_and(|last| *key <= last.0);
+                let keys = universe.cloned().chain(txn.seen.writes.keys().cloned());
+                let mut reads: BTreeMap<_, _> =
+                    keys.filter(|key| in_range(key) && is_covered(key)).map(|key| (key, None)).collect();
+                reads.extend(pairs.iter().map(|(key, value)| (key.clone(), Some(value))));
+                reads.into_iter().try_for_each(|(key, found)| txn.read(&key, found))?;
+            }
+            (Operation::Commit, Outcome::Committed(_) | Outcome::Failed(_), Some(txn)) => {
+                txn.check_outcome(outcome)
+                    .map_err(|why| violation(&OUTCOME, format!("{}, but {why}", said())))?;
+            }
+            (Operation::Write(..), Outcome::Written, _) | (_, Outcome::Failed(Error::Unavailable), _) => {}
+            _ => return Err(violation(&OUTCOME, format!("{}, which only `commit` may return", said()))),
+        }
+        require!(PERSISTS, !gives_up || took >= RETRY_US_MIN, "{} after only {} ms", said(), took / 1_000);
+        Ok(())
+    }
+
+    /// Checks all reads and commits so far for snapshot isolation.
+    pub fn check_history(&self) -> Verdict {
+        let history: Vec<Seen> = self.txns.values().map(|txn| txn.seen.clone()).collect();
+        isolation::check(&history).map_err(|anomaly| match anomaly {
+            Anomaly::WrongRead(seen) => violation(&SNAPSHOT_READ, shorten_timestamps(&seen)),
+            Anomaly::LostUpdate(seen) => violation(&FIRST_WINS, shorten_timestamps(&seen)),
+            Anomaly::NotAtomic(seen) => violation(&ATOMIC, shorten_timestamps(&seen)),
+        })
+    }
+}
+
+impl Txn {
+    fn name(&self) -> String {
+        format!("txn {}", timestamp(self.seen.start_ts))
+    }
+
+    fn is_primary(&self, key: &Bytes) -> bool {
+        self.primary.as_ref() == Some(key)
+    }
+
+    /// Returns the commit timestamp at the primary key, 0 if that is rolled back, or `None` if it is neither.
+    fn decision(&self) -> Option<u64> {
+        self.ends.get(self.primary.as_ref()?).copied()
+    }
+
+    fn read(&mut self, name: &Bytes, found: Option<&Bytes>) -> Verdict {
+        let Some(own) = self.seen.writes.get(name) else {
+            self.seen.reads.push((name.clone(), found.cloned()));
+            return Ok(());
+        };
+        let [found_text, own_text] = [found, own.as_ref()].map(describe::value);
+        require!(
+            SNAPSHOT_READ,
+            found == own.as_ref(),
+            "{} read {} as {found_text}, but had itself set it to {own_text}",
+            self.name(),
+            key(name)
+        );
+        Ok(())
+    }
+
+    fn check_prewrite(&mut self, now: u64, origin: Origin, prewrite: &PrewriteRequest) -> Verdict {
+        let (name, primary) = (self.name(), &prewrite.primary_lock);
+        require!(
+            PREWRITES,
+            prewrite.start_version == self.seen.start_ts,
+            "{name} sent a prewrite with the start_version {}",
+            timestamp(prewrite.start_version)
+        );
+        require!(
+            PREWRITES,
+            self.seen.writes.contains_key(primary),
+            "{name} chose the primary key {}, which it does not write",
+            key(primary)
+        );
+        let first = self.primary.get_or_insert_with(|| primary.clone());
+        require!(
+            PREWRITES,
+            first == primary,
+            "{name} named both {} and {} as its primary key",
+            key(first),
+            key(primary)
+        );
+        for mutation in &prewrite.mutations {
+            let value = (mutation.op() == Op::Put).then(|| mutation.value.clone());
+            let is_last_write = self.seen.writes.get(&mutation.key) == Some(&value);
+            require!(
+                PREWRITES,
+                is_last_write,
+                "{name} prewrote {} as {}, which is not its last write of that key",
+                key(&mutation.key),
+                describe::value(value.as_ref())
+            );
+        }
+        let expiry = physical_ms(self.seen.start_ts).saturating_add(prewrite.lock_ttl);
+        // The client and the scheduler each round their clock to milliseconds.
+        let tolerance = self.begin_ms + 2;
+        let locks = || {
+            format!(
+                "{name} prewrote locks with the TTL {} ms, which expire at {expiry} ms",
+                prewrite.lock_ttl
+            )
+        };
+        let (called_ms, now_ms) = (origin.called_at / 1_000, now / 1_000);
+        require!(
+            LOCK_TTL,
+            expiry.saturating_add(tolerance) >= called_ms + LOCK_MS_MIN,
+            "{}, but `commit` was called at {called_ms} ms",
+            locks()
+        );
+        require!(
+            LOCK_TTL,
+            expiry <= now_ms + LOCK_MS_MAX + tolerance,
+            "{}, but it sent the request at {now_ms} ms",
+            locks()
+        );
+        Ok(())
+    }
+
+    fn check_commit(&mut self, name: &Bytes, commit_ts: u64, issued: &[u64]) -> Verdict {
+        let commit = format!("{} was committed on {} at {}", self.name(), key(name), timestamp(commit_ts));
+        if !self.is_primary(name) {
+            let primary = key(self.primary.as_deref().unwrap_or_default());
+            require!(
+                ATOMIC,
+                self.decision().is_some(),
+                "{commit}, but its primary key {primary} is not committed"
+            );
+            return Ok(());
+        }
+        require!(
+            COMMIT_TIMESTAMP,
+            issued.binary_search(&commit_ts).is_ok(),
+            "{commit}, a timestamp that the scheduler has not issued"
+        );
+        for written in self.seen.writes.keys() {
+            let locked = self.locked.get(written);
+            require!(ATOMIC, locked.is_some(), "{commit}, but it has not locked {}", key(written));
+            let is_later = locked.is_some_and(|(issued_before, _)| commit_ts > *issued_before);
+            require!(
+                COMMIT_TIMESTAMP,
+                is_later,
+                "{commit}, a timestamp that was issued before it locked {}",
+                key(written)
+            );
+        }
+        if let Some(error) = self.failure {
+            return Err(violation(
+                &OUTCOME,
+                format!("{commit}, after its commit() had returned Err({error:?})"),
+            ));
+        }
+        self.seen.commit_ts = commit_ts;
+        Ok(())
+    }
+
+    fn check_foreign_rollback(&self, now: u64, origin: Origin, name: &Bytes) -> Verdict {
+        let rollback = format!("{} rolled back {} on {}", origin.name(), self.name(), key(name));
+        if !self.is_primary(name) {
+            let primary = key(self.primary.as_deref().unwrap_or_default());
+            require!(
+                LIVE_LOCKS,
+                self.decision().is_some(),
+                "{rollback}, although its primary key {primary} is not rolled back"
+            );
+            return Ok(());
+        }
+        // While the primary key has no lock, the first of the other locks to expire ends the transaction.
+        let earliest = self.locked.values().map(|(_, expiry)| *expiry).min();
+        let expiry = self.locked.get(name).map(|(_, expiry)| *expiry).or(earliest).unwrap_or(0);
+        require!(
+            LIVE_LOCKS,
+            now / 1_000 >= expiry,
+            "{rollback} at {} ms, but its TTL lasts until {expiry} ms",
+            now / 1_000
+        );
+        Ok(())
+    }
+
+    fn end(&mut self, name: &Bytes, commit_ts: u64) -> Verdict {
+        let state = |ts: u64| {
+            if ts == 0 { "rolled back".to_owned() } else { format!("committed at {}", timestamp(ts)) }
+        };
+        if let Some((other, ts)) = self.ends.iter().find(|(_, ts)| **ts != commit_ts) {
+            let seen = format!(
+                "{} is {} on {}, but {} on {}",
+                self.name(),
+                state(commit_ts),
+                key(name),
+                state(*ts),
+                key(other)
+            );
+            return Err(violation(&ATOMIC, seen));
+        }
+        self.ends.insert(name.clone(), commit_ts);
+        Ok(())
+    }
+
+    /// Checks the result of `commit`. The error is the fact that contradicts it.
+    fn check_outcome(&mut self, outcome: &Outcome) -> Result<(), String> {
+        let commit_ts = self.seen.commit_ts;
+        let why = match *outcome {
+            Outcome::Committed(None) if self.seen.writes.is_empty() => return Ok(()),
+            _ if self.seen.writes.is_empty() => "the transaction has written nothing",
+            Outcome::Committed(Some(ts)) if ts == commit_ts && ts > 0 => return Ok(()),
+            Outcome::Failed(Error::Unknown) if self.knows_commit => "a store has confirmed the commit",
+            Outcome::Failed(Error::Unknown) if self.commits_in_doubt == 0 => {
+                "no `Commit` request has timed out"
+            }
+            Outcome::Failed(Error::Unknown) => return Ok(()),
+            _ if commit_ts > 0 => {
+                return Err(format!("the transaction is committed at {}", timestamp(commit_ts)));
+            }
+            Outcome::Failed(Error::Conflict) if !self.has_met_conflict => {
+                "no other transaction was in its way"
+            }
+            Outcome::Failed(error) => {
+                self.failure = Some(error);
+                return Ok(());
+            }
+            _ => "its primary key is not committed",
+        };
+        Err(why.to_owned())
+    }
+}

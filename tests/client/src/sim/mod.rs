@@ -1,0 +1,49 @@
+//! Simulations: several clients run random transactions on the same keys, under faults drawn from a seed.
+
+mod plan;
+mod run;
+
+use harness::plan::{CALMER, calm_knobs};
+use harness::simulation::{self, Calmer, Played, Simulation};
+use verdict::{Knobs, Layers, Operation, Plan, TxnAct};
+
+pub use plan::Profile;
+
+/// A graded simulation.
+pub struct ClientTest {
+    /// The test's full name, such as `5::chaos`.
+    pub name: &'static str,
+    pub profile: Profile,
+}
+
+impl Simulation for ClientTest {
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
+    fn draw_plan(&self, seed: u64) -> Plan {
+        plan::draw(self.name, self.profile, seed)
+    }
+
+    fn play(&self, plan: &Plan, layers: Layers, record: bool) -> Played {
+        simulation::play(run::Run::new(plan, layers, record))
+    }
+
+    fn calm_knobs(&self, nodes: u64) -> Knobs {
+        calm_knobs(nodes)
+    }
+
+    fn calmer(&self) -> &'static [Calmer] {
+        CALMER
+    }
+
+    fn has_schedules(&self) -> bool {
+        false
+    }
+
+    fn simpler(&self, operation: &Operation) -> Option<Operation> {
+        let Operation::Txn(act) = *operation else { return None };
+        let blind = TxnAct { reads: 0, scans: false, ..act };
+        Some(Operation::Txn(if blind == act { TxnAct { dies_after: 0, ..act } } else { blind }))
+    }
+}

@@ -1,0 +1,155 @@
+//! Tries each kind of fault at every call of an operation, whichever calls the client's design makes.
+
+use harness::exact::Check;
+
+use super::fixture::{CLIENT, Fault, Fixture, OTHER, PAUSE, check, for_each_call, get, scan};
+use crate::process::Operation;
+use crate::world::{MILLISECOND, SECOND};
+
+const SPLITS: &str = "c";
+const DATA: &str = "a=1 b=2 c=3 d=4";
+const WRITES: &str = "a=5 b c=6 d=7";
+const ROUTING_FAULTS: [Fault; 4] = [Fault::Reject, Fault::Split, Fault::TransferLeaders, Fault::Election];
+const LOSSES: [Fault; 3] =
+    [Fault::LoseRequest, Fault::LoseResponse, Fault::DelayRequest(1_500 * MILLISECOND)];
+
+/// Returns one operation of each kind that calls the cluster.
+fn operations() -> [Operation; 4] {
+    [Operation::Begin, get("b"), scan("", "", 10), Operation::Commit]
+}
+
+/// Prepares `operation`. With `is_locked`, it will have to resolve the locks of a committed transaction.
+fn prepare(fixture: &mut Fixture, operation: &Operation, is_locked: bool) -> Check {
+    if is_locked {
+        let txn = fixture.script("d=0 a=0 b=0");
+        fixture.prewrite(&txn, "d a b", 1_000)?;
+        let commit_ts = fixture.timestamp();
+        fixture.commit(&txn, "d", commit_ts)?;
+    }
+    fixture.begin(CLIENT, if matches!(operation, Operation::Commit) { WRITES } else { "" })
+}
+
+/// Checks that every operation succeeds although one of `faults` hits one of its calls.
+fn check_retries(faults: &[Fault]) -> Check {
+    for (operation, is_locked) in
+        operations().into_iter().flat_map(|operation| [(operation.clone(), false), (operation, true)])
+    {
+        for fault in faults {
+            for_each_call(|nth| {
+                check(SPLITS, DATA, |fixture| {
+                    prepare(fixture, &operation, is_locked)?;
+                    fixture.arm(&[(nth, *fault)]);
+                    fixture.succeed(CLIENT, operation.clone()).map(drop)
+                })
+            })?;
+        }
+    }
+    Ok(())
+}
+
+pub fn region_errors_are_retried() -> Check {
+    check_retries(&ROUTING_FAULTS)
+}
+
+pub fn lost_messages_are_retried() -> Check {
+    check_retries(&LOSSES)?;
+    // The retry of a request that has taken effect meets a second fault.
+    for second in [Fault::Split, Fault::Election, Fault::LoseResponse] {
+        for_each_call(|nth| {
+            (1..=3).try_fold(false, |any, later| {
+                let is_complete = check(SPLITS, DATA, |fixture| {
+                    prepare(fixture, &Operation::Commit, false)?;
+                    fixture.arm(&[(nth, Fault::LoseResponse), (nth + later, second)]);
+                    fixture.succeed(CLIENT, Operation::Commit).map(drop)
+                })?;
+                Ok(any || is_complete)
+            })
+        })?;
+    }
+    Ok(())
+}
+
+pub fn outages_are_reported_truthfully() -> Check {
+    const FOREVER: u64 = 1_000 * SECOND;
+    let outages = |nth: u64| {
+        [
+            vec![(nth, Fault::Outage(FOREVER))],
+            vec![(nth, Fault::Partition(FOREVER))],
+            // A request takes effect, and all retries are rejected.
+            vec![(nth, Fault::LoseResponse), (nth + 1, Fault::Outage(FOREVER))],
+            // A request takes effect after the operation has given up.
+            vec![(nth, Fault::DelayRequest(100 * SECOND)), (nth + 1, Fault::Outage(90 * SECOND))],
+        ]
+    };
+    for operation in operations() {
+        for_each_call(|nth| {
+            outages(nth).into_iter().try_fold(false, |any, faults| {
+                let is_complete = check(SPLITS, DATA, |fixture| {
+                    prepare(fixture, &operation, false)?;
+                    fixture.arm(&faults);
+                    fixture.run(CLIENT, operation.clone()).map(drop)
+                })?;
+                Ok(any || is_complete)
+            })
+        })?;
+    }
+    check_partial_outages()
+}
+
+/// Loses the responses of one store at a time, from each call of a commit on. Its requests still take effect.
+fn check_partial_outages() -> Check {
+    for key in ["a", "c"] {
+        for_each_call(|nth| {
+            check(SPLITS, DATA, |fixture| {
+                prepare(fixture, &Operation::Commit, false)?;
+                fixture.arm(&[(nth, Fault::LoseResponsesFor(key))]);
+                fixture.run(CLIENT, Operation::Commit).map(drop)
+            })
+        })?;
+    }
+    Ok(())
+}
+
+/// Reads all keys with the second client, in the given order.
+fn read_all(fixture: &mut Fixture, keys: [&str; 4]) -> Check {
+    fixture.begin(OTHER, "")?;
+    keys.into_iter().try_for_each(|key| fixture.succeed(OTHER, get(key)).map(drop))
+}
+
+pub fn crashes_leave_all_or_nothing() -> Check {
+    for keys in [["a", "b", "c", "d"], ["d", "c", "b", "a"]] {
+        for delay in [MILLISECOND, 500 * MILLISECOND, 20 * SECOND] {
+            for_each_call(|nth| {
+                check(SPLITS, DATA, |fixture| {
+                    fixture.begin(CLIENT, WRITES)?;
+                    fixture.arm(&[(nth, Fault::DelayRequest(delay)), (nth, Fault::Crash)]);
+                    fixture.start(CLIENT, Operation::Commit)?;
+                    fixture.wait(100 * MILLISECOND)?;
+                    read_all(fixture, keys)?;
+                    fixture.wait(30 * SECOND)?;
+                    read_all(fixture, keys)
+                })
+            })?;
+        }
+    }
+    Ok(())
+}
+
+pub fn slow_clients_learn_of_their_rollback() -> Check {
+    for keys in [["a", "b", "c", "d"], ["d", "c", "b", "a"]] {
+        for delay in [MILLISECOND, PAUSE - SECOND] {
+            for_each_call(|nth| {
+                check(SPLITS, DATA, |fixture| {
+                    fixture.begin(CLIENT, WRITES)?;
+                    fixture.arm(&[(nth, Fault::DelayRequest(delay)), (nth, Fault::Pause)]);
+                    fixture.start(CLIENT, Operation::Commit)?;
+                    fixture.wait(PAUSE - 2 * SECOND)?;
+                    read_all(fixture, keys)?;
+                    fixture.finish(CLIENT)?;
+                    read_all(fixture, keys)
+                })
+            })?;
+        }
+    }
+    Ok(())
+}
