@@ -304,7 +304,17 @@ impl Stamper {
         if !dropped.is_empty() {
             for (file, text) in self.sources()? {
                 let gone = edits.get(&file).map_or(&[][..], Vec::as_slice);
-                links::check_docs(&file, &text, gone, &dropped)?;
+                // Removed helpers are private, so only their own crate can link to them.
+                let is_in_crate = |path: &&str| {
+                    let folder = path.split("::").next().and_then(|name| self.crates.folder(name));
+                    folder.is_some_and(|folder| file.starts_with(folder))
+                };
+                links::check_docs(
+                    &file,
+                    &text,
+                    gone,
+                    &Vec::from_iter(dropped.iter().copied().filter(is_in_crate)),
+                )?;
             }
         }
         Ok(edits)
