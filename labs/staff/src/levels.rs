@@ -10,18 +10,18 @@ use serde::Deserialize;
 use super::selftest::{Checkpoints, Examined, examine};
 use labs::stamp::{Open, Stamper, tree};
 
-/// The folder of alternative Raft implementations (*cores*), which show that the tests accept designs other
+/// The folder of alternative solutions (*cores*), which show that the tests accept designs other
 /// than the reference. Each has a subfolder, whose files are copied over a student tree.
 const CORES: &str = "labs/cores";
-/// The name of the file that describes an alternative Raft implementation, in that implementation's folder.
+/// The name of the file that describes an alternative solution, in that implementation's folder.
 const ABOUT: &str = "core.toml";
 
-/// The description of an alternative Raft implementation that is used to test the course's tests. It is read
+/// The description of an alternative solution that is used to test the course's tests. It is read
 /// from `core.toml` in that implementation's folder.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Core {
-    /// The course parts that this alternative Raft implementation solves.
+    /// The course parts that this alternative solution solves.
     parts: Vec<String>,
 }
 
@@ -29,7 +29,7 @@ struct Core {
 ///
 /// There is one edition of the starter code for each course part, with all earlier parts already solved. Each
 /// edition must build without warnings, pass the solved parts and score 0 in the others. The reference
-/// solution and the alternative Raft implementations must get full points when they are copied in.
+/// solution and the alternative solutions must get full points when they are copied in.
 pub fn open(root: &Path, wanted: &Checkpoints<'_>) -> Result<u8> {
     let (guided, stamper) = (Stamper::new(root)?, Stamper::new(root)?.open_level()?.in_one_place("stamped"));
     let parts: Vec<String> = stamper.course().parts.iter().map(|part| part.id.clone()).collect();
@@ -38,8 +38,8 @@ pub fn open(root: &Path, wanted: &Checkpoints<'_>) -> Result<u8> {
     if let Some(only) = wanted.only {
         ensure!(
             names.iter().any(|name| *name == only),
-            "there is no part or Raft core named `{only}`: give a part's id, or the name of a folder in \
-             labs/cores"
+            "there is no part or alternative solution named `{only}`: give a part's id, or the name of a \
+             folder in labs/cores"
         );
     }
     let names = names
@@ -67,7 +67,7 @@ pub fn open(root: &Path, wanted: &Checkpoints<'_>) -> Result<u8> {
     Ok(u8::from(bad > 0))
 }
 
-/// Returns the names of the alternative Raft implementations in `labs/cores`, sorted.
+/// Returns the names of the alternative solutions in `labs/cores`, sorted.
 pub fn cores(root: &Path) -> Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in std::fs::read_dir(root.join(CORES)).with_context(|| format!("cannot read {CORES}"))? {
@@ -96,7 +96,7 @@ fn put_back(root: &Path, guided: &Stamper, out: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Checks that the alternative Raft implementation in `labs/cores/<name>` passes grading. Returns the number
+/// Checks that the alternative solution in `labs/cores/<name>` passes grading. Returns the number
 /// of problems. `parts` lists the ids of all course parts.
 ///
 /// First generates starter code that lacks just the parts which this implementation covers. Then copies the

@@ -29,7 +29,7 @@ static TESTS: &[Test] = &[
     exact(PART, "old_transactions_get_valid_locks", 2, LOCKS, "the TTL of a lock accounts for the age of its transaction", commits::old_transactions_get_valid_locks),
     exact(PART, "abandoned_locks_are_resolved", 6, LOCKS, "every operation resolves the locks of finished and expired transactions", locks::abandoned_locks_are_resolved),
     exact(PART, "live_locks_are_left_alone", 6, LOCKS, "no operation rolls back a live transaction, or reads past its locks", locks::live_locks_are_left_alone),
-    exact(PART, "region_errors_are_retried", 6, ROUTING, "every operation survives a split or a leader change at each of its calls", faults::region_errors_are_retried),
+    exact(PART, "region_errors_are_retried", 6, ROUTING, "every operation survives a split, a leader change or a failed store at each of its calls", faults::region_errors_are_retried),
     exact(PART, "lost_messages_are_retried", 6, OUTCOMES, "every operation survives the loss of each of its requests and responses", faults::lost_messages_are_retried),
     exact(PART, "outages_are_reported_truthfully", 6, OUTCOMES, "an operation returns the right error, whenever a long outage begins", faults::outages_are_reported_truthfully),
     exact(PART, "crashes_leave_all_or_nothing", 4, COMMIT, "a commit is atomic, whenever its client crashes", faults::crashes_leave_all_or_nothing),

@@ -33,6 +33,32 @@ fn our_solution_passes_without_a_note_at_both_levels_sealed_or_not() {
 }
 
 #[test]
+fn part_5_is_handed_out_without_its_design_and_takes_the_students_own() {
+    let folder = Path::new("kv/percolator/src");
+    let handed_out = SOLVED_2AA.keys().filter_map(|file| file.strip_prefix(folder).ok()?.to_str());
+    assert_eq!(Vec::from_iter(handed_out), ["client.rs", "cluster.rs", "error.rs", "lib.rs", "rpc.rs"]);
+    let skeleton = text(&SOLVED_2AA, "kv/percolator/src/client.rs");
+    assert!(!skeleton.contains("mod ") && skeleton.contains("pub struct Transaction {\n}"), "{skeleton}");
+
+    // The student's module has the name of one in the reference solution.
+    let tree = on_disk(&SOLVED_2AA);
+    append(&tree.path().join("kv/percolator/src/client.rs"), "mod locks;");
+    append(&tree.path().join("kv/percolator/src/client/locks.rs"), "fn mine() {}");
+    let assembly = GRADER.prepare(tree.path(), &["client"]).unwrap().assembly;
+    assert_eq!(assembly.notes, []);
+    assert!(text(&assembly.files, "kv/percolator/src/client/locks.rs").contains("fn mine"));
+}
+
+#[test]
+fn a_tree_without_part_5_is_graded_for_the_other_parts() {
+    let tree = on_disk(&SOLVED_2AA);
+    for folder in ["kv/percolator", "tests/client"] {
+        fs::remove_dir_all(tree.path().join(folder)).unwrap();
+    }
+    assert_eq!(GRADER.prepare(tree.path(), ALL).unwrap().assembly.notes, []);
+}
+
+#[test]
 fn a_seal_must_be_harmless_and_name_its_own_part() {
     let hole = "todo!(\"2ab: raft::quorum::committed_index\")";
     for (part, body, cause) in [

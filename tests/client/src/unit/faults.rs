@@ -9,7 +9,14 @@ use crate::world::{MILLISECOND, SECOND};
 const SPLITS: &str = "c";
 const DATA: &str = "a=1 b=2 c=3 d=4";
 const WRITES: &str = "a=5 b c=6 d=7";
-const ROUTING_FAULTS: [Fault; 4] = [Fault::Reject, Fault::Split, Fault::TransferLeaders, Fault::Election];
+const ROUTING_FAULTS: [Fault; 6] = [
+    Fault::Reject,
+    Fault::Split,
+    Fault::TransferLeaders,
+    Fault::Election,
+    Fault::StoreFails("a", false),
+    Fault::StoreFails("a", true),
+];
 const LOSSES: [Fault; 3] =
     [Fault::LoseRequest, Fault::LoseResponse, Fault::DelayRequest(1_500 * MILLISECOND)];
 

@@ -44,6 +44,9 @@ pub enum Fault {
     TransferLeaders,
     /// Every region has no leader for a while.
     Election,
+    /// The store that leads the region of this key fails permanently, and its regions elect other leaders. If
+    /// the flag is set, its requests time out. Otherwise they are rejected.
+    StoreFails(&'static str, bool),
     LoseRequest,
     LoseResponse,
     /// From now on, the store that leads the region of this key executes requests, but its responses are lost.
@@ -277,6 +280,12 @@ impl Fixture {
             Fault::Partition(micros) => {
                 world.cluster.health.iter_mut().for_each(|health| health.cut_off_until = now + micros)
             }
+            Fault::StoreFails(key, is_silent) => {
+                let store = world.cluster.locate(now, key.as_bytes()).leader.store_id;
+                let health = &mut world.cluster.health[store as usize];
+                *(if is_silent { &mut health.cut_off_until } else { &mut health.down_until }) = u64::MAX;
+                world.cluster.replace_leaders_on(now, store);
+            }
             Fault::LoseResponsesFor(key) => {
                 let store = world.cluster.locate(now, key.as_bytes()).leader.store_id;
                 world.cluster.health[store as usize].mute_until = u64::MAX;
@@ -367,6 +376,7 @@ fn describe_fault(fault: Fault) -> String {
         Fault::Split => "the regions split at every key".to_owned(),
         Fault::TransferLeaders => "every region gets a new leader".to_owned(),
         Fault::Election => "every region starts an election".to_owned(),
+        Fault::StoreFails(key, _) => format!("the store that leads the region of {key} fails permanently"),
         Fault::LoseRequest => "the request is lost".to_owned(),
         Fault::LoseResponse => "the response is lost".to_owned(),
         Fault::LoseResponsesFor(key) => format!("the responses from the store of {key} start to be lost"),
