@@ -83,7 +83,7 @@ pub fn show(root: &Path) -> Result<()> {
         };
         let earned = last.map_or(0, |last| last.points);
         let score = format!("{}/{}", last.map_or("-".to_owned(), |_| earned.to_string()), part.points);
-        say(format!("{:16}{score:>9}  {:36}{}", part.target(), part.title, remarks.join("; ")).trim_end());
+        say(format!("{:16}{score:>9}  {:43}  {}", part.target(), part.title, remarks.join("; ")).trim_end());
         if !part.is_optional() {
             (points, max) = (points + earned, max + part.points);
         } else if config.parts.is_none() && !config.weights.contains_key(&part.id) {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use harness::timestamps::timestamp;
 use percolator::{Request, Response, RpcError};
-use proto::kvrpcpb::{Action, CheckTxnStatusResponse, KeyError, KvPair};
+use proto::kvrpcpb::{Action, CheckTxnStatusResponse, KeyError, KvPair, Mutation, Op};
 
 use crate::process::{Call, Operation, Outcome, Reply};
 use crate::store::{Change, End, Records, keys_of};
@@ -53,7 +53,7 @@ pub fn outcome(outcome: &Outcome) -> String {
 pub fn call(call: &Call) -> String {
     match call {
         Call::Timestamp => "timestamp()".to_owned(),
-        Call::Locate(name) => format!("locate({})", key(name)),
+        Call::Locate(name) => format!("locate(\"{}\")", key(name)),
         Call::Sleep { micros } => format!("sleep({} ms)", *micros as f64 / 1_000.0),
         Call::Send(route, sent) => {
             format!("{} to region {} on store {}", request(sent), route.region.id, route.leader.store_id)
@@ -70,7 +70,16 @@ pub fn request(request: &Request) -> String {
             format!("Scan({start}..{end}; limit {}, at {ts})", scan.limit)
         }
         Request::Prewrite(prewrite) => {
-            format!("Prewrite({keys}; primary {}, TTL {} ms)", key(&prewrite.primary_lock), prewrite.lock_ttl)
+            let write = |mutation: &Mutation| match mutation.op() {
+                Op::Put => format!("{} = {}", key(&mutation.key), value(Some(&mutation.value))),
+                op => format!("{op:?} {}", key(&mutation.key)),
+            };
+            let writes = list(prewrite.mutations.iter().map(write));
+            format!(
+                "Prewrite({writes}; primary {}, TTL {} ms)",
+                key(&prewrite.primary_lock),
+                prewrite.lock_ttl
+            )
         }
         Request::Commit(commit) => format!("Commit({keys}; at {})", timestamp(commit.commit_version)),
         Request::BatchRollback(rollback) => {
@@ -86,6 +95,7 @@ pub fn request(request: &Request) -> String {
         }
         Request::ResolveLock(resolve) => {
             let (start_ts, commit_ts) = (timestamp(resolve.start_version), timestamp(resolve.commit_version));
+            let keys = if keys.is_empty() { "whole region" } else { &keys };
             format!("ResolveLock({keys}; txn {start_ts}, commit_version {commit_ts})")
         }
     }

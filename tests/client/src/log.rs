@@ -95,21 +95,11 @@ impl Log {
         let is_named = |name: &String| !name.is_empty() && words.contains(&name.as_str());
         let steps = events.iter().enumerate().filter_map(|(at, event)| Some((at, step_of(event)?)));
         let names_any = steps.clone().any(|(_, step)| is_named(&step.transaction));
-        let concerns =
-            |step: &TransactionStep| is_named(&step.transaction) || step.affected.iter().any(is_named);
-        // The violation of a read is detected at the end of the run, so the log keeps to the key that it names.
-        let key = steps.clone().flat_map(|(_, step)| &step.keys).find(|records| is_named(&records.key));
-        let key = key.filter(|_| words.contains(&"read")).map(|records| &records.key);
-        let is_relevant = |step: &TransactionStep| match key {
-            Some(key) if !is_named(&step.transaction) => {
-                concerns(step)
-                    && step.keys.iter().any(|records| records.key == *key && records.before != records.after)
-            }
-            _ => {
-                !names_any
-                    || is_named(&step.transaction)
-                    || concerns(step) && step.keys.iter().any(|records| records.before != records.after)
-            }
+        // Other clients matter where they have committed or rolled back a named transaction.
+        let is_relevant = |step: &TransactionStep| {
+            !names_any
+                || is_named(&step.transaction)
+                || changes_records(step) && step.affected.iter().any(is_named)
         };
         let relevant: Vec<usize> = steps.filter(|(_, step)| is_relevant(step)).map(|(at, _)| at).collect();
         let mut shown = without_retries(events, &relevant);
@@ -141,17 +131,22 @@ fn step_of(event: &Event) -> Option<&TransactionStep> {
     if let EventKind::Transaction(step) = &event.kind { Some(step) } else { None }
 }
 
-/// Returns `positions` without the events that differ only in their numbers from several earlier ones of the
+fn changes_records(step: &TransactionStep) -> bool {
+    step.keys.iter().any(|records| records.before != records.after)
+}
+
+/// Returns `positions` without the events that differ only in their times and ids from several earlier ones of the
 /// same transaction, and that change no record. The last event is always kept.
 fn without_retries(events: &[Event], positions: &[usize]) -> Vec<usize> {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     let is_kept = |at: &usize| {
         let Some(step) = step_of(&events[*at]) else { return true };
-        if step.keys.iter().any(|records| records.before != records.after) {
+        if changes_records(step) {
             counts.clear();
             return true;
         }
-        let shape = events[*at].text.replace(|letter: char| letter.is_ascii_digit(), "");
+        let words = events[*at].text.split(|letter: char| !letter.is_ascii_alphanumeric());
+        let shape = Vec::from_iter(words.filter(|word| word.parse::<u64>().is_err())).join(" ");
         let count = counts.entry(format!("{} {} {shape}", step.client, step.transaction)).or_default();
         *count += 1;
         *count <= REPEATS_MAX || Some(at) == positions.last()

@@ -241,11 +241,13 @@ impl Monitor {
     /// Checks all reads and commits so far for snapshot isolation.
     pub fn check_history(&self) -> Verdict {
         let history: Vec<Seen> = self.txns.values().map(|txn| txn.seen.clone()).collect();
-        isolation::check(&history).map_err(|anomaly| match anomaly {
-            Anomaly::WrongRead(seen) => violation(&SNAPSHOT_READ, shorten_timestamps(&seen)),
-            Anomaly::LostUpdate(seen) => violation(&FIRST_WINS, shorten_timestamps(&seen)),
-            Anomaly::NotAtomic(seen) => violation(&ATOMIC, shorten_timestamps(&seen)),
-        })
+        let (rule, seen) = match isolation::check(&history) {
+            Ok(()) => return Ok(()),
+            Err(Anomaly::WrongRead(seen)) => (&SNAPSHOT_READ, seen),
+            Err(Anomaly::LostUpdate(seen)) => (&FIRST_WINS, seen),
+            Err(Anomaly::NotAtomic(seen)) => (&ATOMIC, seen),
+        };
+        Err(violation(rule, shorten_timestamps(&seen).replace("transaction ", "txn ")))
     }
 }
 
