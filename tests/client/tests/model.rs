@@ -76,8 +76,8 @@ fn request() -> impl Strategy<Value = Request> {
 
 fn serve<C: Call>(service: &KvService, request: C) -> C::Answer {
     let (sender, receiver) = mpsc::channel();
-    request.serve(service, Box::new(move |response| sender.send(response).unwrap()));
-    receiver.recv().unwrap().unwrap()
+    request.serve(service, Box::new(move |response| sender.send(response).expect("the test waits")));
+    receiver.recv().expect("the store responds").expect("the request is valid")
 }
 
 /// Removes the wording of an error, which the model does not imitate.

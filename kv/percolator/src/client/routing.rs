@@ -67,7 +67,7 @@ impl Router {
             // The request was never sent, so even a lookup that timed out leaves no doubt about it.
             Err(_) => (keys, Err(RpcError::Unavailable)),
         };
-        join_all(groups.into_iter().map(|group| send(group))).await
+        join_all(groups.into_iter().map(send)).await
     }
 
     fn on_error(&self, route: &Route, error: &RpcError) {
