@@ -18,7 +18,7 @@
 //! handout = "2a.md#campaign"        # section that explains it; the part's handout if left out
 //! # stub = "Ok(())"                 # placeholder instead of `todo!`, if an earlier part calls the function
 //!
-//! # A helper, a field or a module that would give a solution away: it is removed, with its doc comment or file.
+//! # A helper, field or module that would give a solution away: it is removed, with its comment or file.
 //! [[drop]]
 //! path = "raft::election::Raft::count_votes"
 //! ```

@@ -135,8 +135,8 @@ fn changes_records(step: &TransactionStep) -> bool {
     step.keys.iter().any(|records| records.before != records.after)
 }
 
-/// Returns `positions` without the events that differ only in their times and ids from several earlier ones of the
-/// same transaction, and that change no record. The last event is always kept.
+/// Returns `positions` without the events that differ only in their times and ids from several earlier ones
+/// of the same transaction, and that change no record. The last event is always kept.
 fn without_retries(events: &[Event], positions: &[usize]) -> Vec<usize> {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     let is_kept = |at: &usize| {

@@ -82,8 +82,8 @@ pub struct Progress {
 enum OfClient {}
 
 answers! { OfClient, messages:
-    Peer Region GetRequest ScanRequest PrewriteRequest CommitRequest BatchRollbackRequest CheckTxnStatusRequest
-    ResolveLockRequest
+    Peer Region GetRequest ScanRequest PrewriteRequest CommitRequest BatchRollbackRequest
+    CheckTxnStatusRequest ResolveLockRequest
 }
 
 answers! { OfClient, structs: Route { region leader } Progress { calls outcome } }

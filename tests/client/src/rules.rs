@@ -7,7 +7,7 @@ harness::rules! {
     FRESH_START "T2" Safety "history" "5-client.md#reads" "a transaction starts with a new timestamp"
         promised "the scheduler issues a transaction's start timestamp during the call of `begin`"
         why "with an older timestamp, the transaction misses commits that finished before it began"
-    SNAPSHOT_READ "T3" Safety "history" "5-client.md#reads" "a transaction reads its snapshot and its own writes"
+    SNAPSHOT_READ "T3" Safety "history" "5-client.md#reads" "reads see the snapshot and own writes"
         promised "`get` and `scan` return the data that was committed at or before the start timestamp, as \
             changed by the transaction's own writes"
         why "a transaction that reads from two points in time acts on a state that never existed"

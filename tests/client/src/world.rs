@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use harness::queue::Queue;
 use harness::rng;
-use percolator::{Request, Response, Route, RpcError};
+use percolator::{Request, Route, RpcError};
 use verdict::KeyRecords;
 
 use crate::cluster::Cluster;
@@ -180,7 +180,10 @@ impl World {
             log.output(self.now, client);
             log.step(self.now, origin, "its client crashes", Details { is_end: true, ..Details::default() });
         }
-        self.notices.retain(|notice| !matches!(notice, Notice::Called { client: of, .. } | Notice::Returned { client: of, .. } if *of == client));
+        self.notices.retain(|notice| match notice {
+            Notice::Called { client: of, .. } | Notice::Returned { client: of, .. } => *of != client,
+            Notice::Timer(_) => true,
+        });
     }
 
     /// Lets time pass until the driver has something to handle. Returns `None` if nothing can happen any
@@ -233,9 +236,8 @@ impl World {
         let mut keys = keys_of(request);
         let reply = Reply::Response(Box::new(response));
         if let (Some(log), Some(before)) = (&mut self.log, before) {
-            if matches!(&reply, Reply::Response(response) if matches!(**response, Response::Scan(_) | Response::ResolveLock(_)))
-                && keys.is_empty()
-            {
+            // A scan, and a `ResolveLock` without keys, concern the whole region.
+            if keys.is_empty() {
                 keys = before.keys().filter(|key| route.contains(key)).cloned().collect();
             }
             let locks = keys.iter().filter_map(|key| Some(before.get(key)?.lock.as_ref()?.start_ts));

@@ -85,7 +85,8 @@ impl<'a> Run<'a> {
                 Notice::Returned { client: AUDITOR, outcome: Outcome::Failed(error) } => {
                     let name = self.world.clients[AUDITOR].origin.name();
                     let seen = format!(
-                        "the final scan of {name} failed with {error:?}, although the cluster was healthy and all locks had expired"
+                        "the final scan of {name} failed with {error:?}, although the cluster was healthy \
+                         and all locks had expired"
                     );
                     return Err(violation(&RETURNS, seen));
                 }

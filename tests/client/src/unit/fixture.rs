@@ -49,7 +49,8 @@ pub enum Fault {
     StoreFails(&'static str, bool),
     LoseRequest,
     LoseResponse,
-    /// From now on, the store that leads the region of this key executes requests, but its responses are lost.
+    /// From now on, the store that leads the region of this key executes requests, but its responses are
+    /// lost.
     LoseResponsesFor(&'static str),
     /// The request arrives after this many microseconds.
     DelayRequest(u64),

@@ -100,7 +100,7 @@ pub fn live_locks_are_left_alone() -> Check {
                 begin(fixture, &operation)?;
                 fixture.start(CLIENT, operation.clone())?;
                 fixture.wait(3_900 * MILLISECOND)?;
-                // A commit of the client may hold the primary key, and then the other transaction stays stuck.
+                // If the client's commit has locked the primary key first, these requests fail.
                 if !matches!(state, Expires | ExpiresWithoutPrimary) {
                     fixture.prewrite(&txn, "n", 100)?;
                     let commit_ts = if state == CommitsIntoSnapshot { early_ts } else { fixture.timestamp() };

@@ -1,5 +1,5 @@
-//! Applies the snapshot isolation checker ([`harness::isolation`]) to the transactions of a cluster, and checks
-//! the sums of bank transfers.
+//! Applies the snapshot isolation checker ([`harness::isolation`]) to the transactions of a cluster, and
+//! checks the sums of bank transfers.
 
 use std::collections::BTreeMap;
 

@@ -49,7 +49,8 @@ struct Committer<'a> {
 }
 
 impl Committer<'_> {
-    /// Runs the protocol up to the commit point. Returns the commit timestamp and the keys that are still locked.
+    /// Runs the protocol up to the commit point. Returns the commit timestamp and the keys that are still
+    /// locked.
     async fn decide(&self) -> Result<(u64, Vec<Bytes>)> {
         let router = &self.txn.router;
         let mut backoff = router.operation_backoff();
@@ -95,7 +96,8 @@ impl Committer<'_> {
         }
     }
 
-    /// Rolls back all keys, the primary key first. The rollback records also stop prewrites that are in flight.
+    /// Rolls back all keys, the primary key first. The rollback records also stop prewrites that are in
+    /// flight.
     async fn roll_back(&self) -> Result<()> {
         let backoff = self.txn.router.cleanup_backoff();
         self.run(Phase::Rollback, vec![self.primary.clone()], backoff.clone()).await?;

@@ -34,7 +34,8 @@ impl From<CheckTxnStatusResponse> for Status {
     }
 }
 
-/// Tries to resolve `locks`, which are from one region. Returns `false` if one of their owners is still alive.
+/// Tries to resolve `locks`, which are from one region. Returns `false` if one of their owners is still
+/// alive.
 pub async fn resolve(router: &Router, locks: Vec<LockInfo>, backoff: &mut Backoff) -> Result<bool> {
     let current_ts = router.timestamp(backoff).await?;
     // One request resolves all locks of a transaction in the region, so one lock of each is enough.
@@ -43,7 +44,8 @@ pub async fn resolve(router: &Router, locks: Vec<LockInfo>, backoff: &mut Backof
     Ok(try_join_all(attempts).await?.into_iter().all(|resolved| resolved))
 }
 
-/// Applies the outcome of the owner of `lock` to the lock's region. Returns `false` if there is no outcome yet.
+/// Applies the outcome of the owner of `lock` to the lock's region. Returns `false` if there is no outcome
+/// yet.
 async fn resolve_one(router: &Router, lock: LockInfo, current_ts: u64, mut backoff: Backoff) -> Result<bool> {
     let expiry_ms = physical_ms(lock.lock_version).saturating_add(lock.lock_ttl);
     let check = CheckTxnStatusRequest {
@@ -64,8 +66,8 @@ async fn resolve_one(router: &Router, lock: LockInfo, current_ts: u64, mut backo
     Ok(true)
 }
 
-/// Asks for the outcome of this client's own transaction, and returns whether it has committed. Returns `None`
-/// if the outcome is still open, or if the primary key's region does not respond.
+/// Asks for the outcome of this client's own transaction, and returns whether it has committed. Returns
+/// `None` if the outcome is still open, or if the primary key's region does not respond.
 pub async fn has_committed(router: &Router, primary: &Bytes, start_ts: u64) -> Option<bool> {
     let mut backoff = router.cleanup_backoff();
     let current_ts = router.timestamp(&mut backoff).await.ok()?;

@@ -53,7 +53,8 @@ async fn resolve_or_wait(router: &Router, locks: Vec<LockInfo>, backoff: &mut Ba
     backoff.wait().await
 }
 
-/// A store's response to a scan request. It has all pairs from `start` to `end`, where an empty `end` is unbounded.
+/// A store's response to a scan request. It has all pairs from `start` to `end`, where an empty `end` is
+/// unbounded.
 struct Page {
     start: Bytes,
     end: Bytes,
@@ -76,7 +77,8 @@ impl Scan<'_> {
         self.limit - self.found.len()
     }
 
-    /// Reads the next few regions in parallel, and consumes their pages in key order up to the first obstacle.
+    /// Reads the next few regions in parallel, and consumes their pages in key order up to the first
+    /// obstacle.
     async fn advance(&mut self, cursor: Bytes, backoff: &mut Backoff) -> Result<()> {
         let router = &*self.txn.router;
         let mut pages = FuturesOrdered::new();
