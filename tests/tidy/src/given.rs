@@ -10,6 +10,8 @@ const READ: [&str; 4] = ["docs/src/", "labs/overlay/", "raft/src/", "kv/src/"];
 fn no_hole_is_called_given() {
     let tree = Tree::read();
     let manifests = tree.files.iter().filter(|file| file.path.starts_with("labs/parts/"));
+    // The functions of part 5 have names such as `put`, which given functions of other crates have too.
+    let manifests = manifests.filter(|file| file.path != "labs/parts/5.toml");
     let holes: Vec<String> = manifests.flat_map(|file| holes(&file.text)).collect();
     assert!(
         holes.len() > 80,
