@@ -2,7 +2,6 @@
 //! id, as do the event log and the trace viewer.
 
 use ::kv::raftstore::StoreId;
-use ::kv::txn::time::{at_ms, physical_ms};
 use ::raft::Status;
 use bytes::Bytes;
 use proto::eraftpb::{ConfState, Message};
@@ -80,6 +79,8 @@ pub fn describe_regions<'a>(regions: impl IntoIterator<Item = &'a Region>) -> St
 
 #[cfg(test)]
 mod tests {
+    use ::kv::txn::time::at_ms;
+
     use super::*;
 
     #[test]
