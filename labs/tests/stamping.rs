@@ -75,7 +75,7 @@ fn a_tree_may_begin_with_several_parts() {
     let first = |name: &str| stamper.open_parts(&from(name)).map(|parts| parts[0].id.clone());
     assert_eq!(first("2c").unwrap(), "2c-raft");
     assert_eq!(first("2ab").unwrap(), "2ab");
-    assert!(first("5").unwrap_err().to_string().contains("the parts are 1, 2aa"));
+    assert!(first("6").unwrap_err().to_string().contains("the parts are 1, 2aa"));
 }
 
 #[test]

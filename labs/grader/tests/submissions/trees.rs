@@ -15,7 +15,7 @@ use labs::submission::{Effect, handout};
 
 use crate::{GRADER, SOLVED_2AA, append, notes, on_disk, replace, root, stamp};
 
-const ALL: &[&str] = &["raft", "cluster"];
+const ALL: &[&str] = &["raft", "cluster", "client"];
 
 fn text(files: &Files, file: &str) -> String {
     String::from_utf8(files[Path::new(file)].bytes.clone()).unwrap()
