@@ -6,7 +6,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::process::{Process, free_addresses};
+use crate::ports::free_addresses;
+use crate::process::Process;
 use crate::skip::skip;
 
 /// An etcd cluster. Dropping it kills its members.

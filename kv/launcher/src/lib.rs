@@ -1,13 +1,15 @@
 //! Starts and observes processes on this machine, for local clusters, tests and benchmarks.
 
 mod etcd;
+mod ports;
 mod process;
 mod skip;
 mod small_disk;
 pub mod usage;
 
 pub use etcd::Etcd;
-pub use process::{Process, free_addresses, retry, signal};
+pub use ports::free_addresses;
+pub use process::{Process, retry, signal};
 pub use rustix::process::Signal;
 pub use skip::{is_ci, skip};
 pub use small_disk::SmallDisk;

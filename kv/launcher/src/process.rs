@@ -1,7 +1,7 @@
 //! Runs a child process with a log file, and waits for it to become ready or to exit.
 
 use std::fs::{self, File};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
@@ -137,12 +137,6 @@ pub fn retry<T, E>(
             result => return result,
         }
     }
-}
-
-/// Returns `count` different loopback addresses that were free a moment ago.
-pub fn free_addresses(count: usize) -> Result<Vec<SocketAddr>> {
-    let listeners: Vec<_> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>()?;
-    Ok(listeners.iter().map(TcpListener::local_addr).collect::<Result<_, _>>()?)
 }
 
 #[cfg(test)]

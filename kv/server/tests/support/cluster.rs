@@ -11,6 +11,11 @@ use tempfile::TempDir;
 
 use super::ANY_PORT;
 
+/// Returns a reserved address, at which a server can start again after it has stopped.
+fn free_address() -> String {
+    launcher::free_addresses(1).unwrap()[0].to_string()
+}
+
 /// A test cluster whose scheduler and stores run in this process.
 pub struct Cluster {
     dir: TempDir,
@@ -35,7 +40,7 @@ impl Cluster {
     /// Starts a cluster of `count` stores, and applies `change` to each store's configuration.
     pub async fn start_with(count: usize, change: impl Fn(&mut Config)) -> Cluster {
         let dir = tempfile::tempdir().unwrap();
-        let scheduler_addr = ANY_PORT.to_owned();
+        let scheduler_addr = free_address();
         let (scheduler, stores) = (None, Vec::new());
         let placement = scheduler::placement::Options { is_manual: true, ..Default::default() };
         let mut cluster =
@@ -61,7 +66,7 @@ impl Cluster {
     /// the store's index in the cluster, counted from 0.
     pub fn config(&self, place: usize) -> Config {
         let mut config = Config::default();
-        config.server.addr = ANY_PORT.to_owned();
+        config.server.addr = free_address();
         config.server.status_addr = ANY_PORT.to_owned();
         config.server.path = self.path(place);
         config.server.scheduler = self.scheduler_addr.clone();
@@ -88,9 +93,6 @@ impl Cluster {
             placement: self.placement,
         };
         self.scheduler = scheduler::start(options).await.ok();
-        if let Some(running) = &self.scheduler {
-            self.scheduler_addr = running.addr.to_string();
-        }
         self.scheduler.is_some()
     }
 
