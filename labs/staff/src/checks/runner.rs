@@ -13,6 +13,8 @@ use progress::Progress;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of lines at the end of a failed step's log that the summary repeats.
 const LINES_SHOWN: usize = 60;
+/// The number of lines that the summary repeats of each panic message in a failed step's log.
+const PANIC_LINES_SHOWN: usize = 8;
 
 /// A named shell command. It passes if it exits with status 0.
 #[derive(Clone, Debug)]
@@ -86,13 +88,18 @@ impl Runner {
         Ok(Outcome { step: step.clone(), passed: status.success() })
     }
 
-    /// Prints the summary of `make test` or `make test-full`: the end of each failed command's log, then the
-    /// overall result. Returns the exit status, which is 1 if any command failed and 0 otherwise.
+    /// Prints the summary of `make test` or `make test-full`: the end of each failed command's log and the
+    /// panics in it, then the overall result. Returns the exit status, which is 1 if any command failed and 0
+    /// otherwise.
     pub fn summarize(&self, outcomes: &[Outcome]) -> u8 {
         let failed: Vec<&Step> = outcomes.iter().filter(|o| !o.passed).map(|o| &o.step).collect();
         for step in &failed {
             println!("\nThe step {} failed. To repeat it, run: {}", step.name, step.command);
             println!("The end of {}:\n{}", self.log(step).display(), self.last_lines(step, LINES_SHOWN));
+            // A failed test is rarely the last to run, and CI systems often keep only this summary.
+            for message in panics(&self.read_log(step)) {
+                println!("\nThe log of the step {} contains this panic:\n{message}", step.name);
+            }
         }
         let time = minutes(self.began.elapsed());
         if failed.is_empty() {
@@ -113,13 +120,27 @@ impl Runner {
         format!("target/{}/{}.log", self.target, step.name).into()
     }
 
+    fn read_log(&self, step: &Step) -> String {
+        String::from_utf8_lossy(&fs::read(self.root.join(self.log(step))).unwrap_or_default()).into_owned()
+    }
+
     /// Returns the last `count` non-empty lines that the shell command of `step` wrote to its log file.
     fn last_lines(&self, step: &Step, count: usize) -> String {
-        let bytes = fs::read(self.root.join(self.log(step))).unwrap_or_default();
-        let text = String::from_utf8_lossy(&bytes);
+        let text = self.read_log(step);
         let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
         lines[lines.len().saturating_sub(count)..].join("\n")
     }
+}
+
+/// Returns the first lines of each panic message in `log`. The first line names the test and its source line.
+pub(super) fn panics(log: &str) -> Vec<String> {
+    let lines: Vec<&str> = log.lines().collect();
+    let is_start = |line: &str| line.starts_with("thread '") && line.contains(" panicked at ");
+    let message = |start: usize| {
+        let lines = lines[start..].iter().take(PANIC_LINES_SHOWN).take_while(|line| !line.is_empty());
+        lines.copied().collect::<Vec<_>>().join("\n")
+    };
+    (0..lines.len()).filter(|index| is_start(lines[*index])).map(message).collect()
 }
 
 fn minutes(time: Duration) -> String {

@@ -46,6 +46,13 @@ fn a_step_is_not_recorded_if_the_tree_changes_while_it_runs() {
 }
 
 #[test]
+fn the_panic_of_a_failed_test_is_found_among_later_output() {
+    let panic = "thread 'opens' (7) panicked at tests/formats.rs:9:5:\nthe port is in use";
+    let log = format!("running 2 tests\n\n{panic}\n\nfailures:\n{}", "test result: ok\n".repeat(100));
+    assert_eq!(super::runner::panics(&log), [panic]);
+}
+
+#[test]
 fn the_shards_together_have_every_step_once() {
     let all = steps::full(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))).unwrap();
     let mut names: Vec<String> = all.iter().map(|step| step.name.clone()).collect();
