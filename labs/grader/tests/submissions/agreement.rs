@@ -16,7 +16,7 @@ use crate::{GRADER, SOLVED_2AA, append, on_disk};
 /// The source files that the test edits at random. Some contain functions that students write, and some are
 /// provided complete by the course. Others are outside the Raft crate, and so are not compiled for the Raft
 /// tests.
-const FILES: [&str; 7] = [
+const FILES: [&str; 9] = [
     "raft/src/election.rs",
     "raft/src/log.rs",
     "raft/src/lib.rs",
@@ -24,6 +24,8 @@ const FILES: [&str; 7] = [
     "raft/src/types.rs",
     "kv/src/service/raw.rs",
     "kv/src/raftstore/peer.rs",
+    "kv/percolator/src/client.rs",
+    "kv/percolator/src/cluster.rs",
 ];
 const SETTINGS: [&str; 5] =
     ["Cargo.toml", ".cargo/config.toml", "rustfmt.toml", "raft/build.rs", "raft/Cargo.toml"];
@@ -66,14 +68,14 @@ fn apply(tree: &Path, n: usize, edit: &Edit, suite: &str) -> bool {
     match edit {
         Edit::Append(file, (text, is_forbidden)) => {
             append(&tree.join(file), &format!("mod own{n} {{ {text}\n}}"));
-            *is_forbidden && (file.starts_with("raft") || suite == "cluster")
+            *is_forbidden && is_compiled(file, suite)
         }
         Edit::NewFile((text, is_forbidden), declaration) => {
             append(&tree.join(format!("raft/src/new{n}.rs")), text);
             declaration
                 .iter()
                 .for_each(|before| append(&tree.join("raft/src/lib.rs"), &format!("{before} mod new{n};")));
-            *is_forbidden && *declaration == Some("")
+            *is_forbidden && *declaration == Some("") && is_compiled("raft/src/lib.rs", suite)
         }
         Edit::Setting(file) => {
             append(&tree.join(file), &format!("[setting{n}]"));
@@ -87,17 +89,26 @@ fn apply(tree: &Path, n: usize, edit: &Edit, suite: &str) -> bool {
     }
 }
 
+/// Returns whether the test suite `suite` compiles the source file `file`.
+fn is_compiled(file: &str, suite: &str) -> bool {
+    match suite {
+        "raft" => file.starts_with("raft/src"),
+        "cluster" => file.starts_with("raft/src") || file.starts_with("kv/src"),
+        _ => file.starts_with("kv/percolator/src"),
+    }
+}
+
 fn rejections(notes: &[Note]) -> Vec<&Note> {
     notes.iter().filter(|note| note.is_rejection()).collect()
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 48, rng_seed: RngSeed::Fixed(25), failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 64, rng_seed: RngSeed::Fixed(25), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn home_and_grader_agree_on_acceptance(
         edits in prop::collection::vec(edit(), 1..5),
-        suite in prop::sample::select(&["raft", "raft", "cluster"][..]),
+        suite in prop::sample::select(&["raft", "raft", "cluster", "client"][..]),
         only_changed_files in any::<bool>(),
     ) {
         let home = on_disk(&SOLVED_2AA);

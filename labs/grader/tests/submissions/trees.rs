@@ -50,6 +50,14 @@ fn part_5_is_handed_out_without_its_design_and_takes_the_students_own() {
 }
 
 #[test]
+fn forbidden_code_in_part_5_costs_only_the_points_of_part_5() {
+    let tree = on_disk(&SOLVED_2AA);
+    append(&tree.path().join("kv/percolator/src/client.rs"), crate::code::FORBIDDEN[0].0);
+    let is_rejected = |suite: &&str| GRADER.prepare(tree.path(), &[suite]).unwrap().assembly.is_rejected();
+    assert_eq!(Vec::from_iter(ALL.iter().copied().filter(is_rejected)), ["client"]);
+}
+
+#[test]
 fn a_tree_without_part_5_is_graded_for_the_other_parts() {
     let tree = on_disk(&SOLVED_2AA);
     for folder in ["kv/percolator", "tests/client"] {
