@@ -16,6 +16,9 @@ const CORES: &str = "labs/cores";
 /// The name of the file that describes an alternative solution, in that implementation's folder.
 const ABOUT: &str = "core.toml";
 
+/// The name that selects the check of the open level with the reference solution's files in it.
+pub const REFERENCE: &str = "reference";
+
 /// The description of an alternative solution that is used to test the course's tests. It is read
 /// from `core.toml` in that implementation's folder.
 #[derive(Deserialize)]
@@ -34,34 +37,33 @@ pub fn open(root: &Path, wanted: &Checkpoints<'_>) -> Result<u8> {
     let (guided, stamper) = (Stamper::new(root)?, Stamper::new(root)?.open_level()?.in_one_place("stamped"));
     let parts: Vec<String> = stamper.course().parts.iter().map(|part| part.id.clone()).collect();
     let cores = cores(root)?;
-    let names: Vec<&String> = parts.iter().chain(&cores).collect();
+    let names: Vec<&str> = parts.iter().chain(&cores).map(String::as_str).chain([REFERENCE]).collect();
     if let Some(only) = wanted.only {
         ensure!(
-            names.iter().any(|name| *name == only),
-            "there is no part or alternative solution named `{only}`: give a part's id, or the name of a \
-             folder in labs/cores"
+            names.contains(&only),
+            "there is no part or alternative solution named `{only}`: give a part's id, the name of a \
+             folder in labs/cores, or `{REFERENCE}`"
         );
     }
-    let names = names
-        .iter()
-        .enumerate()
-        .filter(|(n, name)| wanted.shard.contains(*n) && wanted.only.is_none_or(|only| only == **name));
-    let (of_parts, of_cores): (Vec<_>, Vec<_>) = names.partition(|(n, _)| *n < parts.len());
     let out = root.join("target/stamped/tree");
     let tree = Examined { root, stamper: &stamper, out: &out, name: "with our files", seeds: wanted.seeds };
     let mut bad = 0;
-    for (n, part) in &of_parts {
-        stamper.stamp(&Open::From(part.to_string()), &out, true)?;
-        let name = &format!("unsolved from part {part}");
-        bad += examine(&Examined { name, ..tree }, |part| parts[..*n].contains(&part.id))?;
-    }
-    // One check is enough, because all trees are identical once the reference's files are in them.
-    if !of_parts.is_empty() {
-        put_back(root, &guided, &out)?;
-        bad += examine(&tree, |_| true)?;
-    }
-    for (_, name) in of_cores {
-        bad += core(&tree, name, &parts)?;
+    for (n, name) in names.into_iter().enumerate() {
+        if !wanted.shard.contains(n) || wanted.only.is_some_and(|only| only != name) {
+            continue;
+        }
+        bad += if n < parts.len() {
+            stamper.stamp(&Open::From(name.into()), &out, true)?;
+            let name = &format!("unsolved from part {name}");
+            examine(&Examined { name, ..tree }, |part| parts[..n].contains(&part.id))?
+        } else if name == REFERENCE {
+            // One check is enough, because all trees are identical once the reference's files are in them.
+            stamper.stamp(&Open::From(parts[0].clone()), &out, true)?;
+            put_back(root, &guided, &out)?;
+            examine(&tree, |_| true)?
+        } else {
+            core(&tree, name, &parts)?
+        };
     }
     println!("open level: {}", if bad == 0 { "passed".into() } else { format!("{bad} problems") });
     Ok(u8::from(bad > 0))

@@ -173,11 +173,10 @@ pub enum Selftest {
         seeds: Option<u64>,
     },
     /// Check the starter repositories of the open level, where students design the internals. They are tested
-    /// as handed out, with the reference solution, and with the alternative Raft implementations in
-    /// labs/cores.
+    /// as handed out, with the reference solution, and with the alternative solutions in labs/cores.
     Open {
-        /// A part, or a Raft implementation in labs/cores. Check only the starter repository that begins at
-        /// that part, or only that implementation.
+        /// A part, a solution in labs/cores, or `reference`. Check only the starter repository that begins at
+        /// that part, or only that solution.
         name: Option<String>,
         /// Run only shard `i` of `n`, such as `2/9`.
         #[arg(long, default_value = "0/1")]

@@ -129,7 +129,7 @@ pub fn variants(root: &Path, only: &str, part: Option<&str>, seeds: Option<u64>)
         let judges = if is_client { Default::default() } else { switchable.judges() };
         let options = Options { seeds, kinds, judges, ..Options::bare() };
         for part in stamper.course().parts.iter().filter(|of| part.is_none_or(|part| of.id == part)) {
-            if !is_linked(root, &stamper, variant, &part.suite)? {
+            if !can_affect(root, &stamper, variant, part)? {
                 continue;
             }
             let verdict = judge(&stamper, part, switchable.with(variant, part), &options)?;
@@ -175,15 +175,18 @@ pub fn judges(root: &Path) -> Result<u8> {
     Ok(u8::from(!is_fine))
 }
 
-/// Returns whether the test executable of `suite` links a crate that `injection`, such as a planted bug,
-/// changes.
-fn is_linked(root: &Path, stamper: &Stamper, injection: &Injection, suite: &str) -> Result<bool> {
+/// Returns whether the tests of `part` can run a function that `injection`, such as a variant, changes.
+///
+/// They cannot if their executable does not link the function's crate. They also cannot if students write the
+/// function in a later part, because [`parts`] checks that the tests pass without it.
+fn can_affect(root: &Path, stamper: &Stamper, injection: &Injection, part: &Part) -> Result<bool> {
     let manifest: toml::Table =
-        toml::from_str(&std::fs::read_to_string(root.join(build::suite_manifest(suite)))?)?;
+        toml::from_str(&std::fs::read_to_string(root.join(build::suite_manifest(&part.suite)))?)?;
     let needs =
         manifest.get("dependencies").context("the test suite's Cargo.toml has no [dependencies] section")?;
-    let changed = switchable::bodies(stamper, injection)?;
-    Ok(changed.keys().filter_map(|path| path.split("::").next()).any(|name| needs.get(name).is_some()))
+    let is_linked = |path: &str| path.split("::").next().is_some_and(|name| needs.get(name).is_some());
+    let is_later = |path: &str| stamper.course().hole(path).is_some_and(|(of, _)| of.order > part.order);
+    Ok(switchable::bodies(stamper, injection)?.keys().any(|path| is_linked(path) && !is_later(path)))
 }
 
 /// Checks that each part's tests fail when any one of the functions that students write in it is left
@@ -353,4 +356,24 @@ fn build_suites(
 /// and the details of the result (`how`).
 pub fn say(mark: char, what: &str, how: &str) {
     anstream::println!("  {mark} {what:42}  {how}");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_is_graded_in_its_own_part_and_in_the_later_parts_that_link_it() {
+        let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
+        let stamper = Stamper::new(root).unwrap();
+        let injections = switchable::injections(root, &stamper).unwrap();
+        let affected = |changed: &str| {
+            let hole = injections.iter().find(|of| of.kind == Kind::Hole && of.part == changed).unwrap();
+            let parts = stamper.course().parts.iter();
+            let parts = parts.filter(|part| can_affect(root, &stamper, hole, part).unwrap());
+            parts.map(|part| part.id.as_str()).collect::<Vec<_>>()
+        };
+        assert_eq!(affected("3a"), ["3a", "3b", "3c", "4a", "4b", "4c"]);
+        assert_eq!(affected("2c-store"), ["2c-store", "3b", "3c", "4a", "4b", "4c"]);
+    }
 }

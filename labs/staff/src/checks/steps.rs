@@ -61,7 +61,7 @@ pub fn full(root: &Path) -> Result<Vec<Step>> {
         steps.push(selftest(format!("guided-{name}"), &arguments));
         steps.push(selftest(format!("sealed-{name}"), &format!("{arguments} --sealed --seeds 4")));
     }
-    for name in parts.iter().chain(&levels::cores(root)?) {
+    for name in parts.iter().chain(&levels::cores(root)?).map(String::as_str).chain([levels::REFERENCE]) {
         steps.push(selftest(format!("open-{name}"), &format!("open {name}")));
     }
     steps.extend(["guide", "submissions", "why", "attacks", "class"].map(make));
