@@ -7,7 +7,7 @@
 //! | comment | the line checks that |
 //! |---|---|
 //! | `// a::B` | the item can be imported, the field can be read, or the function takes as many arguments as before |
-//! | `// a::B {..}` | the struct has no further fields, or the enum has no further variants |
+//! | `// a::B {..}` | the struct has no further fields, or the enum has no further variants, unless the release marks it `#[non_exhaustive]` |
 //!
 //! Generic items are only imported, and the types of arguments are not checked. The release's own tests cover
 //! those.
@@ -141,7 +141,9 @@ impl Api {
                 checks.extend(
                     names.iter().map(|name| (member(name), format!("let _ = &any::<{path}>().{name};"))),
                 );
-                if matches!(&item.fields, Fields::Named(all) if all.named.len() == names.len()) {
+                let is_all_public =
+                    matches!(&item.fields, Fields::Named(all) if all.named.len() == names.len());
+                if is_all_public && is_exhaustive(&item.attrs) {
                     let fields: String = names.iter().map(|name| format!("{name}: any(), ")).collect();
                     checks.push((whole, format!("let _ = {path} {{ {fields}}};")));
                 }
@@ -149,8 +151,11 @@ impl Api {
             Some(Item::Enum(item)) if !is_generic(&item.generics) => {
                 let variants = || item.variants.iter().map(|variant| member(&variant.ident));
                 checks.extend(variants().map(|variant| (variant.clone(), format!("use {variant} as _;"))));
-                let arms: String = variants().map(|variant| format!("{variant} {{ .. }} => {{}} ")).collect();
-                checks.push((whole, format!("match any::<{path}>() {{ {arms}}}")));
+                if is_exhaustive(&item.attrs) {
+                    let arms: String =
+                        variants().map(|variant| format!("{variant} {{ .. }} => {{}} ")).collect();
+                    checks.push((whole, format!("match any::<{path}>() {{ {arms}}}")));
+                }
             }
             _ => return checks,
         }
@@ -195,6 +200,11 @@ fn is_generic(generics: &Generics) -> bool {
 
 fn is_exported(visibility: &Visibility, attributes: &[Attribute]) -> bool {
     matches!(visibility, Visibility::Public(_)) && !is_conditional(attributes)
+}
+
+/// Returns whether a type with these attributes promises not to gain fields or variants.
+fn is_exhaustive(attributes: &[Attribute]) -> bool {
+    !attributes.iter().any(|attribute| attribute.path().is_ident("non_exhaustive"))
 }
 
 fn is_conditional(attributes: &[Attribute]) -> bool {
