@@ -101,6 +101,26 @@ fn a_key_that_leaves_nothing_on_one_side_splits_nothing() {
     assert_eq!(cluster.region(REGION).region_epoch.unwrap().version, 2);
 }
 
+/// A scheduler that was restored from an old copy can allocate an id again. A store that applied such a split
+/// would assume that the new region exists already, and would delete the data in its range.
+#[test]
+fn a_split_that_reuses_the_id_of_another_region_stops_the_store_and_deletes_nothing() {
+    let mut cluster = cluster();
+    cluster.split(REGION, "m", 2, false).unwrap();
+    let (leader, region) = (cluster.elect_in(REGION), cluster.region(REGION));
+    let cut = Cut { key: "d".into(), region_id: 2, peer_ids: vec![31, 32, 33] };
+    let split = Split { cuts: vec![cut], right_derive: false };
+    let _response = cluster.admin_at(leader, &region, AdminCommand::Split(split));
+    (0..40).for_each(|_| cluster.tick());
+    for id in 1..4 {
+        assert!(cluster.on_disk(id, "h").is_some(), "store {id} has deleted the range of the new region");
+        assert_eq!(range(&cluster.state_on_disk(id, REGION).unwrap().1), "-m");
+    }
+    let names_the_cause =
+        |event: &StoreEvent| matches!(event, StoreEvent::Fatal { reason } if reason.contains("id twice"));
+    assert!(cluster.has_event(leader, names_the_cause));
+}
+
 #[test]
 fn a_store_that_applies_late_takes_its_new_peer_over_when_it_gets_there() {
     let mut cluster = cluster();
