@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
-use labs::report::text::say;
+use labs::report::text::{count, say};
 
 use crate::class::ledger::Ledger;
 use crate::class::{self, scores::Scores};
@@ -69,7 +69,8 @@ pub fn grade_download(
     pairs.sort_by_key(|pair| std::cmp::Reverse(pair.percent));
     ledger.save(out)?;
     let scores = class::write(out, &book, &ledger, &grader.course, &grader.config)?;
-    say(format!("graded {graded} submissions ({rate:.0} per hour); {failed} could not be graded"));
+    let graded = count(graded as usize, "submission", "submissions");
+    say(format!("graded {graded} ({rate:.0} per hour); {failed} could not be graded"));
     summarize(&scores, out);
     Ok(if failed == 0 { 0 } else { 3 })
 }
@@ -86,8 +87,8 @@ pub fn summarize(scores: &Scores, out: &Path) {
     }
     let [table, page] = ["gradebook.csv", "index.html"].map(|file| out.join(file));
     say(format!(
-        "the grades of {} students are in {}; open {} in a browser for the report",
-        scores.rows.len(),
+        "the grades of {} are in {}; open {} in a browser for the report",
+        count(scores.rows.len(), "student", "students"),
         table.display(),
         page.display()
     ));
