@@ -139,6 +139,7 @@ checkpoints:
 	@$(STAFF) selftest judges
 	@$(STAFF) selftest parts --shard "$${SHARD:-1/14}" --seeds 4 --sealed
 	@$(STAFF) selftest open --shard "$${SHARD:-1/14}" --seeds 2
+	@$(STAFF) selftest open reference --seeds 2
 
 selftest:
 	@$(STAFF) selftest holes
