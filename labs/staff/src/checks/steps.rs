@@ -56,10 +56,12 @@ pub fn full(root: &Path) -> Result<Vec<Step>> {
     }
     // The last shard is the tree in which every part is solved.
     let checkpoints = parts.len() + 1;
-    for (index, name) in parts.iter().map(String::as_str).chain(["solved"]).enumerate() {
-        let arguments = format!("parts --shard {index}/{checkpoints}");
-        steps.push(selftest(format!("guided-{name}"), &arguments));
-        steps.push(selftest(format!("sealed-{name}"), &format!("{arguments} --sealed --seeds 4")));
+    // Consecutive trees of one kind differ in a single part, so cargo reuses most of the previous build.
+    for (kind, flags) in [("guided", ""), ("sealed", " --sealed --seeds 4")] {
+        for (index, name) in parts.iter().map(String::as_str).chain(["solved"]).enumerate() {
+            let arguments = format!("parts --shard {index}/{checkpoints}{flags}");
+            steps.push(selftest(format!("{kind}-{name}"), &arguments));
+        }
     }
     for name in parts.iter().chain(&levels::cores(root)?).map(String::as_str).chain([levels::REFERENCE]) {
         steps.push(selftest(format!("open-{name}"), &format!("open {name}")));
