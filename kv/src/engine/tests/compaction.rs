@@ -210,7 +210,9 @@ fn concurrent_writes_and_restarts_lose_nothing_and_revive_nothing() {
     let root = super::directory();
     let (mut model, mut random, mut steps) = (Model::new(), 1u64, 0);
     let policy = CompactionPolicy { garbage_percent: 10, is_forced: true, ..CompactionPolicy::default() };
-    for round in 0..6 {
+    // The compactor gives way to fjall's thread, whose merges may remove a round's garbage first. The number
+    // of steps therefore depends on timing, and the test continues until it has seen enough of them.
+    for round in 0..u8::MAX {
         let (engine, is_done) = (open(root.path()), AtomicBool::new(false));
         assert_holds(&engine, &model);
         let mut compactor = Compactor::new(engine.clone());
@@ -237,6 +239,9 @@ fn concurrent_writes_and_restarts_lose_nothing_and_revive_nothing() {
         });
         steps += compactor.run_pass(policy, &|| true).unwrap().steps;
         assert_holds(&engine, &model);
+        if round >= 5 && steps >= 3 {
+            break;
+        }
     }
     assert!(steps > 0, "nothing was compacted");
 }
