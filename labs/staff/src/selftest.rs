@@ -115,10 +115,11 @@ fn notice(
 /// `part`, or of every part. Returns the exit status.
 pub fn variants(root: &Path, only: &str, part: Option<&str>, seeds: Option<u64>) -> Result<u8> {
     let stamper = Stamper::new(root)?;
+    let wanted = part.map(|id| stamper.course().part(id)).transpose()?;
     let switchable = SwitchableBuild::open(root, &stamper)?;
-    let (mut failed, mut tried) = (0, 0);
+    let (mut failed, mut tried, mut skipped) = (0, 0, 0);
     for variant in switchable.of(Kind::Variant).filter(|variant| variant.id.contains(only)) {
-        let mut accused = Vec::new();
+        let (mut accused, mut is_tested) = (Vec::new(), false);
         let kinds = match variant.only {
             Only::All => vec![TestKind::Unit, TestKind::Simulation, TestKind::Search],
             Only::Random => vec![TestKind::Simulation, TestKind::Search],
@@ -128,12 +129,17 @@ pub fn variants(root: &Path, only: &str, part: Option<&str>, seeds: Option<u64>)
             switchable::bodies(&stamper, variant)?.keys().any(|path| path.starts_with("kv::client::"));
         let judges = if is_client { Default::default() } else { switchable.judges() };
         let options = Options { seeds, kinds, judges, ..Options::bare() };
-        for part in stamper.course().parts.iter().filter(|of| part.is_none_or(|part| of.id == part)) {
+        for part in stamper.course().parts.iter().filter(|of| wanted.is_none_or(|part| of.id == part.id)) {
             if !can_affect(root, &stamper, variant, part)? {
                 continue;
             }
+            is_tested = true;
             let verdict = judge(&stamper, part, switchable.with(variant, part), &options)?;
             accused.extend(verdict.first.map(|by| format!("{} ({})", by.info.name, cause(&by))));
+        }
+        if !is_tested {
+            skipped += 1;
+            continue;
         }
         tried += 1;
         failed += usize::from(!accused.is_empty());
@@ -145,7 +151,12 @@ pub fn variants(root: &Path, only: &str, part: Option<&str>, seeds: Option<u64>)
         };
         say(mark, &variant.id, &said);
     }
-    println!("variants: {}/{tried} alternative correct solutions pass every part", tried - failed);
+    let scope = wanted.map_or("every part".into(), |part| format!("part {}", part.id));
+    println!(
+        "variants: {}/{tried} alternative correct solutions pass {scope}; {skipped} were skipped because \
+         they change no code that these tests run",
+        tried - failed
+    );
     Ok(u8::from(failed > 0))
 }
 
