@@ -72,8 +72,12 @@ pub struct Wanted {
 }
 
 impl Wanted {
+    /// Returns the parts that `--part` selects. The default is every part, including the optional ones.
     fn parts<'a>(&self, stamper: &'a Stamper) -> Result<Vec<&'a Part>> {
-        Ok(stamper.course().target(self.part.as_deref().unwrap_or("course"))?.1)
+        match &self.part {
+            Some(name) => Ok(stamper.course().target(name)?.1),
+            None => Ok(stamper.course().parts.iter().collect()),
+        }
     }
 
     /// Returns whether the options select every mutant of every part.
