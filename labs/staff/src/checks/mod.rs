@@ -22,7 +22,8 @@ pub struct FullOptions {
     /// to `n` together run every check once.
     #[arg(long, value_name = "I/N", default_value = "1/1")]
     shard: Shard,
-    /// Run only the checks of `make test-full` whose names contain this text.
+    /// Run only the check of `make test-full` that has this name. If there is none, run the checks whose
+    /// names contain this text.
     #[arg(long, value_name = "TEXT", default_value = "")]
     only: String,
     /// List the checks of `make test-full` and say which have passed, without running any.
@@ -73,9 +74,11 @@ pub fn test_full(root: &Path, options: &FullOptions) -> Result<u8> {
 /// filter does not look like a successful run.
 fn choose(all: Vec<Step>, options: &FullOptions) -> Result<Vec<Step>> {
     let count = all.len();
+    // The name `guide` must not also select the many slow steps whose names start with `guided-`.
+    let is_name = all.iter().any(|step| step.name == options.only);
+    let matches = |name: &str| if is_name { name == options.only } else { name.contains(&options.only) };
     let in_shard = all.into_iter().enumerate().filter(|(index, _)| options.shard.contains(*index));
-    let chosen: Vec<Step> =
-        in_shard.map(|(_, step)| step).filter(|step| step.name.contains(&options.only)).collect();
+    let chosen: Vec<Step> = in_shard.map(|(_, step)| step).filter(|step| matches(&step.name)).collect();
     ensure!(
         !chosen.is_empty(),
         "the make variables SHARD and ONLY select none of the {count} steps. `make test-full FLAGS=--list` \

@@ -67,3 +67,13 @@ fn the_shards_together_have_every_step_once() {
     }
     assert!(choose(all, &options("1/1", "no such step")).is_err());
 }
+
+#[test]
+fn the_name_of_a_step_selects_only_that_step() {
+    let names = |only| -> Vec<String> {
+        let all = Vec::from(["guided-1", "guided-2aa", "guide"].map(|name| Step::new(name, "true")));
+        choose(all, &options("1/1", only)).unwrap().into_iter().map(|step| step.name).collect()
+    };
+    assert_eq!(names("guide"), ["guide"]);
+    assert_eq!(names("guided"), ["guided-1", "guided-2aa"]);
+}
