@@ -8,6 +8,7 @@ use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use launcher::{Process, Signal};
@@ -16,6 +17,13 @@ use serde_json::Value;
 use tempfile::{NamedTempFile, tempdir};
 
 const CTL: &str = env!("CARGO_BIN_EXE_tinykv-ctl");
+
+/// Makes the tests run one at a time. A stopped playground does not reserve its ports, so the playground of
+/// another test could take them before it starts again.
+fn run_alone() -> MutexGuard<'static, ()> {
+    static RUNNING: Mutex<()> = Mutex::new(());
+    RUNNING.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// A playground process in its own process group, as a shell starts it. Dropping it kills it.
 struct Playground {
@@ -109,6 +117,7 @@ fn assert_rejected(command: Command, expected: &[&str]) {
 
 #[test]
 fn data_and_addresses_survive_every_way_of_stopping() {
+    let _alone = run_alone();
     let dir = tempdir().unwrap();
     let (playground, first) = Playground::start(dir.path(), &[]);
     assert_eq!(of_all(&first, "id")[1..], [1, 2, 3]);
@@ -140,6 +149,7 @@ fn data_and_addresses_survive_every_way_of_stopping() {
 
 #[test]
 fn a_server_that_exits_is_reported_with_its_log() {
+    let _alone = run_alone();
     let dir = tempdir().unwrap();
     let (mut playground, summary) = Playground::start(dir.path(), &[]);
     kill(&summary["stores"][1]);
@@ -160,6 +170,7 @@ fn a_server_that_exits_is_reported_with_its_log() {
 
 #[test]
 fn an_installed_ctl_finds_the_servers_on_the_path_and_prints_commands_that_work() {
+    let _alone = run_alone();
     let (bin, home) = (tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap(), tempdir().unwrap());
     let installed = bin.path().join("tinykv-ctl");
     fs::hard_link(CTL, &installed).unwrap();
@@ -186,6 +197,7 @@ fn an_installed_ctl_finds_the_servers_on_the_path_and_prints_commands_that_work(
 
 #[test]
 fn unusable_ports_directories_and_configurations_are_rejected() {
+    let _alone = run_alone();
     let dir = tempdir().unwrap();
     let data = dir.path().join("data");
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -19,7 +19,7 @@ use tools::backup::RESTORE_MARKER;
 use tools::local::LocalCluster;
 use tools::regions::Regions;
 
-use crate::support::ANY_PORT;
+use crate::support::free_address;
 
 /// A generous timeout that only a hanging test reaches.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -40,7 +40,7 @@ impl Cluster {
     /// configuration file.
     pub async fn start(count: usize, config: &str) -> Cluster {
         let dir = tempfile::tempdir().unwrap();
-        let scheduler = start_scheduler(dir.path(), ANY_PORT, count).await.unwrap();
+        let scheduler = start_scheduler(dir.path(), &free_address(), count).await.unwrap();
         let file = dir.path().join("store.toml");
         fs::write(&file, format!("[server]\nreserve_bytes = 0\n{config}\n")).unwrap();
         let flags = ["--config", file.to_str().unwrap()];

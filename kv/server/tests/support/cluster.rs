@@ -9,12 +9,7 @@ use server::config::Config;
 use server::server::Running;
 use tempfile::TempDir;
 
-use super::ANY_PORT;
-
-/// Returns a reserved address, at which a server can start again after it has stopped.
-fn free_address() -> String {
-    launcher::free_addresses(1).unwrap()[0].to_string()
-}
+use super::{ANY_PORT, free_address};
 
 /// A test cluster whose scheduler and stores run in this process.
 pub struct Cluster {

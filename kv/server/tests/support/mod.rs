@@ -25,6 +25,11 @@ use tools::local::{LocalCluster, Programs, Scheduler};
 /// Loopback, and a port that the system chooses.
 pub const ANY_PORT: &str = "127.0.0.1:0";
 
+/// Returns a reserved address, at which a server can start again after it has stopped.
+pub fn free_address() -> String {
+    launcher::free_addresses(1).unwrap()[0].to_string()
+}
+
 /// Configuration of a store without Raft.
 pub fn standalone(path: &Path) -> Config {
     let mut config = Config::default();

@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
 use anyhow::{Context, Result, bail, ensure};
+use launcher::free_addresses;
 use serde::{Deserialize, Serialize};
 
 use super::args::Args;
@@ -57,16 +58,23 @@ impl Ports {
     }
 
     /// Checks that every chosen port is free, and replaces each 0 with a free port.
+    ///
+    /// The operating system does not pick these ports, because it could give them to another program before
+    /// the servers listen, or while the playground is stopped.
     pub(super) fn resolve(mut self) -> Result<Ports> {
         let mut all = vec![(&mut self.scheduler, "the scheduler".to_owned(), "--port")];
         let stores = self.stores.iter_mut().zip(1..);
         all.extend(stores.map(|(port, number)| (port, format!("store{number}"), "--store-port")));
         let status = self.status.iter_mut().zip(1..);
         all.extend(status.map(|(port, n)| (port, format!("the status page of store{n}"), "--status-port")));
-        // Fixed ports come first, so that the system does not pick one of them for a 0.
+        // Fixed ports come first, so that none of them is picked for a 0.
         all.sort_by_key(|(port, ..)| **port == 0);
         let mut bound: Vec<(u16, String, TcpListener)> = Vec::new();
         for (port, user, flag) in all {
+            if *port == 0 {
+                *port = free_addresses(1)?[0].port();
+                continue;
+            }
             if let Some((_, other, _)) = bound.iter().find(|(taken, ..)| taken == port) {
                 bail!("two servers, {other} and {user}, would both use port {port}: choose another {flag}");
             }
@@ -78,7 +86,6 @@ impl Ports {
                 listener => listener
                     .with_context(|| format!("{user} cannot listen on port {port}: choose another {flag}"))?,
             };
-            *port = listener.local_addr()?.port();
             bound.push((*port, user, listener));
         }
         Ok(self)
@@ -132,6 +139,8 @@ fn series(
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     fn ports(scheduler: u16, stores: &[u16], status: &[u16]) -> Ports {
@@ -156,6 +165,15 @@ mod tests {
         assert_eq!(Ports::plan(&any, None).unwrap(), ports(0, &[0; 3], &[0; 3]));
         let moved = Args { store_port: Some(8000), ..Args::default() };
         assert_eq!(Ports::plan(&moved, Some(&saved)).unwrap(), ports(7000, &[8000, 8001], &[7200, 7205]));
+    }
+
+    #[test]
+    fn picked_ports_differ_and_are_not_ones_that_the_system_gives_to_other_programs() {
+        const FIRST_EPHEMERAL_PORT: u16 = 32768;
+        let picked = ports(0, &[0; 3], &[0; 3]).resolve().unwrap();
+        let all = BTreeSet::from_iter([vec![picked.scheduler], picked.stores, picked.status].concat());
+        assert_eq!(all.len(), 7);
+        assert!(all.iter().all(|port| (1024..FIRST_EPHEMERAL_PORT).contains(port)), "{all:?}");
     }
 
     #[test]
