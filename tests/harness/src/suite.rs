@@ -10,8 +10,11 @@ use crate::exact::Check;
 use crate::judge::Verdict;
 use crate::simulation::Simulation;
 
-/// Wall-clock timeout of a unit test. Unit tests normally take milliseconds.
+/// The CPU time limit of a unit test. Unit tests normally take milliseconds.
 const EXACT_LIMIT_MS: u64 = 3_000;
+/// A search test gets this many times the CPU time of a simulation. It runs in a single process and calls the
+/// student's code far more often, so a `println!` in every step must not exhaust its limit.
+const SEARCH_LIMIT_FACTOR: u64 = 4;
 
 /// The name that ungraded soak tests have in `Test::part`, where graded tests name their part of the course,
 /// such as `2aa`. Soak tests cover features that the course does not.
@@ -25,8 +28,8 @@ pub struct Suites {
     pub parts: &'static [(&'static str, u32)],
     /// The tests of all parts of the course, in order.
     pub tests: &'static [&'static [Test]],
-    /// The wall-clock timeout of a process that runs a slow test, in milliseconds. It applies to an
-    /// exhaustive search, to a range of a simulation's seeds, and to a test with real threads and disks.
+    /// The CPU time limit of a process that runs a slow test, in milliseconds. It applies to a range of a
+    /// simulation's seeds, and to a test with real threads and disks. A search test gets a multiple of it.
     pub limit_ms: u64,
 }
 
@@ -145,7 +148,7 @@ impl Suites {
             Body::Exact(_) => (TestKind::Unit, 0, EXACT_LIMIT_MS),
             Body::Real(_) => (TestKind::Unit, 0, self.limit_ms),
             Body::Simulation(_, seeds) => (TestKind::Simulation, seeds, self.limit_ms),
-            Body::Search(_) => (TestKind::Search, 0, self.limit_ms),
+            Body::Search(_) => (TestKind::Search, 0, SEARCH_LIMIT_FACTOR * self.limit_ms),
         };
         TestInfo {
             name: test.full_name(),
