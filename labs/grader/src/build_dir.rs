@@ -169,7 +169,8 @@ impl BuildDir {
             if !judge.exists() {
                 let tree = self.tree();
                 tree::write(self.clean(), &tree, true)?;
-                let Build::Done { worker, .. } = build::build(&tree, suite)? else {
+                let built = self.compile(|| build::build(&tree, suite), is_done)?;
+                let Build::Done { worker, .. } = built else {
                     bail!(
                         "the course does not compile even without a submission: run `make test` to see the \
                          errors"
@@ -200,9 +201,10 @@ impl BuildDir {
         work: impl FnOnce() -> Result<T>,
         is_well: impl FnOnce(&T) -> bool,
     ) -> Result<T> {
-        let (mark, notes) = (self.folder.join("compiling"), self.tree().join("target/debug/incremental"));
-        if mark.exists() && notes.exists() {
-            std::fs::remove_dir_all(&notes).with_context(|| format!("cannot remove {}", notes.display()))?;
+        let mark = self.folder.join("compiling");
+        let caches = [self.tree(), self.first_release()].map(|tree| tree.join("target/debug/incremental"));
+        for cache in caches.iter().filter(|cache| mark.exists() && cache.exists()) {
+            std::fs::remove_dir_all(cache).with_context(|| format!("cannot remove {}", cache.display()))?;
         }
         let unwritable = || format!("cannot write {}", mark.display());
         std::fs::write(&mark, "").with_context(unwritable)?;
@@ -220,7 +222,6 @@ impl BuildDir {
     /// The course's tree does not compile with `builder`.
     pub fn check_builder(&self, suite: &str, builder: &[String]) -> Result<()> {
         tree::write(self.clean(), &self.tree(), true)?;
-        let is_done = |built: &Build| matches!(built, Build::Done { .. });
         let built =
             self.compile(|| build::build_within(&self.tree(), suite, builder, COMPILING_MAX), is_done)?;
         ensure!(
@@ -256,8 +257,16 @@ impl BuildDir {
     /// Returns the folder in which `prepared` is built. Submissions of the course's first release get a
     /// separate folder, so that they do not invalidate the cached build of the other submissions.
     pub fn tree_for(&self, prepared: &Prepared) -> PathBuf {
-        if prepared.uses_first_release() { self.folder.join("first-release") } else { self.tree() }
+        if prepared.uses_first_release() { self.first_release() } else { self.tree() }
     }
+
+    fn first_release(&self) -> PathBuf {
+        self.folder.join("first-release")
+    }
+}
+
+fn is_done(built: &Build) -> bool {
+    matches!(built, Build::Done { .. })
 }
 
 /// Returns the reference solution of each part: source files that contain only the function bodies that

@@ -63,7 +63,8 @@ pub fn why(
         part.id
     );
     let tree = grader.lay_out(submission)?;
-    let (swap, worker) = build_both(root, &tree, course, part, &grader.options().builder)?;
+    let build = || build_both(root, &tree, course, part, &grader.options().builder);
+    let (swap, worker) = grader.build_dir.compile(build, |_| true)?;
     let options = Options {
         base_seed: report.base,
         starter: grader.options().starter.clone(),

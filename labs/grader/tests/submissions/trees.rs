@@ -209,6 +209,18 @@ fn the_incremental_state_of_a_killed_compiler_is_discarded() {
 }
 
 #[test]
+fn the_state_of_a_killed_compiler_is_discarded_in_every_tree_before_a_checker_is_built() {
+    let tree = on_disk(&SOLVED_2AA);
+    let build_dir = BuildDir::open(tree.path(), &Course::load(&root()).unwrap()).unwrap();
+    let trees = [build_dir.tree(), build_dir.tree().with_file_name("first-release")];
+    let states = trees.map(|tree| tree.join("target/debug/incremental"));
+    build_dir.compile(|| Ok(states.iter().try_for_each(fs::create_dir_all)?), |()| false).unwrap();
+    // Cargo rejects an unknown suite at once, so the test compiles nothing.
+    assert!(build_dir.judges(&["unknown"]).is_err());
+    assert_eq!(states.map(|state| state.exists()), [false, false]);
+}
+
+#[test]
 fn a_copy_of_our_solution_is_found_unless_it_is_still_sealed() {
     let build_dir = BuildDir::open(&root(), &Course::load(&root()).unwrap()).unwrap();
     let alike = |files: &Files| {
