@@ -12,8 +12,8 @@ use crate::simulation::Simulation;
 
 /// The CPU time limit of a unit test. Unit tests normally take milliseconds.
 const EXACT_LIMIT_MS: u64 = 3_000;
-/// A search test gets this many times the CPU time of a simulation. It runs in a single process and calls the
-/// student's code far more often, so a `println!` in every step must not exhaust its limit.
+/// The CPU time limit of a search test, as a multiple of [`Suites::limit_ms`]. A search does all its work in
+/// one process, and a correct solution that prints in every step can need more than `limit_ms` for it.
 const SEARCH_LIMIT_FACTOR: u64 = 4;
 
 /// The name that ungraded soak tests have in `Test::part`, where graded tests name their part of the course,

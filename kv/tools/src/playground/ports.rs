@@ -59,8 +59,8 @@ impl Ports {
 
     /// Checks that every chosen port is free, and replaces each 0 with a free port.
     ///
-    /// The operating system does not pick these ports, because it could give them to another program before
-    /// the servers listen, or while the playground is stopped.
+    /// Free ports come from [`free_addresses`]. Binding to port 0 would not be safe: the operating system
+    /// could give such a port to another program before its server listens, or between two runs.
     pub(super) fn resolve(mut self) -> Result<Ports> {
         let mut all = vec![(&mut self.scheduler, "the scheduler".to_owned(), "--port")];
         let stores = self.stores.iter_mut().zip(1..);

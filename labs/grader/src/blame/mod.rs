@@ -64,6 +64,7 @@ pub fn why(
     );
     let tree = grader.lay_out(submission)?;
     let build = || build_both(root, &tree, course, part, &grader.options().builder);
+    // `build_both` returns `Ok` only after a successful build, so every result leaves a usable cache.
     let (swap, worker) = grader.build_dir.compile(build, |_| true)?;
     let options = Options {
         base_seed: report.base,
