@@ -11,6 +11,8 @@ use crate::regions::Regions;
 
 /// The timeout for a restarted store to catch up, and for other waits of the demo.
 pub(super) const CATCH_UP: Duration = Duration::from_secs(20);
+/// A key that stays in the first region when the demo splits it. That region also holds the bank accounts.
+pub(super) const FIRST_REGION: &[u8] = b"any";
 
 /// The local cluster that the demo runs. It comes with a record of the acknowledged writes, so that the demo
 /// can check that none is lost.
@@ -59,23 +61,23 @@ impl Demo {
         Ok(Client::connect(&self.cluster.scheduler, Options::default()).await?)
     }
 
-    /// Returns the index of the store that leads the first region. Waits until that region has elected a
-    /// leader, and the scheduler has learned of it.
-    pub(super) async fn leader(&self, client: &mut Client) -> Result<usize> {
-        client.get("", b"any").await?;
+    /// Returns the index of the store that leads the region containing the raw key `key`. Waits until that
+    /// region has elected a leader, and the scheduler has learned of it.
+    pub(super) async fn leader(&self, client: &mut Client, key: &[u8]) -> Result<usize> {
+        client.get("", key).await?;
         let began = Instant::now();
         while began.elapsed() < CATCH_UP {
-            let region = client.pd().region_at(b"").await?;
+            let region = client.pd().region_at(key).await?;
             if let Some(leader) = region.leader {
                 let store = client.pd().store(leader.store_id).await?;
                 return self
                     .cluster
                     .place_of(&store.address)
-                    .context("the first region's leader is not on a store that the demo started");
+                    .context("the region's leader is not on a store that the demo started");
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        bail!("timed out waiting for the scheduler to learn which store leads the first region")
+        bail!("timed out waiting for the scheduler to learn which store leads the region")
     }
 
     /// Waits until the predicate `is_so` returns `true` for the number of regions that have a peer on the

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-use super::cluster::Demo;
+use super::cluster::{Demo, FIRST_REGION};
 
 /// The interval between checks whether the command has exited.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
@@ -18,7 +18,7 @@ impl Demo {
     /// the cluster. If `kills` is set, the stores are killed and restarted in turn while the program runs.
     /// Fails if the program fails.
     pub(super) async fn run_command(&mut self, command: &[String], kills: bool) -> Result<()> {
-        self.leader(&mut self.client().await?).await?;
+        self.leader(&mut self.client().await?, FIRST_REGION).await?;
         let mut program = Command::new(&command[0]);
         program.args(&command[1..]).env("TINYKV_SCHEDULER", &self.cluster.scheduler);
         program.env("TINYKV_CTL", std::env::current_exe()?.with_file_name("tinykv-ctl"));

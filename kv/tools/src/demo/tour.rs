@@ -11,7 +11,7 @@ use clap::ValueEnum;
 use client::Client;
 use runtime::text::readable;
 
-use super::cluster::{CATCH_UP, Demo};
+use super::cluster::{CATCH_UP, Demo, FIRST_REGION};
 use crate::bank::Bank;
 use crate::regions::Regions;
 
@@ -47,7 +47,7 @@ impl Demo {
     pub(super) async fn run(&mut self, part: Part) -> Result<()> {
         let mut client = self.client().await?;
         let began = Instant::now();
-        let leader = self.leader(&mut client).await?;
+        let leader = self.leader(&mut client, FIRST_REGION).await?;
         step(
             "Start",
             &format!(
@@ -68,15 +68,15 @@ impl Demo {
         if part >= Part::Regions {
             self.split_while_writing(&mut client, leader).await?;
         }
-        self.kill_while_writing(&mut client, leader).await?;
+        let killed = self.kill_while_writing(&mut client).await?;
         self.check(&mut client).await?;
         if self.cluster.scheduler.contains(',') {
             self.kill_scheduler(&mut client).await?;
         }
-        self.restart(leader)?;
+        self.restart(killed)?;
         self.check(&mut client).await?;
         if part >= Part::Placement {
-            self.replace(&mut client, leader).await?;
+            self.replace(&mut client, killed).await?;
             self.check(&mut client).await?;
         }
         if part >= Part::Transactions {
@@ -125,17 +125,20 @@ impl Demo {
         Ok(())
     }
 
-    async fn kill_while_writing(&mut self, client: &mut Client, leader: usize) -> Result<()> {
+    /// Kills the leader of the region that receives the writes, and measures how long the next write waits.
+    /// Returns the index of the killed store.
+    async fn kill_while_writing(&mut self, client: &mut Client) -> Result<usize> {
         self.write(client, "during-1", KEYS_DURING / 2).await?;
+        let leader = self.leader(client, b"during").await?;
         self.cluster.kill_store(leader)?;
         step("Kill", &format!("kill -9 for store {}, the leader, during writes", leader + 1));
         let began = Instant::now();
         self.write(client, "during-2", 1).await?;
         let gap = began.elapsed();
         self.write(client, "during-3", KEYS_DURING / 2).await?;
-        let next = self.leader(client).await?;
+        let next = self.leader(client, b"during").await?;
         step("", &format!("writes resume after {}; store {} is the new leader", seconds(gap), next + 1));
-        Ok(())
+        Ok(leader)
     }
 
     /// Kills the scheduler's leader, and checks that the new leader allocates a later timestamp.
@@ -254,7 +257,7 @@ impl Demo {
                 moved
             }));
         }
-        let leader = self.leader(client).await?;
+        let leader = self.leader(client, FIRST_REGION).await?;
         tokio::time::sleep(Duration::from_millis(300)).await;
         self.cluster.kill_store(leader)?;
         let balances = BANK.balances(client).await?;
