@@ -41,3 +41,14 @@ fn a_failure_report_shows_what_the_code_has_printed_and_logged() {
     let unit = report("TEST=majority_wins TRACE=1");
     assert!(unit.contains("│ stdout of ") && unit.contains("none, because a unit test"), "{unit}");
 }
+
+/// One test of part 3a passes several megabytes of entries to `step`.
+#[test]
+fn printing_large_messages_costs_no_points() {
+    let shell = Shell::new();
+    crate::solve(&shell.path("tinykv"));
+    let edit = r#"change raft/src/raft.rs 'let handled = if is_local(' \
+        'println!("{message:?}"); let handled = if is_local('"#;
+    shell.run("tinykv", edit, "");
+    shell.run("tinykv", "make project3a", "project3a: 60/60 points");
+}

@@ -75,7 +75,9 @@ pub fn change_anywhere_in_the_backlog_counts() -> Check {
             }
         }
     }
-    let megabytes = Bytes::from(vec![7; 3 << 20]);
+    // The bytes are letters because `{:?}` prints most other bytes as four characters. A solution that prints
+    // every message would then exceed the output limit.
+    let megabytes = Bytes::from(vec![b'v'; 3 << 20]);
     let entries: Vec<Entry> = (1..=3).map(|index| entry(index, index == 3, megabytes.clone())).collect();
     ensure_right(follower(&entries, 3, 0, 1 << 20)?, 3, 3, 0)?;
     snapshot_is_no_backlog()?;
