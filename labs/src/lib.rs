@@ -11,6 +11,7 @@
 //! | [`submission`] | the submission rules, which the instructor's grader applies too |
 //! | [`later_parts`] | sets the files of later parts aside if they do not compile |
 //! | [`home`], [`handin`] | applies the submission rules in a student's own tree; `make handin` |
+//! | [`parallel`] | divides work among threads |
 //! | [`progress`] | the last result of each part, for `make progress` |
 //! | [`report`] | the scorecard, the explanations of failures, and JSON |
 //! | [`trace`] | draws one run as a diagram in a self-contained HTML file |
@@ -47,6 +48,7 @@ pub mod holes;
 pub mod home;
 pub mod later_parts;
 pub mod manifest;
+pub mod parallel;
 pub mod progress;
 pub mod report;
 mod root;

@@ -6,6 +6,7 @@ use std::sync::Mutex;
 use anyhow::Result;
 use labs::grade::{Graded, TestInfo, TestResult, Watch};
 use labs::manifest::Part;
+use labs::parallel::lock;
 use labs::report::scorecard::{self, Scorecard};
 use labs::report::text::{say, width};
 use labs::report::{explain, notes};
@@ -72,7 +73,7 @@ impl Note<'_> {
     }
 
     fn write_partial(&self) -> Result<()> {
-        let tests = self.done.lock().unwrap_or_else(|e| e.into_inner()).clone();
+        let tests = lock(&self.done).clone();
         let points = tests.iter().map(|test| test.points).sum();
         self.write(&Graded { points, tests, whole: false, ..self.grader.blank()? }, false)
     }
@@ -102,7 +103,7 @@ impl Watch for Note<'_> {
 
     fn done(&self, result: &TestResult) {
         self.card.done(result);
-        self.done.lock().unwrap_or_else(|e| e.into_inner()).push(result.clone());
+        lock(&self.done).push(result.clone());
         // Ignore write errors here. The final write reports them.
         let _ = self.write_partial();
     }

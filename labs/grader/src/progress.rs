@@ -1,9 +1,10 @@
 //! The progress of grading a class: a progress bar, and a permanent line for each finished submission.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use labs::grade::Watch;
+use labs::parallel::lock;
 use labs::report::text::say;
 
 /// Shows which submission and which test are being graded.
@@ -36,14 +37,14 @@ impl Progress {
 
     /// Shows that grading of the submission `name` has started.
     pub fn begin(&self, name: &str) {
-        self.state().name = name.to_owned();
+        lock(&self.state).name = name.to_owned();
         self.progress("reading", 0, 0);
     }
 
     /// Prints the outcome `what` of the current submission. `graded` is false if it was not actually graded,
     /// which excludes it from the estimate of the remaining time.
     pub fn end(&self, what: &str, graded: bool) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         (state.done, state.graded) = (state.done + 1, state.graded + u32::from(graded));
         let since = state.first.map_or(Duration::ZERO, |first| first.elapsed());
         let left = progress::time_left(since, state.graded.saturating_sub(1).into(), self.all - state.done);
@@ -53,19 +54,15 @@ impl Progress {
 
     /// Returns the number of graded submissions, and their rate per hour.
     pub fn rate(&self) -> (u32, f64) {
-        let graded = self.state().graded;
+        let graded = lock(&self.state).graded;
         (graded, f64::from(graded) / self.began.elapsed().as_secs_f64().max(0.001) * 3600.0)
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Watch for Progress {
     fn progress(&self, test: &str, done: u64, of: u64) {
         let seeds = if of > 0 { format!(", {done} of {of}") } else { String::new() };
-        let state = self.state();
+        let state = lock(&self.state);
         self.bar.update(state.done, format!("{}: {test}{seeds}", state.name));
     }
 }

@@ -15,6 +15,7 @@ use verdict::{Cost, Evidence, Failure, Job, Plan, Record, Run, TestInfo, TestKin
 use super::worker::{self, Ending, Limits, Program};
 use super::{Options, Status, TestResult};
 use crate::manifest::Course;
+use crate::parallel::{self, lock};
 
 /// Maximum number of seeds per process, so that a test with thousands of seeds stays within the process
 /// limits.
@@ -166,7 +167,7 @@ impl<'a> Runner<'a> {
             let run = self.job(info, starts[n], starts[n + 1] - starts[n]);
             let mut before = 0;
             let said = self.process(info, run, &|| stops[n].load(Ordering::Relaxed), |passed| {
-                let mut done = done.lock().unwrap_or_else(|e| e.into_inner());
+                let mut done = lock(&done);
                 *done += passed - before;
                 before = passed;
                 (self.progress)(&info.name, *done, count);
@@ -176,14 +177,7 @@ impl<'a> Runner<'a> {
             }
             Ok(said)
         };
-        let said = std::thread::scope(|scope| {
-            let run_shard = &run_shard;
-            let threads: Vec<_> = (0..shards as usize).map(|n| scope.spawn(move || run_shard(n))).collect();
-            let joined = threads
-                .into_iter()
-                .map(|t| t.join().expect("a thread that runs some of a test's seeds panicked"));
-            joined.collect::<Result<Vec<_>>>()
-        })?;
+        let said = parallel::map(0..stops.len(), stops.len(), run_shard)?;
         Ok(merge(said, &starts, first))
     }
 
@@ -358,7 +352,7 @@ impl Permits {
     }
 
     fn take(&self) -> Permit<'_> {
-        let free = self.free.lock().unwrap_or_else(|e| e.into_inner());
+        let free = lock(&self.free);
         let mut free = self.returned.wait_while(free, |free| *free == 0).unwrap_or_else(|e| e.into_inner());
         *free -= 1;
         Permit(self)
@@ -367,7 +361,7 @@ impl Permits {
 
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
-        *self.0.free.lock().unwrap_or_else(|e| e.into_inner()) += 1;
+        *lock(&self.0.free) += 1;
         self.0.returned.notify_one();
     }
 }

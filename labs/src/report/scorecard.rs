@@ -4,7 +4,7 @@
 //! output. Everything that depends on timing goes to standard error.
 
 use std::io::{IsTerminal, Write};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use verdict::{TestInfo, TestKind};
@@ -14,6 +14,7 @@ pub use super::text::short;
 use super::text::{BAD, FAINT, GOOD, Page, STRONG, columns, count, paint, say, width, wrap};
 use crate::grade::{Graded, Missing, Options, Status, TestResult, Watch};
 use crate::manifest::Part;
+use crate::parallel::lock;
 
 /// The time without output after which a new progress line is printed, if the output is not an interactive
 /// terminal.
@@ -80,10 +81,6 @@ impl Default for Scorecard {
     fn default() -> Scorecard {
         Scorecard::new()
     }
-}
-
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(|e| e.into_inner())
 }
 
 /// Updates the progress line periodically, until the printer of test results that owns `state` is dropped.

@@ -2,10 +2,11 @@
 //! also shows which kinds of simulation check, such as invariants or liveness, would catch the bug on their
 //! own.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{Context, Result};
 use progress::Progress;
@@ -15,6 +16,7 @@ use verdict::{Layers, TestKind};
 use super::selftest::{cause, judge, patience};
 use super::switchable::{self, Injection, Kind, SwitchableBuild};
 use labs::grade::{Options, Silent, TestResult, run_part};
+use labs::parallel::{self, lock};
 use labs::report::scorecard::short;
 use labs::stamp::Stamper;
 
@@ -187,29 +189,19 @@ fn all_rows(
 ) -> Result<Vec<Row>> {
     let file = root.join("target/bugs.json");
     let done = Mutex::new(Done::load(&file, format!("{} {sure}", switchable.digest()?)));
-    let open = |bug: &Injection| !lock(&done).rows.contains_key(&bug.id);
-    let left = Mutex::new(bugs.iter().copied().filter(|bug| open(bug)).collect::<VecDeque<_>>());
+    let left: Vec<_> = bugs.iter().filter(|bug| !lock(&done).rows.contains_key(&bug.id)).collect();
+    let started = AtomicUsize::new(bugs.len() - left.len());
     let progress = Progress::new("planted bugs", bugs.len() as u64);
-    let work = || -> Result<()> {
-        while let Some(bug) = { lock(&left).pop_front() } {
-            let row = row(stamper, switchable, bug, sure).with_context(|| bug.id.clone())?;
-            let mut done = lock(&done);
-            done.rows.insert(bug.id.clone(), row);
-            done.save(&file)?;
-            progress.update(bugs.len().saturating_sub(lock(&left).len()) as u64, &bug.id);
-        }
-        Ok(())
-    };
-    std::thread::scope(|scope| {
-        let other = scope.spawn(work);
-        work().and(other.join().expect("a thread that tests planted bugs panicked"))
+    parallel::map(left.into_iter(), 2, |bug| {
+        started.fetch_add(1, Ordering::Relaxed);
+        let row = row(stamper, switchable, bug, sure).with_context(|| bug.id.clone())?;
+        let mut done = lock(&done);
+        done.rows.insert(bug.id.clone(), row);
+        progress.update(started.load(Ordering::Relaxed) as u64, &bug.id);
+        done.save(&file)
     })?;
     let done = lock(&done);
     Ok(bugs.iter().map(|bug| done.rows[&bug.id].clone()).collect())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn row(stamper: &Stamper, switchable: &SwitchableBuild, bug: &Injection, sure: bool) -> Result<Row> {

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -16,13 +15,12 @@ use labs::grade::untouched::Untouched;
 use labs::grade::worker::Program;
 use labs::grade::{self, Options, Silent, Status, TestResult, run_part};
 use labs::manifest::{Course, Part};
+use labs::parallel;
 use labs::report::scorecard::short;
 use labs::stamp::{Open, Stamper};
 
 /// A summary of grading one part.
 pub struct Verdict {
-    /// Whether all tests passed.
-    pub full: bool,
     /// The first test that did not pass.
     pub first: Option<TestResult>,
     /// The number of tests that did not pass.
@@ -36,7 +34,7 @@ pub fn judge(stamper: &Stamper, part: &Part, program: Program, options: &Options
     let (_, results) = run_part(part, program, stamper.course(), options, &Silent)?;
     let all_open = results.iter().all(|r| r.status == Status::NotImplemented);
     let failed: Vec<TestResult> = results.into_iter().filter(|r| r.status != Status::Passed).collect();
-    Ok(Verdict { full: failed.is_empty(), failed: failed.len(), first: failed.into_iter().next(), all_open })
+    Ok(Verdict { failed: failed.len(), first: failed.into_iter().next(), all_open })
 }
 
 /// Returns the reason why a test failed: the unimplemented function that it called, the way its process
@@ -89,26 +87,18 @@ fn notice(
 ) -> Result<(usize, usize)> {
     let looks = [vec![TestKind::Unit], vec![TestKind::Simulation, TestKind::Search]];
     let looks = looks.map(|kinds| Options { stop_early: true, kinds, jobs: 1, ..Options::bare() });
-    let (next, missed) = (AtomicUsize::new(0), AtomicUsize::new(0));
-    let look = || -> Result<()> {
-        while let Some(injection) = injections.get(next.fetch_add(1, Ordering::Relaxed)) {
-            let part = stamper.course().part(&injection.part)?;
-            let mut by = None;
-            for options in &looks {
-                if by.is_none() {
-                    by = judge(stamper, part, switchable.with(injection, part), options)?.first;
-                }
+    let missed = parallel::map(injections.into_iter(), Options::bare().jobs, |injection| {
+        let part = stamper.course().part(&injection.part)?;
+        let mut by = None;
+        for options in &looks {
+            if by.is_none() {
+                by = judge(stamper, part, switchable.with(injection, part), options)?.first;
             }
-            missed.fetch_add(usize::from(by.is_none()), Ordering::Relaxed);
-            tell(injection, by.as_ref());
         }
-        Ok(())
-    };
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..Options::bare().jobs).map(|_| scope.spawn(look)).collect();
-        threads.into_iter().try_for_each(|thread| thread.join().expect("a thread of the self-test panicked"))
+        tell(injection, by.as_ref());
+        Ok(usize::from(by.is_none()))
     })?;
-    Ok((injections.len(), missed.into_inner()))
+    Ok((missed.len(), missed.iter().sum()))
 }
 
 /// Checks that the alternative correct solutions (legal variants) whose ids contain `only` pass the tests of
@@ -173,7 +163,7 @@ pub fn judges(root: &Path) -> Result<u8> {
     let mut is_fine = true;
     for part in &stamper.course().parts {
         let verdict = judge(&stamper, part, switchable.reference(part), &options)?;
-        is_fine &= verdict.full;
+        is_fine &= verdict.first.is_none();
         match verdict.first {
             None => say(
                 '✔',
@@ -246,8 +236,11 @@ pub fn parts(root: &Path, wanted: &Checkpoints<'_>, is_sealed: bool) -> Result<u
     if let Some(only) = wanted.only {
         ensure!(ids.iter().any(|id| id == only), "there is no part `{only}`. `lab parts` lists the parts");
     }
+    let out = &root.join("target/stamped/tree");
     let checkpoint = |name: &str, open: &Open, solved: &[String]| {
-        checkpoint(root, &stamper, (name, wanted.seeds), open, |part| solved.contains(&part.id))
+        stamper.stamp(open, out, true)?;
+        let tree = Examined { root, stamper: &stamper, out, name, seeds: wanted.seeds };
+        examine(&tree, |part| solved.contains(&part.id))
     };
     for (n, id) in ids.iter().enumerate() {
         if wanted.shard.contains(n) && wanted.only.is_none_or(|only| only == id) {
@@ -259,18 +252,6 @@ pub fn parts(root: &Path, wanted: &Checkpoints<'_>, is_sealed: bool) -> Result<u
     }
     println!("checkpoints: {}", if bad == 0 { "passed".into() } else { format!("{bad} problems") });
     Ok(u8::from(bad > 0))
-}
-
-fn checkpoint(
-    root: &Path,
-    stamper: &Stamper,
-    (name, seeds): (&str, Option<u64>),
-    open: &Open,
-    solved: impl Fn(&Part) -> bool,
-) -> Result<usize> {
-    let out = root.join("target/stamped/tree");
-    stamper.stamp(open, &out, true)?;
-    examine(&Examined { root, stamper, out: &out, name, seeds }, solved)
 }
 
 /// A generated student tree that a self-test builds and grades.

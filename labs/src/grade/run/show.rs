@@ -13,6 +13,7 @@ use verdict::{Failure, Job, Plan, Run, TestKind};
 
 use super::{Runner, Verdict, file_stem};
 use crate::grade::{Size, Status, TestResult, Watch};
+use crate::parallel::{self, lock};
 
 impl Runner<'_> {
     /// Post-processes the failing simulation runs in `results`: saves each to a file for replay, searches for
@@ -42,21 +43,14 @@ impl Runner<'_> {
     fn shrink_all(&self, failed: Vec<&mut TestResult>, watch: &dyn Watch) -> Result<()> {
         let (all, done) = (failed.len(), Mutex::new(0));
         watch.shrinking(0, all);
-        let shrink = |result: &mut TestResult, nth: u64| {
+        let shrink = |(result, nth): (&mut TestResult, u64)| {
             let shrunk = self.shrink(result, self.options.shrink_events / nth);
-            let mut done = done.lock().unwrap_or_else(|e| e.into_inner());
+            let mut done = lock(&done);
             *done += 1;
             watch.shrinking(*done, all);
             shrunk
         };
-        std::thread::scope(|scope| {
-            let shrink = &shrink;
-            let start = |(result, nth)| scope.spawn(move || shrink(result, nth));
-            let threads: Vec<_> = failed.into_iter().zip(1..).map(start).collect();
-            threads
-                .into_iter()
-                .try_for_each(|thread| thread.join().expect("a thread that minimizes failing runs panicked"))
-        })
+        parallel::map(failed.into_iter().zip(1..), all, shrink).map(drop)
     }
 
     /// Replaces the failing run in `result` with a smaller one that violates the same rule, simulating at

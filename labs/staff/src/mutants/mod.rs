@@ -24,9 +24,9 @@ pub mod operators;
 pub mod owned;
 pub mod table;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Instant;
 
 use anyhow::{Result, bail};
@@ -39,6 +39,7 @@ use fate::{Fates, MutantRunner};
 use labs::grade::build::{Build, build as build_reference};
 use labs::grade::program;
 use labs::manifest::Part;
+use labs::parallel::{self, lock};
 use labs::stamp::Stamper;
 use legal::List;
 use mutant::Mutant;
@@ -288,26 +289,19 @@ impl<'a> Trial<'a> {
 
     /// Tests every mutant that has no final result yet, on two threads.
     fn judge_all(&self, worker: &Path, mutants: &[Mutant], fates: &mut Fates) -> Result<()> {
-        let open: VecDeque<&Mutant> = mutants.iter().filter(|mutant| self.is_open(fates, mutant)).collect();
+        let open: Vec<&Mutant> = mutants.iter().filter(|mutant| self.is_open(fates, mutant)).collect();
         let (all, began) = (open.len() as u64, Instant::now());
         let progress = Progress::new(self.suite, all);
-        let (open, shared) = (Mutex::new(open), Mutex::new((fates, 0, 0)));
-        let work = || -> Result<()> {
-            while let Some(mutant) = { lock(&open).pop_front() } {
-                let known = lock(&shared).0.get(mutant).cloned();
-                let alive = planted::alive(program(worker.into()), mutant.number);
-                let fate = self.judge(mutant)?.run(&alive, known.as_ref())?;
-                let (fates, done, survivors) = &mut *lock(&shared);
-                (*done, *survivors) = (*done + 1, *survivors + u64::from(fate.killed.is_none()));
-                let left = time_left(began.elapsed(), *done, all - *done);
-                progress.update(*done, format!("{done} of {all} mutants tested, {survivors} survived{left}"));
-                fates.set(mutant, fate)?;
-            }
-            Ok(())
-        };
-        std::thread::scope(|scope| {
-            let other = scope.spawn(work);
-            work().and(other.join().expect("a thread that tests mutants panicked"))
+        let shared = Mutex::new((fates, 0, 0));
+        parallel::map(open.into_iter(), 2, |mutant| {
+            let known = lock(&shared).0.get(mutant).cloned();
+            let alive = planted::alive(program(worker.into()), mutant.number);
+            let fate = self.judge(mutant)?.run(&alive, known.as_ref())?;
+            let (fates, done, survivors) = &mut *lock(&shared);
+            (*done, *survivors) = (*done + 1, *survivors + u64::from(fate.killed.is_none()));
+            let left = time_left(began.elapsed(), *done, all - *done);
+            progress.update(*done, format!("{done} of {all} mutants tested, {survivors} survived{left}"));
+            fates.set(mutant, fate)
         })?;
         lock(&shared).0.save()
     }
@@ -319,8 +313,4 @@ fn digest(root: &Path, suite: &str) -> Result<String> {
         Build::Done { worker, .. } => Ok(blake3::hash(&std::fs::read(worker)?).to_hex()[..16].to_owned()),
         Build::Broken(_) => bail!("the reference solution does not compile"),
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
