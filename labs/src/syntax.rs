@@ -5,7 +5,7 @@
 //! it, write `crate::module::<Type as Trait>::name`.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -50,6 +50,22 @@ impl Crates {
     /// Finds the crates of the workspace at `root`.
     pub fn find(root: &Path) -> Result<Crates> {
         Ok(Crates { root: root.into(), folders: crate_folders(&|file| read_toml(&root.join(file)))? })
+    }
+
+    /// Returns only the crates `names`.
+    pub fn only(&self, names: &BTreeSet<&str>) -> Crates {
+        let mut crates = self.clone();
+        crates.folders.retain(|name, _| names.contains(name.as_str()));
+        crates
+    }
+
+    /// Returns the module path of `file`, such as `raft::log`, if it is in the source folder of a crate.
+    pub fn module_of(&self, file: &Path) -> Option<String> {
+        let (name, folder) = self.folders.iter().find(|(_, folder)| file.starts_with(folder))?;
+        let below = file.strip_prefix(folder).ok()?.with_extension("");
+        let modules =
+            below.iter().filter_map(|part| part.to_str()).filter(|part| !["lib", "mod"].contains(part));
+        Some([name.as_str()].into_iter().chain(modules).collect::<Vec<_>>().join("::"))
     }
 
     /// Returns the source folder of the crate `name`, relative to the root, such as `raft/src`.
@@ -152,6 +168,17 @@ impl Crates {
         PARSED.with_borrow_mut(|parsed| parsed.insert(path, (text, items.clone())));
         Ok(items)
     }
+}
+
+/// Returns whether `file` has the extension of Rust source.
+pub fn is_rust(file: &Path) -> bool {
+    file.extension().is_some_and(|extension| extension == "rs")
+}
+
+/// Returns the folder that holds the submodules of the module in `file`.
+pub fn submodule_folder(file: &Path) -> PathBuf {
+    let owns_folder = file.ends_with("lib.rs") || file.ends_with("mod.rs");
+    if owns_folder { file.parent().unwrap_or(file).to_owned() } else { file.with_extension("") }
 }
 
 /// Returns the source folder of each crate of a workspace, by crate name. `read` parses a manifest of the

@@ -39,7 +39,7 @@ impl Untouched {
                 |hole: &Hole| Missing { path: hole.path.clone(), handout: course.handout_of(&hole.path) };
             let mut open = OpenPart { all: part.holes.first().map(missing), inert: Vec::new() };
             for hole in &part.holes {
-                let body = inside(root, &crates, &hole.path).unwrap_or_else(|| "touched".into());
+                let body = inside(&crates, &hole.path).unwrap_or_else(|| "touched".into());
                 match &hole.stub {
                     Some(stub) if body == stub.trim() => open.inert.push(missing(hole)),
                     _ if body == format!("todo!(\"{}\")", part.label(&hole.path)) => {}
@@ -76,10 +76,8 @@ impl Untouched {
 
 /// Returns the text of a function's body, without its braces and without the comment that tells students to
 /// replace it.
-fn inside(root: &Path, crates: &Crates, path: &str) -> Option<String> {
-    let place = crates.locate(path).ok()?;
-    let text = std::fs::read_to_string(root.join(&place.file)).ok()?;
-    let body = text.get(place.body?)?;
+fn inside(crates: &Crates, path: &str) -> Option<String> {
+    let body = crates.body(path).ok()?;
     let lines = body.strip_prefix('{')?.strip_suffix('}')?.lines().map(str::trim);
     Some(lines.filter(|line| !line.is_empty() && !line.starts_with("//")).collect::<Vec<_>>().join("\n"))
 }

@@ -28,7 +28,7 @@ use crate::config::CourseConfig;
 use crate::holes;
 pub use crate::manifest::hole_body;
 use crate::manifest::{Course, Hole, Part};
-use crate::syntax::Crates;
+use crate::syntax::{Crates, is_rust, submodule_folder};
 use edit::Edit;
 use level::OpenLevel;
 pub use tree::MARK;
@@ -363,6 +363,11 @@ impl Stamper {
         &self.crates
     }
 
+    /// Returns the crates in which students write code.
+    pub fn student_crates(&self) -> Crates {
+        self.crates.only(&self.course.student_crates())
+    }
+
     /// Reads a file of the course's repository, which contains the reference solution. `file` is relative to
     /// the repository's top folder.
     pub fn read(&self, file: &Path) -> Result<String> {
@@ -372,13 +377,9 @@ impl Stamper {
 
     /// Returns the path and text of every Rust file in the crates in which students write.
     fn sources(&self) -> Result<Vec<(PathBuf, String)>> {
-        let folders: Vec<_> =
-            self.course.student_crates().iter().filter_map(|name| self.crates.folder(name)).collect();
+        let crates = self.student_crates();
         let files = tree::names(&self.root, &self.settings.leave_out)?;
-        let inside = |file: &PathBuf| {
-            file.extension().is_some_and(|e| e == "rs")
-                && folders.iter().any(|folder| file.starts_with(folder))
-        };
+        let inside = |file: &PathBuf| is_rust(file) && crates.module_of(file).is_some();
         files.into_iter().filter(inside).map(|file| Ok((file.clone(), self.read(&file)?))).collect()
     }
 
@@ -394,25 +395,15 @@ impl Stamper {
 
     /// Removes the reference solution's unit tests from the crates in which students write code.
     fn drop_tests(&self, files: &mut tree::Files) -> Result<()> {
-        let folders: Vec<_> =
-            self.course.student_crates().iter().filter_map(|name| self.crates.folder(name)).collect();
+        let crates = self.student_crates();
         let mut gone = Vec::new();
-        for (file, content) in files.iter_mut() {
-            let ours =
-                file.extension().is_some_and(|e| e == "rs") && folders.iter().any(|f| file.starts_with(f));
-            if !ours {
-                continue;
-            }
+        let is_source = |file: &Path| is_rust(file) && crates.module_of(file).is_some();
+        for (file, content) in files.iter_mut().filter(|(file, _)| is_source(file)) {
             let text = String::from_utf8(std::mem::take(&mut content.bytes))?;
             let (kept, modules) =
                 edit::without_tests(&text).with_context(|| format!("{}", file.display()))?;
             content.bytes = kept.into_bytes();
-            let stem = file.with_extension("");
-            let folder = match file.file_name().and_then(|name| name.to_str()) {
-                Some("lib.rs" | "mod.rs") => file.parent().unwrap_or(Path::new("")).to_path_buf(),
-                _ => stem,
-            };
-            gone.extend(modules.into_iter().map(|module| folder.join(module)));
+            gone.extend(modules.into_iter().map(|module| submodule_folder(file).join(module)));
         }
         files.retain(|file, _| {
             !gone.iter().any(|module| file.starts_with(module) || *file == module.with_extension("rs"))

@@ -11,13 +11,12 @@ use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 
 use crate::manifest::{Course, Part};
-use crate::syntax::Crates;
+use crate::syntax::{Crates, is_rust};
 
 /// The source files of the crates in which students write, as they were when last read.
 pub struct Sources {
     root: PathBuf,
-    /// The name and source folder of each crate.
-    crates: Vec<(String, PathBuf)>,
+    crates: Crates,
     files: BTreeMap<PathBuf, (Option<SystemTime>, String)>,
 }
 
@@ -35,9 +34,7 @@ pub struct Edit {
 impl Sources {
     /// Reads the source files of the crates in which students write code, in the tree at `root`.
     pub fn read(root: &Path, course: &Course) -> Result<Sources> {
-        let found = Crates::find(root)?;
-        let folder = |name: &&str| Some(((*name).to_owned(), found.folder(name)?.to_path_buf()));
-        let crates = course.student_crates().iter().filter_map(folder).collect();
+        let crates = Crates::find(root)?.only(&course.student_crates());
         let mut sources = Sources { root: root.into(), crates, files: BTreeMap::new() };
         sources.update();
         ensure!(!sources.files.is_empty(), "found no source folders to watch");
@@ -67,7 +64,7 @@ impl Sources {
             let old = old.map_or("", |old| &old.1);
             edits.push(Edit {
                 functions: functions(&text, &difference(old, &text)),
-                module: self.module(&file),
+                module: self.crates.module_of(&file).unwrap_or_default(),
                 file: file.clone(),
             });
             self.files.insert(file, (time, text));
@@ -77,7 +74,7 @@ impl Sources {
 
     fn times(&self) -> BTreeMap<PathBuf, Option<SystemTime>> {
         let mut times = BTreeMap::new();
-        let mut folders: Vec<PathBuf> = self.crates.iter().map(|(_, folder)| folder.clone()).collect();
+        let mut folders: Vec<PathBuf> = self.crates.folders().map(Path::to_owned).collect();
         while let Some(folder) = folders.pop() {
             for entry in std::fs::read_dir(self.root.join(&folder)).into_iter().flatten().flatten() {
                 // Editors create lock and backup files with the same extension beside the source file.
@@ -89,22 +86,12 @@ impl Sources {
                 let Ok(about) = entry.metadata() else { continue };
                 if about.is_dir() {
                     folders.push(path);
-                } else if path.extension().is_some_and(|extension| extension == "rs") {
+                } else if is_rust(&path) {
                     times.insert(path, about.modified().ok());
                 }
             }
         }
         times
-    }
-
-    fn module(&self, file: &Path) -> String {
-        let within =
-            self.crates.iter().find_map(|(name, folder)| Some((name, file.strip_prefix(folder).ok()?)));
-        let Some((name, file)) = within else { return String::new() };
-        let file = file.with_extension("");
-        let modules =
-            file.iter().filter_map(|part| part.to_str()).filter(|part| !["lib", "mod"].contains(part));
-        [name.as_str()].into_iter().chain(modules).collect::<Vec<_>>().join("::")
     }
 }
 

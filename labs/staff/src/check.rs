@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
-use super::{matrix, mutants, switchable};
+use super::{matrix, mutants, planted, switchable};
 use labs::manifest::Part;
 use labs::stamp::{MARK, Open, Stamper, edit, tree};
 use labs::submission::handout;
-use labs::syntax::Crates;
+use labs::syntax::{Crates, is_rust};
 
 /// Checks that the course's data files still match the source code that they refer to. These files list the
 /// functions that students write, planted bugs, alternative correct solutions, and exceptions to mutation
@@ -60,8 +60,8 @@ fn ownerless(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
     }
     let out = root.join("target/stamped/check");
     stamper.stamp(&Open::AllBut(Vec::new()), &out, true)?;
-    let files = tree::files(&out, &[])?.into_keys();
-    let ownerless = files.filter(|file| is_student(stamper, file) && !owned.contains(file));
+    let (files, students) = (tree::files(&out, &[])?.into_keys(), stamper.student_crates());
+    let ownerless = files.filter(|file| students.module_of(file).is_some() && !owned.contains(file));
     Ok(ownerless
         .map(|file| {
             format!(
@@ -78,7 +78,7 @@ fn ownerless(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
 pub fn round_trip(root: &Path, stamper: &Stamper, open: &Open) -> Result<Vec<String>> {
     let out = root.join("target/stamped/check");
     stamper.stamp(open, &out, true)?;
-    let parts = stamper.open_parts(open)?;
+    let (parts, students) = (stamper.open_parts(open)?, stamper.student_crates());
     let mut stamped = tree::files(&out, &[])?;
     let filled = fill(stamper, &parts, &out)?;
     for (file, text) in filled {
@@ -93,7 +93,7 @@ pub fn round_trip(root: &Path, stamper: &Stamper, open: &Open) -> Result<Vec<Str
         if changed {
             continue;
         }
-        let expected = match file.extension().is_some_and(|e| e == "rs") && is_student(stamper, file) {
+        let expected = match is_rust(file) && students.module_of(file).is_some() {
             true => expected(stamper, &parts, file)?.into_bytes(),
             false => std::fs::read(root.join(file)).unwrap_or_default(),
         };
@@ -108,33 +108,12 @@ pub fn round_trip(root: &Path, stamper: &Stamper, open: &Open) -> Result<Vec<Str
     Ok(complaints)
 }
 
-fn is_student(stamper: &Stamper, file: &Path) -> bool {
-    let crates = stamper.course().student_crates();
-    crates.iter().filter_map(|name| stamper.crates().folder(name)).any(|folder| file.starts_with(folder))
-}
-
 /// Fills the reference solution into the starter code in the folder `out`, as a perfect student would. Solves
 /// the functions of the course parts `parts`, and returns the new text of each changed file.
 fn fill(stamper: &Stamper, parts: &[&Part], out: &Path) -> Result<BTreeMap<PathBuf, String>> {
-    let crates = Crates::find(out)?;
-    let mut edits: BTreeMap<PathBuf, Vec<edit::Edit>> = BTreeMap::new();
-    for hole in parts.iter().flat_map(|part| &part.holes) {
-        let (from, to) = (stamper.crates().locate(&hole.path)?, crates.locate(&hole.path)?);
-        let body = from.body.context("labs/parts lists a function that has no body in the solution")?;
-        let text = stamper.read(&from.file)?[body].to_string();
-        edits.entry(to.file).or_default().push(edit::Edit {
-            range: to.body.context(
-                "cannot fill in the solution: a function in the starter code has no body to replace",
-            )?,
-            text,
-        });
-    }
-    let apply = |(file, edits): (PathBuf, Vec<edit::Edit>)| {
-        let text = std::fs::read_to_string(out.join(&file))?;
-        let filled = edit::apply(&text, &edits)?;
-        Ok((file, filled))
-    };
-    edits.into_iter().map(apply).collect()
+    let paths = parts.iter().flat_map(|part| &part.holes).map(|hole| &hole.path);
+    let bodies = paths.map(|path| Ok((path.clone(), stamper.crates().body(path)?)));
+    planted::hand_written(out, &Crates::find(out)?, &bodies.collect::<Result<_>>()?)
 }
 
 /// Returns a file of the reference solution without the helpers and tests that are removed from student

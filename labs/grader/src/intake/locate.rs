@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail};
 use labs::submission::sources::Sources;
 use labs::submission::{Effect, Note, Rules};
+use labs::syntax::{is_rust, submodule_folder};
 
 use crate::releases::lines;
 
@@ -86,10 +87,6 @@ fn describe(root: &Path) -> String {
     if root.as_os_str().is_empty() { "the top folder".to_owned() } else { format!("`{}`", root.display()) }
 }
 
-fn is_rust(file: &Path) -> bool {
-    file.extension().is_some_and(|end| end == "rs")
-}
-
 /// Builds a course tree from source files that were submitted without the course's folders. The path of each
 /// file is inferred from its name and content.
 fn loose_files(listed: &Sources, rules: &Rules) -> Result<Option<(Sources, Vec<Note>)>> {
@@ -164,11 +161,9 @@ fn counterpart(file: &Path, bytes: &[u8], rules: &Rules) -> Option<PathBuf> {
 fn child_module(file: &Path, parent: &[u8], place: &Path) -> Option<PathBuf> {
     let name = module_name(file)
         .and_then(|name| if name == "mod" { module_name(file.parent()?) } else { Some(name) })?;
-    let owns_folder = place.ends_with("lib.rs") || place.ends_with("mod.rs");
-    let folder = if owns_folder { place.parent()?.to_owned() } else { place.with_extension("") };
     String::from_utf8_lossy(parent)
         .contains(&format!("mod {name};"))
-        .then(|| folder.join(format!("{name}.rs")))
+        .then(|| submodule_folder(place).join(format!("{name}.rs")))
 }
 
 /// Returns the stem of a file without the counter that a browser or Canvas appends, as in `log (1)` or

@@ -14,7 +14,7 @@ use super::remains::Remains;
 use super::{docs, trim};
 use crate::manifest::Part;
 use crate::stamp::tree::Files;
-use crate::syntax::Crates;
+use crate::syntax::{Crates, is_rust, submodule_folder};
 
 /// A set of files that the student designs from scratch (`[[whole]]` in `labs/levels/open.toml`).
 #[derive(Clone, Debug, Deserialize)]
@@ -45,8 +45,7 @@ const READERS: [&str; 2] = ["labs", "docs"];
 
 /// The crates in which students write code, and how much of each file they write.
 pub struct Domain<'a> {
-    /// The name of each crate, by its source folder.
-    crates: BTreeMap<PathBuf, &'a str>,
+    crates: &'a Crates,
     /// The files that contain functions that students must write.
     holes: BTreeSet<PathBuf>,
     wholes: &'a [&'a Whole],
@@ -56,24 +55,13 @@ impl<'a> Domain<'a> {
     /// Decides from which source files code is removed, to make starter code for students who design the
     /// internals themselves.
     ///
-    /// - `names`: the names of the crates that students edit. Other crates are left alone.
-    /// - `crates`: finds the source files of the workspace's crates.
+    /// - `crates`: the crates that students edit. Other crates are left alone.
     /// - `open`: the course parts that are handed out unsolved.
     /// - `wholes`: the groups of files that students write from scratch.
-    pub fn new(
-        names: &BTreeSet<&'a str>,
-        crates: &Crates,
-        open: &[&Part],
-        wholes: &'a [&'a Whole],
-    ) -> Result<Domain<'a>> {
-        let folder = |name: &&'a str| Some((crates.folder(name)?.to_path_buf(), *name));
+    pub fn new(crates: &'a Crates, open: &[&Part], wholes: &'a [&'a Whole]) -> Result<Domain<'a>> {
         let of_hole = |path: &str| Ok(crates.locate(path)?.file);
         let holes = open.iter().flat_map(|part| &part.holes).map(|hole| of_hole(&hole.path));
-        Ok(Domain {
-            crates: names.iter().filter_map(folder).collect(),
-            holes: holes.collect::<Result<_>>()?,
-            wholes,
-        })
+        Ok(Domain { crates, holes: holes.collect::<Result<_>>()?, wholes })
     }
 
     /// Returns how much of `file` the student must write: all of it, some function bodies, or nothing.
@@ -102,7 +90,7 @@ impl<'a> Domain<'a> {
                 continue;
             }
             let text = std::str::from_utf8(&content.bytes)?;
-            match (self.module(file), self.share(file)) {
+            match (self.crates.module_of(file), self.share(file)) {
                 (Some(module), Some(share)) => mine.extend(items::read(file, &module, text, share)?),
                 (module, _) => {
                     // The trailing slash keeps a folder's name from colliding with a crate's name.
@@ -114,15 +102,6 @@ impl<'a> Domain<'a> {
             }
         }
         Ok((mine, others))
-    }
-
-    /// Returns the module path of `file`, if it belongs to one of the students' crates.
-    fn module(&self, file: &Path) -> Option<String> {
-        let (folder, name) = self.crates.iter().find(|(folder, _)| file.starts_with(folder))?;
-        let below = file.strip_prefix(folder).ok()?.with_extension("");
-        let inside =
-            below.iter().filter_map(|part| part.to_str()).filter(|part| !["lib", "mod"].contains(part));
-        Some([*name].into_iter().chain(inside).collect::<Vec<_>>().join("::"))
     }
 
     /// Deletes from `files` the items (functions, types and so on) that students do not receive, according to
@@ -145,8 +124,8 @@ impl<'a> Domain<'a> {
             }
         }
         let paths = remains.gone_paths();
-        let own: Vec<PathBuf> =
-            files.keys().filter(|file| self.module(file).is_some() && is_rust(file)).cloned().collect();
+        let is_source = |file: &&PathBuf| is_rust(file) && self.crates.module_of(file).is_some();
+        let own: Vec<PathBuf> = files.keys().filter(is_source).cloned().collect();
         for file in own {
             change(files, &file, |text| {
                 let text = self.imports(&file, text, remains, &gone)?;
@@ -167,7 +146,7 @@ impl<'a> Domain<'a> {
         remains: &Remains,
         gone: &BTreeSet<PathBuf>,
     ) -> Result<String> {
-        let module = self.module(file).unwrap_or_default();
+        let module = self.crates.module_of(file).unwrap_or_default();
         let own = module.split("::").next().unwrap_or_default();
         let is_module = |name: &str| gone.iter().any(|module| module.ends_with(name));
         trim::imports(text, &|import, names| {
@@ -187,14 +166,9 @@ fn change(files: &mut Files, file: &Path, how: impl FnOnce(&str) -> Result<Strin
     Ok(())
 }
 
-fn is_rust(file: &Path) -> bool {
-    file.extension().is_some_and(|extension| extension == "rs")
-}
-
 /// Returns the names of the submodules of `file` whose files are in `gone`.
 fn modules_of(file: &Path, gone: &BTreeSet<PathBuf>) -> Vec<String> {
-    let is_root = ["lib.rs", "mod.rs"].iter().any(|root| file.ends_with(root));
-    let folder = if is_root { file.parent().unwrap_or(file).to_path_buf() } else { file.with_extension("") };
+    let folder = submodule_folder(file);
     let below = gone.iter().filter(|module| module.parent() == Some(&folder));
     below.filter_map(|module| Some(module.file_name()?.to_str()?.to_owned())).collect()
 }

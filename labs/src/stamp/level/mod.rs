@@ -119,7 +119,8 @@ impl OpenLevel {
         let wholes: Vec<&Whole> = self.wholes.iter().filter(is_open).collect();
         let (guided, free): (Vec<&Part>, Vec<&Part>) =
             open.iter().partition(|part| self.guided.contains(&part.id));
-        let domain = Domain::new(&course.student_crates(), crates, &free, &wholes)?;
+        let students = crates.only(&course.student_crates());
+        let domain = Domain::new(&students, &free, &wholes)?;
         let (mine, mut others) = domain.read(files)?;
         self.keep_for(&guided, crates, &mut others)?;
         let holes = guided.iter().flat_map(|part| &part.holes).map(|hole| &hole.path);

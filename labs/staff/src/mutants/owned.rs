@@ -10,6 +10,7 @@ use proc_macro2::{Ident, TokenStream, TokenTree};
 use syn::visit::Visit;
 
 use labs::stamp::{Stamper, edit, tree};
+use labs::syntax::is_rust;
 
 /// A function in the source, with the names that its body mentions.
 struct Function {
@@ -66,41 +67,28 @@ pub fn owned(root: &Path, stamper: &Stamper) -> Result<BTreeMap<String, String>>
 /// Returns every function in the `src` folders of the repository, except for unit tests and the code in
 /// `tests`, `labs` and `docs`.
 fn functions(root: &Path, stamper: &Stamper) -> Result<Vec<Function>> {
-    let mut found = Vec::new();
+    let (mut found, students) = (Vec::new(), stamper.student_crates());
     for file in tree::names(root, &["tests/".into(), "labs/".into(), "docs/".into()])? {
         let source = file.components().any(|part| part.as_os_str() == "src");
-        if !source || file.extension().is_none_or(|e| e != "rs") {
+        if !source || !is_rust(&file) {
             continue;
         }
         let text = edit::without_tests(&stamper.read(&file)?)?.0;
         let items = syn::parse_file(&text).with_context(|| file.display().to_string())?.items;
-        let mut here = Vec::new();
-        collect(&items, &module(stamper, &file), &mut here);
-        let file = file.display().to_string();
-        found.extend(here.into_iter().map(|function| Function { file: file.clone(), ..function }));
+        let name = file.display().to_string();
+        // In a crate in which students write nothing, the file's path takes the place of the module path.
+        collect(&items, &name, students.module_of(&file).as_ref().unwrap_or(&name), &mut found);
     }
     Ok(found)
 }
 
-/// Returns the module path of a file, such as `raft::log`. For a crate in which students write nothing,
-/// returns the file's path.
-fn module(stamper: &Stamper, file: &Path) -> String {
-    let inside = |name| Some((name, file.strip_prefix(stamper.crates().folder(name)?).ok()?));
-    let Some((name, below)) = stamper.course().student_crates().into_iter().find_map(inside) else {
-        return file.display().to_string();
-    };
-    let below = below.with_extension("");
-    let names = below.iter().filter_map(|part| part.to_str()).filter(|part| !["lib", "mod"].contains(part));
-    std::iter::once(name).chain(names).collect::<Vec<_>>().join("::")
-}
-
-fn collect(items: &[syn::Item], module: &str, found: &mut Vec<Function>) {
+fn collect(items: &[syn::Item], file: &str, module: &str, found: &mut Vec<Function>) {
     let mut add = |owner: &str, of_trait, name: &syn::Ident, body: &syn::Block| {
         let mut mentions = Names::default();
         mentions.visit_block(body);
         let path = format!("{module}::{owner}{name}");
         found.push(Function {
-            file: String::new(),
+            file: file.into(),
             path,
             name: name.to_string(),
             of_trait,
