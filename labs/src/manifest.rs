@@ -27,6 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// The ids of the parts that the target `course` leaves out.
@@ -129,20 +130,7 @@ impl Part {
 impl Course {
     /// Reads `labs/parts/*.toml` below `root`.
     pub fn load(root: &Path) -> Result<Course> {
-        let folder = root.join("labs/parts");
-        let mut files: Vec<_> = std::fs::read_dir(&folder)
-            .with_context(|| format!("cannot read {}", folder.display()))?
-            .map(|entry| Ok(entry?.path()))
-            .collect::<Result<_>>()?;
-        files.retain(|file| file.extension().is_some_and(|e| e == "toml"));
-        files.sort();
-        let mut parts = Vec::new();
-        for file in files {
-            let text = std::fs::read_to_string(&file)?;
-            let part: Part = toml::from_str(&text).with_context(|| format!("in {}", file.display()))?;
-            parts.push(part);
-        }
-        Course::new(parts)
+        Course::new(read_folder(&root.join("labs/parts"))?)
     }
 
     /// Creates a course from `parts`, and checks that they are consistent.
@@ -230,6 +218,18 @@ impl Course {
         ensure!(!parts.is_empty(), "there is no target `{name}`: the parts are {}", ids(&self.parts));
         Ok((format!("project{id}"), parts))
     }
+}
+
+/// Parses the TOML files in `folder`, in the order of their names.
+pub fn read_folder<T: DeserializeOwned>(folder: &Path) -> Result<Vec<T>> {
+    let entries = std::fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))?;
+    let mut files: Vec<_> = entries.map(|entry| Ok(entry?.path())).collect::<Result<_>>()?;
+    files.retain(|file| file.extension().is_some_and(|e| e == "toml"));
+    files.sort();
+    let parse = |file: &PathBuf| {
+        toml::from_str(&std::fs::read_to_string(file)?).with_context(|| format!("in {}", file.display()))
+    };
+    files.iter().map(parse).collect()
 }
 
 fn ids(parts: &[Part]) -> String {

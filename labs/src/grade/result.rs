@@ -150,7 +150,7 @@ impl TestResult {
 }
 
 /// The result of grading one part or group of parts.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Graded {
     /// The name of the graded part or group of parts, as in `project2aa`.
     pub target: String,
@@ -177,18 +177,7 @@ impl Graded {
     /// Returns a grading result that has no tests and no points yet. `target` names the course part, or group
     /// of parts, that is being graded.
     pub fn new(target: &str) -> Graded {
-        let (broken, sealed, tests, notes, release) = Default::default();
-        Graded {
-            target: target.into(),
-            points: 0,
-            max: 0,
-            whole: true,
-            broken,
-            sealed,
-            tests,
-            notes,
-            release,
-        }
+        Graded { target: target.into(), whole: true, ..Graded::default() }
     }
 
     /// Adds the results of `tests`, and their points.

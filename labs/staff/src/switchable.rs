@@ -38,7 +38,7 @@ use super::planted;
 use labs::grade::build::{self, Build};
 use labs::grade::program;
 use labs::grade::worker::Program;
-use labs::manifest::Part;
+use labs::manifest::{Part, read_folder};
 use labs::stamp::{Stamper, hole_body};
 
 /// A special value for the environment variable `TINYKV_PLANTED`, which normally selects a planted bug by
@@ -50,42 +50,58 @@ const JUDGE: u16 = u16::MAX;
 
 /// A change to the reference solution that can be switched on at run time: a planted bug, an alternative
 /// correct solution (legal variant), or one function left unimplemented (an open hole).
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Injection {
     /// The number of this planted bug, alternative solution or unimplemented function, counted from 1.
     /// Setting the environment variable `TINYKV_PLANTED` to it switches that code on.
+    #[serde(skip)]
     pub number: u16,
     /// Whether this is a planted bug, an alternative correct solution, or an unimplemented function.
+    #[serde(skip)]
     pub kind: Kind,
     /// The unique id of a planted bug or alternative solution, or the item path of the function that is left
     /// unimplemented.
     pub id: String,
     /// The course part whose tests must fail while this change is active. It is empty for alternative correct
     /// solutions.
+    #[serde(default)]
     pub part: String,
     /// A one-line description of how this planted bug or other change makes the code behave differently from
     /// the reference solution.
     pub title: String,
     /// For a planted bug, the misunderstanding that leads to it. For an alternative solution, the reason why
     /// it is correct.
+    #[serde(default, alias = "why_legal")]
     pub misconception: String,
     /// An optional reference code for this planted bug, such as `AA-01`, or an empty string. It identifies
     /// the bug in a list of students' mistakes that is kept separately from the bug definitions.
+    #[serde(default)]
     pub catalogue: String,
+    #[serde(default)]
+    path: String,
+    #[serde(default)]
+    find: String,
+    #[serde(default)]
+    replace: String,
+    body: Option<String>,
+    #[serde(default, rename = "edit")]
+    edits: Vec<Change>,
     /// The kinds of test that the code must still pass with this change. It applies only to changes that are
     /// meant to be correct, and is ignored for deliberate bugs and unimplemented functions.
+    #[serde(default)]
     pub only: Only,
-    changes: Vec<Change>,
 }
 
 /// The kinds of change to the reference solution that can be switched on at run time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Kind {
     /// A deliberately planted bug, which the tests of its part must catch.
     Bug,
     /// An alternative correct solution (legal variant), which must pass every test.
     Variant,
     /// One function left unimplemented, while everything else is solved.
+    #[default]
     Hole,
 }
 
@@ -114,40 +130,13 @@ struct Change {
     body: Option<String>,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct List {
     #[serde(default, rename = "bug")]
-    bugs: Vec<Entry>,
+    bugs: Vec<Injection>,
     #[serde(default, rename = "variant")]
-    variants: Vec<Entry>,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Entry {
-    id: String,
-    #[serde(default)]
-    part: String,
-    title: String,
-    #[serde(default, alias = "why_legal")]
-    misconception: String,
-    #[serde(default)]
-    catalogue: String,
-    #[serde(default)]
-    path: String,
-    #[serde(default)]
-    find: String,
-    #[serde(default)]
-    replace: String,
-    body: Option<String>,
-    #[serde(default, rename = "edit")]
-    edits: Vec<Change>,
-    /// The kinds of test that this variant of the solution must pass; by default, all. Write
-    /// `only = "random"` to skip the unit tests, if the variant changes configuration values on which the
-    /// unit tests depend.
-    #[serde(default)]
-    only: Only,
+    variants: Vec<Injection>,
 }
 
 /// One build of the reference solution in which any planted bug, alternative solution or unimplemented
@@ -237,26 +226,17 @@ impl SwitchableBuild {
 /// students write gets a change that replaces its body with `todo!`.
 pub fn injections(root: &Path, stamper: &Stamper) -> Result<Vec<Injection>> {
     let mut all = Vec::new();
-    for entry in read(&root.join("labs/bugs"))?.bugs {
+    for entry in read(&root.join("labs/bugs"))?.into_iter().flat_map(|list| list.bugs) {
         stamper.course().part(&entry.part).with_context(|| format!("bug {}", entry.id))?;
-        all.push(injection(Kind::Bug, entry));
+        all.push(Injection { kind: Kind::Bug, ..entry });
     }
-    for entry in read(&root.join("labs/variants"))?.variants {
-        all.push(injection(Kind::Variant, entry));
+    for entry in read(&root.join("labs/variants"))?.into_iter().flat_map(|list| list.variants) {
+        all.push(Injection { kind: Kind::Variant, ..entry });
     }
     for part in &stamper.course().parts {
         for hole in &part.holes {
-            all.push(Injection {
-                number: 0,
-                kind: Kind::Hole,
-                id: hole.path.clone(),
-                part: part.id.clone(),
-                title: String::new(),
-                misconception: String::new(),
-                catalogue: String::new(),
-                only: Only::All,
-                changes: Vec::new(),
-            });
+            let (id, part) = (hole.path.clone(), part.id.clone());
+            all.push(Injection { kind: Kind::Hole, id, part, ..Injection::default() });
         }
     }
     let mut seen = BTreeMap::new();
@@ -273,35 +253,8 @@ pub fn injections(root: &Path, stamper: &Stamper) -> Result<Vec<Injection>> {
     Ok(all)
 }
 
-fn injection(kind: Kind, entry: Entry) -> Injection {
-    let first = Change { path: entry.path, find: entry.find, replace: entry.replace, body: entry.body };
-    let first = Some(first).filter(|change| !change.path.is_empty());
-    Injection {
-        number: 0,
-        kind,
-        id: entry.id,
-        part: entry.part,
-        title: entry.title,
-        misconception: entry.misconception,
-        changes: first.into_iter().chain(entry.edits).collect(),
-        catalogue: entry.catalogue,
-        only: entry.only,
-    }
-}
-
-fn read(folder: &Path) -> Result<List> {
-    let mut all = List::default();
-    let Ok(entries) = std::fs::read_dir(folder) else { return Ok(all) };
-    let mut files: Vec<_> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
-    files.retain(|file| file.extension().is_some_and(|e| e == "toml"));
-    files.sort();
-    for file in files {
-        let text = std::fs::read_to_string(&file)?;
-        let list: List = toml::from_str(&text).with_context(|| format!("in {}", file.display()))?;
-        all.bugs.extend(list.bugs);
-        all.variants.extend(list.variants);
-    }
-    Ok(all)
+fn read(folder: &Path) -> Result<Vec<List>> {
+    if folder.is_dir() { read_folder(folder) } else { Ok(Vec::new()) }
 }
 
 /// Writes a copy of the reference solution to `folder`, in which each of the injections, such as planted
@@ -345,7 +298,9 @@ pub fn bodies(stamper: &Stamper, injection: &Injection) -> Result<BTreeMap<Strin
         stamper.open_hole(part, hole)?;
         bodies.insert(injection.id.clone(), format!("{{ {} }}", hole_body(part, hole)?));
     }
-    for change in &injection.changes {
+    let Injection { path, find, replace: with, body, edits, .. } = injection.clone();
+    let first = (!path.is_empty()).then_some(Change { path, find, replace: with, body });
+    for change in first.iter().chain(&edits) {
         let body = match bodies.remove(&change.path) {
             Some(body) => body,
             None => planted::body(stamper, &change.path)?,

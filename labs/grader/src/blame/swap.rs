@@ -33,6 +33,7 @@ const MARK: &str = "// ours: ";
 /// A plan for inserting the reference solution into a submission, next to the student's own function bodies.
 /// A test run can then choose either body for each function. The grader uses this to find the function that
 /// makes a test fail.
+#[derive(Default)]
 pub struct Swap {
     /// The Rust paths of the student's functions that the grader can replace with the reference solution.
     /// Other code refers to a function by its index in this list.
@@ -71,12 +72,7 @@ impl Swap {
     pub fn new(root: &Path, tree: &Path, course: &Course, part: &Part) -> Result<Swap> {
         let (ours, theirs) = (Crates::find(root)?, Crates::find(tree)?);
         let parts = || course.parts.iter().filter(|earlier| earlier.order <= part.order);
-        let mut swap = Swap {
-            functions: Vec::new(),
-            pieces: Vec::new(),
-            left_out: BTreeSet::new(),
-            files: BTreeMap::new(),
-        };
+        let mut swap = Swap::default();
         for path in parts().flat_map(|part| &part.holes).map(|hole| &hole.path) {
             // A function that the student has moved elsewhere is not switched.
             let Some((file, range)) =

@@ -13,7 +13,7 @@ use syn::{Attribute, Token};
 
 /// The kinds of syntax element (import, field or other item) that need different handling when a student's
 /// source file is merged with the course's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Kind {
     /// A single imported name. For example, `use a::{b, c};` yields two nodes of this kind.
     Import,
@@ -21,10 +21,12 @@ pub enum Kind {
     Field,
     /// Any piece of code that is not an import, a field or an enum variant, such as a function or an `impl`
     /// block.
+    #[default]
     Item,
 }
 
 /// A piece of a source file that is merged as a unit, such as an item, a method, a field or an import.
+#[derive(Default)]
 pub struct Node {
     pub kind: Kind,
     /// Identifies the node among its siblings, such as `fn tick` or `impl Peer`.
@@ -69,19 +71,7 @@ pub fn parse(text: &str) -> Option<Node> {
     let file: syn::File = syn::parse2(text.parse().ok()?).ok()?;
     let start = file.attrs.last().map_or(0, |attribute| attribute.span().byte_range().end);
     let children = Some((start, Outline(text).items(&file.items)));
-    let (key, text, code, literals) = Default::default();
-    let attributes = file.attrs;
-    Some(Node {
-        kind: Kind::Item,
-        key,
-        range: 0..0,
-        text,
-        attributes,
-        visibility: 0..0,
-        code,
-        children,
-        literals,
-    })
+    Some(Node { kind: Kind::Item, attributes: file.attrs, children, ..Node::default() })
 }
 
 impl Node {
