@@ -1,5 +1,7 @@
 //! Parses links in Markdown, and finds the source items that they name. This module does no I/O.
 
+use std::path::{Component, Path, PathBuf};
+
 /// A link in a Markdown text, outside code.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Link {
@@ -28,6 +30,19 @@ impl Link {
     pub fn is_external(&self) -> bool {
         self.target.contains("://") || self.target.starts_with("mailto:")
     }
+}
+
+/// Returns the path that the relative link `target` in the file `from` leads to, without `.` and `..`.
+pub fn resolve(from: impl AsRef<Path>, target: &str) -> PathBuf {
+    let mut path = from.as_ref().with_file_name("");
+    for part in Path::new(target).components() {
+        match part {
+            Component::ParentDir => drop(path.pop()),
+            Component::CurDir => {}
+            part => path.push(part),
+        }
+    }
+    path
 }
 
 /// Returns all inline links in `markdown`, in order. Code blocks and code spans are skipped, and link texts

@@ -32,6 +32,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
+use labs::stamp::tree;
 use mdbook_driver::MDBook;
 
 fn main() -> ExitCode {
@@ -63,8 +64,10 @@ fn build(is_thorough: bool) -> Result<()> {
 
     let mut sources = pages::Sources::new(&root);
     let (mut complaints, mut names) = (Vec::new(), Vec::new());
-    for page in markdown_pages(&copy.join("src"))? {
-        names.push(page.strip_prefix(copy.join("src"))?.with_extension("html").display().to_string());
+    let files = tree::names(&copy.join("src"), &[])?;
+    for name in files.iter().filter(|name| name.extension().is_some_and(|extension| extension == "md")) {
+        names.push(name.with_extension("html").display().to_string());
+        let page = copy.join("src").join(name);
         let text = fs::read_to_string(&page)?;
         let changed = pages::prepare(&root, &copy.join("src"), &page, &text, &mut sources, &mut complaints)?;
         fs::write(&page, changed)?;
@@ -113,19 +116,4 @@ fn copy_tree(from: &Path, to: &Path) -> Result<()> {
         }
     }
     Ok(())
-}
-
-/// Returns all Markdown files under `dir`, sorted.
-fn markdown_pages(dir: &Path) -> Result<Vec<PathBuf>> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(dir)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            found.extend(markdown_pages(&path)?);
-        } else if path.extension().is_some_and(|extension| extension == "md") {
-            found.push(path);
-        }
-    }
-    found.sort();
-    Ok(found)
 }

@@ -1,7 +1,5 @@
 //! Checks that the pages, headings, files and functions that the documentation refers to exist.
 
-use std::path::{Component, Path};
-
 use crate::exceptions::is_excepted;
 use crate::links;
 use crate::tree::{File, Tree, complain};
@@ -21,7 +19,11 @@ fn links_lead_somewhere() {
 
 fn broken(tree: &Tree, file: &File, link: &links::Link) -> Option<String> {
     let (path, fragment) = link.split();
-    let target = if path.is_empty() { file.path.clone() } else { resolve(&file.path, path) };
+    let target = if path.is_empty() {
+        file.path.clone()
+    } else {
+        links::resolve(&file.path, path).display().to_string()
+    };
     let Some(text) = tree.text(&target) else {
         let exists = tree.root.join(&target).exists();
         return (!exists).then(|| format!("the link target {target} does not exist"));
@@ -36,19 +38,6 @@ fn broken(tree: &Tree, file: &File, link: &links::Link) -> Option<String> {
         links::definition(text, fragment).is_some()
     };
     (!found).then(|| format!("{target} has no anchor {fragment}"))
-}
-
-fn resolve(from: &str, path: &str) -> String {
-    let mut parts: Vec<&str> = from.split('/').collect();
-    parts.pop();
-    for part in Path::new(path).components() {
-        match part {
-            Component::ParentDir => drop(parts.pop()),
-            Component::Normal(part) => parts.push(part.to_str().unwrap_or_default()),
-            _ => {}
-        }
-    }
-    parts.join("/")
 }
 
 /// Tests that every section of the book that a graded test cites, such as `2a-election.md#votes`, exists.

@@ -72,16 +72,14 @@ const INTERNAL: &[&str] = &[
 #[test]
 fn packages_point_one_way() {
     let tree = Tree::read();
-    let root: toml::Table = toml::from_str(tree.text("Cargo.toml").unwrap()).unwrap();
-    let members = root["workspace"]["members"].as_array().unwrap().clone();
+    let members = tree.toml("Cargo.toml")["workspace"]["members"].as_array().unwrap().clone();
     complain(members.iter().filter_map(|member| member.as_str()).flat_map(|member| {
         let Some((_, allowed)) = PACKAGES.iter().find(|(package, _)| *package == member) else {
             return vec![format!(
                 "{member} is missing from the list of packages and their allowed dependencies: add it"
             )];
         };
-        let manifest: toml::Table =
-            toml::from_str(tree.text(&format!("{member}/Cargo.toml")).unwrap()).unwrap();
+        let manifest = tree.toml(&format!("{member}/Cargo.toml"));
         let used =
             manifest.get("dependencies").and_then(|table| table.as_table()).cloned().unwrap_or_default();
         let forbidden =

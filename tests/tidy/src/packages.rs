@@ -1,13 +1,9 @@
 //! Checks that the `Cargo.toml` files meet the requirements of `cargo package`. Without this check, a
 //! violation would show only in `make dist` or `make install-check`.
 
-use toml::{Table, Value};
+use toml::Value;
 
 use crate::tree::{Tree, complain};
-
-fn manifest(tree: &Tree, file: &str) -> Table {
-    tree.text(file).and_then(|text| text.parse().ok()).unwrap_or_else(|| panic!("cannot read {file}"))
-}
 
 /// Returns the keys and values of a TOML table, or nothing if `table` is `None` or not a table.
 fn entries(table: Option<&Value>) -> impl Iterator<Item = (&String, &Value)> {
@@ -17,7 +13,7 @@ fn entries(table: Option<&Value>) -> impl Iterator<Item = (&String, &Value)> {
 #[test]
 fn path_dependencies_of_the_workspace_have_its_version() {
     let tree = Tree::read();
-    let version = &manifest(&tree, "Cargo.toml")["workspace"]["package"]["version"];
+    let version = &tree.toml("Cargo.toml")["workspace"]["package"]["version"];
     // The stamper removes exactly this text.
     let end = format!(", version = {version} }}");
     let lines = tree.text("Cargo.toml").unwrap().lines().filter(|line| line.contains("path = "));
@@ -29,10 +25,10 @@ fn path_dependencies_of_the_workspace_have_its_version() {
 #[test]
 fn every_member_can_be_packaged() {
     let tree = Tree::read();
-    let workspace = &manifest(&tree, "Cargo.toml")["workspace"];
+    let workspace = &tree.toml("Cargo.toml")["workspace"];
     let mut complaints = Vec::new();
     for member in workspace["members"].as_array().unwrap().iter().filter_map(Value::as_str) {
-        let package = manifest(&tree, &format!("{member}/Cargo.toml"));
+        let package = tree.toml(&format!("{member}/Cargo.toml"));
         for key in ["description", "license", "readme"]
             .into_iter()
             .filter(|key| package["package"].get(key).is_none())

@@ -10,8 +10,7 @@ const WORKERS: [&str; 2] = ["raft-tests", "cluster-tests"];
 #[test]
 fn no_library_of_a_worker_is_left_unoptimised() {
     let tree = Tree::read();
-    let manifest: toml::Table =
-        tree.text("Cargo.toml").and_then(|text| text.parse().ok()).expect("it is TOML");
+    let manifest = tree.toml("Cargo.toml");
     let libraries = manifest["profile"]["dev"]["package"]
         .as_table()
         .expect("[profile.dev.package] in Cargo.toml is a table");

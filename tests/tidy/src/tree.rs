@@ -61,6 +61,11 @@ impl Tree {
         let found = self.files.iter().find(|file| file.path == path);
         found.map(|file| file.text.as_str())
     }
+
+    /// Parses the TOML file at `path`. Panics if it is missing or invalid.
+    pub fn toml(&self, path: &str) -> toml::Table {
+        self.text(path).and_then(|text| text.parse().ok()).unwrap_or_else(|| panic!("cannot read {path}"))
+    }
 }
 
 fn collect(root: &Path, dir: &Path, files: &mut Vec<File>) {

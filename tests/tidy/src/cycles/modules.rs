@@ -181,7 +181,7 @@ impl Crate {
             let child_id = if let Some((_, items)) = &child.content {
                 let inline = Module { file: file.clone(), parent: Some(id), ..Module::default() };
                 self.add_module(inline, items, &below, read)
-            } else if let Some(path) = path_attribute(&child.attrs, folder_of(&file)) {
+            } else if let Some(path) = path_attribute(&child.attrs, &file) {
                 self.add_file(Some(id), &path, folder_of(&path), read)
             } else {
                 let flat = Some(format!("{below}.rs")).filter(|flat| read(flat).is_some());
@@ -358,17 +358,9 @@ fn is_hidden(attributes: &[Attribute]) -> bool {
     has(attributes, "doc(hidden)")
 }
 
-/// Returns the file that a `#[path]` attribute of a file in `folder` names.
-fn path_attribute(attributes: &[Attribute], folder: &str) -> Option<String> {
+/// Returns the file that a `#[path]` attribute in `file` names.
+fn path_attribute(attributes: &[Attribute], file: &str) -> Option<String> {
     let attribute = attributes.iter().find(|attribute| attribute.path().is_ident("path"))?;
     let relative = attribute.meta.require_name_value().ok()?.value.to_token_stream().to_string();
-    let mut parts: Vec<&str> = folder.split('/').collect();
-    for part in relative.trim_matches('"').split('/') {
-        if part == ".." {
-            parts.pop();
-        } else {
-            parts.push(part);
-        }
-    }
-    Some(parts.join("/"))
+    Some(crate::links::resolve(file, relative.trim_matches('"')).display().to_string())
 }
