@@ -20,7 +20,7 @@ use runtime::tls::Security;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
-use tonic::{Status, Streaming};
+use tonic::{Response, Status, Streaming};
 
 pub use error::{Error, Result};
 use leader::{Leader, TIMEOUT};
@@ -64,7 +64,7 @@ impl Pd {
         let (leader, timestamps) = (Leader::among(address, security)?, Timestamps::default());
         let mut pd = Pd { leader, header: RequestHeader::default(), timestamps };
         let members = pd.client().await.get_members(GetMembersRequest { header: None }).await;
-        let members = members.map_err(|status| pd.unavailable(&status))?.into_inner();
+        let members = pd.received(members)?;
         pd.leader.learn(&members);
         pd.header.cluster_id = members.header.unwrap_or_default().cluster_id;
         Ok(pd)
@@ -113,8 +113,8 @@ impl Pd {
     /// # Errors
     /// See [`Error`].
     pub async fn alloc_id(&mut self) -> Result<u64> {
-        let answer = self.client().await.alloc_id(AllocIdRequest { header: Some(self.header) }).await;
-        let answer = answer.map_err(|status| self.unavailable(&status))?.into_inner();
+        let request = AllocIdRequest { header: Some(self.header) };
+        let answer = self.received(self.client().await.alloc_id(request).await)?;
         check(answer.header)?;
         Ok(answer.id)
     }
@@ -125,8 +125,7 @@ impl Pd {
     /// See [`Error`].
     pub async fn put_store(&mut self, store: Store) -> Result<()> {
         let request = PutStoreRequest { header: Some(self.header), store: Some(store) };
-        let answer = self.client().await.put_store(request).await;
-        check(answer.map_err(|status| self.unavailable(&status))?.into_inner().header)
+        check(self.received(self.client().await.put_store(request).await)?.header)
     }
 
     /// Returns the region that holds `key`, with its leader.
@@ -135,8 +134,7 @@ impl Pd {
     /// See [`Error`].
     pub async fn region_at(&mut self, key: &[u8]) -> Result<RegionInfo> {
         let request = GetRegionRequest { header: Some(self.header), region_key: key.to_vec().into() };
-        let answer = self.client().await.get_region(request).await;
-        region_of(answer.map_err(|status| self.unavailable(&status))?.into_inner())
+        region_of(self.received(self.client().await.get_region(request).await)?)
     }
 
     /// Returns the metadata of the store `store_id`, including its address.
@@ -145,8 +143,7 @@ impl Pd {
     /// See [`Error`].
     pub async fn store(&mut self, store_id: u64) -> Result<Store> {
         let request = GetStoreRequest { header: Some(self.header), store_id };
-        let answer = self.client().await.get_store(request).await;
-        let answer = answer.map_err(|status| self.unavailable(&status))?.into_inner();
+        let answer = self.received(self.client().await.get_store(request).await)?;
         check(answer.header)?;
         answer.store.ok_or_else(|| Error::Refused(format!("the scheduler knows no store with id {store_id}")))
     }
@@ -157,8 +154,7 @@ impl Pd {
     /// See [`Error`].
     pub async fn stores(&mut self) -> Result<Vec<Store>> {
         let request = GetAllStoresRequest { header: Some(self.header), exclude_tombstone_stores: true };
-        let answer = self.client().await.get_all_stores(request).await;
-        let answer = answer.map_err(|status| self.unavailable(&status))?.into_inner();
+        let answer = self.received(self.client().await.get_all_stores(request).await)?;
         check(answer.header)?;
         Ok(answer.stores)
     }
@@ -170,8 +166,7 @@ impl Pd {
     pub async fn ask_split(&mut self, region: Region, count: usize) -> Result<Vec<SplitId>> {
         let split_count = u32::try_from(count).unwrap_or(u32::MAX);
         let request = AskBatchSplitRequest { header: Some(self.header), region: Some(region), split_count };
-        let answer = self.client().await.ask_batch_split(request).await;
-        let answer = answer.map_err(|status| self.unavailable(&status))?.into_inner();
+        let answer = self.received(self.client().await.ask_batch_split(request).await)?;
         check(answer.header)?;
         Ok(answer.ids)
     }
@@ -196,8 +191,7 @@ impl Pd {
     /// See [`Error`].
     pub async fn region(&mut self, region_id: u64) -> Result<RegionInfo> {
         let request = GetRegionByIdRequest { header: Some(self.header), region_id };
-        let answer = self.client().await.get_region_by_id(request).await;
-        region_of(answer.map_err(|status| self.unavailable(&status))?.into_inner())
+        region_of(self.received(self.client().await.get_region_by_id(request).await)?)
     }
 
     /// Returns one page of regions in key order, starting with the region that holds `start`.
@@ -210,8 +204,7 @@ impl Pd {
             start_key: start.to_vec().into(),
             ..ScanRegionsRequest::default()
         };
-        let answer = self.client().await.scan_regions(request).await;
-        let answer = answer.map_err(|status| self.unavailable(&status))?.into_inner();
+        let answer = self.received(self.client().await.scan_regions(request).await)?;
         check(answer.header)?;
         let info = |found: proto::pdpb::Region| {
             Some(RegionInfo { region: found.region?, leader: found.leader.filter(|leader| leader.id != 0) })
@@ -245,8 +238,7 @@ impl Pd {
     /// See [`Error`].
     pub async fn store_heartbeat(&mut self, stats: StoreStats) -> Result<Vec<u64>> {
         let request = StoreHeartbeatRequest { header: Some(self.header), stats: Some(stats) };
-        let answer = self.client().await.store_heartbeat(request).await;
-        let answer = answer.map_err(|status| self.unavailable(&status))?.into_inner();
+        let answer = self.received(self.client().await.store_heartbeat(request).await)?;
         check(answer.header).map(|()| answer.told_of)
     }
 
@@ -255,9 +247,8 @@ impl Pd {
     /// # Errors
     /// See [`Error`].
     pub async fn set_leaving(&mut self, store_id: u64, leaving: bool) -> Result<()> {
-        let answer = self.placement().await.set_leaving(SetLeavingRequest { store_id, leaving }).await;
-        answer.map_err(|status| self.unavailable(&status))?;
-        Ok(())
+        let request = SetLeavingRequest { store_id, leaving };
+        self.received(self.placement().await.set_leaving(request).await).map(drop)
     }
 
     /// Returns the scheduler's running and finished operators, which rebalance regions and replace missing
@@ -266,8 +257,7 @@ impl Pd {
     /// # Errors
     /// See [`Error`].
     pub async fn operators(&mut self) -> Result<ListOperatorsResponse> {
-        let answer = self.placement().await.list_operators(ListOperatorsRequest {}).await;
-        Ok(answer.map_err(|status| self.unavailable(&status))?.into_inner())
+        self.received(self.placement().await.list_operators(ListOperatorsRequest {}).await)
     }
 
     /// Returns the scheduler's options that can be changed while it runs. They control how aggressively it
@@ -276,8 +266,7 @@ impl Pd {
     /// # Errors
     /// See [`Error`].
     pub async fn settings(&mut self) -> Result<Vec<Setting>> {
-        let answer = self.placement().await.list_options(ListOptionsRequest {}).await;
-        Ok(answer.map_err(|status| self.unavailable(&status))?.into_inner().settings)
+        Ok(self.received(self.placement().await.list_options(ListOptionsRequest {}).await)?.settings)
     }
 
     /// Sets a runtime option of the scheduler persistently. A `value` of `None` restores the value that the
@@ -287,9 +276,7 @@ impl Pd {
     /// See [`Error`].
     pub async fn set_option(&mut self, name: &str, value: Option<u64>) -> Result<()> {
         let request = SetOptionRequest { name: name.to_owned(), value };
-        let answer = self.placement().await.set_option(request).await;
-        answer.map_err(|status| self.unavailable(&status))?;
-        Ok(())
+        self.received(self.placement().await.set_option(request).await).map(drop)
     }
 
     /// Asks the scheduler to move a region's peers to the least loaded stores.
@@ -299,8 +286,7 @@ impl Pd {
     pub async fn scatter(&mut self, region_id: u64) -> Result<()> {
         let request =
             ScatterRegionRequest { header: Some(self.header), region_id, ..ScatterRegionRequest::default() };
-        let answer = self.client().await.scatter_region(request).await;
-        check(answer.map_err(|status| self.unavailable(&status))?.into_inner().header)
+        check(self.received(self.client().await.scatter_region(request).await)?.header)
     }
 
     /// Returns the safe point of garbage collection (GC), or 0 if there is none. The safe point is a
@@ -310,9 +296,8 @@ impl Pd {
     /// # Errors
     /// See [`Error`].
     pub async fn gc_safe_point(&mut self) -> Result<u64> {
-        let answer =
-            self.client().await.get_gc_safe_point(GetGcSafePointRequest { header: Some(self.header) }).await;
-        let answer = answer.map_err(|status| self.unavailable(&status))?.into_inner();
+        let request = GetGcSafePointRequest { header: Some(self.header) };
+        let answer = self.received(self.client().await.get_gc_safe_point(request).await)?;
         check(answer.header).map(|()| answer.safe_point)
     }
 
@@ -323,8 +308,7 @@ impl Pd {
     /// See [`Error`].
     pub async fn update_gc_safe_point(&mut self, safe_point: u64) -> Result<u64> {
         let request = UpdateGcSafePointRequest { header: Some(self.header), safe_point };
-        let answer = self.client().await.update_gc_safe_point(request).await;
-        let answer = answer.map_err(|status| self.unavailable(&status))?.into_inner();
+        let answer = self.received(self.client().await.update_gc_safe_point(request).await)?;
         check(answer.header).map(|()| answer.new_safe_point)
     }
 
@@ -336,8 +320,13 @@ impl Pd {
     pub async fn open_heartbeats(&mut self) -> Result<Heartbeats> {
         let (requests, receiver) = mpsc::channel(STREAM_BUFFER);
         let answers = self.client().await.region_heartbeat(ReceiverStream::new(receiver)).await;
-        let answers = answers.map_err(|status| self.unavailable(&status))?.into_inner();
+        let answers = self.received(answers)?;
         Ok(Heartbeats { pd: self.clone(), requests, answers })
+    }
+
+    /// Returns the message of a response, or the [`Error`] for the gRPC status of a failed call.
+    fn received<T>(&self, response: std::result::Result<Response<T>, Status>) -> Result<T> {
+        response.map(Response::into_inner).map_err(|status| self.unavailable(&status))
     }
 
     fn broken(&self, why: &str) -> Error {

@@ -17,6 +17,6 @@ impl Pd {
     pub async fn report_wait(&mut self, waiter: u64, holder: u64, duration: Duration) -> Result<bool> {
         let request = WaitRequest { waiter, holder, duration_ms: duration.as_millis() as u64 };
         let response = DeadlocksClient::new(self.leader.channel().await).wait(request).await;
-        Ok(response.map_err(|status| self.unavailable(&status))?.into_inner().is_deadlock)
+        Ok(self.received(response)?.is_deadlock)
     }
 }

@@ -22,9 +22,8 @@ impl Pd {
             .get_health(GetHealthRequest { regions_max })
             .await
         {
-            Ok(response) => Ok(Some(response.into_inner())),
             Err(status) if status.code() == Code::Unimplemented => Ok(None),
-            Err(status) => Err(self.unavailable(&status)),
+            response => self.received(response).map(Some),
         }
     }
 }

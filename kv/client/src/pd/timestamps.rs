@@ -3,6 +3,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use kv::txn::time::at_ms;
 use proto::pdpb::{RequestHeader, TsoRequest};
 use rpc::pdpb::pd_client::PdClient;
 use tokio::sync::{mpsc, oneshot};
@@ -12,8 +13,6 @@ use tonic::transport::Channel;
 
 use super::leader::TIMEOUT;
 
-/// Number of low bits of a timestamp that hold the logical counter.
-const LOGICAL_BITS: u32 = 18;
 /// Maximum number of timestamps in one request.
 const AT_ONCE_MAX: usize = 4096;
 
@@ -93,7 +92,7 @@ async fn stream(
         let Ok(Ok(Some(answer))) = tokio::time::timeout(TIMEOUT, answers.message()).await else { return };
         let Some(last) = answer.timestamp else { return };
         // The response carries the highest timestamp of the batch. The others directly precede it.
-        let first = ((last.physical as u64) << LOGICAL_BITS) + last.logical as u64 + 1 - waiting.len() as u64;
+        let first = at_ms(last.physical as u64) + last.logical as u64 + 1 - waiting.len() as u64;
         for (ts, sender) in (first..).zip(waiting.drain(..)) {
             let _ = sender.send(ts);
         }
