@@ -1,7 +1,7 @@
 //! The layout and the format version of a store's directory, and its disk space.
 
-use std::fs::{self, DirEntry};
-use std::io;
+use std::fs::{self, DirEntry, File};
+use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
@@ -36,6 +36,18 @@ pub fn check_format(path: &Path) -> Result<()> {
         path.display()
     );
     Ok(())
+}
+
+/// Atomically and durably replaces the file `name` in `dir`, by way of the file `temporary` in `dir`.
+///
+/// # Errors
+/// A write, the rename or an fsync fails.
+pub fn replace_file(dir: &Path, name: &str, temporary: &str, contents: impl AsRef<[u8]>) -> io::Result<()> {
+    let mut file = File::create(dir.join(temporary))?;
+    file.write_all(contents.as_ref())?;
+    file.sync_all()?;
+    fs::rename(dir.join(temporary), dir.join(name))?;
+    File::open(dir)?.sync_all()
 }
 
 /// Returns the total and the available bytes of the file system that holds `path`.

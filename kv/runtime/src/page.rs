@@ -137,6 +137,11 @@ pub fn age(time: Duration) -> String {
     }
 }
 
+/// Formats a number of milliseconds like [`age`].
+pub fn age_ms(ms: u64) -> String {
+    age(Duration::from_millis(ms))
+}
+
 /// Formats a number with its digits in groups of three.
 pub fn grouped(number: u64) -> String {
     let digits = number.to_string();

@@ -3,7 +3,7 @@
 //! A standalone store in a replica's directory would change that replica behind Raft's back. So the file
 //! `purpose` records the use and the format version, and is checked before any database is opened or created.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail};
 use kv::engine::Engine;
 use kv::raftstore::bootstrap::FORMAT_VERSION;
 use kv::raftstore::meta::states;
-use runtime::disk::{DIRECTORY_FORMAT, KV_DIR, PURPOSE_FILE, RAFT_DIR, SNAP_DIR, check_format};
+use runtime::disk::{DIRECTORY_FORMAT, KV_DIR, PURPOSE_FILE, RAFT_DIR, SNAP_DIR, check_format, replace_file};
 
 /// The text that the file [`PURPOSE_FILE`] starts with if the directory belongs to a store of a cluster. The
 /// format version follows it.
@@ -89,15 +89,9 @@ pub(crate) fn record(path: &Path, is_standalone: bool) -> Result<()> {
     if fs::read(&file).is_ok_and(|recorded| recorded == text.as_bytes()) {
         return Ok(());
     }
-    let write = || {
-        let temporary = file.with_extension("tmp");
-        fs::create_dir_all(path)?;
-        fs::write(&temporary, text)?;
-        File::open(&temporary)?.sync_all()?;
-        fs::rename(temporary, &file)?;
-        File::open(path)?.sync_all()
-    };
-    write().with_context(|| {
+    let written =
+        fs::create_dir_all(path).and_then(|()| replace_file(path, PURPOSE_FILE, "purpose.tmp", text));
+    written.with_context(|| {
         format!(
             "cannot use the directory {} for the store's data: writing its file `purpose` failed",
             path.display()

@@ -2,12 +2,11 @@
 //! text with escapes ([`runtime::text`]).
 
 use std::io::{Result, Write};
-use std::time::Duration;
 
 use client::pd::RegionInfo;
 use proto::metapb::{Region, Store, StoreState};
 use rpc::controlpb::{Operator, RegionHealth, Setting, StoreHealth};
-use runtime::page::age;
+use runtime::page::age_ms;
 use runtime::text::{key_span, readable, transactional_key};
 use serde_json::{Value, json};
 
@@ -118,7 +117,7 @@ impl<W: Write> Printer<W> {
             if condition == state || condition == "up" { String::new() } else { format!("   {condition}") };
         let line = format!(
             "store {id}   {address}   {state}, heard {} ago   {regions} regions, leads {leaders}   status page {page}{detail}",
-            age(Duration::from_millis(*silent_ms))
+            age_ms(*silent_ms)
         );
         let object = json!({
             "store": id, "address": address, "state": state, "condition": condition,

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
+use runtime::disk::replace_file;
 use scheduler::Change;
 use scheduler::change::{self, FORMAT_VERSION, Pair};
 
@@ -75,7 +76,8 @@ impl Disk {
         let mut disk = Disk { database, state, path: path.to_owned(), _lock: lock };
         if is_new || recorded < FORMAT_VERSION {
             check_format(change::format_of(&disk.read()?)?).with_context(cannot)?;
-            record_format(path).with_context(cannot)?;
+            replace_file(path, FORMAT_FILE, "format.tmp", format!("{FORMAT_VERSION}\n"))
+                .with_context(cannot)?;
         }
         Ok(disk)
     }
@@ -92,14 +94,6 @@ fn recorded_format(path: &Path) -> Result<u64> {
     text.trim().parse().with_context(|| {
         format!("the file {} is damaged: delete it, and restart the scheduler", file.display())
     })
-}
-
-fn record_format(path: &Path) -> io::Result<()> {
-    let temporary = path.join(FORMAT_FILE).with_extension("tmp");
-    fs::write(&temporary, format!("{FORMAT_VERSION}\n"))?;
-    File::open(&temporary)?.sync_all()?;
-    fs::rename(temporary, path.join(FORMAT_FILE))?;
-    File::open(path)?.sync_all()
 }
 
 fn lock(path: &Path) -> Result<File> {

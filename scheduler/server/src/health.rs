@@ -1,9 +1,7 @@
 //! Describes the problems in the scheduler's assessment of the cluster's health as sentences, for the status
 //! page and for `tinykv-ctl status`.
 
-use std::time::Duration;
-
-use runtime::page::{age, size};
+use runtime::page::{age_ms, size};
 use runtime::text::key_span;
 use scheduler::health::{ClusterState, Health, RegionState, StoreCondition, StoreHealth};
 
@@ -48,9 +46,7 @@ pub(crate) fn problems(health: &Health) -> Vec<String> {
 pub(crate) fn store_problem(store: &StoreHealth) -> Option<String> {
     let free = size(store.free_bytes.max(1));
     let what = match store.condition {
-        StoreCondition::Down => {
-            format!("is down: no heartbeat for {}", age(Duration::from_millis(store.silent_ms)))
-        }
+        StoreCondition::Down => format!("is down: no heartbeat for {}", age_ms(store.silent_ms)),
         StoreCondition::Stopping => "is shutting down".to_owned(),
         StoreCondition::Full => format!("is full: it has reached its disk reserve, with {free} free"),
         StoreCondition::LowSpace => {

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use progress::Progress;
+use runtime::disk::replace_file;
 
 use super::chunk::{self, Record};
 use super::manifest::{ADVICE, Manifest, chain};
@@ -164,10 +165,7 @@ impl Directory {
     }
 
     fn write_manifest(&self, manifest: &Manifest) -> Result<()> {
-        let new = self.path.join(NEW_MANIFEST);
-        write_synced(&new, &[&manifest.encode()?])?;
-        fs::rename(new, self.path.join(MANIFEST))?;
-        Ok(self.handle.sync_all()?)
+        Ok(replace_file(&self.path, MANIFEST, NEW_MANIFEST, manifest.encode()?)?)
     }
 }
 

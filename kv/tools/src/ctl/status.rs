@@ -2,12 +2,11 @@
 
 use std::io::Write;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use anyhow::{Context, Result};
 use client::pd::Pd;
 use rpc::controlpb::{GetHealthResponse, RegionHealth, StoreHealth};
-use runtime::page::{age, size};
+use runtime::page::{age_ms, size};
 use runtime::text::{key_span, readable};
 use serde_json::{Value, json};
 
@@ -49,10 +48,6 @@ pub(super) async fn run<W: Write>(args: &Args, pd: Result<Pd>, printer: &mut Pri
 /// too old.
 pub(super) async fn fetch(pd: &mut Pd, regions_max: u32) -> Result<GetHealthResponse> {
     pd.health(regions_max).await?.context("the scheduler's version does not report health: upgrade it")
-}
-
-fn age_ms(ms: u64) -> String {
-    age(Duration::from_millis(ms))
 }
 
 fn lines(health: &GetHealthResponse) -> Vec<String> {

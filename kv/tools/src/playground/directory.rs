@@ -5,6 +5,7 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
+use runtime::disk::replace_file;
 use serde::{Deserialize, Serialize};
 
 use super::ports::Ports;
@@ -97,14 +98,9 @@ impl Directory {
 
     /// Records the ports atomically.
     pub(super) fn save(&self, ports: &Ports) -> Result<()> {
-        let write = || -> Result<()> {
-            let mut file = File::create(self.path.join(NEW_STATE))?;
-            writeln!(file, "{}", serde_json::to_string(&State { format: FORMAT, ports: ports.clone() })?)?;
-            file.sync_all()?;
-            fs::rename(self.path.join(NEW_STATE), self.path.join(STATE))?;
-            Ok(File::open(&self.path)?.sync_all()?)
-        };
-        write().with_context(|| format!("cannot write {}", self.path.join(STATE).display()))
+        let text = serde_json::to_string(&State { format: FORMAT, ports: ports.clone() })? + "\n";
+        replace_file(&self.path, STATE, NEW_STATE, text)
+            .with_context(|| format!("cannot write {}", self.path.join(STATE).display()))
     }
 }
 

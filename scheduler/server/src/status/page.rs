@@ -1,11 +1,9 @@
 //! The scheduler's status page.
 
-use std::time::Duration;
-
 use maud::{Markup, html};
 use proto::metapb::Peer;
 use rpc::controlpb::{ListOperatorsResponse, Operator};
-use runtime::page::{self, Tone, age, grouped, key_range, size};
+use runtime::page::{self, Tone, age_ms, grouped, key_range, size};
 use scheduler::health::{ClusterState, GcStatus, RegionHealth, RegionState, StoreCondition};
 use scheduler::regions::RegionInfo;
 
@@ -48,10 +46,6 @@ pub fn render(snapshot: &Snapshot) -> String {
         section { (garbage_collection(&snapshot.gc)) }
     };
     page::document(format!("Scheduler: {}", health.state.name()), body)
-}
-
-fn age_ms(ms: u64) -> String {
-    age(Duration::from_millis(ms))
 }
 
 fn stores(snapshot: &Snapshot) -> Markup {
