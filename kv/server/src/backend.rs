@@ -101,6 +101,13 @@ impl Backend {
         Ok(Backend { storage, kind })
     }
 
+    fn node(&self) -> Option<&Node> {
+        match &self.kind {
+            Kind::Standalone(_) => None,
+            Kind::Node(node) => Some(node),
+        }
+    }
+
     /// Returns the storage that requests read and write.
     pub fn storage(&self) -> Arc<dyn Storage> {
         self.storage.clone()
@@ -108,36 +115,24 @@ impl Backend {
 
     /// Returns the handler of incoming Raft and snapshot streams, or `None` for a standalone store.
     pub fn streams(&self) -> Option<Arc<RaftStreams>> {
-        match &self.kind {
-            Kind::Standalone(_) => None,
-            Kind::Node(node) => Some(node.streams()),
-        }
+        self.node().map(Node::streams)
     }
 
     /// Returns the garbage collection safe point that the store learned at start-up, or 0 if there is none.
     /// The store rejects transactions whose start timestamp is at or below the safe point.
     pub fn safe_point(&self) -> u64 {
-        match &self.kind {
-            Kind::Standalone(_) => 0,
-            Kind::Node(node) => node.safe_point(),
-        }
+        self.node().map_or(0, Node::safe_point)
     }
 
     /// Returns the service for region administration, or `None` for a standalone store.
     pub fn control(&self) -> Option<Arc<Control>> {
-        match &self.kind {
-            Kind::Standalone(_) => None,
-            Kind::Node(node) => Some(node.control()),
-        }
+        self.node().map(Node::control)
     }
 
     /// Returns the service that repairs regions that have lost a majority of their replicas (forced
     /// recovery), or `None` for a standalone store.
     pub fn recovery(&self) -> Option<Arc<RecoveryService>> {
-        match &self.kind {
-            Kind::Standalone(_) => None,
-            Kind::Node(node) => Some(node.recovery()),
-        }
+        self.node().map(Node::recovery)
     }
 
     /// Returns the gRPC service through which an administrator can compact this store's databases. `path` is

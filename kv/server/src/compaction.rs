@@ -26,6 +26,7 @@ use tonic::{Request, Response, Status};
 use crate::config::Config;
 use crate::merge_space::MergeSpace;
 use crate::metrics::CompactionMetrics;
+use crate::status::Board;
 
 /// The percentage of deleted or overwritten data at which a key range is compacted, if an administrator
 /// requests a compaction or if disk space is short.
@@ -62,21 +63,21 @@ pub(crate) struct CompactionThread {
 impl CompactionThread {
     /// Starts the thread that compacts one of the store's databases: the one with the Raft logs if
     /// `is_raftdb` is set, and otherwise the one with users' data. `config` says when to compact, and
-    /// `merges` estimates the disk space that the engines need for their own LSM compactions.
+    /// `board` holds the metrics and the estimate of the disk space that the engines' own compactions need.
     pub(crate) fn start(
         compactor: Compactor,
         is_raftdb: bool,
         config: &Config,
-        metrics: Arc<CompactionMetrics>,
-        merges: Arc<MergeSpace>,
+        board: &Board,
     ) -> Result<CompactionThread> {
+        let metrics = if is_raftdb { &board.raft_compactions } else { &board.kv_compactions };
         let ((tasks, received), is_stopping) = (mpsc::channel(), Arc::new(AtomicBool::new(false)));
         let worker = Worker {
             compactor,
             is_raftdb,
             config: config.clone(),
-            metrics,
-            merges,
+            metrics: metrics.clone(),
+            merges: board.merges.clone(),
             is_stopping: is_stopping.clone(),
         };
         let thread =

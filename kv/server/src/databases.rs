@@ -4,10 +4,9 @@
 //! blocks forever, and so does its caller. Each open database therefore has a watchdog thread that polls its
 //! health. After a failure, the watchdog stops the store, whether it is starting, serving or shutting down.
 
-use std::ops::Bound;
+use std::ops::{Bound, ControlFlow};
 use std::path::Path;
-use std::sync::{Arc, mpsc};
-use std::thread::{self, JoinHandle};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -17,6 +16,7 @@ use kv::engine::{self, Cf, Compactor, Engine, FjallEngine, FjallOptions, Iter, R
 use crate::compaction::CompactionThread;
 use crate::config::Config;
 use crate::metrics::DatabaseTimes;
+use crate::periodic::Periodic;
 use crate::status::Board;
 
 /// The interval between health checks of a database.
@@ -28,7 +28,7 @@ pub struct Database {
     /// A handle to the storage engine that records no latency metrics. Compaction uses it.
     untimed: FjallEngine,
     compaction: Option<CompactionThread>,
-    _watch: Watch,
+    _watch: Periodic,
 }
 
 impl Database {
@@ -56,7 +56,7 @@ impl Database {
         let untimed = opened.with_context(|| format!("cannot open {}", path.display()))?;
         let engine: Arc<dyn Engine> = Arc::new(Timed { engine: untimed.clone(), times });
         board.merges.add(&engine);
-        let watch = Watch::start(engine.clone(), path.display().to_string(), board)?;
+        let watch = start_watchdog(engine.clone(), path.display().to_string(), board)?;
         Ok(Database { engine, untimed, compaction: None, _watch: watch })
     }
 
@@ -64,14 +64,7 @@ impl Database {
     /// whether this database holds the Raft logs or users' data. The thread records its metrics in `board`.
     pub(crate) fn start_compaction(&mut self, is_raftdb: bool, config: &Config, board: &Board) -> Result<()> {
         let compactor = Compactor::new(self.untimed.clone());
-        let metrics = if is_raftdb { &board.raft_compactions } else { &board.kv_compactions };
-        self.compaction = Some(CompactionThread::start(
-            compactor,
-            is_raftdb,
-            config,
-            metrics.clone(),
-            board.merges.clone(),
-        )?);
+        self.compaction = Some(CompactionThread::start(compactor, is_raftdb, config, board)?);
         Ok(())
     }
 
@@ -130,34 +123,12 @@ impl Engine for Timed {
     }
 }
 
-/// A watchdog thread that polls a database's health. Dropping this value joins the thread, so that the thread
-/// does not keep the database open.
-struct Watch {
-    stop: Option<mpsc::Sender<()>>,
-    thread: Option<JoinHandle<()>>,
-}
-
-impl Watch {
-    fn start(engine: Arc<dyn Engine>, place: String, board: Arc<Board>) -> Result<Watch> {
-        let (stop, stopped) = mpsc::channel::<()>();
-        let watch = move || {
-            while stopped.recv_timeout(ASK_EVERY) == Err(mpsc::RecvTimeoutError::Timeout) {
-                if let Err(error) = engine.check_health() {
-                    return board.fail(format!("the database in {place} has failed: {error}"));
-                }
-            }
-        };
-        let thread = thread::Builder::new().name("database-health".to_owned()).spawn(watch)?;
-        Ok(Watch { stop: Some(stop), thread: Some(thread) })
-    }
-}
-
-impl Drop for Watch {
-    fn drop(&mut self) {
-        drop(self.stop.take());
-        if let Some(thread) = self.thread.take() {
-            // If the thread panicked, the panic message has already been printed.
-            drop(thread.join());
-        }
-    }
+/// Starts the watchdog thread that polls the health of the database in the directory `place`.
+fn start_watchdog(engine: Arc<dyn Engine>, place: String, board: Arc<Board>) -> Result<Periodic> {
+    let check = move || {
+        let Err(error) = engine.check_health() else { return ControlFlow::Continue(()) };
+        board.fail(format!("the database in {place} has failed: {error}"));
+        ControlFlow::Break(())
+    };
+    Ok(Periodic::start("database-health", ASK_EVERY, check)?)
 }

@@ -38,6 +38,7 @@ pub mod limits;
 mod merge_space;
 pub mod metrics;
 pub mod node;
+mod periodic;
 pub mod recovery;
 pub mod reporter;
 pub mod resolver;

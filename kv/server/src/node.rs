@@ -11,8 +11,8 @@
 //!
 //! The steps are idempotent, so a store that crashes during any of them repeats them with the same result.
 
-use std::sync::{Arc, mpsc};
-use std::thread;
+use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
@@ -44,6 +44,7 @@ use crate::databases::Database;
 use crate::directory;
 use crate::heartbeat;
 use crate::metrics::{DatabaseTimes, Metrics};
+use crate::periodic::Periodic;
 use crate::recovery::RecoveryService;
 use crate::reporter::Reporter;
 use crate::resolver::Resolver;
@@ -72,7 +73,7 @@ pub struct Node {
     board: Arc<Board>,
     store: ThreadStore,
     safe_point: u64,
-    ticks: Ticks,
+    ticks: Periodic,
     raft: Database,
     kv: Database,
 }
@@ -106,12 +107,13 @@ impl Node {
         let (path, times) = (&config.server.path, &metrics.databases);
         let (raft, kv) = open_databases(config, open_files, &board, &metrics).await?;
         let engines = Engines { raft: raft.engine(), kv: kv.engine() };
-        let mut pd = find_scheduler(&config.server.scheduler, &security, &board).await?;
+        // Connecting is retried forever, because stores and scheduler may be started in any order.
+        let pd = patiently(&board, || Pd::connect_with(&config.server.scheduler, security.clone())).await?;
         let (store, reporter, safe_point) = join(&engines, addresses, &pd, &board, times.raft.clone())
             .await
             .with_context(|| in_path(config))?;
         let store_id = store.id;
-        create_first_region(&engines, store_id, &mut pd, &board).await?;
+        create_first_region(&engines, store_id, &pd, &board).await?;
 
         let (cluster_id, resolver) = (pd.cluster_id(), Resolver::new(pd.clone()));
         let transport = ServerTransport::new(cluster_id, (&config.server).into(), resolver, metrics.clone())?;
@@ -160,7 +162,7 @@ impl Node {
             raft,
             kv,
             safe_point,
-            ticks: Ticks::start(router, &config.raftstore)?,
+            ticks: start_ticks(router, &config.raftstore)?,
             store,
         })
     }
@@ -282,7 +284,7 @@ async fn first_release_gate(
     board: &Board,
     stopping: &Stopping,
 ) -> Result<Option<FirstReleaseGate>> {
-    if !patiently(board, pd, |mut pd| async move { pd.is_first_release().await }).await? {
+    if !patiently(board, || async { pd.clone().is_first_release().await }).await? {
         return Ok(None);
     }
     let (close, closed) = stopping::channel();
@@ -292,18 +294,6 @@ async fn first_release_gate(
 
 fn in_path(config: &Config) -> String {
     format!("cannot use the directory {}", config.server.path.display())
-}
-
-/// Connects to the scheduler. Retries forever, because stores and scheduler may be started in any order.
-async fn find_scheduler(address: &str, security: &Security, board: &Board) -> Result<Pd> {
-    loop {
-        match Pd::connect_with(address, security.clone()).await {
-            Ok(pd) => return Ok(pd),
-            Err(error @ pd::Error::Refused(_)) => return Err(error.into()),
-            Err(error) => board.set_phase(&format!("waiting: {error}")),
-        }
-        tokio::time::sleep(ASK_AGAIN).await;
-    }
 }
 
 /// Returns this store's id. A new store allocates one and persists it before registering, so a crash in
@@ -321,7 +311,7 @@ async fn identify(engines: &Engines, pd: &Pd, board: &Board) -> Result<u64> {
     }
     let store_id = match known {
         Some(ident) => ident.store_id,
-        None => patiently(board, pd, |mut pd| async move { pd.alloc_id().await }).await?,
+        None => patiently(board, || async { pd.clone().alloc_id().await }).await?,
     };
     tokio::task::block_in_place(|| bootstrap_store(engines, cluster_id, store_id))?;
     Ok(store_id)
@@ -359,19 +349,19 @@ async fn join(
         reports.report(&mut pd, true).await?;
         pd.gc_safe_point().await
     };
-    let safe_point = patiently(board, pd, register).await?;
+    let safe_point = patiently(board, || register(pd.clone())).await?;
     Ok((store, reporter, safe_point))
 }
 
 /// Calls `ask`, which sends one request to the scheduler, and retries while the scheduler is unavailable or
 /// not ready, for example during a failover. Meanwhile, `board` shows the reason for the wait as the store's
 /// status.
-async fn patiently<T, A>(board: &Board, pd: &Pd, ask: impl Fn(Pd) -> A) -> Result<T>
+async fn patiently<T, A>(board: &Board, ask: impl Fn() -> A) -> Result<T>
 where
     A: Future<Output = pd::Result<T>>,
 {
     loop {
-        match ask(pd.clone()).await {
+        match ask().await {
             Err(error @ (pd::Error::Unavailable { .. } | pd::Error::NotYet(_))) => {
                 board.set_phase(&format!("waiting: {error}"))
             }
@@ -383,11 +373,11 @@ where
 
 /// Creates this store's peer of the cluster's first region, if the store has no region yet and is one of that
 /// region's initial members.
-async fn create_first_region(engines: &Engines, store_id: u64, pd: &mut Pd, board: &Board) -> Result<()> {
+async fn create_first_region(engines: &Engines, store_id: u64, pd: &Pd, board: &Board) -> Result<()> {
     let prepared = states::load_prepare_bootstrap(&*engines.kv)?;
     let has_regions = !states::load_region_states(&*engines.kv)?.is_empty();
     if prepared.is_none() && !has_regions {
-        let region = first_region(pd, board).await?;
+        let region = patiently(board, || async { pd.clone().region_at(b"").await }).await?.region;
         if is_untouched(&region) && region.peers.iter().any(|peer| peer.store_id == store_id) {
             tokio::task::block_in_place(|| prepare_bootstrap(engines, &region))?;
         }
@@ -403,17 +393,6 @@ async fn create_first_region(engines: &Engines, store_id: u64, pd: &mut Pd, boar
 /// the initial state is outdated, and the store waits for Raft messages from the region's other peers.
 fn is_untouched(region: &Region) -> bool {
     region.region_epoch == Some(RegionEpoch { conf_ver: INIT_EPOCH_CONF_VER, version: INIT_EPOCH_VERSION })
-}
-
-async fn first_region(pd: &mut Pd, board: &Board) -> Result<Region> {
-    loop {
-        match pd.region_at(b"").await {
-            Ok(info) => return Ok(info.region),
-            Err(error @ pd::Error::Refused(_)) => return Err(error.into()),
-            Err(error) => board.set_phase(&format!("waiting: {error}")),
-        }
-        tokio::time::sleep(ASK_AGAIN).await;
-    }
 }
 
 /// Passes the transport's incoming messages and failure reports to the raftstore.
@@ -441,36 +420,14 @@ impl RaftInbox for Inbox {
     }
 }
 
-/// A thread that ticks the raftstore periodically. Dropping this value stops the thread.
-struct Ticks {
-    stop: Option<mpsc::Sender<()>>,
-    thread: Option<thread::JoinHandle<()>>,
-}
-
-impl Ticks {
-    /// Starts the thread that sends ticks to the raftstore. It is not a Tokio task, because a busy runtime
-    /// would delay ticks and cause needless elections. Missed ticks are skipped instead of being sent late.
-    /// If the raftstore stalls, at most `raft_heartbeat_ticks` ticks queue up for each peer.
-    fn start(router: RaftRouter, config: &RaftStoreConfig) -> Result<Ticks> {
-        let length = Duration::from_millis(config.raft_base_tick_ms);
-        let queued_max = config.raft_heartbeat_ticks as usize;
-        let (stop, stopped) = mpsc::channel::<()>();
-        let tick = move || {
-            while stopped.recv_timeout(length) == Err(mpsc::RecvTimeoutError::Timeout) {
-                router.tick_bounded(queued_max);
-            }
-        };
-        let thread = thread::Builder::new().name("ticks".to_owned()).spawn(tick)?;
-        Ok(Ticks { stop: Some(stop), thread: Some(thread) })
-    }
-}
-
-impl Drop for Ticks {
-    fn drop(&mut self) {
-        drop(self.stop.take());
-        if let Some(thread) = self.thread.take() {
-            // If the thread panicked, the panic message has already been printed.
-            drop(thread.join());
-        }
-    }
+/// Starts the thread that sends ticks to the raftstore. It is not a Tokio task, because a busy runtime would
+/// delay ticks and cause needless elections. Missed ticks are skipped instead of being sent late. If the
+/// raftstore stalls, at most `raft_heartbeat_ticks` ticks queue up for each peer.
+fn start_ticks(router: RaftRouter, config: &RaftStoreConfig) -> Result<Periodic> {
+    let queued_max = config.raft_heartbeat_ticks as usize;
+    let tick = move || {
+        router.tick_bounded(queued_max);
+        ControlFlow::Continue(())
+    };
+    Ok(Periodic::start("ticks", Duration::from_millis(config.raft_base_tick_ms), tick)?)
 }

@@ -205,11 +205,7 @@ impl Parts {
         opening.spawn(async move {
             Backend::open_with(&config, security, &addresses, board, metrics, closing).await
         });
-        tokio::select! {
-            biased;
-            reason = self.board.failed() => Err(cannot_go_on(&reason)),
-            Some(opened) = opening.join_next() => opened?,
-        }
+        self.unless_it_fails(opening.join_next()).await?.expect("the set holds one task")?
     }
 
     /// Serves requests until shutdown or a fatal error, then closes the backend.

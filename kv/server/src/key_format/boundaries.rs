@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use kv::codec::{encode_key, encoded_len, first_key_from};
 use kv::raftstore::command::{AdminCommand, Command, CommandBody};
+use kv::raftstore::meta::region::check_key_in_region_exclusive;
 use proto::metapb::Region;
 use proto::recoverypb::KeyFormat;
 use tonic::Status;
@@ -58,7 +59,8 @@ impl KeyFormats {
             return Ok(keys);
         }
         let encoded = keys.iter().map(|key| Bytes::from(encode_key(&first_key_from(key))));
-        let mut encoded: Vec<Bytes> = encoded.filter(|key| is_inside(region, key)).collect();
+        let mut encoded: Vec<Bytes> =
+            encoded.filter(|key| check_key_in_region_exclusive(key, region).is_ok()).collect();
         encoded.dedup();
         if !encoded.is_empty() {
             return Ok(encoded);
@@ -70,7 +72,7 @@ impl KeyFormats {
 
     async fn check_split(&self, region: &Region, keys: &[Bytes], advice: &str) -> Result<(), Status> {
         // The raftstore rejects such a split, so it must not decide the format.
-        if !keys.iter().all(|key| is_inside(region, key)) {
+        if !keys.iter().all(|key| check_key_in_region_exclusive(key, region).is_ok()) {
             return Ok(());
         }
         let Some(key) = keys.iter().find(|key| is_damaging(region, key)) else { return Ok(()) };
@@ -88,10 +90,6 @@ impl KeyFormats {
             Rejection::Unavailable(message) => Status::unavailable(message),
         })
     }
-}
-
-fn is_inside(region: &Region, key: &Bytes) -> bool {
-    *key > region.start_key && (region.end_key.is_empty() || *key < region.end_key)
 }
 
 /// Returns whether a split of `region` at `key` would break transactions. Transactions store a lock under the

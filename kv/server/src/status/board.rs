@@ -71,7 +71,7 @@ impl PeerSummary {
 
 /// The shared record of a store's state. The Raft threads write it; the status page and the heartbeats read
 /// it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Board {
     identity: Mutex<Identity>,
     peers: Mutex<BTreeMap<u64, PeerStatus>>,
@@ -82,7 +82,7 @@ pub struct Board {
     heartbeat_at: Mutex<Option<Instant>>,
     /// The regions in which this store's peer knows no leader, with the time since which it has known none.
     leaderless: Mutex<BTreeMap<u64, Instant>>,
-    phase: Mutex<String>,
+    phase: Mutex<Phase>,
     /// The ids of the regions that this store leads and whose status has changed since the store last
     /// reported them to the scheduler.
     led: Mutex<BTreeSet<u64>>,
@@ -100,27 +100,13 @@ pub struct Board {
     fatal: watch::Sender<Option<String>>,
 }
 
-impl Default for Board {
-    fn default() -> Board {
-        Board {
-            identity: Mutex::default(),
-            peers: Mutex::default(),
-            summary: Mutex::default(),
-            events: Mutex::default(),
-            others: Mutex::default(),
-            heartbeat_at: Mutex::default(),
-            leaderless: Mutex::default(),
-            phase: Mutex::new("starting".to_owned()),
-            led: Mutex::default(),
-            leads: Notify::new(),
-            store_heartbeat: Notify::new(),
-            leader_changes: Counter::default(),
-            one_phase_commits: Arc::default(),
-            raft_compactions: Arc::default(),
-            kv_compactions: Arc::default(),
-            merges: Arc::default(),
-            fatal: watch::Sender::new(None),
-        }
+/// The text that says what the process is doing.
+#[derive(Debug)]
+struct Phase(String);
+
+impl Default for Phase {
+    fn default() -> Phase {
+        Phase("starting".to_owned())
     }
 }
 
@@ -137,15 +123,15 @@ impl Board {
 
     /// Returns the phase of the process, such as starting, serving or stopping.
     pub fn phase(&self) -> String {
-        lock(&self.phase).clone()
+        lock(&self.phase).0.clone()
     }
 
     /// Sets the text that says what the server is doing, such as "serving" or "stopping". If the text has
     /// changed, it is also added to the store's event log.
     pub fn set_phase(&self, phase: &str) {
         let mut current = lock(&self.phase);
-        if *current != phase {
-            phase.clone_into(&mut current);
+        if current.0 != phase {
+            phase.clone_into(&mut current.0);
             drop(current);
             self.tell(phase.to_owned());
         }
