@@ -21,7 +21,6 @@ use runtime::units::Unit;
 
 use crate::inspect::{clear_corruption_mark, inspect};
 use crate::key_format::show_or_set;
-use crate::regions::Regions;
 use crate::show::Printer;
 use crate::tuning;
 
@@ -146,6 +145,10 @@ pub fn main() -> ExitCode {
 
 async fn run(flags: Flags) -> Result<ExitCode> {
     let mut printer = Printer::new(std::io::stdout().lock(), flags.json);
+    let timeout = Duration::from_secs(flags.timeout);
+    let security = || flags.tls.load(&flags.scheduler);
+    let options = Options { timeout, ..Options::default() };
+    let connect = async || anyhow::Ok(Client::connect_with(&flags.scheduler, options, security()?).await?);
     match flags.command {
         Command::Inspect { path, entries } => printer.out().write_all(inspect(&path, entries)?.as_bytes())?,
         Command::Unhalt { path, region } => {
@@ -158,7 +161,7 @@ async fn run(flags: Flags) -> Result<ExitCode> {
             if flags.scheduler != usual {
                 bail!("a playground starts its own scheduler: use --port instead of --scheduler");
             }
-            if flags.tls.load(&flags.scheduler)?.is_tls() {
+            if security()?.is_tls() {
                 bail!(
                     "a playground runs without TLS: omit --cacert, --cert and --key, and unset their variables"
                 );
@@ -166,52 +169,32 @@ async fn run(flags: Flags) -> Result<ExitCode> {
             crate::playground::run(args, &usual, flags.json).await?;
         }
         Command::Backup(command) => {
-            let timeout = Duration::from_secs(flags.timeout);
-            let summary = command
-                .run_with(&flags.scheduler, flags.tls.load(&flags.scheduler)?, timeout, flags.json)
-                .await?;
+            let summary = command.run_with(&flags.scheduler, security()?, timeout, flags.json).await?;
             writeln!(printer.out(), "{summary}")?;
         }
         Command::Compact(args) => {
-            let (security, timeout) = (flags.tls.load(&flags.scheduler)?, Duration::from_secs(flags.timeout));
-            compact::run(args, &flags.scheduler, security, timeout, &mut printer).await?;
+            compact::run(args, &flags.scheduler, security()?, timeout, &mut printer).await?
         }
         Command::Status(args) => {
-            let pd = Pd::connect_with(&flags.scheduler, flags.tls.load(&flags.scheduler)?)
-                .await
-                .map_err(anyhow::Error::from);
+            let pd = Pd::connect_with(&flags.scheduler, security()?).await.map_err(anyhow::Error::from);
             return status::run(&args, pd, &mut printer).await;
         }
-        command => return run_with_client(Flags { command, ..flags }, printer).await,
-    }
-    Ok(ExitCode::SUCCESS)
-}
-
-async fn run_with_client<W: Write>(flags: Flags, mut printer: Printer<W>) -> Result<ExitCode> {
-    let options = Options { timeout: Duration::from_secs(flags.timeout), ..Options::default() };
-    let mut client =
-        Client::connect_with(&flags.scheduler, options, flags.tls.load(&flags.scheduler)?).await?;
-    match flags.command {
-        Command::Key(command) => return keys::run(command, &mut client, &flags.cf, &mut printer).await,
-        Command::Txn => crate::prompt::run(&mut client, &mut std::io::stdin().lock(), printer.out()).await?,
-        Command::Store(command) => stores::run(command, client.pd(), &mut printer).await?,
-        Command::Locks(command) => return locks::run(command, &mut client, &mut printer).await,
-        Command::Config(args) => tuning::run(client.pd(), args, &mut printer).await?,
-        Command::KeyFormat { format } => show_or_set(client.pd(), format, flags.json, printer.out()).await?,
-        Command::Region(args) => {
-            let regions = Regions::new(client.pd().clone(), Duration::from_secs(flags.timeout));
-            region::run(args, client.pd(), regions, &mut printer).await?;
+        Command::Key(command) => {
+            return keys::run(command, &mut connect().await?, &flags.cf, &mut printer).await;
         }
+        Command::Txn => {
+            crate::prompt::run(&mut connect().await?, &mut io::stdin().lock(), printer.out()).await?
+        }
+        Command::Store(command) => stores::run(command, connect().await?.pd(), &mut printer).await?,
+        Command::Locks(command) => return locks::run(command, &mut connect().await?, &mut printer).await,
+        Command::Config(args) => tuning::run(connect().await?.pd(), args, &mut printer).await?,
+        Command::KeyFormat { format } => {
+            show_or_set(connect().await?.pd(), format, flags.json, printer.out()).await?
+        }
+        Command::Region(args) => region::run(args, connect().await?.pd(), timeout, &mut printer).await?,
         Command::Recover(args) => {
-            crate::recovery::run(&args, client.pd().clone(), &mut io::stdin().lock(), &mut printer).await?;
-        }
-        Command::Status(_)
-        | Command::Inspect { .. }
-        | Command::Unhalt { .. }
-        | Command::Backup(_)
-        | Command::Compact(_)
-        | Command::Playground(_) => {
-            bail!("internal error: this command should have been handled before a client was created")
+            let pd = connect().await?.pd().clone();
+            crate::recovery::run(&args, pd, &mut io::stdin().lock(), &mut printer).await?;
         }
     }
     Ok(ExitCode::SUCCESS)

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
 use kv::engine::{Cf, Engine, FjallEngine, Read};
+use kv::raftstore::meta::region::end_bound;
 use kv::raftstore::meta::{keys, states};
 use kv::raftstore::operation::halt::set_corruption_mark;
 use prost::Message;
@@ -36,12 +37,7 @@ See docs/src/recover-store.md.";
 /// # Errors
 /// The directory holds no store, is in use, or is corrupt.
 pub fn inspect(path: &Path, entries: u64) -> Result<String> {
-    check_format(path)?;
-    let (raft_path, kv_path) = (path.join(RAFT_DIR), path.join(KV_DIR));
-    if !kv_path.is_dir() {
-        bail!("{} is not a store's data directory: it contains no {KV_DIR}", path.display());
-    }
-    let kv = open(&kv_path, &Cf::ALL)?;
+    let (kv, raft_path) = (open_kvdb(path)?, path.join(RAFT_DIR));
     let mut text = String::new();
     if !raft_path.is_dir() {
         writeln!(text, "standalone store, without Raft")?;
@@ -74,16 +70,20 @@ pub fn inspect(path: &Path, entries: u64) -> Result<String> {
 /// # Errors
 /// The directory holds no store or is in use, or it has no marked replica of that region.
 pub fn clear_corruption_mark(path: &Path, region_id: u64) -> Result<()> {
-    check_format(path)?;
-    let (kv_path, shown) = (path.join(KV_DIR), path.display());
-    if !kv_path.is_dir() {
-        bail!("{shown} is not a store's data directory: it contains no {KV_DIR}");
-    }
-    let kv = open(&kv_path, &Cf::ALL)?;
+    let (kv, shown) = (open_kvdb(path)?, path.display());
     if !states::load_region_state(&*kv, region_id)?.is_some_and(|state| state.differs) {
         bail!("{shown} has no halted replica of region {region_id}: see `tinykv-ctl inspect {shown}`");
     }
     Ok(set_corruption_mark(&*kv, region_id, false)?)
+}
+
+/// Checks that `path` is a store's directory in a known format, and opens its kvdb.
+fn open_kvdb(path: &Path) -> Result<Arc<dyn Engine>> {
+    check_format(path)?;
+    if !path.join(KV_DIR).is_dir() {
+        bail!("{} is not a store's data directory: it contains no {KV_DIR}", path.display());
+    }
+    open(&path.join(KV_DIR), &Cf::ALL)
 }
 
 fn open(path: &Path, cfs: &[Cf]) -> Result<Arc<dyn Engine>> {
@@ -240,12 +240,10 @@ fn family(cf: &str) -> &str {
 }
 
 fn write_data(text: &mut String, kv: &dyn Read, region: &Region) -> Result<()> {
-    let upper =
-        if region.end_key.is_empty() { Bound::Unbounded } else { Bound::Excluded(&region.end_key[..]) };
     let mut parts = Vec::new();
     for cf in Cf::DATA {
         let (mut count, mut bytes) = (0u64, 0u64);
-        for pair in kv.range(cf, Bound::Included(&region.start_key[..]), upper)? {
+        for pair in kv.range(cf, Bound::Included(&region.start_key[..]), end_bound(&region.end_key))? {
             let (key, value) = pair?;
             count += 1;
             bytes += (key.len() + value.len()) as u64;

@@ -7,9 +7,10 @@ mod supervisor;
 
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use progress::note;
 use proto::metapb::Store;
 use runtime::program::say;
 use serde_json::json;
@@ -19,7 +20,6 @@ use crate::local::{LocalCluster, LocalStore, Programs};
 pub use args::Args;
 use directory::Directory;
 use ports::Ports;
-use supervisor::note;
 
 /// The number of replicas per region in a new playground cluster. With fewer stores, it has one replica per
 /// store.
@@ -39,7 +39,7 @@ pub async fn run(args: Args, ctl_scheduler: &str, is_json: bool) -> Result<()> {
     let programs = Programs::find()?;
     let flags = args.config.as_deref().map(|file| check_config(&programs, file)).transpose()?;
     let directory = Directory::lock(&args.dir.clone().map_or_else(Directory::default_path, Ok)?)?;
-    let ports = free_ports(Ports::plan(&args, directory.load()?.as_ref())?, directory.was_killed).await?;
+    let ports = free_ports(&Ports::plan(&args, directory.load()?.as_ref())?, directory.was_killed)?;
     directory.save(&ports)?;
 
     let mut signals = Signals::new()?;
@@ -91,16 +91,9 @@ fn check_config(programs: &Programs, file: &Path) -> Result<Vec<String>> {
 
 /// Checks that the `planned` ports are free, and picks free ones for those that are still 0. If the previous
 /// playground cluster `was_killed`, retries for a while, because its servers may still be exiting.
-async fn free_ports(planned: Ports, was_killed: bool) -> Result<Ports> {
-    let began = Instant::now();
-    loop {
-        match planned.clone().resolve() {
-            Err(_) if was_killed && began.elapsed() < LEFTOVER_TIMEOUT => {
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-            resolved => return resolved,
-        }
-    }
+fn free_ports(planned: &Ports, was_killed: bool) -> Result<Ports> {
+    let timeout = if was_killed { LEFTOVER_TIMEOUT } else { Duration::ZERO };
+    launcher::retry(timeout, Duration::from_millis(100), || planned.clone().resolve())
 }
 
 /// The signals that stop a playground.

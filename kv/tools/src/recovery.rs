@@ -27,7 +27,6 @@ use serde_json::json;
 use tonic::transport::Channel;
 
 use self::plan::{Gap, Repair, Step, Survey};
-use crate::regions::Regions;
 use crate::show::Printer;
 
 /// The timeout for connecting to a store. It also applies when the recovery verifies that a store is really
@@ -219,7 +218,7 @@ impl Recovery {
 
     /// Returns whether the scheduler routes every key to a leader on a surviving store.
     async fn is_serving(&self) -> Result<bool> {
-        let regions = Regions::new(self.pd.clone(), REQUEST_TIMEOUT).list().await?;
+        let regions = self.pd.clone().all_regions().await?;
         let is_led =
             |leader: Option<Peer>| leader.is_some_and(|peer| self.survivors.contains_key(&peer.store_id));
         let ranges = regions.iter().map(|info| &info.region);
@@ -275,7 +274,7 @@ impl Recovery {
         let Some(store_id) = gap.free_store else { return Ok(()) };
         // Clients prefer the higher version of two overlapping regions, so it exceeds every one that is
         // known.
-        let known = Regions::new(self.pd.clone(), REQUEST_TIMEOUT).list().await?;
+        let known = self.pd.all_regions().await?;
         let versions = known.iter().map(|info| info.region.region_epoch.unwrap_or_default().version);
         let version = versions.fold(gap.version, u64::max) + 1;
         let (id, peer) = (self.pd.alloc_id().await?, Peer::voter(self.pd.alloc_id().await?, store_id));

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use client::pd::{self, Pd, RegionInfo};
+use kv::raftstore::command::{AdminCommand, ChangePeer, Command, CommandBody};
+use kv::raftstore::meta::region::find_peer;
 use proto::eraftpb::ConfChangeType;
 use proto::kvrpcpb::{Context, SplitRegionRequest};
 use proto::metapb::{Peer, Region, StoreState};
-use proto::raft_cmdpb::{
-    AdminCmdType, AdminRequest, ChangePeerRequest, RaftCmdRequest, RaftRequestHeader, TransferLeaderRequest,
-};
+use proto::raft_cmdpb::RaftRequestHeader;
 use proto::{errorpb, metapb};
 use rpc::controlpb::control_client::ControlClient;
 use rpc::tikvpb::tikv_client::TikvClient;
@@ -130,13 +130,7 @@ impl Regions {
             if info.leader.is_some_and(|leader| leader.store_id == store_id) {
                 return Ok(());
             }
-            let to = Some(peer_on(&info.region, store_id)?);
-            let transfer_leader = Some(TransferLeaderRequest { peer: to });
-            let admin = AdminRequest {
-                cmd_type: AdminCmdType::TransferLeader.into(),
-                transfer_leader,
-                ..AdminRequest::default()
-            };
+            let admin = AdminCommand::TransferLeader { to: peer_on(&info.region, store_id)? };
             // An accepted request does not mean that the transfer has happened, so check again.
             let asked = self.command(&info, admin).await;
             let failure = asked
@@ -152,8 +146,7 @@ impl Regions {
     /// See [`Error`].
     pub async fn add_peer(&mut self, region_id: u64, store_id: u64, is_learner: bool) -> Result<(), Error> {
         let info = self.pd.region(region_id).await?;
-        let known = info.region.peers.iter().find(|peer| peer.store_id == store_id);
-        let peer = match known {
+        let peer = match find_peer(&info.region, store_id) {
             Some(known) => Peer::voter(known.id, store_id),
             None => {
                 // Check the store first, because a peer that is never created still counts towards the
@@ -195,12 +188,7 @@ impl Regions {
             if is_done(&info.region) {
                 return Ok(());
             }
-            let change_peer = Some(ChangePeerRequest { change_type: kind.into(), peer: Some(peer) });
-            let admin = AdminRequest {
-                cmd_type: AdminCmdType::ChangePeer.into(),
-                change_peer,
-                ..AdminRequest::default()
-            };
+            let admin = AdminCommand::ChangePeer(ChangePeer { change_type: kind, peer });
             let failure = match self.command(&info, admin).await {
                 Ok(()) => {
                     self.wait_until_reported(began, region_id, &info.region).await;
@@ -256,7 +244,7 @@ impl Regions {
         check(response.region_error).map(|()| response.regions)
     }
 
-    async fn command(&mut self, info: &RegionInfo, admin: AdminRequest) -> Result<(), Failure> {
+    async fn command(&mut self, info: &RegionInfo, admin: AdminCommand) -> Result<(), Failure> {
         let (leader, channel) = self.leader(info).await?;
         let header = RaftRequestHeader {
             region_id: info.region.id,
@@ -264,8 +252,8 @@ impl Regions {
             region_epoch: info.region.region_epoch,
             ..RaftRequestHeader::default()
         };
-        let request =
-            RaftCmdRequest { header: Some(header), admin_request: Some(admin), ..RaftCmdRequest::default() };
+        let command = Command::new(header, CommandBody::Admin(admin));
+        let request = command.map_err(|error| Failure::Refused(error.to_string()))?.to_request();
         let response = ControlClient::new(channel).command(request).await;
         let response = response.map_err(|status| Failure::Retry(status.message().to_owned()))?.into_inner();
         check(response.header.and_then(|header| header.error))
@@ -285,8 +273,7 @@ impl Regions {
 }
 
 fn peer_on(region: &Region, store_id: u64) -> Result<Peer, Error> {
-    let found = region.peers.iter().find(|peer| peer.store_id == store_id);
-    found
+    find_peer(region, store_id)
         .copied()
         .ok_or_else(|| Error::Refused(format!("region {} has no peer on store {store_id}", region.id)))
 }

@@ -38,7 +38,6 @@ use super::directory::Directory;
 use super::manifest::{Manifest, Pass, Position};
 use super::mvcc;
 use super::snapshot::Snapshot;
-use crate::regions::Regions;
 
 /// The number of scanned pages of keys after which the backup saves the position from which it can resume,
 /// even if those pages have not filled a data file (chunk).
@@ -159,8 +158,7 @@ impl Export {
     /// first verifies the data files (chunks) that it wrote, and then continues where it stopped.
     async fn copy_lock_and_write(&mut self) -> Result<()> {
         self.directory.verify(&self.manifest).await?;
-        let mut regions = Regions::new(self.cluster.client.pd().clone(), self.cluster.timeout);
-        let regions = regions.list().await.unwrap_or_default();
+        let regions = self.cluster.client.pd().all_regions().await.unwrap_or_default();
         self.region_starts = regions.into_iter().map(|info| info.region.start_key).collect();
         for (pass, next) in [(Pass::Lock, Pass::Write), (Pass::Write, Pass::Default)] {
             if self.position.pass == pass {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Write;
+use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use clap::Subcommand;
@@ -114,13 +115,14 @@ impl KeyKind {
 pub(super) async fn run<W: Write>(
     Args { key, id, command }: Args,
     pd: &mut Pd,
-    mut regions: Regions,
+    timeout: Duration,
     printer: &mut Printer<W>,
 ) -> Result<()> {
     ensure!(
         (key.is_empty() && id.is_none()) || command.is_none(),
         "`region` takes a key, --id or a subcommand, but only one of them"
     );
+    let mut regions = Regions::new(pd.clone(), timeout);
     let changed = match command.unwrap_or(RegionCommand::Show { key, id, kind: KeyKind::default() }) {
         RegionCommand::List { unhealthy: false } => return print(&regions.list().await?, pd, printer).await,
         RegionCommand::List { unhealthy: true } => return print_unhealthy(pd, printer).await,

@@ -7,7 +7,6 @@ use anyhow::{Context, Result, bail};
 use client::{Client, Options};
 
 use crate::local::{LocalCluster, Programs, Scheduler};
-use crate::regions::Regions;
 
 /// The timeout for a restarted store to catch up, and for other waits of the demo.
 pub(super) const CATCH_UP: Duration = Duration::from_secs(20);
@@ -89,9 +88,8 @@ impl Demo {
         is_so: impl Fn(usize) -> bool,
     ) -> Result<()> {
         let began = Instant::now();
-        let mut regions = Regions::new(client.pd().clone(), CATCH_UP);
         while began.elapsed() < CATCH_UP {
-            let all = regions.list().await?;
+            let all = client.pd().all_regions().await?;
             let here =
                 all.iter().filter(|info| info.region.peers.iter().any(|peer| peer.store_id == store_id));
             if is_so(here.count()) {

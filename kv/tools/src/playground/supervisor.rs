@@ -1,13 +1,14 @@
 //! Starts the servers of a playground in order, reports those that exit, and stops them gracefully.
 
 use std::fs::File;
-use std::io::{Read, Seek, SeekFrom, Write};
+use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use client::pd::Pd;
+use progress::note;
 use proto::metapb::Store;
 use runtime::program::SERVING;
 use rustix::process::Signal;
@@ -141,11 +142,6 @@ async fn reap(cluster: &mut LocalCluster, is_done: fn(&LocalCluster) -> bool) ->
         failed.extend(cluster.take_exits()?.into_iter().filter(is_error));
     }
     Ok(failed)
-}
-
-/// Prints progress to standard error. Unlike `eprintln!`, it does not panic after the terminal has closed.
-pub(super) fn note(text: &str) {
-    drop(writeln!(std::io::stderr(), "{text}"));
 }
 
 fn running(cluster: &LocalCluster) -> impl Iterator<Item = &LocalStore> {
