@@ -80,13 +80,6 @@ impl Group {
         group
     }
 
-    /// Creates the checker's record of a region that a split has just created. The region's log starts after
-    /// index `base`, whose term is `base_term`. `model` holds the key-value data that the region inherits
-    /// from its parent.
-    pub fn born(base: Index, base_term: Term, region: Region, model: Model) -> Group {
-        Group { base_digest: model.digest(), model, ..Group::new(base, base_term, region) }
-    }
-
     /// Returns the region's metadata as of the last committed entry.
     pub fn region(&self) -> &Region {
         &self.regions.last().expect("a region's history starts with its initial metadata").1
@@ -126,8 +119,9 @@ impl Group {
         let Descent { region, born } = descent;
         self.set_region(index, region);
         let mut start = |part: Region| {
-            let data = self.model.split_off(index, &part, RAFT_INIT_LOG_INDEX);
-            Group::born(RAFT_INIT_LOG_INDEX, RAFT_INIT_LOG_TERM, part, data)
+            let model = self.model.split_off(index, &part, RAFT_INIT_LOG_INDEX);
+            let empty = Group::new(RAFT_INIT_LOG_INDEX, RAFT_INIT_LOG_TERM, part);
+            Group { base_digest: model.digest(), model, ..empty }
         };
         born.into_iter().map(&mut start).collect()
     }

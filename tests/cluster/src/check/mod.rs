@@ -114,10 +114,7 @@ impl Checker {
 
     /// Records that `store` has crashed, been killed or shut down. Its pending commands are lost.
     pub fn on_stop(&mut self, store: StoreId) {
-        self.judge(|world| {
-            world.stop(store);
-            Ok(())
-        });
+        self.record(|world| world.stop(store));
     }
 
     /// Checks a `batch` that `store` has written. The batch is visible but not yet durable.
@@ -133,18 +130,12 @@ impl Checker {
 
     /// Records that everything `store` has written to `db` is now durable.
     pub fn on_sync(&mut self, store: StoreId, db: Db) {
-        self.judge(|world| {
-            world.store(store).sync(db);
-            Ok(())
-        });
+        self.record(|world| world.store(store).sync(db));
     }
 
     /// Records that a write or sync on `db` has returned an error to `store`.
     pub fn on_engine_failure(&mut self, store: StoreId, db: Db) {
-        self.judge(|world| {
-            world.store(store).failed = Some(db);
-            Ok(())
-        });
+        self.record(|world| world.store(store).failed = Some(db));
     }
 
     /// Checks a `message` that `store` passes to its transport.
@@ -155,10 +146,7 @@ impl Checker {
     /// Records that `store` has received the command `id`. The id is also in the command's header (see
     /// [`observe::stamp`]).
     pub fn on_command(&mut self, store: StoreId, id: CommandId, request: &RaftCmdRequest) {
-        self.judge(|world| {
-            invariant::answer::on_command(world, store, id, request);
-            Ok(())
-        });
+        self.record(|world| invariant::answer::on_command(world, store, id, request));
     }
 
     /// Checks the response of `store` to the command `id`. If the store dropped the command's callback
@@ -198,6 +186,12 @@ impl Checker {
             invariant::answer::at_end(world)?;
             invariant::life::at_end(world)
         });
+    }
+
+    fn record(&mut self, update: impl FnOnce(&mut World)) {
+        if self.violation.is_none() {
+            update(&mut self.world);
+        }
     }
 
     fn judge(&mut self, check: impl FnOnce(&mut World) -> Verdict) {

@@ -5,19 +5,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ::kv::engine::{Cf, Read};
+use ::kv::engine::Read;
 use bytes::Bytes;
-use prost::Message;
 use proto::metapb::Region;
 use proto::raft_serverpb::{PeerState, RaftApplyState, RaftLocalState, RegionLocalState};
 use raft::{Index, LogId};
 
 use super::super::history::DataKey;
 use super::super::keys::LocalKey;
-use super::super::model::{Digest, pair_digest};
+use super::super::model::{Digest, holds, pair_digest};
 use super::super::observe::Db;
 use super::super::words;
-use super::Changes;
+use super::{Changes, read};
 
 /// The metadata that a store's key-value database (kvdb) holds for one region. It consists of the apply
 /// state, the region state and, while a snapshot is being installed, a copy of the peer's Raft state.
@@ -131,18 +130,7 @@ impl Mirror {
     /// # Errors
     /// A description of the record that could not be read.
     pub fn load(db: &dyn Read) -> Result<Mirror, String> {
-        let mut all = Changes::default();
-        for cf in Cf::ALL {
-            let pairs = db.range(cf, std::ops::Bound::Unbounded, std::ops::Bound::Unbounded);
-            for pair in pairs.map_err(|error| error.to_string())? {
-                let (key, value): (Bytes, Bytes) = pair.map_err(|error| error.to_string())?;
-                if cf != Cf::Raft {
-                    all.data.push((DataKey { cf, key }, Some(value)));
-                } else if let Some(local) = LocalKey::parse(&key).filter(|local| local.belongs_to(Db::Kv)) {
-                    all.local.insert(key, (local, Some(value)));
-                }
-            }
-        }
+        let all = Changes::load(Db::Kv, db)?;
         let mut mirror = Mirror::default();
         for (region_id, change) in changes(&all)? {
             let states = change.on(&States::default());
@@ -154,14 +142,8 @@ impl Mirror {
 
     /// Returns the id of this store's region that holds `key`.
     pub fn region_of(&self, key: &DataKey) -> Option<u64> {
-        let holds = |region: &Region| {
-            (region.start_key.is_empty() || key.key >= region.start_key)
-                && (region.end_key.is_empty() || key.key < region.end_key)
-        };
-        self.states
-            .iter()
-            .find(|(_, states)| states.held().is_some_and(holds))
-            .map(|(&region_id, _)| region_id)
+        let has_key = |states: &States| states.held().is_some_and(|region| holds(region, &key.key));
+        self.states.iter().find(|(_, states)| has_key(states)).map(|(&region_id, _)| region_id)
     }
 
     /// Returns the digest of a region's data.
@@ -219,14 +201,4 @@ pub fn changes(changes: &Changes) -> Result<BTreeMap<u64, Change>, String> {
         }
     }
     Ok(found)
-}
-
-fn read<M: Message + Default>(
-    value: &Option<Bytes>,
-    what: &str,
-    region_id: u64,
-) -> Result<Option<M>, String> {
-    let decode = |value: &Bytes| M::decode(value.clone());
-    let message = value.as_ref().map(decode).transpose();
-    message.map_err(|error| format!("the {what} of region {region_id} cannot be read: {error}"))
 }

@@ -5,9 +5,11 @@ pub mod kv;
 pub mod raft;
 
 use std::collections::BTreeMap;
+use std::ops::Bound::Unbounded;
 
-use ::kv::engine::Op;
+use ::kv::engine::{Cf, Op, Read};
 use bytes::Bytes;
+use prost::Message;
 
 use super::keys::LocalKey;
 use super::observe::Db;
@@ -37,20 +39,46 @@ impl Changes {
                 Op::Put { cf, key, value } => (*cf, key, Some(value)),
                 Op::Delete { cf, key } => (*cf, key, None),
             };
-            if cf != ::kv::engine::Cf::Raft {
-                if db == Db::Raft {
-                    changes.misplaced = Some(key.clone());
-                }
-                changes.data.push((super::history::DataKey { cf, key: key.clone() }, value.cloned()));
-                continue;
-            }
-            match LocalKey::parse(key).filter(|local| local.belongs_to(db)) {
-                Some(local) => {
-                    changes.local.insert(key.clone(), (local, value.cloned()));
-                }
-                None => changes.misplaced = Some(key.clone()),
-            }
+            changes.add(db, cf, key.clone(), value.cloned());
         }
         changes
     }
+
+    /// Reads all `contents` of `db`, as if one batch had written them.
+    ///
+    /// # Errors
+    /// A description of the read that failed.
+    pub fn load(db: Db, contents: &dyn Read) -> Result<Changes, String> {
+        let mut all = Changes::default();
+        for cf in Cf::ALL {
+            for pair in contents.range(cf, Unbounded, Unbounded).map_err(|error| error.to_string())? {
+                let (key, value) = pair.map_err(|error| error.to_string())?;
+                all.add(db, cf, key, Some(value));
+            }
+        }
+        Ok(all)
+    }
+
+    fn add(&mut self, db: Db, cf: Cf, key: Bytes, value: Option<Bytes>) {
+        if cf != Cf::Raft {
+            if db == Db::Raft {
+                self.misplaced = Some(key.clone());
+            }
+            self.data.push((super::history::DataKey { cf, key }, value));
+        } else if let Some(local) = LocalKey::parse(&key).filter(|local| local.belongs_to(db)) {
+            self.local.insert(key, (local, value));
+        } else {
+            self.misplaced = Some(key);
+        }
+    }
+}
+
+fn read<M: Message + Default>(
+    value: &Option<Bytes>,
+    what: &str,
+    region_id: u64,
+) -> Result<Option<M>, String> {
+    let decode = |value: &Bytes| M::decode(value.clone());
+    let message = value.as_ref().map(decode).transpose();
+    message.map_err(|error| format!("the {what} of region {region_id} cannot be read: {error}"))
 }

@@ -2,16 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use ::kv::engine::{Cf, Read};
+use ::kv::engine::Read;
 use ::kv::raftstore::meta::states;
-use bytes::Bytes;
-use prost::Message;
 use proto::eraftpb::{Entry, HardState};
 use proto::raft_serverpb::RaftLocalState;
 use raft::{Index, Term};
 
 use super::super::keys::LocalKey;
-use super::Changes;
+use super::super::observe::Db;
+use super::{Changes, read};
 
 /// One stored log entry.
 #[derive(Clone, Debug)]
@@ -89,14 +88,14 @@ pub fn changes(changes: &Changes) -> Result<BTreeMap<u64, Change>, String> {
     for (key, value) in changes.local.values() {
         match (*key, value) {
             (LocalKey::Log(region, index), Some(value)) => {
-                let entry = read_entry(region, index, value)?;
+                let entry =
+                    states::decode_entry(region, index, value.clone()).map_err(|error| error.to_string())?;
                 found.entry(region).or_default().written.push(Slot { entry, chain: None });
             }
             (LocalKey::Log(region, index), None) => found.entry(region).or_default().deleted.push(index),
-            (LocalKey::RaftState(region), Some(value)) => {
-                found.entry(region).or_default().state = Some(Some(read_state(region, value)?));
+            (LocalKey::RaftState(region), _) => {
+                found.entry(region).or_default().state = Some(read(value, "Raft state", region)?);
             }
-            (LocalKey::RaftState(region), None) => found.entry(region).or_default().state = Some(None),
             _ => {}
         }
     }
@@ -109,28 +108,8 @@ pub fn changes(changes: &Changes) -> Result<BTreeMap<u64, Change>, String> {
 /// A description of the record that could not be read.
 pub fn load(db: &dyn Read) -> Result<BTreeMap<u64, Group>, String> {
     let mut groups: BTreeMap<u64, Group> = BTreeMap::new();
-    let pairs = db.range(Cf::Raft, std::ops::Bound::Unbounded, std::ops::Bound::Unbounded);
-    for pair in pairs.map_err(|error| error.to_string())? {
-        let (key, value): (Bytes, Bytes) = pair.map_err(|error| error.to_string())?;
-        match LocalKey::parse(&key) {
-            Some(LocalKey::Log(region, index)) => {
-                let slot = Slot { entry: read_entry(region, index, &value)?, chain: None };
-                groups.entry(region).or_default().log.insert(index, slot);
-            }
-            Some(LocalKey::RaftState(region)) => {
-                groups.entry(region).or_default().state = Some(read_state(region, &value)?);
-            }
-            _ => {}
-        }
+    for (region, change) in changes(&Changes::load(Db::Raft, db)?)? {
+        groups.entry(region).or_default().apply(&change);
     }
     Ok(groups)
-}
-
-fn read_entry(region: u64, index: Index, value: &Bytes) -> Result<Entry, String> {
-    states::decode_entry(region, index, value.clone()).map_err(|error| error.to_string())
-}
-
-fn read_state(region: u64, value: &Bytes) -> Result<RaftLocalState, String> {
-    RaftLocalState::decode(value.clone())
-        .map_err(|error| format!("the Raft state of region {region} cannot be read: {error}"))
 }
