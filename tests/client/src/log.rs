@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use harness::output;
-use harness::record::Recorder;
+use harness::record::{self, Recorder};
 use harness::timestamps::timestamp;
 use verdict::{Event, EventKind, KeyRecords, TransactionStep};
 
@@ -38,22 +38,8 @@ pub struct Details {
 
 impl Log {
     fn push(&mut self, at_us: u64, (node, region): (u64, u64), kind: EventKind, text: String) {
-        let (role, log) = (if node == 0 { '-' } else { 'L' }, Vec::new());
-        let event = Event {
-            at_us,
-            node,
-            region,
-            kind,
-            text,
-            role,
-            term: 0,
-            vote: 0,
-            commit: 0,
-            durable: 0,
-            last: 0,
-            log,
-        };
-        self.recorder.push(event, true);
+        let role = if node == 0 { '-' } else { 'L' };
+        self.recorder.push(Event { role, ..record::event(at_us, (node, region), kind, text) }, true);
     }
 
     /// Records a fault, or another step of the test itself.

@@ -44,15 +44,8 @@ pub fn explain(simulation: &dyn Simulation, plan: &Plan, layers: Layers, first: 
             .to_owned(),
         node: 0,
     };
-    Failure {
-        kind: FailureKind::NotDeterministic,
-        findings: vec![finding],
-        story: lines,
-        seed: None,
-        plan: Some(plan.clone()),
-        events: first.cost.events,
-        passed_before: 0,
-    }
+    let failure = Failure::new(FailureKind::NotDeterministic, finding);
+    Failure { story: lines, plan: Some(plan.clone()), events: first.cost.events, ..failure }
 }
 
 /// Describes where two recorded runs diverge: a summary, the preceding events, and each run's differing

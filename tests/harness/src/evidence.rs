@@ -146,11 +146,7 @@ mod tests {
     use crate::panics::catch;
 
     fn answer(ask: impl FnOnce() -> u8) -> u8 {
-        let read = |from: &mut &[u8]| {
-            let (first, rest) = from.split_first()?;
-            *from = rest;
-            Some(*first)
-        };
+        let read = |from: &mut &[u8]| from.split_off_first().copied();
         super::answer(ask, |answer, out| out.push(*answer), read)
     }
 

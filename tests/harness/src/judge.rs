@@ -98,17 +98,10 @@ fn explain(plan: &Plan, wrong: &Wrong, told: &Played) -> Failure {
     let recorder = told.recorder.as_deref();
     let stuck = finding.strength == Strength::Liveness;
     let story = recorder.map_or(Vec::new(), |recorder| recorder.story(wrong.node(), STORY_LINES, stuck));
-    let mut findings = vec![finding];
-    findings.extend(told.should.iter().cloned());
-    Failure {
-        kind,
-        findings,
-        story,
-        seed: None,
-        plan: Some(plan.clone()),
-        events: recorder.map_or(told.cost.events, |recorder| recorder.weight(wrong.node())),
-        passed_before: 0,
-    }
+    let events = recorder.map_or(told.cost.events, |recorder| recorder.weight(wrong.node()));
+    let mut failure = Failure { story, plan: Some(plan.clone()), events, ..Failure::new(kind, finding) };
+    failure.findings.extend(told.should.iter().cloned());
+    failure
 }
 
 fn panicked(panic: &Panic, place: &Place) -> (FailureKind, Finding) {

@@ -1,6 +1,9 @@
 //! The simulated network links between peers. They can delay, lose, duplicate and reorder messages, and can
 //! be cut to form a partition.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
+
 use verdict::Knobs;
 
 use crate::rng::{Noise, Stream};
@@ -39,7 +42,7 @@ impl LinkConditions {
     }
 
     /// Returns these conditions without faults and without unusually long delays.
-    pub fn calm(self) -> LinkConditions {
+    fn calm(self) -> LinkConditions {
         LinkConditions {
             delay_min_us: self.delay_min_us.min(1_000),
             delay_max_us: self.delay_max_us.min(4_500),
@@ -79,20 +82,22 @@ pub enum Report {
 pub struct Links {
     noise: Noise,
     /// The current network conditions.
-    pub conditions: LinkConditions,
+    conditions: LinkConditions,
     /// Number of messages sent on each link. The random delay or loss of a link's next message is derived
     /// from this number.
     sent: Vec<u64>,
     /// For each one-way link between two peers, the number of injected faults that currently block it. A link
     /// delivers messages only while its count is 0. `link(from, to)` gives the index.
     cuts: Vec<u32>,
+    /// The links that each fault currently blocks, by the position of the fault in the plan.
+    faults: BTreeMap<usize, Vec<(u64, u64)>>,
 }
 
 impl Links {
     /// Creates the links with the given network conditions.
     pub fn new(noise: Noise, conditions: LinkConditions) -> Links {
         let every = MOST_PEERS * MOST_PEERS;
-        Links { noise, conditions, sent: vec![0; every], cuts: vec![0; every] }
+        Links { noise, conditions, sent: vec![0; every], cuts: vec![0; every], faults: BTreeMap::new() }
     }
 
     /// Decides whether the next message from peer `from` to peer `to` is lost, how long it is delayed, and
@@ -120,16 +125,24 @@ impl Links {
         self.cuts[link(from, to)] > 0
     }
 
-    /// Adds (`cut` is true) or removes one fault that blocks the link from `from` to `to`. Faults can
-    /// overlap, and the link stays blocked until all of them are removed.
-    pub fn cut(&mut self, from: u64, to: u64, cut: bool) {
-        let cuts = &mut self.cuts[link(from, to)];
-        *cuts = if cut { *cuts + 1 } else { cuts.saturating_sub(1) };
+    /// Blocks `links`, given as pairs of sender and receiver, for the fault at position `fault` in the plan.
+    /// Faults can overlap, and a link stays blocked until all of them have ended.
+    pub fn cut(&mut self, fault: usize, links: Vec<(u64, u64)>) {
+        links.iter().for_each(|&(from, to)| self.cuts[link(from, to)] += 1);
+        self.faults.insert(fault, links);
+    }
+
+    /// Ends the fault at position `fault` in the plan. Returns `false` if it has ended already.
+    pub fn mend(&mut self, fault: usize) -> bool {
+        let Some(links) = self.faults.remove(&fault) else { return false };
+        links.into_iter().for_each(|(from, to)| self.cuts[link(from, to)] -= 1);
+        true
     }
 
     /// Restores every link, and makes the network fault-free.
     pub fn heal(&mut self) {
         self.cuts.fill(0);
+        self.faults.clear();
         self.conditions = self.conditions.calm();
     }
 
@@ -142,6 +155,12 @@ impl Links {
         }
         usual + self.noise.below(stream, link as u64, counter * 2 + 1, SLOW_MOST_US)
     }
+}
+
+/// Returns the links, in both directions, between the `peers` that satisfy `is_apart` and the other `peers`.
+pub fn across(peers: Range<u64>, is_apart: impl Fn(u64) -> bool) -> Vec<(u64, u64)> {
+    let links = peers.clone().flat_map(|from| peers.clone().map(move |to| (from, to)));
+    links.filter(|(from, to)| is_apart(*from) != is_apart(*to)).collect()
 }
 
 fn link(from: u64, to: u64) -> usize {

@@ -1,15 +1,32 @@
 //! Helpers that all simulations share for building and describing a plan: the parameters, faults and requests
 //! of one run.
 
-use verdict::{Fault, Knobs, StoreKnobs};
+use verdict::{Fault, Knobs, StoreKnobs, TxnAct};
 
 use crate::rng::{Noise, Stream};
-use crate::simulation::Calmer;
 
 pub use verdict::PLAN_VERSION;
 
 /// Nominal length of a tick, in microseconds.
 pub const TICK_US: u64 = 10_000;
+
+/// A transaction that reads and writes nothing.
+pub const NOTHING: TxnAct = TxnAct {
+    client: 0,
+    reads: 0,
+    scans: false,
+    writes: 0,
+    removes: 0,
+    ttl_ms: 0,
+    dies_after: 0,
+    appends: false,
+    pays: false,
+    is_long: false,
+    skew_percent: 0,
+    collects: false,
+    locks: 0,
+    one_phase: false,
+};
 
 /// The timing of the Raft ticks of one member of a simulated group.
 #[derive(Clone, Copy, Debug)]
@@ -61,6 +78,9 @@ pub fn calm_knobs(nodes: u64) -> Knobs {
         store: StoreKnobs::default(),
     }
 }
+
+/// A function that resets some run parameters (first argument) to their fault-free values (second argument).
+pub type Calmer = fn(&mut Knobs, &Knobs);
 
 /// Functions that each reset some parameters of a run, such as the message loss rate, to their fault-free
 /// values. The shrinker tries them to simplify a failing run of any simulation.

@@ -272,6 +272,24 @@ fn with_output(events: Vec<Event>, output: VecDeque<OutputLine>) -> Vec<Event> {
     all
 }
 
+/// Returns an event without any Raft state, at the peer or store `node` and in `region`. Either id may be 0.
+pub fn event(at_us: u64, (node, region): (u64, u64), kind: EventKind, text: String) -> Event {
+    Event {
+        at_us,
+        node,
+        region,
+        kind,
+        text,
+        role: '-',
+        term: 0,
+        vote: 0,
+        commit: 0,
+        durable: 0,
+        last: 0,
+        log: Vec::new(),
+    }
+}
+
 /// Formats an event as a line of the event log.
 pub fn told(event: &Event) -> String {
     timed(event.at_us, event.node, &event.text)

@@ -4,6 +4,7 @@
 use verdict::{Cost, Finding, Knobs, Layers, Operation, Plan};
 
 use crate::panics::{self, Panic};
+use crate::plan::{self, CALMER, Calmer};
 use crate::record::Recorder;
 use crate::rule::Violation;
 
@@ -18,13 +19,19 @@ pub trait Simulation: Sync {
     fn play(&self, plan: &Plan, layers: Layers, record: bool) -> Played;
     /// Returns the simulation's settings, such as timeouts and message loss rates, for a group of `nodes`
     /// peers that runs without any faults.
-    fn calm_knobs(&self, nodes: u64) -> Knobs;
+    fn calm_knobs(&self, nodes: u64) -> Knobs {
+        plan::calm_knobs(nodes)
+    }
     /// Returns functions that each reset some run parameters to their fault-free values. The shrinker tries
     /// each function to simplify a failing run. Those for the most disruptive parameters come first.
-    fn calmer(&self) -> &'static [Calmer];
+    fn calmer(&self) -> &'static [Calmer] {
+        CALMER
+    }
     /// Returns whether this simulation can replay a run from an explicit list of its ticks, deliveries and
     /// other steps.
-    fn has_schedules(&self) -> bool;
+    fn has_schedules(&self) -> bool {
+        false
+    }
     /// Returns a simpler replacement for the client `operation`, if there is one, for use in shrinking a
     /// failing run.
     fn simpler(&self, operation: &Operation) -> Option<Operation>;
@@ -34,9 +41,6 @@ pub trait Simulation: Sync {
         None
     }
 }
-
-/// A function that resets some run parameters (first argument) to their fault-free values (second argument).
-pub type Calmer = fn(&mut Knobs, &Knobs);
 
 /// The raw result of one run, before it is formatted as a report.
 pub struct Played {
@@ -111,6 +115,12 @@ pub fn play(mut world: impl World) -> Played {
         played.result = Err(Wrong::Panicked(panic, place));
     }
     played
+}
+
+impl From<Violation> for Wrong {
+    fn from(violation: Violation) -> Wrong {
+        Wrong::Broken(violation)
+    }
 }
 
 impl Wrong {

@@ -3,9 +3,8 @@
 mod plan;
 mod run;
 
-use harness::plan::{CALMER, calm_knobs};
-use harness::simulation::{self, Calmer, Played, Simulation};
-use verdict::{Knobs, Layers, Operation, Plan, TxnAct};
+use harness::simulation::{self, Played, Simulation};
+use verdict::{Layers, Operation, Plan, TxnAct};
 
 pub use plan::Profile;
 
@@ -27,18 +26,6 @@ impl Simulation for ClientTest {
 
     fn play(&self, plan: &Plan, layers: Layers, record: bool) -> Played {
         simulation::play(run::Run::new(plan, layers, record))
-    }
-
-    fn calm_knobs(&self, nodes: u64) -> Knobs {
-        calm_knobs(nodes)
-    }
-
-    fn calmer(&self) -> &'static [Calmer] {
-        CALMER
-    }
-
-    fn has_schedules(&self) -> bool {
-        false
     }
 
     fn simpler(&self, operation: &Operation) -> Option<Operation> {

@@ -1,6 +1,6 @@
 //! Generates the plan of a run from a seed: its transactions, splits, leader changes and faults.
 
-use harness::plan::{PLAN_VERSION, calm_knobs};
+use harness::plan::{NOTHING, PLAN_VERSION, calm_knobs};
 use harness::rng::{self, Rng};
 use verdict::{Fault, Operation, Plan, RegionAct, RegionChange, SplitPlace, StoreFault, Timed, TxnAct};
 
@@ -78,14 +78,7 @@ fn draw_transaction(profile: Profile, client: u64, rng: &mut Rng) -> TxnAct {
         writes,
         removes: removes & writes,
         dies_after: if profile >= Profile::Crashes && rng.one_in(4) { rng.range(2, 14) } else { 0 },
-        ttl_ms: 0,
-        appends: false,
-        pays: false,
-        is_long: false,
-        skew_percent: 0,
-        collects: false,
-        locks: 0,
-        one_phase: false,
+        ..NOTHING
     }
 }
 

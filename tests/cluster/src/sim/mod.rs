@@ -34,7 +34,7 @@ use harness::plan::{Clock, TICK_US};
 use harness::queue::Queue;
 use harness::record::Recorder;
 use harness::rng::{self, Noise};
-use harness::simulation::Place;
+use harness::simulation::{Place, Wrong};
 use kv::raftstore::context::PeerStatus;
 use proto::metapb::Region;
 use raft::Role;
@@ -51,7 +51,6 @@ use self::world::event::{Event, TxnClientEvent};
 use self::world::net::Net;
 use self::world::scheduler::Scheduler;
 use self::world::seam::{Seam, Shared};
-use self::world::stop::Stop;
 use self::world::store::{Store, first_region};
 use self::world::transfer::Transfer;
 use crate::check::Checker;
@@ -101,9 +100,6 @@ struct World<'a> {
     messages: Messages,
     /// Digest of all events so far.
     hash: u64,
-    /// The highest number of bytes that any store held besides its data: in messages, mailboxes, its log and
-    /// snapshot files.
-    held_most: u64,
     /// Counters of the work done in this run, such as the number of events handled. They appear in the
     /// printed summary of test results.
     cost: Cost,
@@ -157,7 +153,6 @@ impl<'a> World<'a> {
             acts: Acts::new(&plan.knobs),
             messages: Messages::default(),
             hash: rng::fold(0, nodes),
-            held_most: 0,
             cost: Cost { runs: 1, ..Cost::default() },
             recorder: None,
             recording: Recording::default(),
@@ -172,7 +167,7 @@ impl<'a> World<'a> {
     ///
     /// # Errors
     /// The rule violation or panic that ended the run.
-    fn run(&mut self) -> Result<(), Stop> {
+    fn run(&mut self) -> Result<(), Wrong> {
         let played = self.play();
         self.cost.messages = self.net.count;
         self.cost.ticks = self.now / TICK_US;
@@ -186,7 +181,7 @@ impl<'a> World<'a> {
         played
     }
 
-    fn play(&mut self) -> Result<(), Stop> {
+    fn play(&mut self) -> Result<(), Wrong> {
         for id in 1..=self.plan.knobs.nodes {
             self.add_store(id);
         }
@@ -241,12 +236,12 @@ impl<'a> World<'a> {
         let disks = self.first_disks(id);
         let percent = self.plan.knobs.store.beyond.clock_percent.get(store);
         let clock_us = percent.map_or(tick_us, |percent| TICK_US * percent / 100);
-        self.stores.push(Store { clock_us, ..Store::new(id, disks, tick_us) });
+        self.stores.push(Store { id, disks: Some(disks), tick_us, clock_us, ..Store::default() });
         self.queue.push(first_us, Event::Tick { store });
     }
 
     /// Handles `event`, or defers it if its store is paused.
-    fn dispatch(&mut self, event: Event) -> Result<(), Stop> {
+    fn dispatch(&mut self, event: Event) -> Result<(), Wrong> {
         if let Some(i) = self.meets_paused(event) {
             self.stores[i].backlog.push(event);
             return Ok(());
@@ -299,7 +294,7 @@ impl<'a> World<'a> {
     }
 
     /// Handles the events that were deferred while store `i` was paused.
-    fn catch_up(&mut self, i: usize) -> Result<(), Stop> {
+    fn catch_up(&mut self, i: usize) -> Result<(), Wrong> {
         for event in std::mem::take(&mut self.stores[i].backlog) {
             self.dispatch(event)?;
         }
@@ -315,12 +310,6 @@ impl<'a> World<'a> {
     /// until the store crashes or restarts.
     fn seam(&self, i: usize) -> Seam {
         Seam::new(self.shared.clone(), i, self.stores[i].life)
-    }
-
-    /// Returns the status of store `i`'s peer of the region with which the cluster was bootstrapped. Returns
-    /// `None` if the store is not running.
-    fn status(&self, i: usize) -> Option<PeerStatus> {
-        self.status_in(i, self.region.id)
     }
 
     /// Returns the status of the peer of `region` on store `i`, if the store is running.

@@ -4,9 +4,10 @@
 use std::sync::Mutex;
 
 use harness::panics::Panic;
+use harness::plan::Calmer;
 use harness::rng;
 use harness::shrink::shrink;
-use harness::simulation::{Calmer, Place, Played, Simulation, Wrong};
+use harness::simulation::{Place, Played, Simulation, Wrong};
 use harness::suite::{Body, SOAK};
 use verdict::{Knobs, Layers, Operation, Plan};
 

@@ -6,7 +6,8 @@ use verdict::{Cost, Knobs};
 
 use super::*;
 use crate::panics::Panic;
-use crate::simulation::{Calmer, Place};
+use crate::plan::Calmer;
+use crate::simulation::Place;
 
 /// Number of events in each run of the fake simulation on which this file tests the shrinking of failing
 /// runs.
@@ -47,10 +48,6 @@ impl Simulation for Toy {
 
     fn calmer(&self) -> &'static [Calmer] {
         &[]
-    }
-
-    fn has_schedules(&self) -> bool {
-        false
     }
 
     fn simpler(&self, _: &Operation) -> Option<Operation> {

@@ -1,8 +1,7 @@
 //! The handlers of simulation events.
 
 use bytes::Bytes;
-use harness::links::MOST_PEERS;
-use harness::links::Report;
+use harness::links::{MOST_PEERS, Report, across};
 use harness::rng::Stream;
 use proto::eraftpb::{ConfChange, ConfChangeType, ConfState, MessageType};
 use raft::SnapshotStatus;
@@ -47,10 +46,16 @@ impl World<'_> {
     /// Ticks the running peer `i` once.
     pub fn tick(&mut self, i: usize) -> Result<(), Stop> {
         self.took(Step::Tick { node: self.nodes[i].id, times: 1 });
+        self.feed(i, Input::Tick, What::Tick)
+    }
+
+    /// Passes `input` to the running peer `i`, records it as the event `what`, and handles the peer's
+    /// `Ready`s.
+    fn feed(&mut self, i: usize, input: Input<'_>, what: What<'_>) -> Result<(), Stop> {
         self.at(i, |world| {
             let before = world.before(i);
-            let _ = world.input(i, Input::Tick)?;
-            world.told_input(i, What::Tick, before);
+            let _ = world.input(i, input)?;
+            world.told_input(i, what, before);
             world.drive(i)
         })
     }
@@ -88,13 +93,8 @@ impl World<'_> {
     pub fn deliver(&mut self, i: usize, flying: &Flying) -> Result<(), Stop> {
         let message = &flying.message;
         self.took(super::schedule::deliver(flying.from, message));
-        self.at(i, |world| {
-            let before = world.before(i);
-            world.doing.number = flying.number;
-            let _ = world.input(i, Input::Step(message))?;
-            world.told_input(i, What::Receive { number: flying.number, message }, before);
-            world.drive(i)
-        })
+        self.doing.number = flying.number;
+        self.feed(i, Input::Step(message), What::Receive { number: flying.number, message })
     }
 
     /// Completes a delayed fsync at peer `i`, and resumes the `Ready` that waited for it. `life` is the
@@ -136,17 +136,12 @@ impl World<'_> {
             return Ok(());
         }
         self.took(Step::Report { node: self.nodes[i].id, to, what: what as u8 });
-        self.at(i, |world| {
-            let input = match what {
-                Report::Unreachable => Input::ReportUnreachable(to),
-                Report::SnapshotArrived => Input::ReportSnapshot(to, SnapshotStatus::Finish),
-                Report::SnapshotLost => Input::ReportSnapshot(to, SnapshotStatus::Failure),
-            };
-            let before = world.before(i);
-            let _ = world.input(i, input)?;
-            world.told_input(i, What::Report { to, what }, before);
-            world.drive(i)
-        })
+        let input = match what {
+            Report::Unreachable => Input::ReportUnreachable(to),
+            Report::SnapshotArrived => Input::ReportSnapshot(to, SnapshotStatus::Finish),
+            Report::SnapshotLost => Input::ReportSnapshot(to, SnapshotStatus::Failure),
+        };
+        self.feed(i, input, What::Report { to, what })
     }
 
     /// Starts the fault at position `index` in the run's list of faults.
@@ -185,11 +180,7 @@ impl World<'_> {
             Fault::Partition { for_ms, .. }
             | Fault::CutOneWay { for_ms, .. }
             | Fault::IsolateLeader { for_ms } => {
-                let links = self.links_of(&fault);
-                for (from, to) in &links {
-                    self.net.links.cut(*from, *to, true);
-                }
-                self.acts.cuts.push((index, links));
+                self.net.links.cut(index, self.links_of(&fault));
                 self.end_of(for_ms, End::Cut { index });
                 Ok(())
             }
@@ -199,32 +190,18 @@ impl World<'_> {
     /// Tells the running peer `i` to campaign.
     pub fn campaign(&mut self, i: usize) -> Result<(), Stop> {
         self.took(Step::Campaign { node: self.nodes[i].id });
-        self.at(i, |world| {
-            let before = world.before(i);
-            let _ = world.input(i, Input::Campaign)?;
-            world.told_input(i, What::Campaign, before);
-            world.drive(i)
-        })
+        self.feed(i, Input::Campaign, What::Campaign)
     }
 
     /// Returns the links that `fault` cuts, as (sender, receiver).
     fn links_of(&self, fault: &Fault) -> Vec<(u64, u64)> {
         let all = 1..MOST_PEERS as u64;
-        let both = |one: u64| {
-            all.clone().filter(move |two| *two != one).flat_map(move |two| [(one, two), (two, one)])
-        };
         match *fault {
             Fault::CutOneWay { from, to, .. } => vec![(from, to)],
-            Fault::IsolateLeader { .. } => self.leader().map_or(Vec::new(), |i| both(i as u64 + 1).collect()),
-            Fault::Partition { side, .. } => {
-                let on_side = |peer: u64| side >> (peer - 1) & 1 == 1;
-                let across = all.clone().filter(|peer| on_side(*peer)).flat_map(both);
-                across
-                    .filter(|(from, to)| on_side(*from) != on_side(*to))
-                    .collect::<std::collections::BTreeSet<_>>()
-                    .into_iter()
-                    .collect()
+            Fault::IsolateLeader { .. } => {
+                self.leader().map_or(Vec::new(), |i| across(all, |peer| peer == i as u64 + 1))
             }
+            Fault::Partition { side, .. } => across(all, |peer| side >> (peer - 1) & 1 == 1),
             _ => Vec::new(),
         }
     }
@@ -244,11 +221,7 @@ impl World<'_> {
                 self.catch_up(node)
             }
             End::Cut { index } => {
-                if let Some(at) = self.acts.cuts.iter().position(|(cut, _)| *cut == index) {
-                    let (_, links) = self.acts.cuts.swap_remove(at);
-                    for (from, to) in links {
-                        self.net.links.cut(from, to, false);
-                    }
+                if self.net.links.mend(index) {
                     self.told(usize::MAX, What::Mended(&self.plan.faults[index].what));
                 }
                 Ok(())
@@ -281,13 +254,7 @@ impl World<'_> {
                 self.change(i, node, self.joins_as(i, node))
             }
             Operation::RemoveNode { node } => self.change(i, node, ConfChangeType::RemoveNode),
-            Operation::ReadIndex if self.test.face == CoreApi::Raw => {
-                let context = Bytes::copy_from_slice(&(index as u64).to_be_bytes());
-                self.at(i, |world| {
-                    let _ = world.input(i, Input::ReadIndex(&context))?;
-                    world.drive(i)
-                })
-            }
+            Operation::ReadIndex if self.test.face == CoreApi::Raw => self.read_index(i, index as u64),
             Operation::ReadIndex | Operation::Client(_) | Operation::Region(_) | Operation::Txn(_) => Ok(()),
         }
     }
@@ -351,10 +318,14 @@ impl World<'_> {
     /// Asks peer `i` to transfer leadership to peer `to`.
     pub fn transfer(&mut self, i: usize, to: u64) -> Result<(), Stop> {
         self.took(Step::Transfer { node: self.nodes[i].id, to });
+        self.feed(i, Input::TransferLeader(to), What::Transfer { to })
+    }
+
+    /// Asks peer `i` to confirm the read that `number` identifies.
+    pub fn read_index(&mut self, i: usize, number: u64) -> Result<(), Stop> {
+        let context = Bytes::copy_from_slice(&number.to_be_bytes());
         self.at(i, |world| {
-            let before = world.before(i);
-            let _ = world.input(i, Input::TransferLeader(to))?;
-            world.told_input(i, What::Transfer { to }, before);
+            let _ = world.input(i, Input::ReadIndex(&context))?;
             world.drive(i)
         })
     }

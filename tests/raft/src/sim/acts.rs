@@ -1,7 +1,6 @@
 //! The three phases of a Raft group's simulation run: faults, convergence without faults, and a final crash
 //! of the leader. See [`harness::progress_timeout`].
 
-use harness::links::LinkConditions;
 use harness::plan::TICK_US;
 use harness::progress_timeout::{self, DOWN_MS, GRACE_US, ProgressTimeout, WATCH_US};
 use harness::rng::Stream;
@@ -64,9 +63,6 @@ pub struct Acts {
     /// converged. It is a grace period after the end of the faults.
     settles_at: u64,
     progress_timeout: ProgressTimeout<Progress>,
-    /// The faults that currently cut links: each fault's position in the run's list of faults, and the links
-    /// that it cuts.
-    pub cuts: Vec<(usize, Vec<(u64, u64)>)>,
     /// The membership as of the highest index that any peer has applied.
     members: Vec<u64>,
     members_at: u64,
@@ -124,7 +120,6 @@ impl Acts {
             fell: false,
             settles_at: 0,
             progress_timeout: ProgressTimeout::new(election_us, Progress::default()),
-            cuts: Vec::new(),
             ever: members.clone(),
             members,
             members_at: 0,
@@ -213,8 +208,6 @@ impl World<'_> {
     fn heal(&mut self) -> Result<(), Stop> {
         self.told(usize::MAX, What::Heal);
         self.net.links.heal();
-        self.net.links.conditions = LinkConditions::of(&self.plan.knobs).calm();
-        self.acts.cuts.clear();
         self.slow_machines = false;
         for i in 0..self.nodes.len() {
             self.nodes[i].fuse = None;

@@ -3,7 +3,6 @@
 //!
 //! The group has converged by then and every message arrives, so any long delay indicates a bug.
 
-use bytes::Bytes;
 use harness::plan::TICK_US;
 use harness::rule::{Rule, Violation};
 use verdict::Rate;
@@ -11,7 +10,7 @@ use verdict::Rate;
 use super::World;
 use super::laws;
 use super::stop::Stop;
-use crate::core::{CoreApi, Input};
+use crate::core::CoreApi;
 
 /// Number of election timeouts within which a read must be confirmed.
 const READ_ELECTIONS: u64 = 5;
@@ -88,11 +87,7 @@ impl World<'_> {
     /// ignore the request, so the simulation keeps calling this function until a read is confirmed.
     fn read(&mut self) -> Result<(), Stop> {
         let Some(leader) = self.leader() else { return Ok(()) };
-        let context = Bytes::copy_from_slice(&self.now.to_be_bytes());
-        self.at(leader, |world| {
-            let _ = world.input(leader, Input::ReadIndex(&context))?;
-            world.drive(leader)
-        })
+        self.read_index(leader, self.now)
     }
 
     fn heartbeat_us(&self) -> u64 {

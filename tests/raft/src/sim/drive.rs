@@ -9,6 +9,7 @@ use verdict::Step;
 use super::World;
 use super::event::{End, Event};
 use super::net::{Flying, digest};
+use super::schedule::count_down;
 use super::stop::Stop;
 use crate::core::{CoreApi, Input};
 use crate::host::{CallResult, Host};
@@ -318,7 +319,7 @@ impl World<'_> {
     fn disk_delay(&mut self, i: usize) -> Option<u64> {
         self.doing.readies += 1;
         if !self.plan.schedule.is_empty() {
-            return self.scheduled_slow_disk(i);
+            return count_down(&mut self.nodes[i].slow_disk_after);
         }
         let node = &mut self.nodes[i];
         node.draws.disk += 1;
@@ -331,7 +332,7 @@ impl World<'_> {
     fn apply_delay(&mut self, i: usize) -> Option<u64> {
         self.doing.applies += 1;
         if !self.plan.schedule.is_empty() {
-            return self.scheduled_slow_apply(i);
+            return count_down(&mut self.nodes[i].slow_apply_after);
         }
         let node = &mut self.nodes[i];
         node.draws.apply += 1;

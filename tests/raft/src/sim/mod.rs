@@ -35,6 +35,7 @@ mod swarm;
 
 pub use net::digest;
 pub use profile::{PROFILES, Profile, SimTest, bench};
+pub use story::with_status;
 
 use harness::links::LinkConditions;
 use harness::plan::{Clock, TICK_US};
@@ -183,7 +184,7 @@ impl<'a> World<'a> {
             Some(terms) => Disk::with_log(&voters, self.plan.knobs.start_term, terms),
             None => Disk::new(&voters),
         };
-        self.nodes.push(Node::new(id, disk, tick_us));
+        self.nodes.push(Node { id, disk: Some(disk), tick_us, ..Node::default() });
         if self.plan.schedule.is_empty() {
             self.queue.push(self.now - self.now % TICK_US + first_us, Event::Tick { node });
         }

@@ -9,6 +9,7 @@ use crate::disk::Disk;
 use crate::host::Host;
 
 /// A simulated process that runs one peer, across all of its restarts.
+#[derive(Default)]
 pub struct Node {
     /// The peer's id.
     pub id: u64,
@@ -75,28 +76,6 @@ pub struct Fuse {
 }
 
 impl Node {
-    /// A process that has not been started yet.
-    pub fn new(id: u64, disk: Disk, tick_us: u64) -> Node {
-        Node {
-            id,
-            host: None,
-            disk: Some(disk),
-            life: 0,
-            gone: false,
-            leaving: false,
-            paused: 0,
-            backlog: Vec::new(),
-            fuse: None,
-            ready: None,
-            applying: Vec::new(),
-            apply_busy: false,
-            slow_disk_after: None,
-            slow_apply_after: None,
-            tick_us,
-            draws: Draws::default(),
-        }
-    }
-
     /// Whether the process runs, paused or not.
     pub fn is_up(&self) -> bool {
         self.host.is_some()

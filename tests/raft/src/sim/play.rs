@@ -1,10 +1,9 @@
 //! Implements the trait `Simulation` for Raft groups. The test harness uses it to generate, run and shrink
 //! simulation runs.
 
-use harness::plan::{CALMER, calm_knobs};
 use harness::rule::Violation;
-use harness::simulation::{self, Calmer, Place, Played, Simulation, Wrong};
-use verdict::{Knobs, Layers, Operation, Plan};
+use harness::simulation::{self, Place, Played, Simulation, Wrong};
+use verdict::{Layers, Operation, Plan};
 
 use super::World;
 use super::profile::SimTest;
@@ -25,14 +24,6 @@ impl Simulation for SimTest {
         let mut world = World::new(self, plan, layers);
         world.recorder = record.then(Box::default);
         simulation::play(world)
-    }
-
-    fn calm_knobs(&self, nodes: u64) -> Knobs {
-        calm_knobs(nodes)
-    }
-
-    fn calmer(&self) -> &'static [Calmer] {
-        CALMER
     }
 
     fn has_schedules(&self) -> bool {

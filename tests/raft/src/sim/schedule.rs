@@ -105,23 +105,6 @@ impl World<'_> {
         let node = *step.clone().peers().0;
         (node as usize).checked_sub(1).filter(|i| *i < self.nodes.len())
     }
-
-    /// Decides whether the current fsync of peer `i` stalls, while a recorded run is replayed. The recording
-    /// says how many fsyncs complete before one stalls, and each call counts one off. Returns `Some` delay
-    /// for the one that stalls.
-    pub fn scheduled_slow_disk(&mut self, i: usize) -> Option<u64> {
-        count_down(&mut self.nodes[i].slow_disk_after)
-    }
-
-    /// Decides whether peer `i` must postpone applying its current batch of committed entries, while a
-    /// recorded run is replayed. Returns `None` if the peer applies the batch now. Returns `Some(0)` if it
-    /// must wait until a later step of the recording lets it continue.
-    ///
-    /// Call this once per batch, because it counts the batches down to the one that was delayed in the
-    /// recording.
-    pub fn scheduled_slow_apply(&mut self, i: usize) -> Option<u64> {
-        count_down(&mut self.nodes[i].slow_apply_after)
-    }
 }
 
 /// Counts down to the fsync or apply operation that must be delayed while a recorded run is replayed. `after`
@@ -129,8 +112,8 @@ impl World<'_> {
 ///
 /// If `after` is 0, this clears it and returns `Some(0)`: the current operation must wait. Otherwise it
 /// decrements any count and returns `None`. The returned 0 is only a placeholder, because a later step of the
-/// recording ends the wait.
-fn count_down(after: &mut Option<u32>) -> Option<u64> {
+/// recording ends the wait. Call this once per operation.
+pub(super) fn count_down(after: &mut Option<u32>) -> Option<u64> {
     match after.as_mut() {
         Some(0) => {
             *after = None;

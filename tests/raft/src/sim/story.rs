@@ -5,12 +5,14 @@
 
 use harness::links::Report;
 use harness::plan::fault_in_words;
+use harness::record;
 use proto::eraftpb::{Entry, Message, MessageType};
-use raft::{Ready, Status, Storage as _};
+use raft::{Ready, Role, Status, Storage as _};
 use verdict::{Event, EventKind, Fault};
 
 use super::World;
 use crate::check::{describe_contents, role_name};
+use crate::host::Host;
 
 /// Maximum number of log entries that the trace viewer shows per peer.
 const LOG_SHOWN: u64 = 8;
@@ -70,17 +72,20 @@ impl World<'_> {
     /// Adds the event `what` at peer `i` to the event log, if the run is being recorded. Pass `usize::MAX` as
     /// `i` for an event that belongs to no peer, such as the end of all faults.
     pub fn told(&mut self, i: usize, what: What<'_>) {
-        if self.recorder.is_some() {
-            self.tell(i, what, None);
-        }
+        self.told_input(i, what, None);
     }
 
     /// Adds `what`, an input to peer `i`, to the event log if the run is being recorded. `before` is the
     /// peer's status before the input, so that the log can show what changed.
     pub fn told_input(&mut self, i: usize, what: What<'_>, before: Option<Status>) {
-        if self.recorder.is_some() {
-            self.tell(i, what, before);
-        }
+        let Some(mut recorder) = self.recorder.take() else { return };
+        let after = self.nodes.get(i).and_then(|node| node.status());
+        let changes = before.zip(after).map_or(String::new(), |(before, after)| changes(&before, &after));
+        let changed = !changes.is_empty();
+        let (kind, text, weighty) = in_words(what, changed);
+        let event = self.event(i, kind, text + &changes, after);
+        recorder.push(event, weighty);
+        self.recorder = Some(recorder);
     }
 
     /// Adds the call that violated a rule or panicked to the recorded events. That call never returned, so it
@@ -93,10 +98,10 @@ impl World<'_> {
         }
         let number = doing.number;
         match &doing.message {
-            Some(message) if doing.call == "step" => self.tell(i, What::Receive { number, message }, None),
+            Some(message) if doing.call == "step" => self.told(i, What::Receive { number, message }),
             _ => match doing.call {
-                "tick" => self.tell(i, What::Tick, None),
-                "campaign" => self.tell(i, What::Campaign, None),
+                "tick" => self.told(i, What::Tick),
+                "campaign" => self.told(i, What::Campaign),
                 _ => {}
             },
         }
@@ -105,51 +110,26 @@ impl World<'_> {
         }
     }
 
-    fn tell(&mut self, i: usize, what: What<'_>, before: Option<Status>) {
-        let Some(mut recorder) = self.recorder.take() else { return };
-        let after = self.nodes.get(i).and_then(|node| node.status());
-        let changes = before.zip(after).map_or(String::new(), |(before, after)| changes(&before, &after));
-        let changed = !changes.is_empty();
-        let (kind, text, weighty) = in_words(what, changed);
-        let event = self.event(i, kind, text + &changes, after);
-        recorder.push(event, weighty);
-        self.recorder = Some(recorder);
-    }
-
     fn event(&self, i: usize, kind: EventKind, text: String, after: Option<Status>) -> Event {
-        let node = self.nodes.get(i).map_or(0, |node| node.id);
-        let role = after.map_or('-', |status| match status.role {
-            raft::Role::Follower => 'F',
-            raft::Role::PreCandidate => 'P',
-            raft::Role::Candidate => 'C',
-            raft::Role::Leader => 'L',
-        });
-        let status = after.unwrap_or_default();
-        let durable = match self.nodes.get(i) {
-            Some(node) => match (&node.host, &node.disk) {
-                (Some(host), _) => host.disk().durable().last_index(),
-                (None, Some(disk)) => disk.durable().last_index(),
-                _ => 0,
-            },
-            None => 0,
-        };
-        let log = self.nodes.get(i).map_or(Vec::new(), |node| last_entries(node, &status));
-        let Status { term, vote, commit, last, .. } = status;
-        Event {
-            at_us: self.now,
-            node,
-            region: 0,
-            kind,
-            text,
-            role,
-            term,
-            vote,
-            commit,
-            durable,
-            last: last.index,
-            log,
-        }
+        let Some(node) = self.nodes.get(i) else { return record::event(self.now, (0, 0), kind, text) };
+        let disk = node.host.as_ref().map(Host::disk).or(node.disk.as_ref());
+        let durable = disk.map_or(0, |disk| disk.durable().last_index());
+        let log = last_entries(node, &after.unwrap_or_default());
+        Event { durable, log, ..with_status(record::event(self.now, (node.id, 0), kind, text), after) }
     }
+}
+
+/// Adds the role, term, vote, commit index and last index of a peer to `event`. `status` is `None` if the
+/// peer is down.
+pub fn with_status(event: Event, status: Option<Status>) -> Event {
+    let Some(Status { role, term, vote, commit, last, .. }) = status else { return event };
+    let role = match role {
+        Role::Follower => 'F',
+        Role::PreCandidate => 'P',
+        Role::Candidate => 'C',
+        Role::Leader => 'L',
+    };
+    Event { role, term, vote, commit, last: last.index, ..event }
 }
 
 /// Returns the index and term of the last entries of a running peer's log. Does not query an empty log,

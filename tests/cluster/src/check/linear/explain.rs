@@ -89,7 +89,7 @@ fn diagnose(history: &History, reader: &Operation, key: &DataKey, value: Option<
     let mine: Vec<&Write<'_>> = writes.iter().filter(|write| write.1 == value).collect();
     let told = value_text(value.map(|value| &value[..]));
     let is_initial = history.initial.get(key) == value;
-    if !is_initial && !mine.iter().any(effective_ref(&effective)) {
+    if !is_initial && !mine.iter().any(effective) {
         return Some(match mine.first() {
             Some((refused, _)) => {
                 format!("The only write of {told} to {key} was rejected as having no effect ({refused}).")
@@ -130,10 +130,6 @@ fn diagnose(history: &History, reader: &Operation, key: &DataKey, value: Option<
     ))
 }
 
-fn effective_ref<'a>(effective: &'a impl Fn(&&Write<'_>) -> bool) -> impl FnMut(&&Write<'_>) -> bool + 'a {
-    move |write| effective(write)
-}
-
 /// Returns the time by which `write` had certainly taken effect: the time of its acknowledgement, or of the
 /// first read that returned a value which only this write wrote, whichever is earlier. Returns `None` if it
 /// may still take effect.
@@ -146,9 +142,5 @@ fn ended(history: &History, key: &DataKey, write: &Write<'_>) -> Option<Micros> 
             && same == 1
             && seen(keys, reader).iter().any(|(_, value)| value.as_ref() == write.1)
     };
-    let seen = history.operations.iter().filter(shows).map(|reader| reader.returned).min();
-    match (answered, seen) {
-        (Some(a), Some(b)) => Some(a.min(b)),
-        (a, b) => a.or(b),
-    }
+    history.operations.iter().filter(shows).map(|reader| reader.returned).chain(answered).min()
 }

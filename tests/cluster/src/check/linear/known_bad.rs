@@ -230,8 +230,8 @@ fn every_known_bad_history_is_refused_and_its_edit_accepted() {
             case.name
         );
         assert_eq!(check(&good, BUDGET), Verdict::Ok, "{}", case.name);
-        let Verdict::Illegal(illegal) = check(&bad, BUDGET) else { panic!("{} is accepted", case.name) };
-        println!("{}: {}", case.name, illegal.told);
-        assert!(illegal.told.contains(case.told), "{}: {}", case.name, illegal.told);
+        let Verdict::Illegal(told) = check(&bad, BUDGET) else { panic!("{} is accepted", case.name) };
+        println!("{}: {told}", case.name);
+        assert!(told.contains(case.told), "{}: {told}", case.name);
     }
 }

@@ -35,7 +35,6 @@ pub(super) use brute::execute;
 
 use super::history::{DataKey, History};
 use breakage::{Breakage, broken};
-use prepare::Component;
 use search::Found;
 
 /// A limit on the steps of the search for a linearization. It suffices for the simulation's histories, which
@@ -47,8 +46,8 @@ pub const BUDGET: u64 = 2_000_000;
 pub enum Verdict {
     /// The history is linearizable.
     Ok,
-    /// The history is not linearizable.
-    Illegal(Box<Illegal>),
+    /// The history is not linearizable, for the reason that the text explains.
+    Illegal(String),
     /// The step budget ran out before the search finished. Callers must count and report this result.
     Unknown {
         /// The number of search steps taken.
@@ -56,26 +55,16 @@ pub enum Verdict {
     },
 }
 
-/// The evidence that a history is not linearizable.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Illegal {
-    /// The keys involved in the violation: a single key, or a group of keys that were checked together
-    /// because scans cover them.
-    pub keys: Vec<DataKey>,
-    /// The longest sequence of operations that the checker could put into a valid sequential order before it
-    /// got stuck. Each element is a position in [`History::operations`].
-    pub prefix: Vec<usize>,
-    /// The operation that no valid order can include, as a position in [`History::operations`].
-    pub stuck: usize,
-    /// A human-readable explanation of why the history is not linearizable.
-    pub told: String,
-}
-
 /// Checks whether `history` is linearizable, with at most `budget` steps per search.
 pub fn check(history: &History, budget: u64) -> Verdict {
+    combine(prepare::components(history).iter().map(|keys| judge(history, keys, budget)))
+}
+
+/// Returns the first violation among `verdicts`. Without one, the result is `Ok` only if all of them are.
+fn combine(verdicts: impl Iterator<Item = Verdict>) -> Verdict {
     let mut undecided = 0;
-    for component in prepare::components(history) {
-        match judge(history, &component, budget) {
+    for verdict in verdicts {
+        match verdict {
             Verdict::Ok => {}
             Verdict::Unknown { steps } => undecided += steps,
             illegal => return illegal,
@@ -90,22 +79,11 @@ pub fn check(history: &History, budget: u64) -> Verdict {
 /// Checks that the operations on one group of keys are linearizable. Keys are grouped if scans read them
 /// together. Each key is first checked alone, which is cheap, finds nearly every violation, and shows which
 /// key is affected.
-fn judge(history: &History, component: &Component, budget: u64) -> Verdict {
-    let joined = component.keys.len() > 1;
-    let mut undecided = 0;
-    for key in &component.keys {
-        match run(history, std::slice::from_ref(key), budget) {
-            Verdict::Ok => {}
-            Verdict::Unknown { steps } => undecided += steps,
-            illegal => return illegal,
-        }
-    }
-    if joined && !broken(Breakage::KeysOnly) {
-        return run(history, &component.keys, budget);
-    }
-    match undecided {
-        0 => Verdict::Ok,
-        steps => Verdict::Unknown { steps },
+fn judge(history: &History, keys: &[DataKey], budget: u64) -> Verdict {
+    match combine(keys.iter().map(|key| run(history, std::slice::from_ref(key), budget))) {
+        illegal @ Verdict::Illegal(_) => illegal,
+        _ if keys.len() > 1 && !broken(Breakage::KeysOnly) => run(history, keys, budget),
+        verdict => verdict,
     }
 }
 
@@ -118,9 +96,7 @@ fn run(history: &History, keys: &[DataKey], budget: u64) -> Verdict {
         Found::Stuck { prefix, stuck } => {
             let source = |op: usize| task.ops[op].source;
             let prefix: Vec<usize> = prefix.into_iter().map(source).collect();
-            let stuck = source(stuck);
-            let told = explain::tell(history, keys, &prefix, stuck);
-            Verdict::Illegal(Box::new(Illegal { keys: keys.to_vec(), prefix, stuck, told }))
+            Verdict::Illegal(explain::tell(history, keys, &prefix, source(stuck)))
         }
     }
 }

@@ -29,14 +29,6 @@ pub(super) type Value = u32;
 /// The number that represents an absent key.
 pub(super) const ABSENT: Value = 0;
 
-/// A set of keys that must be checked for linearizability together, because scans read several of them at
-/// once.
-#[derive(Debug)]
-pub(super) struct Component {
-    /// The keys whose operations must be checked for linearizability together, in sorted order.
-    pub keys: Vec<DataKey>,
-}
-
 /// A client operation as the linearizability checker models it: the values that it requires keys to have, and
 /// the value that it writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,8 +74,8 @@ pub(super) struct Task {
 }
 
 /// Splits the keys of `history` into groups, called components, that can be checked for linearizability
-/// independently. Keys that the same scan covers go into the same group.
-pub(super) fn components(history: &History) -> Vec<Component> {
+/// independently. Keys that the same scan covers go into the same group. Each group is sorted.
+pub(super) fn components(history: &History) -> Vec<Vec<DataKey>> {
     let keys: Vec<DataKey> = keys(history).into_iter().collect();
     let mut group: Vec<usize> = (0..keys.len()).collect();
     for operation in history.operations.iter().filter(|operation| is_answered(operation)) {
@@ -101,7 +93,7 @@ pub(super) fn components(history: &History) -> Vec<Component> {
     for (key, group) in keys.into_iter().zip(group) {
         found.entry(group).or_default().push(key);
     }
-    found.into_values().map(|keys| Component { keys }).collect()
+    found.into_values().collect()
 }
 
 fn keys(history: &History) -> BTreeSet<DataKey> {
@@ -325,10 +317,7 @@ fn seen(ops: &[Op]) -> BTreeMap<(usize, Value), Option<Micros>> {
         };
         for &read in reads {
             let earliest = seen.entry(read).or_default();
-            *earliest = match (*earliest, op.returned) {
-                (Some(a), Some(b)) => Some(a.min(b)),
-                (a, b) => a.or(b),
-            };
+            *earliest = earliest.iter().copied().chain(op.returned).min();
         }
     }
     seen

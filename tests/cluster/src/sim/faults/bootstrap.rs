@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use harness::panics::{self, Panic};
+use harness::simulation::Wrong;
 use kv::engine::WriteBatch;
 use proto::metapb::Region;
 use verdict::{Layers, Plan};
@@ -15,7 +16,6 @@ use verdict::{Layers, Plan};
 use crate::disk::{Gate, OpenGate, Passage};
 use crate::sim::World;
 use crate::sim::world::process::Disks;
-use crate::sim::world::stop::Stop;
 use crate::sim::world::store::first_region;
 
 /// A power loss during a bootstrap: when it happens, and which writes survive.
@@ -53,8 +53,8 @@ pub fn play(plan: &Plan, cut: Cut) -> Result<(), String> {
     world.bootstrap_cut = Some(cut);
     match panics::catch(|| world.run()).map_err(told)? {
         Ok(()) => Ok(()),
-        Err(Stop::Broken(violation)) => Err(format!("{cut:?}: {}: {}", violation.rule.id, violation.seen)),
-        Err(Stop::Panicked(panic)) => Err(told(*panic)),
+        Err(Wrong::Broken(violation)) => Err(format!("{cut:?}: {}: {}", violation.rule.id, violation.seen)),
+        Err(Wrong::Panicked(panic, _)) => Err(told(panic)),
     }
 }
 

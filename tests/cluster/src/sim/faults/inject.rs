@@ -1,17 +1,18 @@
 //! Starts and ends the faults that are scheduled for a simulated run, such as crashes and network partitions.
 
+use harness::links::across;
 use harness::rng::Stream;
+use harness::simulation::Wrong;
 use verdict::{Fault, StoreFault};
 
 use crate::sim::World;
 use crate::sim::world::event::{End, Event};
 use crate::sim::world::scheduler_core::Core;
-use crate::sim::world::stop::Stop;
 use crate::sim::world::story::What;
 
 impl World<'_> {
     /// Starts the fault at position `index` in the run's list of scheduled faults.
-    pub fn on_fault(&mut self, index: usize) -> Result<(), Stop> {
+    pub fn on_fault(&mut self, index: usize) -> Result<(), Wrong> {
         if self.acts.healed() {
             return Ok(());
         }
@@ -46,7 +47,8 @@ impl World<'_> {
             | Fault::CutOneWay { for_ms, .. }
             | Fault::IsolateLeader { for_ms }
             | Fault::Store(StoreFault::DeafLeader { for_ms } | StoreFault::Rival { for_ms, .. }) => {
-                self.cut(index, for_ms, &fault)
+                self.net.links.cut(index, self.links_of(&fault));
+                self.end_of(for_ms, End::Cut { index });
             }
             Fault::Store(fault) => self.on_store_fault(&fault),
         }
@@ -123,47 +125,27 @@ impl World<'_> {
     }
 
     /// Ticks store `i` for twice the base election timeout, so that all of its election timers expire.
-    fn storm(&mut self, i: usize) -> Result<(), Stop> {
+    fn storm(&mut self, i: usize) -> Result<(), Wrong> {
         for _ in 0..2 * self.plan.knobs.election_ticks {
             self.at(i, "tick", |running| running.router.tick())?;
         }
         Ok(())
     }
 
-    fn cut(&mut self, index: usize, for_ms: u64, fault: &Fault) {
-        let links = self.links_of(fault);
-        for (from, to) in &links {
-            self.net.links.cut(*from, *to, true);
-        }
-        self.acts.cuts.push((index, links));
-        self.end_of(for_ms, End::Cut { index });
-    }
-
     /// Returns the network links that `fault` cuts, as pairs of the sending and the receiving store's index.
     fn links_of(&self, fault: &Fault) -> Vec<(u64, u64)> {
         let nodes = self.stores.len() as u64;
-        let between = |apart: &dyn Fn(u64) -> bool| {
-            let ends = (0..nodes).flat_map(move |from| (0..nodes).map(move |to| (from, to)));
-            ends.filter(|(from, to)| apart(*from) != apart(*to)).collect()
-        };
-        match *fault {
-            Fault::CutOneWay { from, to, .. } => vec![(from.saturating_sub(1), to.saturating_sub(1))],
-            Fault::IsolateLeader { .. } => match self.leader() {
-                Some(leader) => between(&|at| at == leader as u64),
-                None => Vec::new(),
-            },
-            Fault::Store(StoreFault::DeafLeader { .. }) => match self.leader() {
-                Some(leader) => (0..nodes).map(|from| (from, leader as u64)).collect(),
-                None => Vec::new(),
-            },
-            Fault::Store(StoreFault::Rival { nth, .. }) => match self.leader() {
-                Some(leader) => {
-                    let rival = (leader as u64 + 1 + nth % (nodes - 1)) % nodes;
-                    vec![(leader as u64, rival), (rival, leader as u64)]
-                }
-                None => Vec::new(),
-            },
-            Fault::Partition { side, .. } => between(&|at| side >> at & 1 == 1),
+        match (*fault, self.leader().map(|leader| leader as u64)) {
+            (Fault::CutOneWay { from, to, .. }, _) => vec![(from.saturating_sub(1), to.saturating_sub(1))],
+            (Fault::IsolateLeader { .. }, Some(leader)) => across(0..nodes, |at| at == leader),
+            (Fault::Store(StoreFault::DeafLeader { .. }), Some(leader)) => {
+                (0..nodes).map(|from| (from, leader)).collect()
+            }
+            (Fault::Store(StoreFault::Rival { nth, .. }), Some(leader)) => {
+                let rival = (leader + 1 + nth % (nodes - 1)) % nodes;
+                vec![(leader, rival), (rival, leader)]
+            }
+            (Fault::Partition { side, .. }, _) => across(0..nodes, |at| side >> at & 1 == 1),
             _ => Vec::new(),
         }
     }
@@ -173,7 +155,7 @@ impl World<'_> {
     }
 
     /// Ends a fault.
-    pub fn on_end(&mut self, what: End) -> Result<(), Stop> {
+    pub fn on_end(&mut self, what: End) -> Result<(), Wrong> {
         match what {
             End::Down { store, life } => {
                 if self.stores[store].life == life {
@@ -190,7 +172,11 @@ impl World<'_> {
                     return self.catch_up(store);
                 }
             }
-            End::Cut { index } => self.mend(index),
+            End::Cut { index } => {
+                if self.net.links.mend(index) {
+                    self.told(usize::MAX, What::Mended(&self.plan.faults[index].what));
+                }
+            }
             End::Clog { store } => {
                 self.stores[store].clogs = self.stores[store].clogs.saturating_sub(1);
                 if self.stores[store].clogs == 0 {
@@ -203,16 +189,6 @@ impl World<'_> {
             End::FullDisk { store } => self.shared().stores[store].room = None,
         }
         Ok(())
-    }
-
-    fn mend(&mut self, index: usize) {
-        let Some(at) = self.acts.cuts.iter().position(|(cut, _)| *cut == index) else { return };
-        let (_, links) = self.acts.cuts.remove(at);
-        for (from, to) in links {
-            self.net.links.cut(from, to, false);
-        }
-        let fault = self.plan.faults[index].what;
-        self.told(usize::MAX, What::Mended(&fault));
     }
 
     /// Delivers all messages that were held back for store `i` at once.

@@ -104,21 +104,7 @@ mod tests {
     use super::*;
 
     fn event(node: u64, region: u64, text: &str) -> Event {
-        let (kind, text, log) = (EventKind::Apply, text.to_owned(), Vec::new());
-        Event {
-            at_us: 0,
-            node,
-            region,
-            kind,
-            text,
-            role: 'F',
-            term: 0,
-            vote: 0,
-            commit: 0,
-            durable: 0,
-            last: 0,
-            log,
-        }
+        harness::record::event(0, (node, region), EventKind::Apply, text.to_owned())
     }
 
     #[test]

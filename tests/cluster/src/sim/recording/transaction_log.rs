@@ -177,21 +177,7 @@ mod tests {
                 entry: at as u64,
                 keys,
             };
-            let (kind, log) = (EventKind::Transaction(Box::new(details)), Vec::new());
-            events.push(Event {
-                at_us: 0,
-                node: 1,
-                region: 9,
-                kind,
-                text,
-                role: 'L',
-                term: 0,
-                vote: 0,
-                commit: 0,
-                durable: 0,
-                last: 0,
-                log,
-            });
+            events.push(harness::record::event(0, (1, 9), EventKind::Transaction(Box::new(details)), text));
             steps.insert(at, Step { is_read: before == after, signature });
             primaries.entry(transaction.to_owned()).or_insert(key.to_owned());
         }

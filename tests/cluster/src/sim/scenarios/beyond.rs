@@ -93,6 +93,11 @@ fn draw_slow_span(knobs: &Knobs, rng: &mut Rng) -> Timed<Fault> {
     Timed { at_us: rng.range(300, knobs.chaos_ms) * 1_000, what: Fault::Store(fault) }
 }
 
+/// Schedules the fault `what` for `at_ms` milliseconds into the run.
+pub fn fault_at(at_ms: u64, what: Fault) -> Timed<Fault> {
+    Timed { at_us: at_ms * 1_000, what }
+}
+
 /// Adds the liveness requirement `what` to `plan`, to be checked `at_ms` milliseconds into the run.
 pub fn demand(plan: &mut Plan, at_ms: u64, what: Demand) {
     plan.knobs.store.beyond.demands.push(Timed { at_us: at_ms * 1_000, what });

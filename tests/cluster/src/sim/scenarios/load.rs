@@ -4,7 +4,7 @@
 use harness::rng::Rng;
 use verdict::{ClientRequest, Demand, Fault, Oddity, Operation, Plan, Request, StoreFault, Timed};
 
-use super::beyond::{self, demand};
+use super::beyond::{self, demand, fault_at};
 
 /// The longest time that clients may go without a response while a minority of stores is faulty, measured in
 /// election timeouts. It allows for several tied elections, and for a client that waits for a deposed leader.
@@ -33,7 +33,7 @@ pub fn slow_store(plan: &mut Plan, rng: &mut Rng) {
         1 => StoreFault::SlowDisk { node, write_ms: rng.pick(&[20, 40]), for_ms },
         _ => StoreFault::SlowDisk { node, write_ms: rng.pick(&[200, 400, 1_500]), for_ms },
     };
-    plan.faults = vec![at(since_ms, Fault::Store(fault))];
+    plan.faults = vec![fault_at(since_ms, Fault::Store(fault))];
     plan.operations = steady(plan, (50, since_ms + for_ms), 20, |turn| turn % 3 > 0);
     // A client that waits only for the slow store would show nothing about the other stores.
     plan.knobs.store.beyond.impatient_ms = 600;
@@ -65,7 +65,7 @@ pub fn away_under_writes(plan: &mut Plan) {
     knobs.store.chunk_bytes = 1_000;
     knobs.store.beyond.piece_us = 60_000;
     knobs.store.beyond.held_bytes_max = 1 << 20;
-    plan.faults = vec![at(1_000, Fault::Partition { side: 0b001, for_ms: back_ms - 1_000 })];
+    plan.faults = vec![fault_at(1_000, Fault::Partition { side: 0b001, for_ms: back_ms - 1_000 })];
     plan.operations = steady(plan, (50, by_ms), 30, |_| true);
     let caught_up =
         Demand::CaughtUp { node: 1, since_ms: back_ms, lag_entries: 100, snapshots_max: SNAPSHOTS_MAX };
@@ -89,7 +89,7 @@ pub fn full_disk(plan: &mut Plan, rng: &mut Rng) {
     knobs.store.value_bytes = 400;
     knobs.store.beyond.limits.insert("disk_reserve_bytes".to_owned(), RESERVE_BYTES);
     let (node, room_bytes) = (rng.range(1, knobs.nodes), rng.range(RESERVE_BYTES / 2, 2 * RESERVE_BYTES));
-    plan.faults = vec![at(full_ms, Fault::Store(StoreFault::FullDisk { node, room_bytes, for_ms }))];
+    plan.faults = vec![fault_at(full_ms, Fault::Store(StoreFault::FullDisk { node, room_bytes, for_ms }))];
     plan.operations = steady(plan, (50, end_ms), 20, |turn| turn % 2 > 0);
     let gap_ms = gap_ms(plan);
     demand(plan, full_ms + for_ms, Demand::Served { since_ms: full_ms, gap_ms, reads: true });
@@ -135,12 +135,8 @@ pub fn flood(plan: &mut Plan, rng: &mut Rng) {
         1 => Fault::Store(StoreFault::SlowDisk { node, write_ms: rng.pick(&[90, 1_000]), for_ms: 2_500 }),
         _ => Fault::IsolateLeader { for_ms: 1_500 },
     };
-    plan.faults = vec![at(500, fault)];
+    plan.faults = vec![fault_at(500, fault)];
     plan.operations = steady(plan, (50, 3_500), 10, |_| true);
-}
-
-fn at(at_ms: u64, what: Fault) -> Timed<Fault> {
-    Timed { at_us: at_ms * 1_000, what }
 }
 
 /// Builds a steady workload of puts and gets that cycles through the keys. From `from_ms` until `until_ms`,

@@ -1,9 +1,9 @@
 //! Runs the cluster simulator on a plan (the settings, faults and requests of one run), and checks the
 //! clients' history.
 
-use harness::plan::CALMER;
+use harness::plan::{CALMER, Calmer};
 use harness::rule::Violation;
-use harness::simulation::{self, Calmer, Place, Played, Simulation, Wrong};
+use harness::simulation::{self, Place, Played, Simulation, Wrong};
 use verdict::{ClientRequest, Knobs, Layers, Oddity, Operation, Plan};
 
 use super::draw::draw_plan;
@@ -14,7 +14,6 @@ use crate::check::rules;
 use crate::check::{linear, log_order};
 use crate::sim::World;
 use crate::sim::workloads::money;
-use crate::sim::world::stop::Stop;
 
 impl Simulation for StoreTest {
     fn name(&self) -> &'static str {
@@ -39,10 +38,6 @@ impl Simulation for StoreTest {
         STORE_CALMER
     }
 
-    fn has_schedules(&self) -> bool {
-        false
-    }
-
     fn simpler(&self, operation: &Operation) -> Option<Operation> {
         match *operation {
             Operation::Client(ClientRequest { client, request, oddity }) if oddity != Oddity::None => {
@@ -59,10 +54,7 @@ impl Simulation for StoreTest {
 
 impl simulation::World for World<'_> {
     fn run(&mut self) -> Result<(), Wrong> {
-        World::run(self).map_err(|stop| match stop {
-            Stop::Broken(violation) => Wrong::Broken(*violation),
-            Stop::Panicked(panic) => Wrong::Panicked(*panic, self.doing.clone()),
-        })
+        World::run(self)
     }
 
     fn place(&self) -> Place {
@@ -96,7 +88,7 @@ impl simulation::World for World<'_> {
 
 impl World<'_> {
     /// Checks the clients' history against the committed log, and for linearizability.
-    pub fn check_history(&mut self) -> Result<(), Stop> {
+    pub fn check_history(&mut self) -> Result<(), Wrong> {
         if !self.layers.relation {
             return Ok(());
         }
@@ -112,8 +104,8 @@ impl World<'_> {
                 self.cost.undecided += 1;
                 Ok(())
             }
-            linear::Verdict::Illegal(illegal) => {
-                Err(Violation { rule: &rules::LINEARIZABLE, node: 0, seen: illegal.told.clone() }.into())
+            linear::Verdict::Illegal(seen) => {
+                Err(Violation { rule: &rules::LINEARIZABLE, node: 0, seen }.into())
             }
         }
     }

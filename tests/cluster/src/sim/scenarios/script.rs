@@ -3,8 +3,9 @@
 
 use verdict::{Demand, FailPoint, Fault, Oddity, Operation, Plan, StoreFault, Timed};
 
+use super::beyond::{self, fault_at};
+use super::many;
 use super::profile::{Profile, Story};
-use super::{beyond, many};
 #[doc(hidden)]
 pub use crate::sim::workloads::steady::steady;
 
@@ -37,8 +38,8 @@ fn one_partition(plan: &mut Plan) {
     // The first fault always leaves the leader in the minority, whichever store leads.
     let (first, second) = (600, 2_000);
     plan.faults = vec![
-        fault(first, Fault::IsolateLeader { for_ms: 1_200 }),
-        fault(second, Fault::Partition { side: 0b00011, for_ms: 1_100 }),
+        fault_at(first, Fault::IsolateLeader { for_ms: 1_200 }),
+        fault_at(second, Fault::Partition { side: 0b00011, for_ms: 1_100 }),
     ];
     plan.knobs.store.beyond.impatient_ms = 250;
     for (since_ms, until_ms) in [(first, first + 1_200), (second, second + 1_100)] {
@@ -51,8 +52,8 @@ fn one_partition(plan: &mut Plan) {
 fn deposed_leader(plan: &mut Plan) {
     plan.knobs.chaos_ms = 3_000;
     plan.faults = vec![
-        fault(600, Fault::IsolateLeader { for_ms: 700 }),
-        fault(1_700, Fault::IsolateLeader { for_ms: 900 }),
+        fault_at(600, Fault::IsolateLeader { for_ms: 700 }),
+        fault_at(1_700, Fault::IsolateLeader { for_ms: 900 }),
     ];
     plan.operations = steady(plan, 2_900, 12);
     for (nth, timed) in plan.operations.iter_mut().enumerate() {
@@ -69,12 +70,12 @@ fn one_snapshot(plan: &mut Plan) {
     plan.knobs.store.log_gc_ticks = 5;
     plan.knobs.store.log_gc_count_limit = 10;
     plan.faults = vec![
-        fault(500, Fault::Partition { side: 0b001, for_ms: 1_000 }),
-        fault(2_000, Fault::Store(StoreFault::AllDown { power: false, down_ms: 50 })),
+        fault_at(500, Fault::Partition { side: 0b001, for_ms: 1_000 }),
+        fault_at(2_000, Fault::Store(StoreFault::AllDown { power: false, down_ms: 50 })),
         // The followers commit the leader's last proposals without its knowledge. It then catches up from a
         // snapshot that covers them.
-        fault(2_300, Fault::Store(StoreFault::DeafLeader { for_ms: 800 })),
-        fault(2_330, Fault::IsolateLeader { for_ms: 770 }),
+        fault_at(2_300, Fault::Store(StoreFault::DeafLeader { for_ms: 800 })),
+        fault_at(2_330, Fault::IsolateLeader { for_ms: 770 }),
     ];
     // Half of the clients wait for the isolated leader in vain. The others pause until there is a new leader,
     // and then make its log grow.
@@ -130,9 +131,9 @@ fn power_sweep(snapshots: bool, seed: u64, plan: &mut Plan) {
     // All seeds of a sweep share the script and its random delays, so only the crash point varies.
     plan.noise = 1 + seed / SWEEP;
     plan.faults = vec![
-        fault(0, Fault::Store(StoreFault::PowerLossAtWrite { node: store, calls, down_ms: 60 })),
-        fault(350, Fault::Partition { side: 0b001, for_ms: 300 }),
-        fault(900, Fault::Partition { side: 0b010, for_ms: 300 }),
+        fault_at(0, Fault::Store(StoreFault::PowerLossAtWrite { node: store, calls, down_ms: 60 })),
+        fault_at(350, Fault::Partition { side: 0b001, for_ms: 300 }),
+        fault_at(900, Fault::Partition { side: 0b010, for_ms: 300 }),
     ];
     plan.operations = steady(plan, 1_300, 25);
 }
@@ -149,11 +150,7 @@ fn named_places(seed: u64, plan: &mut Plan) {
 }
 
 fn power_loss_at(plan: &mut Plan, node: u64, point: FailPoint, passes: u64) {
-    plan.faults[0] = fault(0, Fault::Store(StoreFault::PowerLossAt { node, point, passes, down_ms: 60 }));
-}
-
-fn fault(at_ms: u64, what: Fault) -> Timed<Fault> {
-    Timed { at_us: at_ms * 1_000, what }
+    plan.faults[0] = fault_at(0, Fault::Store(StoreFault::PowerLossAt { node, point, passes, down_ms: 60 }));
 }
 
 #[cfg(test)]

@@ -1,10 +1,11 @@
 //! Generates the random transactions of a simulated run.
 
+use harness::plan::NOTHING;
 use harness::rng::{self, Rng};
 use verdict::{Operation, Plan, RegionAct, RegionChange, SplitPlace, Timed, TxnAct};
 
 use super::profile::StoreTest;
-use crate::sim::workloads::money::{KEYS, NOTHING, TXN_KEYS};
+use crate::sim::workloads::money::{KEYS, TXN_KEYS};
 
 /// Adds transactions to `plan`, together with region splits at the keys that they use.
 pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use harness::rng::Stream;
+use harness::simulation::Wrong;
 use kv::client::{Failure, Retry, Route};
 use kv::raftstore::INIT_EPOCH_VERSION;
 use proto::kvrpcpb::Context;
@@ -26,7 +27,6 @@ use crate::sim::world::event::Event;
 use crate::sim::world::laws;
 use crate::sim::world::reply::Reply;
 use crate::sim::world::scheduler_msg::SchedulerMsg;
-use crate::sim::world::stop::Stop;
 
 /// A region id that does not exist.
 const NO_REGION: u64 = 1 << 40;
@@ -44,6 +44,7 @@ const LOOK_UP_AGAIN_US: u64 = 10_000;
 const BREAK_US: u64 = 20_000;
 
 /// All simulated clients of the raw (non-transactional) key-value API in a run.
+#[derive(Default)]
 pub struct Clients {
     /// The clients. Simulation events refer to a client by its index in this list.
     pub all: Vec<Client>,
@@ -57,6 +58,7 @@ pub struct Clients {
 }
 
 /// One simulated raw client.
+#[derive(Default)]
 pub struct Client {
     /// The id under which this client's requests are recorded for the linearizability check. The client takes
     /// a new id after each request whose outcome is unknown.
@@ -126,13 +128,9 @@ impl Clients {
         let mut all: Vec<Client> = (0..clients)
             .map(|at| Client {
                 name: at + 1,
-                todo: VecDeque::new(),
-                current: None,
-                requests: 0,
                 believes: (at % plan.knobs.nodes) as usize,
                 routing: Routing::new(plan, at),
-                seen: BTreeMap::new(),
-                draws: 0,
+                ..Client::default()
             })
             .collect();
         for timed in &plan.operations {
@@ -141,8 +139,7 @@ impl Clients {
                 all[at as usize].todo.push_back((timed.at_us, request));
             }
         }
-        let history = History::default();
-        Clients { all, history, attempts: Vec::new(), values: 0, unanswered: Vec::new() }
+        Clients { all, ..Clients::default() }
     }
 
     /// Discards every request that the simulated clients have queued but not yet sent. Requests in progress
@@ -183,7 +180,7 @@ impl Clients {
 
 impl World<'_> {
     /// Starts the next request of the client at position `at`, or retries its current one.
-    pub fn on_ask(&mut self, at: usize) -> Result<(), Stop> {
+    pub fn on_ask(&mut self, at: usize) -> Result<(), Wrong> {
         let client = &mut self.clients.all[at];
         if client.current.is_none() {
             let Some(&(not_before, request)) = client.todo.front() else { return Ok(()) };
@@ -262,7 +259,7 @@ impl World<'_> {
         self.clients.attempts.push(attempt);
         self.queue.push(self.now + 1 + way, Event::Arrive { attempt: number });
         if tries == 1 {
-            self.tell_client(at, true, None);
+            self.tell_client(at, None);
         }
     }
 
@@ -294,7 +291,7 @@ impl World<'_> {
     }
 
     /// Passes a client's request to the store's handlers, or fails it if the store is down.
-    pub fn on_arrive(&mut self, attempt: usize) -> Result<(), Stop> {
+    pub fn on_arrive(&mut self, attempt: usize) -> Result<(), Wrong> {
         let store = self.clients.attempts[attempt].store;
         if !self.stores[store].is_up() {
             self.reply(attempt, 0, Reply::Unreachable);
@@ -354,7 +351,7 @@ impl World<'_> {
     }
 
     /// Handles a response at its client, which finishes or retries the request.
-    pub fn on_answer(&mut self, attempt: usize) -> Result<(), Stop> {
+    pub fn on_answer(&mut self, attempt: usize) -> Result<(), Wrong> {
         let Attempt { client: at, store, oddity, ref mut reply, ref address, .. } =
             self.clients.attempts[attempt];
         let reply = reply.take().unwrap_or(Reply::Broken);
@@ -394,7 +391,7 @@ impl World<'_> {
     }
 
     /// Fails the run if a store has served a request that was deliberately misaddressed.
-    fn check_oddity(&self, store: usize, oddity: Oddity) -> Result<(), Stop> {
+    fn check_oddity(&self, store: usize, oddity: Oddity) -> Result<(), Wrong> {
         let what = match oddity {
             Oddity::None | Oddity::AnyStore => return Ok(()),
             Oddity::StaleEpoch => "an outdated epoch",
@@ -457,7 +454,7 @@ impl World<'_> {
     }
 
     fn end_request(&mut self, at: usize, outcome: Outcome) {
-        self.tell_client(at, false, Some(&outcome));
+        self.tell_client(at, Some(&outcome));
         let clients = self.clients.all.len() as u64;
         let client = &mut self.clients.all[at];
         let Some(current) = client.current.take() else { return };

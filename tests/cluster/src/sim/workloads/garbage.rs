@@ -5,6 +5,7 @@
 //! store learns of a new safe point, it therefore deletes versions only up to the previous one. That one has
 //! had time to reach all stores.
 
+use harness::simulation::Wrong;
 use kv::client::{Link, resolve_locks};
 use kv::txn::time;
 use raft::Role;
@@ -13,7 +14,6 @@ use verdict::TxnAct;
 use super::link::SimLink;
 use crate::sim::World;
 use crate::sim::world::event::TxnClientEvent;
-use crate::sim::world::stop::Stop;
 
 /// The maximum time until a store learns of a new safe point, in microseconds.
 const HEARD_US: u64 = 5_000;
@@ -64,7 +64,7 @@ impl World<'_> {
 
     /// Delivers the cluster's latest GC safe point to the store with index `store`, if that store is running.
     /// In each region that the store leads, it then deletes old versions up to the previous safe point.
-    pub fn hear_safe_point(&mut self, store: usize) -> Result<(), Stop> {
+    pub fn hear_safe_point(&mut self, store: usize) -> Result<(), Wrong> {
         let SafePoint { now, before, .. } = self.txn_clients.safe_point;
         let mut led = self.peers(store);
         led.retain(|peer| peer.raft.role == Role::Leader && before > 0);

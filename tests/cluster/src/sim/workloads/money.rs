@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use harness::plan::NOTHING;
 use harness::rule::Violation;
+use harness::simulation::Wrong;
 use kv::client::{Error, Transaction};
 use kv::codec::{encode_key, split_version};
 use kv::engine::Cf;
@@ -20,7 +22,6 @@ use crate::check::records;
 use crate::check::rules::ALL_OR_NOTHING;
 use crate::check::words::shorten_timestamps;
 use crate::sim::World;
-use crate::sim::world::stop::Stop;
 
 /// The first key number that stands for a transactional key. The requests that are generated for a run name
 /// keys by number, and lower numbers stand for keys of the raw API.
@@ -183,24 +184,6 @@ fn names(list: Option<&Bytes>) -> Vec<u64> {
 /// The transaction that reads all keys at the end of a run.
 pub const AUDIT: TxnAct = TxnAct { client: 1, scans: true, ttl_ms: 1, ..NOTHING };
 
-/// A transaction that reads and writes nothing.
-pub const NOTHING: TxnAct = TxnAct {
-    client: 0,
-    reads: 0,
-    scans: false,
-    writes: 0,
-    removes: 0,
-    ttl_ms: 0,
-    dies_after: 0,
-    appends: false,
-    pays: false,
-    is_long: false,
-    skew_percent: 0,
-    collects: false,
-    locks: 0,
-    one_phase: false,
-};
-
 /// Returns whether the applied log entry `entry` changes any transactional key. Clients of the raw API never
 /// access those keys.
 pub fn is_of_transactions(entry: &Applied) -> bool {
@@ -214,7 +197,7 @@ pub fn is_of_transactions(entry: &Applied) -> bool {
 impl World<'_> {
     /// Checks the MVCC records, snapshot isolation, and the final data. A violation shows timestamps in the
     /// short form that the event log and the trace use.
-    pub fn check_transactions(&self) -> Result<(), Stop> {
+    pub fn check_transactions(&self) -> Result<(), Wrong> {
         if self.txn_clients.notes.is_empty() || !self.layers.relation {
             return Ok(());
         }
@@ -251,9 +234,7 @@ impl World<'_> {
             Violation { seen, ..violation }
         })
     }
-}
 
-impl World<'_> {
     fn has_transaction(&self, is_wanted: impl Fn(&TxnAct) -> bool) -> bool {
         self.plan.operations.iter().any(|timed| matches!(&timed.what, Operation::Txn(act) if is_wanted(act)))
     }

@@ -2,6 +2,7 @@
 //! change to a region is sent to the peer that the scheduler believes to be its leader.
 
 use bytes::Bytes;
+use harness::simulation::Wrong;
 use kv::codec::encode_key;
 use kv::raftstore::command::{AdminCommand, ChangePeer, Command, CommandBody};
 use kv::raftstore::context::Commands as _;
@@ -17,13 +18,12 @@ use super::request::data_key;
 use crate::sim::World;
 use crate::sim::world::scheduler::Scheduler;
 use crate::sim::world::scheduler_core::Core;
-use crate::sim::world::stop::Stop;
 use crate::sim::world::story::{What, describe_admin};
 
 impl World<'_> {
     /// Starts the admin operation at position `index` in the run's list of scheduled operations: a leader
     /// transfer, a split or a membership change.
-    pub fn on_operation(&mut self, index: usize) -> Result<(), Stop> {
+    pub fn on_operation(&mut self, index: usize) -> Result<(), Wrong> {
         if let Operation::Region(act) = self.plan.operations[index].what {
             return self.change_region(act);
         }
@@ -31,14 +31,18 @@ impl World<'_> {
         let Some(i) = self.leader().filter(|i| self.stores[*i].paused == 0 && !self.acts.healed()) else {
             return Ok(());
         };
-        let Some(command) = transfer_leader(&self.region, i, to as usize - 1) else { return Ok(()) };
+        let peer = |at: usize| self.region.peers.get(at).copied();
+        let admin = peer(to as usize - 1).map(|to| AdminCommand::TransferLeader { to });
+        let Some(command) = admin.and_then(|admin| addressed(&self.region, peer(i), admin)) else {
+            return Ok(());
+        };
         self.told(i, What::Transfer { to });
         self.at(i, "handles a leader transfer request", |running| running.router.send_command(command))
     }
 
     /// Sends the region change `act`, such as a split or a membership change, to the region's leader, if the
     /// scheduler knows one. The leader may reject it, because the scheduler's information can be stale.
-    pub fn change_region(&mut self, act: RegionAct) -> Result<(), Stop> {
+    pub fn change_region(&mut self, act: RegionAct) -> Result<(), Wrong> {
         // A shrunk plan may name a store that it no longer has. A voter there could never respond.
         let is_absent =
             matches!(act.change, RegionChange::Member { store, .. } if store > self.plan.knobs.nodes);
@@ -55,7 +59,7 @@ impl World<'_> {
     }
 
     /// Sends an admin command to `leader`, unless its store is down or paused.
-    pub fn ask_leader(&mut self, region: &Region, leader: Peer, admin: AdminCommand) -> Result<(), Stop> {
+    pub fn ask_leader(&mut self, region: &Region, leader: Peer, admin: AdminCommand) -> Result<(), Wrong> {
         let i = leader.store_id as usize - 1;
         if !self.stores[i].is_up() || self.stores[i].paused > 0 {
             return Ok(());
@@ -64,15 +68,8 @@ impl World<'_> {
         // A leader transfer has no log entry against which the checker could verify its response.
         let is_watched = !matches!(admin, AdminCommand::TransferLeader { .. });
         let description = self.recorder.is_some().then(|| describe_admin(&admin));
-        let header = RaftRequestHeader {
-            region_id: region.id,
-            peer: Some(leader),
-            region_epoch: region.region_epoch,
-            ..RaftRequestHeader::default()
-        };
         // Skip commands that are malformed, such as a split at an empty key.
-        let Ok(command) = Command::new(header, CommandBody::Admin(admin)) else { return Ok(()) };
-        let command = RaftCommand { command, guard_term: 0, callback: Callback::none() };
+        let Some(command) = addressed(region, Some(leader), admin) else { return Ok(()) };
         if let Some(description) = description.filter(|_| is_watched) {
             self.record_admin_command(i, region.id, description);
         }
@@ -83,18 +80,16 @@ impl World<'_> {
     }
 }
 
-/// Returns a command that asks the store at position `at` to transfer leadership to the store at position
-/// `to`. Its response is ignored.
-fn transfer_leader(region: &Region, at: usize, to: usize) -> Option<RaftCommand> {
+/// Returns the command that asks `peer` of `region` to execute `admin`, or `None` if it is malformed. Its
+/// response is ignored.
+fn addressed(region: &Region, peer: Option<Peer>, admin: AdminCommand) -> Option<RaftCommand> {
     let header = RaftRequestHeader {
         region_id: region.id,
-        peer: region.peers.get(at).copied(),
+        peer,
         region_epoch: region.region_epoch,
         ..RaftRequestHeader::default()
     };
-    let to = region.peers.get(to).copied()?;
-    let body = CommandBody::Admin(AdminCommand::TransferLeader { to });
-    let command = Command::new(header, body).ok()?;
+    let command = Command::new(header, CommandBody::Admin(admin)).ok()?;
     Some(RaftCommand { command, guard_term: 0, callback: Callback::none() })
 }
 

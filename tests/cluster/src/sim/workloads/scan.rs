@@ -10,12 +10,9 @@ use crate::check::history::{Call, DataKey, Range};
 /// Returns the key that determines which region receives the request `call`. The flag is `true` for a reverse
 /// scan, which starts in the region that holds the keys just below the returned key.
 pub fn first_key(call: &Call) -> (Bytes, bool) {
-    match call {
-        Call::Get { key: DataKey { key, .. } }
-        | Call::Put { key: DataKey { key, .. }, .. }
-        | Call::Delete { key: DataKey { key, .. } }
-        | Call::Cas { key: DataKey { key, .. }, .. } => (key.clone(), false),
-        Call::Scan(Range { start, end, reverse, .. }) => {
+    match call.keys() {
+        Ok(DataKey { key, .. }) => (key.clone(), false),
+        Err(Range { start, end, reverse, .. }) => {
             let backwards = *reverse && start < end;
             (if backwards { end.clone() } else { start.clone() }, backwards)
         }

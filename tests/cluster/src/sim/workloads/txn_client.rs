@@ -8,6 +8,7 @@ use std::task::{Context as Waking, Poll, Waker};
 
 use bytes::Bytes;
 use harness::rng::Stream;
+use harness::simulation::Wrong;
 use harness::slab::Slab;
 use kv::client::{Failure, Route, backoff};
 use proto::metapb::Region;
@@ -22,7 +23,6 @@ use crate::sim::World;
 use crate::sim::world::event::{Event, TxnClientEvent};
 use crate::sim::world::reply::Reply;
 use crate::sim::world::scheduler_msg::SchedulerMsg;
-use crate::sim::world::stop::Stop;
 
 /// The maximum network delay between a client and a store, in microseconds.
 const WAY_US: u64 = 1_500;
@@ -135,7 +135,7 @@ impl World<'_> {
 
     /// Handles the event `what`, such as a response or a timeout, for one simulated transaction client. `at`
     /// is the client's index in the list of transaction clients.
-    pub fn on_bell(&mut self, at: usize, what: TxnClientEvent) -> Result<(), Stop> {
+    pub fn on_bell(&mut self, at: usize, what: TxnClientEvent) -> Result<(), Wrong> {
         match what {
             TxnClientEvent::Next => self.begin_transaction(at),
             TxnClientEvent::SafePoint { store } => self.hear_safe_point(store),
@@ -164,11 +164,11 @@ impl World<'_> {
 
     /// Tells the transaction client with index `at` that one of its requests has failed. `wish` is the
     /// sequence number of that request.
-    fn fail(&mut self, at: usize, wish: u64, failure: Failure) -> Result<(), Stop> {
+    fn fail(&mut self, at: usize, wish: u64, failure: Failure) -> Result<(), Wrong> {
         self.give(at, wish, LinkResponse::Lost(failure.into()))
     }
 
-    fn begin_transaction(&mut self, at: usize) -> Result<(), Stop> {
+    fn begin_transaction(&mut self, at: usize) -> Result<(), Wrong> {
         let txn_client = &mut self.txn_clients.all[at];
         let Some(&(not_before, act)) = txn_client.todo.front().filter(|_| txn_client.program.is_none())
         else {
@@ -195,7 +195,7 @@ impl World<'_> {
 
     /// Resumes the transaction client at position `at` with the response `got`, unless it no longer waits for
     /// request number `wish`.
-    fn give(&mut self, at: usize, wish: u64, got: LinkResponse) -> Result<(), Stop> {
+    fn give(&mut self, at: usize, wish: u64, got: LinkResponse) -> Result<(), Wrong> {
         let txn_client = &mut self.txn_clients.all[at];
         let Some((_, act)) = txn_client.program.as_ref().filter(|_| txn_client.wish == wish) else {
             return Ok(());
@@ -218,7 +218,7 @@ impl World<'_> {
     }
 
     /// Runs a client's transaction until it has to wait for a response or a backoff, or until it ends.
-    fn go_on(&mut self, at: usize) -> Result<(), Stop> {
+    fn go_on(&mut self, at: usize) -> Result<(), Wrong> {
         loop {
             let txn_client = &mut self.txn_clients.all[at];
             txn_client.link_slot.lock().now_us = self.now;
@@ -296,14 +296,14 @@ impl World<'_> {
 
     /// Delivers the scheduler's timestamp `ts` to the transaction client with index `at`. `wish` is the
     /// sequence number of the request in which the client asked for it.
-    pub fn on_timestamp(&mut self, at: usize, wish: u64, ts: u64) -> Result<(), Stop> {
+    pub fn on_timestamp(&mut self, at: usize, wish: u64, ts: u64) -> Result<(), Wrong> {
         self.give(at, wish, LinkResponse::Timestamp(ts))
     }
 
     /// Delivers `info`, the scheduler's response to a region lookup, to the transaction client with index
     /// `at`. The client caches the region, and resumes the request that needed the lookup. `wish` is the
     /// sequence number of that request.
-    pub fn find_region(&mut self, at: usize, wish: u64, info: Option<RegionInfo>) -> Result<(), Stop> {
+    pub fn find_region(&mut self, at: usize, wish: u64, info: Option<RegionInfo>) -> Result<(), Wrong> {
         let txn_client = &mut self.txn_clients.all[at];
         if txn_client.wish != wish || txn_client.program.is_none() {
             return Ok(());
@@ -333,7 +333,7 @@ impl World<'_> {
 
     /// Delivers a transaction client's request to its store, even if the client has stopped waiting for the
     /// response. `slot` is the request's index in the table of requests in flight.
-    fn on_letter(&mut self, slot: usize) -> Result<(), Stop> {
+    fn on_letter(&mut self, slot: usize) -> Result<(), Wrong> {
         let letter = self.txn_clients.letters.get_mut(slot);
         let (store, context) = (letter.store, letter.route.context());
         let Some(serve) = letter.serve.take() else { return Ok(()) };

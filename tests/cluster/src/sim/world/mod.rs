@@ -2,7 +2,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `event.rs`, `stop.rs` | the events of a run, and the reasons for which it ends early |
+//! | `event.rs` | the events of a run |
 //! | `store.rs`, `machine.rs`, `process.rs` | a store across restarts, its open disks, and the code under test |
 //! | `work.rs` | how a store starts, takes input, does its work and crashes |
 //! | `limits.rs` | the limits in a store's configuration that a plan can set |
@@ -26,7 +26,6 @@ pub(super) mod scheduler_core;
 pub(super) mod scheduler_msg;
 pub(super) mod seam;
 mod side_effect;
-pub(super) mod stop;
 pub(super) mod store;
 pub(super) mod story;
 pub(super) mod transfer;

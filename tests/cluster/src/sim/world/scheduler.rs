@@ -4,6 +4,7 @@
 //! restart, it knows only what it has persisted.
 
 use harness::rng::Stream;
+use harness::simulation::Wrong;
 use harness::slab::Slab;
 use kv::raftstore::command::{AdminCommand, ChangePeer};
 use proto::metapb::Region;
@@ -16,7 +17,6 @@ use super::event::Event;
 use super::process::Running;
 use super::scheduler_core::Core;
 use super::scheduler_msg::{Process, SchedulerMsg};
-use super::stop::Stop;
 use crate::sim::World;
 use crate::witness::{Evidence, Tested, call};
 
@@ -98,7 +98,7 @@ impl World<'_> {
 
     /// Delivers a message from a store or client to the scheduler, or the other way round. `slot` is the
     /// message's index in `words`, the table of such messages in flight.
-    pub fn on_word(&mut self, slot: usize) -> Result<(), Stop> {
+    pub fn on_word(&mut self, slot: usize) -> Result<(), Wrong> {
         let Some(scheduler) = &mut self.scheduler else { return Ok(()) };
         match scheduler.words.take(slot) {
             SchedulerMsg::SplitIds { to, region, leader, split } => {
@@ -153,7 +153,7 @@ impl World<'_> {
         to: Process,
         call: &'static str,
         act: impl FnOnce(&mut Running),
-    ) -> Result<(), Stop> {
+    ) -> Result<(), Wrong> {
         if self.stores[to.store].life != to.life { Ok(()) } else { self.at(to.store, call, act) }
     }
 

@@ -12,6 +12,7 @@ use crate::files::Directory;
 pub const REGION: u64 = 7;
 
 /// The simulation's state of one store, across restarts.
+#[derive(Default)]
 pub struct Store {
     /// The store id.
     pub id: u64,
@@ -81,33 +82,6 @@ pub fn peer_of(store: u64) -> u64 {
 }
 
 impl Store {
-    /// Returns a store that has never run.
-    pub fn new(id: u64, disks: Disks, tick_us: u64) -> Store {
-        Store {
-            id,
-            machine: None,
-            disks: Some(disks),
-            directory: Directory::default(),
-            life: 0,
-            paused: 0,
-            backlog: Vec::new(),
-            clogs: 0,
-            clogged: Vec::new(),
-            due: [false; Duty::ALL.len()],
-            down_ms: 0,
-            tick_us,
-            clock_us: tick_us,
-            busy_rounds: 0,
-            applied: 0,
-            draws: 0,
-            slow_write_us: 0,
-            slow_apply_us: 0,
-            snapshots: Vec::new(),
-            stopped_at: None,
-            is_lost: false,
-        }
-    }
-
     /// Returns whether the store's process is running, paused or not.
     pub fn is_up(&self) -> bool {
         self.machine.is_some()

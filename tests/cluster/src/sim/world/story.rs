@@ -4,15 +4,16 @@
 //! [`Recorder`](harness::record::Recorder).
 
 use harness::links::{MOST_PEERS, Report};
-use harness::plan;
+use harness::{plan, record};
 use kv::codec::{decode_key, encode_key};
 use kv::raftstore::command::{AdminCommand, ChangePeer, Cut};
 use kv::raftstore::context::{PeerStatus, StoreEvent};
 use kv::raftstore::meta::states;
 use proto::eraftpb::MessageType;
 use proto::raft_serverpb::RaftMessage;
-use raft::{Role, Status};
+use raft::Status;
 use raft_tests::check::role_name;
+use raft_tests::sim::with_status;
 use verdict::{Event, EventKind, Fault, RestoreFault, RestoredPart, StoreFault};
 
 use super::event::Duty;
@@ -145,18 +146,18 @@ impl World<'_> {
         }
     }
 
-    /// Adds a line about the client at index `at` to the event log: that it sends its current request if
-    /// `asks` is set, and otherwise that request's `outcome`.
-    pub fn tell_client(&mut self, at: usize, asks: bool, outcome: Option<&Outcome>) {
+    /// Adds a line about the client at index `at` to the event log: the `outcome` of its current request, or
+    /// that it sends the request if `outcome` is `None`.
+    pub fn tell_client(&mut self, at: usize, outcome: Option<&Outcome>) {
         if self.recorder.is_none() {
             return;
         }
         let Some((name, call, store)) = self.clients.asking(at) else { return };
         let text = match outcome {
-            _ if asks => format!("client {name} sends to n{}: {call}", store + 1),
+            None => format!("client {name} sends to n{}: {call}", store + 1),
             Some(Outcome::Ok(answer)) => format!("client {name} receives: {call} → {answer}"),
             Some(Outcome::Unknown) => format!("client {name} does not learn the outcome of: {call}"),
-            Some(Outcome::Failed) | None => format!("client {name} gives up: {call}"),
+            Some(Outcome::Failed) => format!("client {name} gives up: {call}"),
         };
         self.write_down((store, 0), EventKind::Client, text, true);
     }
@@ -196,31 +197,11 @@ impl World<'_> {
         let status = store.and_then(|_| self.status_in(i, shown));
         let status =
             status.map(|peer| Status { vote: words::store_of(&peer.region, peer.raft.vote), ..peer.raft });
-        let role = status.map_or('-', |status| match status.role {
-            Role::Follower => 'F',
-            Role::PreCandidate => 'P',
-            Role::Candidate => 'C',
-            Role::Leader => 'L',
-        });
-        let status = status.unwrap_or_default();
         let machine = store.and_then(|store| store.machine.as_ref());
         let durable = machine.map_or(0, |machine| durable_index(machine, shown));
-        let log = machine.map_or(Vec::new(), |machine| last_entries(machine, shown, &status));
-        let Status { term, vote, commit, last, .. } = status;
-        Event {
-            at_us: self.now,
-            node,
-            region,
-            kind,
-            text,
-            role,
-            term,
-            vote,
-            commit,
-            durable,
-            last: last.index,
-            log,
-        }
+        let log =
+            machine.map_or(Vec::new(), |machine| last_entries(machine, shown, &status.unwrap_or_default()));
+        Event { durable, log, ..with_status(record::event(self.now, (node, region), kind, text), status) }
     }
 }
 

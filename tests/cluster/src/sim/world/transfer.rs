@@ -6,12 +6,12 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use harness::links::Report;
 use harness::rng::Stream;
+use harness::simulation::Wrong;
 use kv::snap::SnapKey;
 use proto::eraftpb::Snapshot;
 
 use super::event::Event;
 use super::net::Flying;
-use super::stop::Stop;
 use super::story::What;
 use crate::sim::World;
 
@@ -39,7 +39,7 @@ impl World<'_> {
     /// Starts transferring a snapshot's file between two stores. It is called when the network has carried
     /// the snapshot's Raft message, `flying`, to the receiver, which sees that message only after the whole
     /// file.
-    pub fn begin_transfer(&mut self, flying: Flying) -> Result<(), Stop> {
+    pub fn begin_transfer(&mut self, flying: Flying) -> Result<(), Wrong> {
         let Flying { from, to, life, .. } = flying;
         let snapshot = flying.message.message.as_ref().and_then(|message| message.snapshot.clone());
         let alive = self.stores[from].life == life && self.stores[from].is_up();
@@ -67,7 +67,7 @@ impl World<'_> {
         number: usize,
         (from, to): (usize, usize),
         snapshot: &Snapshot,
-    ) -> Result<Option<Vec<Bytes>>, Stop> {
+    ) -> Result<Option<Vec<Bytes>>, Wrong> {
         let Ok(key) = SnapKey::of(snapshot) else { return Ok(None) };
         let chunk = self.plan.knobs.store.chunk_bytes.max(1) as usize;
         let pieces = self.ask(from, "opens a snapshot for sending", |running| {
@@ -97,7 +97,7 @@ impl World<'_> {
     }
 
     /// Delivers the next chunk of a snapshot, or its Raft message after the last chunk.
-    pub fn on_piece(&mut self, number: usize) -> Result<(), Stop> {
+    pub fn on_piece(&mut self, number: usize) -> Result<(), Wrong> {
         let Some(mut transfer) = self.transfers[number].take() else { return Ok(()) };
         let (from, to) = (transfer.flying.from, transfer.flying.to);
         if self.stores[from].clogs > 0 || self.stores[to].clogs > 0 {
@@ -136,7 +136,7 @@ impl World<'_> {
         Ok(())
     }
 
-    fn end_transfer(&mut self, number: usize, flying: Flying) -> Result<(), Stop> {
+    fn end_transfer(&mut self, number: usize, flying: Flying) -> Result<(), Wrong> {
         let has_arrived = self.ask(flying.to, "finishes receiving a snapshot", |running| {
             running.receiving.remove(&number).is_some_and(|receiver| receiver.finish().is_ok())
         })?;
@@ -151,7 +151,7 @@ impl World<'_> {
 
     /// Aborts the snapshot transfer with the id `number`, and makes the receiving store discard its partial
     /// file. `flying` is the Raft message that carries the snapshot.
-    fn drop_transfer(&mut self, number: usize, flying: &Flying) -> Result<(), Stop> {
+    fn drop_transfer(&mut self, number: usize, flying: &Flying) -> Result<(), Wrong> {
         self.at(flying.to, "discards a partly received snapshot", |running| {
             drop(running.receiving.remove(&number))
         })?;

@@ -7,6 +7,7 @@ use harness::panics;
 use harness::plan::TICK_US;
 use harness::rng::{self, Stream};
 use harness::rule::Violation;
+use harness::simulation::Wrong;
 use kv::batch::Address;
 use kv::clock::{ManualClock, Micros};
 use kv::raftstore::context::StoreEvent;
@@ -21,7 +22,6 @@ use super::machine::Machine;
 use super::net::{self, Flying};
 use super::process::{Mode, Running, config};
 use super::seam::Effect;
-use super::stop::Stop;
 use super::story::What;
 use crate::sim::World;
 use crate::witness::Evidence;
@@ -37,7 +37,7 @@ const REPORT_US: u64 = 3_000;
 
 impl World<'_> {
     /// Starts a store from its disks, if it is down.
-    pub fn start(&mut self, i: usize) -> Result<(), Stop> {
+    pub fn start(&mut self, i: usize) -> Result<(), Wrong> {
         if self.stores[i].is_up() || self.stores[i].is_lost || !self.admit(i) {
             return Ok(());
         }
@@ -79,7 +79,7 @@ impl World<'_> {
 
     /// Runs `act` on store `i`, and processes its side effects. `call` describes the action for the event
     /// log.
-    pub fn at(&mut self, i: usize, call: &'static str, act: impl FnOnce(&mut Running)) -> Result<(), Stop> {
+    pub fn at(&mut self, i: usize, call: &'static str, act: impl FnOnce(&mut Running)) -> Result<(), Wrong> {
         self.ask(i, call, act).map(drop)
     }
 
@@ -90,7 +90,7 @@ impl World<'_> {
         i: usize,
         call: &'static str,
         act: impl FnOnce(&mut Running) -> T,
-    ) -> Result<Option<T>, Stop> {
+    ) -> Result<Option<T>, Wrong> {
         let Some(mut machine) = self.stores[i].machine.take() else { return Ok(None) };
         self.doing.node = self.stores[i].id;
         call.clone_into(&mut self.doing.call);
@@ -109,7 +109,9 @@ impl World<'_> {
         let answer = if may_die { panics::catch(ask) } else { Ok(ask()) };
         self.stores[i].machine = Some(machine);
         let answer = match answer {
-            Err(panic) if !self.shared().stores[i].zombie => return Err(Stop::Panicked(Box::new(panic))),
+            Err(panic) if !self.shared().stores[i].zombie => {
+                return Err(Wrong::Panicked(panic, self.doing.clone()));
+            }
             answer => answer.ok(),
         };
         self.after(i)?;
@@ -124,7 +126,7 @@ impl World<'_> {
     /// Handles the consequences of a call into store `i`. First processes the store's output, such as the
     /// messages that it sent. If the store crashed or hit a fatal error during the call, takes it down.
     /// Otherwise, schedules its pending work.
-    fn after(&mut self, i: usize) -> Result<(), Stop> {
+    fn after(&mut self, i: usize) -> Result<(), Wrong> {
         let (effects, stall_us, zombie, fatal, failed) = {
             let mut shared = self.shared();
             if let Some(violation) = shared.checker.violation().filter(|_| self.layers.invariants) {
@@ -157,7 +159,7 @@ impl World<'_> {
         Ok(())
     }
 
-    fn on_effect(&mut self, i: usize, stall_us: u64, effect: Effect) -> Result<(), Stop> {
+    fn on_effect(&mut self, i: usize, stall_us: u64, effect: Effect) -> Result<(), Wrong> {
         match effect {
             Effect::Send(message) => self.send(i, stall_us, *message)?,
             Effect::Answer { attempt, reply } => self.reply(attempt, stall_us, reply),
@@ -233,7 +235,7 @@ impl World<'_> {
     ///
     /// `life` is how often the store had been started when this work was scheduled. If the store has crashed
     /// since, nothing happens.
-    pub fn on_work(&mut self, i: usize, life: u64, duty: Duty) -> Result<(), Stop> {
+    pub fn on_work(&mut self, i: usize, life: u64, duty: Duty) -> Result<(), Wrong> {
         if self.stores[i].life != life || !self.stores[i].is_up() {
             return Ok(());
         }
@@ -293,7 +295,7 @@ impl World<'_> {
     ///
     /// `life` is how often the store had been started when the iteration began. If the store has crashed
     /// since, nothing happens.
-    pub fn on_finish(&mut self, i: usize, life: u64, round: OpenRound) -> Result<(), Stop> {
+    pub fn on_finish(&mut self, i: usize, life: u64, round: OpenRound) -> Result<(), Wrong> {
         if self.stores[i].life != life || !self.stores[i].is_up() {
             return Ok(());
         }
@@ -309,7 +311,7 @@ impl World<'_> {
     }
 
     /// Ticks store `i` unless it is down or paused, and always schedules the next tick.
-    pub fn on_tick(&mut self, i: usize) -> Result<(), Stop> {
+    pub fn on_tick(&mut self, i: usize) -> Result<(), Wrong> {
         self.queue.push(self.now + self.stores[i].tick_us, Event::Tick { store: i });
         if !self.stores[i].is_up() || self.stores[i].paused > 0 {
             return Ok(());
@@ -318,7 +320,7 @@ impl World<'_> {
         self.at(i, "tick", |running| running.router.tick())
     }
 
-    fn send(&mut self, i: usize, stall_us: u64, message: RaftMessage) -> Result<(), Stop> {
+    fn send(&mut self, i: usize, stall_us: u64, message: RaftMessage) -> Result<(), Wrong> {
         self.net.count += 1;
         self.cost.copies += message.message.as_ref().map_or(0, |message| message.entries.len() as u64);
         self.spend_message(i, &message)?;
@@ -342,7 +344,7 @@ impl World<'_> {
 
     /// Handles the arrival of a Raft message: delivers it, holds it back or drops it, depending on the
     /// current faults. `slot` is the message's index in the table of messages in flight.
-    pub fn on_deliver(&mut self, slot: usize) -> Result<(), Stop> {
+    pub fn on_deliver(&mut self, slot: usize) -> Result<(), Wrong> {
         let (from, to) = self.net.ends(slot);
         if self.stores[from].clogs > 0 || self.stores[to].clogs > 0 {
             let holder = if self.stores[to].clogs > 0 { to } else { from };
@@ -362,12 +364,10 @@ impl World<'_> {
     }
 
     /// Passes a message to the router of a running store.
-    pub fn deliver(&mut self, flying: Flying) -> Result<(), Stop> {
+    pub fn deliver(&mut self, flying: Flying) -> Result<(), Wrong> {
         let Flying { message, to: i, number, .. } = flying;
         self.stores[i].busy_rounds = 0;
-        if self.recorder.is_some() {
-            self.told(i, What::Receive { number, message: &message });
-        }
+        self.told(i, What::Receive { number, message: &message });
         // A message for another store is dropped before it reaches the router.
         let Ok(message) = PeerMessage::parse(message, self.stores[i].id) else { return Ok(()) };
         self.at(i, "receives a Raft message", |running| running.router.send_raft_message(message))
@@ -403,7 +403,7 @@ impl World<'_> {
         life: u64,
         (region, peer): (u64, u64),
         what: Report,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), Wrong> {
         if self.stores[i].life != life || !self.stores[i].is_up() {
             return Ok(());
         }
@@ -474,7 +474,7 @@ impl World<'_> {
 }
 
 /// Checks that a store has stopped if and only if its disk has failed.
-fn check_failure(i: usize, failed: bool, fatal: Option<&str>) -> Result<(), Stop> {
+fn check_failure(i: usize, failed: bool, fatal: Option<&str>) -> Result<(), Wrong> {
     let node = i as u64 + 1;
     let (rule, seen) = match fatal {
         Some(reason) if !failed => {

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use harness::links::LinkConditions;
 use harness::plan::TICK_US;
 use harness::progress_timeout::{self, DOWN_MS, GRACE_US, ProgressTimeout, WATCH_US};
 use harness::rng::Stream;
 use harness::rule::{Rule, Violation};
+use harness::simulation::Wrong;
 use kv::raftstore::context::PeerStatus;
 use raft::Role;
 use verdict::{Knobs, Request};
@@ -17,7 +17,6 @@ use crate::sim::World;
 use crate::sim::world::event::{Duty, Event};
 use crate::sim::world::laws;
 use crate::sim::world::scheduler_core::Core;
-use crate::sim::world::stop::Stop;
 use crate::sim::world::store::Store;
 use crate::sim::world::story::What;
 
@@ -72,9 +71,6 @@ pub struct Acts {
     /// The truncated index of each peer, by peer id. Removed peers stay in the map, so that the sum of these
     /// indexes, which measures progress, never decreases.
     log_starts: BTreeMap<u64, u64>,
-    /// The injected network partitions that are currently in effect, each with its fault's index and the
-    /// links that it cuts.
-    pub cuts: Vec<(usize, Vec<(u64, u64)>)>,
 }
 
 /// Counters that measure the cluster's progress. An increase in any of them counts as progress.
@@ -89,11 +85,7 @@ struct Progress {
 
 impl progress_timeout::Progress for Progress {
     fn grew_since(&self, before: &Progress) -> bool {
-        self.applied > before.applied
-            || self.committed > before.committed
-            || self.truncated > before.truncated
-            || self.done > before.done
-            || self.calls > before.calls
+        self.best(before) != *before
     }
 
     fn best(&self, before: &Progress) -> Progress {
@@ -126,7 +118,6 @@ impl Acts {
             ),
             not_converged: Default::default(),
             log_starts: BTreeMap::new(),
-            cuts: Vec::new(),
         }
     }
 
@@ -150,7 +141,7 @@ impl World<'_> {
     /// Checks periodically that the simulated cluster is making progress. Also moves the run on to its next
     /// stage when the current one is complete. For example, once the cluster has converged after the faults,
     /// the clients start to test it.
-    pub fn on_watch(&mut self) -> Result<(), Stop> {
+    pub fn on_watch(&mut self) -> Result<(), Wrong> {
         self.queue.push(self.now + WATCH_US, Event::Watch);
         match self.acts.stage {
             Stage::Chaos => {
@@ -182,11 +173,9 @@ impl World<'_> {
     }
 
     /// Ends all faults: every store runs at normal speed, and every message arrives.
-    fn heal(&mut self) -> Result<(), Stop> {
+    fn heal(&mut self) -> Result<(), Wrong> {
         self.told(usize::MAX, What::Heal);
         self.net.links.heal();
-        self.net.links.conditions = LinkConditions::of(&self.plan.knobs).calm();
-        self.acts.cuts.clear();
         self.slow_machines = false;
         let calls = {
             let mut shared = self.shared();
@@ -253,7 +242,7 @@ impl World<'_> {
     ///
     /// Once all requests have completed and the cluster has converged, the run moves on. The first time, it
     /// crashes the leader to test one more recovery. The second time, it waits for log compaction.
-    fn serve(&mut self) -> Result<(), Stop> {
+    fn serve(&mut self) -> Result<(), Wrong> {
         if let Some(request) = self.clients.unanswered.first()
             && self.layers.liveness
         {
@@ -360,7 +349,7 @@ impl World<'_> {
     }
 
     /// Fails the run if the cluster has made no progress for too long.
-    fn check_progress(&mut self) -> Result<(), Stop> {
+    fn check_progress(&mut self) -> Result<(), Wrong> {
         if self.scheduler.is_some() {
             let not_converged =
                 self.not_converged().map_or(String::new(), |not_converged| not_converged.place());
@@ -400,7 +389,7 @@ impl World<'_> {
     }
 
     /// Runs the checks that apply at the end of a run.
-    fn check_end(&mut self) -> Result<(), Stop> {
+    fn check_end(&mut self) -> Result<(), Wrong> {
         self.close_history();
         {
             let mut shared = self.shared();

@@ -3,12 +3,12 @@
 
 use harness::budget::over_events;
 use harness::rule::Violation;
+use harness::simulation::Wrong;
 use proto::eraftpb::MessageType;
 use proto::raft_serverpb::RaftMessage;
 
 use crate::sim::World;
 use crate::sim::world::laws;
-use crate::sim::world::stop::Stop;
 
 /// The number of consecutive iterations after which a store counts as stuck in a busy loop. The count
 /// restarts whenever the store receives input or applies an entry.
@@ -18,7 +18,7 @@ use crate::sim::world::stop::Stop;
 const ROUNDS: u32 = 20_000;
 impl World<'_> {
     /// Fails the run if it has processed more simulation events than its limit allows.
-    pub fn check_events(&self) -> Result<(), Stop> {
+    pub fn check_events(&self) -> Result<(), Wrong> {
         match over_events(self.cost.events, self.now, self.layers.liveness) {
             None => Ok(()),
             Some(mut seen) => {
@@ -31,7 +31,7 @@ impl World<'_> {
     }
 
     /// Counts a message sent by store `i`, and fails the run on a message storm.
-    pub fn spend_message(&mut self, i: usize, message: &RaftMessage) -> Result<(), Stop> {
+    pub fn spend_message(&mut self, i: usize, message: &RaftMessage) -> Result<(), Wrong> {
         if let Some(answer) = &message.message
             && answer.msg_type() == MessageType::MsgAppendResponse
         {
@@ -48,7 +48,7 @@ impl World<'_> {
     /// Counts one iteration of a poller or worker on store `i`, to detect a busy loop. Fails the run after
     /// more than `ROUNDS` iterations in which the store gets no tick, message or request and applies no
     /// entry.
-    pub fn spend_round(&mut self, i: usize) -> Result<(), Stop> {
+    pub fn spend_round(&mut self, i: usize) -> Result<(), Wrong> {
         let applied = self.applied(i);
         if applied != std::mem::replace(&mut self.stores[i].applied, applied) {
             self.stores[i].busy_rounds = 0;

@@ -2,18 +2,18 @@
 //! returns catches up under load.
 
 use harness::rule::Violation;
+use harness::simulation::Wrong;
 use verdict::{Demand, StoreFault};
 
 use crate::check::history::Outcome;
 use crate::sim::World;
 use crate::sim::workloads::request;
 use crate::sim::world::laws;
-use crate::sim::world::stop::Stop;
 
 impl World<'_> {
     /// Checks the run's liveness requirement number `index`, such as that clients are still served during a
     /// fault. It is called at the time for which the requirement is scheduled.
-    pub fn on_demand(&mut self, index: usize) -> Result<(), Stop> {
+    pub fn on_demand(&mut self, index: usize) -> Result<(), Wrong> {
         if self.acts.healed() || !self.layers.liveness {
             return Ok(());
         }
@@ -31,13 +31,13 @@ impl World<'_> {
         node: u64,
         since_ms: u64,
         (lag_entries, snapshots_max): (u64, u64),
-    ) -> Result<(), Stop> {
+    ) -> Result<(), Wrong> {
         let i = node as usize - 1;
         let committed = self.statuses().map(|peer| peer.raft.commit).max().unwrap_or(0);
         let lacks = committed.saturating_sub(self.applied(i));
         let sent = self.snapshots_to(i, since_ms);
         let spent = (self.now / 1_000).saturating_sub(since_ms);
-        let held_up = self.status(i).is_none_or(|peer| peer.applying_snapshot);
+        let held_up = self.status_in(i, self.region.id).is_none_or(|peer| peer.applying_snapshot);
         let seen = if lacks > lag_entries || held_up {
             format!(
                 "n{node} has been back for {spent} virtual ms under a write load, and still lacks {lacks} of \
@@ -53,7 +53,7 @@ impl World<'_> {
         Err(Violation { rule: &laws::CATCHES_UP_UNDER_LOAD, node, seen }.into())
     }
 
-    fn check_served(&self, since_ms: u64, gap_ms: u64, reads: bool) -> Result<(), Stop> {
+    fn check_served(&self, since_ms: u64, gap_ms: u64, reads: bool) -> Result<(), Wrong> {
         let since = since_ms * 1_000;
         let answered = self.clients.history.operations.iter();
         let answered = answered.filter(|done| request::writes(&done.call) != reads);
@@ -76,7 +76,7 @@ impl World<'_> {
         Ok(())
     }
 
-    fn check_running(&self, since_ms: u64) -> Result<(), Stop> {
+    fn check_running(&self, since_ms: u64) -> Result<(), Wrong> {
         let stopped =
             self.stores.iter().find(|store| store.stopped_at.is_some_and(|at| at >= since_ms * 1_000));
         let Some(store) = stopped else { return Ok(()) };

@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 
 use harness::rule::Violation;
+use harness::simulation::Wrong;
 use kv::engine::Cf;
 use kv::raftstore::meta::{keys, states};
 
 use crate::sim::World;
 use crate::sim::world::laws;
-use crate::sim::world::stop::Stop;
 
 impl World<'_> {
     /// Checks that no store's disk still holds log entries that the store has recorded as deleted. This must
     /// hold even after power losses.
-    pub fn check_leftovers(&self) -> Result<(), Stop> {
+    pub fn check_leftovers(&self) -> Result<(), Wrong> {
         for store in &self.stores {
             let Some(machine) = &store.machine else { continue };
             let image = machine.raft.image();

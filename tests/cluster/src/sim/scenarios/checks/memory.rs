@@ -10,13 +10,13 @@
 use std::collections::BTreeMap;
 
 use harness::rule::Violation;
+use harness::simulation::Wrong;
 use kv::engine::Cf;
 use kv::raftstore::meta::{keys, states};
 
 use crate::sim::World;
 use crate::sim::world::event::Event;
 use crate::sim::world::laws;
-use crate::sim::world::stop::Stop;
 use crate::witness::answer;
 
 /// The interval between measurements of the stores' memory and disk usage, in microseconds.
@@ -70,12 +70,11 @@ impl MemoryUsage {
 impl World<'_> {
     /// Measures the bytes that each store holds in messages, its log and snapshot files, and fails the run if
     /// a store exceeds the run's limit.
-    pub fn on_weigh(&mut self) -> Result<(), Stop> {
+    pub fn on_weigh(&mut self) -> Result<(), Wrong> {
         self.queue.push(self.now + WEIGH_US, Event::Weigh);
         let most = self.plan.knobs.store.beyond.held_bytes_max;
         for i in 0..self.stores.len() {
             let held = self.held(i);
-            self.held_most = self.held_most.max(held.sum());
             if held.sum() > most && self.layers.invariants {
                 let node = i as u64 + 1;
                 let seen = format!(

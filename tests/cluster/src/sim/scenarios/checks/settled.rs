@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use harness::rule::{Rule, Violation};
+use harness::simulation::Wrong;
 use kv::engine::Cf;
 use kv::raftstore::context::PeerStatus;
 use kv::raftstore::meta::region::{check_key_in_region, is_same_region};
@@ -14,7 +15,6 @@ use raft_tests::check::role_name;
 use crate::check::words::describe_region;
 use crate::sim::World;
 use crate::sim::world::laws;
-use crate::sim::world::stop::Stop;
 use crate::sim::world::story::of_region;
 
 /// The number of entries by which a peer may lag and still count as caught up, in a region that proposes
@@ -82,7 +82,7 @@ impl World<'_> {
     }
 
     /// Checks that replicas with the same applied index hold the same data.
-    pub fn check_replicas(&self) -> Result<(), Stop> {
+    pub fn check_replicas(&self) -> Result<(), Wrong> {
         let mut seen: BTreeMap<(u64, u64), usize> = BTreeMap::new();
         for i in 0..self.stores.len() {
             let Some(machine) = &self.stores[i].machine else { continue };
@@ -98,7 +98,7 @@ impl World<'_> {
         Ok(())
     }
 
-    fn check_equal(&self, region: &Region, applied: Index, one: usize, other: usize) -> Result<(), Stop> {
+    fn check_equal(&self, region: &Region, applied: Index, one: usize, other: usize) -> Result<(), Wrong> {
         let image = |i: usize| self.stores[i].machine.as_ref().map(|machine| machine.kv.image());
         let (Some(left), Some(right)) = (image(one), image(other)) else { return Ok(()) };
         for cf in Cf::DATA {
