@@ -17,11 +17,12 @@ use client::Client;
 use kv::client::Transaction;
 use kv::codec::{encode_key, encode_version};
 use kv::engine::KEY_BYTES_MAX;
-use processes::{Cluster, Ctl, Pairs, until};
+use processes::{Cluster, Ctl, Pairs};
 use proto::recoverypb::KeyFormat;
 use rustix::process::Signal;
 use serde_json::Value;
 use support::Draws;
+use support::wait::{poll, until};
 use tools::bank::Bank;
 
 const MANIFEST: &str = "backup.manifest";
@@ -36,8 +37,7 @@ fn manifest(directory: &Path) -> Option<Value> {
 /// Waits until the backup in `directory` has written at least `count` chunks of data. Returns the backup's
 /// manifest, the JSON record that describes its contents.
 async fn wait_for_chunks(directory: &Path, count: u64) -> Value {
-    until("chunks", async || manifest(directory).filter(|found| found["chunks"].as_u64() >= Some(count)))
-        .await
+    poll("chunks", async || manifest(directory).filter(|found| found["chunks"].as_u64() >= Some(count))).await
 }
 
 fn chunk(directory: &Path, number: u64) -> PathBuf {
@@ -79,7 +79,7 @@ async fn transfer(mut client: Client, seed: u64, transfers: Arc<AtomicU64>, is_d
 async fn a_backup_during_transfers_splits_gc_and_failures_restores_the_exact_sum() {
     let mut source = Cluster::start(3, "version_life_ms = 2000").await;
     let client = &mut source.client;
-    until("the accounts", async || BANK.open(client).await.ok()).await;
+    poll("the accounts", async || BANK.open(client).await.ok()).await;
     source.split(&encode_key(&Bank::key(1000))).await;
     let (transfers, is_done) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
     let start =
@@ -87,7 +87,7 @@ async fn a_backup_during_transfers_splits_gc_and_failures_restores_the_exact_sum
     let clients = [1, 2, 3].map(start);
     let more_transfers = async || {
         let goal = transfers.load(Ordering::SeqCst) + 30;
-        until("transfers", async || (transfers.load(Ordering::SeqCst) >= goal).then_some(())).await;
+        until("more transfers succeed", async || transfers.load(Ordering::SeqCst) >= goal).await;
     };
     more_transfers().await;
 
@@ -163,7 +163,7 @@ async fn a_backup_ignores_pessimistic_locks_and_a_restore_removes_expired_ones()
     running.commit().await.expect("the backup leaves the locks in place");
 
     let restore = target.ctl("restore", dir.path(), &["--rate-limit", "1"]);
-    until("the start of the restore", async || target.marker().await).await;
+    poll("the start of the restore", async || target.marker().await).await;
     drop(restore);
     // A client locks one key that the backup has and one that it lacks, and then dies.
     let mut abandoned = Transaction::begin(&mut target.client).await.unwrap();
@@ -206,7 +206,7 @@ async fn a_killed_backup_resumes_with_its_snapshot() {
 
     // The second kill comes amid the raw data.
     let backup = source.ctl("backup", dir, &["--chunk-bytes", "10000", "--rate-limit", "100000"]);
-    until("raw data", async || manifest(dir).filter(|found| found["raw_keys"] != 0)).await;
+    poll("raw data", async || manifest(dir).filter(|found| found["raw_keys"] != 0)).await;
     drop(backup);
     let (summary, stderr) = source.ctl("backup", dir, &[]).succeeds();
     assert!(stderr.contains("resuming"), "{stderr}");
@@ -223,7 +223,7 @@ async fn the_hold_is_renewed_while_the_backup_runs_and_a_late_resume_is_rejected
     let mut source = Cluster::start(1, "version_life_ms = 200").await;
     // On a slow machine, the safe point can pass the transaction that opens the accounts.
     let client = &mut source.client;
-    until("the accounts", async || Bank { accounts: 10, balance: 1 }.open(client).await.ok()).await;
+    poll("the accounts", async || Bank { accounts: 10, balance: 1 }.open(client).await.ok()).await;
     let dir = tempfile::tempdir().unwrap();
     let backup = source.ctl("backup", dir.path(), &["--rate-limit", "1", "--resume-within", "8"]);
     let snapshot_ts = wait_for_chunks(dir.path(), 0).await["snapshot_ts"].as_u64().unwrap();
@@ -249,7 +249,7 @@ async fn a_killed_restore_resumes_from_a_read_only_directory_despite_failures() 
 
     let mut target = Cluster::start(3, "").await;
     let restore = target.ctl("restore", dir.path(), &["--rate-limit", "10000"]);
-    until("chunks", async || target.marker().await.filter(|found| found["chunks"].as_u64() >= Some(2))).await;
+    poll("chunks", async || target.marker().await.filter(|found| found["chunks"].as_u64() >= Some(2))).await;
     drop(restore);
     target.abandon_lock(&txn[900].0, "of a killed restore".into()).await;
     target.ctl("restore", &fixture(), &[]).fails_with("unfinished restore of another backup");
@@ -257,11 +257,11 @@ async fn a_killed_restore_resumes_from_a_read_only_directory_despite_failures() 
 
     let killed = target.marker().await.unwrap();
     let replaced = target.ctl("restore", dir.path(), &["--rate-limit", "10000"]);
-    until("a resume", async || target.marker().await.filter(|found| found["run"] != killed["run"])).await;
+    poll("a resume", async || target.marker().await.filter(|found| found["run"] != killed["run"])).await;
     replaced.signal(Signal::STOP);
     let stopped = target.marker().await.unwrap();
     let restore = target.ctl("restore", dir.path(), &["--rate-limit", "50000"]);
-    until("a takeover", async || target.marker().await.filter(|found| found["run"] != stopped["run"])).await;
+    poll("a takeover", async || target.marker().await.filter(|found| found["run"] != stopped["run"])).await;
     restore.signal(Signal::STOP);
     replaced.signal(Signal::CONT);
     replaced.fails_with("has taken over");

@@ -3,6 +3,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod support;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -104,13 +106,7 @@ async fn register(scheduler: &str, address: String) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_connection_that_ends_after_a_write_leaves_its_outcome_unknown() {
     let dir = tempfile::tempdir().unwrap();
-    let addr = "127.0.0.1:0".to_owned();
-    let state = scheduler::State::Directory(dir.path().to_owned());
-    let store_dead_after = Duration::ZERO;
-    let placement = scheduler::placement::Options::default();
-    let options =
-        scheduler::Options { addr, advertise_addr: None, state, replicas: 1, store_dead_after, placement };
-    let scheduler = scheduler::start(options).await.unwrap();
+    let scheduler = scheduler::start(support::scheduler_options(dir.path(), 1)).await.unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     register(&scheduler.addr.to_string(), listener.local_addr().unwrap().to_string()).await;
 

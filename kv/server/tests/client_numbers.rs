@@ -17,7 +17,8 @@ use proto::kvrpcpb::*;
 use proto::recoverypb::KeyFormat;
 use rpc::tikvpb::tikv_client::TikvClient;
 use support::cluster::Cluster;
-use support::one_store::{commit, read, until, until_the_safe_point_advances};
+use support::one_store::{commit, read, until_the_safe_point_advances};
+use support::wait::until;
 
 const HOUR_MS: u64 = 3_600_000;
 const KEY: Bytes = Bytes::from_static(b"k");

@@ -5,7 +5,7 @@
 
 mod support;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::{Client, Options};
 use kv::engine::{Cf, Engine, FjallEngine, Read, WriteBatch};
@@ -16,33 +16,14 @@ use proto::kvrpcpb::*;
 use proto::metapb::{Peer, RegionEpoch};
 use proto::raft_serverpb::{RaftMessage, SnapshotChunk};
 use rpc::tikvpb::tikv_client::TikvClient;
-use support::Draws;
+use server::server::Running;
 use support::cluster::Cluster;
-use support::raw_codec::send_bytes;
+use support::raw_codec::{send_bytes, stream_of};
+use support::wait::{poll, until};
+use support::{Draws, assert_contains, channel};
 use tonic::Code;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tools::inspect::inspect;
-
-/// A generous timeout that only a hanging test reaches.
-const PATIENCE: Duration = Duration::from_secs(30);
-
-/// Waits for `is_so` to become true.
-async fn eventually(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
-    let began = Instant::now();
-    while !is_so().await {
-        assert!(began.elapsed() < PATIENCE, "it never happens that {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
-
-/// Returns a connection to the store at index `place`, and the request context of its only region.
-async fn connect(cluster: &Cluster, place: usize) -> (TikvClient<Channel>, Context) {
-    let running = cluster.stores[place].as_ref().unwrap();
-    let client = TikvClient::connect(format!("http://{}", running.addr)).await.unwrap();
-    let status = running.board.peers().remove(0);
-    let (region_id, region_epoch) = (status.region.id, status.region.region_epoch);
-    (client, Context { region_id, region_epoch, peer: Some(status.peer), ..Context::default() })
-}
 
 fn put(context: &Context, key: &str) -> RawPutRequest {
     let (key, context) = (key.to_owned().into(), Some(*context));
@@ -51,16 +32,9 @@ fn put(context: &Context, key: &str) -> RawPutRequest {
 
 /// Waits for a leader, and returns the index of its store.
 async fn leader(cluster: &Cluster) -> usize {
-    let mut found = None;
-    eventually("a store leads", async || {
-        found = cluster.stores.iter().position(|store| {
-            let peers = store.as_ref().map(|store| store.board.peers()).unwrap_or_default();
-            peers.iter().any(|peer| peer.raft.role == raft::Role::Leader)
-        });
-        found.is_some()
-    })
-    .await;
-    found.unwrap()
+    let leads = |store: &Running| store.board.peers().iter().any(|peer| peer.raft.role == raft::Role::Leader);
+    poll("a store leads", async || cluster.stores.iter().position(|store| store.as_ref().is_some_and(leads)))
+        .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -104,10 +78,7 @@ async fn the_scheduler_may_be_away_for_those_who_know_their_way() {
     client.put("", b"k", b"1").await.unwrap();
     cluster.stop_scheduler().await;
     client.put("", b"k", b"2").await.unwrap();
-    eventually("the scheduler's address and directory are free again", async || {
-        cluster.start_scheduler(3).await
-    })
-    .await;
+    cluster.start_scheduler(3).await;
     // The restarted scheduler knows no leader until it receives a heartbeat.
     let mut newcomer = cluster.client().await;
     assert_eq!(newcomer.get("", b"k").await.unwrap().as_deref(), Some(&b"2"[..]));
@@ -129,12 +100,12 @@ async fn a_minority_may_be_away_and_a_straggler_gets_a_snapshot() {
         client.put("", format!("k{n:03}").as_bytes(), &[b'v'; 1000]).await.unwrap();
     }
     let leader = leader(&cluster).await;
-    eventually("the log is compacted", async || {
+    until("the log is compacted", async || {
         cluster.stores[leader].as_ref().unwrap().board.peers()[0].raft.first_index > 100
     })
     .await;
     cluster.start_store(away).await;
-    eventually("the straggler installs a snapshot", async || {
+    until("the straggler installs a snapshot", async || {
         let events = cluster.stores[away].as_ref().unwrap().board.events();
         events.iter().any(|event| event.text.contains("snapshot installed"))
     })
@@ -155,7 +126,7 @@ async fn region_errors_are_told_as_kvproto_has_them() {
     let cluster = Cluster::start(3).await;
     cluster.client().await.put("", b"k", b"v").await.unwrap();
     let leader = leader(&cluster).await;
-    let (mut client, right) = connect(&cluster, leader).await;
+    let (mut client, right) = cluster.connect(leader).await;
     let told = async |client: &mut TikvClient<Channel>, context: Context| {
         client.raw_put(put(&context, "k")).await.unwrap().into_inner().region_error.unwrap()
     };
@@ -170,7 +141,7 @@ async fn region_errors_are_told_as_kvproto_has_them() {
     let elsewhere = Peer { store_id: 99, ..right.peer.unwrap() };
     let error = told(&mut client, Context { peer: Some(elsewhere), ..right }).await;
     assert_eq!(error.store_not_match.unwrap().request_store_id, 99);
-    let (mut follower, context) = connect(&cluster, (leader + 1) % 3).await;
+    let (mut follower, context) = cluster.connect((leader + 1) % 3).await;
     let error = told(&mut follower, context).await;
     assert_eq!(error.not_leader.unwrap().leader, right.peer);
     assert!(told(&mut client, Context::default()).await.region_not_found.is_some());
@@ -182,7 +153,7 @@ async fn region_errors_are_told_as_kvproto_has_them() {
 async fn a_command_that_fits_no_entry_is_refused() {
     let cluster = Cluster::start_with(1, |config| config.raftstore.raft_entry_bytes_max = 4096).await;
     cluster.client().await.put("", b"k", b"v").await.unwrap();
-    let (mut client, context) = connect(&cluster, 0).await;
+    let (mut client, context) = cluster.connect(0).await;
     let large = RawPutRequest { value: vec![b'x'; 5000].into(), ..put(&context, "large") };
     let error = client.raw_put(large).await.unwrap().into_inner().region_error.unwrap();
     assert_eq!(error.raft_entry_too_large.unwrap().region_id, context.region_id);
@@ -191,13 +162,6 @@ async fn a_command_that_fits_no_entry_is_refused() {
 
 fn cluster_id(cluster: &Cluster) -> u64 {
     cluster.stores[0].as_ref().unwrap().board.identity().cluster_id
-}
-
-/// Wraps `stream` with the metadata that a store of the cluster `cluster_id` would send.
-fn stream_of<S>(cluster_id: u64, stream: S) -> tonic::Request<S> {
-    let mut request = tonic::Request::new(stream);
-    request.metadata_mut().insert("tinykv-cluster-id", cluster_id.into());
-    request
 }
 
 fn message(store_id: u64) -> RaftMessage {
@@ -215,7 +179,7 @@ fn message(store_id: u64) -> RaftMessage {
 async fn streams_of_another_cluster_are_refused_before_their_first_message() {
     let cluster = Cluster::start(1).await;
     cluster.client().await.put("", b"k", b"v").await.unwrap();
-    let (mut client, context) = connect(&cluster, 0).await;
+    let (mut client, context) = cluster.connect(0).await;
     let (own, ours) = (context.peer.unwrap().store_id, cluster_id(&cluster));
     let append = || RaftMessage {
         region_id: context.region_id,
@@ -247,7 +211,7 @@ async fn streams_of_another_cluster_are_refused_before_their_first_message() {
     assert!(term < 1_000_000, "no message of a stranger has reached Raft");
     // The same messages with this cluster's id do reach Raft.
     client.raft(stream_of(ours, messages())).await.unwrap();
-    eventually("the message is heard", async || {
+    until("the message is heard", async || {
         cluster.stores[0].as_ref().unwrap().board.peers()[0].raft.term >= 1_000_000
     })
     .await;
@@ -258,7 +222,7 @@ async fn streams_of_another_cluster_are_refused_before_their_first_message() {
 async fn senseless_raft_messages_end_the_stream_and_nothing_else() {
     let cluster = Cluster::start(1).await;
     cluster.client().await.put("", b"k", b"v").await.unwrap();
-    let (mut client, context) = connect(&cluster, 0).await;
+    let (mut client, context) = cluster.connect(0).await;
     let (own, ours) = (context.peer.unwrap().store_id, cluster_id(&cluster));
     let senseless = [
         RaftMessage::default(),
@@ -302,12 +266,12 @@ async fn senseless_raft_messages_end_the_stream_and_nothing_else() {
 async fn garbage_on_the_streams_ends_them_and_nothing_else() {
     let cluster = Cluster::start(1).await;
     cluster.client().await.put("", b"k", b"v").await.unwrap();
-    let (mut client, context) = connect(&cluster, 0).await;
+    let (mut client, context) = cluster.connect(0).await;
     let addr = cluster.stores[0].as_ref().unwrap().addr;
     let mut draws = Draws(5);
     for path in ["/tikvpb.Tikv/Raft", "/tikvpb.Tikv/Snapshot", "/tikvpb.Tikv/Nothing"] {
         for length in [1, 10, 1000, 100_000] {
-            let channel = Endpoint::from_shared(format!("http://{addr}")).unwrap().connect().await.unwrap();
+            let channel = channel(addr).await;
             let garbage: Vec<u8> = (0..length).map(|_| draws.below(256) as u8).collect();
             // Any error code is acceptable, as long as garbage is not accepted as a message.
             let refused = send_bytes(channel, path, garbage.into(), cluster_id(&cluster)).await;
@@ -322,7 +286,7 @@ async fn garbage_on_the_streams_ends_them_and_nothing_else() {
 async fn damaged_snapshots_are_refused_and_leave_nothing() {
     let cluster = Cluster::start(1).await;
     cluster.client().await.put("", b"k", b"v").await.unwrap();
-    let (mut client, context) = connect(&cluster, 0).await;
+    let (mut client, context) = cluster.connect(0).await;
     let own = context.peer.unwrap().store_id;
     let garbage = bytes::Bytes::from_static(b"\xff\xfe garbage \x00");
     let with_garbage = eraftpb::Message {
@@ -352,12 +316,10 @@ async fn a_disk_that_is_nearly_full_takes_no_writes_and_serves_reads() {
     let mut cluster = Cluster::start(1).await;
     cluster.client().await.put("", b"k", b"v").await.unwrap();
     cluster.stop_store(0).await;
-    let mut config = cluster.config(0);
-    config.server.reserve_bytes = u64::MAX;
-    cluster.stores[0] = Some(server::server::start(config).await.unwrap());
+    cluster.start_store_with(0, |config| config.server.reserve_bytes = u64::MAX).await;
     let mut client = cluster.client().await;
     assert_eq!(client.get("", b"k").await.unwrap().as_deref(), Some(&b"v"[..]));
-    let (mut store, context) = connect(&cluster, 0).await;
+    let (mut store, context) = cluster.connect(0).await;
     let error = store.raw_put(put(&context, "k")).await.unwrap().into_inner().region_error.unwrap();
     assert!(error.message.contains("reserve_bytes"), "{}", error.message);
     assert_eq!(error.disk_full.unwrap().store_id, [context.peer.unwrap().store_id]);
@@ -389,16 +351,8 @@ async fn a_damaged_log_entry_keeps_the_store_from_starting_and_is_named() {
     cluster.stop_store(0).await;
     let index = damage_last_entry(&cluster.path(0).join("raft"), region_id);
     let refused = format!("{:#}", server::server::start(cluster.config(0)).await.err().unwrap());
-    for named in [
-        "corrupt",
-        &format!("region {region_id}"),
-        &index.to_string(),
-        "keep its directory",
-        "start a new store",
-        "tinykv-ctl inspect",
-    ] {
-        assert!(refused.contains(named), "{named:?} is not in: {refused}");
-    }
+    assert_contains(&refused, &["corrupt", &format!("region {region_id}"), &index.to_string()]);
+    assert_contains(&refused, &["keep its directory", "start a new store", "tinykv-ctl inspect"]);
     inspect(&cluster.path(0), u64::MAX).unwrap();
     let told = inspect(&cluster.path(0), 3).unwrap();
     assert!(told.contains("BROKEN") && told.contains(&index.to_string()), "{told}");
@@ -448,7 +402,7 @@ async fn a_disk_that_is_full_stops_the_store_and_loses_nothing() {
     assert!(why.contains("the store cannot continue"), "{why}");
     drop((stopped, client));
     disk.resize(512).unwrap();
-    eventually("the connection ends, and with it the last use of the directory", async || {
+    until("the connection ends, and with it the last use of the directory", async || {
         cluster.stores[0] = server::server::start(cluster.config(0)).await.ok();
         cluster.stores[0].is_some()
     })

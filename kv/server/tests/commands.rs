@@ -17,12 +17,12 @@ use proto::tikvpb::batch_commands_request::{Request, request::Cmd};
 use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
 use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
 use rpc::tikvpb::tikv_client::TikvClient;
-use rpc::tikvpb::tikv_server::TikvServer;
 use server::server::Running;
 use server::service::{CommandStreams, Service};
 use support::standalone;
+use support::wait::until;
 use tokio::sync::mpsc;
-use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
 /// A generous timeout that only a hanging test reaches.
@@ -162,24 +162,14 @@ async fn what_is_under_way_when_the_store_stops_is_answered() {
     let (late, (stop, stopping)) = (Arc::new(Late::default()), server::stopping::channel());
     let commands = CommandStreams { requests_max: 8, stopping };
     let service = Service::new(support::ways(late.clone()), None, None, Arc::default(), PATIENCE, commands);
-    let listener = tokio::net::TcpListener::bind(support::ANY_PORT).await.unwrap();
-    let addr = listener.local_addr().unwrap();
-    let server = tonic::transport::Server::builder().add_service(TikvServer::new(service));
-    tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
-    let (requests, mut answers) = open(addr).await;
+    let (requests, mut answers) = open(support::serve(service).await).await;
     let request = |id: u64| BatchCommandsRequest {
         requests: vec![Request { cmd: put(&id.to_string()) }],
         request_ids: vec![id],
     };
     for id in 1..4 {
         requests.send(request(id)).await.unwrap();
-        tokio::time::timeout(PATIENCE, async {
-            while late.0.lock().unwrap().len() < id as usize {
-                tokio::time::sleep(Duration::from_millis(1)).await;
-            }
-        })
-        .await
-        .expect("a write never comes");
+        until("a write arrives", async || late.0.lock().unwrap().len() >= id as usize).await;
     }
     stop.stop();
     for id in 1..4 {
@@ -197,9 +187,8 @@ async fn a_store_that_stops_answers_what_it_has_and_ends_the_stream() {
     let mut stream = Stream::open(dir.path()).await;
     stream.send(vec![(1, put("k"))]).await;
     assert!(stream.answers(1).await[&1].is_ok());
-    let Stream { running, answers, requests } = stream;
+    let Stream { running, mut answers, requests } = stream;
     let stopped = tokio::spawn(running.stop());
-    let mut answers = answers;
     let end = tokio::time::timeout(PATIENCE, answers.message()).await.expect("the stream never ends");
     assert!(matches!(end, Ok(None)), "{end:?}");
     tokio::time::timeout(PATIENCE, stopped).await.expect("it never stops").unwrap().unwrap();

@@ -6,6 +6,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod support;
+
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -16,6 +18,7 @@ use scheduler::options::{Options, TUNABLES};
 use scheduler_server::flags::{CommandLine, DURATIONS, Flags};
 use serde_json::Value;
 use server::config::{Config, ConfigFile};
+use support::assert_contains;
 
 /// The sections of a store's TOML configuration file. Each entry has the section's name, the name of the
 /// struct that it is parsed into, and the source code that defines this struct.
@@ -40,10 +43,6 @@ fn numeric_options() -> Vec<(String, String, u64)> {
 
 fn parse(section: &str, key: &str, value: &str) -> Result<Config, String> {
     Config::parse(&format!("[{section}]\n{key} = {value}\n")).map_err(|error| format!("{error:#}"))
-}
-
-fn assert_contains(text: &str, expected: &[&str]) {
-    assert!(expected.iter().all(|part| text.contains(part)), "{expected:?} is not in\n{text}");
 }
 
 #[test]

@@ -15,16 +15,15 @@ use launcher::Process;
 use prost::Message;
 use proto::kvrpcpb::*;
 use rpc::tikvpb::tikv_client::TikvClient;
-use rpc::tikvpb::tikv_server::TikvServer;
 use server::service::Service;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio_stream::wrappers::TcpListenerStream;
 use tonic::Code;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
 use support::raw_codec::{never_end, stall};
-use support::{ANY_PORT, standalone};
+use support::wait::until;
+use support::{ANY_PORT, channel, standalone};
 
 /// A generous timeout that only a hanging test reaches.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -36,8 +35,7 @@ async fn in_time<T>(what: &str, step: impl Future<Output = T>) -> T {
 }
 
 async fn client(addr: &str) -> TikvClient<Channel> {
-    let endpoint = Endpoint::from_shared(format!("http://{addr}")).unwrap();
-    TikvClient::new(endpoint.connect().await.unwrap()).max_decoding_message_size(usize::MAX)
+    TikvClient::new(channel(addr).await).max_decoding_message_size(usize::MAX)
 }
 
 fn put(key: &str, bytes: usize) -> RawPutRequest {
@@ -93,7 +91,7 @@ async fn those_who_fall_silent_are_let_go() {
         // A read error also means that the server has closed the connection.
         drop(socket.read_to_end(&mut Vec::new()).await);
     };
-    let channel = Endpoint::from_shared(format!("http://{addr}")).unwrap().connect().await.unwrap();
+    let channel = channel(&addr).await;
     let stalled = async {
         let refused = stall(channel, "/tikvpb.Tikv/RawPut").await;
         assert_eq!(refused.code(), Code::DeadlineExceeded, "{refused}");
@@ -126,7 +124,7 @@ async fn requests_that_come_and_never_end_take_so_much_memory_together() {
     let mut clients = tokio::task::JoinSet::new();
     for _ in 0..10 {
         let (told, long) = (told.clone(), long.clone());
-        let channel = Endpoint::from_shared(format!("http://{addr}")).unwrap().connect().await.unwrap();
+        let channel = channel(&addr).await;
         clients.spawn(async move { told.send(never_end(channel, "/tikvpb.Tikv/RawPut", long).await) });
     }
     // Four of these requests fit into the memory limit, and hold their memory until they time out.
@@ -137,12 +135,7 @@ async fn requests_that_come_and_never_end_take_so_much_memory_together() {
     let mut other = client(&addr).await;
     in_time("others are served", other.raw_put(put("k", 1 << 20))).await.unwrap();
     clients.shutdown().await;
-    in_time("there is room again", async {
-        while other.raw_put(put("k", 20 << 20)).await.is_err() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    })
-    .await;
+    until("there is room again", async || other.raw_put(put("k", 20 << 20)).await.is_ok()).await;
     running.stop().await.unwrap();
 }
 
@@ -197,13 +190,9 @@ async fn scans_leave_the_threads_that_carry_connections_free() {
     let slow = Slow::default();
     let storage = slow.clone();
     let addr = runtime.spawn(async move {
-        let listener = tokio::net::TcpListener::bind(ANY_PORT).await.unwrap();
-        let addr = listener.local_addr().unwrap();
         let ways = support::ways(Arc::new(storage));
         let service = Service::new(ways, None, None, Arc::default(), PATIENCE, support::no_streams());
-        let server = tonic::transport::Server::builder().add_service(TikvServer::new(service));
-        tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
-        addr.to_string()
+        support::serve(service).await.to_string()
     });
     let addr = addr.await.unwrap();
     let scans: Vec<_> = (0..8)
@@ -215,12 +204,7 @@ async fn scans_leave_the_threads_that_carry_connections_free() {
             })
         })
         .collect();
-    in_time("all scans read at once", async {
-        while slow.0.0.lock().unwrap().scanning < 8 {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    })
-    .await;
+    until("all scans read at once", async || slow.0.0.lock().unwrap().scanning >= 8).await;
     // The connection of another store would be served like this one.
     let mut other = in_time("a connection is served", client(&addr)).await;
     in_time("a request is answered", other.raw_put(put("k", 1))).await.unwrap();

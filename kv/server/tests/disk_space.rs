@@ -15,7 +15,8 @@ use rpc::tikvpb::tikv_client::TikvClient;
 use runtime::disk::{capacity, used};
 use server::config::Config;
 use support::cluster::Cluster;
-use support::one_store::{commit, until};
+use support::one_store::commit;
+use support::wait::until;
 use tools::regions::Regions;
 
 const KEYS: usize = 10;
@@ -55,9 +56,7 @@ async fn deletions_free_both_databases_across_a_restart() {
     }
     cluster.stop_store(0).await;
     assert!(used(&cluster.path(0)) > 2 * DATA_BYTES);
-    let mut config = cluster.config(0);
-    hurry(&mut config);
-    cluster.stores[0] = Some(server::server::start(config).await.unwrap());
+    cluster.start_store_with(0, hurry).await;
     until_small(&cluster.path(0)).await;
     let mut client = cluster.client().await;
     assert_eq!(client.get("", b"k0").await.unwrap().unwrap().len(), VALUE_BYTES);

@@ -15,15 +15,13 @@ use kv::raftstore::bootstrap::bootstrap_store;
 use launcher::{Process, Signal};
 use proto::kvrpcpb::{RawPutRequest, RawPutResponse};
 use rpc::tikvpb::tikv_client::TikvClient;
-use support::spawn_store;
+use support::{assert_contains, spawn_store};
 
 /// Waits until a store has exited because its database failed.
 fn expect_database_failure(mut store: Process) {
     let (status, output) = (store.wait_for_exit().unwrap(), store.output());
     assert_eq!(status.code(), Some(1), "{output}");
-    for text in ["the store cannot continue", "a background flush or compaction failed"] {
-        assert!(output.contains(text), "{text:?} is not in\n{output}");
-    }
+    assert_contains(&output, &["the store cannot continue", "a background flush or compaction failed"]);
 }
 
 /// Returns the directories of the column families of the engine at `path`.

@@ -5,7 +5,7 @@
 
 mod support;
 
-use support::site::{Site, until};
+use support::site::Site;
 
 fn open(format: u32) {
     let mut site = Site::new();
@@ -15,10 +15,7 @@ fn open(format: u32) {
     site.spawn("wrong", &format!("{standalone} --path data/store1"));
     site.expect_failure("wrong", "belongs to a store of a cluster");
     site.spawn("alone", &format!("{standalone} --path data/standalone"));
-    until(
-        "it serves",
-        || if site.log("alone").contains("listens") { Ok(()) } else { Err(site.log("alone")) },
-    );
+    site.expect_log("alone", "listens");
 
     // The stores come back at other addresses, so the old ones must time out first.
     site.start_scheduler("--replicas 2 --store-dead-after 5");

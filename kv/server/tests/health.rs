@@ -13,10 +13,8 @@ use kv::codec::encode_key;
 use proto::kvrpcpb::{CommitRequest, Mutation, PrewriteRequest};
 use serde_json::Value;
 use support::cluster::Cluster;
+use support::wait::{TIMEOUT, until};
 use tokio::task::block_in_place;
-
-/// A generous timeout that only a hanging test reaches.
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Runs `tinykv-ctl` with the words of `args`, and returns its exit status and all of its output.
 fn ctl(scheduler: &str, args: &str) -> (i32, String) {
@@ -63,12 +61,8 @@ async fn status_and_the_pages_follow_an_outage() {
     let page = support::http(scheduler.parse().unwrap(), "/").await.1;
     assert!(page.contains("Some keys are unavailable") && page.contains("<code>melon</code>"), "{page}");
     let store = cluster.stores[0].as_ref().unwrap().status_addr.unwrap();
-    let is_reported = async {
-        while !support::http(store, "/").await.1.contains("knows no leader: 2 of 2") {
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, is_reported).await.expect("the store's page shows no problem");
+    let is_reported = async || support::http(store, "/").await.1.contains("knows no leader: 2 of 2");
+    until("the store's page shows the problem", is_reported).await;
 
     cluster.stop().await;
     wait_for(&scheduler, "status --json", 2, &[r#""state":"unknown""#]);
@@ -183,9 +177,7 @@ async fn status_names_the_transaction_that_holds_the_safe_point_back() {
     let start_ts = prewrite(&mut cluster.client().await, &["a"], 600_000).await;
     // GC starts only now, so that it cannot pass the transaction before its prewrite.
     cluster.stop_store(0).await;
-    let mut config = cluster.config(0);
-    config.server.version_life_ms = 1000;
-    cluster.stores[0] = Some(server::server::start(config).await.unwrap());
+    cluster.start_store_with(0, |config| config.server.version_life_ms = 1000).await;
     wait_for(&cluster.scheduler_addr(), "status", 0, &[&format!("held back by \"transaction {start_ts}\"")]);
     cluster.stop().await;
 }

@@ -19,7 +19,8 @@ use rpc::controlpb::control_client::ControlClient;
 use rpc::tikvpb::tikv_client::TikvClient;
 use server::config::Config;
 use support::cluster::Cluster;
-use support::one_store::{DEADLINE, commit, read, until, until_the_safe_point_advances};
+use support::one_store::{commit, read, until_the_safe_point_advances};
+use support::wait::{TIMEOUT, until};
 use tools::regions::{self, Regions};
 
 /// A value that is too long to be inlined in a transaction's write record, so that it is stored in the column
@@ -33,11 +34,11 @@ fn assert_rejected(outcome: impl Debug, format: &str) {
 }
 
 async fn split(client: &mut Client, key: &[u8]) -> Result<(), regions::Error> {
-    Regions::new(client.pd().clone(), DEADLINE).split(&[Bytes::copy_from_slice(key)]).await.map(drop)
+    Regions::new(client.pd().clone(), TIMEOUT).split(&[Bytes::copy_from_slice(key)]).await.map(drop)
 }
 
 async fn boundaries(client: &mut Client) -> Vec<Bytes> {
-    let regions = Regions::new(client.pd().clone(), DEADLINE).list().await.unwrap();
+    let regions = Regions::new(client.pd().clone(), TIMEOUT).list().await.unwrap();
     regions.into_iter().skip(1).map(|info| info.region.start_key).collect()
 }
 
@@ -153,7 +154,7 @@ async fn harmless_and_invalid_requests_decide_nothing() {
     split(&mut client, &encode_key(b"m")).await.unwrap();
     client.put("lock", b"", b"an empty key").await.unwrap_err();
     let in_two_regions = ["a".into(), "z".into()];
-    Regions::new(client.pd().clone(), DEADLINE).split(&in_two_regions).await.unwrap_err();
+    Regions::new(client.pd().clone(), TIMEOUT).split(&in_two_regions).await.unwrap_err();
     assert_eq!(cluster.key_format().await, KeyFormat::Undecided);
     cluster.stop().await;
 }
@@ -169,7 +170,7 @@ async fn only_the_deciding_request_needs_the_scheduler() {
     cluster.stop_scheduler().await;
     assert_eq!(put("default").await, RawPutResponse::default());
     assert!(put("lock").await.region_error.is_some_and(|error| error.server_is_busy.is_some()));
-    until("the scheduler restarts", async || cluster.start_scheduler(1).await).await;
+    cluster.start_scheduler(1).await;
     until("the format is decided", async || put("lock").await == RawPutResponse::default()).await;
     cluster.stop_scheduler().await;
     assert_eq!(put("write").await, RawPutResponse::default());
@@ -181,7 +182,7 @@ async fn of_two_concurrent_first_requests_exactly_one_wins() {
     let cluster = Cluster::start(3).await;
     let (mut raw, mut transactional) = (cluster.client().await, cluster.client().await);
     split(&mut raw, &encode_key(b"m")).await.unwrap();
-    let mut regions = Regions::new(raw.pd().clone(), DEADLINE);
+    let mut regions = Regions::new(raw.pd().clone(), TIMEOUT);
     for (info, store) in regions.list().await.unwrap().iter().zip(1..) {
         regions.transfer_leader(info.region.id, info.region.peers[store].store_id).await.unwrap();
     }

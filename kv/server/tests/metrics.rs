@@ -11,7 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
+
+use support::wait::until;
 
 fn in_repository(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
@@ -22,16 +23,11 @@ async fn scrape() -> [(&'static str, String); 2] {
     let cluster = support::cluster::Cluster::start(1).await;
     cluster.client().await.put("default", b"k", b"v").await.unwrap();
     let store = cluster.stores[0].as_ref().unwrap().status_addr.unwrap();
-    let first_heartbeat = async {
-        while !support::http(store, "/metrics").await.1.contains("tinykv_heartbeat_age_seconds") {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(120), first_heartbeat)
-        .await
-        .expect("the store sends no heartbeat");
+    let metrics = async || support::http(store, "/metrics").await.1;
+    until("the store sends a heartbeat", async || metrics().await.contains("tinykv_heartbeat_age_seconds"))
+        .await;
     let scheduler = support::http(cluster.scheduler_addr().parse().unwrap(), "/metrics").await.1;
-    [("store", support::http(store, "/metrics").await.1), ("scheduler", scheduler)]
+    [("store", metrics().await), ("scheduler", scheduler)]
 }
 
 /// Describes each metric in `text` on one line: the program, the name, the type, and each label's values.

@@ -45,10 +45,6 @@ fn has_left(all: &[RegionInfo], store_id: u64) -> bool {
     all.iter().all(is_whole) && !all.iter().any(|info| on(store_id)(&info))
 }
 
-async fn state_of(pd: &mut Pd, store_id: u64) -> StoreState {
-    pd.store(store_id).await.unwrap().state()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_joins_one_leaves_and_one_dies_for_good() {
     let often = |config: &mut server::config::Config| config.raftstore.region_heartbeat_ticks = 5;
@@ -64,12 +60,8 @@ async fn a_store_joins_one_leaves_and_one_dies_for_good() {
     // Turn on automatic scheduling.
     cluster.placement = placement::Options { down_ms: 5000, ..placement::Options::default() };
     cluster.stop_scheduler().await;
-    while !cluster.start_scheduler(3).await {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    let mut config = cluster.config(3);
-    often(&mut config);
-    cluster.stores.push(Some(server::server::start(config).await.unwrap()));
+    cluster.start_scheduler(3).await;
+    cluster.start_store_with(3, often).await;
     let id = |place: usize| cluster.stores[place].as_ref().unwrap().board.identity().store.id;
     let (first, second, newcomer) = (id(0), id(1), id(3));
     let share = 3 * REGIONS / 4;
@@ -85,18 +77,13 @@ async fn a_store_joins_one_leaves_and_one_dies_for_good() {
 
     client.pd().set_leaving(first, true).await.unwrap();
     until(client.pd(), "the first store has nothing", |all| has_left(all, first)).await;
-    let began = Instant::now();
-    while state_of(client.pd(), first).await != StoreState::Tombstone {
-        assert!(began.elapsed() < PATIENCE, "it is never buried");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let is_tombstone = async || client.pd().store(first).await.unwrap().state() == StoreState::Tombstone;
+    support::wait::until("the first store is a tombstone", is_tombstone).await;
     let refused = client.pd().set_leaving(second, true).await.unwrap_err();
     assert!(refused.to_string().contains("Start another store first"), "{refused}");
 
-    let mut config = cluster.config(4);
-    often(&mut config);
-    cluster.stores.push(Some(server::server::start(config).await.unwrap()));
-    cluster.stores[1].take().unwrap().stop().await.unwrap();
+    cluster.start_store_with(4, often).await;
+    cluster.stop_store(1).await;
     until(client.pd(), "what the dead store had is elsewhere", |all| has_left(all, second)).await;
     for n in 0..REGIONS {
         assert_eq!(client.get("", format!("n{n}").as_bytes()).await.unwrap().as_deref(), Some(&b"1"[..]));

@@ -6,13 +6,13 @@ mod support;
 
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use launcher::Signal;
 use scheduler_server::server::placement;
 use support::cluster::Cluster;
 use support::killing::start_scheduler;
-use tonic::transport::Endpoint;
+use support::{assert_contains, channel};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
@@ -69,11 +69,10 @@ async fn ctl_reads_writes_and_looks_into_stopped_stores() {
     cluster.stop_store(0).await;
     let (status, told) = ctl(&["inspect", path.to_str().unwrap()]);
     assert_eq!(status, 0, "{told}");
-    for word in
-        ["store 1 of cluster", "region 2", "start .. end", "log ", "default 3 keys", "snapshots  none"]
-    {
-        assert!(told.contains(word), "{word:?} is not in\n{told}");
-    }
+    assert_contains(
+        &told,
+        &["store 1 of cluster", "region 2", "start .. end", "log ", "default 3 keys", "snapshots  none"],
+    );
     let (status, told) = ctl(&["--timeout", "1", "get", "hello"]);
     assert!(status == 2 && told.contains("no response within"), "{told}");
     cluster.stop().await;
@@ -128,21 +127,14 @@ async fn an_outage_does_not_fill_the_log() {
     let attempts = tokio::task::block_in_place(|| {
         (1..3).for_each(|place| cluster.kill_store(place).unwrap());
         let attempts = || cluster.stores()[0].figure("tinykv_raft_connection_breaks_total").unwrap();
-        let began = Instant::now();
-        while attempts() < 60 && began.elapsed() < Duration::from_secs(60) {
-            std::thread::sleep(Duration::from_millis(50));
-        }
-        attempts()
+        let enough = || Some(attempts()).filter(|count| *count >= 60).ok_or(());
+        launcher::retry(Duration::from_secs(60), Duration::from_millis(50), enough)
+            .unwrap_or_else(|()| attempts())
     });
     assert!(attempts >= 60, "the store has given up after {attempts} attempts");
     let log = log();
-    for what in [
-        "store 2 cannot be reached: ",
-        "store 3 cannot be reached: ",
-        "cannot send heartbeats to the scheduler: ",
-    ] {
-        assert!(log.contains(what), "{what:?} is not in\n{log}");
-    }
+    assert_contains(&log, &["store 2 cannot be reached: ", "store 3 cannot be reached: "]);
+    assert_contains(&log, &["cannot send heartbeats to the scheduler: "]);
     let told: Vec<&str> = log.lines().skip(before).collect();
     assert!(told.len() <= 12, "{} lines for {attempts} attempts: {told:#?}", told.len());
 }
@@ -167,9 +159,7 @@ async fn a_server_that_cannot_start_says_what_to_do() {
         let output = run(SERVER, args);
         assert_eq!(output.status.code(), Some(status), "{}", words(&output));
         assert!(!words(&output).contains("backtrace"), "{}", words(&output));
-        for word in told {
-            assert!(words(&output).contains(word), "{word:?} is not in\n{}", words(&output));
-        }
+        assert_contains(&words(&output), told);
     };
     let refused = |args: &[&str], told: &[&str]| ended(2, args, told);
     refused(&[], &["--path", "--scheduler"]);
@@ -204,8 +194,7 @@ async fn a_server_that_is_told_to_stop_ends_well() {
     for signal in [Signal::TERM, Signal::INT] {
         let mut server = support::spawn_store(&path, &["--standalone"]);
         let addr = server.wait_for_line("store listens on ").unwrap();
-        let channel = Endpoint::from_shared(format!("http://{addr}")).unwrap().connect().await.unwrap();
-        let mut health = HealthClient::new(channel);
+        let mut health = HealthClient::new(channel(addr).await);
         let request = HealthCheckRequest { service: "tikvpb.Tikv".to_owned() };
         let answer = health.check(request).await.unwrap().into_inner();
         assert_eq!(answer.status(), ServingStatus::Serving);

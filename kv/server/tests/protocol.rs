@@ -21,15 +21,12 @@ use rpc::etcdserverpb::{MemberListRequest, RangeRequest};
 use rpc::fields::{CONTEXT, Fields, REQUESTS, Treatment};
 use rpc::pdpb::pd_client::PdClient;
 use rpc::tikvpb::tikv_client::TikvClient;
+use support::channel;
 use support::cluster::Cluster;
 use support::raw_codec::call;
 use tonic::Code;
 use tonic::codec::CompressionEncoding;
 use tonic::transport::Channel;
-
-async fn connect(address: impl std::fmt::Display) -> Channel {
-    Channel::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap()
-}
 
 /// Encodes a protobuf message that sets only the field with the tag `number`, to the integer 2.
 fn set(number: u32) -> Vec<u8> {
@@ -80,7 +77,7 @@ fn rejected(fields: &Fields) -> impl Iterator<Item = (u32, String)> {
 async fn every_unsupported_field_is_rejected_by_name_in_a_call_and_in_a_batch() {
     let dir = tempfile::tempdir().unwrap();
     let running = server::server::start(support::standalone(dir.path())).await.unwrap();
-    let store = connect(running.addr).await;
+    let store = channel(running.addr).await;
     for fields in REQUESTS {
         let own = rejected(fields).map(|(number, name)| (set(number), name));
         let of_context = rejected(&CONTEXT).map(|(number, name)| (nested(1, set(number)), name));
@@ -106,8 +103,8 @@ async fn every_unsupported_field_is_rejected_by_name_in_a_call_and_in_a_batch() 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_not_served_is_named() {
     let cluster = Cluster::start(1).await;
-    let store = connect(cluster.stores[0].as_ref().unwrap().addr).await;
-    let scheduler = connect(cluster.scheduler_addr()).await;
+    let store = channel(cluster.stores[0].as_ref().unwrap().addr).await;
+    let scheduler = channel(cluster.scheduler_addr()).await;
     for (server, path, feature) in [
         (&store, "/tikvpb.Tikv/Coprocessor", "the coprocessor"),
         (&store, "/tikvpb.Tikv/RawGetKeyTTL", "time to live"),
@@ -143,7 +140,7 @@ async fn a_request_may_be_compressed_and_a_response_may_fill_the_budget() {
     let mut config = support::standalone(dir.path());
     (config.server.answers_bytes_max, config.server.reserve_bytes) = (24 << 20, 0);
     let running = server::server::start(config).await.unwrap();
-    let store = TikvClient::new(connect(running.addr).await).max_decoding_message_size(usize::MAX);
+    let store = TikvClient::new(channel(running.addr).await).max_decoding_message_size(usize::MAX);
     for key in 1..=25u8 {
         let put =
             RawPutRequest { key: vec![key].into(), value: vec![key; 1 << 20].into(), ..Default::default() };
@@ -162,7 +159,7 @@ async fn a_request_may_be_compressed_and_a_response_may_fill_the_budget() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_scheduler_serves_the_safe_point_as_pd_does() {
     let cluster = Cluster::start(1).await;
-    let (scheduler, mut pd) = (connect(cluster.scheduler_addr()).await, cluster.client().await.pd().clone());
+    let (scheduler, mut pd) = (channel(cluster.scheduler_addr()).await, cluster.client().await.pd().clone());
     let header = Some(RequestHeader { cluster_id: pd.cluster_id() });
     let hold = async |name: &'static str, ttl, safe_point| {
         let request = UpdateServiceGcSafePointRequest { header, service_id: name.into(), ttl, safe_point };

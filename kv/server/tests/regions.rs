@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use kv::codec::encode_key;
 use proto::kvrpcpb::{Context, RawGetRequest, SplitRegionRequest};
-use rpc::tikvpb::tikv_client::TikvClient;
 use support::cluster::Cluster;
 use tokio::net::{TcpListener, TcpStream};
 use tonic::Code;
@@ -34,8 +33,7 @@ async fn until(regions: &mut Regions, what: &str, is_so: impl Fn(&[client::pd::R
 #[tokio::test(flavor = "multi_thread")]
 async fn regions_are_split_and_moved_under_a_client() {
     let mut cluster = Cluster::start(3).await;
-    let config = cluster.config(3);
-    cluster.stores.push(Some(server::server::start(config).await.unwrap()));
+    cluster.start_store(3).await;
     let (mut client, mut regions) = (cluster.client().await, regions(&cluster).await);
     for n in 0..100 {
         client.put("", format!("n{n:03}").as_bytes(), b"1").await.unwrap();
@@ -102,15 +100,7 @@ async fn a_split_whose_answer_is_lost_has_taken_effect_all_the_same() {
 async fn a_split_that_makes_no_sense_says_so() {
     let cluster = Cluster::start(1).await;
     cluster.client().await.put("", b"k", b"1").await.unwrap();
-    let running = cluster.stores[0].as_ref().unwrap();
-    let mut client = TikvClient::connect(format!("http://{}", running.addr)).await.unwrap();
-    let status = running.board.peers().remove(0);
-    let context = Context {
-        region_id: status.region.id,
-        region_epoch: status.region.region_epoch,
-        peer: Some(status.peer),
-        ..Context::default()
-    };
+    let (mut client, context) = cluster.connect(0).await;
     let split = |context: Context, keys: &[&'static str]| SplitRegionRequest {
         context: Some(context),
         split_keys: keys.iter().map(|key| (*key).into()).collect(),

@@ -117,10 +117,7 @@ fn a_directory_serves_one_purpose() {
     site.kill("store1");
     site.kill("scheduler");
     site.spawn("alone", "tinykv-server --standalone --addr 127.0.0.1:20164 --status-addr= --path data/alone");
-    until(
-        "it serves",
-        || if site.log("alone").contains("listens") { Ok(()) } else { Err(site.log("alone")) },
-    );
+    site.expect_log("alone", "listens");
     site.kill("alone");
     let standalone = "tinykv-server --standalone --addr 127.0.0.1:20164 --status-addr=";
     let replica = "tinykv-server --scheduler 127.0.0.1:2379 --addr 127.0.0.1:20164 --status-addr=";

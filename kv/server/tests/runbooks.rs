@@ -38,17 +38,22 @@ fn expect_continuation(site: &Site, before: (u64, u64), split_key: &str) -> (u64
     allocate(site)
 }
 
+/// Waits until store 3 has no replicas, and the scheduler no longer lists it.
+fn expect_store_3_replaced(site: &Site) {
+    site.expect_replicas(3, &[3]);
+    until("store 3 is gone", || {
+        let stores = site.json("stores")?;
+        if stores.iter().any(|store| store["store"] == 3) { Err(format!("{stores:?}")) } else { Ok(()) }
+    });
+}
+
 #[test]
 fn a_lost_store_is_replaced() {
     let mut site = filled();
     site.kill("store3");
     site.run("rm -r data/store3").unwrap();
     site.follow("recover-store.md", "Replace the store");
-    site.expect_replicas(3, &[3]);
-    until("store 3 is gone", || {
-        let stores = site.json("stores")?;
-        if stores.iter().any(|store| store["store"] == 3) { Err(format!("{stores:?}")) } else { Ok(()) }
-    });
+    expect_store_3_replaced(&site);
     site.expect_letters("1");
 }
 
@@ -59,11 +64,7 @@ fn a_store_with_a_new_disk_rejoins_at_its_old_address() {
     site.run("rm -r data/store3").unwrap();
     site.follow("recover-store.md", "Replace the disk");
     site.put_letters("2");
-    site.expect_replicas(3, &[3]);
-    until("store 3 is gone", || {
-        let stores = site.json("stores")?;
-        if stores.iter().any(|store| store["store"] == 3) { Err(format!("{stores:?}")) } else { Ok(()) }
-    });
+    expect_store_3_replaced(&site);
     // The new store is needed for a majority now.
     site.kill("store1");
     site.expect_letters("2");
@@ -80,10 +81,7 @@ fn a_lost_scheduler_is_rebuilt() {
     site.run("rm -r data/scheduler").unwrap();
     // A service manager restarts the scheduler, which creates a new cluster.
     site.start_scheduler("");
-    until("a store names the remedy", || {
-        let log = site.log("store1");
-        if log.contains("--rebuild") { Ok(()) } else { Err(log) }
-    });
+    site.expect_log("store1", "--rebuild");
     site.kill("scheduler");
     site.follow("recover-scheduler.md", "Rebuild into a directory");
     let before = expect_continuation(&site, before, "l");
@@ -213,10 +211,7 @@ fn a_range_without_any_replica_starts_empty_while_the_scheduler_is_lost_too() {
     site.ctl(&format!("region add-peer {moved} {second}"));
     site.ctl(&format!("region transfer {moved} {second}"));
     site.ctl(&format!("region remove-peer {moved} 1"));
-    until("store 1 has dropped the region", || {
-        let log = site.log("store1");
-        if log.contains("it was removed from the region") { Ok(()) } else { Err(log) }
-    });
+    site.expect_log("store1", "it was removed from the region");
     site.kill("store2");
     site.kill("scheduler");
     site.run("rm -r data/scheduler").unwrap();

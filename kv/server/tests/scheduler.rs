@@ -5,30 +5,20 @@
 
 mod support;
 
-use std::path::Path;
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
 
 use client::pd::Pd;
 use client::{Client, Options};
 use launcher::Etcd;
 use scheduler_server::server::{self as scheduler, Running, State};
 use server::config::Config;
-use support::ANY_PORT;
 use support::cluster::Cluster;
+use support::wait::{poll, until};
+use support::{ANY_PORT, assert_contains};
 
-/// A generous timeout that only a hanging test reaches.
-const PATIENCE: Duration = Duration::from_secs(60);
 /// A duration that never elapses during a test.
 const NEVER: Duration = Duration::from_secs(24 * 3600);
-
-/// Waits for `is_so` to become true.
-async fn eventually(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
-    let began = Instant::now();
-    while !is_so().await {
-        assert!(began.elapsed() < PATIENCE, "it never happens that {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
 
 /// Turns off periodic heartbeats, so that only events trigger them.
 fn without_intervals(config: &mut Config) {
@@ -41,21 +31,15 @@ fn without_intervals(config: &mut Config) {
 async fn restart_scheduler(cluster: &mut Cluster, stores: usize, store_dead_after: Duration) {
     cluster.stop_scheduler().await;
     cluster.store_dead_after = store_dead_after;
-    eventually("the scheduler's address and directory are free again", async || {
-        cluster.start_scheduler(stores).await
-    })
-    .await;
+    cluster.start_scheduler(stores).await;
 }
 
 async fn known_leader(cluster: &Cluster) -> u64 {
-    let mut leader = None;
-    eventually("the scheduler hears of a leader", async || {
+    let leader = async || {
         let mut pd = Pd::connect(&cluster.scheduler_addr()).await.unwrap();
-        leader = pd.region_at(b"").await.unwrap().leader;
-        leader.is_some()
-    })
-    .await;
-    leader.unwrap().store_id
+        pd.region_at(b"").await.unwrap().leader
+    };
+    poll("the scheduler hears of a leader", leader).await.store_id
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -80,22 +64,8 @@ async fn a_new_leader_is_told_without_waiting_for_an_interval() {
         .position(|store| store.as_ref().unwrap().board.identity().store.id == before)
         .unwrap();
     cluster.stop_store(place).await;
-    eventually("the scheduler hears of the next leader", async || known_leader(&cluster).await != before)
-        .await;
+    until("the scheduler hears of the next leader", async || known_leader(&cluster).await != before).await;
     cluster.stop().await;
-}
-
-fn copy(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).unwrap();
-    for entry in std::fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        let target = to.join(entry.file_name());
-        if entry.file_type().unwrap().is_dir() {
-            copy(&entry.path(), &target);
-        } else {
-            std::fs::copy(entry.path(), target).unwrap();
-        }
-    }
 }
 
 /// Starts a cluster of one store, stops the store, copies its directory, and restarts it. Returns the
@@ -106,7 +76,8 @@ async fn copied() -> (Cluster, Config) {
     cluster.stop_store(0).await;
     let mut config = cluster.config(0);
     config.server.path = cluster.path(9);
-    copy(&cluster.path(0), &config.server.path);
+    let status = Command::new("cp").arg("-R").args([&cluster.path(0), &config.server.path]).status();
+    assert!(status.unwrap().success());
     cluster.start_store(0).await;
     (cluster, config)
 }
@@ -117,9 +88,7 @@ async fn a_copy_of_a_store_that_lives_ends_and_says_why() {
     restart_scheduler(&mut cluster, 1, NEVER).await;
     let original = cluster.stores[0].as_ref().unwrap().addr.to_string();
     let refused = format!("{:#}", server::server::start(config).await.err().unwrap());
-    for word in [&original, "cannot run at", "copy", "remove it"] {
-        assert!(refused.contains(word), "{word:?} is not in: {refused}");
-    }
+    assert_contains(&refused, &[&original, "cannot run at", "copy", "remove it"]);
     let mut client = cluster.client().await;
     assert_eq!(client.get("", b"k").await.unwrap().as_deref(), Some(&b"v"[..]));
     cluster.stop().await;
@@ -135,9 +104,7 @@ async fn a_store_that_was_taken_for_dead_ends_when_another_has_its_place() {
     pd.put_store(proto::metapb::Store { address: elsewhere.clone(), ..store }).await.unwrap();
     let mut original = cluster.stores[0].take().unwrap();
     let why = format!("{:#}", original.failed().await.unwrap_err());
-    for word in [&elsewhere, &original.addr.to_string(), "is now registered at"] {
-        assert!(why.contains(word), "{word:?} is not in: {why}");
-    }
+    assert_contains(&why, &[&elsewhere, &original.addr.to_string(), "is now registered at"]);
     // The copy was made before the original's last start.
     let why = format!("{:#}", server::server::start(config).await.err().unwrap());
     assert!(why.contains("is an old copy"), "{why}");
@@ -151,11 +118,8 @@ async fn a_store_that_has_stopped_comes_back_where_it_was_at_once() {
     let mut config = cluster.config(0);
     config.server.addr = cluster.stores[0].as_ref().unwrap().addr.to_string();
     cluster.stop_store(0).await;
-    eventually("its address is free again", async || {
-        cluster.stores[0] = server::server::start(config.clone()).await.ok();
-        cluster.stores[0].is_some()
-    })
-    .await;
+    let start = async || server::server::start(config.clone()).await.ok();
+    cluster.stores[0] = Some(poll("its address is free again", start).await);
     cluster.client().await.put("", b"k", b"v").await.unwrap();
     cluster.stop().await;
 }
@@ -197,7 +161,7 @@ async fn stores_and_clients_follow_the_scheduler_that_leads() {
         let leader = client.pd().leader();
         let place = schedulers.iter().position(|one| one.addr.to_string() == leader).unwrap();
         schedulers.remove(place).stop().await.unwrap();
-        eventually("the next scheduler hears of the region's leader", async || {
+        until("the next scheduler hears of the region's leader", async || {
             client.pd().region_at(b"").await.is_ok_and(|info| info.leader.is_some())
         })
         .await;

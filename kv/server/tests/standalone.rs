@@ -11,12 +11,10 @@ use kv::storage::{Callback, KeyRange, Modify, Reader, Storage};
 use proto::kvrpcpb::*;
 use proto::raft_serverpb::RaftMessage;
 use rpc::tikvpb::tikv_client::TikvClient;
-use rpc::tikvpb::tikv_server::TikvServer;
 use server::metrics::Metrics;
 use server::service::Service;
-use support::one_store::DEADLINE;
-use support::{http, standalone};
-use tokio_stream::wrappers::TcpListenerStream;
+use support::wait::TIMEOUT;
+use support::{channel, http, standalone};
 use tonic::transport::Channel;
 use tonic::{Code, Request};
 
@@ -159,11 +157,7 @@ async fn requests_without_an_answer_are_given_up() {
     let metrics = Arc::new(Metrics::default());
     let timeout = Duration::from_millis(200);
     let service = Service::new(ways, None, None, metrics.clone(), timeout, support::no_streams());
-    let listener = tokio::net::TcpListener::bind(support::ANY_PORT).await.unwrap();
-    let addr = listener.local_addr().unwrap();
-    let server = tonic::transport::Server::builder().add_service(TikvServer::new(service));
-    let server = tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
-    let mut client = TikvClient::connect(format!("http://{addr}")).await.unwrap();
+    let mut client = TikvClient::new(channel(support::serve(service).await).await);
     let refused = client.raw_get(get("k")).await.unwrap_err();
     assert_eq!(refused.code(), Code::DeadlineExceeded);
     assert_eq!(metrics.of("RawGet").errors.get(), 1);
@@ -175,7 +169,6 @@ async fn requests_without_an_answer_are_given_up() {
     request.set_timeout(Duration::from_millis(20));
     let refused = client.raw_get(request).await.unwrap_err();
     assert!(matches!(refused.code(), Code::Cancelled | Code::DeadlineExceeded), "{refused}");
-    server.abort();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -272,7 +265,7 @@ async fn a_deadlock_is_detected_without_a_scheduler() {
         assert!(error.locked.is_some(), "{error:?}");
     };
     let both = async { tokio::join!(cross(10, "a", "b"), cross(20, "b", "a")) };
-    let outcomes = tokio::time::timeout(DEADLINE, both).await.expect("the deadlock is not detected");
+    let outcomes = tokio::time::timeout(TIMEOUT, both).await.expect("the deadlock is not detected");
     let one_fails = [(Some((20, "b".into())), None), (None, Some((10, "a".into())))];
     assert!(one_fails.contains(&outcomes), "{outcomes:?}");
     drop(client);

@@ -13,7 +13,8 @@ use std::time::{Duration, Instant};
 
 use client::{Client, Options};
 use scheduler_server::server as scheduler;
-use support::ANY_PORT;
+use support::killing::variable;
+use support::wait::until;
 use tools::local::LocalCluster;
 
 /// The number of clients that write continuously.
@@ -56,11 +57,8 @@ async fn client(scheduler: &str) -> Client {
 }
 
 async fn progress(shared: &Shared) {
-    let (goal, began) = (shared.written.load(Ordering::SeqCst) + PROGRESS, Instant::now());
-    while shared.written.load(Ordering::SeqCst) < goal {
-        assert!(began.elapsed() < PATIENCE, "no write is answered any more");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    let goal = shared.written.load(Ordering::SeqCst) + PROGRESS;
+    until("more writes are acknowledged", async || shared.written.load(Ordering::SeqCst) >= goal).await;
 }
 
 /// Returns the index of the leader's store, according to the scheduler.
@@ -72,18 +70,9 @@ async fn leader(client: &mut Client, cluster: &LocalCluster) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_is_told_to_stop_leaves_no_write_in_doubt() {
-    let stops: u64 = std::env::var("STOPS").map_or(8, |value| value.parse().unwrap());
+    let stops = variable("STOPS", 8);
     let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("scheduler");
-    let options = scheduler::Options {
-        addr: ANY_PORT.to_owned(),
-        advertise_addr: None,
-        state: scheduler::State::Directory(path),
-        replicas: 3,
-        store_dead_after: Duration::ZERO,
-        placement: scheduler::placement::Options::default(),
-    };
-    let scheduler = scheduler::start(options).await.unwrap();
+    let scheduler = scheduler::start(support::scheduler_options(dir.path(), 3)).await.unwrap();
     let mut cluster = support::start_stores(scheduler.addr, dir.path(), 3, &[]);
     let (shared, began) = (Arc::new(Shared::default()), Instant::now());
     let address = scheduler.addr.to_string();

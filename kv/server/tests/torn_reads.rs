@@ -13,8 +13,8 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use proto::kvrpcpb::{KvPair, RawBatchGetRequest, RawBatchPutRequest, RawBatchPutResponse};
 use rpc::tikvpb::tikv_client::TikvClient;
+use support::channel;
 use tokio::task::JoinHandle;
-use tonic::transport::Channel;
 
 const WRITERS: usize = 3;
 const ROUNDS: u8 = 24;
@@ -23,10 +23,6 @@ const KEYS: usize = 10_000;
 /// The size of each value, in bytes. With this size, four batches fill a memtable.
 const VALUE_BYTES: usize = 300;
 
-async fn connect(addr: SocketAddr) -> TikvClient<Channel> {
-    TikvClient::connect(format!("http://{addr}")).await.unwrap()
-}
-
 fn key(writer: usize, index: usize) -> Bytes {
     format!("{writer}/{index:04}").into()
 }
@@ -34,7 +30,7 @@ fn key(writer: usize, index: usize) -> Bytes {
 /// Overwrites all keys of the client `writer` `ROUNDS` times, each time in one batch. In the nth batch, every
 /// byte of every value is n, so that a reader can detect a mix of two batches.
 async fn write_rounds(addr: SocketAddr, writer: usize) {
-    let mut client = connect(addr).await;
+    let mut client = TikvClient::new(channel(addr).await);
     let keys: Vec<Bytes> = (0..KEYS).map(|index| key(writer, index)).collect();
     for round in 1..=ROUNDS {
         let value = Bytes::from(vec![round; VALUE_BYTES]);
@@ -51,7 +47,7 @@ async fn a_batch_get_sees_all_of_a_batch_put_or_none_of_it() {
     let running = server::server::start(support::standalone(dir.path())).await.unwrap();
     let writers: Vec<_> =
         (0..WRITERS).map(|writer| tokio::spawn(write_rounds(running.addr, writer))).collect();
-    let mut client = connect(running.addr).await;
+    let mut client = TikvClient::new(channel(running.addr).await);
     let keys: Vec<Bytes> = (0..WRITERS).flat_map(|writer| [key(writer, 0), key(writer, KEYS - 1)]).collect();
     let rounds = loop {
         let is_last_read = writers.iter().all(JoinHandle::is_finished);

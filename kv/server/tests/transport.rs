@@ -31,6 +31,8 @@ use server::service::{RaftStreams, Service};
 use server::stopping;
 use server::transport::{FirstReleaseGate, RaftInbox, ServerTransport};
 use support::ANY_PORT;
+use support::raw_codec::stream_of;
+use support::wait::until;
 use tempfile::TempDir;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::{TcpListenerStream, UnboundedReceiverStream};
@@ -40,14 +42,6 @@ use tonic::{Code, Status};
 /// A generous timeout that only a hanging test reaches.
 const PATIENCE: Duration = Duration::from_secs(30);
 const MIB: usize = 1 << 20;
-
-async fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !is_so() {
-        assert!(began.elapsed() < PATIENCE, "it never happens that {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-}
 
 /// The id of a region whose mailbox is always full.
 const FULL: u64 = 99;
@@ -171,16 +165,7 @@ fn serve(listener: tokio::net::TcpListener, streams: RaftStreams, cluster_id: Op
 impl Pair {
     async fn start(change: impl FnOnce(&mut ServerConfig)) -> Pair {
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("scheduler");
-        let options = scheduler::Options {
-            addr: ANY_PORT.to_owned(),
-            advertise_addr: None,
-            state: scheduler::State::Directory(path),
-            replicas: 3,
-            store_dead_after: Duration::ZERO,
-            placement: scheduler::placement::Options::default(),
-        };
-        let scheduler = scheduler::start(options).await.unwrap();
+        let scheduler = scheduler::start(support::scheduler_options(dir.path(), 3)).await.unwrap();
         let listener = tokio::net::TcpListener::bind(ANY_PORT).await.unwrap();
         let addr = listener.local_addr().unwrap().to_string();
         let mut pd = Pd::connect(&scheduler.addr.to_string()).await.unwrap();
@@ -237,13 +222,6 @@ impl Pair {
         }
     }
 
-    /// Wraps `stream` with the metadata that a store of this cluster sends.
-    fn stream_of<S>(&self, stream: S) -> tonic::Request<S> {
-        let mut request = tonic::Request::new(stream);
-        request.metadata_mut().insert("tinykv-cluster-id", self.cluster_id.into());
-        request
-    }
-
     fn snapshot(&self, index: u64) -> RaftMessage {
         let region = Region { id: 1, ..Region::default() };
         let meta = Some(SnapshotMeta::default());
@@ -262,24 +240,24 @@ async fn heartbeats_and_votes_overtake_entries() {
     for _ in 0..16 {
         pair.transport.send(pair.message(MessageType::MsgAppend, MIB));
     }
-    eventually("an append comes", || pair.receiver.came(MessageType::MsgAppend) > 0).await;
+    until("an append comes", async || pair.receiver.came(MessageType::MsgAppend) > 0).await;
     let urgent = [MessageType::MsgHeartbeat, MessageType::MsgRequestVote, MessageType::MsgTimeoutNow];
     for kind in urgent {
         pair.transport.send(pair.message(kind, 0));
     }
     for kind in urgent {
-        eventually("what is urgent comes first", || pair.receiver.came(kind) == 1).await;
+        until("what is urgent comes first", async || pair.receiver.came(kind) == 1).await;
     }
     assert_eq!(pair.receiver.came(MessageType::MsgAppend), 1);
     pair.receiver.open();
-    eventually("the rest comes", || pair.receiver.came(MessageType::MsgAppend) == 16).await;
+    until("the rest comes", async || pair.receiver.came(MessageType::MsgAppend) == 16).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn entries_that_wait_are_bounded_in_bytes_and_their_loss_is_no_storm() {
     let pair = Pair::start(|config| config.raft_queue_bytes_max = 4 * MIB).await;
     pair.transport.send(pair.message(MessageType::MsgAppend, MIB));
-    eventually("an append comes", || pair.receiver.came(MessageType::MsgAppend) > 0).await;
+    until("an append comes", async || pair.receiver.came(MessageType::MsgAppend) > 0).await;
     let began = Instant::now();
     for _ in 0..1000 {
         pair.transport.send(pair.message(MessageType::MsgAppend, MIB));
@@ -291,7 +269,7 @@ async fn entries_that_wait_are_bounded_in_bytes_and_their_loss_is_no_storm() {
     let told = pair.sender.unreachable.load(Ordering::SeqCst) as u128;
     assert!(told >= 1 && told <= 1 + took.as_millis() / 100, "{told} reports in {took:?}");
     pair.receiver.open();
-    eventually("what was taken comes", || pair.receiver.came(MessageType::MsgAppend) as u64 == taken).await;
+    until("what was taken comes", async || pair.receiver.came(MessageType::MsgAppend) as u64 == taken).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -300,7 +278,7 @@ async fn a_snapshot_for_a_store_without_address_is_reported() {
     let mut message = pair.snapshot(7);
     message.to_peer = Some(Peer::voter(12, 999));
     pair.transport.send(message);
-    eventually("its loss is told", || *pair.sender.snapshots.lock().unwrap() == [SnapshotStatus::Failure])
+    until("its loss is told", async || *pair.sender.snapshots.lock().unwrap() == [SnapshotStatus::Failure])
         .await;
 }
 
@@ -311,19 +289,18 @@ async fn a_receiver_that_is_busy_says_so_before_the_file_comes() {
     let mut client = TikvClient::connect(format!("http://{}", pair.addr)).await.unwrap();
     let first = |message| SnapshotChunk { message: Some(message), data: Bytes::new() };
     // One snapshot takes the only slot, and stalls in mid-transfer.
-    let busy = pair.stream_of(tokio_stream::iter([first(pair.snapshot(7))]).chain(tokio_stream::pending()));
+    let busy = tokio_stream::iter([first(pair.snapshot(7))]).chain(tokio_stream::pending());
     let mut other = client.clone();
-    let holding = tokio::spawn(async move { other.snapshot(busy).await });
-    eventually("the place is taken", || pair.receiving.stats().receiving == 1).await;
+    let holding = tokio::spawn(async move { other.snapshot(stream_of(pair.cluster_id, busy)).await });
+    until("the place is taken", async || pair.receiving.stats().receiving == 1).await;
     let sent = Arc::new(AtomicUsize::new(0));
     let counted = sent.clone();
     let pieces = (0..PIECES).map(move |_| {
         counted.fetch_add(1, Ordering::SeqCst);
         SnapshotChunk { message: None, data: vec![7; MIB].into() }
     });
-    let file =
-        pair.stream_of(tokio_stream::iter([first(pair.snapshot(8))]).chain(tokio_stream::iter(pieces)));
-    let refused = client.snapshot(file).await.unwrap_err();
+    let file = tokio_stream::iter([first(pair.snapshot(8))]).chain(tokio_stream::iter(pieces));
+    let refused = client.snapshot(stream_of(pair.cluster_id, file)).await.unwrap_err();
     assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
     let sent = sent.load(Ordering::SeqCst);
     assert!(sent < PIECES / 4, "{sent} of {PIECES} MiB were sent in vain");
@@ -334,13 +311,13 @@ async fn a_receiver_that_is_busy_says_so_before_the_file_comes() {
 async fn stores_find_each_other_again_while_the_scheduler_is_away() {
     let mut pair = Pair::start(|_| {}).await;
     pair.transport.send(pair.message(MessageType::MsgHeartbeat, 0));
-    eventually("a heartbeat comes", || pair.receiver.came(MessageType::MsgHeartbeat) == 1).await;
+    until("a heartbeat comes", async || pair.receiver.came(MessageType::MsgHeartbeat) == 1).await;
     pair.scheduler.take().unwrap().stop().await.unwrap();
     // A malformed message makes the receiver close the stream, as its shutdown would.
     let senseless = RaftMessage { region_epoch: None, ..pair.message(MessageType::MsgHeartbeat, 0) };
     pair.transport.send(senseless);
-    eventually("the connection breaks", || pair.metrics.raft_breaks.get() > 0).await;
-    eventually("heartbeats come again", || {
+    until("the connection breaks", async || pair.metrics.raft_breaks.get() > 0).await;
+    until("heartbeats come again", async || {
         pair.transport.send(pair.message(MessageType::MsgHeartbeat, 0));
         pair.receiver.came(MessageType::MsgHeartbeat) > 1
     })
@@ -356,7 +333,7 @@ async fn a_region_without_room_loses_its_messages_and_holds_up_no_other() {
         pair.transport.send(RaftMessage { region_id: FULL, ..pair.message(MessageType::MsgHeartbeat, 0) });
     }
     pair.transport.send(pair.message(MessageType::MsgHeartbeat, 0));
-    eventually("the other region's comes", || pair.receiver.came(MessageType::MsgHeartbeat) == 1).await;
+    until("the other region's comes", async || pair.receiver.came(MessageType::MsgHeartbeat) == 1).await;
     assert_eq!(pair.receiver.refused.load(Ordering::SeqCst), 100, "each is offered once");
 }
 
@@ -425,14 +402,14 @@ async fn a_store_of_the_first_release_is_accepted_until_the_scheduler_is_upgrade
     let mut pair = Pair::start(|_| {}).await;
     let (from, inbox) = pair.add_store(true).await;
     let stream = pair.old_stream(from).await;
-    eventually("the challenge comes", || inbox.came(MessageType::MsgAppend) == 1).await;
+    until("the challenge comes", async || inbox.came(MessageType::MsgAppend) == 1).await;
     assert_eq!(pair.old_snapshot(from).await, Code::FailedPrecondition);
     let challenger = *inbox.last_sender.lock().unwrap();
     for _ in 0..2 {
         stream.send(RaftMessage { to_peer: challenger, ..pair.message(MessageType::MsgAppendResponse, 0) });
     }
     stream.send(pair.message(MessageType::MsgHeartbeat, 0));
-    eventually("a heartbeat comes", || pair.receiver.came(MessageType::MsgHeartbeat) == 1).await;
+    until("a heartbeat comes", async || pair.receiver.came(MessageType::MsgHeartbeat) == 1).await;
     assert_eq!(
         pair.receiver.came.lock().unwrap().len(),
         1,

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use client::{Client, Options};
@@ -19,10 +19,8 @@ use tools::backup::RESTORE_MARKER;
 use tools::local::LocalCluster;
 use tools::regions::Regions;
 
-use crate::support::free_address;
-
-/// A generous timeout that only a hanging test reaches.
-const TIMEOUT: Duration = Duration::from_secs(120);
+use crate::support::wait::{TIMEOUT, poll};
+use crate::support::{free_address, scheduler_options};
 
 pub type Pairs = Vec<(Bytes, Bytes)>;
 
@@ -54,24 +52,24 @@ impl Cluster {
         self.scheduler.take().unwrap().stop().await.unwrap();
         let (address, count) = (self.stores.scheduler.clone(), self.stores.stores().len());
         let dir = self.dir.path();
-        self.scheduler = Some(until("a restart", async || start_scheduler(dir, &address, count).await).await);
+        self.scheduler = Some(poll("a restart", async || start_scheduler(dir, &address, count).await).await);
     }
 
     pub async fn kill_leader_of(&mut self, key: &[u8]) {
         let pd = self.client.pd();
-        let leader = until("a leader", async || pd.region_at(key).await.ok()?.leader).await;
+        let leader = poll("a leader", async || pd.region_at(key).await.ok()?.leader).await;
         let address = pd.store(leader.store_id).await.unwrap().address;
         self.stores.kill_store(self.stores.place_of(&address).unwrap()).unwrap();
     }
 
     pub async fn split(&mut self, key: &[u8]) {
         let (mut regions, keys) = (Regions::new(self.client.pd().clone(), TIMEOUT), [key.to_vec().into()]);
-        until("a split", async || regions.split(&keys).await.ok()).await;
+        poll("a split", async || regions.split(&keys).await.ok()).await;
     }
 
     pub async fn wait_for_safe_point(&mut self, at_least: u64) -> u64 {
         let pd = self.client.pd();
-        until("GC", async || pd.gc_safe_point().await.ok().filter(|found| *found >= at_least)).await
+        poll("GC", async || pd.gc_safe_point().await.ok().filter(|found| *found >= at_least)).await
     }
 
     pub fn ctl(&self, command: &str, directory: &Path, flags: &[&str]) -> Ctl {
@@ -101,7 +99,7 @@ impl Cluster {
         };
         let client = &mut self.client;
         let response =
-            until("a lock", async || client.send(&encode_key(key), request.clone()).await.ok()).await;
+            poll("a lock", async || client.send(&encode_key(key), request.clone()).await.ok()).await;
         assert_eq!(response.errors, []);
     }
 
@@ -122,11 +120,9 @@ impl Cluster {
 async fn start_scheduler(dir: &Path, address: &str, replicas: usize) -> Option<scheduler::Running> {
     let options = scheduler::Options {
         addr: address.to_owned(),
-        advertise_addr: None,
-        state: scheduler::State::Directory(dir.join("scheduler")),
-        replicas,
         store_dead_after: Duration::from_secs(10),
         placement: scheduler::placement::Options { is_manual: true, ..Default::default() },
+        ..scheduler_options(dir, replicas)
     };
     scheduler::start(options).await.ok()
 }
@@ -174,17 +170,5 @@ impl Ctl {
             status == Some(2) && stderr.contains(text),
             "expected {text:?}: {status:?} {stdout} {stderr}"
         );
-    }
-}
-
-/// Polls `probe` until it returns a value.
-pub async fn until<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
-    let began = Instant::now();
-    loop {
-        if let Some(found) = probe().await {
-            return found;
-        }
-        assert!(began.elapsed() < TIMEOUT, "timed out waiting for {what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

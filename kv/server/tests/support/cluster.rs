@@ -4,12 +4,16 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use client::{Client, Options};
+use proto::kvrpcpb::Context;
+use rpc::tikvpb::tikv_client::TikvClient;
 use scheduler_server::server as scheduler;
 use server::config::Config;
 use server::server::Running;
 use tempfile::TempDir;
+use tonic::transport::Channel;
 
-use super::{ANY_PORT, free_address};
+use super::wait::until;
+use super::{ANY_PORT, channel, free_address, scheduler_options};
 
 /// A test cluster whose scheduler and stores run in this process.
 pub struct Cluster {
@@ -40,17 +44,10 @@ impl Cluster {
         let placement = scheduler::placement::Options { is_manual: true, ..Default::default() };
         let mut cluster =
             Cluster { dir, scheduler, scheduler_addr, store_dead_after: Duration::ZERO, placement, stores };
-        assert!(cluster.start_scheduler(count).await);
+        assert!(cluster.try_start_scheduler(count).await);
         // A store starts to serve when all of them have registered.
-        let configs: Vec<Config> = (0..count)
-            .map(|place| {
-                let mut config = cluster.config(place);
-                change(&mut config);
-                config
-            })
-            .collect();
-        let starting: Vec<_> =
-            configs.into_iter().map(|config| tokio::spawn(server::server::start(config))).collect();
+        let start = |place| tokio::spawn(server::server::start(cluster.config_with(place, &change)));
+        let starting: Vec<_> = (0..count).map(start).collect();
         for store in starting {
             cluster.stores.push(Some(store.await.unwrap().unwrap()));
         }
@@ -70,22 +67,30 @@ impl Cluster {
         config
     }
 
+    fn config_with(&self, place: usize, change: impl FnOnce(&mut Config)) -> Config {
+        let mut config = self.config(place);
+        change(&mut config);
+        config
+    }
+
     /// Returns the data directory of one store. `place` is the store's index in the test cluster, counted
     /// from 0.
     pub fn path(&self, place: usize) -> PathBuf {
         self.dir.path().join(format!("store{place}"))
     }
 
-    /// Starts the scheduler at the address that it had before, with `replicas` replicas per region. Returns
-    /// `false` if that fails, which happens while its directory or its address is still in use.
-    pub async fn start_scheduler(&mut self, replicas: usize) -> bool {
+    /// Starts the scheduler at the address that it had before, with `replicas` replicas per region. Retries
+    /// while its directory or its address is still in use.
+    pub async fn start_scheduler(&mut self, replicas: usize) {
+        until("the scheduler restarts", async || self.try_start_scheduler(replicas).await).await;
+    }
+
+    async fn try_start_scheduler(&mut self, replicas: usize) -> bool {
         let options = scheduler::Options {
             addr: self.scheduler_addr.clone(),
-            advertise_addr: None,
-            state: scheduler::State::Directory(self.dir.path().join("scheduler")),
-            replicas,
             store_dead_after: self.store_dead_after,
             placement: self.placement,
+            ..scheduler_options(self.dir.path(), replicas)
         };
         self.scheduler = scheduler::start(options).await.ok();
         self.scheduler.is_some()
@@ -106,6 +111,15 @@ impl Cluster {
         Client::connect(&self.scheduler_addr(), Options::default()).await.unwrap()
     }
 
+    /// Returns a connection to the store at index `place`, and the request context of its only region.
+    pub async fn connect(&self, place: usize) -> (TikvClient<Channel>, Context) {
+        let running = self.stores[place].as_ref().unwrap();
+        let client = TikvClient::new(channel(running.addr).await);
+        let status = running.board.peers().remove(0);
+        let (region_id, region_epoch) = (status.region.id, status.region.region_epoch);
+        (client, Context { region_id, region_epoch, peer: Some(status.peer), ..Context::default() })
+    }
+
     /// Stops one store. `place` is the store's index in the test cluster, counted from 0.
     pub async fn stop_store(&mut self, place: usize) {
         self.stores[place].take().unwrap().stop().await.unwrap();
@@ -113,7 +127,14 @@ impl Cluster {
 
     /// Restarts the stopped store at `place`.
     pub async fn start_store(&mut self, place: usize) {
-        self.stores[place] = Some(server::server::start(self.config(place)).await.unwrap());
+        self.start_store_with(place, |_| {}).await;
+    }
+
+    /// Applies `change` to the configuration of the store at `place`, and starts that store. It must be a
+    /// stopped store, or a new one at the end of the list.
+    pub async fn start_store_with(&mut self, place: usize, change: impl FnOnce(&mut Config)) {
+        self.stores.resize_with(self.stores.len().max(place + 1), || None);
+        self.stores[place] = Some(server::server::start(self.config_with(place, change)).await.unwrap());
     }
 
     /// Stops all running stores of the test cluster, and then its scheduler.

@@ -21,7 +21,7 @@ use tokio::task::JoinHandle;
 use tools::local::LocalCluster;
 use tools::regions::Regions;
 
-use super::{ANY_PORT, Draws};
+use super::{Draws, scheduler_options};
 
 /// The number of stores. Each region has replicas on three of them.
 const STORES: usize = 5;
@@ -140,15 +140,8 @@ pub fn variable(name: &str, default: u64) -> u64 {
 
 /// Starts a scheduler for a cluster of at least three stores.
 pub async fn start_scheduler(dir: &Path, placement: scheduler::placement::Options) -> scheduler::Running {
-    let path = dir.join("scheduler");
-    let options = scheduler::Options {
-        addr: ANY_PORT.to_owned(),
-        advertise_addr: None,
-        state: scheduler::State::Directory(path),
-        replicas: 3,
-        store_dead_after: Duration::from_secs(10),
-        placement,
-    };
+    let store_dead_after = Duration::from_secs(10);
+    let options = scheduler::Options { store_dead_after, placement, ..scheduler_options(dir, 3) };
     scheduler::start(options).await.unwrap()
 }
 

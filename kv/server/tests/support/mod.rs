@@ -8,18 +8,25 @@ pub mod one_store;
 pub mod processes;
 pub mod raw_codec;
 pub mod site;
+pub mod wait;
 
+use std::fmt::Display;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kv::service::KvService;
 use kv::storage::Storage;
 use launcher::Process;
+use rpc::tikvpb::tikv_server::TikvServer;
+use scheduler_server::server as scheduler;
 use server::config::Config;
-use server::service::{CommandStreams, ReadPools};
+use server::service::{CommandStreams, ReadPools, Service};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio_stream::wrappers::TcpListenerStream;
+use tonic::transport::{Channel, Server};
 use tools::local::{LocalCluster, Programs, Scheduler};
 
 /// Loopback, and a port that the system chooses.
@@ -38,6 +45,19 @@ pub fn standalone(path: &Path) -> Config {
     config.server.path = path.to_owned();
     config.server.standalone = true;
     config
+}
+
+/// Returns the options of a scheduler on any port, with its state below `dir` and `replicas` replicas per
+/// region. It lets a store register at a new address at once.
+pub fn scheduler_options(dir: &Path, replicas: usize) -> scheduler::Options {
+    scheduler::Options {
+        addr: ANY_PORT.to_owned(),
+        advertise_addr: None,
+        state: scheduler::State::Directory(dir.join("scheduler")),
+        replicas,
+        store_dead_after: Duration::ZERO,
+        placement: scheduler::placement::Options::default(),
+    }
 }
 
 /// Starts `count` stores as processes, each with `flags`, for the scheduler that runs at `scheduler`.
@@ -63,6 +83,28 @@ pub fn ways(storage: Arc<dyn Storage>) -> ReadPools {
 pub fn no_streams() -> CommandStreams {
     let (_, stopping) = server::stopping::channel();
     CommandStreams { requests_max: 1, stopping }
+}
+
+/// Serves `service` on any port until the current runtime ends, and returns its address.
+pub async fn serve(service: Service) -> SocketAddr {
+    let listener = tokio::net::TcpListener::bind(ANY_PORT).await.unwrap();
+    let addr = listener.local_addr().unwrap();
+    let server = Server::builder().add_service(TikvServer::new(service));
+    tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
+    addr
+}
+
+/// Opens a gRPC connection to `addr`.
+pub async fn channel(addr: impl Display) -> Channel {
+    Channel::from_shared(format!("http://{addr}")).unwrap().connect().await.unwrap()
+}
+
+/// Asserts that `text` contains each of `parts`.
+#[track_caller]
+pub fn assert_contains(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "{part:?} is not in\n{text}");
+    }
 }
 
 /// Fetches `path` over HTTP, and returns the status code and the body.

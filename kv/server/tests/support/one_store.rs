@@ -1,7 +1,5 @@
 //! Helpers for tests that send requests of their own to a cluster of one store.
 
-use std::time::{Duration, Instant};
-
 use client::Client;
 use kv::client::Transaction;
 use proto::kvrpcpb::Context;
@@ -10,18 +8,7 @@ use rpc::tikvpb::tikv_client::TikvClient;
 use tonic::transport::Channel;
 
 use super::cluster::Cluster;
-
-/// The longest wait for a condition.
-pub const DEADLINE: Duration = Duration::from_secs(60);
-
-/// Waits until `holds` returns true.
-pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let began = Instant::now();
-    while !holds().await {
-        assert!(began.elapsed() < DEADLINE, "timed out waiting until {what}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-}
+use super::wait::until;
 
 /// Sets `key` in a transaction.
 pub async fn commit(client: &mut Client, key: &str, value: &[u8]) -> kv::client::Result<()> {
@@ -74,9 +61,7 @@ impl Cluster {
     pub async fn upgrade(&mut self) -> Client {
         self.stop_store(0).await;
         self.set_key_format(KeyFormat::Undecided).await;
-        let mut config = self.config(0);
-        config.server.version_life_ms = 2_000;
-        self.stores[0] = Some(server::server::start(config).await.unwrap());
+        self.start_store_with(0, |config| config.server.version_life_ms = 2_000).await;
         self.client().await
     }
 }

@@ -11,9 +11,7 @@ use tokio::task::block_in_place;
 use tools::local::LocalCluster;
 
 use super::killing::start_scheduler;
-
-/// A generous timeout that only a hanging test reaches.
-const TIMEOUT: Duration = Duration::from_secs(120);
+use super::wait::TIMEOUT;
 
 /// A cluster with one region. Stores are named by their ids, from 1.
 pub struct Processes {

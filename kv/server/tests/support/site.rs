@@ -225,6 +225,11 @@ impl Site {
         fs::read_to_string(self.path(&format!("{name}.log"))).unwrap_or_default()
     }
 
+    /// Waits until the log of the process `name` contains `text`.
+    pub fn expect_log(&self, name: &str, text: &str) {
+        until(text, || Some(self.log(name)).filter(|log| !log.contains(text)).map_or(Ok(()), Err));
+    }
+
     /// Runs `script` with `input` as its standard input. Returns the script's output: as `Ok` if the script
     /// succeeds, and as `Err` if it fails. Programs that the script starts in the background may keep
     /// running.

@@ -9,11 +9,6 @@ use rpc::pdpb::pd_client::PdClient;
 use crate::certificates::{SERVER, one_store, security, site_with_tls};
 use crate::site::{Site, until};
 
-/// Waits until the log of the process `name` contains `text`.
-pub fn expect_log(site: &Site, name: &str, text: &str) {
-    until(text, || Some(site.log(name)).filter(|log| !log.contains(text)).map_or(Ok(()), Err));
-}
-
 #[test]
 fn a_region_splits_and_moves_to_a_new_store() {
     let mut site = one_store();
@@ -69,7 +64,7 @@ fn schedulers_fail_over_through_an_etcd_with_tls() {
     site.ctl("put a 1");
     start(&mut site, "second", 2479);
     site.spawn("plain", &format!("tinyscheduler-server --addr 127.0.0.1:0 --etcd {}", etcd.addresses[0]));
-    expect_log(&site, "plain", "If it requires TLS, use https://");
+    site.expect_log("plain", "If it requires TLS, use https://");
 
     let (runtime, security) = (tokio::runtime::Runtime::new().unwrap(), security(&site, "ca", "client"));
     let mut urls = [2379, 2479].map(|port| format!("https://{}", site.address(port)));

@@ -17,7 +17,6 @@ use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, Stream
 use tokio_stream::StreamExt;
 
 use crate::certificates::{PLAIN, flags, one_store, security, site_with_tls};
-use crate::cluster::expect_log;
 use crate::site::{Site, until};
 
 /// The ports of the scheduler, of the store, and of the store's status page.
@@ -95,7 +94,7 @@ fn rejected_connections_do_not_flood_the_log() {
     for _ in 0..100 {
         exchange(&mut connect(&site, 2379, None), HTTP2_PREFACE).unwrap_err();
     }
-    expect_log(&site, "scheduler", "it has no certificate");
+    site.expect_log("scheduler", "it has no certificate");
     // There is one line every 30 s.
     assert!(site.log("scheduler").matches("rejected a connection").count() < 10);
 }

@@ -1,7 +1,6 @@
 //! Tests that each mistake in the TLS settings produces an error message that says how to fix it.
 
 use crate::certificates::{PLAIN, SERVER, flags, one_store, site_with_tls};
-use crate::cluster::expect_log;
 use crate::site::{Site, until};
 
 const STORE: &str = "tinykv-server --standalone --path data/store1 --addr 127.0.0.1:20161 --status-addr ''";
@@ -79,7 +78,7 @@ fn a_store_with_tls_waits_for_a_scheduler_without() {
     let mut site = site_with_tls();
     site.start_scheduler("--replicas 1");
     site.spawn_store(1);
-    expect_log(&site, "store1", "If it runs without TLS, give it certificates");
+    site.expect_log("store1", "If it runs without TLS, give it certificates");
     site.stop("scheduler");
     site.start_scheduler(&format!("--replicas 1 {SERVER}"));
     site.ctl("put a 1");
@@ -94,7 +93,7 @@ fn a_store_with_a_tls_error_does_not_count_as_lost() {
     let store = "--config store.toml --path data/store2 --addr 127.0.0.1:20162 --status-addr ''";
     let tls = flags("both-cas", "foreign");
     site.spawn("store2", &format!("tinykv-server {store} --scheduler 127.0.0.1:2379 {tls}"));
-    expect_log(&site, "store2", "store listens on");
+    site.expect_log("store2", "store listens on");
     until("recovery reports the TLS error", || {
         let id = &site.json("stores")?[1]["store"];
         let error = site.run(&format!("tinykv-ctl recover --lost {id} --dry-run")).err().unwrap_or_default();

@@ -1,0 +1,24 @@
+//! Waits for a condition in an asynchronous test.
+
+use std::time::Duration;
+
+/// A generous timeout that only a hanging test reaches.
+pub const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Calls `probe` until it returns a value. `what` names the awaited condition in the timeout's message.
+pub async fn poll<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
+    let polling = async {
+        loop {
+            match probe().await {
+                Some(found) => return found,
+                None => tokio::time::sleep(Duration::from_millis(10)).await,
+            }
+        }
+    };
+    tokio::time::timeout(TIMEOUT, polling).await.unwrap_or_else(|_| panic!("a wait has timed out: {what}"))
+}
+
+/// Waits until `holds` returns true.
+pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    poll(what, async || holds().await.then_some(())).await;
+}
