@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use launcher::usage::resident;
 use proto::metapb::{Peer, Region, RegionEpoch, Store};
 use proto::pdpb::{GetMembersRequest, RequestHeader, TsoRequest};
 use rpc::pdpb::pd_client::PdClient;
@@ -29,11 +30,11 @@ const ASKING: Duration = Duration::from_secs(3);
 #[tokio::main]
 async fn main() -> Result<()> {
     println!("Speed of the scheduler's logic, called directly on one core of this machine:");
-    let before = resident_bytes();
+    let before = resident(std::process::id());
     let began = Instant::now();
     let cluster = register(MANY)?;
     println!("  {MANY} regions register in {:.2} s", began.elapsed().as_secs_f64());
-    if let (Some(before), Some(after)) = (before, resident_bytes()) {
+    if let (Ok(before), Ok(after)) = (before, resident(std::process::id())) {
         println!("  memory for each region: {} bytes", after.saturating_sub(before) / MANY);
     }
     drop(cluster);
@@ -112,11 +113,4 @@ async fn timestamps() -> Result<f64> {
     drop((ask, answers));
     running.stop().await?;
     Ok(rate)
-}
-
-/// Returns the resident memory of this process, if the operating system reports it.
-fn resident_bytes() -> Option<u64> {
-    let statm = std::fs::read_to_string("/proc/self/statm").ok()?;
-    let pages: u64 = statm.split(' ').nth(1)?.parse().ok()?;
-    Some(pages * 4096)
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use client::pd::Pd;
 use client::{Client, Options};
 use kv::codec::encode_key;
+use launcher::SmallDisk;
 use launcher::usage::Growth;
 use progress::Progress;
 use tempfile::TempDir;
@@ -18,6 +19,7 @@ use tools::regions::Regions;
 use crate::direct::Direct;
 use crate::figures::megabytes;
 use crate::logs::{Logs, Saved};
+use crate::table::Rows;
 
 /// The number of stores in a cluster.
 pub const STORES: usize = 3;
@@ -255,6 +257,15 @@ impl Cluster {
 pub fn most_grown(growth: &[Growth]) -> Result<f64> {
     let bytes = growth.iter().map(Growth::bytes).collect::<Result<Vec<_>>>()?;
     Ok(megabytes(bytes.into_iter().max().unwrap_or(0)))
+}
+
+/// Mounts a disk of `mib` MiB at `path`. If that fails, records the requirement `must` as skipped and returns
+/// `None`, except in CI, where the failure is an error.
+pub fn mount_or_skip(path: &Path, mib: u64, rows: &mut Rows, must: &str) -> Result<Option<SmallDisk>> {
+    match SmallDisk::mount(path, mib) {
+        Err(error) if launcher::is_ci() => Err(error),
+        mounted => Ok(mounted.map_err(|error| rows.skip(must, format!("{error:#}"))).ok()),
+    }
 }
 
 /// Sleeps for `time`, and shows the reason `why` and the duration in the progress display.

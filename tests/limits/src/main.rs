@@ -131,7 +131,7 @@ async fn run(flags: Flags) -> Result<bool> {
     let scenarios = if flags.only.is_empty() { Scenario::by_default() } else { flags.only };
     let (mut rows, mut kept) = (Rows::default(), Vec::new());
     for scenario in scenarios {
-        rows.begin(scenario.name());
+        rows.begin(&scenario.name());
         progress.step(scenario.name());
         let bench = Bench {
             programs: programs.clone(),
@@ -139,7 +139,7 @@ async fn run(flags: Flags) -> Result<bool> {
             scale: flags.scale,
             regions: flags.regions,
             progress: progress.clone(),
-            logs: Logs::begin(&data, scenario.name())?,
+            logs: Logs::begin(&data, &scenario.name())?,
         };
         if let Err(error) = scenario.run(&bench, &mut rows).await {
             rows.check("the scenario runs to completion", format!("{error:#}"), false);

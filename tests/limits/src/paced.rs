@@ -2,7 +2,6 @@
 //! a stall of one second affects all requests of that second, not only the one in flight.
 
 use std::sync::Arc;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -13,6 +12,7 @@ use tokio::task::JoinSet;
 use crate::bench::Cluster;
 use crate::figures::{milliseconds, quantile};
 use crate::load::{key, value};
+use crate::table::Rows;
 
 /// The workload of a group of open-loop clients.
 #[derive(Clone, Copy)]
@@ -71,8 +71,7 @@ pub struct Sample {
 pub struct Paced {
     began: Instant,
     stop_micros: Arc<AtomicU64>,
-    samples: Arc<Mutex<Vec<Sample>>>,
-    clients: JoinSet<()>,
+    clients: JoinSet<Vec<Sample>>,
 }
 
 impl Paced {
@@ -84,14 +83,10 @@ impl Paced {
                 clients.push((cluster.client(Options::default()).await?, *pace, number));
             }
         }
-        let began = Instant::now();
-        let (stop_micros, samples) = (Arc::new(AtomicU64::new(u64::MAX)), Arc::default());
-        let mut paced = Paced { began, stop_micros, samples, clients: JoinSet::new() };
-        for (client, pace, number) in clients {
-            let (stop_micros, samples) = (paced.stop_micros.clone(), paced.samples.clone());
-            paced.clients.spawn(work(client, pace, number, began, stop_micros, samples));
-        }
-        Ok(paced)
+        let (began, stop_micros) = (Instant::now(), Arc::new(AtomicU64::new(u64::MAX)));
+        let start = |(client, pace, number)| work(client, pace, number, began, stop_micros.clone());
+        let clients = clients.into_iter().map(start).collect();
+        Ok(Paced { began, stop_micros, clients })
     }
 
     /// Returns the time since the clients started.
@@ -103,9 +98,7 @@ impl Paced {
     /// fail.
     pub async fn stop(self) -> Samples {
         self.stop_micros.store(self.now().as_micros() as u64, Ordering::SeqCst);
-        self.clients.join_all().await;
-        let samples = std::mem::take(&mut *self.samples.lock().expect("clients do not panic"));
-        Samples(samples)
+        Samples(self.clients.join_all().await.concat())
     }
 }
 
@@ -115,8 +108,8 @@ async fn work(
     number: u64,
     began: Instant,
     stop_micros: Arc<AtomicU64>,
-    samples: Arc<Mutex<Vec<Sample>>>,
-) {
+) -> Vec<Sample> {
+    let mut samples = Vec::new();
     for turn in 0_u64.. {
         let due = pace.every * turn as u32;
         if let Some(wait) = due.checked_sub(began.elapsed()) {
@@ -124,7 +117,7 @@ async fn work(
         }
         let stop = Duration::from_micros(stop_micros.load(Ordering::SeqCst));
         if due >= stop {
-            return;
+            break;
         }
         let is_too_late = began.elapsed().saturating_sub(stop) > FINISH;
         // A prime step visits all keys, and no two neighbours in a row.
@@ -137,9 +130,9 @@ async fn work(
             client.get("", &key).await.is_ok()
         };
         let bytes = if pace.is_put { pace.value_bytes } else { 0 };
-        let sample = Sample { due, took: began.elapsed() - due, is_ok, bytes };
-        samples.lock().expect("clients do not panic").push(sample);
+        samples.push(Sample { due, took: began.elapsed() - due, is_ok, bytes });
     }
+    samples
 }
 
 /// The samples of all requests of open-loop clients.
@@ -152,14 +145,11 @@ impl Samples {
         Samples(self.0.iter().copied().filter(|sample| (from..to).contains(&sample.due)).collect())
     }
 
-    /// Returns the number of requests.
-    pub fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    /// Returns the number of failed requests.
-    pub fn failed(&self) -> usize {
-        self.0.iter().filter(|sample| !sample.is_ok).count()
+    /// Records a check of the requirement `must`, which holds if no request failed. `what` names the
+    /// requests in the measurement.
+    pub fn check_none_failed(&self, rows: &mut Rows, must: &str, what: &str) {
+        let failed = self.0.iter().filter(|sample| !sample.is_ok).count();
+        rows.check(must, format!("{failed} of {} {what} failed", self.0.len()), failed == 0);
     }
 
     /// Returns the 99th percentile of the latency in milliseconds, including failed requests.

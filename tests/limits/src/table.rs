@@ -6,7 +6,7 @@ use std::fmt;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
     /// The name of the test scenario to which this row of the result table belongs.
-    pub scenario: &'static str,
+    pub scenario: String,
     /// The text of the requirement that was checked.
     pub must: String,
     /// The measured value, as it is printed in the table of results.
@@ -29,14 +29,14 @@ pub enum Verdict {
 /// The results of all checks so far, one row for each.
 #[derive(Debug, Default)]
 pub struct Rows {
-    scenario: &'static str,
+    scenario: String,
     rows: Vec<Row>,
 }
 
 impl Rows {
     /// Starts a new scenario: the rows that are added from now on belong to `scenario`.
-    pub fn begin(&mut self, scenario: &'static str) {
-        self.scenario = scenario;
+    pub fn begin(&mut self, scenario: &str) {
+        self.scenario = scenario.to_owned();
     }
 
     /// Adds a row to the table of results. `must` states a requirement, `measured` is the observed value, and
@@ -79,7 +79,7 @@ impl Rows {
     }
 
     fn push(&mut self, must: String, measured: String, verdict: Verdict) {
-        let row = Row { scenario: self.scenario, must, measured, verdict };
+        let row = Row { scenario: self.scenario.clone(), must, measured, verdict };
         println!("  {}: {} [{}]", row.must, row.measured, row.verdict);
         self.rows.push(row);
     }
@@ -108,7 +108,7 @@ impl fmt::Display for Rows {
         let head = ["scenario", "requirement", "measured", "ok?"].map(str::to_owned);
         let body = self.rows.iter().map(|row| {
             let measured = row.measured.lines().next().unwrap_or_default();
-            [row.scenario.to_owned(), row.must.clone(), measured.to_owned(), row.verdict.to_string()]
+            [row.scenario.clone(), row.must.clone(), measured.to_owned(), row.verdict.to_string()]
         });
         let lines: Vec<[String; 4]> = std::iter::once(head).chain(body).collect();
         let width = |column: usize| lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0);

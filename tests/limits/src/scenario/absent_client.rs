@@ -103,11 +103,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         rows.check(must, in_words(let_in), holds(let_in));
     }
     let samples = probes.stop().await;
-    rows.check(
-        "other clients are served meanwhile",
-        format!("{} of {} requests failed", samples.failed(), samples.len()),
-        samples.failed() == 0,
-    );
+    samples.check_none_failed(rows, "other clients are served meanwhile", "requests");
     rows.nothing("no store has stopped", &cluster.ended()?);
     Ok(())
 }

@@ -81,11 +81,7 @@ async fn under_probes(cluster: &Cluster, rows: &mut Rows) -> Result<()> {
         during.p99_ms(),
         "ms",
     );
-    rows.check(
-        "no other request fails",
-        format!("{} of {} requests failed", during.failed(), during.len()),
-        during.failed() == 0,
-    );
+    during.check_none_failed(rows, "no other request fails", "requests");
     rows.at_most("memory growth of each store", MEMORY_MB, grown?, "MB");
     Ok(())
 }

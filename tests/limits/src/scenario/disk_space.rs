@@ -17,14 +17,13 @@ use anyhow::{Result, ensure};
 use bytes::Bytes;
 use client::{Client, Options};
 use kv::client::Transaction;
-use launcher::SmallDisk;
 use runtime::disk;
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 use tools::local::LocalCluster;
 use tools::regions::Regions;
 
-use crate::bench::Bench;
+use crate::bench::{Bench, mount_or_skip};
 use crate::direct::Direct;
 use crate::figures::megabytes;
 use crate::load;
@@ -126,14 +125,8 @@ async fn leave_full_disk(bench: &Bench, rows: &mut Rows) -> Result<()> {
     let must = "full disk, every second key deleted: new writes of a quarter of the data succeed";
     let directory = bench.directory()?;
     let _logs = bench.logs.of(directory.path());
-    let _disk = match SmallDisk::mount(&directory.path().join("store1"), SMALL_DISK_MIB) {
-        Ok(disk) => disk,
-        Err(error) if launcher::is_ci() => return Err(error),
-        Err(error) => {
-            rows.skip(must, format!("{error:#}"));
-            return Ok(());
-        }
-    };
+    let path = directory.path().join("store1");
+    let Some(_disk) = mount_or_skip(&path, SMALL_DISK_MIB, rows, must)? else { return Ok(()) };
     let mut cluster = LocalCluster::start(bench.programs.clone(), directory.path(), 1, &[])?;
     let options = Options { timeout: WRITE_PATIENCE, ..Options::default() };
     let mut client = Client::connect(&cluster.scheduler, options).await?;

@@ -12,7 +12,7 @@ use client::Options;
 use launcher::SmallDisk;
 use runtime::disk;
 
-use crate::bench::{Bench, Cluster, STORES, pause};
+use crate::bench::{Bench, Cluster, STORES, mount_or_skip, pause};
 use crate::figures::{megabytes, milliseconds};
 use crate::load::{key, value};
 use crate::paced::{PROBES, Paced};
@@ -51,14 +51,10 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     let directory = bench.directory()?;
     let mut disks = Vec::new();
     for place in 1..STORES {
-        match SmallDisk::mount(&directory.path().join(format!("store{}", place + 1)), DISK_MIB) {
-            Ok(disk) => disks.push(disk),
-            Err(error) if launcher::is_ci() => return Err(error),
-            Err(error) => {
-                rows.skip("writes are rejected, reads succeed, no store stops", format!("{error:#}"));
-                return Ok(());
-            }
-        }
+        let path = directory.path().join(format!("store{}", place + 1));
+        let must = "writes are rejected, reads succeed, no store stops";
+        let Some(disk) = mount_or_skip(&path, DISK_MIB, rows, must)? else { return Ok(()) };
+        disks.push(disk);
     }
     // The cluster is dropped before the disks, and the disks before their directory.
     let mut cluster = Cluster::start(bench, bench.programs.clone(), directory.path())?;
@@ -183,11 +179,7 @@ async fn refusals_and_reads(cluster: &mut Cluster, rows: &mut Rows) -> Result<()
     let reads = Paced::start(cluster, &PROBES[1..]).await?;
     pause(&cluster.progress, "reads", READ_FOR).await;
     let samples = reads.stop().await;
-    rows.check(
-        "reads keep succeeding",
-        format!("{} of {} reads failed", samples.failed(), samples.len()),
-        samples.failed() == 0,
-    );
+    samples.check_none_failed(rows, "reads keep succeeding", "reads");
     rows.at_most("p99 of reads", READ_P99_MS, samples.p99_ms(), "ms");
     Ok(())
 }

@@ -84,11 +84,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
             ),
             count == NEW_CLIENTS && milliseconds(slowest) <= SERVED_MS,
         );
-        rows.check(
-            format!("{name}: existing clients are still served"),
-            format!("{} of {} requests failed", old.failed(), old.len()),
-            old.failed() == 0,
-        );
+        old.check_none_failed(rows, &format!("{name}: existing clients are still served"), "requests");
         let ended = cluster.ended()?;
         let why = written.err().map(|why| why.to_string()).unwrap_or_default();
         rows.nothing(format!("{name}: no store stops, and files can be opened"), &format!("{ended}{why}"));

@@ -66,24 +66,8 @@ impl Scenario {
     }
 
     /// Returns the scenario's name on the command line.
-    pub fn name(self) -> &'static str {
-        match self {
-            Scenario::CatchUp => "catch-up",
-            Scenario::DeleteRange => "delete-range",
-            Scenario::Scan => "scan",
-            Scenario::History => "history",
-            Scenario::BigWrites => "big-writes",
-            Scenario::Sigterm => "sigterm",
-            Scenario::FullDisk => "full-disk",
-            Scenario::DiskSpace => "disk-space",
-            Scenario::SickStore => "sick-store",
-            Scenario::IdleConnections => "idle-connections",
-            Scenario::AbsentClient => "absent-client",
-            Scenario::Regions => "regions",
-            Scenario::IdleRegions => "idle-regions",
-            Scenario::Monitoring => "monitoring",
-            Scenario::Backup => "backup",
-        }
+    pub fn name(self) -> String {
+        self.to_possible_value().expect("no scenario is skipped").get_name().to_owned()
     }
 
     /// Runs the scenario, and adds a row to the result table `rows` for each requirement that it checks.
@@ -115,7 +99,7 @@ mod tests {
     #[test]
     fn names_are_those_of_the_command_line() {
         for &scenario in Scenario::value_variants() {
-            assert_eq!(Scenario::from_str(scenario.name(), false), Ok(scenario));
+            assert_eq!(Scenario::from_str(&scenario.name(), false), Ok(scenario));
         }
     }
 }

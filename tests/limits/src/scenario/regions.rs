@@ -130,11 +130,7 @@ async fn under_split(cluster: &Cluster, rows: &mut Rows) -> Result<()> {
     let what =
         format!("p99 latency of requests while regions split ({:.0} ms before the splits)", before.p99_ms());
     rows.at_most(&what, SPLIT_P99_MS, during.p99_ms(), "ms");
-    rows.check(
-        "no request fails during the splits",
-        format!("{} of {} requests failed", during.failed(), during.len()),
-        during.failed() == 0,
-    );
+    during.check_none_failed(rows, "no request fails during the splits", "requests");
     Ok(())
 }
 

@@ -18,7 +18,7 @@ use launcher::{Signal, SmallDisk};
 
 use tokio::task::JoinSet;
 
-use crate::bench::{Bench, Cluster, STORES, pause};
+use crate::bench::{Bench, Cluster, STORES, mount_or_skip, pause};
 use crate::direct::{Direct, Failure};
 use crate::figures::longest_gap;
 use crate::table::Rows;
@@ -71,14 +71,11 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     for (name, fault) in [("killed", Killed), ("stopped", Stopped), ("frozen", Frozen), ("disk full", Full)] {
         let directory = bench.directory()?;
         let path = directory.path().join(format!("store{}", SICK + 1));
-        let disk = match (fault == Full).then(|| SmallDisk::mount(&path, DISK_MIB[0])).transpose() {
-            Ok(disk) => disk,
-            Err(error) if launcher::is_ci() => return Err(error),
-            Err(error) => {
-                rows.skip("disk full: regions stay writable", format!("{error:#}"));
-                continue;
-            }
-        };
+        let must = "disk full: regions stay writable";
+        let disk = if fault == Full { mount_or_skip(&path, DISK_MIB[0], rows, must)? } else { None };
+        if fault == Full && disk.is_none() {
+            continue;
+        }
         let mut cluster = Cluster::start_with(bench, bench.programs.clone(), directory.path(), "")?;
         cluster.split_into(REGIONS).await?;
         let (records, watched) = write_through(bench, &mut cluster, fault, disk.as_ref()).await?;
