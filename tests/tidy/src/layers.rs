@@ -67,6 +67,10 @@ const INTERNAL: &[&str] = &[
     "chart",
     "tidy",
     "sealed-body",
+    "staff",
+    "grader",
+    "limits",
+    "releases",
 ];
 
 #[test]
