@@ -29,6 +29,14 @@ fn main() -> Result<(), Box<dyn Error>> {
     // prost does not derive these for messages with repeated message fields, but the exhaustive search hashes
     // whole Raft messages.
     config.type_attribute("eraftpb.Message", "#[derive(Eq, Hash)]");
+    // `src/debug.rs` implements `Debug` for the messages that can hold megabytes of data.
+    config.skip_debug([
+        ".eraftpb.Entry",
+        ".raft_cmdpb.PutRequest",
+        ".kvrpcpb.RawPutRequest",
+        ".kvrpcpb.RawGetResponse",
+        ".kvrpcpb.KvPair",
+    ]);
     config.compile_fds(descriptors)?;
     export_sources()
 }

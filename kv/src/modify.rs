@@ -1,7 +1,10 @@
 //! A single change to the data. Request handlers produce changes, Raft commands carry them, and the store
 //! applies them.
 
+use std::fmt;
+
 use bytes::Bytes;
+use proto::Shortened;
 
 use crate::engine::Cf;
 
@@ -9,7 +12,7 @@ use crate::engine::Cf;
 const OVERHEAD_BYTES: usize = 64;
 
 /// One change that a request asks for.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub enum Modify {
     /// Sets a key.
     Put {
@@ -36,6 +39,23 @@ pub enum Modify {
         /// End key (exclusive).
         end: Bytes,
     },
+}
+
+impl fmt::Debug for Modify {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Modify::Put { cf, key, value } => f
+                .debug_struct("Put")
+                .field("cf", cf)
+                .field("key", key)
+                .field("value", &Shortened(value))
+                .finish(),
+            Modify::Delete { cf, key } => f.debug_struct("Delete").field("cf", cf).field("key", key).finish(),
+            Modify::DeleteRange { cf, start, end } => {
+                f.debug_struct("DeleteRange").field("cf", cf).field("start", start).field("end", end).finish()
+            }
+        }
+    }
 }
 
 impl Modify {

@@ -18,6 +18,10 @@
 //! alias of [`pdpb`]. The gRPC services in `tikvpb.proto` and `pdpb.proto` are checked at build time, but
 //! their code is generated in `tinykv-rpc`, so that the Raft part of the course never compiles a gRPC stack.
 
+mod debug;
+
+pub use debug::Shortened;
+
 /// The path of this source tree. It is read only so that cargo can distinguish two trees that share a target
 /// directory; see `.cargo/config.toml`.
 const _: Option<&str> = option_env!("TINYKV_TREE");

@@ -1,12 +1,15 @@
 //! Write batches: lists of changes that an engine applies atomically.
 
+use std::fmt;
+
 use bytes::Bytes;
 use prost::Message;
+use proto::Shortened;
 
 use super::{Cf, Result, check_key};
 
 /// One operation in a [`WriteBatch`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub enum Op {
     /// Sets a key.
     Put {
@@ -24,6 +27,20 @@ pub enum Op {
         /// The key to delete.
         key: Bytes,
     },
+}
+
+impl fmt::Debug for Op {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Op::Put { cf, key, value } => f
+                .debug_struct("Put")
+                .field("cf", cf)
+                .field("key", key)
+                .field("value", &Shortened(value))
+                .finish(),
+            Op::Delete { cf, key } => f.debug_struct("Delete").field("cf", cf).field("key", key).finish(),
+        }
+    }
 }
 
 impl Op {

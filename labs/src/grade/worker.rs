@@ -245,7 +245,7 @@ fn in_words(status: ExitStatus, limits: Limits) -> String {
         (Some(code), _) => format!("exited early with status {code}"),
         (_, Some(signal)) if signal == Signal::XCPU.as_raw() => {
             format!(
-                "did not finish within {} s of CPU time: look for an infinite loop",
+                "did not finish within {} s of CPU time: look for an infinite loop or heavy printing",
                 limits.cpu.as_secs().max(1)
             )
         }

@@ -20,7 +20,8 @@ const PANIC_LINES: usize = 10;
 /// number of failures, or `None` if there is no such test.
 pub fn hunt(suites: &Suites, test: &str, first: u64, count: u64, words: &[String]) -> Option<u64> {
     let exact = suites.all().filter(|one| one.part == test || one.full_name() == test);
-    let exact: Vec<&Test> = exact.filter(|one| matches!(one.body, Body::Exact(_) | Body::Real(_))).collect();
+    let exact: Vec<&Test> =
+        exact.filter(|one| matches!(one.body, Body::Exact(_) | Body::Long(_) | Body::Real(_))).collect();
     if !exact.is_empty() {
         return Some(exact.into_iter().filter(|one| !passes(one)).count() as u64);
     }
@@ -51,7 +52,7 @@ pub fn hunt(suites: &Suites, test: &str, first: u64, count: u64, words: &[String
 
 /// Runs a unit test and returns whether it passed. Prints its event log if it fails.
 fn passes(test: &Test) -> bool {
-    let (Body::Exact(body) | Body::Real(body)) = test.body else { return true };
+    let (Body::Exact(body) | Body::Long(body) | Body::Real(body)) = test.body else { return true };
     match panics::catch(|| exact::run(&test.full_name(), test.about, body)) {
         Ok(Ok(_)) => return true,
         Ok(Err(failure)) => tell(&failure, true),

@@ -46,7 +46,7 @@ pub fn of_the_list(suites: &Suites) {
             "{name} must name the section of the book that explains it"
         );
         match test.body {
-            Body::Exact(_) | Body::Real(_) => {}
+            Body::Exact(_) | Body::Long(_) | Body::Real(_) => {}
             Body::Simulation(simulation, seeds) => {
                 assert_eq!(simulation.name(), name);
                 assert!(seeds > 0, "the simulation {name} must run at least one seed");
@@ -57,7 +57,7 @@ pub fn of_the_list(suites: &Suites) {
     for (part, points) in suites.parts {
         assert_eq!(suites.of_part(part).map(|test| test.points).sum::<u32>(), *points, "part {part}");
         let kind = |test: &Test| match test.body {
-            Body::Exact(_) => 0,
+            Body::Exact(_) | Body::Long(_) => 0,
             Body::Simulation(..) => 1,
             Body::Search(_) => 2,
             Body::Real(_) => 3,
@@ -82,7 +82,7 @@ pub fn of_the_list(suites: &Suites) {
 /// of the values.
 pub fn of_exact_tests(suites: &Suites) {
     for test in suites.all() {
-        let (Body::Exact(body) | Body::Real(body)) = test.body else { continue };
+        let (Body::Exact(body) | Body::Long(body) | Body::Real(body)) = test.body else { continue };
         let name = test.full_name();
         evidence::write();
         if let Err(failure) = exact::run(&name, test.about, body) {

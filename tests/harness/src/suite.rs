@@ -29,7 +29,8 @@ pub struct Suites {
     /// The tests of all parts of the course, in order.
     pub tests: &'static [&'static [Test]],
     /// The CPU time limit of a process that runs a slow test, in milliseconds. It applies to a range of a
-    /// simulation's seeds, and to a test with real threads and disks. A search test gets a multiple of it.
+    /// simulation's seeds, to a unit test with thousands of keys, and to one with real threads and disks. A
+    /// search test gets a multiple of it.
     pub limit_ms: u64,
 }
 
@@ -53,6 +54,9 @@ pub struct Test {
 pub enum Body {
     /// A unit test with one fixed scenario. A panic of the code under test propagates to the caller.
     Exact(fn() -> Check),
+    /// A unit test with thousands of keys. It gets a longer timeout, because `dbg!` needs seconds to print
+    /// that many.
+    Long(fn() -> Check),
     /// A unit test that uses real threads and disks, and therefore gets a longer timeout.
     Real(fn() -> Check),
     /// A simulation, with its default number of seeds.
@@ -83,6 +87,18 @@ pub const fn exact(
     body: fn() -> Check,
 ) -> Test {
     Test { part, name, points, about, handout, body: Body::Exact(body) }
+}
+
+/// Declares a unit test with thousands of keys.
+pub const fn long(
+    part: &'static str,
+    name: &'static str,
+    points: u32,
+    handout: &'static str,
+    about: &'static str,
+    body: fn() -> Check,
+) -> Test {
+    Test { part, name, points, about, handout, body: Body::Long(body) }
 }
 
 /// Declares a unit test that uses real threads and disks.
@@ -146,7 +162,7 @@ impl Suites {
     pub fn info(&self, test: &Test) -> TestInfo {
         let (kind, seeds, limit_ms) = match test.body {
             Body::Exact(_) => (TestKind::Unit, 0, EXACT_LIMIT_MS),
-            Body::Real(_) => (TestKind::Unit, 0, self.limit_ms),
+            Body::Long(_) | Body::Real(_) => (TestKind::Unit, 0, self.limit_ms),
             Body::Simulation(_, seeds) => (TestKind::Simulation, seeds, self.limit_ms),
             Body::Search(_) => (TestKind::Search, 0, SEARCH_LIMIT_FACTOR * self.limit_ms),
         };

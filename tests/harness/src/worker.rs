@@ -141,7 +141,9 @@ impl Worker {
             return self.send(&Record::Failed(Box::new(unknown(&run.test))));
         };
         match test.body {
-            Body::Exact(body) | Body::Real(body) => output::capture(|| self.run_exact(test, body)),
+            Body::Exact(body) | Body::Long(body) | Body::Real(body) => {
+                output::capture(|| self.run_exact(test, body))
+            }
             Body::Simulation(simulation, _) => match &run.plan {
                 Some(plan) => self.run_plan(simulation, plan, run),
                 None => self.run_seeds(simulation, run),

@@ -42,13 +42,26 @@ fn a_failure_report_shows_what_the_code_has_printed_and_logged() {
     assert!(unit.contains("│ stdout of ") && unit.contains("none, because a unit test"), "{unit}");
 }
 
-/// One test of part 3a passes several megabytes of entries to `step`.
+/// Prints each kind of value that holds megabytes of data or thousands of keys in some test.
+const PRINT_LARGE_VALUES: &str = r#"
+show() { change "$1" "$2" "dbg!($3); $2"; }
+show kv/src/service/raw.rs 'check_ttl(request.ttl)?;' request
+show kv/src/service/raw.rs 'Ok(RawScanResponse { kvs,' '&kvs'
+show kv/src/storage/standalone.rs 'for modify in modifies {' '&modifies'
+show kv/src/storage/standalone.rs 'self.engine.write(batch)?;' '&batch'
+show kv/src/raftstore/operation/propose.rs 'let data = command.encode();' command
+show kv/src/raftstore/operation/ready.rs 'self.handed.push(&entries);' '&entries'
+"#;
+
 #[test]
-fn printing_large_messages_costs_no_points() {
+fn printing_large_values_costs_no_points() {
     let shell = Shell::new();
     crate::solve(&shell.path("tinykv"));
-    let edit = r#"change raft/src/raft.rs 'let handled = if is_local(' \
-        'println!("{message:?}"); let handled = if is_local('"#;
+    shell.run("tinykv", PRINT_LARGE_VALUES, "");
+    shell.run("tinykv", "make project1", "project1: 60/60 points");
+    shell.run("tinykv", "make project2b", "project2b: 200/200 points");
+    let edit =
+        "change raft/src/raft.rs 'let handled = if is_local(' 'dbg!(&message); let handled = if is_local('";
     shell.run("tinykv", edit, "");
     shell.run("tinykv", "make project3a", "project3a: 60/60 points");
 }

@@ -140,7 +140,8 @@ mod tests {
     #[test]
     fn an_endless_loop_is_stopped_by_the_cpu_limit() {
         for method in [Method::Portable, Method::NATIVE] {
-            let expected = "did not finish within 1 s of CPU time: look for an infinite loop";
+            let expected =
+                "did not finish within 1 s of CPU time: look for an infinite loop or heavy printing";
             assert_eq!(ending(method, "while :; do :; done"), Ending::Died(expected.into()), "{method:?}");
         }
     }

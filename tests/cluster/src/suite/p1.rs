@@ -1,6 +1,6 @@
 //! Part 1, standalone storage: 60 points.
 
-use harness::suite::{Test, exact};
+use harness::suite::{Test, exact, long};
 
 use crate::unit::p1::{course, disk, keys, reading, refusals, scans, writing};
 
@@ -18,8 +18,8 @@ const WHOLE: &str = "1-standalone.md#all-together";
 pub static TESTS: &[Test] = &[
     exact(PART, "every_change_of_a_batch_is_made", 2, WRITE, "a write applies every change in its batch", writing::every_change_of_a_batch_is_made),
     exact(PART, "changes_are_made_in_order", 1, WRITE, "the last change to a key in a batch wins", writing::changes_are_made_in_order),
-    exact(PART, "batch_is_whole", 3, WRITE, "a batch is atomic, both for readers and across a power loss", writing::batch_is_whole),
-    exact(PART, "answered_means_durable", 3, WRITE, "an acknowledged write survives a power loss", writing::answered_means_durable),
+    long(PART, "batch_is_whole", 3, WRITE, "a batch is atomic, both for readers and across a power loss", writing::batch_is_whole),
+    long(PART, "answered_means_durable", 3, WRITE, "an acknowledged write survives a power loss", writing::answered_means_durable),
     exact(PART, "failed_write_is_told", 1, WRITE, "a failed write returns an error", writing::failed_write_is_told),
     exact(PART, "failed_sync_is_told", 2, WRITE, "a write whose fsync fails returns an error", writing::failed_sync_is_told),
     exact(PART, "bad_keys_change_nothing", 1, WRITE, "a batch with an invalid key is rejected and changes nothing", writing::bad_keys_change_nothing),
@@ -35,7 +35,7 @@ pub static TESTS: &[Test] = &[
     exact(PART, "keys_and_values_are_any_bytes", 1, PUT, "keys and values may contain arbitrary bytes, up to the maximum length", keys::keys_and_values_are_any_bytes),
     exact(PART, "scan_starts_at_its_start_key", 2, SCAN, "a scan begins at its start key", scans::scan_starts_at_its_start_key),
     exact(PART, "scan_ends_before_its_end_key", 1, SCAN, "a scan ends before its end key", scans::scan_ends_before_its_end_key),
-    exact(PART, "scan_stops_at_its_limit", 2, SCAN, "a scan reads and returns at most `limit` pairs", scans::scan_stops_at_its_limit),
+    long(PART, "scan_stops_at_its_limit", 2, SCAN, "a scan reads and returns at most `limit` pairs", scans::scan_stops_at_its_limit),
     exact(PART, "scan_backwards", 2, SCAN, "a reverse scan runs down from its start key (exclusive) to its end key (inclusive)", scans::scan_backwards),
     exact(PART, "scan_without_values", 1, SCAN, "a scan with key_only returns keys without values", scans::scan_without_values),
     exact(PART, "scan_stays_in_its_family", 1, SCAN, "a scan stays in its column family", scans::scan_stays_in_its_family),
@@ -53,7 +53,7 @@ pub static TESTS: &[Test] = &[
     exact(PART, "raw_scan_after_raw_put", 1, WHOLE, "TinyKV's RawScanAfterRawPut: a scan returns new keys in key order", course::raw_scan_after_raw_put),
     exact(PART, "raw_scan_after_raw_delete", 1, WHOLE, "TinyKV's RawScanAfterRawDelete: a scan omits deleted keys", course::raw_scan_after_raw_delete),
     exact(PART, "iter_with_raw_delete", 1, WHOLE, "TinyKV's IterWithRawDelete: a delete does not affect an open iterator", course::iter_with_raw_delete),
-    exact(PART, "answers_as_a_map_does", 3, WHOLE, "thousands of random requests return the same results as an ordered map", disk::answers_as_a_map_does),
-    exact(PART, "survives_power_cuts", 3, WHOLE, "exactly the acknowledged writes survive a power loss", disk::survives_power_cuts),
-    exact(PART, "survives_a_restart", 3, WHOLE, "all data survives closing and reopening a real fjall directory", disk::survives_a_restart),
+    long(PART, "answers_as_a_map_does", 3, WHOLE, "thousands of random requests return the same results as an ordered map", disk::answers_as_a_map_does),
+    long(PART, "survives_power_cuts", 3, WHOLE, "exactly the acknowledged writes survive a power loss", disk::survives_power_cuts),
+    long(PART, "survives_a_restart", 3, WHOLE, "all data survives closing and reopening a real fjall directory", disk::survives_a_restart),
 ];
