@@ -19,7 +19,7 @@ use proto::pdpb::*;
 use runtime::connections::Seat;
 use runtime::deadlocks::WaitGraph;
 use scheduler::Cluster;
-use tonic::{Request, Status};
+use tonic::{Request, Response, Status};
 
 pub use self::streams::take_seat;
 use crate::clock::now_ms;
@@ -41,6 +41,9 @@ const CLOCK_LAG_WARNING_MS: u64 = 15_000;
 /// The shortest time without a heartbeat after which a store is reported as down, in milliseconds. Stores
 /// send one every two seconds.
 const HEALTH_TIMEOUT_MS_MIN: u64 = 5000;
+
+/// The result of a gRPC method.
+type Reply<T> = Result<Response<T>, Status>;
 
 /// Serves one cluster. Cheap to clone.
 #[derive(Clone)]

@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use rpc::controlpb::deadlocks_server::Deadlocks;
 use rpc::controlpb::{WaitRequest, WaitResponse};
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 
-use super::Service;
+use super::{Reply, Service};
 
 #[tonic::async_trait]
 impl Deadlocks for Service {
-    async fn wait(&self, request: Request<WaitRequest>) -> Result<Response<WaitResponse>, Status> {
+    async fn wait(&self, request: Request<WaitRequest>) -> Reply<WaitResponse> {
         // A cycle is found only if all stores report to the same scheduler.
         self.leadership()?;
         let WaitRequest { waiter, holder, duration_ms } = request.into_inner();

@@ -8,9 +8,9 @@ use rpc::etcdserverpb::cluster_server::Cluster;
 use rpc::etcdserverpb::kv_server::Kv;
 use rpc::etcdserverpb::*;
 use rpc::unsupported;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 
-use super::Service;
+use super::{Reply, Service};
 
 /// The key under which clients expect the GC safe point, as a decimal number.
 const SAFE_POINT_KEY: &[u8] = b"/tidb/store/gcworker/saved_safe_point";
@@ -24,7 +24,7 @@ impl Service {
 #[tonic::async_trait]
 impl Kv for Service {
     // A standby responds with `Unavailable`, after which an etcd client tries its next endpoint.
-    async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
+    async fn range(&self, request: Request<RangeRequest>) -> Reply<RangeResponse> {
         let RangeRequest { key, range_end, .. } = request.into_inner();
         if key != SAFE_POINT_KEY || !range_end.is_empty() {
             return Err(unsupported::status("/etcdserverpb.KV/Range"));
@@ -34,11 +34,11 @@ impl Kv for Service {
         Ok(Response::new(RangeResponse { header: self.etcd_header(), kvs: vec![pair], more: false }))
     }
 
-    async fn put(&self, _: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
+    async fn put(&self, _: Request<PutRequest>) -> Reply<PutResponse> {
         Err(unsupported::status("/etcdserverpb.KV/Put"))
     }
 
-    async fn txn(&self, _: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
+    async fn txn(&self, _: Request<TxnRequest>) -> Reply<TxnResponse> {
         Err(unsupported::status("/etcdserverpb.KV/Txn"))
     }
 }
@@ -46,10 +46,7 @@ impl Kv for Service {
 #[tonic::async_trait]
 impl Cluster for Service {
     // A client replaces its endpoints with this list, so only the leader, whose list is current, responds.
-    async fn member_list(
-        &self,
-        _: Request<MemberListRequest>,
-    ) -> Result<Response<MemberListResponse>, Status> {
+    async fn member_list(&self, _: Request<MemberListRequest>) -> Reply<MemberListResponse> {
         self.leadership()?;
         let members = self.members().all.into_iter().map(|member| Member {
             id: member.id,

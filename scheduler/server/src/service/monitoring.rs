@@ -3,17 +3,14 @@
 use rpc::controlpb::monitoring_server::Monitoring;
 use rpc::controlpb::{GcHold, GetHealthRequest, GetHealthResponse, PeerFault, RegionHealth, StoreHealth};
 use scheduler::{Cluster, health};
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 
-use super::Service;
+use super::{Reply, Service};
 use crate::health::problems;
 
 #[tonic::async_trait]
 impl Monitoring for Service {
-    async fn get_health(
-        &self,
-        request: Request<GetHealthRequest>,
-    ) -> Result<Response<GetHealthResponse>, Status> {
+    async fn get_health(&self, request: Request<GetHealthRequest>) -> Reply<GetHealthResponse> {
         let regions_max = request.get_ref().regions_max as usize;
         let standbys = self.members().all.into_iter().map(|member| member.address);
         let standbys = standbys.filter(|address| address != self.address()).collect();

@@ -9,7 +9,7 @@ use scheduler::{Cluster, Error};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::streams::Answers;
-use super::{Service, log_change};
+use super::{Reply, Service, log_change};
 use crate::leadership::{Decided, RestsOn};
 use crate::{control, etcd};
 
@@ -80,7 +80,7 @@ impl Service {
     async fn region(
         &self,
         question: impl FnOnce(&Cluster) -> scheduler::Result<&RegionInfo>,
-    ) -> Result<Response<GetRegionResponse>, Status> {
+    ) -> Reply<GetRegionResponse> {
         let answer = self.ask(|cluster| question(cluster).cloned()).await?;
         let header = self.header_of(&answer);
         let info = answer.ok();
@@ -148,10 +148,7 @@ impl Service {
 #[tonic::async_trait]
 impl Pd for Service {
     // Clients learn the cluster id from this call, so the request's header is not checked.
-    async fn get_members(
-        &self,
-        _: Request<GetMembersRequest>,
-    ) -> Result<Response<GetMembersResponse>, Status> {
+    async fn get_members(&self, _: Request<GetMembersRequest>) -> Reply<GetMembersResponse> {
         let known = self.members();
         if known.leader.as_ref().is_none_or(|leader| leader.address == self.address()) {
             // This empty question fails unless this scheduler is really the leader.
@@ -172,18 +169,12 @@ impl Pd for Service {
     }
 
     type TsoStream = Answers<TsoResponse>;
-    async fn tso(
-        &self,
-        request: Request<Streaming<TsoRequest>>,
-    ) -> Result<Response<Self::TsoStream>, Status> {
+    async fn tso(&self, request: Request<Streaming<TsoRequest>>) -> Reply<Self::TsoStream> {
         self.wait_for_reports().await?;
         self.stream(request, |service, request| service.answer_tso(&request))
     }
 
-    async fn get_store(
-        &self,
-        request: Request<GetStoreRequest>,
-    ) -> Result<Response<GetStoreResponse>, Status> {
+    async fn get_store(&self, request: Request<GetStoreRequest>) -> Reply<GetStoreResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         let found = self
@@ -197,10 +188,7 @@ impl Pd for Service {
         Ok(Response::new(GetStoreResponse { header, store, stats: stats.flatten() }))
     }
 
-    async fn get_all_stores(
-        &self,
-        request: Request<GetAllStoresRequest>,
-    ) -> Result<Response<GetAllStoresResponse>, Status> {
+    async fn get_all_stores(&self, request: Request<GetAllStoresRequest>) -> Reply<GetAllStoresResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         let with_tombstones = !request.exclude_tombstone_stores;
@@ -215,37 +203,25 @@ impl Pd for Service {
         Ok(Response::new(GetAllStoresResponse { header: self.header(), stores }))
     }
 
-    async fn get_region(
-        &self,
-        request: Request<GetRegionRequest>,
-    ) -> Result<Response<GetRegionResponse>, Status> {
+    async fn get_region(&self, request: Request<GetRegionRequest>) -> Reply<GetRegionResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         self.region(|cluster| cluster.region_at(&request.region_key)).await
     }
 
-    async fn get_prev_region(
-        &self,
-        request: Request<GetRegionRequest>,
-    ) -> Result<Response<GetRegionResponse>, Status> {
+    async fn get_prev_region(&self, request: Request<GetRegionRequest>) -> Reply<GetRegionResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         self.region(|cluster| cluster.region_before(&request.region_key)).await
     }
 
-    async fn get_region_by_id(
-        &self,
-        request: Request<GetRegionByIdRequest>,
-    ) -> Result<Response<GetRegionResponse>, Status> {
+    async fn get_region_by_id(&self, request: Request<GetRegionByIdRequest>) -> Reply<GetRegionResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         self.region(|cluster| cluster.region(request.region_id)).await
     }
 
-    async fn scan_regions(
-        &self,
-        request: Request<ScanRegionsRequest>,
-    ) -> Result<Response<ScanRegionsResponse>, Status> {
+    async fn scan_regions(&self, request: Request<ScanRegionsRequest>) -> Reply<ScanRegionsResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         let limit = limit(request.limit);
@@ -269,7 +245,7 @@ impl Pd for Service {
     async fn batch_scan_regions(
         &self,
         request: Request<BatchScanRegionsRequest>,
-    ) -> Result<Response<BatchScanRegionsResponse>, Status> {
+    ) -> Reply<BatchScanRegionsResponse> {
         let BatchScanRegionsRequest { header, ranges, limit: asked, contain_all_key_range } =
             request.into_inner();
         self.check(header.as_ref())?;
@@ -288,7 +264,7 @@ impl Pd for Service {
     async fn get_gc_safe_point(
         &self,
         request: Request<GetGcSafePointRequest>,
-    ) -> Result<Response<GetGcSafePointResponse>, Status> {
+    ) -> Reply<GetGcSafePointResponse> {
         self.check(request.into_inner().header.as_ref())?;
         let safe_point = self.ask_informed(|cluster, _| cluster.gc_safe_point()).await?;
         Ok(Response::new(GetGcSafePointResponse { header: self.header(), safe_point }))
@@ -297,18 +273,18 @@ impl Pd for Service {
     async fn update_gc_safe_point(
         &self,
         request: Request<UpdateGcSafePointRequest>,
-    ) -> Result<Response<UpdateGcSafePointResponse>, Status> {
+    ) -> Reply<UpdateGcSafePointResponse> {
         self.advance_safe_point(&request).await
     }
 
     async fn update_service_gc_safe_point(
         &self,
         request: Request<UpdateServiceGcSafePointRequest>,
-    ) -> Result<Response<UpdateServiceGcSafePointResponse>, Status> {
+    ) -> Reply<UpdateServiceGcSafePointResponse> {
         self.hold_for_service(request.get_ref()).await.map(Response::new)
     }
 
-    async fn bootstrap(&self, _: Request<BootstrapRequest>) -> Result<Response<BootstrapResponse>, Status> {
+    async fn bootstrap(&self, _: Request<BootstrapRequest>) -> Reply<BootstrapResponse> {
         Err(Status::unimplemented(
             "Bootstrap is not supported, because the cluster bootstraps itself: register stores with \
              PutStore, then call GetRegion",
@@ -318,22 +294,19 @@ impl Pd for Service {
     async fn is_bootstrapped(
         &self,
         request: Request<IsBootstrappedRequest>,
-    ) -> Result<Response<IsBootstrappedResponse>, Status> {
+    ) -> Reply<IsBootstrappedResponse> {
         self.check(request.into_inner().header.as_ref())?;
         let bootstrapped = self.ask(|cluster| cluster.is_bootstrapped()).await?;
         Ok(Response::new(IsBootstrappedResponse { header: self.header(), bootstrapped }))
     }
 
-    async fn alloc_id(&self, request: Request<AllocIdRequest>) -> Result<Response<AllocIdResponse>, Status> {
+    async fn alloc_id(&self, request: Request<AllocIdRequest>) -> Reply<AllocIdResponse> {
         self.check(request.into_inner().header.as_ref())?;
         let id = self.ask_informed(|cluster, _| cluster.alloc_id()).await?;
         Ok(Response::new(AllocIdResponse { header: self.header(), id }))
     }
 
-    async fn put_store(
-        &self,
-        request: Request<PutStoreRequest>,
-    ) -> Result<Response<PutStoreResponse>, Status> {
+    async fn put_store(&self, request: Request<PutStoreRequest>) -> Reply<PutStoreResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         // The version is not stored.
@@ -370,7 +343,7 @@ impl Pd for Service {
     async fn store_heartbeat(
         &self,
         request: Request<StoreHeartbeatRequest>,
-    ) -> Result<Response<StoreHeartbeatResponse>, Status> {
+    ) -> Reply<StoreHeartbeatResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         let mut stats = request.stats.unwrap_or_default();
@@ -396,14 +369,14 @@ impl Pd for Service {
     async fn region_heartbeat(
         &self,
         request: Request<Streaming<RegionHeartbeatRequest>>,
-    ) -> Result<Response<Self::RegionHeartbeatStream>, Status> {
+    ) -> Reply<Self::RegionHeartbeatStream> {
         self.stream(request, Service::answer_heartbeat)
     }
 
     async fn get_cluster_config(
         &self,
         request: Request<GetClusterConfigRequest>,
-    ) -> Result<Response<GetClusterConfigResponse>, Status> {
+    ) -> Reply<GetClusterConfigResponse> {
         self.check(request.into_inner().header.as_ref())?;
         let config = self.ask(|cluster| cluster.config()).await?;
         let cluster = metapb::Cluster { id: config.cluster_id, max_peer_count: config.replicas as u32 };
@@ -413,7 +386,7 @@ impl Pd for Service {
     async fn put_cluster_config(
         &self,
         request: Request<PutClusterConfigRequest>,
-    ) -> Result<Response<PutClusterConfigResponse>, Status> {
+    ) -> Reply<PutClusterConfigResponse> {
         self.check(request.get_ref().header.as_ref())?;
         let replicas = request.get_ref().cluster.unwrap_or_default().max_peer_count;
         let answer = self.ask_informed(|cluster, _| cluster.set_replicas(replicas.into())).await?;
@@ -423,10 +396,7 @@ impl Pd for Service {
         Ok(Response::new(PutClusterConfigResponse { header: self.header_of(&answer) }))
     }
 
-    async fn ask_split(
-        &self,
-        request: Request<AskSplitRequest>,
-    ) -> Result<Response<AskSplitResponse>, Status> {
+    async fn ask_split(&self, request: Request<AskSplitRequest>) -> Reply<AskSplitResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         let region = request.region.unwrap_or_default();
@@ -436,10 +406,7 @@ impl Pd for Service {
         Ok(Response::new(AskSplitResponse { header, new_region_id, new_peer_ids }))
     }
 
-    async fn ask_batch_split(
-        &self,
-        request: Request<AskBatchSplitRequest>,
-    ) -> Result<Response<AskBatchSplitResponse>, Status> {
+    async fn ask_batch_split(&self, request: Request<AskBatchSplitRequest>) -> Reply<AskBatchSplitResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         let region = request.region.unwrap_or_default();
@@ -452,7 +419,7 @@ impl Pd for Service {
     async fn report_batch_split(
         &self,
         request: Request<ReportBatchSplitRequest>,
-    ) -> Result<Response<ReportBatchSplitResponse>, Status> {
+    ) -> Reply<ReportBatchSplitResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         let ids: Vec<String> = request.regions.iter().map(|region| region.id.to_string()).collect();
@@ -460,10 +427,7 @@ impl Pd for Service {
         Ok(Response::new(ReportBatchSplitResponse { header: self.header() }))
     }
 
-    async fn scatter_region(
-        &self,
-        request: Request<ScatterRegionRequest>,
-    ) -> Result<Response<ScatterRegionResponse>, Status> {
+    async fn scatter_region(&self, request: Request<ScatterRegionRequest>) -> Reply<ScatterRegionResponse> {
         self.check(request.get_ref().header.as_ref())?;
         let region_id = request.get_ref().region_id;
         let answer = self.ask_informed(|cluster, now| cluster.scatter(region_id, now)).await?;
@@ -473,10 +437,7 @@ impl Pd for Service {
         Ok(Response::new(ScatterRegionResponse { header: self.header_of(&answer) }))
     }
 
-    async fn get_operator(
-        &self,
-        request: Request<GetOperatorRequest>,
-    ) -> Result<Response<GetOperatorResponse>, Status> {
+    async fn get_operator(&self, request: Request<GetOperatorRequest>) -> Reply<GetOperatorResponse> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         Ok(Response::new(self.operator_of(request.region_id).await?))

@@ -10,15 +10,12 @@ use scheduler::Cluster;
 use scheduler::placement::Outcome;
 use tonic::{Request, Response, Status};
 
-use super::{Service, log_change, rejected};
+use super::{Reply, Service, log_change, rejected};
 use crate::control::{tell, tell_all};
 
 #[tonic::async_trait]
 impl Placement for Service {
-    async fn set_leaving(
-        &self,
-        request: Request<SetLeavingRequest>,
-    ) -> Result<Response<SetLeavingResponse>, Status> {
+    async fn set_leaving(&self, request: Request<SetLeavingRequest>) -> Reply<SetLeavingResponse> {
         let SetLeavingRequest { store_id, leaving } = *request.get_ref();
         let change = if leaving { Cluster::leave } else { Cluster::stay };
         self.ask_informed(|cluster, _| change(cluster, store_id)).await?.map_err(rejected)?;
@@ -27,17 +24,11 @@ impl Placement for Service {
         Ok(Response::new(SetLeavingResponse {}))
     }
 
-    async fn list_operators(
-        &self,
-        _: Request<ListOperatorsRequest>,
-    ) -> Result<Response<ListOperatorsResponse>, Status> {
+    async fn list_operators(&self, _: Request<ListOperatorsRequest>) -> Reply<ListOperatorsResponse> {
         Ok(Response::new(self.ask(|cluster| tell_all(cluster)).await?))
     }
 
-    async fn list_options(
-        &self,
-        _: Request<ListOptionsRequest>,
-    ) -> Result<Response<ListOptionsResponse>, Status> {
+    async fn list_options(&self, _: Request<ListOptionsRequest>) -> Reply<ListOptionsResponse> {
         let settings = self.ask(|cluster| cluster.settings()).await?.into_iter().map(|setting| Setting {
             name: setting.name.to_owned(),
             value: setting.value,
@@ -47,10 +38,7 @@ impl Placement for Service {
         Ok(Response::new(ListOptionsResponse { settings: settings.collect() }))
     }
 
-    async fn set_option(
-        &self,
-        request: Request<SetOptionRequest>,
-    ) -> Result<Response<SetOptionResponse>, Status> {
+    async fn set_option(&self, request: Request<SetOptionRequest>) -> Reply<SetOptionResponse> {
         let SetOptionRequest { name, value } = request.get_ref();
         self.ask_informed(|cluster, _| cluster.tune(name, *value)).await?.map_err(rejected)?;
         let value = value.map_or("its default".to_owned(), |value| value.to_string());

@@ -2,13 +2,13 @@
 
 use proto::recoverypb::*;
 use rpc::recoverypb::scheduler_recovery_server::SchedulerRecovery;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 
-use super::{Service, log_change, rejected};
+use super::{Reply, Service, log_change, rejected};
 
 #[tonic::async_trait]
 impl SchedulerRecovery for Service {
-    async fn report(&self, request: Request<ReportRequest>) -> Result<Response<ReportResponse>, Status> {
+    async fn report(&self, request: Request<ReportRequest>) -> Reply<ReportResponse> {
         let report = request.into_inner();
         if !self.ask_now(|cluster, now| cluster.learn_from(&report, now)).await?.map_err(rejected)? {
             return Ok(Response::new(ReportResponse { needs_decisions: true, ..ReportResponse::default() }));
@@ -33,20 +33,14 @@ impl SchedulerRecovery for Service {
         Ok(Response::new(response))
     }
 
-    async fn declare_lost(
-        &self,
-        request: Request<DeclareLostRequest>,
-    ) -> Result<Response<DeclareLostResponse>, Status> {
+    async fn declare_lost(&self, request: Request<DeclareLostRequest>) -> Reply<DeclareLostResponse> {
         let ids = &request.get_ref().store_ids;
         self.ask_informed(|cluster, _| cluster.declare_lost(ids)).await?.map_err(rejected)?;
         log_change(&request, format_args!("stores {ids:?} are declared lost"));
         Ok(Response::new(DeclareLostResponse {}))
     }
 
-    async fn forget_regions(
-        &self,
-        request: Request<ForgetRegionsRequest>,
-    ) -> Result<Response<ForgetRegionsResponse>, Status> {
+    async fn forget_regions(&self, request: Request<ForgetRegionsRequest>) -> Reply<ForgetRegionsResponse> {
         let regions = &request.get_ref().regions;
         self.ask_informed(|cluster, _| cluster.forget_regions(regions)).await?;
         log_change(
@@ -59,10 +53,7 @@ impl SchedulerRecovery for Service {
         Ok(Response::new(ForgetRegionsResponse {}))
     }
 
-    async fn hold_safe_point(
-        &self,
-        request: Request<HoldSafePointRequest>,
-    ) -> Result<Response<HoldSafePointResponse>, Status> {
+    async fn hold_safe_point(&self, request: Request<HoldSafePointRequest>) -> Reply<HoldSafePointResponse> {
         let HoldSafePointRequest { name, safe_point, ttl_ms } = request.get_ref();
         let held = self.ask_informed(|cluster, now| {
             let time_ms = self.time_ms(cluster, now);
@@ -87,7 +78,7 @@ impl SchedulerRecovery for Service {
     async fn claim_key_format(
         &self,
         request: Request<ClaimKeyFormatRequest>,
-    ) -> Result<Response<ClaimKeyFormatResponse>, Status> {
+    ) -> Reply<ClaimKeyFormatResponse> {
         let claim = request.get_ref();
         let wanted = KeyFormat::try_from(claim.wanted).map_err(rejected)?;
         let formats = self.ask_informed(|cluster, _| {

@@ -3,7 +3,7 @@
 use proto::pdpb::*;
 use tonic::{Request, Response, Status};
 
-use super::{Service, log_change};
+use super::{Reply, Service, log_change};
 
 /// The longest time, in seconds, for which one request of a service such as a backup can hold back the GC
 /// safe point. A longer TTL is reduced to this rather than rejected. TiDB's tools ask for longer TTLs, but
@@ -18,7 +18,7 @@ impl Service {
     pub(super) async fn advance_safe_point(
         &self,
         request: &Request<UpdateGcSafePointRequest>,
-    ) -> Result<Response<UpdateGcSafePointResponse>, Status> {
+    ) -> Reply<UpdateGcSafePointResponse> {
         let UpdateGcSafePointRequest { header, safe_point } = request.get_ref();
         self.check(header.as_ref())?;
         let moved = self.ask_informed(|cluster, now| {
