@@ -284,8 +284,7 @@ impl<'a> World<'a> {
         leaders.max_by_key(|(_, node)| node.status().map_or(0, |status| status.term)).map(|(i, _)| i)
     }
 
-    /// Schedules the end of a crash, pause or link cut in `for_ms` milliseconds, but no later than the end of
-    /// the fault phase.
+    /// Schedules the end of a crash, pause or link cut in `for_ms` milliseconds.
     fn end_of(&mut self, for_ms: u64, what: End) {
         self.queue.push(self.now + for_ms * 1_000, Event::End { what });
     }
