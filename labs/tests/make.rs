@@ -1,6 +1,8 @@
 //! Tests the scripts that start `lab`: the Makefile, `labs/run` and `labs/cargo`. A shell script stands in
 //! for cargo.
 
+#![allow(clippy::unwrap_used)]
+
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
@@ -17,16 +19,13 @@ fn script(folder: &Path, name: &str, text: &str) -> PathBuf {
     file
 }
 
-fn run(program: &str, arguments: &[&str], cargo: &Path) -> Output {
+/// Runs `program` in the course's tree, with the shell script `cargo` in place of the real cargo.
+fn run(program: &str, arguments: &[&str], cargo: &str) -> Output {
+    let folder = tempfile::tempdir().expect("a folder for the test");
+    let mut command = Command::new(program);
+    command.args(arguments).current_dir(TREE).env("CARGO", script(folder.path(), "cargo", cargo));
     // Under `make test`, the outer make's flags are in the environment.
-    let command = &mut Command::new(program);
-    command
-        .args(arguments)
-        .current_dir(TREE)
-        .env("CARGO", cargo)
-        .env_remove("MAKEFLAGS")
-        .env_remove("MAKELEVEL");
-    command.output().expect("it starts")
+    command.env_remove("MAKEFLAGS").env_remove("MAKELEVEL").output().expect("it starts")
 }
 
 fn words(output: &Output) -> String {
@@ -34,8 +33,8 @@ fn words(output: &Output) -> String {
 }
 
 /// Returns a fake cargo that reports `program` as built.
-fn cargo_for(folder: &Path, program: &Path) -> PathBuf {
-    script(folder, "cargo", &format!("echo '{{\"executable\":\"{}\"}}'", program.display()))
+fn cargo_for(program: &Path) -> String {
+    format!("echo '{{\"executable\":\"{}\"}}'", program.display())
 }
 
 #[test]
@@ -43,7 +42,7 @@ fn a_status_comes_through() {
     let folder = tempfile::tempdir().expect("a folder for the test");
     for (status, through_make) in [(0, 0), (1, 2), (2, 2), (3, 2)] {
         let lab = script(folder.path(), "lab", &format!("echo \"asked: $*\"; exit {status}"));
-        let cargo = cargo_for(folder.path(), &lab);
+        let cargo = cargo_for(&lab);
         let direct = run("labs/run", &["labs", "lab", "grade", "2aa"], &cargo);
         assert_eq!(direct.status.code(), Some(status), "{}", words(&direct));
         let made = run("make", &["project2aa", "SEEDS=0", "TRACE=0", "AUDIT=1"], &cargo);
@@ -56,7 +55,7 @@ fn a_status_comes_through() {
 fn neither_make_nor_the_shell_evaluates_a_variable() {
     let folder = tempfile::tempdir().expect("a folder for the test");
     let program = script(folder.path(), "program", "printf '[%s]' \"$@\"");
-    let (cargo, proof) = (cargo_for(folder.path(), &program), folder.path().join("evaluated"));
+    let (cargo, proof) = (cargo_for(&program), folder.path().join("evaluated"));
     let touch = format!("touch {}", proof.display());
     let value = format!("o'brien \"(1)\" $({touch}) `{touch}` $(shell {touch}); {touch} #\n{touch}");
     for (target, variables) in [
@@ -85,17 +84,13 @@ fn neither_make_nor_the_shell_evaluates_a_variable() {
 
 #[test]
 fn a_build_that_fails_says_why() {
-    let folder = tempfile::tempdir().expect("a folder for the test");
-    let cargo =
-        script(folder.path(), "cargo", "echo '   Compiling x v1' >&2; echo 'error: no linker' >&2; exit 101");
-    let built = run("labs/run", &["labs", "lab"], &cargo);
+    let cargo = "echo '   Compiling x v1' >&2; echo 'error: no linker' >&2; exit 101";
+    let built = run("labs/run", &["labs", "lab"], cargo);
     assert_eq!((built.status.code(), words(&built).as_str()), (Some(3), "error: no linker\n"));
 }
 
 #[test]
 fn a_target_that_needs_a_word_does_not_start_without_it() {
-    let folder = tempfile::tempdir().expect("a folder for the test");
-    let cargo = script(folder.path(), "cargo", "echo 'cargo was started' >&2");
     for (target, needs) in [
         ("watch", "PART="),
         ("fixcheck", "PLAN="),
@@ -103,7 +98,7 @@ fn a_target_that_needs_a_word_does_not_start_without_it() {
         ("grade", "PART="),
         ("grade-all", "PART="),
     ] {
-        let refused = run("make", &[target], &cargo);
+        let refused = run("make", &[target], "echo 'cargo was started' >&2");
         let told = words(&refused);
         assert_eq!(refused.status.code(), Some(2), "{told}");
         assert!(told.contains(needs) && told.lines().count() == 1, "{told}");
@@ -140,12 +135,11 @@ fn a_long_build_is_never_silent() {
 
 #[test]
 fn help_fits_the_terminal() {
-    let folder = tempfile::tempdir().expect("a folder for the test");
     let wide = |text: &str, width: usize| {
         let line = text.lines().find(|line| line.chars().count() > width);
         line.map(str::to_owned)
     };
-    let help = run("make", &[], &script(folder.path(), "cargo", "exit 1"));
+    let help = run("make", &[], "exit 1");
     assert_eq!(wide(&words(&help), 80), None);
     for (columns, width) in [("80", 80), ("300", 108)] {
         for command in [&["--help"][..], &["grade", "--help"]] {
@@ -155,4 +149,66 @@ fn help_fits_the_terminal() {
             assert_eq!(wide(&help, width), None);
         }
     }
+}
+
+/// Runs `sh` like [`run`]. Returns the exit status, standard output, and standard error without the progress
+/// lines that a slow machine adds.
+fn sh(arguments: &[&str], cargo: &str) -> (Option<i32>, String, String) {
+    let output = run("sh", arguments, cargo);
+    let errors = String::from_utf8_lossy(&output.stderr);
+    let errors = errors.split_inclusive('\n').filter(|line| !line.ends_with(" s\n")).collect();
+    (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned(), errors)
+}
+
+/// Runs the wrapper script `labs/cargo` with a fake cargo that prints `errors` and fails. Returns what the
+/// wrapper prints to standard error. `errors` is passed to the shell's `printf`, so it may contain escapes
+/// such as `\n`.
+fn shown(errors: &str) -> String {
+    let (status, _, shown) = sh(&["labs/cargo", "build"], &format!("printf '{errors}' >&2; exit 101"));
+    assert_eq!(status, Some(101));
+    shown
+}
+
+#[test]
+fn every_line_of_an_error_is_kept() {
+    for error in [
+        "error: failed to write `x`\n\nCaused by:\n  No space left on device (os error 28)\n",
+        "error: failed to run custom build command\n\nCaused by:\n  --- stderr\n  Compiling it failed\n",
+        "error: failed to download\n\nCaused by:\n    Permission denied\n  Running out of retries\n",
+    ] {
+        assert_eq!(shown(&format!("   Compiling x v1\n{error}")), error);
+    }
+}
+
+#[test]
+fn status_lines_and_progress_bars_are_dropped() {
+    let said = "    Updating crates.io index\n  Downloaded x v1\n\\033[1m\\033[92m   Compiling\\033[0m x v1\n    \
+                Building [=>  ] 1/9: x  \\r    Building [==> ] 2/9: y  \\r\\033[K\\033[91merror\\033[0m: no linker\n    \
+                Finished in 1s\n    Building [===>] 8/9: z  \\r";
+    assert_eq!(shown(said), "error: no linker\n");
+}
+
+#[test]
+fn bytes_that_are_not_text_lose_no_line() {
+    assert_eq!(shown("error: \\377\n  Is a directory\n"), "error: \u{fffd}\n  Is a directory\n");
+}
+
+#[test]
+fn a_log_that_cannot_be_written_is_reported() {
+    let script = "trap '' XFSZ; ulimit -f 0; exec sh labs/cargo build";
+    let (status, _, errors) = sh(&["-c", script], "echo 'error: lost' >&2; exit 101");
+    assert_eq!(status, Some(101));
+    assert!(errors.ends_with("so cargo's messages may be incomplete. Is the disk full?\n"), "{errors}");
+}
+
+#[test]
+fn run_needs_no_executable_bits() {
+    let copy = tempfile::tempdir().unwrap();
+    for name in ["run", "cargo"] {
+        fs::write(copy.path().join(name), fs::read(Path::new(TREE).join("labs").join(name)).unwrap())
+            .unwrap();
+    }
+    let script = copy.path().join("run");
+    let result = sh(&[script.to_str().unwrap(), "p", "b", "hello"], r#"echo '{"executable":"/bin/echo"}'"#);
+    assert_eq!(result, (Some(0), "hello\n".to_owned(), String::new()));
 }

@@ -13,6 +13,7 @@ use std::process::Command;
 
 use labs::stamp::{Open, Stamper, tree};
 use labs::submission::handout;
+use tempfile::TempDir;
 
 fn golden(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(name)
@@ -22,6 +23,13 @@ fn from(part: &str) -> Open {
     Open::From(part.into())
 }
 
+/// Generates starter code in a new temporary folder.
+fn stamp(stamper: &Stamper, open: &Open) -> TempDir {
+    let folder = tempfile::tempdir().expect("a folder for the test");
+    stamper.stamp(open, folder.path(), false).expect("the course is valid");
+    folder
+}
+
 #[test]
 fn stamped_trees_are_as_expected() {
     let guided = Stamper::new(&golden("in")).unwrap();
@@ -29,8 +37,7 @@ fn stamped_trees_are_as_expected() {
     for (stamper, part, expected) in
         [(&guided, "1", "out-1"), (&guided, "2", "out-2"), (&open, "1", "open-1"), (&open, "2", "open-2")]
     {
-        let folder = tempfile::tempdir().unwrap();
-        stamper.stamp(&from(part), folder.path(), false).unwrap();
+        let folder = stamp(stamper, &from(part));
         let mut stamped = tree::files(folder.path(), &[]).unwrap();
         let packed = handout::unpack(&stamped.remove(Path::new(handout::FILE)).unwrap().bytes).unwrap();
         assert!(packed.contains_key(Path::new("mini/src/lib.rs")));
@@ -54,19 +61,17 @@ fn stamped_trees_are_as_expected() {
 
 #[test]
 fn what_an_instructor_has_put_beside_the_course_goes_to_no_student() {
-    let [course, before, after] = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    let stamped = |out: &Path| {
-        Stamper::new(course.path()).unwrap().stamp(&from("1"), out, false).unwrap();
-        tree::names(out, &[]).unwrap()
-    };
+    let course = tempfile::tempdir().unwrap();
+    let stamped =
+        || tree::names(stamp(&Stamper::new(course.path()).unwrap(), &from("1")).path(), &[]).unwrap();
     let mut files = tree::files(&golden("in"), &[]).unwrap();
     tree::write(&files, course.path(), false).unwrap();
-    let before = stamped(before.path());
+    let before = stamped();
     for stray in ["course.key", "alice.zip", "hand-ins/bob/mini/src/shelf.rs", "grades/grades.csv"] {
         files.insert(stray.into(), tree::Content::new("secret"));
     }
     tree::write(&files, course.path(), true).unwrap();
-    assert_eq!(stamped(after.path()), before);
+    assert_eq!(stamped(), before);
 }
 
 #[test]
@@ -83,8 +88,7 @@ fn stamped_trees_build_without_warnings() {
     let guided = Stamper::new(&golden("in")).unwrap();
     let open = Stamper::new(&golden("open-in")).unwrap().open_level().unwrap();
     for (stamper, part) in [(&guided, "1"), (&open, "1"), (&open, "2")] {
-        let folder = tempfile::tempdir().unwrap();
-        stamper.stamp(&from(part), folder.path(), false).unwrap();
+        let folder = stamp(stamper, &from(part));
         let output = Command::new(env!("CARGO"))
             .args(["build", "--offline"])
             .env("CARGO_TARGET_DIR", folder.path().join("target"))
@@ -100,8 +104,7 @@ fn stamped_trees_build_without_warnings() {
 #[test]
 fn a_tree_with_everything_solved_is_the_reference() {
     let stamper = Stamper::new(&golden("in")).unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    stamper.stamp(&Open::AllBut(vec!["1".into(), "2".into()]), folder.path(), false).unwrap();
+    let folder = stamp(&stamper, &Open::AllBut(vec!["1".into(), "2".into()]));
     let read = |root: &Path| std::fs::read_to_string(root.join("mini/src/shelf.rs")).unwrap();
     assert_eq!(read(folder.path()), read(&golden("in")));
 }
@@ -119,17 +122,15 @@ fn a_folder_with_something_in_it_is_left_alone() {
 /// Tries to generate starter code from a crate with this `source` and a course part with this `manifest`.
 /// Returns the error message of that attempt, and panics if the attempt succeeds.
 fn refused(source: &str, manifest: &str) -> String {
-    let folder = tempfile::tempdir().expect("a folder for the test");
-    let write = |file: &str, text: &str| {
-        let path = folder.path().join(file);
-        std::fs::create_dir_all(path.parent().expect("a file has a folder")).expect("it can be created");
-        std::fs::write(path, text).expect("it can be written");
-    };
-    write("Cargo.toml", "[workspace]\nmembers = [\"mini\"]\n\n[workspace.lints.rust]\n");
-    write("mini/Cargo.toml", "[package]\nname = \"mini\"\n");
-    write("mini/src/lib.rs", source);
-    write("labs/parts/1.toml", &format!("id='1'\ntitle='t'\nhandout='h.md'\npoints=1\norder=1\n{manifest}"));
-    let out = tempfile::tempdir().expect("a folder for the test");
+    let [folder, out] = [(); 2].map(|()| tempfile::tempdir().expect("a folder for the test"));
+    let files = [
+        ("Cargo.toml", "[workspace]\nmembers = [\"mini\"]\n\n[workspace.lints.rust]\n"),
+        ("mini/Cargo.toml", "[package]\nname = \"mini\"\n"),
+        ("mini/src/lib.rs", source),
+        ("labs/parts/1.toml", &format!("id='1'\ntitle='t'\nhandout='h.md'\npoints=1\norder=1\n{manifest}")),
+    ];
+    let files = files.map(|(file, text)| (file.into(), tree::Content::new(text)));
+    tree::write(&files.into(), folder.path(), false).expect("the folder is writable");
     let stamped =
         Stamper::new(folder.path()).and_then(|stamper| stamper.stamp(&from("1"), out.path(), false));
     format!("{:#}", stamped.expect_err("it is refused"))
@@ -186,8 +187,7 @@ fn a_doc_link_to_what_disappears_is_refused() {
 #[test]
 fn the_lock_file_of_a_student_tree_is_as_cargo_would_write_it() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let folder = tempfile::tempdir().unwrap();
-    Stamper::new(&root).unwrap().stamp(&Open::AllBut(Vec::new()), folder.path(), false).unwrap();
+    let folder = stamp(&Stamper::new(&root).unwrap(), &Open::AllBut(Vec::new()));
     let cargo = Command::new(env!("CARGO"))
         .args(["update", "--workspace", "--locked", "--offline"])
         .current_dir(folder.path())
