@@ -84,9 +84,9 @@ fn what_is_no_result_is_told() {
 
 #[test]
 fn the_example_is_a_result_of_ours() {
-    let schema = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/src/result.schema.json");
-    holds(&serde_json::from_str(&std::fs::read_to_string(schema).unwrap()).unwrap(), &result());
-    holds(&serde_json::from_str(include_str!("../../../docs/src/result.schema.json")).unwrap(), &broken());
+    let schema = serde_json::from_str(include_str!("../../../docs/src/result.schema.json")).unwrap();
+    holds(&schema, &result());
+    holds(&schema, &broken());
 }
 
 fn holds(schema: &Value, value: &Value) {

@@ -13,9 +13,10 @@ use serde_json::{Value, json};
 
 const RESULT: &str = include_str!("golden/result.json");
 
-fn entry(name: &str, change: impl FnOnce(&mut Value)) -> Entry {
+/// Returns the entry of the student `name`, whose result is `RESULT` with the fields in `changes` replaced.
+fn entry(name: &str, changes: &Value) -> Entry {
     let mut value: Value = serde_json::from_str(RESULT).unwrap();
-    change(&mut value);
+    value.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
     let report = Report::read(&value.to_string()).unwrap();
     let status = [Standing::Full, Standing::Partial, Standing::Broken][usize::from(report.status)];
     let grade = Grade {
@@ -31,24 +32,14 @@ fn entry(name: &str, change: impl FnOnce(&mut Value)) -> Entry {
 }
 
 fn entries() -> Vec<Entry> {
-    let full = |value: &mut Value| {
-        let test = value["tests"][0].clone();
-        let all = json!({ "points": 45, "status": 0, "tests": [test] });
-        value.as_object_mut().unwrap().extend(all.as_object().unwrap().clone());
-    };
-    let broken = |value: &mut Value| {
-        let error = json!({ "at": "raft/src/log.rs:7", "message": "expected `;`", "rendered": "error" });
-        let all = json!({ "points": 0, "status": 2, "tests": [], "errors": [error] });
-        value.as_object_mut().unwrap().extend(all.as_object().unwrap().clone());
-    };
-    let other_numbers = |value: &mut Value| {
-        value["tests"][1]["failure"]["findings"][0]["seen"] = json!("Peers 4 and 5 both lead term 9.");
-    };
+    let mut tests = serde_json::from_str::<Value>(RESULT).unwrap()["tests"].take();
+    tests[1]["failure"]["findings"][0]["seen"] = json!("Peers 4 and 5 both lead term 9.");
+    let error = json!({ "at": "raft/src/log.rs:7", "message": "expected `;`", "rendered": "error" });
     vec![
-        entry("alice", |_| {}),
-        entry("<script>bob", other_numbers),
-        entry("carol", full),
-        entry("dan", broken),
+        entry("alice", &json!({})),
+        entry("<script>bob", &json!({ "tests": tests })),
+        entry("carol", &json!({ "points": 45, "status": 0, "tests": [tests[0]] })),
+        entry("dan", &json!({ "points": 0, "status": 2, "tests": [], "errors": [error] })),
         Entry { name: "eve".into(), graded: Err("the disk is full".into()) },
     ]
 }

@@ -2,7 +2,6 @@
 //! the tests make up each student's results.
 
 use std::fs;
-use std::path::Path;
 
 use grader::class::{self, ledger::Ledger};
 use grader::download::Download;
@@ -13,6 +12,7 @@ use labs::config::CourseConfig;
 use labs::grade::Graded;
 use labs::grade::build::CompileErrors;
 use labs::manifest::Course;
+use labs::stamp::tree;
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -206,12 +206,8 @@ submission_2:
 #[test]
 fn a_folder_of_release_50af263_opens_and_keeps_its_signatures() {
     let out = Out::new();
-    for file in
-        fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/grades-50af263")).unwrap()
-    {
-        let file = file.unwrap();
-        fs::copy(file.path(), out.0.path().join(file.file_name())).unwrap();
-    }
+    let golden = root().join("labs/grader/tests/golden/grades-50af263");
+    tree::write(&tree::files(&golden, &[]).unwrap(), out.0.path(), false).unwrap();
     assert_eq!(out.rows(None), ["alice,,,,,10,10,", "\"bob, jr\",,,,,3.33,3.33,"]);
     out.grade("2ab", &folder(&["alice.zip"]), &[Points(45)]);
     assert_eq!(out.rows(None)[0], "alice,,,,,10,10,20,");

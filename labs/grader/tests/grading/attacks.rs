@@ -27,7 +27,7 @@ use std::process::Command;
 use grader::sandbox;
 use serde::Deserialize;
 
-use crate::{can_grade, grader, root, solve, write};
+use crate::{can_grade, grader, solve, write};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -182,7 +182,7 @@ fn grade_at(level: u8, attacks: &[&Attack], handed_in: &Path) -> Vec<String> {
     let out = handed_in.with_file_name(format!("grades-{level}"));
     let mut grader = grader("grade-all");
     grader.env("TINYKV_LANDLOCK_ABI", level.to_string());
-    grader.args(["2aa", "--course"]).arg(root()).arg("--out").arg(&out);
+    grader.args(["2aa", "--out"]).arg(&out);
     let names = attacks.iter().map(|attack| attack.id.as_str()).chain([HONEST]);
     let status = grader.args(names.map(|name| handed_in.join(name))).status().unwrap();
     assert!(status.success(), "some have no verdict: {status}");

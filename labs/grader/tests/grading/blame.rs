@@ -66,20 +66,13 @@ fn a_bug_of_an_earlier_part_is_found_where_it_is() {
         for (file, text) in hand_written(&solved, &crates, &bodies).unwrap() {
             write(&submission.join(file), &text);
         }
-        let graded = grader("grade")
-            .arg(part)
-            .arg(&submission)
-            .arg("--course")
-            .arg(root())
-            .arg("--json")
-            .arg(&result)
-            .output();
+        let graded = grader("grade").arg(part).arg(&submission).arg("--json").arg(&result).output();
         if graded.unwrap().status.code() != Some(1) {
             println!("{}: {part} does not notice", bug.id);
             continue;
         }
         seen += 1;
-        let why = grader("why").arg(&result).arg(&submission).arg("--course").arg(root()).output().unwrap();
+        let why = grader("why").arg(&result).arg(&submission).output().unwrap();
         let told = String::from_utf8_lossy(&why.stdout).into_owned();
         let named: Vec<&str> =
             told.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).collect();

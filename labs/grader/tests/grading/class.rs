@@ -177,12 +177,7 @@ impl Class {
     /// submissions of `students`.
     fn grader(&self, command: &str, students: &[Student]) -> Command {
         let mut grader = grader(command);
-        grader
-            .arg(&self.part)
-            .arg("--course")
-            .arg(root())
-            .arg("--key")
-            .arg(self.place.path().join("course.key"));
+        grader.arg(&self.part).arg("--key").arg(self.place.path().join("course.key"));
         grader.args(students.iter().map(|(name, ..)| self.handed_in(name)));
         grader
     }

@@ -18,7 +18,7 @@ use std::process::Command;
 
 use grader::sandbox;
 use labs::manifest::Course;
-use labs::stamp::{Open, Stamper};
+use labs::stamp::{Open, Stamper, tree};
 
 /// The source folders that a submission contains.
 const SOURCES: [&str; 3] = ["raft/src", "kv/src", "scheduler/src"];
@@ -40,17 +40,11 @@ fn solve(folder: &Path) {
 
 /// Creates `submission` from the source files of `tree`, by linking to them.
 fn hand_in(tree: &Path, submission: &Path) {
-    SOURCES.iter().for_each(|source| copy(&tree.join(source), &submission.join(source)));
-}
-
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
-        let target = to.join(entry.file_name());
-        if entry.file_type().unwrap().is_dir() {
-            copy(&entry.path(), &target);
-        } else {
-            fs::hard_link(entry.path(), target).unwrap();
+    for source in SOURCES {
+        for name in tree::names(&tree.join(source), &[]).unwrap() {
+            let link = submission.join(source).join(&name);
+            fs::create_dir_all(link.parent().unwrap()).unwrap();
+            fs::hard_link(tree.join(source).join(name), link).unwrap();
         }
     }
 }
@@ -63,9 +57,10 @@ fn write(file: &Path, text: &str) {
     fs::write(file, text).unwrap();
 }
 
+/// Returns a command line that runs the grader's subcommand `command` with this repository as the course.
 fn grader(command: &str) -> Command {
     let mut grader = Command::new(env!("CARGO_BIN_EXE_grader"));
-    grader.arg(command);
+    grader.arg(command).arg("--course").arg(root());
     grader
 }
 

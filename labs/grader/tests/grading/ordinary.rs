@@ -41,11 +41,6 @@ pub fn solution() -> Files {
     tree
 }
 
-/// Runs `make project2aa` in the student's tree. Returns whether it succeeded, and its output.
-fn make(shell: &Shell) -> (bool, String) {
-    shell.try_run("tinykv", "make project2aa", &[])
-}
-
 /// Creates the submission for one test case. Writes the correct `solution` to disk, then runs the shell
 /// commands of `case` that edit the code and pack it, as a student might.
 ///
@@ -57,7 +52,8 @@ fn submit(shell: &Shell, solution: &Files, case: &Case) -> Option<String> {
     tree::write(solution, &shell.path("tinykv"), true).unwrap();
     shell.run("tinykv", &format!("chmod +x labs/run labs/cargo\n{}", case.edit), "");
     // Cases without an edit have the tree of the first case.
-    let at_home = (!case.edit.is_empty() || case.id == "plain").then(|| make(shell));
+    let at_home = (!case.edit.is_empty() || case.id == "plain")
+        .then(|| shell.try_run("tinykv", "make project2aa", &[]));
     let pack = case.pack.as_deref().unwrap_or("cp -RP tinykv \"$OUT\"");
     let script = format!("mv tinykv/target kept || true\n({pack})\nmv kept tinykv/target || true");
     let (packed, output) = shell.try_run(".", &script, &[("OUT", &shell.path("submissions").join(&case.id))]);

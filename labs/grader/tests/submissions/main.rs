@@ -38,13 +38,18 @@ fn on_disk(files: &Files) -> TempDir {
     dir
 }
 
+fn text(files: &Files, file: impl AsRef<Path>) -> &str {
+    std::str::from_utf8(&files[file.as_ref()].bytes).unwrap()
+}
+
 fn append(file: &Path, text: &str) {
     fs::create_dir_all(file.parent().unwrap()).unwrap();
     fs::write(file, fs::read_to_string(file).unwrap_or_default() + "\n" + text + "\n").unwrap();
 }
 
-fn replace(file: &Path, old: &str, new: &str) {
-    let text = fs::read_to_string(file).unwrap();
+fn replace(tree: &TempDir, file: &str, old: &str, new: &str) {
+    let file = tree.path().join(file);
+    let text = fs::read_to_string(&file).unwrap();
     assert!(text.contains(old), "{} has no `{old}`", file.display());
     fs::write(file, text.replacen(old, new, 1)).unwrap();
 }

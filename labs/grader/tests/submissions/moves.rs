@@ -7,7 +7,7 @@ use std::path::Path;
 use labs::stamp::tree::{Content, Files};
 use labs::submission::{Effect, handout, layout};
 
-use crate::{GRADER, notes, on_disk};
+use crate::{GRADER, notes, on_disk, text};
 
 /// Returns the starter code that students received in the old course release 50af263, with no exercise
 /// solved. If `has_handout` is set, an archive of that starter code is added as one more file. Later releases
@@ -16,10 +16,6 @@ fn old_tree(has_handout: bool) -> Files {
     let mut files = handout::unpack(include_bytes!("../../releases/50af263.zip")).unwrap();
     files.insert("labs/stamped.toml".into(), Content::new("level = 'guided'"));
     if has_handout { handout::add_to(files).unwrap() } else { files }
-}
-
-fn text(files: &Files, file: impl AsRef<Path>) -> &str {
-    std::str::from_utf8(&files[file.as_ref()].bytes).unwrap()
 }
 
 /// Imitates a student who extends a course-provided source file. Returns the file's `text` with a new field

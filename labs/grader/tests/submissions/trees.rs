@@ -13,13 +13,9 @@ use labs::stamp::tree::{self, Files};
 use labs::stamp::{Level, Open, Stamper, seal};
 use labs::submission::{Effect, handout};
 
-use crate::{GRADER, SOLVED_2AA, append, notes, on_disk, replace, root, stamp};
+use crate::{GRADER, SOLVED_2AA, append, notes, on_disk, replace, root, stamp, text};
 
 const ALL: &[&str] = &["raft", "cluster", "client"];
-
-fn text(files: &Files, file: &str) -> String {
-    String::from_utf8(files[Path::new(file)].bytes.clone()).unwrap()
-}
 
 #[test]
 fn our_solution_passes_without_a_note_at_both_levels_sealed_or_not() {
@@ -77,7 +73,7 @@ fn a_seal_must_be_harmless_and_name_its_own_part() {
         ("2ab", "{ sealed_body::sealed!(\"2ab 00\") }", Some("does not belong")),
     ] {
         let tree = on_disk(&SOLVED_2AA);
-        replace(&tree.path().join("raft/src/quorum.rs"), hole, &seal::close(part, body));
+        replace(&tree, "raft/src/quorum.rs", hole, &seal::close(part, body));
         let found = notes(&GRADER.prepare(tree.path(), &["raft"]).unwrap(), Effect::Rejected);
         assert!(cause.map_or(found.is_empty(), |cause| found.contains(cause)), "{part} {body}: {found}");
     }
@@ -86,23 +82,20 @@ fn a_seal_must_be_harmless_and_name_its_own_part() {
 #[test]
 fn a_correction_reaches_an_older_tree_and_keeps_its_additions() {
     let course = on_disk(&tree::of_course(&root(), &[]).unwrap());
-    replace(&course.path().join("Cargo.toml"), "memchr = { opt-level = 1 }", "memchr = { opt-level = 2 }");
+    replace(&course, "Cargo.toml", "memchr = { opt-level = 1 }", "memchr = { opt-level = 2 }");
     replace(
-        &course.path().join("kv/src/raftstore/peer.rs"),
+        &course,
+        "kv/src/raftstore/peer.rs",
         "    region_id: RegionId,",
         "region_id: RegionId, newer: u8,",
     );
-    replace(&course.path().join("kv/src/raftstore/peer.rs"), "Ok(Peer {", "Ok(Peer { newer: 1,");
-    replace(&course.path().join("raft/src/role.rs"), "=> Role::Leader", "=> { Role::Leader.clone() }");
+    replace(&course, "kv/src/raftstore/peer.rs", "Ok(Peer {", "Ok(Peer { newer: 1,");
+    replace(&course, "raft/src/role.rs", "=> Role::Leader", "=> { Role::Leader.clone() }");
     append(&course.path().join("raft/src/types.rs"), "pub const NEWER: u8 = 1;");
     let student = on_disk(&SOLVED_2AA);
-    replace(&student.path().join("kv/src/raftstore/peer.rs"), "    tag: String,", "tag: String, own: u8,");
-    replace(&student.path().join("kv/src/raftstore/peer.rs"), "Ok(Peer {", "Ok(Peer { own: 2,");
-    replace(
-        &student.path().join("raft/src/role.rs"),
-        "    pub unsent: bool,",
-        "pub unsent: bool, pub acks: u8,",
-    );
+    replace(&student, "kv/src/raftstore/peer.rs", "    tag: String,", "tag: String, own: u8,");
+    replace(&student, "kv/src/raftstore/peer.rs", "Ok(Peer {", "Ok(Peer { own: 2,");
+    replace(&student, "raft/src/role.rs", "    pub unsent: bool,", "pub unsent: bool, pub acks: u8,");
 
     let prepared = Preparer::new(course.path()).unwrap().prepare(student.path(), ALL).unwrap();
     assert_eq!(prepared.assembly.notes, [], "the course's changes are not the student's");
@@ -144,8 +137,8 @@ fn every_given_file_keeps_a_new_module_and_new_fields() {
 #[test]
 fn changes_that_are_not_used_are_listed_with_file_and_line() {
     let tree = on_disk(&SOLVED_2AA);
-    replace(&tree.path().join("raft/src/role.rs"), "=> Role::Leader", "=> Role::Follower");
-    replace(&tree.path().join("rustfmt.toml"), "\"Max\"", "\"Off\"");
+    replace(&tree, "raft/src/role.rs", "=> Role::Leader", "=> Role::Follower");
+    replace(&tree, "rustfmt.toml", "\"Max\"", "\"Off\"");
     let prepared = GRADER.prepare(tree.path(), &["raft"]).unwrap();
     let role = text(&SOLVED_2AA, "raft/src/role.rs");
     let line = role.lines().position(|line| line.contains("pub fn role(")).unwrap() + 1;
@@ -160,7 +153,7 @@ fn changes_that_are_not_used_are_listed_with_file_and_line() {
 #[test]
 fn a_tree_of_a_newer_format_is_not_graded() {
     let tree = on_disk(&SOLVED_2AA);
-    replace(&tree.path().join("labs/stamped.toml"), "format = 1", "format = 2");
+    replace(&tree, "labs/stamped.toml", "format = 1", "format = 2");
     assert!(GRADER.prepare(tree.path(), &["raft"]).err().unwrap().to_string().contains("newer format"));
 }
 
