@@ -27,6 +27,11 @@ impl Fuse {
         self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left).is_ok()
     }
 
+    /// Counts one file operation like [`Fuse::burn`], and returns an I/O error if it must fail.
+    fn burn_io(&self) -> io::Result<()> {
+        if self.burn() { Ok(()) } else { Err(io::Error::other("the disk is gone")) }
+    }
+
     /// Lets the next `calls` operations that modify the simulated disk succeed, and makes all later ones
     /// fail.
     pub fn blow_after(&self, calls: usize) {
@@ -168,10 +173,6 @@ impl Files {
         Files::with(fuse, kept.collect())
     }
 
-    fn check(&self) -> io::Result<()> {
-        if self.fuse.burn() { Ok(()) } else { Err(io::Error::other("the disk is gone")) }
-    }
-
     pub fn names(&self) -> Vec<String> {
         self.files.lock().unwrap().keys().cloned().collect()
     }
@@ -190,7 +191,7 @@ impl Files {
 
 impl SnapFiles for Files {
     fn create(&self, name: &str) -> io::Result<Box<dyn SnapFile>> {
-        self.check()?;
+        self.fuse.burn_io()?;
         let contents: Arc<Mutex<Contents>> = Arc::default();
         self.files.lock().unwrap().insert(name.to_owned(), contents.clone());
         Ok(Box::new(File { fuse: self.fuse.clone(), contents }))
@@ -206,7 +207,7 @@ impl SnapFiles for Files {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.check()?;
+        self.fuse.burn_io()?;
         let mut files = self.files.lock().unwrap();
         let contents = files.remove(from).ok_or(io::ErrorKind::NotFound)?;
         contents.lock().unwrap().durable = true;
@@ -215,7 +216,7 @@ impl SnapFiles for Files {
     }
 
     fn delete(&self, name: &str) -> io::Result<()> {
-        self.check()?;
+        self.fuse.burn_io()?;
         self.files.lock().unwrap().remove(name);
         Ok(())
     }
@@ -233,17 +234,13 @@ struct File {
 
 impl SnapFile for File {
     fn append(&mut self, data: &[u8]) -> io::Result<()> {
-        if !self.fuse.burn() {
-            return Err(io::Error::other("the disk is gone"));
-        }
+        self.fuse.burn_io()?;
         self.contents.lock().unwrap().bytes.extend_from_slice(data);
         Ok(())
     }
 
     fn sync(&mut self) -> io::Result<()> {
-        if !self.fuse.burn() {
-            return Err(io::Error::other("the disk is gone"));
-        }
+        self.fuse.burn_io()?;
         let contents = &mut *self.contents.lock().unwrap();
         contents.synced = contents.bytes.len();
         Ok(())

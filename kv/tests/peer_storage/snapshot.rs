@@ -1,6 +1,7 @@
 //! Tests how a peer storage requests snapshots and installs them.
 
 use std::sync::Arc;
+use std::sync::mpsc::SyncSender;
 
 use kv::engine::{Cf, Op, Read};
 use kv::raftstore::context::StoreEvent;
@@ -24,6 +25,17 @@ fn ask(node: &mut Node) -> Option<GenSnapTask> {
     let unavailable = StorageError::SnapshotTemporarilyUnavailable;
     assert_eq!(node.storage.snapshot().unwrap_err(), unavailable.into());
     node.storage.take_gen_snap_task()
+}
+
+/// Returns the task that generates a snapshot of the current state of `node`, and sends it to `notifier`.
+fn generate(node: &Node, notifier: SyncSender<Snapshot>) -> SnapshotTask {
+    SnapshotTask::Generate {
+        region: node.storage.region().clone(),
+        apply_state: *node.storage.apply_state(),
+        applied_term: node.storage.applied_term(),
+        snapshot: kv::engine::Engine::snapshot(&*node.disk.kv),
+        notifier,
+    }
 }
 
 /// Returns a peer with entries 6 to 12, applied up to index 10 and compacted up to index 8.
@@ -97,13 +109,7 @@ fn a_snapshot_that_no_follower_can_use_is_made_anew() {
 fn a_whole_round_trip_through_the_worker() {
     let mut node = leader();
     let task = ask(&mut node).unwrap();
-    node.order(SnapshotTask::Generate {
-        region: node.storage.region().clone(),
-        apply_state: *node.storage.apply_state(),
-        applied_term: node.storage.applied_term(),
-        snapshot: kv::engine::Engine::snapshot(&*node.disk.kv),
-        notifier: task.notifier,
-    });
+    node.order(generate(&node, task.notifier));
     // Entries that are applied later must not appear in the snapshot.
     node.apply_to(12).unwrap();
     node.make().unwrap();
@@ -129,13 +135,7 @@ fn a_snapshot_is_made_while_another_is_being_installed() {
     let mut other = leader();
     let task = ask(&mut other).unwrap();
     let (notifier, made) = std::sync::mpsc::sync_channel(1);
-    node.order(SnapshotTask::Generate {
-        region: other.storage.region().clone(),
-        apply_state: *other.storage.apply_state(),
-        applied_term: other.storage.applied_term(),
-        snapshot: kv::engine::Engine::snapshot(&*other.disk.kv),
-        notifier,
-    });
+    node.order(generate(&other, notifier));
     drop(task);
     let mut maker = node.take_maker();
     node.disk.files.at_next_open(move || assert!(maker.run_batch(), "the installation has just begun"));
@@ -149,13 +149,7 @@ fn a_snapshot_is_made_while_another_is_being_installed() {
 fn generating_on_a_bad_disk_only_costs_the_snapshot() {
     let mut node = leader();
     let task = ask(&mut node).unwrap();
-    node.order(SnapshotTask::Generate {
-        region: node.storage.region().clone(),
-        apply_state: *node.storage.apply_state(),
-        applied_term: 6,
-        snapshot: kv::engine::Engine::snapshot(&*node.disk.kv),
-        notifier: task.notifier,
-    });
+    node.order(generate(&node, task.notifier));
     node.disk.fuse.blow_after(2);
     node.make().unwrap();
     assert!(ask(&mut node).is_some(), "it may be tried again");

@@ -31,9 +31,7 @@ impl Fixture {
     fn new(mode: ReadMode) -> Fixture {
         // Without the probe, a leader transfer starts in the round in which it is requested.
         let config = RaftStoreConfig { change_peer_probe_ticks: 0, ..config(mode) };
-        let mut cluster = Cluster::new(3, config);
-        let leader = cluster.elect();
-        cluster.must_put(leader, "a", "1");
+        let (cluster, leader) = Cluster::with_data(3, config);
         Fixture { cluster, leader }
     }
 
@@ -207,9 +205,7 @@ fn reads_that_wait_for_a_quorum_end_when_the_leadership_does() {
         let old = fixture.leader;
         // Partition the old leader until any lease has expired.
         fixture.cluster.cut.insert(old);
-        for _ in 0..8 {
-            fixture.cluster.tick();
-        }
+        fixture.cluster.ticks(8);
         let read = fixture.cluster.read(old);
         fixture.cluster.settle();
         assert!(read.lock().unwrap().is_none(), "{mode:?}: served without a quorum");
@@ -284,9 +280,7 @@ fn a_leader_that_may_not_know_all_that_is_committed_reads_through_the_log() {
 fn a_leader_with_a_lease_reads_without_asking_anybody() {
     let mut fixture = Fixture::new(ReadMode::Lease);
     let leader = fixture.leader;
-    for _ in 0..20 {
-        fixture.cluster.tick();
-    }
+    fixture.cluster.ticks(20);
     fixture.cluster.cut.insert(leader);
     let read = fixture.cluster.read(leader);
     fixture.cluster.run_alone(leader);
@@ -303,9 +297,7 @@ fn reads_at_once(cluster: &Cluster, id: u64) -> bool {
 /// Returns a cluster whose leader's lease has just been confirmed.
 fn leased() -> Fixture {
     let mut fixture = Fixture::new(ReadMode::Lease);
-    for _ in 0..20 {
-        fixture.cluster.tick();
-    }
+    fixture.cluster.ticks(20);
     fixture.cluster.must_get(fixture.leader, "a");
     assert!(reads_at_once(&fixture.cluster, fixture.leader));
     fixture
@@ -375,9 +367,7 @@ fn a_lease_ends_with_an_offer_of_leadership_and_with_leadership() {
     fixture.cluster.command(old, fixture.transfer(new));
     fixture.cluster.run_raft(old);
     assert!(!reads_at_once(&fixture.cluster, old));
-    for _ in 0..15 {
-        fixture.cluster.tick();
-    }
+    fixture.cluster.ticks(15);
     let read = fixture.cluster.read(old);
     fixture.cluster.settle();
     take(&read).unwrap();
@@ -426,16 +416,10 @@ fn a_lease_ends_before_another_leader_may_write() {
         ..config(ReadMode::Lease)
     };
     let served = |ticks_later: u64| {
-        let mut cluster = Cluster::new(3, config.clone());
-        let leader = cluster.elect();
-        cluster.must_put(leader, "a", "1");
-        for _ in 0..10 {
-            cluster.tick();
-        }
+        let (mut cluster, leader) = Cluster::with_data(3, config.clone());
+        cluster.ticks(10);
         cluster.cut.insert(leader);
-        for _ in 0..ticks_later {
-            cluster.tick();
-        }
+        cluster.ticks(ticks_later);
         // This read goes through the peer, and Raft confirms it with its lease.
         let read = cluster.read(leader);
         cluster.run_alone(leader);
@@ -484,15 +468,12 @@ fn every_command_is_answered_once_whatever_happens_to_its_leader() {
             cluster.cut.clear();
         } else if round % 3 == 1 {
             cluster.step();
-            cluster.stop(leader);
-            cluster.start(leader);
+            cluster.restart(leader);
         }
     }
     let leader = cluster.elect();
     cluster.must_put(leader, "last", "x");
-    for _ in 0..30 {
-        cluster.tick();
-    }
+    cluster.ticks(30);
     // Each slot also asserts that it gets no second response.
     assert!(answers.iter().all(|answer| answer.lock().unwrap().is_some()));
 }

@@ -31,9 +31,7 @@ fn checked(read_mode: ReadMode) -> RaftStoreConfig {
 /// Starts a cluster in which the key `a` has the value 1 on every store. Returns the cluster, the leader's
 /// store and the other stores.
 fn start(stores: u64, config: RaftStoreConfig) -> (Cluster, u64, Vec<u64>) {
-    let mut cluster = Cluster::new(stores, config);
-    let leader = cluster.elect();
-    cluster.must_put(leader, "a", "1");
+    let (mut cluster, leader) = Cluster::with_data(stores, config);
     cluster.until("all have the data", |cluster| (1..=stores).all(|id| cluster.on_disk(id, "a").is_some()));
     (cluster, leader, (1..=stores).filter(|id| *id != leader).collect())
 }
@@ -54,7 +52,7 @@ fn halted(cluster: &Cluster) -> Vec<u64> {
 /// replica halts during the next 200 ticks.
 fn assert_halts(cluster: &mut Cluster, stores: &[u64]) {
     cluster.until("enough replicas halt", |cluster| halted(cluster).len() >= stores.len());
-    (0..200).for_each(|_| cluster.tick());
+    cluster.ticks(200);
     let mut expected = stores.to_vec();
     expected.sort_unstable();
     assert_eq!(halted(cluster), expected);
@@ -167,9 +165,9 @@ fn a_hibernating_region_is_checked_and_hibernates_again() {
     let config =
         RaftStoreConfig { hibernate_ticks: 5, consistency_check_ticks: 200, ..checked(ReadMode::Index) };
     let (mut cluster, leader, _) = start(3, config);
-    (0..300).for_each(|_| cluster.tick());
+    cluster.ticks(300);
     *cluster.wire.watch.lock().unwrap() = Some(Box::new(|message| panic!("it is awake: {message:?}")));
-    (0..20).for_each(|_| cluster.tick());
+    cluster.ticks(20);
     *cluster.wire.watch.lock().unwrap() = None;
     corrupt(&cluster, leader, "wrong");
     assert_halts(&mut cluster, &[leader]);
@@ -181,7 +179,7 @@ fn a_hibernating_region_is_checked_and_hibernates_again() {
 fn the_check_is_on_by_default() {
     let (mut cluster, leader, _) = start(3, config(ReadMode::Index));
     corrupt(&cluster, leader, "wrong");
-    (0..RaftStoreConfig::default().consistency_check_ticks).for_each(|_| cluster.tick());
+    cluster.ticks(RaftStoreConfig::default().consistency_check_ticks.into());
     assert_halts(&mut cluster, &[leader]);
 }
 
@@ -208,10 +206,10 @@ fn all_regions_are_checked_within_the_budget_of_each_store() {
         let to = *region.peers.iter().find(|peer| peer.store_id == id % 3 + 1).unwrap();
         cluster.admin(id, AdminCommand::TransferLeader { to }).unwrap();
     }
-    (0..300).for_each(|_| cluster.tick());
+    cluster.ticks(300);
     let entries = watch_admin_entries(&cluster);
     // The budget of 15 seconds allows 30 checks. Each store may have started one more ahead of its budget.
-    (0..1500).for_each(|_| cluster.tick());
+    cluster.ticks(1500);
     let mut checks = BTreeMap::<u64, u64>::new();
     for ((region_id, _), request) in entries.lock().unwrap().iter() {
         let is_check = request.admin_request.as_ref().unwrap().cmd_type() == AdminCmdType::VerifyHash;

@@ -30,21 +30,15 @@ fn with_reserve(read_mode: ReadMode) -> RaftStoreConfig {
 
 /// Starts a cluster and writes some data. Returns the cluster, the leader's store and the other stores.
 fn start(config: RaftStoreConfig) -> (Cluster, u64, Vec<u64>) {
-    let mut cluster = Cluster::new(3, config);
-    let leader = cluster.elect();
-    cluster.must_put(leader, "a", "1");
+    let (cluster, leader) = Cluster::with_data(3, config);
     let others = (1..=3).filter(|id| *id != leader).collect();
     (cluster, leader, others)
 }
 
+/// Sets the free disk space of store `id`. During the next ticks, each store measures its free disk space,
+/// and followers report it to their leader when they respond to its Raft heartbeats.
 fn set_free(cluster: &mut Cluster, id: u64, bytes: Option<u64>) {
     cluster.nodes[&id].files.set_free_bytes(bytes);
-}
-
-/// Runs `count` ticks. During them, each store measures its free disk space, and followers report it to their
-/// leader when they respond to its Raft heartbeats.
-fn ticks(cluster: &mut Cluster, count: usize) {
-    (0..count).for_each(|_| cluster.tick());
 }
 
 /// Sends a write to store `id`, and returns the error with which it is immediately rejected.
@@ -67,21 +61,21 @@ fn writes_are_refused_while_most_followers_have_no_room_and_reads_go_on() {
         let (mut cluster, leader, others) = start(with_reserve(mode));
         let term = cluster.status(leader).unwrap().raft.term;
         set_free(&mut cluster, others[0], ALMOST_FULL);
-        ticks(&mut cluster, 5);
+        cluster.ticks(5);
         cluster.must_put(leader, "b", "one of three is no harm");
         set_free(&mut cluster, others[1], ALMOST_FULL);
-        ticks(&mut cluster, 5);
+        cluster.ticks(5);
         let told = refusal(&mut cluster, leader);
         assert!(told.message.contains("reserve_bytes"), "{told:?}");
         assert_eq!(told.disk_full.unwrap().store_id, others);
         assert_eq!(cluster.must_get(leader, "a").unwrap(), "1");
-        ticks(&mut cluster, 50);
+        cluster.ticks(50);
         assert_eq!(cluster.leader(), Some(leader));
         assert_eq!(cluster.status(leader).unwrap().raft.term, term, "nobody is elected");
         assert!(cluster.nodes.values().all(|node| !node.store.as_ref().unwrap().is_stopped()));
 
         set_free(&mut cluster, others[0], None);
-        ticks(&mut cluster, 5);
+        cluster.ticks(5);
         cluster.must_put(leader, "c", "by itself");
     }
 }
@@ -91,10 +85,10 @@ fn a_silent_follower_does_not_count_as_one_with_room() {
     let (mut cluster, leader, others) = start(with_reserve(ReadMode::Log));
     cluster.stop(others[0]);
     set_free(&mut cluster, others[1], ALMOST_FULL);
-    ticks(&mut cluster, 30);
+    cluster.ticks(30);
     assert_eq!(refusal(&mut cluster, leader).disk_full.unwrap().store_id, [others[1]]);
     cluster.start(others[0]);
-    ticks(&mut cluster, 10);
+    cluster.ticks(10);
     let leader = cluster.elect();
     cluster.must_put(leader, "b", "2");
 }
@@ -103,15 +97,15 @@ fn a_silent_follower_does_not_count_as_one_with_room() {
 fn a_full_follower_takes_no_entries_stops_nobody_and_catches_up() {
     let (mut cluster, leader, others) = start(with_reserve(ReadMode::Log));
     let full = others[0];
-    ticks(&mut cluster, 5);
+    cluster.ticks(5);
     let term = cluster.status(leader).unwrap().raft.term;
     set_free(&mut cluster, full, FULL);
-    ticks(&mut cluster, 3);
+    cluster.ticks(3);
     let last = last_index(&cluster, full);
     for i in 0..20 {
         cluster.must_put(leader, &format!("k{i}"), "x");
     }
-    ticks(&mut cluster, 50);
+    cluster.ticks(50);
     assert_eq!(last_index(&cluster, full), last, "it has taken entries");
     assert_eq!(cluster.on_disk(full, "k0"), None);
     let status = cluster.status(full).unwrap().raft;
@@ -125,7 +119,7 @@ fn a_full_follower_takes_no_entries_stops_nobody_and_catches_up() {
 fn a_full_follower_votes() {
     let (mut cluster, leader, others) = start(with_reserve(ReadMode::Log));
     set_free(&mut cluster, others[0], FULL);
-    ticks(&mut cluster, 3);
+    cluster.ticks(3);
     cluster.must_put(leader, "b", "2");
     cluster.stop(leader);
     cluster.until("another one leads", |cluster| cluster.leader() == Some(others[1]));
@@ -144,13 +138,11 @@ fn a_full_follower_takes_no_snapshot_and_keeps_no_file_of_one() {
     for i in 0..60 {
         cluster.must_put(leader, &format!("k{i}"), "x");
     }
-    cluster.until("the log is compacted", |cluster| {
-        cluster.status(leader).unwrap().apply_state.truncated_state.unwrap().index > 30
-    });
+    cluster.until("the log is compacted", |cluster| cluster.truncated(leader) > 30);
     set_free(&mut cluster, full, Some((1 << 29) - 1));
     cluster.tick();
     cluster.cut.clear();
-    ticks(&mut cluster, 60);
+    cluster.ticks(60);
     assert_eq!(cluster.snapshots_delivered, 0, "it is refused before its first byte");
     assert_eq!(cluster.on_disk(full, "k59"), None);
     assert_eq!(kv::snap::SnapFiles::list(&cluster.nodes[&full].files).unwrap(), []);
@@ -161,7 +153,7 @@ fn a_full_follower_takes_no_snapshot_and_keeps_no_file_of_one() {
 #[test]
 fn a_leader_without_room_hands_over_to_one_that_has_some() {
     let (mut cluster, leader, others) = start(with_reserve(ReadMode::Log));
-    ticks(&mut cluster, 5);
+    cluster.ticks(5);
     set_free(&mut cluster, leader, ALMOST_FULL);
     set_free(&mut cluster, others[0], ALMOST_FULL);
     cluster.until("one with room leads", |cluster| cluster.leader() == Some(others[1]));
@@ -169,9 +161,9 @@ fn a_leader_without_room_hands_over_to_one_that_has_some() {
     let told = refusal(&mut cluster, others[1]).disk_full.unwrap();
     assert_eq!(told.store_id.len(), 2, "{told:?}");
     set_free(&mut cluster, others[0], None);
-    ticks(&mut cluster, 5);
+    cluster.ticks(5);
     cluster.must_put(others[1], "b", "2");
-    ticks(&mut cluster, 5);
+    cluster.ticks(5);
     assert_eq!(cluster.on_disk(leader, "b").unwrap(), "2", "almost full, it goes on as a follower");
 }
 
@@ -249,7 +241,7 @@ fn no_snapshot_takes_the_room_that_the_databases_need() {
 fn a_region_whose_disks_are_full_can_still_move_away() {
     let (mut cluster, _, others) = start(with_reserve(ReadMode::Log));
     others.iter().for_each(|id| set_free(&mut cluster, *id, FULL));
-    ticks(&mut cluster, 3);
+    cluster.ticks(3);
     cluster.add_store(4);
     cluster.must_change(REGION, ConfChangeType::AddLearnerNode, Peer::learner(40, 4));
     cluster.until("it has the data", |cluster| cluster.on_disk(4, "a").is_some());
@@ -259,7 +251,7 @@ fn a_region_whose_disks_are_full_can_still_move_away() {
 fn deletions_are_accepted_until_half_of_the_reserve_is_used() {
     let (mut cluster, leader, others) = start(with_reserve(ReadMode::Log));
     (1..=3).for_each(|id| set_free(&mut cluster, id, ALMOST_FULL));
-    ticks(&mut cluster, 30);
+    cluster.ticks(30);
     let leader = cluster.leader().unwrap_or(leader);
     assert!(refusal(&mut cluster, leader).disk_full.is_some());
     let write = |cluster: &mut Cluster, modifies: Vec<Modify>| {
@@ -282,19 +274,19 @@ fn deletions_are_accepted_until_half_of_the_reserve_is_used() {
     ] {
         assert_eq!(write(&mut cluster, modifies.clone()), is_accepted, "{modifies:?}");
     }
-    ticks(&mut cluster, 5);
+    cluster.ticks(5);
     assert!(others.iter().all(|id| cluster.on_disk(*id, "a").is_none()));
     (1..=3).filter(|id| *id != leader).for_each(|id| set_free(&mut cluster, id, FULL));
-    ticks(&mut cluster, 5);
+    cluster.ticks(5);
     assert!(!write(&mut cluster, vec![delete("a")]), "no follower would accept the entry");
 }
 
 #[test]
 fn a_full_follower_that_lags_deletes_its_data_when_it_is_removed() {
     let (mut cluster, leader, others) = start(with_reserve(ReadMode::Log));
-    ticks(&mut cluster, 3);
+    cluster.ticks(3);
     set_free(&mut cluster, others[0], FULL);
-    ticks(&mut cluster, 3);
+    cluster.ticks(3);
     // The follower drops this entry, so it never receives the one that removes it.
     cluster.must_put(leader, "b", "2");
     assert!(cluster.on_disk(others[0], "a").is_some());

@@ -64,9 +64,7 @@ fn a_store_whose_sync_fails_falls_silent() {
     log.take(leader);
     let write = cluster.put(leader, "a", "2");
     cluster.run_alone(leader);
-    for _ in 0..50 {
-        cluster.tick();
-    }
+    cluster.ticks(50);
     let happened = log.take(leader);
     assert_eq!(
         happened,
@@ -125,9 +123,7 @@ fn until_installing(cluster: &mut Cluster) -> (u64, u64) {
     for i in 0..60 {
         cluster.must_put(leader, &format!("k{i}"), "x");
     }
-    cluster.until("the log is compacted", |cluster| {
-        cluster.status(leader).unwrap().apply_state.truncated_state.unwrap().index > 40
-    });
+    cluster.until("the log is compacted", |cluster| cluster.truncated(leader) > 40);
     cluster.cut.clear();
     for _ in 0..20_000 {
         let store = cluster.nodes.get_mut(&behind).unwrap().store.as_mut().unwrap();
@@ -196,14 +192,10 @@ fn a_snapshot_waits_until_all_that_was_handed_on_is_applied() {
     for i in 0..60 {
         cluster.must_put(leader, &format!("k{i}"), "x");
     }
-    cluster.until("the log is compacted", |cluster| {
-        cluster.status(leader).unwrap().apply_state.truncated_state.unwrap().index > 40
-    });
+    cluster.until("the log is compacted", |cluster| cluster.truncated(leader) > 40);
     cluster.cut.clear();
     cluster.until("the snapshot has come", |cluster| cluster.snapshots_delivered > 0);
-    for _ in 0..20 {
-        cluster.tick();
-    }
+    cluster.ticks(20);
     assert!(!cluster.status(behind).unwrap().applying_snapshot);
     assert!(cluster.on_disk(behind, "k59").is_none());
 

@@ -13,19 +13,7 @@ use proto::raft_serverpb::RaftMessage;
 use crate::common::{Asked, Cluster, REGION, take};
 
 /// Enough ticks for an idle region to hibernate.
-const IDLE_TICKS: usize = 60;
-
-/// Starts three stores, and writes the key `a`. Returns the cluster and the leader's store.
-fn start(config: RaftStoreConfig) -> (Cluster, u64) {
-    let mut cluster = Cluster::new(3, config);
-    let leader = cluster.elect();
-    cluster.must_put(leader, "a", "1");
-    (cluster, leader)
-}
-
-fn ticks(cluster: &mut Cluster, count: usize) {
-    (0..count).for_each(|_| cluster.tick());
-}
+const IDLE_TICKS: u64 = 60;
 
 /// Returns how many of the messages that are sent during `act` satisfy `is_counted`.
 fn count(
@@ -42,18 +30,18 @@ fn count(
 }
 
 fn is_hibernating(cluster: &mut Cluster) -> bool {
-    count(cluster, |_| true, |cluster| ticks(cluster, 10)) == 0
+    count(cluster, |_| true, |cluster| cluster.ticks(10)) == 0
 }
 
 #[test]
 fn idle_regions_send_no_messages() {
-    let (mut cluster, _) = start(RaftStoreConfig::default());
+    let (mut cluster, _) = Cluster::with_data(3, RaftStoreConfig::default());
     for id in 2..12 {
         cluster.split(REGION, &format!("k{id:02}"), id, true).unwrap();
         cluster.elect_in(id);
     }
-    ticks(&mut cluster, IDLE_TICKS);
-    assert_eq!(count(&mut cluster, |_| true, |cluster| ticks(cluster, 1000)), 0);
+    cluster.ticks(IDLE_TICKS);
+    assert_eq!(count(&mut cluster, |_| true, |cluster| cluster.ticks(1000)), 0);
 }
 
 #[test]
@@ -62,20 +50,19 @@ fn only_the_leader_of_a_healthy_hibernating_region_queries_the_scheduler() {
     let mut cluster = Cluster::new(3, RaftStoreConfig { leader_missing_ticks: 100, ..Default::default() });
     cluster.placement = scheduler.clone();
     for id in 1..=3 {
-        cluster.stop(id);
-        cluster.start(id);
+        cluster.restart(id);
         // The stores' liveness checks fall on different ticks, as they do on real machines.
         cluster.tick();
     }
     let leader = cluster.elect();
-    ticks(&mut cluster, 1000);
+    cluster.ticks(1000);
     let stores: Vec<u64> = scheduler.0.lock().unwrap().iter().map(|peer| peer.store_id).collect();
     assert_eq!(stores, [leader; 10]);
 }
 
 #[test]
 fn a_region_in_use_does_not_start_to_hibernate() {
-    let (mut cluster, leader) = start(RaftStoreConfig::default());
+    let (mut cluster, leader) = Cluster::with_data(3, RaftStoreConfig::default());
     let read_on_each_tick = |cluster: &mut Cluster| {
         for _ in 0..200 {
             let read = cluster.read_locally(leader);
@@ -88,8 +75,8 @@ fn a_region_in_use_does_not_start_to_hibernate() {
 
 #[test]
 fn the_first_read_after_hibernation_costs_one_round_of_heartbeats() {
-    let (mut cluster, leader) = start(RaftStoreConfig::default());
-    ticks(&mut cluster, IDLE_TICKS);
+    let (mut cluster, leader) = Cluster::with_data(3, RaftStoreConfig::default());
+    cluster.ticks(IDLE_TICKS);
     assert!(is_hibernating(&mut cluster));
     let last = cluster.status(leader).unwrap().raft.last;
     let read_without_a_tick = |cluster: &mut Cluster| {
@@ -104,9 +91,9 @@ fn the_first_read_after_hibernation_costs_one_round_of_heartbeats() {
 
 #[test]
 fn a_leader_that_was_replaced_during_its_hibernation_serves_no_read() {
-    let (mut cluster, leader) = start(RaftStoreConfig::default());
+    let (mut cluster, leader) = Cluster::with_data(3, RaftStoreConfig::default());
     cluster.must_get(leader, "a");
-    ticks(&mut cluster, IDLE_TICKS);
+    cluster.ticks(IDLE_TICKS);
     (cluster.cut, cluster.cut_silently) = ([leader].into(), true);
     for id in (1..=3).filter(|id| *id != leader) {
         cluster.nodes[&id].store.as_ref().unwrap().router().report_store_unreachable(leader);
@@ -120,8 +107,8 @@ fn a_leader_that_was_replaced_during_its_hibernation_serves_no_read() {
 
 #[test]
 fn a_proposed_split_ends_reads_on_other_threads() {
-    let (mut cluster, leader) = start(RaftStoreConfig::default());
-    ticks(&mut cluster, 2);
+    let (mut cluster, leader) = Cluster::with_data(3, RaftStoreConfig::default());
+    cluster.ticks(2);
     cluster.must_get(leader, "a");
     assert!(take(&cluster.read_locally(leader)).is_ok());
     let cuts = vec![Cut { key: "m".into(), region_id: 2, peer_ids: vec![21, 22, 23] }];
@@ -133,25 +120,25 @@ fn a_proposed_split_ends_reads_on_other_threads() {
 
 #[test]
 fn a_store_with_hibernation_off_keeps_its_regions_awake() {
-    let (mut cluster, leader) = start(RaftStoreConfig::default());
+    let (mut cluster, leader) = Cluster::with_data(3, RaftStoreConfig::default());
     let follower = leader % 3 + 1;
     cluster.config.hibernate_ticks = 0;
-    cluster.stop(follower);
-    cluster.start(follower);
-    ticks(&mut cluster, IDLE_TICKS);
+    cluster.restart(follower);
+    cluster.ticks(IDLE_TICKS);
     assert!(!is_hibernating(&mut cluster));
     let is_vote = |sent: &RaftMessage| sent.message.as_ref().is_some_and(is_vote_msg);
-    assert_eq!(count(&mut cluster, is_vote, |cluster| ticks(cluster, 300)), 0);
+    assert_eq!(count(&mut cluster, is_vote, |cluster| cluster.ticks(300)), 0);
 }
 
 #[test]
 fn an_idle_region_accepts_its_first_write_after_disk_space_is_freed() {
-    let (mut cluster, leader) = start(RaftStoreConfig { disk_reserve_bytes: 1000, ..Default::default() });
+    let (mut cluster, leader) =
+        Cluster::with_data(3, RaftStoreConfig { disk_reserve_bytes: 1000, ..Default::default() });
     for free in [Some(999), None] {
         for id in (1..=3).filter(|id| *id != leader) {
             cluster.nodes[&id].files.set_free_bytes(free);
         }
-        ticks(&mut cluster, IDLE_TICKS);
+        cluster.ticks(IDLE_TICKS);
     }
     assert!(is_hibernating(&mut cluster));
     cluster.must_put(leader, "b", "1");
@@ -159,7 +146,8 @@ fn an_idle_region_accepts_its_first_write_after_disk_space_is_freed() {
 
 #[test]
 fn a_stall_of_all_stores_causes_no_election() {
-    let (mut cluster, leader) = start(RaftStoreConfig { hibernate_ticks: 0, ..Default::default() });
+    let (mut cluster, leader) =
+        Cluster::with_data(3, RaftStoreConfig { hibernate_ticks: 0, ..Default::default() });
     let term = cluster.status(leader).unwrap().raft.term;
     let queued_max = cluster.config.raft_heartbeat_ticks as usize;
     let stall_repeatedly = |cluster: &mut Cluster| {

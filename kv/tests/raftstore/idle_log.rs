@@ -16,7 +16,7 @@ fn start(hibernate_ticks: u32) -> (Cluster, u64) {
 
 /// Runs `ticks` ticks, and returns the truncated and the last index of the log on store `id`.
 fn log_after(cluster: &mut Cluster, ticks: u32, id: u64) -> (u64, u64) {
-    (0..ticks).for_each(|_| cluster.tick());
+    cluster.ticks(ticks.into());
     let status = cluster.status(id).unwrap();
     (status.apply_state.truncated_state.unwrap().index, status.raft.last.index)
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Sender, channel};
 
-use crate::common::{Cluster, REGION, config, first_region, put, take};
+use crate::common::apply::Nowhere;
+use crate::common::{Cluster, REGION, config, first_region, memory, put, take};
 use bytes::Bytes;
 use kv::clock::ManualClock;
 use kv::config::ReadMode;
@@ -13,22 +14,18 @@ use kv::engine::{self, Cf, Engine, Engines, FjallEngine, Iter, MemEngine, Read, 
 use kv::raftstore::bootstrap::{
     bootstrap_store, check_store_ident, clear_prepare_bootstrap, prepare_bootstrap, undo_prepare_bootstrap,
 };
-use kv::raftstore::context::{NoPlacement, Observer, PeerStatus, StoreEvent, Transport};
+use kv::raftstore::context::{NoPlacement, Observer, PeerStatus, StoreEvent};
 use kv::raftstore::meta::states::{load_prepare_bootstrap, load_raft_state, load_region_state};
 use kv::raftstore::restore_guard::RestoreGuard;
 use kv::raftstore::system::{StoreBuilder, ThreadStore};
 use kv::raftstore::{Error, RAFT_INIT_LOG_INDEX};
 use kv::snap::MemFiles;
-use kv::storage::Storage;
 use kv::storage::raft::RaftStorage;
+use kv::storage::{Callback, Storage};
 use proto::eraftpb::ConfChangeType;
 use proto::kvrpcpb::Context;
 use proto::metapb::{Peer, Store};
-use proto::raft_serverpb::{RaftMessage, StoreIdent};
-
-fn memory() -> Engines {
-    Engines { raft: Arc::new(MemEngine::new()), kv: Arc::new(MemEngine::new()) }
-}
+use proto::raft_serverpb::StoreIdent;
 
 fn bootstrap(engines: &Engines) -> kv::raftstore::Result<()> {
     bootstrap_store(engines, 7, 1)?;
@@ -104,9 +101,7 @@ fn a_region_that_was_half_bootstrapped_comes_by_a_snapshot() {
     bootstrap_store(&engines, 1, 4).unwrap();
     let kv = Arc::new(MemEngine::new());
     prepare_bootstrap(&Engines { raft: engines.raft.clone(), kv }, &first_region(1)).unwrap();
-    let mut cluster = Cluster::new(3, config(ReadMode::Index));
-    let leader = cluster.elect();
-    cluster.must_put(leader, "a", "1");
+    let (mut cluster, _) = Cluster::with_data(3, config(ReadMode::Index));
     cluster.add_store_on(4, engines);
     cluster.must_change(REGION, ConfChangeType::AddNode, Peer::voter(40, 4));
     cluster.until("the data is there", |cluster| cluster.on_disk(4, "a").is_some());
@@ -184,12 +179,6 @@ fn a_bootstrap_that_is_stopped_anywhere_can_be_taken_again() {
     }
 }
 
-struct Nowhere;
-
-impl Transport for Nowhere {
-    fn send(&self, _: RaftMessage) {}
-}
-
 /// An observer that signals when the peer has become the leader.
 struct Elected(std::sync::Mutex<Sender<()>>);
 
@@ -203,20 +192,25 @@ impl Observer for Elected {
     fn on_peer(&self, _: PeerStatus) {}
 }
 
-/// Starts one store on its own threads, and waits until it leads its region.
-fn start_threads(engines: Engines, files: &MemFiles) -> ThreadStore {
-    let (elected, is_elected) = channel();
-    let builder = StoreBuilder {
+/// Returns a builder for store 1, which has neither a network nor a scheduler.
+fn builder(engines: Engines, files: MemFiles, observer: Arc<dyn Observer>) -> StoreBuilder {
+    StoreBuilder {
         config: config(ReadMode::Index),
         store: Store { id: 1, ..Store::default() },
         engines,
-        snap_files: Arc::new(files.clone()),
+        snap_files: Arc::new(files),
         transport: Arc::new(Nowhere),
         placement: Arc::new(NoPlacement),
         clock: Arc::new(ManualClock::default()),
-        observer: Arc::new(Elected(std::sync::Mutex::new(elected))),
-    };
-    let store = builder.start_threads().unwrap();
+        observer,
+    }
+}
+
+/// Starts one store on its own threads, and waits until it leads its region.
+fn start_threads(engines: Engines, files: &MemFiles) -> ThreadStore {
+    let (elected, is_elected) = channel();
+    let observer = Arc::new(Elected(std::sync::Mutex::new(elected)));
+    let store = builder(engines, files.clone(), observer).start_threads().unwrap();
     is_elected.recv().unwrap();
     store
 }
@@ -238,15 +232,13 @@ fn a_store_on_threads_serves_and_lets_go_of_everything_when_dropped() {
         bootstrap(&engines).unwrap();
         let store = start_threads(engines, &files);
         let storage = RaftStorage::new(Arc::new(store.router()));
-        let (answered, answer) = channel();
-        let key = format!("k{round}");
-        storage.async_write(
-            &context(),
-            0,
-            vec![put(&key, "x")],
-            Box::new(move |result| answered.send(result).unwrap()),
-        );
-        answer.recv().unwrap().unwrap();
+        let write = |key: &str| {
+            let (answered, answer) = channel();
+            let callback: Callback<()> = Box::new(move |result| answered.send(result).unwrap());
+            storage.async_write(&context(), 0, vec![put(key, "x")], callback);
+            answer.recv().unwrap()
+        };
+        write(&format!("k{round}")).unwrap();
         let (answered, answer) = channel();
         storage.async_snapshot(&context(), Box::new(move |result| answered.send(result).unwrap()));
         let reader = answer.recv().unwrap().unwrap();
@@ -257,31 +249,16 @@ fn a_store_on_threads_serves_and_lets_go_of_everything_when_dropped() {
         drop(reader);
         drop(store);
 
-        let (answered, answer) = channel();
-        storage.async_write(
-            &context(),
-            0,
-            vec![put("late", "x")],
-            Box::new(move |result| answered.send(result).unwrap()),
-        );
-        assert!(answer.recv().unwrap().is_err(), "a store that has stopped refuses");
+        assert!(write("late").is_err(), "a store that has stopped refuses");
     }
 }
 
 #[test]
 fn a_store_does_not_start_on_data_that_is_not_its_own() {
     let start = |engines: &Engines| {
-        let builder = StoreBuilder {
-            config: config(ReadMode::Index),
-            store: Store { id: 1, ..Store::default() },
-            engines: engines.clone(),
-            snap_files: Arc::new(MemFiles::default()),
-            transport: Arc::new(Nowhere),
-            placement: Arc::new(NoPlacement),
-            clock: Arc::new(ManualClock::default()),
-            observer: Arc::new(crate::common::Recorder::default()),
-        };
-        builder.start_manual().err().map(|error| error.to_string())
+        let observer = Arc::new(crate::common::Recorder::default());
+        let started = builder(engines.clone(), MemFiles::default(), observer).start_manual();
+        started.err().map(|error| error.to_string())
     };
     let engines = memory();
     assert!(start(&engines).unwrap().contains("not been bootstrapped"));

@@ -13,9 +13,7 @@ use crate::common::{Cluster, REGION, config, take};
 /// Starts a cluster of `voters` stores that hold the region, plus one empty store. Returns the cluster, the
 /// leader's store and the followers' stores.
 fn start_with(voters: u64, config: RaftStoreConfig) -> (Cluster, u64, Vec<u64>) {
-    let mut cluster = Cluster::new(voters, config);
-    let leader = cluster.elect();
-    cluster.must_put(leader, "a", "1");
+    let (mut cluster, leader) = Cluster::with_data(voters, config);
     cluster.add_store(voters + 1);
     // The transport gives the leader no hint that a store is dead.
     cluster.cut_silently = true;
@@ -55,7 +53,7 @@ fn only_the_dead_one_of_three_voters_can_be_removed() {
     for ticks_since_death in [0, 5, 400] {
         let (mut cluster, leader, followers) = start(3);
         cluster.stop(followers[0]);
-        (0..ticks_since_death).for_each(|_| cluster.tick());
+        cluster.ticks(ticks_since_death);
         assert_rejected_for(&mut cluster, change(RemoveNode, followers[1]), followers[0]);
         assert_rejected_for(&mut cluster, change(RemoveNode, leader), followers[0]);
         rejection(&mut cluster, change(AddLearnerNode, followers[1]));
@@ -105,7 +103,7 @@ fn a_hibernating_leader_finds_out_which_voters_are_alive() {
     for is_dead in [false, true] {
         let config = RaftStoreConfig { hibernate_ticks: 5, ..config(ReadMode::Index) };
         let (mut cluster, _, followers) = start_with(3, config);
-        (0..100).for_each(|_| cluster.tick());
+        cluster.ticks(100);
         if is_dead {
             cluster.stop(followers[0]);
             assert_rejected_for(&mut cluster, change(RemoveNode, followers[1]), followers[0]);
@@ -145,7 +143,7 @@ fn a_voter_that_the_quorum_would_need_is_not_added_on_a_full_disk() {
 fn a_dead_learner_that_the_quorum_would_need_is_not_promoted_and_can_be_removed() {
     let (mut cluster, ..) = start(1);
     cluster.must_change(REGION, AddLearnerNode, Peer::learner(20, 2));
-    (0..50).for_each(|_| cluster.tick());
+    cluster.ticks(50);
     cluster.stop(2);
     assert_rejected_for(&mut cluster, change(AddNode, 2), 2);
     cluster.admin(REGION, change(RemoveNode, 2)).unwrap();

@@ -43,8 +43,7 @@ fn a_peer_that_is_added_gets_the_data_and_counts() {
     cluster.cut = (1..4).filter(|id| *id != leader).take(1).collect();
     cluster.must_put_in(REGION, "b", "2");
     cluster.until("it holds what was written since", |cluster| cluster.on_disk(4, "b").is_some());
-    cluster.stop(4);
-    cluster.start(4);
+    cluster.restart(4);
     cluster.until("it is a member after a restart", |cluster| {
         cluster.status(4).is_some_and(|peer| peer.raft.role == Role::Follower && peer.raft.leader_id != 0)
     });
@@ -60,9 +59,8 @@ fn a_peer_that_is_removed_goes_with_all_that_it_has() {
         .until("it is gone", |cluster| is_gone(cluster, leaving) && cluster.on_disk(leaving, "a").is_none());
     assert!(cluster.has_event(leaving, |event| matches!(event, StoreEvent::PeerDestroyed { .. })));
     cluster.must_put_in(REGION, "b", "2");
-    cluster.stop(leaving);
-    cluster.start(leaving);
-    (0..50).for_each(|_| cluster.tick());
+    cluster.restart(leaving);
+    cluster.ticks(50);
     assert!(is_gone(&cluster, leaving), "it does not come back");
 }
 
@@ -73,7 +71,7 @@ fn a_peer_that_was_away_is_told_that_it_is_gone() {
     let away = (1..4).find(|id| *id != leader).unwrap();
     cluster.cut = [away].into();
     cluster.must_change(REGION, RemoveNode, Peer::voter(away * 10, away));
-    (0..50).for_each(|_| cluster.tick());
+    cluster.ticks(50);
     assert!(!is_gone(&cluster, away));
     cluster.cut.clear();
     cluster.until("it is told", |cluster| is_gone(cluster, away));
@@ -224,8 +222,7 @@ fn a_later_peer_that_waits_for_its_snapshot_remembers_its_vote() {
     cluster.cut = [leader].into();
     cluster.until("it has voted", |cluster| vote_on_disk(cluster, 4).1 != 0);
     let voted = vote_on_disk(&cluster, 4);
-    cluster.stop(4);
-    cluster.start(4);
+    cluster.restart(4);
     assert_eq!(vote_on_disk(&cluster, 4), voted);
 }
 
@@ -273,7 +270,7 @@ fn a_new_peer_does_not_believe_who_has_not_heard_of_it_yet() {
     with_newcomer(&mut cluster, 40);
     let before = RegionEpoch { conf_ver: 1, version: 1 };
     cluster.nodes[&4].store.as_ref().unwrap().router().report_gone(REGION, 40, before);
-    (0..20).for_each(|_| cluster.tick());
+    cluster.ticks(20);
     assert!(!is_gone(&cluster, 4));
     cluster.makes_no_snapshots.clear();
     cluster.until("the data is there", |cluster| cluster.on_disk(4, "a").is_some());
@@ -296,7 +293,7 @@ fn who_was_told_that_it_is_gone_tells_nobody_else() {
     cluster.cut = [4].into();
     cluster.until("it is told", |cluster| is_gone(cluster, away));
     cluster.cut = [1, 2, 3, 5].into_iter().filter(|id| *id != away).collect();
-    (0..100).for_each(|_| cluster.tick());
+    cluster.ticks(100);
     assert!(!is_gone(&cluster, 4), "it is a member, and asks a store that is none for its vote");
 }
 
@@ -342,7 +339,7 @@ fn a_peer_without_a_vote_asks_whether_it_is_a_member_when_its_leader_is_silent()
     cluster.placement = asked.clone();
     cluster.add_store(4);
     with_newcomer(&mut cluster, 40);
-    (0..100).for_each(|_| cluster.tick());
+    cluster.ticks(100);
     assert!(asked.0.lock().unwrap().is_empty(), "its leader speaks to it");
     cluster.cut = [4].into();
     cluster.must_change(REGION, RemoveNode, Peer::voter(40, 4));
@@ -387,7 +384,7 @@ fn the_last_member_learns_from_a_tombstone_that_it_is_alone() {
     ));
     step_until(&mut cluster, |cluster| last(cluster, goes) > before);
     cluster.stop(stays);
-    (0..30).for_each(|_| cluster.tick());
+    cluster.ticks(30);
     cluster.start(stays);
     let leads =
         |cluster: &Cluster, id: u64| cluster.status(id).is_some_and(|peer| peer.raft.role == Role::Leader);
@@ -407,7 +404,7 @@ fn a_member_is_down_while_its_leader_has_not_heard_it_for_long() {
     let leader = cluster.elect();
     let away = (1..4).find(|id| *id != leader).unwrap();
     let down_after = |cluster: &mut Cluster, ticks| {
-        (0..ticks).for_each(|_| cluster.tick());
+        cluster.ticks(ticks);
         assert!(cluster.status(away).unwrap().down.is_empty(), "a follower misses nobody");
         cluster.status(leader).unwrap().down
     };

@@ -8,14 +8,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use kv::config::{RaftStoreConfig, ReadMode};
-use kv::engine::{Engines, MemEngine};
 use kv::raftstore::meta::states::load_region_states;
 use proto::eraftpb::ConfChangeType::{AddNode, RemoveNode};
 use proto::metapb::{Peer, Region};
 use proto::raft_serverpb::PeerState;
 
 use crate::common::regions::is_passing;
-use crate::common::{Cluster, REGION, config, put, slot, take};
+use crate::common::{Cluster, REGION, config, memory, put, slot, take};
 use crate::disk::Disk;
 
 /// A scenario in which one store of a cluster may lose power once.
@@ -37,7 +36,7 @@ impl Story {
         let disk = Rc::new(RefCell::new(Disk::new(usize::MAX)));
         let of = |id: u64| match id {
             _ if id == victim => disk.borrow().engines(),
-            _ => Engines { raft: Arc::new(MemEngine::new()), kv: Arc::new(MemEngine::new()) },
+            _ => memory(),
         };
         // Keep the log short, so that a store that is offline for long needs a snapshot.
         let config = RaftStoreConfig { raft_log_gc_count_limit: 20, ..config(ReadMode::Index) };
@@ -109,7 +108,7 @@ impl Story {
                 // The split may already have been applied, with its response lost in a store that crashed.
                 assert!(is_passing(&error) || error.key_not_in_region.is_some(), "{error:?}");
             }
-            (0..5).for_each(|_| self.cluster.tick());
+            self.cluster.ticks(5);
         }
         panic!("it is never split");
     }
@@ -202,12 +201,12 @@ fn a_store_that_is_away_after_a_split_finds_both_regions_again() {
         story.write("a", "1");
         story.split();
         story.write("q", "1");
-        (0..5).for_each(|_| story.cluster.tick());
+        story.cluster.ticks(5);
         story.cluster.stop(victim);
         for n in 0..40 {
             story.write("b", &n.to_string());
         }
-        (0..40).for_each(|_| story.cluster.tick());
+        story.cluster.ticks(40);
         // The only unsynced part of its Raft state is the commit index.
         let after = disk.borrow().after_power_loss(0, 0, usize::MAX);
         story.cluster.nodes.get_mut(&victim).unwrap().engines = after.engines();

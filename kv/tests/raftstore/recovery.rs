@@ -36,7 +36,7 @@ fn a_split_that_repeats_a_region_id_stops_the_store_and_deletes_nothing() {
     cluster.split(REGION, "f", 20, true).unwrap();
     let (leader, region) = (cluster.elect_in(REGION), cluster.region(REGION));
     cluster.admin_at(leader, &region, AdminCommand::Split(split_at("p", 20)));
-    (0..5).for_each(|_| cluster.tick());
+    cluster.ticks(5);
     assert!(cluster.nodes[&leader].store.as_ref().unwrap().is_stopped());
     assert!((1..=3).all(|id| KEYS.iter().all(|key| cluster.on_disk(id, key).is_some())));
 }

@@ -13,10 +13,7 @@ use raft::Role;
 use crate::common::{Asked, Cluster, REGION, config};
 
 fn cluster(read_mode: ReadMode) -> Cluster {
-    let mut cluster = Cluster::new(3, RaftStoreConfig { hibernate_ticks: 5, ..config(read_mode) });
-    let leader = cluster.elect();
-    cluster.must_put(leader, "a", "1");
-    cluster
+    Cluster::with_data(3, RaftStoreConfig { hibernate_ticks: 5, ..config(read_mode) }).0
 }
 
 /// Runs the cluster for four ticks, which is longer than the heartbeat interval. Returns `true` if no peer
@@ -27,7 +24,7 @@ fn sleeps(cluster: &mut Cluster) -> bool {
     *cluster.wire.watch.lock().unwrap() = Some(Box::new(move |_| {
         heard.fetch_add(1, Ordering::Relaxed);
     }));
-    (0..4).for_each(|_| cluster.tick());
+    cluster.ticks(4);
     said.load(Ordering::Relaxed) == 0
 }
 
@@ -79,7 +76,7 @@ fn a_region_sleeps_through_roll_calls_while_its_leader_lives_and_no_longer() {
     fall_asleep(&mut cluster);
     *cluster.wire.watch.lock().unwrap() =
         Some(Box::new(|sent| assert_eq!(sent.message, None, "Raft is awake")));
-    (0..200).for_each(|_| cluster.tick());
+    cluster.ticks(200);
     *cluster.wire.watch.lock().unwrap() = None;
     cluster.stop(leader);
     cluster.until("another leads, unasked", |cluster| cluster.leader().is_some_and(|next| next != leader));
@@ -111,8 +108,7 @@ fn a_learner_that_starts_in_a_sleeping_region_learns_who_leads() {
     cluster.must_change(REGION, AddLearnerNode, Peer::learner(40, 4));
     cluster.until("it has the data", |cluster| cluster.on_disk(4, "a").is_some());
     fall_asleep(&mut cluster);
-    cluster.stop(4);
-    cluster.start(4);
+    cluster.restart(4);
     cluster.until("it follows", |cluster| {
         cluster.status(4).is_some_and(|peer| peer.raft.leader_id != raft::NONE)
     });
@@ -125,10 +121,7 @@ fn a_peer_that_was_removed_in_its_sleep_asks_and_goes() {
     let config = RaftStoreConfig { hibernate_ticks: 5, leader_missing_ticks: 200, ..config(ReadMode::Index) };
     let mut cluster = Cluster::new(3, config);
     cluster.placement = scheduler.clone();
-    (1..4).for_each(|id| {
-        cluster.stop(id);
-        cluster.start(id);
-    });
+    (1..4).for_each(|id| cluster.restart(id));
     let leader = cluster.elect();
     fall_asleep(&mut cluster);
     let away = (1..4).find(|id| *id != leader).unwrap();
@@ -157,7 +150,7 @@ fn a_leader_that_has_asked_the_others_to_sleep_has_no_longer_lease() {
             let answer = slot.lock().unwrap().take();
             answer.and_then(Result::ok).and_then(|reader| reader.get_cf(Cf::Default, b"a").unwrap())
         };
-        (0..cut_after).for_each(|_| cluster.tick());
+        cluster.ticks(cut_after);
         (cluster.cut, cluster.cut_silently) = ([leader].into(), true);
         let others_leader = |cluster: &Cluster| {
             let leads = |id: &u64| cluster.status(*id).is_some_and(|peer| peer.raft.role == Role::Leader);
@@ -186,7 +179,7 @@ fn assert_no_campaign(cluster: &mut Cluster) {
     *cluster.wire.watch.lock().unwrap() = Some(Box::new(|sent| {
         assert!(!sent.message.as_ref().is_some_and(is_vote_msg), "a follower campaigns: {sent:?}");
     }));
-    (0..400).for_each(|_| cluster.tick());
+    cluster.ticks(400);
 }
 
 #[test]

@@ -31,8 +31,7 @@ fn with_stragglers(stores: u64, behind: usize, config: RaftStoreConfig) -> (Clus
     }
     let slot = cluster.write(leader, vec![delete("old")]);
     cluster.until("the log is compacted, and the delete answered", |cluster| {
-        let truncated = cluster.status(leader).unwrap().apply_state.truncated_state.unwrap();
-        truncated.index > 40 && slot.lock().unwrap().is_some()
+        cluster.truncated(leader) > 40 && slot.lock().unwrap().is_some()
     });
     take(&slot).unwrap();
     (cluster, leader, behind)
@@ -131,8 +130,7 @@ fn a_follower_may_die_at_every_step() {
         cluster.cut.clear();
         run_steps(&mut cluster, behind[0], steps);
         finished += usize::from(has_installed(&cluster, behind[0]));
-        cluster.stop(behind[0]);
-        cluster.start(behind[0]);
+        cluster.restart(behind[0]);
         converge(&mut cluster);
         if finished == 3 {
             assert!(steps > 5, "{steps}");
@@ -158,8 +156,7 @@ fn a_leader_may_die_over_a_snapshot() {
             }
         }
         assert_eq!(made(&cluster), generated);
-        cluster.stop(leader);
-        cluster.start(leader);
+        cluster.restart(leader);
         assert_eq!(
             cluster.nodes[&leader].files.list().unwrap(),
             [],

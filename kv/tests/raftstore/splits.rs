@@ -45,8 +45,7 @@ fn both_halves_go_on_with_their_keys_and_their_data() {
             (1..4).all(|id| ["a", "b", "h", "p", "q"].iter().all(|key| cluster.on_disk(id, key).is_some()))
         });
         for id in 1..4 {
-            cluster.stop(id);
-            cluster.start(id);
+            cluster.restart(id);
         }
         cluster.must_put_in(left, "b", "3");
         cluster.must_put_in(right, "q", "3");
@@ -59,7 +58,7 @@ fn the_new_region_is_led_at_once_from_where_the_old_one_is() {
     let leader = cluster.elect();
     cluster.split(REGION, "m", 2, false).unwrap();
     // The followers apply the split when the next heartbeat commits it, long before an election timeout.
-    (0..3).for_each(|_| cluster.tick());
+    cluster.ticks(3);
     assert_eq!(cluster.leader_of(2), Some(leader));
 }
 
@@ -111,7 +110,7 @@ fn a_split_that_reuses_the_id_of_another_region_stops_the_store_and_deletes_noth
     let cut = Cut { key: "d".into(), region_id: 2, peer_ids: vec![31, 32, 33] };
     let split = Split { cuts: vec![cut], right_derive: false };
     let _response = cluster.admin_at(leader, &region, AdminCommand::Split(split));
-    (0..40).for_each(|_| cluster.tick());
+    cluster.ticks(40);
     for id in 1..4 {
         assert!(cluster.on_disk(id, "h").is_some(), "store {id} has deleted the range of the new region");
         assert_eq!(range(&cluster.state_on_disk(id, REGION).unwrap().1), "-m");
@@ -148,7 +147,7 @@ fn a_peer_that_a_message_has_created_is_the_one_that_the_split_creates() {
     // The snapshot is generated, but is not delivered yet.
     cluster.asleep = [4].into();
     cluster.must_change(REGION, AddNode, Peer::voter(40, 4));
-    (0..20).for_each(|_| cluster.tick());
+    cluster.ticks(20);
     cluster.split(REGION, "m", 2, false).unwrap();
     cluster.must_put_in(2, "q", "2");
     cluster.asleep.clear();
@@ -197,14 +196,13 @@ fn a_region_that_has_grown_too_large_asks_for_a_split() {
     let asked = Arc::new(Asked::default());
     cluster.placement = asked.clone();
     for id in 1..4 {
-        cluster.stop(id);
-        cluster.start(id);
+        cluster.restart(id);
     }
     let leader = cluster.elect();
     for n in 10..30 {
         cluster.must_put(leader, &format!("k{n}"), &"v".repeat(97));
     }
-    (0..20).for_each(|_| cluster.tick());
+    cluster.ticks(20);
     assert!(asked.0.lock().unwrap().is_empty(), "2000 bytes are not too much");
     cluster.must_put(leader, "k30", &"v".repeat(997));
     cluster.until("it asks", |_| !asked.0.lock().unwrap().is_empty());
@@ -222,7 +220,7 @@ fn a_replica_with_other_data_than_its_leader_stops() {
     cluster.placement = asked.clone();
     let leader = cluster.elect();
     cluster.must_put(leader, "a", "1");
-    (0..60).for_each(|_| cluster.tick());
+    cluster.ticks(60);
     let differs = |event: &StoreEvent| matches!(event, StoreEvent::ReplicaDiffers { .. });
     assert!((1..4).all(|id| !cluster.has_event(id, differs)));
     let wrong = (1..4).find(|id| *id != leader).unwrap();
@@ -232,12 +230,11 @@ fn a_replica_with_other_data_than_its_leader_stops() {
     cluster.until("it is found", |cluster| cluster.has_event(wrong, differs));
     assert!((1..4).all(|id| id == wrong || !cluster.has_event(id, differs)));
     cluster.must_put_in(REGION, "b", "2");
-    (0..20).for_each(|_| cluster.tick());
+    cluster.ticks(20);
     assert!(cluster.on_disk(wrong, "b").is_none(), "it takes no part any more");
-    cluster.stop(wrong);
-    cluster.start(wrong);
+    cluster.restart(wrong);
     cluster.must_put_in(REGION, "c", "3");
-    (0..40).for_each(|_| cluster.tick());
+    cluster.ticks(40);
     assert!(cluster.on_disk(wrong, "c").is_none(), "nor after a restart");
     cluster.must_change(REGION, RemoveNode, Peer::voter(wrong * 10, wrong));
     cluster.until("it asks", |_| !asked.0.lock().unwrap().is_empty());
@@ -253,7 +250,7 @@ fn no_request_waits_for_a_tick() {
     let mut cluster = cluster();
     cluster.split(REGION, "m", 2, false).unwrap();
     let regions = [cluster.region(REGION), cluster.region(2)];
-    (0..10).for_each(|_| cluster.tick());
+    cluster.ticks(10);
     let mut draws = 1_u64;
     let mut draw = |below: u64| {
         draws = draws.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);

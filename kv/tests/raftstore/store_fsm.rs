@@ -4,7 +4,6 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use kv::clock::{ManualClock, Micros};
-use kv::engine::{Engines, MemEngine};
 use kv::raftstore::context::{Mailboxes, SendError, StoreContext};
 use kv::raftstore::fsm::store::StoreFsm;
 use kv::raftstore::msg::{ApplyMsg, PeerMsg, SignificantMsg, StoreMsg};
@@ -15,7 +14,7 @@ use proto::eraftpb::Message;
 use proto::metapb::{Peer, Region, RegionEpoch, Store};
 
 use crate::common::apply::{Tasks, context};
-use crate::common::{REGION, first_region};
+use crate::common::{REGION, first_region, memory};
 
 /// Mock mailboxes that record the messages to peers and the peers that are created. Only one region has a
 /// peer.
@@ -62,10 +61,9 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Fixture {
-        let engines = Engines { raft: Arc::new(MemEngine::new()), kv: Arc::new(MemEngine::new()) };
         let (told, tasks, clock) =
             (Arc::new(Told::default()), Arc::new(Tasks(Mutex::default())), Arc::default());
-        let mut ctx = context(engines, told.clone(), Arc::default(), tasks.clone());
+        let mut ctx = context(memory(), told.clone(), Arc::default(), tasks.clone());
         ctx.clock = Arc::<ManualClock>::clone(&clock);
         ctx.lock_meta().set_region(first_region(3));
         let mut fixture = Fixture { ctx, clock, told, tasks, store: StoreFsm::default() };

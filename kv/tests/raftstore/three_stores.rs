@@ -12,9 +12,7 @@ fn value(text: &str) -> Option<bytes::Bytes> {
 #[test]
 fn three_stores_elect_a_leader_and_serve() {
     for mode in [ReadMode::Log, ReadMode::Index, ReadMode::Lease] {
-        let mut cluster = Cluster::new(3, config(mode));
-        let leader = cluster.elect();
-        cluster.must_put(leader, "a", "1");
+        let (mut cluster, leader) = Cluster::with_data(3, config(mode));
         cluster.must_put(leader, "b", "2");
         assert_eq!(cluster.must_get(leader, "a"), value("1"), "{mode:?}");
         let slot = cluster.write(leader, vec![delete("a")]);
@@ -22,9 +20,7 @@ fn three_stores_elect_a_leader_and_serve() {
         take(&slot).unwrap();
         assert_eq!(cluster.must_get(leader, "a"), None);
         assert_eq!(cluster.must_get(leader, "b"), value("2"));
-        for _ in 0..5 {
-            cluster.tick();
-        }
+        cluster.ticks(5);
         for id in 1..=3 {
             assert_eq!(cluster.on_disk(id, "b"), value("2"), "store {id}");
             assert_eq!(cluster.on_disk(id, "a"), None, "store {id}");
@@ -112,9 +108,7 @@ fn all_stores_restart_and_nothing_acknowledged_is_lost() {
 
 #[test]
 fn a_deposed_leader_answers_no_read_and_its_write_is_stale() {
-    let mut cluster = Cluster::new(3, config(ReadMode::Log));
-    let old = cluster.elect();
-    cluster.must_put(old, "a", "1");
+    let (mut cluster, old) = Cluster::with_data(3, config(ReadMode::Log));
     cluster.cut.insert(old);
     let write = cluster.put(old, "a", "old");
     let read = cluster.read(old);
@@ -136,9 +130,7 @@ fn a_deposed_leader_answers_no_read_and_its_write_is_stale() {
 /// time. The write's latches and memory must be released, because other regions need them.
 #[test]
 fn a_write_is_given_up_when_nobody_has_led_for_long() {
-    let mut cluster = Cluster::new(3, config(ReadMode::Index));
-    let leader = cluster.elect();
-    cluster.must_put(leader, "a", "1");
+    let (mut cluster, leader) = Cluster::with_data(3, config(ReadMode::Index));
     cluster.cut = (1..4).collect();
     let (written, read) = (cluster.put(leader, "a", "2"), cluster.read(leader));
     cluster.until("the write is answered", |_| written.lock().unwrap().is_some());
@@ -162,10 +154,7 @@ fn straggler(cluster: &mut Cluster) -> (u64, u64) {
     }
     let slot = cluster.write(leader, vec![delete("old")]);
     cluster.settle();
-    cluster.until("the log is compacted", |cluster| {
-        let truncated = cluster.status(leader).unwrap().apply_state.truncated_state.unwrap();
-        truncated.index > 40
-    });
+    cluster.until("the log is compacted", |cluster| cluster.truncated(leader) > 40);
     take(&slot).unwrap();
     (leader, behind)
 }
@@ -177,10 +166,7 @@ fn a_straggler_gets_a_snapshot_and_then_the_log() {
     let mut cluster = Cluster::new(3, config);
     let (leader, behind) = straggler(&mut cluster);
     cluster.cut.clear();
-    cluster.until("the straggler is up to date", |cluster| {
-        cluster.status(behind).unwrap().apply_state.applied_index
-            == cluster.status(leader).unwrap().apply_state.applied_index
-    });
+    cluster.until("the straggler is up to date", |cluster| is_up_to_date(cluster, behind, leader));
     assert!(cluster.snapshots_delivered > 0);
     assert_eq!(cluster.on_disk(behind, "k59"), value("x"));
     assert_eq!(cluster.on_disk(behind, "old"), None, "what the snapshot does not hold is gone");
@@ -195,10 +181,6 @@ fn a_straggler_gets_a_snapshot_and_then_the_log() {
     let new = cluster.elect();
     cluster.must_put(new, "more", "y");
     assert_eq!(cluster.must_get(new, "k7"), value("x"));
-}
-
-fn truncated(cluster: &Cluster, id: u64) -> u64 {
-    cluster.status(id).unwrap().apply_state.truncated_state.unwrap().index
 }
 
 /// Writes far more entries than the log limit, and lets the leader run many log compaction checks.
@@ -237,16 +219,11 @@ fn the_log_behind_a_snapshot_is_there_when_it_is_installed() {
     // Delay first the generation of the snapshot, and then its installation.
     cluster.makes_no_snapshots.insert(leader);
     cluster.cut.clear();
-    for _ in 0..20 {
-        cluster.tick();
-    }
+    cluster.ticks(20);
     let wanted_at = cluster.status(leader).unwrap().apply_state.applied_index;
     write_much(&mut cluster, leader);
     assert_eq!(cluster.snapshots_delivered, 0);
-    assert!(
-        truncated(&cluster, leader) <= wanted_at,
-        "the log has moved past the snapshot that is being made"
-    );
+    assert!(cluster.truncated(leader) <= wanted_at, "the log has moved past the snapshot that is being made");
     cluster.makes_no_snapshots.clear();
     sleep_on_delivery(&mut cluster, behind);
     write_much(&mut cluster, leader);
@@ -254,7 +231,7 @@ fn the_log_behind_a_snapshot_is_there_when_it_is_installed() {
     cluster.until("the straggler is up to date", |cluster| is_up_to_date(cluster, behind, leader));
     assert_eq!(cluster.snapshots_delivered, 1, "the log has moved on meanwhile");
     cluster.until("the log is short again", |cluster| {
-        truncated(cluster, leader) + 60 > cluster.status(leader).unwrap().apply_state.applied_index
+        cluster.truncated(leader) + 60 > cluster.status(leader).unwrap().apply_state.applied_index
     });
 }
 
@@ -267,11 +244,11 @@ fn a_receiver_that_never_comes_back_does_not_keep_the_log_for_ever() {
     let (leader, behind) = straggler(&mut cluster);
     cluster.cut.clear();
     sleep_on_delivery(&mut cluster, behind);
-    let before = truncated(&cluster, leader);
+    let before = cluster.truncated(leader);
     for _ in 0..5 {
         write_much(&mut cluster, leader);
     }
-    assert!(truncated(&cluster, leader) > before + 300, "the log is kept");
+    assert!(cluster.truncated(leader) > before + 300, "the log is kept");
 }
 
 #[test]
@@ -285,7 +262,7 @@ fn the_length_of_the_log_is_known_after_a_restart() {
     for i in 0..60 {
         cluster.must_put(leader, &format!("k{i}"), "some ten bytes or more");
     }
-    let before = truncated(&cluster, leader);
+    let before = cluster.truncated(leader);
     for id in 1..=3 {
         cluster.stop(id);
     }
@@ -294,7 +271,7 @@ fn the_length_of_the_log_is_known_after_a_restart() {
         cluster.start(id);
     }
     let leader = cluster.elect();
-    cluster.until("the log is cut", |cluster| truncated(cluster, leader) > before + 20);
+    cluster.until("the log is cut", |cluster| cluster.truncated(leader) > before + 20);
 }
 
 #[test]
@@ -311,13 +288,9 @@ fn compacting_the_log_does_not_make_it_longer_for_ever() {
     cluster.step();
     cluster.lazy.extend(1..=3);
     let before = cluster.status(leader).unwrap().raft.last.index;
-    for _ in 0..30 {
-        cluster.tick();
-    }
+    cluster.ticks(30);
     cluster.lazy.clear();
-    for _ in 0..30 {
-        cluster.tick();
-    }
+    cluster.ticks(30);
     slots.iter().for_each(|slot| take(slot).unwrap());
     let status = cluster.status(leader).unwrap();
     assert!(status.apply_state.truncated_state.unwrap().index > 15);
@@ -326,22 +299,16 @@ fn compacting_the_log_does_not_make_it_longer_for_ever() {
 
 #[test]
 fn a_follower_that_was_cut_off_does_not_depose_the_leader() {
-    let mut cluster = Cluster::new(3, config(ReadMode::Index));
-    let leader = cluster.elect();
-    cluster.must_put(leader, "a", "1");
+    let (mut cluster, leader) = Cluster::with_data(3, config(ReadMode::Index));
     cluster.tick();
     let term = cluster.status(leader).unwrap().raft.term;
     let away = (1..=3).find(|id| *id != leader).unwrap();
     cluster.cut.insert(away);
     // Run long enough for many elections.
-    for _ in 0..200 {
-        cluster.tick();
-    }
+    cluster.ticks(200);
     cluster.must_put(leader, "b", "2");
     cluster.cut.clear();
-    for _ in 0..100 {
-        cluster.tick();
-    }
+    cluster.ticks(100);
     for id in 1..=3 {
         let raft = cluster.status(id).unwrap().raft;
         assert_eq!((raft.term, raft.leader_id), (term, leader * 10), "store {id}");

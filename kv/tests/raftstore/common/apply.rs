@@ -115,7 +115,8 @@ impl Mailboxes for Reports {
     }
 }
 
-struct Nowhere;
+/// A transport that drops every message.
+pub struct Nowhere;
 
 impl Transport for Nowhere {
     fn send(&self, _: RaftMessage) {}

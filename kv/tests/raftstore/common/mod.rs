@@ -25,7 +25,7 @@ use proto::kvrpcpb::Context;
 use proto::metapb::{Peer, Region, RegionEpoch, Store};
 use proto::raft_cmdpb::{RaftCmdRequest, RaftCmdResponse};
 use proto::raft_serverpb::RaftMessage;
-use raft::{Role, SnapshotStatus};
+use raft::SnapshotStatus;
 
 pub const REGION: u64 = 1;
 /// The maximum number of steps after which the test cluster, or a single store, must be idle. In a step, a
@@ -155,10 +155,23 @@ pub fn first_region(stores: u64) -> Region {
     Region { id: REGION, region_epoch: Some(epoch), peers, ..Region::default() }
 }
 
+/// Returns a pair of empty in-memory databases.
+pub fn memory() -> Engines {
+    Engines { raft: Arc::new(MemEngine::new()), kv: Arc::new(MemEngine::new()) }
+}
+
 impl Cluster {
     pub fn new(stores: u64, config: RaftStoreConfig) -> Cluster {
-        let memory = |_| Engines { raft: Arc::new(MemEngine::new()), kv: Arc::new(MemEngine::new()) };
-        Cluster::on(stores, config, Arc::default(), memory)
+        Cluster::on(stores, config, Arc::default(), |_| memory())
+    }
+
+    /// Creates a cluster, elects a leader, and sets the key `a` to 1. Returns the cluster and the leader's
+    /// store.
+    pub fn with_data(stores: u64, config: RaftStoreConfig) -> (Cluster, u64) {
+        let mut cluster = Cluster::new(stores, config);
+        let leader = cluster.elect();
+        cluster.must_put(leader, "a", "1");
+        (cluster, leader)
     }
 
     /// Creates and starts a cluster of `stores` stores that send their messages over the test network `wire`.
@@ -217,7 +230,7 @@ impl Cluster {
 
     /// Adds a store without any region.
     pub fn add_store(&mut self, id: u64) {
-        self.add_store_on(id, Engines { raft: Arc::new(MemEngine::new()), kv: Arc::new(MemEngine::new()) });
+        self.add_store_on(id, memory());
     }
 
     /// Adds a store without any region, on the given engines.
@@ -230,6 +243,11 @@ impl Cluster {
 
     pub fn stop(&mut self, id: u64) {
         self.nodes.get_mut(&id).unwrap().store = None;
+    }
+
+    pub fn restart(&mut self, id: u64) {
+        self.stop(id);
+        self.start(id);
     }
 
     /// Runs the cluster without ticks until it is idle.
@@ -324,6 +342,11 @@ impl Cluster {
         self.settle();
     }
 
+    /// Calls [`Cluster::tick`] `count` times.
+    pub fn ticks(&mut self, count: u64) {
+        (0..count).for_each(|_| self.tick());
+    }
+
     /// Advances the clock by `raft_base_tick_ms` and sends one tick to all stores, but does not let them
     /// handle it yet.
     pub fn tick_only(&mut self) {
@@ -353,6 +376,13 @@ impl Cluster {
         panic!("never: {what}");
     }
 
+    /// Ticks the cluster until `slot` is filled, and takes its value. Panics with `what` if that takes too
+    /// long.
+    fn wait_for<T>(&mut self, what: &str, slot: &Slot<T>) -> T {
+        self.until(what, |_| slot.lock().unwrap().is_some());
+        take(slot)
+    }
+
     fn revive_stopped(&mut self) {
         let Some(mut revive) = self.revive.take() else { return };
         let has_stopped = |node: &Node| node.store.as_ref().is_some_and(|store| store.is_stopped());
@@ -377,28 +407,23 @@ impl Cluster {
         node.observer.peers.lock().unwrap().get(&region_id).cloned()
     }
 
+    /// Returns the index up to which store `id` has compacted the log of the first region.
+    pub fn truncated(&self, id: u64) -> u64 {
+        self.status(id).unwrap().apply_state.truncated_state.unwrap().index
+    }
+
     /// Returns the id of the store that leads the first region, ignoring partitioned stores. If several peers
     /// consider themselves the leader, the one with the highest term counts.
     pub fn leader(&self) -> Option<u64> {
-        let leads = |id: &&u64| {
-            !self.cut.contains(id) && self.status(**id).is_some_and(|peer| peer.raft.role == Role::Leader)
-        };
-        self.nodes.keys().filter(leads).max_by_key(|id| self.status(**id).map(|peer| peer.raft.term)).copied()
+        self.leader_of(REGION)
     }
 
     pub fn elect(&mut self) -> u64 {
-        self.until("a leader", |cluster| cluster.leader().is_some());
-        self.leader().unwrap()
+        self.elect_in(REGION)
     }
 
     pub fn context(&self, id: u64) -> Context {
-        let region = first_region(self.nodes.len() as u64);
-        Context {
-            region_id: REGION,
-            region_epoch: region.region_epoch,
-            peer: region.peers.iter().find(|peer| peer.store_id == id).copied(),
-            term: 0,
-        }
+        self.context_of(id, &first_region(self.nodes.len() as u64))
     }
 
     pub fn storage(&self, id: u64) -> RaftStorage {
@@ -426,15 +451,13 @@ impl Cluster {
     /// Writes a key through store `id`, and asserts that the write succeeds.
     pub fn must_put(&mut self, id: u64, key: &str, value: &str) {
         let slot = self.put(id, key, value);
-        self.until("the write is answered", |_| slot.lock().unwrap().is_some());
-        take(&slot).unwrap();
+        self.wait_for("the write is answered", &slot).unwrap();
     }
 
     /// Reads a key through store `id`, and asserts that the read succeeds.
     pub fn must_get(&mut self, id: u64, key: &str) -> Option<Bytes> {
         let slot = self.read(id);
-        self.until("the read is answered", |_| slot.lock().unwrap().is_some());
-        take(&slot).unwrap().get_cf(Cf::Default, key.as_bytes()).unwrap()
+        self.wait_for("the read is answered", &slot).unwrap().get_cf(Cf::Default, key.as_bytes()).unwrap()
     }
 
     /// Starts a read through the local reader of store `id`, which bypasses the peer if the leader has a

@@ -13,7 +13,7 @@ use proto::raft_cmdpb::{AdminResponse, RaftRequestHeader};
 use proto::raft_serverpb::PeerState;
 use raft::Role;
 
-use super::{Cluster, Slot, put, slot, take};
+use super::{Cluster, Slot, put, slot};
 
 /// Returns whether `error` is temporary, so that the request should be retried.
 pub fn is_passing(error: &errorpb::Error) -> bool {
@@ -86,8 +86,7 @@ impl Cluster {
         let region = self.region(region_id);
         let leader = self.leader_of(region_id).unwrap();
         let slot = self.admin_at(leader, &region, admin);
-        self.until("the command is answered", |_| slot.lock().unwrap().is_some());
-        take(&slot)
+        self.wait_for("the command is answered", &slot)
     }
 
     /// Makes a membership change, and retries while the leader returns temporary errors.
@@ -131,11 +130,10 @@ impl Cluster {
     pub fn must_put_in(&mut self, region_id: u64, key: &str, value: &str) {
         let region = self.region(region_id);
         let leader = self.leader_of(region_id).unwrap();
-        let (slot, callback) = slot();
+        let (slot, callback) = slot::<kv::storage::Result<()>>();
         let writes: Vec<Modify> = vec![put(key, value)];
         self.storage(leader).async_write(&self.context_of(leader, &region), 0, writes, Box::new(callback));
-        self.until("the write is answered", |_| slot.lock().unwrap().is_some());
-        take::<kv::storage::Result<()>>(&slot).unwrap();
+        self.wait_for("the write is answered", &slot).unwrap();
     }
 
     /// Returns the peer state and the metadata that store `id` has persisted for a region.

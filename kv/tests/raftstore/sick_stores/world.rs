@@ -160,8 +160,7 @@ impl World {
                 self.send_store_heartbeat(id);
             }
             Condition::JustRestarted | Condition::CatchingUp => {
-                cluster.stop(id);
-                cluster.start(id);
+                cluster.restart(id);
                 if self.case.condition == Condition::CatchingUp {
                     cluster.lazy.insert(id);
                 }
