@@ -64,9 +64,7 @@ fn data_without_its_index_is_noticed() {
 fn an_index_without_its_data_is_noticed() {
     let mut fixture = three();
     fixture.apply(1, 6, 6);
-    let mut batch = WriteBatch::new();
-    put_apply(&mut batch, 7, (INIT, INIT));
-    fixture.write(1, Db::Kv, batch);
+    fixture.write_apply(1, 7, (INIT, INIT));
     fixture.broken("S1", 1);
 }
 
@@ -131,9 +129,7 @@ fn the_membership_does_not_concern_a_write() {
 fn the_applied_index_never_goes_back() {
     let mut fixture = three();
     fixture.apply(1, 6, 7);
-    let mut batch = WriteBatch::new();
-    put_apply(&mut batch, 6, (INIT, INIT));
-    fixture.write(1, Db::Kv, batch);
+    fixture.write_apply(1, 6, (INIT, INIT));
     fixture.broken("R7", 1);
 }
 
@@ -153,9 +149,7 @@ fn only_what_is_safe_in_raftdb_is_applied() {
 #[test]
 fn only_what_raftdb_holds_is_applied() {
     let mut fixture = Fixture::new();
-    let mut batch = WriteBatch::new();
-    put_apply(&mut batch, 6, (INIT, INIT));
-    fixture.write(1, Db::Kv, batch);
+    fixture.write_apply(1, 6, (INIT, INIT));
     fixture.broken("S3", 1);
 }
 

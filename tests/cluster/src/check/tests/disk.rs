@@ -35,13 +35,9 @@ fn entries_and_state_may_be_written_apart_entries_first() {
         put_entries(&mut batch, std::slice::from_ref(entry));
         fixture.write(1, Db::Raft, batch);
     }
-    let mut batch = WriteBatch::new();
-    put_state(&mut batch, (6, 11, INIT), 7);
-    fixture.write(1, Db::Raft, batch);
+    fixture.write_state(1, (6, 11, INIT), 7);
     fixture.fine();
-    let mut batch = WriteBatch::new();
-    put_state(&mut batch, (6, 11, INIT), 8);
-    fixture.write(1, Db::Raft, batch);
+    fixture.write_state(1, (6, 11, INIT), 8);
     fixture.broken("S3", 1);
 }
 
@@ -109,19 +105,13 @@ fn what_was_applied_is_not_overwritten() {
 #[test]
 fn terms_and_commit_indexes_do_not_go_back() {
     let mut fixture = four();
-    let mut batch = WriteBatch::new();
-    put_state(&mut batch, (7, 0, 8), 9);
-    fixture.write(1, Db::Raft, batch);
+    fixture.write_state(1, (7, 0, 8), 9);
     fixture.fine();
-    let mut batch = WriteBatch::new();
-    put_state(&mut batch, (6, 0, 8), 9);
-    fixture.write(1, Db::Raft, batch);
+    fixture.write_state(1, (6, 0, 8), 9);
     fixture.broken("R6", 1);
 
     let mut fixture = four();
-    let mut batch = WriteBatch::new();
-    put_state(&mut batch, (6, 11, 4), 9);
-    fixture.write(1, Db::Raft, batch);
+    fixture.write_state(1, (6, 11, 4), 9);
     fixture.broken("R7", 1);
 }
 
@@ -130,9 +120,7 @@ fn terms_and_commit_indexes_do_not_go_back() {
 fn truncated(sync: bool) -> Fixture {
     let mut fixture = four();
     fixture.apply(1, 6, 9);
-    let mut batch = WriteBatch::new();
-    put_apply(&mut batch, 9, (8, 6));
-    fixture.write(1, Db::Kv, batch);
+    fixture.write_apply(1, 9, (8, 6));
     if sync {
         fixture.sync(1);
     }
@@ -140,29 +128,30 @@ fn truncated(sync: bool) -> Fixture {
     fixture
 }
 
+/// Makes store 1 delete the log entry at `index`.
+fn delete_entry(fixture: &mut Fixture, index: u64) {
+    let mut batch = WriteBatch::new();
+    batch.delete(Cf::Raft, log_key(index));
+    fixture.write(1, Db::Raft, batch);
+}
+
 #[test]
 fn the_log_is_deleted_up_to_the_truncated_index_once_that_is_safe() {
     let mut fixture = truncated(true);
     for index in 6..=8 {
-        let mut batch = WriteBatch::new();
-        batch.delete(Cf::Raft, log_key(index));
-        fixture.write(1, Db::Raft, batch);
+        delete_entry(&mut fixture, index);
     }
     fixture.sync(1);
     fixture.restart(1);
     fixture.fine();
-    let mut batch = WriteBatch::new();
-    batch.delete(Cf::Raft, log_key(9));
-    fixture.write(1, Db::Raft, batch);
+    delete_entry(&mut fixture, 9);
     fixture.broken("S16", 1);
 }
 
 #[test]
 fn the_log_is_not_deleted_while_a_power_cut_could_need_it() {
     let mut fixture = truncated(false);
-    let mut batch = WriteBatch::new();
-    batch.delete(Cf::Raft, log_key(6));
-    fixture.write(1, Db::Raft, batch);
+    delete_entry(&mut fixture, 6);
     fixture.broken("S16", 1);
 }
 
@@ -171,9 +160,7 @@ fn the_truncated_state_is_applied_and_of_the_right_term_and_never_goes_back() {
     for (applied, truncated) in [(6, (7, 6)), (9, (8, 5)), (9, (4, 5))] {
         let mut fixture = four();
         fixture.apply(1, 6, applied);
-        let mut batch = WriteBatch::new();
-        put_apply(&mut batch, applied, truncated);
-        fixture.write(1, Db::Kv, batch);
+        fixture.write_apply(1, applied, truncated);
         fixture.broken("S16", 1);
     }
 }

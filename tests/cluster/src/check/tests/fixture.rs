@@ -51,9 +51,7 @@ impl Fixture {
             fixture.put_region(&mut kv, PeerState::Normal);
             put_apply(&mut kv, INIT, (INIT, INIT));
             fixture.write(store, Db::Kv, kv);
-            let mut raft = WriteBatch::new();
-            put_state(&mut raft, (INIT, 0, INIT), INIT);
-            fixture.write(store, Db::Raft, raft);
+            fixture.write_state(store, (INIT, 0, INIT), INIT);
             fixture.sync(store);
         }
         fixture.fine();
@@ -101,6 +99,20 @@ impl Fixture {
             ..RegionLocalState::default()
         };
         batch.put_msg(Cf::Raft, keys::region_state_key(REGION), &state);
+    }
+
+    /// Writes only the Raft state. `hard_state` holds the term, the vote and the commit index.
+    pub fn write_state(&mut self, store: u64, hard_state: (u64, u64, u64), last_index: u64) {
+        let mut batch = WriteBatch::new();
+        put_state(&mut batch, hard_state, last_index);
+        self.write(store, Db::Raft, batch);
+    }
+
+    /// Writes only the apply state. `truncated` holds the index and the term of the last compacted entry.
+    pub fn write_apply(&mut self, store: u64, applied_index: u64, truncated: (u64, u64)) {
+        let mut batch = WriteBatch::new();
+        put_apply(&mut batch, applied_index, truncated);
+        self.write(store, Db::Kv, batch);
     }
 
     /// Writes `entries` and the Raft state, with this term and vote, in one batch.

@@ -17,9 +17,7 @@ fn ack(index: u64) -> Message {
 }
 
 fn state(fixture: &mut Fixture, store: u64, term: u64, vote: u64) {
-    let mut batch = WriteBatch::new();
-    put_state(&mut batch, (term, vote, INIT), INIT);
-    fixture.write(store, Db::Raft, batch);
+    fixture.write_state(store, (term, vote, INIT), INIT);
 }
 
 #[test]
