@@ -9,9 +9,9 @@ use proto::kvrpcpb::*;
 use tokio::sync::oneshot;
 use tonic::{Code, Response, Status};
 
+use super::Service;
 use super::admission::Admit;
 use super::read_pools::{Keys, Way};
-use super::{Reply, Service};
 use crate::metrics::TxnCounters;
 
 /// Serves one request, and records the outcome in the metrics of the RPC `name`. Checks that the request is
@@ -30,7 +30,7 @@ pub(super) async fn answer<R: Admit, A: Answer>(
     name: &str,
     request: R,
     start: fn(&KvService, R, Callback<A>),
-) -> Reply<A> {
+) -> Result<Response<A>, Status> {
     let (metrics, timeout) = (&service.metrics, service.timeout);
     let began = Instant::now();
     let (sender, receiver) = oneshot::channel();
@@ -93,7 +93,7 @@ pub(super) async fn answer_batch_get<R: Admit + Keys + Clone, A: Answer>(
     name: &str,
     request: R,
     start: fn(&KvService, R, Callback<A>),
-) -> Reply<A> {
+) -> Result<Response<A>, Status> {
     if let Some(way) = service.ways.trial(&request) {
         match answer(service, way, name, request.clone(), start).await {
             Err(status) if status.code() == Code::OutOfRange => {}

@@ -24,8 +24,6 @@ use tonic::body::Body;
 use tonic::codegen::http::HeaderMap;
 use tonic::{Request, Response, Status};
 
-use super::Reply;
-
 /// The size in bytes at which a chunk of an encoded response is full. A chunk can be larger, because an
 /// element, such as a key-value pair, is never split between two chunks.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -55,7 +53,7 @@ impl AcceptsChunks {
     ///
     /// For a large response, this replaces the protobuf payload with an empty one, and attaches the real
     /// payload as a [`ChunkedBody`]. The server's middleware later sends that body instead.
-    pub(super) fn split<A: Listing>(self, mut response: Response<A>) -> Reply<A> {
+    pub(super) fn split<A: Listing>(self, mut response: Response<A>) -> Result<Response<A>, Status> {
         let length = response.get_ref().encoded_len();
         if length > WHOLE_BYTES_MAX {
             let chunks = encode(header(length)?, std::mem::take(response.get_mut()));

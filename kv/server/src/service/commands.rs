@@ -20,12 +20,12 @@ use proto::tikvpb::batch_commands_response::{Response as Answer, response::Cmd};
 use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse, Refusal};
 use rpc::fields::Checked;
 use tokio_stream::Stream;
-use tonic::{Code, Request, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 
+use super::Service;
 use super::chunks::encode_batch;
 use super::gate::{Counting, Open};
 use super::response_memory::hold;
-use super::{Reply, Service};
 
 /// The size in bytes at which a `BatchCommands` message of responses is full. The store adds responses to the
 /// message until their memory use reaches this size, and then sends it.
@@ -185,7 +185,10 @@ impl From<Status> for Outcome {
 
 /// Converts the result of a unary RPC handler into the `Outcome` of one request in a `BatchCommands` stream.
 /// `wrap` puts the response into the matching variant of the protobuf enum `Cmd`.
-pub(super) fn outcome<A: kv::service::Response>(result: Reply<A>, wrap: fn(A) -> Cmd) -> Outcome {
+pub(super) fn outcome<A: kv::service::Response>(
+    result: Result<Response<A>, Status>,
+    wrap: fn(A) -> Cmd,
+) -> Outcome {
     match result {
         Ok(mut response) => {
             let charge = response.extensions_mut().remove();

@@ -19,9 +19,7 @@ use proto::kvrpcpb::{Deadlock, KeyError, LockInfo, PessimisticLockRequest, Pessi
 use runtime::deadlocks::WaitGraph;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
-use tonic::Response;
-
-use super::Reply;
+use tonic::{Response, Status};
 
 /// The default and maximum time that a pessimistic lock request waits for another transaction to release its
 /// lock. It is TiKV's default, and is shorter than the request timeouts of all clients.
@@ -111,11 +109,11 @@ impl LockWaits {
     /// Serves the pessimistic lock `request` by calling `attempt`. While another transaction's lock blocks
     /// it, waits for a release and calls `attempt` again. Gives up if the wait times out, would be a
     /// deadlock, or exceeds the memory limit for waiting requests.
-    pub(super) async fn run<F: Future<Output = Reply<PessimisticLockResponse>>>(
+    pub(super) async fn run<F: Future<Output = Result<Response<PessimisticLockResponse>, Status>>>(
         &self,
         request: &PessimisticLockRequest,
         attempt: impl Fn() -> F,
-    ) -> Reply<PessimisticLockResponse> {
+    ) -> Result<Response<PessimisticLockResponse>, Status> {
         let deadline = Instant::now()
             + match request.wait_timeout {
                 0 => WAIT_MAX,

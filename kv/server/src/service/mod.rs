@@ -73,9 +73,6 @@ use crate::control::Control;
 use crate::metrics::{Counter, Metrics};
 use crate::stopping::Stopping;
 
-/// The result of a gRPC method: its response, or an error status.
-type Reply<T> = Result<tonic::Response<T>, tonic::Status>;
-
 /// The implementation of the gRPC service `Tikv`. It serves clients and, in a cluster, other stores. Cheap to
 /// clone.
 #[derive(Clone)]

@@ -12,9 +12,9 @@ use proto::kvrpcpb::*;
 use proto::recoverypb::KeyFormat;
 use tonic::{Response, Status};
 
+use super::Service;
 use super::answer::{answer, status};
 use super::views::View;
-use super::{Reply, Service};
 
 impl Service {
     /// Deletes a range of raw keys.
@@ -29,7 +29,7 @@ impl Service {
     pub(super) async fn delete_raw_range(
         &self,
         request: RawDeleteRangeRequest,
-    ) -> Reply<RawDeleteRangeResponse> {
+    ) -> Result<Response<RawDeleteRangeResponse>, Status> {
         const NAME: &str = "RawDeleteRange";
         let way = self.ways.pieces(&request);
         if let Some(admission) = &self.admission
@@ -62,7 +62,7 @@ impl Service {
     pub(super) async fn destroy_range(
         &self,
         request: UnsafeDestroyRangeRequest,
-    ) -> Reply<UnsafeDestroyRangeResponse> {
+    ) -> Result<Response<UnsafeDestroyRangeResponse>, Status> {
         let UnsafeDestroyRangeRequest { start_key, end_key, .. } = request;
         let request = DeleteRangeRequest { start_key, end_key, ..DeleteRangeRequest::default() };
         let error = if request.start_key.is_empty() || request.end_key.is_empty() {

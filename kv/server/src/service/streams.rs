@@ -8,7 +8,6 @@ use proto::raft_serverpb::{Done, RaftMessage, SnapshotChunk, StoreIdent};
 use rpc::streams::is_first_protocol;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::Reply;
 use crate::metrics::Metrics;
 use crate::stopping::Stopping;
 use crate::transport::{
@@ -70,7 +69,10 @@ impl RaftStreams {
     /// # Errors
     /// `FailedPrecondition` for a stream of another cluster or a message for another store. `InvalidArgument`
     /// for a malformed message.
-    pub(super) async fn raft(&self, stream: Request<Streaming<RaftMessage>>) -> Reply<Done> {
+    pub(super) async fn raft(
+        &self,
+        stream: Request<Streaming<RaftMessage>>,
+    ) -> Result<Response<Done>, Status> {
         tokio::select! {
             ended = self.receive_messages(stream) => ended.map(|()| Response::new(Done {})),
             () = self.stopping.wait() => Err(self.stops()),
@@ -127,7 +129,10 @@ impl RaftStreams {
     /// # Errors
     /// `FailedPrecondition` for a stream of another cluster. `ResourceExhausted` if the region's mailbox is
     /// full. For other errors, see [`crate::transport::receive_snapshot`].
-    pub(super) async fn snapshot(&self, stream: Request<Streaming<SnapshotChunk>>) -> Reply<Done> {
+    pub(super) async fn snapshot(
+        &self,
+        stream: Request<Streaming<SnapshotChunk>>,
+    ) -> Result<Response<Done>, Status> {
         let first_release = self.first_release_gate(&stream);
         let chunks = if first_release.is_some() { stream.into_inner() } else { self.gate.admit(stream)? };
         let admit = |sender| first_release.map_or(Ok(()), |gate| gate.admit_snapshot(sender));

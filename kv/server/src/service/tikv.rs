@@ -19,12 +19,13 @@ use rpc::fields::Checked;
 use rpc::tikvpb::tikv_server::Tikv;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::Service;
 use super::answer::{answer, answer_batch_get, status};
 use super::chunks::{AcceptsChunks, ChunkedBody, Listing};
 use super::commands::{Commands, Outcome, outcome, rejection};
 use super::streams::RaftStreams;
-use super::{Reply, Service};
 
+type Reply<T> = Result<Response<T>, Status>;
 type Batches = BoxStream<'static, Result<BatchCommandsResponse, Status>>;
 
 impl Service {
