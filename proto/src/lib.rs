@@ -15,8 +15,8 @@
 //!
 //! All other names and field numbers match kvproto and raft-rs, so that the official TiKV clients work with
 //! TinyKV. Unused messages and fields are omitted. The name `schedulerpb`, which the handouts use, is an
-//! alias of [`pdpb`]. The gRPC services in `tikvpb.proto` and `pdpb.proto` are checked at build time, but
-//! their code is generated in `tinykv-rpc`, so that the Raft part of the course never compiles a gRPC stack.
+//! alias of [`pdpb`]. The gRPC services in `tikvpb.proto` and `pdpb.proto` are generated in `tinykv-rpc`,
+//! so that the Raft part of the course never compiles a gRPC stack.
 
 mod debug;
 
@@ -26,13 +26,13 @@ pub use debug::Shortened;
 /// directory; see `.cargo/config.toml`.
 const _: Option<&str> = option_env!("TINYKV_TREE");
 
-/// Declares one module per protobuf package, filled with the code that `build.rs` generated.
+/// Declares one module per protobuf package, filled with the code that `tests/generated.rs` writes.
 macro_rules! packages {
     ($($(#[$doc:meta])* $name:ident),* $(,)?) => {$(
         $(#[$doc])*
         #[allow(missing_docs, clippy::all, clippy::too_many_lines)]
         pub mod $name {
-            include!(concat!(env!("OUT_DIR"), "/", stringify!($name), ".rs"));
+            include!(concat!("generated/", stringify!($name), ".rs"));
         }
     )*};
 }

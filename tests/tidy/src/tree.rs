@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Directories that contain only generated or downloaded files.
-const SKIPPED: [&str; 3] = ["target", ".git", "node_modules"];
+const SKIPPED: [&str; 4] = ["target", "generated", ".git", "node_modules"];
 /// The extensions of the text files that are checked.
 const EXTENSIONS: [&str; 9] = ["rs", "md", "toml", "proto", "txt", "svg", "css", "yml", "json"];
 
