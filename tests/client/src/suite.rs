@@ -1,6 +1,6 @@
 //! Part 5, the transaction client: 100 points.
 
-use harness::suite::{Suites, Test, exact, simulated};
+use harness::suite::{Suites, Test, exact, long, simulated};
 
 use crate::sim::{ClientTest, Profile};
 use crate::unit::{budgets, commits, faults, locks, reads};
@@ -22,17 +22,17 @@ pub static SUITES: Suites =
 static TESTS: &[Test] = &[
     exact(PART, "gets_read_the_snapshot", 3, READS, "a get returns the value that was committed when the transaction began", reads::gets_read_the_snapshot),
     exact(PART, "gets_read_own_writes", 2, READS, "a get returns the transaction's own last write of the key", reads::gets_read_own_writes),
-    exact(PART, "scans_cross_regions", 4, READS, "a scan is correct for every combination of bounds, limit and regions", reads::scans_cross_regions),
-    exact(PART, "scans_include_own_writes", 3, READS, "a scan includes the transaction's own puts and omits its deletions", reads::scans_include_own_writes),
+    long(PART, "scans_cross_regions", 4, READS, "a scan is correct for every combination of bounds, limit and regions", reads::scans_cross_regions),
+    long(PART, "scans_include_own_writes", 3, READS, "a scan includes the transaction's own puts and omits its deletions", reads::scans_include_own_writes),
     exact(PART, "commits_write_all_keys", 5, COMMIT, "a commit writes all keys in all regions, and leaves no lock", commits::commits_write_all_keys),
     exact(PART, "conflicts_abort_the_commit", 4, COMMIT, "a write conflict on any key aborts the whole transaction", commits::conflicts_abort_the_commit),
     exact(PART, "old_transactions_get_valid_locks", 2, LOCKS, "the TTL of a lock accounts for the age of its transaction", commits::old_transactions_get_valid_locks),
     exact(PART, "abandoned_locks_are_resolved", 6, LOCKS, "every operation resolves the locks of finished and expired transactions", locks::abandoned_locks_are_resolved),
-    exact(PART, "live_locks_are_left_alone", 6, LOCKS, "no operation rolls back a live transaction, or reads past its locks", locks::live_locks_are_left_alone),
-    exact(PART, "region_errors_are_retried", 6, ROUTING, "every operation survives a split, a leader change or a failed store at each of its calls", faults::region_errors_are_retried),
-    exact(PART, "lost_messages_are_retried", 6, OUTCOMES, "every operation survives the loss of each of its requests and responses", faults::lost_messages_are_retried),
-    exact(PART, "outages_are_reported_truthfully", 6, OUTCOMES, "an operation returns the right error, whenever a long outage begins", faults::outages_are_reported_truthfully),
-    exact(PART, "crashes_leave_all_or_nothing", 4, COMMIT, "a commit is atomic, whenever its client crashes", faults::crashes_leave_all_or_nothing),
+    long(PART, "live_locks_are_left_alone", 6, LOCKS, "no operation rolls back a live transaction, or reads past its locks", locks::live_locks_are_left_alone),
+    long(PART, "region_errors_are_retried", 6, ROUTING, "every operation survives a split, a leader change or a failed store at each of its calls", faults::region_errors_are_retried),
+    long(PART, "lost_messages_are_retried", 6, OUTCOMES, "every operation survives the loss of each of its requests and responses", faults::lost_messages_are_retried),
+    long(PART, "outages_are_reported_truthfully", 6, OUTCOMES, "an operation returns the right error, whenever a long outage begins", faults::outages_are_reported_truthfully),
+    long(PART, "crashes_leave_all_or_nothing", 4, COMMIT, "a commit is atomic, whenever its client crashes", faults::crashes_leave_all_or_nothing),
     exact(PART, "slow_clients_learn_of_their_rollback", 4, OUTCOMES, "a commit reports its true outcome although its locks have expired", faults::slow_clients_learn_of_their_rollback),
     exact(PART, "reads_take_one_round_trip", 2, BUDGETS, "a read takes one round trip for each cached region", budgets::reads_take_one_round_trip),
     exact(PART, "commits_run_in_parallel", 4, BUDGETS, "a commit takes at most five round trips, for any number of regions", budgets::commits_run_in_parallel),

@@ -11,10 +11,14 @@
 //!          └── disk, files   simulated storage that separates synced from unsynced writes
 //! ```
 
+#[cfg(feature = "simulations")]
 pub mod check;
+#[cfg(feature = "simulations")]
 mod config;
 pub mod disk;
+#[cfg(feature = "simulations")]
 pub mod files;
+#[cfg(feature = "simulations")]
 pub mod sim;
 pub mod suite;
 pub mod unit;

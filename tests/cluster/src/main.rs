@@ -4,5 +4,9 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    harness::worker::main(&cluster_tests::suite::SUITES, cluster_tests::sim::scenarios::profile::bench)
+    #[cfg(feature = "simulations")]
+    let bench = cluster_tests::sim::scenarios::profile::bench;
+    #[cfg(not(feature = "simulations"))]
+    let bench = |_| eprintln!("this program was built without the feature `simulations`");
+    harness::worker::main(&cluster_tests::suite::SUITES, bench)
 }

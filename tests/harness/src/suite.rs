@@ -29,7 +29,7 @@ pub struct Suites {
     /// The tests of all parts of the course, in order.
     pub tests: &'static [&'static [Test]],
     /// The CPU time limit of a process that runs a slow test, in milliseconds. It applies to a range of a
-    /// simulation's seeds, to a unit test with thousands of keys, and to one with real threads and disks. A
+    /// simulation's seeds, to a long unit test, and to one with real threads and disks. A
     /// search test gets a multiple of it.
     pub limit_ms: u64,
 }
@@ -54,8 +54,8 @@ pub struct Test {
 pub enum Body {
     /// A unit test with one fixed scenario. A panic of the code under test propagates to the caller.
     Exact(fn() -> Check),
-    /// A unit test with thousands of keys. It gets a longer timeout, because `dbg!` needs seconds to print
-    /// that many.
+    /// A unit test with thousands of keys or cases. It gets a longer timeout, because an unoptimised build or
+    /// `dbg!` needs seconds for that many.
     Long(fn() -> Check),
     /// A unit test that uses real threads and disks, and therefore gets a longer timeout.
     Real(fn() -> Check),
@@ -89,7 +89,7 @@ pub const fn exact(
     Test { part, name, points, about, handout, body: Body::Exact(body) }
 }
 
-/// Declares a unit test with thousands of keys.
+/// Declares a unit test with thousands of keys or cases.
 pub const fn long(
     part: &'static str,
     name: &'static str,

@@ -41,7 +41,9 @@ pub mod check;
 pub mod core;
 pub mod disk;
 pub mod host;
+#[cfg(feature = "simulations")]
 pub mod search;
+#[cfg(feature = "simulations")]
 pub mod sim;
 pub mod suite;
 pub mod unit;

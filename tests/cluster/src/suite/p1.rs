@@ -32,7 +32,7 @@ pub static TESTS: &[Test] = &[
     exact(PART, "families_are_separate", 2, GET, "get, put and delete use the column family named in the request", keys::families_are_separate),
     exact(PART, "empty_value_is_a_value", 1, GET, "a key with an empty value is reported as found", keys::empty_value_is_a_value),
     exact(PART, "errors_of_the_reader_are_passed_on", 2, GET, "an error from the reader is returned to the client", keys::errors_of_the_reader_are_passed_on),
-    exact(PART, "keys_and_values_are_any_bytes", 1, PUT, "keys and values may contain arbitrary bytes, up to the maximum length", keys::keys_and_values_are_any_bytes),
+    long(PART, "keys_and_values_are_any_bytes", 1, PUT, "keys and values may contain arbitrary bytes, up to the maximum length", keys::keys_and_values_are_any_bytes),
     exact(PART, "scan_starts_at_its_start_key", 2, SCAN, "a scan begins at its start key", scans::scan_starts_at_its_start_key),
     exact(PART, "scan_ends_before_its_end_key", 1, SCAN, "a scan ends before its end key", scans::scan_ends_before_its_end_key),
     long(PART, "scan_stops_at_its_limit", 2, SCAN, "a scan reads and returns at most `limit` pairs", scans::scan_stops_at_its_limit),

@@ -1,6 +1,6 @@
 //! Part 2b, the replicated store: the unit tests and the test on real threads and disks, 91 of 200 points.
 
-use harness::suite::{Test, exact, real as on_threads};
+use harness::suite::{Test, exact, long, real as on_threads};
 
 use crate::unit::p2b::{
     answers, apply, log, modes, propose, read, ready, refusals, restart, save, whole, write,
@@ -47,18 +47,18 @@ pub static EXACT: &[Test] = &[
     exact(PART, "every_fault_is_refused", 2, PROPOSE, "every kind of invalid command is rejected with the matching error", refusals::every_fault_is_refused),
     exact(PART, "refused_by_raft_is_answered", 1, PROPOSE, "a command whose proposal Raft drops gets an error response", refusals::refused_by_raft_is_answered),
     exact(PART, "refused_commands_leave_the_others_alone", 1, PROPOSE, "a rejected command does not affect other pending commands", refusals::refused_commands_leave_the_others_alone),
-    exact(PART, "majority_serves_while_a_follower_is_away", 1, PROPOSE, "a majority keeps serving requests however long a follower is down", whole::majority_serves_while_a_follower_is_away),
+    long(PART, "majority_serves_while_a_follower_is_away", 1, PROPOSE, "a majority keeps serving requests however long a follower is down", whole::majority_serves_while_a_follower_is_away),
     exact(PART, "nothing_is_sent_before_it_is_durable", 2, READY, "a message is sent only after the state that it depends on is durable", ready::nothing_is_sent_before_it_is_durable),
     exact(PART, "promises_survive_a_power_cut_anywhere", 2, READY, "votes and acknowledged entries survive a power loss after any write", ready::promises_survive_a_power_cut_anywhere),
     exact(PART, "nothing_is_applied_before_it_is_durable", 1, READY, "an entry is applied only after it is durable in the log", ready::nothing_is_applied_before_it_is_durable),
     exact(PART, "nothing_leaves_between_the_halves", 1, READY, "a peer sends and applies nothing from a Ready before that Ready's writes are persisted", ready::nothing_leaves_between_the_halves),
     exact(PART, "messages_and_committed_entries_go_together", 1, READY, "a Ready with both messages and committed entries is handled completely", ready::messages_and_committed_entries_go_together),
-    exact(PART, "committed_entries_are_handed_on_in_order", 1, READY, "every committed entry goes to the apply FSM exactly once, in order", ready::committed_entries_are_handed_on_in_order),
+    long(PART, "committed_entries_are_handed_on_in_order", 1, READY, "every committed entry goes to the apply FSM exactly once, in order", ready::committed_entries_are_handed_on_in_order),
     exact(PART, "lone_peer_goes_on_by_itself", 2, READY, "a peer that has another Ready pending is polled again", ready::lone_peer_goes_on_by_itself),
     exact(PART, "a_round_may_commit_and_propose", 1, READY, "one poller iteration may commit one entry and propose another", ready::a_round_may_commit_and_propose),
     exact(PART, "confirmed_reads_are_served", 2, READY, "reads that bypass the log are served under the default configuration", whole::confirmed_reads_are_served),
     exact(PART, "new_leaders_are_known", 1, READY, "the store learns of a new leader as soon as a Ready reports it", whole::new_leaders_are_known),
-    exact(PART, "a_burst_is_applied_at_once", 1, READY, "a burst of writes is applied without waiting for a tick", whole::a_burst_is_applied_at_once),
+    long(PART, "a_burst_is_applied_at_once", 1, READY, "a burst of writes is applied without waiting for a tick", whole::a_burst_is_applied_at_once),
     exact(PART, "work_is_in_proportion", 1, COSTS, "the number of writes, fsyncs and messages is proportional to the number of entries", whole::work_is_in_proportion),
     exact(PART, "data_and_applied_index_survive_together", 2, APPLY, "data and applied index are written in the same batch", apply::data_and_applied_index_survive_together),
     exact(PART, "applied_index_moves_with_every_entry", 1, APPLY, "the applied index advances with every entry", apply::applied_index_moves_with_every_entry),
@@ -84,9 +84,9 @@ pub static EXACT: &[Test] = &[
     exact(PART, "deposed_leader_answers_no_read", 2, READ, "a deposed leader serves no read", read::deposed_leader_answers_no_read),
     exact(PART, "reads_of_others_are_passed_over", 1, READ, "applying a read that no local client waits for changes no data", read::reads_of_others_are_passed_over),
     exact(PART, "store_goes_on_after_a_restart", 1, RESTART, "a store resumes serving after a restart", restart::store_goes_on_after_a_restart),
-    exact(PART, "acknowledged_writes_survive_power_cuts", 2, RESTART, "acknowledged writes survive a power loss after any write", restart::acknowledged_writes_survive_power_cuts),
+    long(PART, "acknowledged_writes_survive_power_cuts", 2, RESTART, "acknowledged writes survive a power loss after any write", restart::acknowledged_writes_survive_power_cuts),
     exact(PART, "follower_replays_its_log", 1, RESTART, "a follower recovers unsynced data by replaying its log", restart::follower_replays_its_log),
-    exact(PART, "commands_apply_in_every_role", 1, APPLY, "commands have the same effect in every role, with a lagging apply FSM, and with hibernation", modes::commands_apply_in_every_role),
+    long(PART, "commands_apply_in_every_role", 1, APPLY, "commands have the same effect in every role, with a lagging apply FSM, and with hibernation", modes::commands_apply_in_every_role),
     exact(PART, "failing_disk_silences_the_store", 1, READY, "after a failed disk write, the store reports no success to clients", restart::failing_disk_silences_the_store),
     exact(PART, "failing_disk_silences_a_follower", 1, READY, "after a failed disk write, a follower sends no messages", restart::failing_disk_silences_a_follower),
 ];

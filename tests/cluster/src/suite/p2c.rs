@@ -2,7 +2,7 @@
 //! simulations. They are the unit tests, and one test on real threads and disks. They are worth 35 points,
 //! and the simulated tests in `p2c_sim.rs` are worth another 45.
 
-use harness::suite::{Test, exact, real as on_threads};
+use harness::suite::{Test, exact, long, real as on_threads};
 
 use crate::unit::p2c::{compact, generate, install, left, modes, states};
 use crate::unit::real;
@@ -21,9 +21,9 @@ pub static EXACT: &[Test] = &[
     exact(PART, "kvdb_is_synced_before_entries_go", 1, COMPACT, "kvdb is synced before entries are deleted", compact::kvdb_is_synced_before_entries_go),
     exact(PART, "deleted_index_is_kept", 1, COMPACT, "the index up to which the log has been deleted is persisted", compact::deleted_index_is_kept),
     exact(PART, "worker_deletes_no_more_than_it_may", 1, COMPACT, "the log GC worker deletes an entry only if its task and the truncated index in kvdb both cover it", compact::worker_deletes_no_more_than_it_may),
-    exact(PART, "worker_may_be_stopped_anywhere", 1, COMPACT, "the log GC worker leaks no entries if it is stopped between any two writes", left::worker_may_be_stopped_anywhere),
+    long(PART, "worker_may_be_stopped_anywhere", 1, COMPACT, "the log GC worker leaks no entries if it is stopped between any two writes", left::worker_may_be_stopped_anywhere),
     exact(PART, "leader_compacts_by_itself", 1, COMPACT, "a leader compacts its log automatically", compact::leader_compacts_by_itself),
-    exact(PART, "size_of_the_log_is_known", 1, COMPACT, "a leader tracks the size of its log and compacts it when it is too large", left::size_of_the_log_is_known),
+    long(PART, "size_of_the_log_is_known", 1, COMPACT, "a leader tracks the size of its log and compacts it when it is too large", left::size_of_the_log_is_known),
     exact(PART, "snapshot_is_asked_for_once", 1, GENERATE, "repeated snapshot requests from Raft start only one generation task", generate::snapshot_is_asked_for_once),
     exact(PART, "failed_attempt_is_repeated", 1, GENERATE, "failed snapshot generation is retried", generate::failed_attempt_is_repeated),
     exact(PART, "snapshots_are_made_in_turn", 1, GENERATE, "a new snapshot can be generated after the previous one was delivered", generate::snapshots_are_made_in_turn),
@@ -35,7 +35,7 @@ pub static EXACT: &[Test] = &[
     exact(PART, "new_peer_gets_its_states", 1, INSTALL, "a snapshot initializes the Raft, apply and region states of an uninitialized peer", states::new_peer_gets_its_states),
     exact(PART, "data_is_asked_for", 1, INSTALL, "the region worker is asked to install the snapshot's data, and is asked again after a restart", states::data_is_asked_for),
     exact(PART, "entries_follow_the_snapshot", 1, INSTALL, "entries in the same Ready as a snapshot are appended after it", states::entries_follow_the_snapshot),
-    exact(PART, "power_cut_between_the_databases", 1, INSTALL, "a power loss between the writes to kvdb and raftdb leaves either the old or the new peer state", states::power_cut_between_the_databases),
+    long(PART, "power_cut_between_the_databases", 1, INSTALL, "a power loss between the writes to kvdb and raftdb leaves either the old or the new peer state", states::power_cut_between_the_databases),
     exact(PART, "snapshot_of_another_region_is_refused", 1, INSTALL, "a snapshot of another region is rejected", states::snapshot_of_another_region_is_refused),
     exact(PART, "forgotten_region_leaves_nothing", 1, INSTALL, "clearing a region's metadata removes all of it and leaves other regions intact", left::forgotten_region_leaves_nothing),
     exact(PART, "snapshot_replaces_the_data", 1, INSTALL, "installing a snapshot replaces the region's data with exactly the snapshot's data", install::snapshot_replaces_the_data),
@@ -45,8 +45,8 @@ pub static EXACT: &[Test] = &[
     exact(PART, "raft_is_told_that_it_is_applied", 1, INSTALL, "Raft and the leader are notified when the snapshot is installed", install::raft_is_told_that_it_is_applied),
     exact(PART, "damaged_file_stops_the_store", 1, INSTALL, "a corrupt snapshot file stops the store", install::damaged_file_stops_the_store),
     exact(PART, "kvdb_is_durable_before_the_log_goes", 1, INSTALL, "kvdb is synced before the old log is deleted", install::kvdb_is_durable_before_the_log_goes),
-    exact(PART, "power_cut_anywhere_in_an_installation", 2, INSTALL, "a power loss at any point of a snapshot installation loses nothing", install::power_cut_anywhere_in_an_installation),
-    exact(PART, "log_is_truncated_in_every_role", 1, COMPACT, "repeated compactions and snapshots work in every role, with a lagging apply FSM, and with hibernation", modes::log_is_truncated_in_every_role),
+    long(PART, "power_cut_anywhere_in_an_installation", 2, INSTALL, "a power loss at any point of a snapshot installation loses nothing", install::power_cut_anywhere_in_an_installation),
+    long(PART, "log_is_truncated_in_every_role", 1, COMPACT, "repeated compactions and snapshots work in every role, with a lagging apply FSM, and with hibernation", modes::log_is_truncated_in_every_role),
 ];
 
 /// The test on real threads and disks. It runs last, after the simulations.

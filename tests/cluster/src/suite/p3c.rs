@@ -1,6 +1,6 @@
 //! Part 3c, the scheduler: 50 points.
 
-use harness::suite::{Test, exact};
+use harness::suite::{Test, exact, long};
 
 use crate::unit::p3c::{balance, heartbeats, random_clusters};
 
@@ -14,7 +14,7 @@ pub static TESTS: &[Test] = &[
     exact(PART, "old_epochs_are_refused", 5, HEARTBEATS, "a heartbeat with a lower version or conf_ver is rejected", heartbeats::old_epochs_are_refused),
     exact(PART, "deposed_leaders_are_refused", 3, HEARTBEATS, "a heartbeat from a leader with a lower term is rejected", heartbeats::deposed_leaders_are_refused),
     exact(PART, "keys_that_others_hold_are_not_taken", 7, HEARTBEATS, "a heartbeat that overlaps a region with an equal or higher version is rejected", heartbeats::keys_that_others_hold_are_not_taken),
-    exact(PART, "news_in_any_order_end_in_the_newest", 5, HEARTBEATS, "the scheduler's region map ends up current, in whatever order the heartbeats arrive", heartbeats::news_in_any_order_end_in_the_newest),
+    long(PART, "news_in_any_order_end_in_the_newest", 5, HEARTBEATS, "the scheduler's region map ends up current, in whatever order the heartbeats arrive", heartbeats::news_in_any_order_end_in_the_newest),
     exact(PART, "from_the_fullest_to_the_emptiest", 4, BALANCE, "a region moves from the most loaded store to the least loaded one", balance::from_the_fullest_to_the_emptiest),
     exact(PART, "data_counts_and_not_regions", 3, BALANCE, "a store's load is the size of its regions, not their number", balance::data_counts_and_not_regions),
     exact(PART, "nothing_moves_to_and_fro", 3, BALANCE, "a move never leaves the target more loaded than the source", balance::nothing_moves_to_and_fro),
@@ -25,5 +25,5 @@ pub static TESTS: &[Test] = &[
     exact(PART, "the_new_peer_comes_first", 2, BALANCE, "a move adds the new peer before it removes the old one", balance::the_new_peer_comes_first),
     exact(PART, "regions_in_trouble_stay", 1, BALANCE, "an unhealthy region is not moved", balance::regions_in_trouble_stay),
     exact(PART, "the_balance_comes_to_rest", 3, BALANCE, "rebalancing ends, and leaves the stores about evenly loaded", balance::the_balance_comes_to_rest),
-    exact(PART, "random_clusters_are_balanced", 3, BALANCE, "in random clusters with unhealthy stores, every move is legal and completes, and no large imbalance remains", random_clusters::random_clusters_are_balanced),
+    long(PART, "random_clusters_are_balanced", 3, BALANCE, "in random clusters with unhealthy stores, every move is legal and completes, and no large imbalance remains", random_clusters::random_clusters_are_balanced),
 ];

@@ -1,6 +1,6 @@
 //! Part 4a, multi-version storage: 40 points.
 
-use harness::suite::{Test, exact};
+use harness::suite::{Test, exact, long};
 
 use crate::unit::p4::combinations::{read_errors, results};
 use crate::unit::p4::{history, records};
@@ -25,7 +25,7 @@ pub static TESTS: &[Test] = &[
     exact(PART, "reads_what_it_needs", 3, READING, "a lookup reads only the records that it needs, however many versions exist", history::reads_what_it_needs),
     exact(PART, "most_recent_write_is_the_newest", 3, RECORDS, "most_recent_write returns the newest record, whatever its kind", history::most_recent_write_is_the_newest),
     exact(PART, "current_write_by_the_table", 4, RECORDS, "current_write finds a transaction's record among those of other transactions", history::current_write_by_the_table),
-    exact(PART, "any_history_is_read_as_it_was", 3, READING, "reads are correct at every timestamp of random histories", history::any_history_is_read_as_it_was),
-    exact(PART, "lookups_in_every_state", 3, RECORDS, "the lookups are correct for every combination of a lock and up to two write records", results::lookups_in_every_state),
-    exact(PART, "lookups_return_read_errors", 2, LOCKS, "a lookup returns the error, whichever of its reads fails", read_errors::lookups_return_read_errors),
+    long(PART, "any_history_is_read_as_it_was", 3, READING, "reads are correct at every timestamp of random histories", history::any_history_is_read_as_it_was),
+    long(PART, "lookups_in_every_state", 3, RECORDS, "the lookups are correct for every combination of a lock and up to two write records", results::lookups_in_every_state),
+    long(PART, "lookups_return_read_errors", 2, LOCKS, "a lookup returns the error, whichever of its reads fails", read_errors::lookups_return_read_errors),
 ];

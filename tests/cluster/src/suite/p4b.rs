@@ -1,6 +1,6 @@
 //! Part 4b, two-phase commit: 40 points.
 
-use harness::suite::{Test, exact};
+use harness::suite::{Test, exact, long};
 
 use crate::unit::p4::combinations::{read_errors, results};
 use crate::unit::p4::{commit, get, prewrite, whole};
@@ -26,9 +26,9 @@ pub static TESTS: &[Test] = &[
     exact(PART, "commit_turns_locks_into_records", 3, COMMIT, "a commit replaces locks with write records", commit::commit_turns_locks_into_records),
     exact(PART, "commit_again_changes_nothing", 2, COMMIT, "a repeated commit succeeds and commits the remaining keys", commit::commit_again_changes_nothing),
     exact(PART, "commit_needs_a_lock", 3, COMMIT, "a commit fails if a key was rolled back or never prewritten", commit::commit_needs_a_lock),
-    exact(PART, "get_in_every_state", 1, GET, "a read is correct for every combination of a lock and up to two write records", results::get_in_every_state),
-    exact(PART, "prewrite_in_every_state", 3, PREWRITE, "a prewrite is correct for every combination of a lock and up to two write records, and for several keys", results::prewrite_in_every_state),
-    exact(PART, "commit_in_every_state", 2, COMMIT, "a commit is correct for every combination of a lock and up to two write records, and for several keys", results::commit_in_every_state),
-    exact(PART, "commands_return_read_errors", 2, ERRORS, "a get, prewrite or commit returns the error, whichever of its reads fails", read_errors::commands_return_read_errors),
-    exact(PART, "transactions_are_isolated", 3, TOGETHER, "interleaved transactions satisfy snapshot isolation", whole::transactions_are_isolated),
+    long(PART, "get_in_every_state", 1, GET, "a read is correct for every combination of a lock and up to two write records", results::get_in_every_state),
+    long(PART, "prewrite_in_every_state", 3, PREWRITE, "a prewrite is correct for every combination of a lock and up to two write records, and for several keys", results::prewrite_in_every_state),
+    long(PART, "commit_in_every_state", 2, COMMIT, "a commit is correct for every combination of a lock and up to two write records, and for several keys", results::commit_in_every_state),
+    long(PART, "commands_return_read_errors", 2, ERRORS, "a get, prewrite or commit returns the error, whichever of its reads fails", read_errors::commands_return_read_errors),
+    long(PART, "transactions_are_isolated", 3, TOGETHER, "interleaved transactions satisfy snapshot isolation", whole::transactions_are_isolated),
 ];

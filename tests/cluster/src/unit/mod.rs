@@ -14,13 +14,21 @@
 //! }
 //! ```
 
+#[cfg(any(feature = "fixtures", feature = "part-3c"))]
 pub mod fixture;
+#[cfg(feature = "part-1")]
 pub mod p1;
+#[cfg(feature = "part-2b")]
 pub mod p2b;
+#[cfg(feature = "part-2c-store")]
 pub mod p2c;
+#[cfg(feature = "part-3b")]
 pub mod p3b;
+#[cfg(feature = "part-3c")]
 pub mod p3c;
+#[cfg(feature = "transactions")]
 pub mod p4;
+#[cfg(feature = "fixtures")]
 pub mod real;
 
 pub use harness::ensure;

@@ -1,31 +1,60 @@
 //! The graded tests of the course's Raft exercises.
 
+#[cfg(feature = "part-2aa")]
 mod p2aa;
+#[cfg(feature = "simulations")]
+mod p2aa_sim;
+#[cfg(feature = "part-2ab")]
 mod p2ab;
+#[cfg(feature = "simulations")]
+mod p2ab_sim;
+#[cfg(feature = "part-2ac")]
 mod p2ac;
+#[cfg(feature = "simulations")]
+mod p2ac_sim;
+#[cfg(feature = "part-2c-raft")]
 mod p2c;
+#[cfg(feature = "simulations")]
+mod p2c_sim;
+#[cfg(feature = "part-3a")]
 mod p3a;
+#[cfg(feature = "simulations")]
+mod p3a_sim;
+#[cfg(feature = "simulations")]
+mod soak;
 
-use harness::suite::{SOAK, Suites, Test, simulated};
-
-use crate::core::CoreApi;
-use crate::sim::{Profile, SimTest};
+use harness::suite::Suites;
 
 /// The graded tests of the course's Raft exercises, with the points of each part.
 pub static SUITES: Suites = Suites {
     program: "raft-worker",
     parts: &[("2aa", 90), ("2ab", 120), ("2ac", 40), ("2c-raft", 40), ("3a", 60)],
-    tests: &[p2aa::TESTS, p2ab::TESTS, p2ac::TESTS, p2c::TESTS, p3a::TESTS, BEYOND],
+    tests: &[
+        #[cfg(feature = "part-2aa")]
+        p2aa::EXACT,
+        #[cfg(feature = "simulations")]
+        p2aa_sim::SIMULATED,
+        #[cfg(feature = "part-2ab")]
+        p2ab::EXACT,
+        #[cfg(feature = "simulations")]
+        p2ab_sim::SIMULATED,
+        #[cfg(feature = "part-2ac")]
+        p2ac::EXACT,
+        #[cfg(feature = "simulations")]
+        p2ac_sim::SIMULATED,
+        #[cfg(feature = "part-2c-raft")]
+        p2c::EXACT,
+        #[cfg(feature = "simulations")]
+        p2c_sim::SIMULATED,
+        #[cfg(feature = "part-3a")]
+        p3a::EXACT,
+        #[cfg(feature = "simulations")]
+        p3a_sim::SIMULATED,
+        #[cfg(feature = "simulations")]
+        soak::TESTS,
+    ],
     limit_ms: 30_000,
 };
-
-/// Ungraded soak tests of pre-vote, check-quorum, read index and learners. They use the same faults and
-/// checks as the graded simulations.
-#[rustfmt::skip]
-const BEYOND: &[Test] = &[
-    simulated(SOAK, "extensions", 0, "2a-election.md#simulation", "pre-vote, check-quorum, read index and learners work despite faults", &SimTest { name: "soak::extensions", face: CoreApi::Raw, profile: Profile::EXTENSIONS }, 300),
-    simulated(SOAK, "leases", 0, "2a-election.md#simulation", "lease reads stay correct despite clock skew and delayed messages", &SimTest { name: "soak::leases", face: CoreApi::Raw, profile: Profile::LEASES }, 300),
-];
 
 #[cfg(test)]
 mod tests {

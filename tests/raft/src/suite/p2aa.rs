@@ -1,10 +1,7 @@
-//! Part 2aa, leader election: 90 points.
+//! Part 2aa, leader election: the unit tests.
 
-use harness::suite::{Test, exact, searched, simulated};
+use harness::suite::{Test, exact};
 
-use crate::core::CoreApi;
-use crate::search::SearchTest;
-use crate::sim::{Profile, SimTest};
 use crate::unit::p2aa::{campaign, group, modes, roles, terms, timers, votes};
 
 const PART: &str = "2aa";
@@ -15,15 +12,10 @@ const ROLES: &str = "2a-election.md#roles";
 const TERMS: &str = "2a-election.md#terms";
 const TIMERS: &str = "2a-election.md#timers";
 const HEARTBEATS: &str = "2a-election.md#heartbeats";
-const SIMULATION: &str = "2a-election.md#simulation";
-const SEARCH: &str = "2a-election.md#search";
 
-/// Default number of seeds per simulation.
-const SEEDS: u64 = 60;
-
-/// The graded tests of part 2aa (leader election), in the order in which they run.
+/// The unit tests of part 2aa, in the order in which they run.
 #[rustfmt::skip]
-pub static TESTS: &[Test] = &[
+pub static EXACT: &[Test] = &[
     exact(PART, "starts_as_follower", 1, START, "a new peer starts as a follower in term 0, with no vote and no known leader", campaign::starts_as_follower),
     exact(PART, "restart_keeps_term_and_vote", 1, START, "a restarted peer recovers its persisted term and vote", campaign::restart_keeps_term_and_vote),
     exact(PART, "vote_survives_a_crash", 1, START, "a vote is persisted before the response is sent, and survives a crash", campaign::vote_survives_a_crash),
@@ -81,7 +73,4 @@ pub static TESTS: &[Test] = &[
     exact(PART, "rivals_settle_on_one", 1, ROLES, "at most one of two candidates in the same term wins, and the other follows it", group::rivals_settle_on_one),
     exact(PART, "lost_votes_are_made_up_for", 1, ROLES, "lost vote responses elect no leader and do not block the next election", group::lost_votes_are_made_up_for),
     exact(PART, "group_elects_and_keeps_a_leader", 1, TIMERS, "a healthy group elects a leader by itself, and keeps it", group::group_elects_and_keeps_a_leader),
-    simulated(PART, "elections_of_three", 10, SIMULATION, "three peers elect leaders despite message loss, delays, partitions and crashes", &SimTest { name: "2aa::elections_of_three", face: CoreApi::Bare, profile: Profile::ELECTION.of(&[3]) }, SEEDS),
-    simulated(PART, "elections_of_five", 10, SIMULATION, "five peers elect leaders despite message loss, delays, partitions and crashes", &SimTest { name: "2aa::elections_of_five", face: CoreApi::Bare, profile: Profile::ELECTION.of(&[5]) }, SEEDS),
-    searched(PART, "election_walks", 11, SEARCH, "random walks and exhaustive search find no event order that elects two leaders in a term", &SearchTest::election("2aa::election_walks")),
 ];

@@ -1,10 +1,7 @@
-//! Part 2ab, log replication: 120 points.
+//! Part 2ab, log replication: the unit tests.
 
-use harness::suite::{Test, exact, searched, simulated};
+use harness::suite::{Test, exact};
 
-use crate::core::CoreApi;
-use crate::search::SearchTest;
-use crate::sim::{Profile, SimTest};
 use crate::unit::p2ab::{
     answers, append_terms, catch_up, commit, cost, flow, follower, group, leader, modes, stream, tail, votes,
 };
@@ -19,15 +16,10 @@ const VOTES: &str = "2a-replication.md#votes";
 const FLOW: &str = "2a-replication.md#flow-control";
 /// The section of the course book on heartbeats, which is in the chapter of part 2aa.
 const HEARTBEATS: &str = "2a-election.md#heartbeats";
-const SIMULATION: &str = "2a-replication.md#simulation";
-const SEARCH: &str = "2a-replication.md#search";
 
-/// Default number of seeds per simulation.
-const SEEDS: u64 = 60;
-
-/// The graded tests of part 2ab (log replication), in the order in which they run.
+/// The unit tests of part 2ab, in the order in which they run.
 #[rustfmt::skip]
-pub static TESTS: &[Test] = &[
+pub static EXACT: &[Test] = &[
     exact(PART, "restart_keeps_the_log", 1, LOG, "a restarted peer recovers its persisted log", leader::restart_keeps_the_log),
     exact(PART, "no_term_behind_the_end", 1, LOG, "the log returns no term for an index past its last entry", leader::no_term_behind_the_end),
     exact(PART, "new_leader_appends_an_empty_entry", 2, APPEND, "a new leader appends an empty entry and sends it to its followers", leader::new_leader_appends_an_empty_entry),
@@ -107,7 +99,4 @@ pub static TESTS: &[Test] = &[
     exact(PART, "returning_peer_does_not_stop_the_group", 1, COMMIT, "a peer that rejoins after a partition causes at most one election", group::returning_peer_does_not_stop_the_group),
     exact(PART, "committed_entries_survive_crashes", 1, COMMIT, "committed entries survive crashes", group::committed_entries_survive_crashes),
     exact(PART, "cut_off_candidate_follows", 1, VOTES, "a candidate that was partitioned away follows the elected leader afterwards", group::cut_off_candidate_follows),
-    simulated(PART, "replication_of_three", 10, SIMULATION, "three peers replicate a log despite message loss, delays, partitions and crashes", &SimTest { name: "2ab::replication_of_three", face: CoreApi::Bare, profile: Profile::REPLICATION.of(&[3]) }, SEEDS),
-    simulated(PART, "replication_of_five", 9, SIMULATION, "five peers replicate a log despite message loss, delays, partitions and crashes", &SimTest { name: "2ab::replication_of_five", face: CoreApi::Bare, profile: Profile::REPLICATION.of(&[5]) }, SEEDS),
-    searched(PART, "replication_walks", 9, SEARCH, "random walks and exhaustive search find no event order that loses a committed entry", &SearchTest::replication("2ab::replication_walks")),
 ];

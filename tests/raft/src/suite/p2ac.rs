@@ -1,10 +1,7 @@
-//! Part 2ac, `RawNode`: 40 points.
+//! Part 2ac, `RawNode`: the unit tests.
 
-use harness::suite::{Test, exact, searched, simulated};
+use harness::suite::{Test, exact};
 
-use crate::core::CoreApi;
-use crate::search::SearchTest;
-use crate::sim::{Profile, SimTest};
 use crate::unit::p2ac::{changes, entries, reads, restart};
 
 const PART: &str = "2ac";
@@ -12,15 +9,10 @@ const READY: &str = "2a-rawnode.md#ready";
 const ADVANCE: &str = "2a-rawnode.md#advance";
 const RESTART: &str = "2a-rawnode.md#restart";
 const STEP: &str = "2a-rawnode.md#step";
-const SIMULATION: &str = "2a-rawnode.md#simulation";
-const SEARCH: &str = "2a-rawnode.md#search";
 
-/// Default number of seeds per simulation.
-const SEEDS: u64 = 60;
-
-/// The graded tests of part 2ac (`RawNode`), in the order in which they run.
+/// The unit tests of part 2ac, in the order in which they run.
 #[rustfmt::skip]
-pub static TESTS: &[Test] = &[
+pub static EXACT: &[Test] = &[
     exact(PART, "idle_peer_has_no_ready", 1, READY, "a peer with no pending work has no Ready", changes::idle_peer_has_no_ready),
     exact(PART, "message_alone_is_news", 1, READY, "an outgoing message alone produces a Ready", changes::message_alone_is_news),
     exact(PART, "hard_state_alone_is_news", 1, READY, "a changed term alone produces a Ready", changes::hard_state_alone_is_news),
@@ -46,7 +38,4 @@ pub static TESTS: &[Test] = &[
     exact(PART, "restart_takes_members_from_storage", 1, RESTART, "a restarted peer reads its membership from storage", restart::restart_takes_members_from_storage),
     exact(PART, "promises_survive_a_crash", 1, RESTART, "granted votes and acknowledged entries survive a crash", restart::promises_survive_a_crash),
     exact(PART, "group_works_through_ready", 1, READY, "a group that is driven through Ready replicates its log", entries::group_works_through_ready),
-    simulated(PART, "ready_of_three", 4, SIMULATION, "three peers driven through RawNode replicate despite message loss, partitions and crashes", &SimTest { name: "2ac::ready_of_three", face: CoreApi::Raw, profile: Profile::REPLICATION.of(&[3]) }, SEEDS),
-    simulated(PART, "ready_of_five", 4, SIMULATION, "five peers driven through RawNode replicate despite message loss, partitions and crashes", &SimTest { name: "2ac::ready_of_five", face: CoreApi::Raw, profile: Profile::REPLICATION.of(&[5]) }, SEEDS),
-    searched(PART, "ready_walks", 4, SEARCH, "random walks and exhaustive search find no event order that violates the Ready contract", &SearchTest::ready("2ac::ready_walks")),
 ];

@@ -1,25 +1,17 @@
-//! The graded tests of snapshots in the Raft library, which are one half of part 2c: 40 points.
+//! Part 2c-raft, snapshots in Raft: the unit tests.
 
-use harness::suite::{Test, exact, searched, simulated};
+use harness::suite::{Test, exact};
 
-use crate::core::CoreApi;
-use crate::search::SearchTest;
-use crate::sim::{Profile, SimTest};
 use crate::unit::p2c::{behind, installing, meanwhile, sending};
 
 const PART: &str = "2c-raft";
 const SEND: &str = "2c-snapshots.md#send";
 const RESTORE: &str = "2c-snapshots.md#restore";
 const COMPACTION: &str = "2c-snapshots.md#compaction";
-const SIMULATION: &str = "2c-snapshots.md#simulation";
-const SEARCH: &str = "2c-snapshots.md#search";
 
-/// Default number of seeds per simulation.
-const SEEDS: u64 = 60;
-
-/// The graded Raft tests of part 2c (snapshots), in the order in which they run.
+/// The unit tests of part 2c-raft, in the order in which they run.
 #[rustfmt::skip]
-pub static TESTS: &[Test] = &[
+pub static EXACT: &[Test] = &[
     exact(PART, "follower_behind_the_log_gets_a_snapshot", 1, SEND, "a follower that needs compacted entries is sent a snapshot", sending::follower_behind_the_log_gets_a_snapshot),
     exact(PART, "follower_within_the_log_gets_entries", 1, SEND, "a follower whose missing entries are still in the log is sent entries, not a snapshot", sending::follower_within_the_log_gets_entries),
     exact(PART, "busy_storage_is_asked_again", 1, SEND, "a leader retries if storage is still generating the snapshot", sending::busy_storage_is_asked_again),
@@ -47,7 +39,4 @@ pub static TESTS: &[Test] = &[
     exact(PART, "snapshots_are_for_members", 1, RESTORE, "learners receive snapshots, and a peer ignores a snapshot whose membership omits it", meanwhile::snapshots_are_for_members),
     exact(PART, "absent_peer_catches_up_by_snapshot", 1, SEND, "a peer that was unreachable for a long time catches up through a snapshot", behind::absent_peer_catches_up_by_snapshot),
     exact(PART, "one_snapshot_is_enough", 1, SEND, "one snapshot brings a peer up to date", behind::one_snapshot_is_enough),
-    simulated(PART, "snapshots_of_three", 5, SIMULATION, "three peers compact their logs and catch up through snapshots, despite faults", &SimTest { name: "2c-raft::snapshots_of_three", face: CoreApi::Raw, profile: Profile::SNAPSHOT.of(&[3]) }, SEEDS),
-    simulated(PART, "snapshots_of_five", 4, SIMULATION, "five peers compact their logs and catch up through snapshots, despite faults", &SimTest { name: "2c-raft::snapshots_of_five", face: CoreApi::Raw, profile: Profile::SNAPSHOT.of(&[5]) }, SEEDS),
-    searched(PART, "snapshot_walks", 4, SEARCH, "random walks and exhaustive search find no event order in which a snapshot loses an entry", &SearchTest::snapshot("2c-raft::snapshot_walks")),
 ];

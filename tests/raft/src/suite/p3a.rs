@@ -1,24 +1,16 @@
-//! Part 3a, leader transfer and membership change: 60 points.
+//! Part 3a, leader transfer and membership change: the unit tests.
 
-use harness::suite::{Test, exact, searched, simulated};
+use harness::suite::{Test, exact};
 
-use crate::core::CoreApi;
-use crate::search::SearchTest;
-use crate::sim::{Profile, SimTest};
 use crate::unit::p3a::{backlog, events, joint, members, pending, transfer, transfer_ends};
 
 const PART: &str = "3a";
 const TRANSFER: &str = "3a-membership.md#transfer";
 const CONF_CHANGE: &str = "3a-membership.md#conf-change";
-const SIMULATION: &str = "3a-membership.md#simulation";
-const SEARCH: &str = "3a-membership.md#search";
 
-/// Default number of seeds per simulation.
-const SEEDS: u64 = 60;
-
-/// The graded tests of part 3a (leader transfer and membership change), in the order in which they run.
+/// The unit tests of part 3a, in the order in which they run.
 #[rustfmt::skip]
-pub static TESTS: &[Test] = &[
+pub static EXACT: &[Test] = &[
     exact(PART, "caught_up_target_is_told_at_once", 1, TRANSFER, "a transfer target that is up to date is sent MsgTimeoutNow immediately", transfer::caught_up_target_is_told_at_once),
     exact(PART, "lagging_target_catches_up_first", 2, TRANSFER, "a lagging transfer target catches up before it is sent MsgTimeoutNow", transfer::lagging_target_catches_up_first),
     exact(PART, "no_proposals_during_a_transfer", 2, TRANSFER, "a leader rejects proposals during a leader transfer", transfer::no_proposals_during_a_transfer),
@@ -56,7 +48,4 @@ pub static TESTS: &[Test] = &[
     exact(PART, "group_changes_peer_by_peer", 1, CONF_CHANGE, "a group grows and shrinks one peer at a time", joint::group_changes_peer_by_peer),
     exact(PART, "membership_survives_a_restart", 1, CONF_CHANGE, "the membership survives a restart", joint::membership_survives_a_restart),
     exact(PART, "learner_gets_the_log_and_does_not_count", 1, CONF_CHANGE, "a learner receives the log but does not count towards the quorum", joint::learner_gets_the_log_and_does_not_count),
-    simulated(PART, "transfers", 5, SIMULATION, "leadership is transferred on request despite message loss, partitions and crashes", &SimTest { name: "3a::transfers", face: CoreApi::Raw, profile: Profile { transfers: true, ..Profile::SNAPSHOT } }, SEEDS),
-    simulated(PART, "membership", 5, SIMULATION, "peers join and leave despite message loss, partitions and crashes", &SimTest { name: "3a::membership", face: CoreApi::Raw, profile: Profile::MEMBERSHIP }, SEEDS),
-    searched(PART, "membership_walks", 5, SEARCH, "random walks and exhaustive search find no order of membership changes that splits the group", &SearchTest::membership("3a::membership_walks")),
 ];

@@ -17,15 +17,24 @@
 //! | [`story`] | the event log of the current test (`harness::story`) |
 //! | `p2aa` .. `p3a` | the tests, by part and topic |
 
+#[cfg(feature = "fixtures")]
 pub mod fixture;
+#[cfg(feature = "fixtures")]
 pub mod kinds;
+#[cfg(feature = "fixtures")]
 pub mod model_follower;
 pub mod msg;
+#[cfg(feature = "fixtures")]
 pub mod net;
+#[cfg(feature = "part-2aa")]
 pub mod p2aa;
+#[cfg(feature = "part-2ab")]
 pub mod p2ab;
+#[cfg(feature = "part-2ac")]
 pub mod p2ac;
+#[cfg(feature = "part-2c-raft")]
 pub mod p2c;
+#[cfg(feature = "part-3a")]
 pub mod p3a;
 
 pub use harness::ensure;

@@ -9,8 +9,7 @@ use scheduler::regions::RegionInfo;
 
 use super::test_cluster::{MIB, StoreProblem, TestCluster, region};
 use crate::unit::fixture::diff::Diff;
-use crate::unit::fixture::model::changed;
-use crate::unit::fixture::words::describe_region;
+use crate::unit::fixture::words::{changed, describe_region};
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::Tested;
 

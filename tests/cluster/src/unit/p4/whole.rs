@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use harness::isolation::{self, Anomaly, Seen};
 use harness::rng::Rng;
 use kv::service::KvService;
 use proto::kvrpcpb::{CommitRequest, GetRequest, KeyError, Mutation, Op, PrewriteRequest};
 
 use super::prewrite::request;
-use crate::check::isolation::{self, Seen};
 use crate::unit::p1::bench::{Bench, once, show};
 use crate::unit::p1::describe::Describe;
 use crate::unit::{Check, Promise, ensure, story};
@@ -59,8 +59,10 @@ pub fn transactions_are_isolated() -> Check {
                 history.push(under_way.swap_remove(at).seen);
             }
         }
-        if let Err(violation) = isolation::check(&history) {
-            return Err(ISOLATED.broken(violation.seen));
+        if let Err(Anomaly::WrongRead(seen) | Anomaly::LostUpdate(seen) | Anomaly::NotAtomic(seen)) =
+            isolation::check(&history)
+        {
+            return Err(ISOLATED.broken(seen));
         }
         let committed = history.iter().filter(|seen| seen.commit_ts > 0).count();
         ensure!(ISOLATED, committed > 0, "none of the {} transactions could commit", history.len());
