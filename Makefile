@@ -4,7 +4,7 @@
 # evaluate it: each is frozen here and exported, and recipes read it as "$$NAME". Only FLAGS is shell text.
 INPUTS := ALONE ATTACKS AUDIT BASE BLAMED CLASS COURSE DATA DIR ETCD FORMAT FROM GIT GONE JOBS JSON KEY KILLS LEVEL LEVELS ONCE ONLY \
           OUT PART PLAN QUICK REGIONS ROSTER RUNS RUST_LOG SAMPLE SCALE SEALED SEED SEEDS SHARD STORES SUBMISSION SUBMISSIONS \
-          SURVIVORS TEST TRACE TURNS TXN UPSTREAM
+          SURVIVORS TEST TRACE TURNS TXN UPSTREAM VERBOSE
 $(foreach name,$(INPUTS),$(if $(value $(name)),$(eval override $(name) := $$(value $(name)))$(eval export $(name))))
 
 # A variable that must be set: $(call need,NAME,message).
@@ -13,12 +13,17 @@ need = $(if $($1),"$$$1",$(error $2))
 # Cargo with a progress line, and the `lab` program, which is built first. `sh` also starts scripts that an archive
 # has stripped of their executable bit.
 RUN_CARGO := sh labs/cargo
-LAB := sh labs/run labs lab
+LAB := sh labs/run --profile=quick labs lab
 
+# In a student tree, the servers and the book's builder are in a workspace of their own.
+PROGRAMS := $(if $(wildcard labs/programs/Cargo.toml),--manifest-path=labs/programs/Cargo.toml \
+            $(if $(CARGO_TARGET_DIR),,--target-dir=target))
+
+JOBS_FLAG := $(if $(JOBS),--jobs "$$JOBS")
 # How to grade: make project2aa SEEDS=100, or TEST=name SEED=7 TRACE=1, or PLAN=failures/….json, or JSON=result.json
 HOW := $(if $(SEEDS),--seeds "$$SEEDS") $(if $(SEED),--seed "$$SEED") $(if $(BASE),--base "$$BASE") \
        $(if $(TEST),--test "$$TEST") $(if $(PLAN),--plan "$$PLAN") $(if $(filter-out 0,$(TRACE)),--trace) $(if $(filter-out 0,$(AUDIT)),--audit) \
-       $(if $(JSON),--json "$$JSON")
+       $(if $(JSON),--json "$$JSON") $(JOBS_FLAG)
 
 PARTS := project1 project2aa project2ab project2ac project2a project2b project2c-raft project2c-store project2c \
          project2 project3a project3b project3c project3 project4a project4b project4c project4 project5
@@ -50,6 +55,7 @@ help:
 	@echo ''
 	@echo 'How to run a part:'
 	@echo '  TEST=name SEEDS=n SEED=s BASE=n AUDIT=1 PLAN=file TRACE=1 JSON=file'
+	@echo '  VERBOSE=1 lists every test; JOBS=n runs at most n processes at a time'
 	@echo '  make watch PART=2aa       runs the tests again whenever you save'
 	@echo '  make fixcheck PLAN=file   replays a saved failure with 300 other seeds'
 	@echo ''
@@ -80,7 +86,7 @@ watch:
 	@$(LAB) watch $(call need,PART,make watch needs PART=2aa or another part) $(HOW)
 
 fixcheck:
-	@$(LAB) fixcheck $(call need,PLAN,make fixcheck needs PLAN=failures/….json)
+	@$(LAB) fixcheck $(call need,PLAN,make fixcheck needs PLAN=failures/….json) $(JOBS_FLAG)
 
 progress:
 	@$(LAB) progress
@@ -92,21 +98,21 @@ update:
 	@sh labs/update $(if $(UPSTREAM),"$$UPSTREAM")
 
 demo:
-	@$(RUN_CARGO) build -p tinykv-server -p tinyscheduler-server --bins
-	@PART="$${PART:-4c}" exec sh labs/run tinykv-server tinykv-demo
+	@$(RUN_CARGO) build $(PROGRAMS) -p tinykv-server -p tinyscheduler-server --bins
+	@PART="$${PART:-4c}" exec sh labs/run $(PROGRAMS) tinykv-server tinykv-demo
 
 filesystem:
 	@command -v juicefs >/dev/null || { echo 'make filesystem needs the program juicefs on the PATH.' \
 		'Get it from https://github.com/juicedata/juicefs/releases, or with `brew install juicefs`.' >&2; exit 1; }
-	@$(RUN_CARGO) build -p tinykv-server -p tinyscheduler-server --bins
-	@exec sh labs/run tinykv-server tinykv-demo --kills sh labs/filesystem
+	@$(RUN_CARGO) build $(PROGRAMS) -p tinykv-server -p tinyscheduler-server --bins
+	@exec sh labs/run $(PROGRAMS) tinykv-server tinykv-demo --kills sh labs/filesystem
 
 playground:
-	@$(RUN_CARGO) build -p tinykv-server -p tinyscheduler-server --bins
-	@exec sh labs/run tinykv-server tinykv-ctl playground $(if $(DIR),--dir "$$DIR") $(if $(STORES),--stores "$$STORES") $(FLAGS)
+	@$(RUN_CARGO) build $(PROGRAMS) -p tinykv-server -p tinyscheduler-server --bins
+	@exec sh labs/run $(PROGRAMS) tinykv-server tinykv-ctl playground $(if $(DIR),--dir "$$DIR") $(if $(STORES),--stores "$$STORES") $(FLAGS)
 
 docs:
-	@sh labs/run book book
+	@sh labs/run $(PROGRAMS) book book
 
 fix:
 	cargo fmt --all

@@ -5,7 +5,8 @@ use std::path::Path;
 use anyhow::{Context, Result};
 
 use crate::config::CourseConfig;
-use crate::grade::build::{self, Build};
+use crate::grade::build::Build;
+use crate::grade::{Selection, TestKind};
 use crate::home::StudentTree;
 use crate::manifest::{Course, Part};
 use crate::report::text::{BAD, GOOD, paint, say, width};
@@ -100,7 +101,9 @@ fn changed_suites<'a>(tree: &StudentTree, parts: &[&'a Part]) -> Result<Vec<&'a 
 /// `parts` are parts of that suite, in course order. Returns for how many of them, from the first, the grader
 /// would accept the tree.
 fn count_accepted(root: &Path, tree: &StudentTree, suite: &str, parts: &[&Part]) -> Result<usize> {
-    let Build::Broken(errors) = build::build(root, suite)? else {
+    let Build::Broken(errors) =
+        Selection::of_parts(root, suite, parts, &[TestKind::Unit]).build(root, &[])?
+    else {
         let found = tree.check(&[suite], true)?;
         notes::print(&found);
         return Ok(if found.iter().any(Note::is_rejection) { 0 } else { parts.len() });

@@ -26,9 +26,9 @@
 //!
 //! ```text
 //! lab grade 2aa
-//!   cargo build raft-worker        does not compile: that is the report (status 2)
+//!   cargo build raft-worker        unoptimised; if it does not compile, that is the report (status 2)
 //!   Job::List                      the worker names its tests and their points
-//!   each test, the unit tests first, with one process per CPU:
+//!   each test, with one process per CPU; the unit tests first, then the others in an optimised worker:
 //!     saved failure of an earlier grading, if there is one: Job::Run with its plan
 //!     Job::Run                     a unit test: one process; a simulation: one process for each shard of its seeds
 //!     its line of the scorecard

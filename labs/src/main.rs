@@ -12,7 +12,7 @@ use clap::{Args, Parser, Subcommand};
 
 use labs::config::CourseConfig;
 use labs::grade::build::CompileErrors;
-use labs::grade::{self, Options};
+use labs::grade::{self, Options, Selection};
 use labs::manifest::{Course, Part};
 use labs::report::text::{say, width};
 use labs::report::{costs, explain, json, notes, scorecard};
@@ -30,7 +30,8 @@ struct Lab {
 #[derive(Subcommand)]
 enum Command {
     /// Grade a target such as `2aa`, `2a` or `course`. Exit status 0: full points; 1: points missing; 2: the
-    /// code does not compile or the grader would reject it; 3: internal error.
+    /// code does not compile or the grader would reject it; 3: internal error. Set VERBOSE=1 to list every
+    /// test on a terminal.
     Grade(Grade),
     /// Grade a part or group of parts, such as `2aa` or `2a`, whenever one of its files is saved. The tests
     /// of the edited code run first. Press Ctrl-C to stop.
@@ -43,6 +44,8 @@ enum Command {
         /// Number of replays, each with different random message delays and losses.
         #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..))]
         runs: u64,
+        #[command(flatten)]
+        jobs: Jobs,
     },
     /// Check this tree against the submission rules, and write handin.zip.
     Handin {
@@ -88,6 +91,21 @@ struct Grade {
     /// Write the result to this file as JSON.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
+    #[command(flatten)]
+    jobs: Jobs,
+}
+
+#[derive(Args)]
+struct Jobs {
+    /// Maximum number of concurrent test processes and compilers. The default is the number of CPUs.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    jobs: Option<u16>,
+}
+
+impl Jobs {
+    fn count(&self) -> usize {
+        self.jobs.map_or(Options::default().jobs, usize::from)
+    }
 }
 
 fn main() -> ExitCode {
@@ -95,7 +113,7 @@ fn main() -> ExitCode {
     labs::run_at_root(|root| match lab.command {
         Command::Grade(asked) => grade(root, &asked),
         Command::Watch(asked) => watch(root, &asked),
-        Command::Fixcheck { plan, runs } => fixcheck(root, &plan, runs),
+        Command::Fixcheck { plan, runs, jobs } => fixcheck(root, &plan, runs, jobs.count()),
         Command::Handin { target } => handin::handin(root, target.as_deref()),
         Command::Progress => labs::progress::show(root).map(|()| 0),
         Command::Parts => parts(root),
@@ -112,7 +130,9 @@ fn staff(root: &Path, arguments: &[OsString]) -> Result<u8> {
         "there is no command `{command}`. `lab help` lists the commands"
     );
     let mut shell = std::process::Command::new("sh");
-    shell.args(["labs/run", "staff", "lab-staff"]).args(&arguments[usize::from(arguments[0] == "staff")..]);
+    shell
+        .args(["labs/run", "--profile=quick", "staff", "lab-staff"])
+        .args(&arguments[usize::from(arguments[0] == "staff")..]);
     Err(shell.exec()).context("cannot start sh")
 }
 
@@ -128,6 +148,7 @@ impl Grade {
             plan_path: self.plan.clone(),
             trace: self.trace,
             audit: self.audit,
+            jobs: self.jobs.count(),
             width: width(),
             ..Options::default()
         })
@@ -144,8 +165,9 @@ fn grade(root: &Path, asked: &Grade) -> Result<u8> {
         None => None,
     };
     let (_, parts) = options.config.target(&course, &asked.target)?;
-    let grade =
-        |tree: &Path| grade::grade(tree, &course, &asked.target, &options, &scorecard::Scorecard::new());
+    let grade = |tree: &Path| {
+        grade::grade(tree, &course, &asked.target, &options, &scorecard::Scorecard::for_student(&options))
+    };
     let mut graded = grade(root)?;
     let fallback = graded.broken.as_ref().and_then(|errors| home::without_later_parts(root, &parts, errors));
     if let Some((tree, _)) = &fallback {
@@ -193,12 +215,12 @@ fn read_plan(file: &Path, test: Option<&str>) -> Result<verdict::Plan> {
         .with_context(|| format!("{} does not contain a saved simulation run to replay", file.display()))
 }
 
-fn fixcheck(root: &Path, file: &Path, runs: u64) -> Result<u8> {
+fn fixcheck(root: &Path, file: &Path, runs: u64, jobs: usize) -> Result<u8> {
     let course = Course::load(root)?;
     let plan = read_plan(file, None)?;
-    let options = Options { plan_path: Some(file.into()), width: width(), ..Options::bare() };
+    let options = Options { plan_path: Some(file.into()), width: width(), jobs, ..Options::bare() };
     let part = course.part(plan.test.split("::").next().unwrap_or_default())?;
-    let program = match grade::build::build(root, &part.suite)? {
+    let program = match Selection::simulations(root, &part.suite).build(root, &[])? {
         grade::build::Build::Done { worker, .. } => grade::program(worker).capturing_output(),
         grade::build::Build::Broken(errors) => {
             compile_errors(&course, &errors);

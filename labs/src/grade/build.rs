@@ -2,6 +2,7 @@
 //!
 //! Cargo is started through the script `labs/cargo`, which prints progress during long builds.
 
+use std::fs::{File, TryLockError};
 use std::io::{IsTerminal, Read};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -12,6 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
+use super::Selection;
 pub use crate::manifest::suite_manifest;
 
 const CARGO: &str = include_str!("../../cargo");
@@ -19,10 +21,6 @@ const CARGO: &str = include_str!("../../cargo");
 /// Shell code that is prepended to the script `labs/cargo`. It interrupts the script's process group when
 /// standard input is closed, so the build stops when the parent process closes the pipe or dies.
 const UNTIL_CLOSED: &str = "exec 3<&0 </dev/null\n{ cat <&3; kill -INT 0; } >/dev/null 2>&1 &\nexec 3<&-\n";
-
-/// The packages that are recompiled after a student's edit. For unit tests they are compiled without
-/// optimisation and debug information, which takes a fifth of the time.
-const EDITED: [&str; 4] = ["tinykv-raft", "tinykv-kv", "raft-tests", "cluster-tests"];
 
 /// Maximum number of bytes read from cargo's output. A macro can generate errors that do not fit into memory.
 const SAID_BYTES_MAX: u64 = 64 << 20;
@@ -119,9 +117,9 @@ impl Span {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effort {
     /// An unoptimised build, which compiles in a fifth of the usual time. The test executable is fast enough
-    /// for unit tests, but not for simulations.
+    /// for unit tests and for a single simulated run.
     Quick,
-    /// The settings that are used for grading.
+    /// The optimised build in which simulations run.
     Usual,
     /// The most optimised build, for long simulations. It takes minutes to compile and runs nearly twice as
     /// fast, with the same results.
@@ -129,16 +127,34 @@ pub enum Effort {
 }
 
 /// The parameters of one cargo build of a suite's test executable.
-struct Order<'a> {
-    worker: String,
-    /// Set when building a copy of a source tree. Holds the root of the original tree, and cargo's build
-    /// output directory (`target`), which the copy shares with the original.
-    copy_of: Option<(&'a Path, PathBuf)>,
-    effort: Effort,
+pub(super) struct Order<'a> {
+    pub selection: &'a Selection,
+    pub worker: String,
+    /// Set when building a copy of a source tree. Holds the root of the original tree, with which the copy
+    /// shares cargo's target folder.
+    pub copy_of: Option<&'a Path>,
     /// A wrapper command with its arguments, such as a sandbox launcher. The build runs cargo through
     /// `sh -c`, and these words are put in front of that command line. Empty for no wrapper.
-    starter: &'a [String],
-    cancelled: &'a (dyn Fn() -> bool + Sync),
+    pub starter: &'a [String],
+    /// Maximum number of concurrent compiler processes, if cargo's default does not apply.
+    pub jobs: Option<usize>,
+    /// Whether the build runs at a low CPU priority and prints nothing.
+    pub in_background: bool,
+    pub cancelled: &'a (dyn Fn() -> bool + Sync),
+}
+
+impl<'a> Order<'a> {
+    pub fn new(selection: &'a Selection) -> Order<'a> {
+        Order {
+            selection,
+            worker: format!("{}-worker", selection.suite),
+            copy_of: None,
+            starter: &[],
+            jobs: None,
+            in_background: false,
+            cancelled: &|| false,
+        }
+    }
 }
 
 /// Builds the test executable (worker) of `suite` in the tree at `root`. Compile errors are returned as
@@ -151,10 +167,19 @@ pub fn build(root: &Path, suite: &str) -> Result<Build> {
 /// the compiler, which may run for at most `time`. A compiler that exceeds its limits counts as a compile
 /// error.
 pub fn build_within(root: &Path, suite: &str, starter: &[String], time: Duration) -> Result<Build> {
-    let (worker, began) = (format!("{suite}-worker"), Instant::now());
+    build_selection_within(root, &Selection::whole(suite), starter, time)
+}
+
+/// Does the work of [`build_within`] for the tests of `selection`.
+pub(super) fn build_selection_within(
+    root: &Path,
+    selection: &Selection,
+    starter: &[String],
+    time: Duration,
+) -> Result<Build> {
+    let began = Instant::now();
     let cancelled = || began.elapsed() > time;
-    let order = Order { worker, copy_of: None, effort: Effort::Usual, starter, cancelled: &cancelled };
-    build_as(root, suite, order)
+    run_order(root, &Order { starter, cancelled: &cancelled, ..Order::new(selection) })
 }
 
 /// Builds the test executable (worker) of a suite, but stops with an error as soon as the caller cancels the
@@ -165,8 +190,8 @@ pub fn build_until(
     effort: Effort,
     cancelled: &(dyn Fn() -> bool + Sync),
 ) -> Result<Build> {
-    let worker = format!("{suite}-worker");
-    build_as(root, suite, Order { worker, copy_of: None, effort, starter: &[], cancelled })
+    let selection = Selection { effort, ..Selection::whole(suite) };
+    run_order(root, &Order { cancelled, ..Order::new(&selection) })
 }
 
 /// Builds the test executable of `suite` from a modified copy of the source code. `root` is the copy's
@@ -176,14 +201,23 @@ pub fn build_until(
 /// therefore needs a different name: `<suite>-worker-<name>`. The caller must first set that name in the copy
 /// with [`rename_worker`].
 pub fn build_copy(of: &Path, root: &Path, suite: &str, name: &str) -> Result<Build> {
-    let target = std::env::var_os("CARGO_TARGET_DIR").map_or("target".into(), PathBuf::from);
+    build_copy_with(of, root, suite, name, Effort::Usual)
+}
+
+/// Does what [`build_copy`] does, at the optimisation level `effort`.
+pub fn build_copy_with(of: &Path, root: &Path, suite: &str, name: &str, effort: Effort) -> Result<Build> {
+    let selection = Selection { effort, ..Selection::whole(suite) };
     let worker = format!("{suite}-worker-{name}");
-    let copy_of = Some((of, of.join(target)));
-    build_as(
-        root,
-        suite,
-        Order { worker, copy_of, effort: Effort::Usual, starter: &[], cancelled: &|| false },
-    )
+    run_order(root, &Order { worker, copy_of: Some(of), ..Order::new(&selection) })
+}
+
+/// Returns whether the optimised test executable of `suite` has been built in the tree at `root` before.
+pub(super) fn is_warm(root: &Path, suite: &str) -> bool {
+    target_folder(root).join(format!("debug/{suite}-worker")).exists()
+}
+
+fn target_folder(root: &Path) -> PathBuf {
+    root.join(std::env::var_os("CARGO_TARGET_DIR").map_or("target".into(), PathBuf::from))
 }
 
 /// Type-checks a suite in the tree at `root`, with that tree's own target folder. Returns the errors, if any.
@@ -217,26 +251,69 @@ pub fn rename_worker(manifest: &str, suite: &str, name: &str) -> Result<String> 
     Ok(manifest.replace(&old, &format!("name = \"{suite}-worker-{name}\"")))
 }
 
-fn build_as(root: &Path, suite: &str, order: Order<'_>) -> Result<Build> {
-    let Order { worker, copy_of, effort, starter, cancelled } = order;
+/// Returns the cargo profile for `effort` in the tree at `root`. Trees of earlier releases have no profile
+/// `quick`.
+fn profile(root: &Path, effort: Effort) -> &'static str {
+    let manifest = || std::fs::read_to_string(root.join("Cargo.toml")).unwrap_or_default();
+    match effort {
+        Effort::Quick if manifest().contains("[profile.quick]") => "quick",
+        Effort::Quick | Effort::Usual => "dev",
+        Effort::Soak => "soak",
+    }
+}
+
+/// Takes the lock that a build holds until it has saved its executable. Cargo writes every selection of a
+/// suite to the same file, and releases its own lock earlier. Returns `None` if the file system has no locks,
+/// or if the build is cancelled.
+fn lock_profile(target: &Path, profile: &str, order: &Order<'_>) -> Option<File> {
+    std::fs::create_dir_all(target).ok()?;
+    let file = File::options().append(true).create(true).open(target.join(format!("{profile}.lock"))).ok()?;
+    for attempt in 0.. {
+        match file.try_lock() {
+            Ok(()) => break,
+            Err(TryLockError::WouldBlock) if !(order.cancelled)() => {}
+            Err(_) => return None,
+        }
+        if attempt == 20 && !order.in_background {
+            eprintln!("waiting for another build in {}", target.display());
+        }
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    Some(file)
+}
+
+/// Returns the command that builds `order` with `profile`.
+fn build_command(root: &Path, order: &Order<'_>, profile: &str) -> Command {
+    let nice = ["nice".to_owned()];
+    let mut cargo = cargo(root, if order.in_background { &nice } else { order.starter });
+    cargo.args(["build", "-p", &format!("{}-tests", order.selection.suite), "--bin", &order.worker]);
+    cargo.args(["--profile", profile]).args(order.jobs.map(|jobs| format!("--jobs={jobs}")));
+    if let Some(features) = &order.selection.features {
+        cargo.args(["--no-default-features", "--features", &features.join(",")]);
+    }
+    let loud = std::io::stderr().is_terminal();
+    cargo.arg(if loud { "--message-format=json-diagnostic-rendered-ansi" } else { "--message-format=json" });
+    if order.in_background {
+        cargo.stderr(Stdio::null());
+    }
+    // Build the copy as if it were the original tree, so that the compiled libraries are reused.
+    if let Some(of) = order.copy_of {
+        cargo.env("CARGO_TARGET_DIR", target_folder(of)).env("TINYKV_TREE", of.join(""));
+    }
+    cargo
+}
+
+pub(super) fn run_order(root: &Path, order: &Order<'_>) -> Result<Build> {
+    let Order { ref worker, copy_of, starter, cancelled, .. } = *order;
+    let effort = order.selection.effort;
     // Copies contain only the course's own code, so all errors are kept. Thousands of mutants fail to
     // compile, and each error that is not reported would cost another build.
     let errors_max = if copy_of.is_some() { usize::MAX } else { ERRORS_MAX };
-    let loud = std::io::stderr().is_terminal();
-    let mut cargo = cargo(root, starter);
-    cargo.args(["build", "-p", &format!("{suite}-tests"), "--bin", &worker]);
-    cargo.arg(if loud { "--message-format=json-diagnostic-rendered-ansi" } else { "--message-format=json" });
-    cargo.args((effort == Effort::Soak).then_some("--profile=soak"));
-    for package in EDITED.iter().filter(|_| effort == Effort::Quick) {
-        for setting in ["opt-level=0", "debug=false"] {
-            cargo.args(["--config", &format!("profile.dev.package.{package}.{setting}")]);
-        }
-    }
-    // Build the copy as if it were the original tree, so that the compiled libraries are reused.
-    if let Some((of, target)) = copy_of {
-        cargo.env("CARGO_TARGET_DIR", target).env("TINYKV_TREE", of.join(""));
-    }
-    let (built, lines) = messages(&mut cargo, cancelled)?;
+    let profile = profile(root, effort);
+    // Sandboxed builds belong to the grader, which has a lock of its own.
+    let _lock =
+        starter.is_empty().then(|| lock_profile(&target_folder(copy_of.unwrap_or(root)), profile, order));
+    let (built, lines) = messages(&mut build_command(root, order, profile), cancelled)?;
     if built {
         let warning = |line: &Line| {
             Some(line.message.as_ref()?).filter(|m| m.level == "warning").map(|m| m.message.clone())

@@ -9,6 +9,8 @@ mod options;
 mod queue;
 mod result;
 pub mod run;
+mod selection;
+mod stages;
 pub mod untouched;
 pub mod worker;
 
@@ -21,7 +23,9 @@ pub use observer::{Silent, Watch};
 pub use options::{Options, WIDEST};
 pub use queue::{PartResults, run_parts};
 pub use result::{Graded, Missing, Size, Status, TestResult};
-pub use verdict::TestInfo;
+pub use selection::Selection;
+pub(crate) use stages::Simulate;
+pub use verdict::{TestInfo, TestKind};
 
 use crate::manifest::{Course, Part};
 use crate::stamp::seal;
@@ -43,6 +47,18 @@ pub fn grade(
     options: &Options,
     watch: &dyn Watch,
 ) -> Result<Graded> {
+    grade_until(root, course, target, options, watch, Simulate::Always)
+}
+
+/// Does the work of [`grade`]. `simulate` applies only to a student's own run, which has no sandbox.
+pub(crate) fn grade_until(
+    root: &Path,
+    course: &Course,
+    target: &str,
+    options: &Options,
+    watch: &dyn Watch,
+    simulate: Simulate,
+) -> Result<Graded> {
     let (name, parts) = options.config.target(course, target)?;
     let untouched = Untouched::find(root, course, parts.iter().copied());
     let options = &Options { untouched, ..options.clone() };
@@ -56,24 +72,19 @@ pub fn grade(
         "{name} is already solved (and obfuscated) in this tree, because you received the course's solution \
          for it. It earns no points; `make help` lists the parts"
     );
-    let programs = build_suites(&parts, |suite| match options.builder.as_slice() {
-        [] => build::build(root, suite),
-        builder => build::build_within(root, suite, builder, options.within_deadline(COMPILING_MAX)),
-    })?;
-    let programs: Vec<_> = match programs {
-        Ok(programs) => {
-            programs.into_iter().map(|(part, program)| (part, launcher(program, options))).collect()
-        }
+    let by_part = if options.builder.is_empty() && options.part_time.is_none() {
+        stages::run(root, &parts, course, options, watch, simulate)?
+    } else {
+        run_with_limits(root, &parts, course, options, watch)?
+    };
+    graded.max = graded.sealed_points();
+    let by_part = match by_part {
+        Ok(by_part) => by_part,
         Err(errors) => {
-            graded.max = parts.iter().map(|part| part.points).sum::<u32>() + graded.sealed_points();
+            graded.max += parts.iter().map(|part| part.points).sum::<u32>();
             graded.broken = Some(errors);
             return Ok(graded);
         }
-    };
-    graded.max = graded.sealed_points();
-    let by_part = match options.part_time {
-        Some(time) => run_timed(&programs, time, course, options, watch)?,
-        None => run_parts(&programs, course, options, watch)?,
     };
     let available: usize = by_part.iter().map(|part| part.available).sum();
     by_part.into_iter().for_each(|part| graded.add(part.results));
@@ -88,6 +99,39 @@ pub fn grade(
     Ok(graded)
 }
 
+/// Builds and runs the tests of `parts` within the time limits of the instructor's grader. No student waits
+/// for the first results here, so each suite is built only once.
+fn run_with_limits(
+    root: &Path,
+    parts: &[&Part],
+    course: &Course,
+    options: &Options,
+    watch: &dyn Watch,
+) -> Result<Result<Vec<PartResults>, CompileErrors>> {
+    let programs = build_suites(parts, |suite| {
+        let selection = Selection::of_parts(root, suite, parts, &options.kinds);
+        match options.builder.as_slice() {
+            [] => selection.build(root, &[]),
+            builder => build::build_selection_within(
+                root,
+                &selection,
+                builder,
+                options.within_deadline(COMPILING_MAX),
+            ),
+        }
+    })?;
+    let programs: Vec<_> = match programs {
+        Ok(programs) => {
+            programs.into_iter().map(|(part, program)| (part, launcher(program, options))).collect()
+        }
+        Err(errors) => return Ok(Err(errors)),
+    };
+    match options.part_time {
+        Some(time) => run_timed(&programs, time, course, options, watch).map(Ok),
+        None => run_parts(&programs, course, options, watch).map(Ok),
+    }
+}
+
 /// Returns the command that starts `program`: in the instructor's sandbox if there is one, and otherwise with
 /// its output captured for the student.
 fn launcher(program: Program, options: &Options) -> Program {
@@ -96,7 +140,7 @@ fn launcher(program: Program, options: &Options) -> Program {
 
 /// Calls `build` once for each test suite that `parts` need. Returns each part with its test executable, or
 /// the errors of the first suite that does not compile.
-pub(crate) fn build_suites<'a>(
+fn build_suites<'a>(
     parts: &[&'a Part],
     build: impl Fn(&str) -> Result<Build>,
 ) -> Result<Result<Programs<'a>, CompileErrors>> {

@@ -21,6 +21,9 @@ pub trait Watch: Sync {
     /// Called with the results of all unit tests once the last of them has finished. It is not called if the
     /// grading run has only unit tests.
     fn unit_tests_done(&self, _: &[TestResult], _: &Options) {}
+    /// Called with `true` when the simulations start to wait for a build that prints no progress of its own,
+    /// and with `false` when it has finished.
+    fn building(&self, _: bool) {}
     /// Called while the failing runs of a part are minimized, with the number of runs minimized so far and
     /// their total.
     fn shrinking(&self, _: usize, _: usize) {}

@@ -25,13 +25,31 @@ pub struct PartResults {
     pub results: Vec<TestResult>,
 }
 
-/// A test in the queue of tests to run, with its course part and the runner that executes it.
+/// A test in the queue.
 struct Queued<'a> {
     part: &'a Part,
-    runner: &'a Runner<'a>,
+    /// The position of the part in [`Queue::parts`].
+    part_index: usize,
     /// The test's position among the selected tests of its part.
     position: usize,
     info: TestInfo,
+}
+
+/// A part whose tests are in the queue.
+struct QueuedPart<'a> {
+    runner: Runner<'a>,
+    /// The total number of tests in the part.
+    available: usize,
+}
+
+/// The selected tests of several parts, with the unit tests first, and the results so far.
+pub(super) struct Queue<'a> {
+    parts: Vec<QueuedPart<'a>>,
+    tests: Vec<Queued<'a>>,
+    options: &'a Options,
+    watch: &'a dyn Watch,
+    /// The results of the first tests, in the order of `tests`.
+    pub done: Vec<TestResult>,
 }
 
 /// Runs the tests that `options` select. `parts` lists the course parts to test, each with the executable
@@ -43,36 +61,156 @@ pub fn run_parts(
     watch: &dyn Watch,
 ) -> Result<Vec<PartResults>> {
     let progress = |test: &str, done, of| watch.progress(test, done, of);
-    let mut runners: Vec<Runner<'_>> = Vec::new();
-    for (_, program) in parts {
-        runners.push(match runners.first() {
-            Some(first) => first.with_program(program.clone()),
-            None => Runner::new(program.clone(), course, options, &progress),
-        });
+    let mut queue = Queue::new(parts, course, options, watch, &progress)?;
+    queue.announce_next();
+    queue.run_all()?;
+    queue.finish()
+}
+
+impl<'a> Queue<'a> {
+    /// Lists the tests of `parts`, and queues those that `options` select.
+    pub fn new(
+        parts: &[(&'a Part, Program)],
+        course: &'a Course,
+        options: &'a Options,
+        watch: &'a dyn Watch,
+        progress: &'a (dyn Fn(&str, u64, u64) + Sync),
+    ) -> Result<Queue<'a>> {
+        let mut queue = Queue { parts: Vec::new(), tests: Vec::new(), options, watch, done: Vec::new() };
+        for (part_index, (part, program)) in parts.iter().enumerate() {
+            let runner = match queue.parts.first() {
+                Some(first) => first.runner.with_program(program.clone()),
+                None => Runner::new(program.clone(), course, options, progress),
+            };
+            let (available, selected) = select(part, &runner)?;
+            queue.parts.push(QueuedPart { runner, available });
+            let selected = selected.into_iter().enumerate();
+            queue.tests.extend(selected.map(|(position, info)| Queued { part, part_index, position, info }));
+        }
+        queue.tests.sort_by_key(|test| test.info.kind != TestKind::Unit);
+        Ok(queue)
     }
-    let (mut queue, mut available) = (Vec::new(), Vec::new());
-    for ((part, _), runner) in parts.iter().zip(&runners) {
-        let (count, selected) = select(part, runner)?;
-        available.push(count);
-        queue.extend(selected.into_iter().zip(0..).map(|(info, position)| Queued {
-            part,
-            runner,
-            position,
-            info,
-        }));
+
+    /// Returns the tests that have not run yet, each with its part.
+    pub fn remaining(&self) -> Vec<(&'a Part, &TestInfo)> {
+        self.tests[self.done.len()..].iter().map(|test| (test.part, &test.info)).collect()
     }
-    queue.sort_by_key(|test| test.info.kind != TestKind::Unit);
-    let mut finished: Vec<_> = queue.iter().zip(run_queue(&queue, options, watch)?).collect();
-    finished.sort_by_key(|(test, _)| test.position);
-    let mut all = Vec::new();
-    for (((part, _), runner), available) in parts.iter().zip(&runners).zip(available) {
-        let of_part = finished.extract_if(.., |(test, _)| test.part.id == part.id);
-        let mut results: Vec<_> = of_part.map(|(_, result)| result).collect();
-        confirm::distrust(&mut results);
-        runner.show(&mut results, watch)?;
-        all.push(PartResults { available, results });
+
+    /// Runs the remaining tests of `part` with `program`.
+    pub fn set_program(&mut self, part: &Part, program: Program) {
+        if let Some(test) = self.tests.iter().find(|test| test.part.id == part.id) {
+            self.parts[test.part_index].runner.program = program;
+        }
     }
-    Ok(all)
+
+    /// Runs the unit tests.
+    pub fn run_unit_tests(&mut self) -> Result<()> {
+        self.run_until(self.unit_tests())
+    }
+
+    /// Runs all remaining tests.
+    pub fn run_all(&mut self) -> Result<()> {
+        self.run_until(self.tests.len())
+    }
+
+    /// Tells the observer what comes next. Call it before each of the `run_` methods.
+    pub fn announce_next(&self) {
+        self.announce(&self.done);
+    }
+
+    /// Minimizes and saves the failing runs, and returns the results of each part.
+    pub fn finish(self) -> Result<Vec<PartResults>> {
+        let mut finished: Vec<_> = self.tests.iter().zip(self.done).collect();
+        finished.sort_by_key(|(test, _)| test.position);
+        let mut all = Vec::new();
+        for (index, QueuedPart { runner, available }) in self.parts.into_iter().enumerate() {
+            let of_part = finished.extract_if(.., |(test, _)| test.part_index == index);
+            let mut results: Vec<_> = of_part.map(|(_, result)| result).collect();
+            confirm::distrust(&mut results);
+            runner.show(&mut results, self.watch)?;
+            all.push(PartResults { available, results });
+        }
+        Ok(all)
+    }
+
+    fn unit_tests(&self) -> usize {
+        self.tests.partition_point(|test| test.info.kind == TestKind::Unit)
+    }
+
+    /// Runs the tests before position `end` concurrently. If the run is stopped early, the results of the last
+    /// tests are missing.
+    fn run_until(&mut self, end: usize) -> Result<()> {
+        let done = std::mem::take(&mut self.done);
+        let (next, stop) = (AtomicUsize::new(done.len()), AtomicBool::new(false));
+        let Queue { parts, tests, options, watch, .. } = &*self;
+        let stopped = || stop.load(Ordering::Relaxed) || options.cancelled.load(Ordering::Relaxed);
+        let (sender, arrivals) = channel();
+        self.done = std::thread::scope(|scope| {
+            // Use one more thread than there are processes, so that a test's last shards overlap with the
+            // next test.
+            for _ in 0..=options.jobs {
+                let (sender, next, stop, stopped) = (sender.clone(), &next, &stop, &stopped);
+                scope.spawn(move || {
+                    while !stopped() {
+                        let n = next.fetch_add(1, Ordering::Relaxed);
+                        let Some(Queued { part_index, info, .. }) = tests[..end].get(n) else { return };
+                        watch.progress(&info.name, 0, info.seeds);
+                        let result = parts[*part_index].runner.test(info).with_context(|| info.name.clone());
+                        let bad = result.as_ref().map_or(true, |r| r.status != Status::Passed);
+                        if result.is_err() || (bad && options.stop_early) {
+                            stop.store(true, Ordering::Relaxed);
+                        }
+                        let _ = sender.send((n, result));
+                    }
+                });
+            }
+            drop(sender);
+            self.report(done, end, arrivals)
+        })?;
+        Ok(())
+    }
+
+    /// Receives results from `arrivals` as the tests before position `end` finish, each with its position.
+    /// Reports them to the observer, and appends them to `done` in the order of the queue.
+    fn report(
+        &self,
+        mut done: Vec<TestResult>,
+        end: usize,
+        arrivals: Receiver<(usize, Result<TestResult>)>,
+    ) -> Result<Vec<TestResult>> {
+        let mut waiting = BTreeMap::new();
+        for (n, result) in arrivals {
+            let result = result?;
+            // Discard the result of a test that was cancelled while it ran.
+            if self.options.cancelled.load(Ordering::Relaxed) {
+                break;
+            }
+            self.watch.arrived(&result);
+            waiting.insert(n, result);
+            while let Some(result) = waiting.remove(&done.len()) {
+                self.watch.done(&result);
+                done.push(result);
+                if done.len() < end {
+                    self.announce(&done);
+                }
+            }
+        }
+        Ok(done)
+    }
+
+    /// Tells the observer if the test after those in `done` is the first slow one, or begins another part.
+    fn announce(&self, done: &[TestResult]) {
+        let (before, after) = self.tests.split_at(done.len());
+        let Some(Queued { part, .. }) = after.first() else { return };
+        if !done.is_empty() && done.len() == self.unit_tests() {
+            self.watch.unit_tests_done(done, self.options);
+        }
+        let is_of_part = |test: &&Queued<'_>| test.part.id == part.id;
+        if before.last().filter(is_of_part).is_none() {
+            let tests = after.iter().take_while(is_of_part).map(|test| test.info.clone());
+            self.watch.begin(part, &tests.collect::<Vec<_>>());
+        }
+    }
 }
 
 /// Returns the total number of tests in `part`, and the tests that the options select.
@@ -85,78 +223,4 @@ fn select(part: &Part, runner: &Runner<'_>) -> Result<(usize, Vec<TestInfo>)> {
     let mut wanted: Vec<TestInfo> = all.iter().filter(|info| options.wants(info, exact)).cloned().collect();
     wanted.sort_by_key(|info| info.kind != TestKind::Unit || !options.topics.contains(&info.handout));
     Ok((all.len(), wanted))
-}
-
-/// Runs the tests of `queue` concurrently, and returns their results in the same order. If the run is stopped
-/// early, the results of the last tests are missing.
-fn run_queue(queue: &[Queued<'_>], options: &Options, watch: &dyn Watch) -> Result<Vec<TestResult>> {
-    let next = AtomicUsize::new(0);
-    let stop = AtomicBool::new(false);
-    let stopped = || stop.load(Ordering::Relaxed) || options.cancelled.load(Ordering::Relaxed);
-    let (sender, arrivals) = channel();
-    begin_section(queue, 0, watch);
-    std::thread::scope(|scope| {
-        // Use one more thread than there are processes, so that a test's last shards overlap with the next
-        // test.
-        for _ in 0..=options.jobs {
-            let (sender, next, stop, stopped) = (sender.clone(), &next, &stop, &stopped);
-            scope.spawn(move || {
-                while !stopped() {
-                    let n = next.fetch_add(1, Ordering::Relaxed);
-                    let Some(Queued { runner, info, .. }) = queue.get(n) else { return };
-                    watch.progress(&info.name, 0, info.seeds);
-                    let result = runner.test(info).with_context(|| info.name.clone());
-                    let bad = result.as_ref().map_or(true, |r| r.status != Status::Passed);
-                    if result.is_err() || (bad && options.stop_early) {
-                        stop.store(true, Ordering::Relaxed);
-                    }
-                    let _ = sender.send((n, result));
-                }
-            });
-        }
-        drop(sender);
-        report(queue, arrivals, options, watch)
-    })
-}
-
-/// Receives test results from `arrivals` as the tests finish, and reports them to the observer `watch`. Each
-/// result comes with its test's position in `queue`. Returns the results in the order of the queue.
-fn report(
-    queue: &[Queued<'_>],
-    arrivals: Receiver<(usize, Result<TestResult>)>,
-    options: &Options,
-    watch: &dyn Watch,
-) -> Result<Vec<TestResult>> {
-    let unit_tests = queue.partition_point(|test| test.info.kind == TestKind::Unit);
-    let mut waiting = BTreeMap::new();
-    let mut done = Vec::new();
-    for (n, result) in arrivals {
-        let result = result?;
-        // Discard the result of a test that was cancelled while it ran.
-        if options.cancelled.load(Ordering::Relaxed) {
-            break;
-        }
-        watch.arrived(&result);
-        waiting.insert(n, result);
-        while let Some(result) = waiting.remove(&done.len()) {
-            watch.done(&result);
-            done.push(result);
-            if done.len() == unit_tests && unit_tests < queue.len() {
-                watch.unit_tests_done(&done, options);
-            }
-            begin_section(queue, done.len(), watch);
-        }
-    }
-    Ok(done)
-}
-
-/// Tells the observer `watch` that the tests of another course part begin at position `start` of `queue`
-/// ([`Watch::begin`]). Does nothing if the previous test belongs to the same part, or if the queue has ended.
-fn begin_section(queue: &[Queued<'_>], start: usize, watch: &dyn Watch) {
-    let Some(Queued { part, .. }) = queue.get(start) else { return };
-    let is_of_part = |test: &&Queued<'_>| test.part.id == part.id;
-    if queue[..start].last().filter(is_of_part).is_none() {
-        let tests = queue[start..].iter().take_while(is_of_part).map(|test| test.info.clone());
-        watch.begin(part, &tests.collect::<Vec<_>>());
-    }
 }

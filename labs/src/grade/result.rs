@@ -102,7 +102,7 @@ pub struct TestResult {
 }
 
 impl TestResult {
-    pub(super) fn new(info: &TestInfo) -> TestResult {
+    pub(crate) fn new(info: &TestInfo) -> TestResult {
         TestResult {
             info: info.clone(),
             status: Status::Crashed,

@@ -1,12 +1,13 @@
 //! Runs one graded test. First replays the failing run that an earlier grading saved, if there is one. Then
 //! runs the test's seeds, split across parallel processes.
 
+mod permits;
 mod share;
 mod show;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
@@ -16,6 +17,7 @@ use super::worker::{self, Ending, Limits, Program};
 use super::{Options, Status, TestResult};
 use crate::manifest::Course;
 use crate::parallel::{self, lock};
+use permits::Permits;
 
 /// Maximum number of seeds per process, so that a test with thousands of seeds stays within the process
 /// limits.
@@ -168,8 +170,9 @@ impl<'a> Runner<'a> {
             let mut before = 0;
             let said = self.process(info, run, &|| stops[n].load(Ordering::Relaxed), |passed| {
                 let mut done = lock(&done);
-                *done += passed - before;
-                before = passed;
+                // A process that is repeated with more memory counts from 0 again.
+                *done += passed.saturating_sub(before);
+                before = before.max(passed);
                 (self.progress)(&info.name, *done, count);
             })?;
             if !matches!(said.verdict, Some(Verdict::Passed(_) | Verdict::Cancelled)) {
@@ -229,7 +232,7 @@ impl<'a> Runner<'a> {
     ) -> Result<WorkerReport> {
         let allowed = Duration::from_millis(info.limit_ms * share);
         let mut limits = Limits::lasting(self.options.limit.map_or(allowed, |limit| limit.min(allowed)));
-        let _permit = self.permits.take();
+        let permit = self.permits.take();
         let stop = &|| stop() || self.cancelled();
         if stop() {
             return Ok(WorkerReport { verdict: Some(Verdict::Cancelled), ..WorkerReport::default() });
@@ -246,7 +249,7 @@ impl<'a> Runner<'a> {
             limits.wall = limits.wall.min(left);
         }
         let mut said = WorkerReport::default();
-        let outcome = worker::run(program, job, limits, stop, |record| match record {
+        let outcome = permit.run(program, job, limits, stop, |record| match record {
             Record::Passed { cost } => said.verdict = Some(Verdict::Passed(cost)),
             Record::Failed(failure) => said.verdict = Some(Verdict::Failed(failure)),
             Record::NotImplemented(label) => said.verdict = Some(Verdict::NotImplemented(label)),
@@ -336,32 +339,4 @@ fn merge(shards: Vec<WorkerReport>, starts: &[u64], first: u64) -> WorkerReport 
         }
     }
     WorkerReport { verdict: Some(Verdict::Passed(total)), hash, ..WorkerReport::default() }
-}
-
-/// A semaphore that limits the number of concurrent test processes.
-struct Permits {
-    free: Mutex<usize>,
-    returned: Condvar,
-}
-
-struct Permit<'a>(&'a Permits);
-
-impl Permits {
-    fn new(count: usize) -> Permits {
-        Permits { free: Mutex::new(count.max(1)), returned: Condvar::new() }
-    }
-
-    fn take(&self) -> Permit<'_> {
-        let free = lock(&self.free);
-        let mut free = self.returned.wait_while(free, |free| *free == 0).unwrap_or_else(|e| e.into_inner());
-        *free -= 1;
-        Permit(self)
-    }
-}
-
-impl Drop for Permit<'_> {
-    fn drop(&mut self) {
-        *lock(&self.0.free) += 1;
-        self.0.returned.notify_one();
-    }
 }

@@ -51,6 +51,11 @@ impl Untouched {
         Untouched { parts: parts.into_iter().map(look).collect() }
     }
 
+    /// Returns whether the student has edited at least one function of `part`.
+    pub(super) fn is_started(&self, part: &Part) -> bool {
+        self.parts.get(&part.id).is_none_or(|open| open.all.is_none())
+    }
+
     /// Adjusts a test's `result` to account for functions that the student has not written yet.
     ///
     /// If the student has not started the test's course part, the test counts as not implemented. Otherwise,

@@ -65,7 +65,23 @@ pub fn run(
     cancelled: &dyn Fn() -> bool,
     on_record: impl FnMut(Record),
 ) -> Result<Outcome> {
-    run_with(Method::NATIVE, program, job, limits, cancelled, on_record)
+    run_with(Method::NATIVE, program, job, limits, None, cancelled, on_record)
+}
+
+/// Does what [`run`] does, but stops the process and returns `None` if it needs more than `share` bytes of
+/// resident memory.
+pub(super) fn run_within_share(
+    program: &Program,
+    job: &Job,
+    limits: Limits,
+    share: u64,
+    cancelled: &dyn Fn() -> bool,
+    on_record: impl FnMut(Record),
+) -> Result<Option<Outcome>> {
+    let outcome = run_with(Method::NATIVE, program, job, limits, Some(share), cancelled, on_record)?;
+    Ok(Some(outcome).filter(
+        |outcome| !matches!(&outcome.ending, Ending::Died(how) if how.ends_with(&out_of_memory(limits))),
+    ))
 }
 
 fn run_with(
@@ -73,6 +89,7 @@ fn run_with(
     program: &Program,
     job: &Job,
     limits: Limits,
+    share: Option<u64>,
     cancelled: &dyn Fn() -> bool,
     mut on_record: impl FnMut(Record),
 ) -> Result<Outcome> {
@@ -90,7 +107,7 @@ fn run_with(
         .spawn()
         .with_context(|| format!("cannot start {}", program.path.display()))?;
     let guard = Guard(Pid::from_child(&child));
-    let memory = method.apply(guard.0, limits);
+    let memory = method.apply(guard.0, limits, share);
     let (sender, news) = channel();
     let reader = std::thread::spawn({
         let (job, key) = (job.clone(), random_key()?);
@@ -192,7 +209,7 @@ fn watch(
             return Ending::Died(too_much(limits));
         }
         if memory.is_exceeded() {
-            return Ending::Died(format!("ran out of memory: it used more than {} MiB", limits.memory >> 20));
+            return Ending::Died(out_of_memory(limits));
         }
         if started.elapsed() > limits.wall {
             return Ending::Died(format!(
@@ -201,6 +218,10 @@ fn watch(
             ));
         }
     }
+}
+
+fn out_of_memory(limits: Limits) -> String {
+    format!("ran out of memory: it used more than {} MiB", limits.memory >> 20)
 }
 
 fn too_much(limits: Limits) -> String {

@@ -6,3 +6,4 @@ pub mod json;
 pub mod notes;
 pub mod scorecard;
 pub mod text;
+mod topics;

@@ -1,4 +1,5 @@
-//! The scorecard: one line for each test, printed as the tests finish.
+//! The scorecard: one entry for each test, printed as the tests finish. On a student's terminal, the tests of
+//! a topic share one line unless they fail.
 //!
 //! The lines keep the order of the tests, so that grading the same code twice prints the same text to standard
 //! output. Everything that depends on timing goes to standard error.
@@ -12,6 +13,7 @@ use verdict::{TestInfo, TestKind};
 use super::explain;
 pub use super::text::short;
 use super::text::{BAD, FAINT, GOOD, Page, STRONG, columns, count, paint, say, width, wrap};
+use super::topics::Topics;
 use crate::grade::{Graded, Missing, Options, Status, TestResult, Watch};
 use crate::manifest::Part;
 use crate::parallel::lock;
@@ -34,6 +36,8 @@ pub struct Scorecard(Arc<Mutex<State>>);
 struct State {
     width: usize,
     name_width: usize,
+    /// Set if the tests of a topic share one line.
+    topics: Option<Topics>,
     first: bool,
     live: bool,
     /// Whether a progress line is currently displayed below the scorecard.
@@ -54,6 +58,7 @@ impl Scorecard {
         let state = Arc::new(Mutex::new(State {
             width: width(),
             name_width: 0,
+            topics: None,
             first: true,
             // A terminal with `TERM=dumb` prints ANSI escape sequences literally.
             live: std::io::stderr().is_terminal()
@@ -66,6 +71,18 @@ impl Scorecard {
         let weak = Arc::downgrade(&state);
         std::thread::spawn(move || keep_talking(&weak));
         Scorecard(state)
+    }
+
+    /// Creates the scorecard of a student's own run. It lists every test only if standard output is not a
+    /// terminal, if the environment sets `VERBOSE`, or if `options` select particular tests or runs.
+    pub fn for_student(options: &Options) -> Scorecard {
+        let is_verbose = std::env::var_os("VERBOSE").is_some_and(|value| !value.is_empty() && value != "0");
+        let is_selective = options.test.is_some() || options.seed.is_some() || options.plan.is_some();
+        let scorecard = Scorecard::new();
+        if std::io::stdout().is_terminal() && !is_verbose && !is_selective {
+            lock(&scorecard.0).topics = Some(Topics::default());
+        }
+        scorecard
     }
 
     fn with(&self, print: impl FnOnce(&mut State)) {
@@ -128,6 +145,9 @@ impl Watch for Scorecard {
             }
             let names = tests.iter().map(|test| columns(short(&test.name)));
             state.name_width = names.max().unwrap_or(0);
+            if let Some(topics) = &mut state.topics {
+                *topics = Topics::of(tests);
+            }
             if !std::mem::take(&mut state.first) {
                 say("");
             }
@@ -153,7 +173,12 @@ impl Watch for Scorecard {
         self.with(|state| {
             state.running.retain(|(name, ..)| *name != result.info.name);
             state.held.retain(|(name, _)| *name != result.info.name);
-            say(line(result, state.name_width, state.width).trim_end());
+            if state.topics.is_none() || result.has_failed() {
+                say(line(result, state.name_width, state.width).trim_end());
+            }
+            if let Some(lines) = state.topics.as_mut().map(|topics| topics.add(result, state.width)) {
+                lines.iter().for_each(say);
+            }
         });
     }
 
@@ -164,6 +189,13 @@ impl Watch for Scorecard {
             say(format!("\n{}", explain::failure(first, options)));
             say(paint(FAINT, "This was the first unit test that failed. The slower tests are running now."));
         });
+    }
+
+    fn building(&self, is_waiting: bool) {
+        let mut state = lock(&self.0);
+        state.clear();
+        state.running.clear();
+        state.running.extend(is_waiting.then(|| ("building the simulations".into(), 0, 0)));
     }
 
     fn shrinking(&self, done: usize, of: usize) {

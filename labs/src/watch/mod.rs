@@ -10,11 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Result;
-use verdict::TestKind;
 
-use crate::grade::build::{self, Effort};
-use crate::grade::untouched::Untouched;
-use crate::grade::{Graded, Options, build_suites, run_part};
+use crate::grade::{Options, Simulate, grade_until};
 use crate::home;
 use crate::manifest::{Course, Part};
 use crate::report::scorecard::{Scorecard, total};
@@ -81,46 +78,22 @@ fn round(
     })
 }
 
-/// Runs the unit tests with an unoptimised build, and the slower tests only if the unit tests pass.
+/// Runs the unit tests, and the slower tests only if the unit tests pass.
 fn run(root: &Path, course: &Course, name: &str, parts: &[&Part], options: &Options) -> Result<()> {
-    let scorecard = Scorecard::new();
-    let mut all = Graded::new(name);
-    for effort in [Effort::Quick, Effort::Usual] {
-        let quick = effort == Effort::Quick;
-        let kinds = if quick { vec![TestKind::Unit] } else { vec![TestKind::Simulation, TestKind::Search] };
-        let mut options = Options { kinds, ..options.clone() };
-        // Cancel only unoptimised builds. Killing an optimising compiler can corrupt its incremental cache.
-        let cancelled = || quick && options.cancelled.load(Ordering::Relaxed);
-        let programs = match build_suites(parts, |suite| build::build_until(root, suite, effort, &cancelled))?
-        {
-            Ok(programs) => programs,
-            Err(errors) => {
-                let student = course.student_crates().contains(errors.crate_name.as_str());
-                say(explain::compile_errors(&errors, student, options.width).trim_end());
-                return Ok(());
-            }
-        };
-        if options.cancelled.load(Ordering::Relaxed) {
-            return Ok(());
-        }
-        options.untouched = Untouched::find(root, course, parts.iter().copied());
-        for (part, program) in programs {
-            let mut graded = Graded::new(name);
-            graded.add(run_part(part, program.capturing_output(), course, &options, &scorecard)?.1);
-            if options.cancelled.load(Ordering::Relaxed) {
-                return Ok(());
-            }
-            say(explain::failures(&graded, &options).trim_end());
-            all.add(graded.tests);
-        }
-        if all.points < all.max {
-            all.whole = !quick;
-            break;
-        }
+    let scorecard = Scorecard::for_student(options);
+    let mut graded = grade_until(root, course, name, options, &scorecard, Simulate::IfUnitTestsPass)?;
+    if options.cancelled.load(Ordering::Relaxed) {
+        return Ok(());
     }
-    say(total(&all));
-    all.notes = home::check(root, &Part::suites(parts), true);
-    notes::print_at_home(&all.notes);
-    all.whole &= options.test.is_none() && options.seeds.is_none() && options.seed.is_none();
-    crate::progress::record(root, course, parts, &all)
+    if let Some(errors) = &graded.broken {
+        let student = course.student_crates().contains(errors.crate_name.as_str());
+        say(explain::compile_errors(errors, student, options.width).trim_end());
+        return Ok(());
+    }
+    say(explain::failures(&graded, options).trim_end());
+    say(total(&graded));
+    graded.notes = home::check(root, &Part::suites(parts), true);
+    notes::print_at_home(&graded.notes);
+    graded.whole &= options.test.is_none() && options.seeds.is_none() && options.seed.is_none();
+    crate::progress::record(root, course, parts, &graded)
 }

@@ -7,8 +7,9 @@ use rustix::process::Pid;
 
 use super::Program;
 
-/// The time between two measurements of a test process's resident memory.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The time between two measurements of a test process's resident memory. Without `/proc`, each one starts a
+/// process.
+const POLL_INTERVAL: Duration = Duration::from_millis(if cfg!(target_os = "linux") { 40 } else { 250 });
 
 /// The resource limits of a test process.
 #[derive(Clone, Copy, Debug)]
@@ -66,21 +67,22 @@ impl Method {
     }
 
     /// Applies the resource limits to a test process that has just started. It is still waiting for its job,
-    /// so no student code has run yet.
-    pub fn apply(self, pid: Pid, limits: Limits) -> MemoryWatch {
+    /// so no student code has run yet. `share` is a lower limit on its resident memory, in bytes.
+    pub fn apply(self, pid: Pid, limits: Limits, share: Option<u64>) -> MemoryWatch {
         #[cfg(target_os = "linux")]
         if self == Method::Prlimit {
             set_limits(pid, limits);
         }
-        let pid = (self == Method::Portable).then_some(pid);
-        MemoryWatch { pid, bytes_max: limits.memory, measured: Instant::now() }
+        let bytes_max = share.or((self == Method::Portable).then_some(limits.memory));
+        MemoryWatch { pid, bytes_max, measured: Instant::now() }
     }
 }
 
-/// A monitor that polls the resident memory of a test process, on systems whose kernel does not limit it.
+/// A monitor that polls the resident memory of a test process.
 pub struct MemoryWatch {
-    pid: Option<Pid>,
-    bytes_max: u64,
+    pid: Pid,
+    /// `None` if only the kernel limits the process.
+    bytes_max: Option<u64>,
     measured: Instant,
 }
 
@@ -88,14 +90,20 @@ impl MemoryWatch {
     /// Returns whether the test process uses more resident memory than its limit. Returns `false` without
     /// measuring if the polling interval has not elapsed.
     pub fn is_exceeded(&mut self) -> bool {
-        let Some(pid) = self.pid.filter(|_| self.measured.elapsed() >= POLL_INTERVAL) else { return false };
-        let bytes = resident_bytes(pid);
+        let Some(bytes_max) = self.bytes_max.filter(|_| self.measured.elapsed() >= POLL_INTERVAL) else {
+            return false;
+        };
+        let bytes = resident_bytes(self.pid);
         self.measured = Instant::now();
-        bytes.is_some_and(|bytes| bytes > self.bytes_max)
+        bytes.is_some_and(|bytes| bytes > bytes_max)
     }
 }
 
 fn resident_bytes(pid: Pid) -> Option<u64> {
+    if let Ok(status) = std::fs::read_to_string(format!("/proc/{}/status", pid.as_raw_nonzero())) {
+        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+        return Some(line.trim().strip_suffix(" kB")?.parse::<u64>().ok()? << 10);
+    }
     let ps =
         Command::new("ps").args(["-o", "rss=", "-p", &pid.as_raw_nonzero().to_string()]).output().ok()?;
     let kibibytes: u64 = String::from_utf8_lossy(&ps.stdout).trim().parse().ok()?;
@@ -134,7 +142,7 @@ mod tests {
         let wall = Duration::from_secs(60);
         let limits = Limits { wall, memory: 32 << 20, ..Limits::lasting(Duration::from_secs(1)) };
         let job = Job::List { part: "1".into() };
-        run_with(method, &program, &job, limits, &|| false, drop).unwrap().ending
+        run_with(method, &program, &job, limits, None, &|| false, drop).unwrap().ending
     }
 
     #[test]

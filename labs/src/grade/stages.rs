@@ -1,0 +1,108 @@
+//! Grades a student's own tree in two stages, so that the first results do not wait for the optimiser.
+//!
+//! 1. An unoptimised executable with the tests of the graded parts lists them all, and runs the unit tests.
+//! 2. An optimised executable without unit tests runs the simulations and searches.
+//!
+//! The two builds use different cargo profiles, so they can run at the same time.
+
+use std::path::Path;
+use std::sync::atomic::Ordering;
+
+use anyhow::Result;
+use verdict::{TestInfo, TestKind};
+
+use super::build::{self, CompileErrors, Order};
+use super::queue::Queue;
+use super::selection::has_simulations;
+use super::{Options, PartResults, Selection, Status, Watch, build_suites, launcher};
+use crate::manifest::{Course, Part};
+
+/// The condition under which the simulations run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Simulate {
+    Always,
+    IfUnitTestsPass,
+}
+
+/// Builds and runs the tests of `parts`. Returns their results, or the compile errors.
+pub(super) fn run(
+    root: &Path,
+    parts: &[&Part],
+    course: &Course,
+    options: &Options,
+    watch: &dyn Watch,
+    simulate: Simulate,
+) -> Result<Result<Vec<PartResults>, CompileErrors>> {
+    let jobs = Some(options.jobs).filter(|jobs| *jobs != Options::default().jobs);
+    let cancelled = || options.cancelled.load(Ordering::Relaxed);
+    let quick = |suite: &str| {
+        let selection = Selection::of_parts(root, suite, parts, &[TestKind::Unit]);
+        build::run_order(root, &Order { jobs, cancelled: &cancelled, ..Order::new(&selection) })
+    };
+    // This build is never cancelled, because killing an optimising compiler can corrupt its incremental cache.
+    let optimised = |suite: &str, in_background| {
+        let selection = Selection::simulations(root, suite);
+        build::run_order(root, &Order { jobs, in_background, ..Order::new(&selection) })
+    };
+    let early =
+        if simulate == Simulate::Always { suites_to_build_early(root, parts, options) } else { Vec::new() };
+    std::thread::scope(|scope| {
+        // The build is repeated in the foreground, which reports its errors.
+        let early = scope.spawn(|| early.iter().for_each(|suite| drop(optimised(suite, true))));
+        let programs = match build_suites(parts, quick)? {
+            Ok(programs) => programs,
+            Err(errors) => return Ok(Err(errors)),
+        };
+        let programs: Vec<_> =
+            programs.into_iter().map(|(part, program)| (part, launcher(program, options))).collect();
+        let progress = |test: &str, done, of| watch.progress(test, done, of);
+        let mut queue = Queue::new(&programs, course, options, watch, &progress)?;
+        queue.announce_next();
+        queue.run_unit_tests()?;
+        let has_failed = queue.done.iter().any(|result| result.status != Status::Passed);
+        if cancelled() || has_failed && (options.stop_early || simulate == Simulate::IfUnitTestsPass) {
+            return queue.finish().map(Ok);
+        }
+        if !queue.done.is_empty() {
+            queue.announce_next();
+        }
+        let slow = parts_to_optimise(&queue.remaining(), options);
+        watch.building(true);
+        let _ = early.join();
+        watch.building(false);
+        match build_suites(&slow, |suite| optimised(suite, false))? {
+            Ok(programs) => {
+                programs
+                    .into_iter()
+                    .for_each(|(part, program)| queue.set_program(part, launcher(program, options)));
+            }
+            Err(errors) => return Ok(Err(errors)),
+        }
+        queue.run_all()?;
+        queue.finish().map(Ok)
+    })
+}
+
+/// Returns the suites whose optimised build starts together with the unoptimised one. A first build is not
+/// among them: it takes minutes, and the report of a compile error would have to wait for it.
+fn suites_to_build_early<'a>(root: &Path, parts: &[&'a Part], options: &Options) -> Vec<&'a str> {
+    let runs_all =
+        options.test.is_none() && options.plan.is_none() && options.kinds.contains(&TestKind::Simulation);
+    let is_slow = |part: &&Part| has_simulations(root, part) && options.untouched.is_started(part);
+    let mut suites = Part::suites(&parts.iter().copied().filter(is_slow).collect::<Vec<_>>());
+    suites.retain(|suite| runs_all && options.jobs > 1 && build::is_warm(root, suite));
+    suites
+}
+
+/// Returns the parts whose `remaining` tests need the optimised build. A single simulated run does not, and
+/// neither does a part that the student has not started, because its tests stop at the first `todo!`.
+fn parts_to_optimise<'a>(remaining: &[(&'a Part, &TestInfo)], options: &Options) -> Vec<&'a Part> {
+    let is_one_run = |test: &TestInfo| options.plan.is_some() || options.seed.is_some() && test.seeds > 0;
+    if matches!(remaining, [(_, test)] if is_one_run(test)) {
+        return Vec::new();
+    }
+    let mut parts: Vec<&Part> = remaining.iter().map(|(part, _)| *part).collect();
+    parts.dedup_by_key(|part| part.order);
+    parts.retain(|part| options.untouched.is_started(part));
+    parts
+}
