@@ -86,6 +86,7 @@ pub fn without_tests(text: &str) -> Result<(String, Vec<String>)> {
             syn::Item::Fn(i) => &i.attrs,
             syn::Item::Impl(i) => &i.attrs,
             syn::Item::Use(i) => &i.attrs,
+            syn::Item::Macro(i) => &i.attrs,
             _ => continue,
         };
         let for_tests = attributes.iter().any(|attribute| match &attribute.meta {

@@ -1,12 +1,23 @@
-//! Prunes `Cargo.lock` for a tree that lacks some packages. The result is what cargo would write, so the
-//! first build changes no file.
+//! Derives the `Cargo.lock` of a smaller workspace from that of the course. The result is what cargo would
+//! write, so the first build changes no file.
 
-use std::collections::BTreeSet;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::Result;
+/// The names of the packages that each of the course's own packages depends on.
+pub type Dependencies<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
 
-use super::tree::{Content, Files};
+/// The optional dependencies of third-party crates that a student tree may not need. Each entry has a crate as
+/// the lock file names it, its dependencies, and the crates that enable them. The lock file does not record
+/// features, so a test asks cargo whether this list is right.
+const OPTIONAL: &[(&str, &[&str], &[&str])] = &[
+    ("getrandom 0.4.3", &["js-sys", "wasm-bindgen"], &["jsonschema"]),
+    ("getrandom 0.4.3", &["rand_core"], &["proptest"]),
+    ("hashbrown 0.17.1", &["allocator-api2", "equivalent"], &["jsonschema"]),
+    ("hashbrown 0.17.1", &["foldhash"], &["jsonschema", "hashlink"]),
+    ("num-traits", &["libm"], &["csscolorparser"]),
+    ("rand 0.10.3", &["getrandom"], &["proptest"]),
+    ("tracing", &["tracing-attributes"], &["tonic"]),
+];
 
 /// One package of the lock file.
 struct Locked<'a> {
@@ -18,41 +29,46 @@ struct Locked<'a> {
     needs: Vec<&'a str>,
 }
 
-/// Removes from `Cargo.lock` the workspace packages that are missing from `files`, and the dependencies that
-/// only they need. Also removes references to the missing packages from each `Cargo.toml`.
-pub fn prune(files: &mut Files) -> Result<()> {
-    let members: BTreeSet<String> = files
-        .iter()
-        .filter(|(file, _)| file.ends_with("Cargo.toml"))
-        .filter_map(|(_, content)| std::str::from_utf8(&content.bytes).ok()?.parse::<toml::Table>().ok())
-        .filter_map(|manifest| Some(manifest.get("package")?.get("name")?.as_str()?.to_owned()))
-        .collect();
-    let Some(lock) = files.get(Path::new("Cargo.lock")) else { return Ok(()) };
-    let mut lock = std::str::from_utf8(&lock.bytes)?.to_owned();
-    let packages = lock.split("\n\n").filter(|block| block.starts_with("[[package]]")).map(read);
-    let left_out: Vec<String> =
-        packages.filter(|p| p.ours && !members.contains(p.name)).map(|p| p.name.to_owned()).collect();
-    // The tests of a package may use one that is left out. Cargo would reject the whole tree for that.
-    for name in left_out {
-        lock = lock.replace(&format!("\n \"{name}\","), "");
-        for (_, manifest) in files.iter_mut().filter(|(file, _)| file.ends_with("Cargo.toml")) {
-            let lines = std::str::from_utf8(&manifest.bytes)?.split_inclusive('\n');
-            manifest.bytes = lines.filter(|line| !is_about(line, &name)).collect::<String>().into_bytes();
-        }
-    }
-    files.insert("Cargo.lock".into(), Content::new(without(&lock, &members)));
-    Ok(())
-}
-
-/// Returns whether a line of a manifest is a dependency on the package `name`, or a profile setting for it.
-fn is_about(line: &str, name: &str) -> bool {
-    line.starts_with(&format!("{name} = {{")) || line.starts_with(&format!("{name}.workspace = "))
-}
-
-fn without(lock: &str, members: &BTreeSet<String>) -> String {
+/// Returns `lock` with only the packages that `members` need. The course's own packages keep only their
+/// `dependencies`.
+pub fn resolve<'a>(
+    lock: &str,
+    dependencies: &Dependencies<'_>,
+    members: impl Iterator<Item = &'a str>,
+) -> String {
     let (head, packages): (Vec<&str>, Vec<&str>) =
         lock.trim_end().split("\n\n").partition(|block| !block.starts_with("[[package]]"));
-    let packages: Vec<Locked<'_>> = packages.into_iter().map(read).collect();
+    let mut packages: Vec<Locked<'_>> = packages.into_iter().map(read).collect();
+    for package in &mut packages {
+        if let Some(own) = dependencies.get(package.name).filter(|_| package.ours) {
+            package.needs.retain(|need| own.contains(name_of(need)));
+        }
+    }
+    let members = BTreeSet::from_iter(members);
+    let kept = reachable(&packages, &members);
+    for (owner, optional, enablers) in OPTIONAL {
+        if !kept.iter().any(|n| enablers.contains(&packages[*n].name)) {
+            for package in packages.iter_mut().filter(|package| meets(package, owner)) {
+                package.needs.retain(|need| !optional.contains(&name_of(need)));
+            }
+        }
+    }
+    let kept = reachable(&packages, &members);
+    let alone = |name: &str| kept.iter().filter(|n| packages[**n].name == name).count() == 1;
+    let mut text = head.join("\n\n");
+    for package in kept.iter().map(|n| &packages[*n]) {
+        let line =
+            |need: &&str| format!(" \"{}\",\n", if alone(name_of(need)) { name_of(need) } else { need });
+        text += &format!("\n\n{}", package.text.split("\ndependencies = [").next().unwrap_or_default());
+        if !package.needs.is_empty() {
+            text += &format!("\ndependencies = [\n{}]", package.needs.iter().map(line).collect::<String>());
+        }
+    }
+    text + "\n"
+}
+
+/// Returns the positions of the `members` in `packages`, and of all that they depend on.
+fn reachable(packages: &[Locked<'_>], members: &BTreeSet<&str>) -> BTreeSet<usize> {
     let mut kept = BTreeSet::new();
     let mut todo: Vec<usize> =
         (0..packages.len()).filter(|n| packages[*n].ours && members.contains(packages[*n].name)).collect();
@@ -62,19 +78,11 @@ fn without(lock: &str, members: &BTreeSet<String>) -> String {
             todo.extend((0..packages.len()).filter(|other| needed(&packages[*other])));
         }
     }
-    let alone = |name: &str| kept.iter().filter(|n| packages[**n].name == name).count() == 1;
-    let mut text = head.join("\n\n");
-    for package in kept.iter().map(|n| &packages[*n]) {
-        let mut block = package.text.to_owned();
-        for need in package.needs.iter().filter(|need| need.contains(' ')) {
-            let name = need.split(' ').next().unwrap_or_default();
-            if alone(name) {
-                block = block.replace(&format!("\"{need}\""), &format!("\"{name}\""));
-            }
-        }
-        text.push_str(&format!("\n\n{block}"));
-    }
-    text + "\n"
+    kept
+}
+
+fn name_of(need: &str) -> &str {
+    need.split(' ').next().unwrap_or_default()
 }
 
 fn read(text: &str) -> Locked<'_> {
@@ -114,8 +122,13 @@ mod tests {
         let (one, two, only) =
             (package("both", "1.0.0", from), package("both", "2.0.0", from), package("only", "1.0.0", from));
         let before = lock(&format!("{one}{two}{gone}"), &format!("{needs_1}{only}"));
-        assert_eq!(without(&before, &BTreeSet::from(["kept".into()])), lock(&one, &needs_one));
-        let all = BTreeSet::from(["kept".into(), "gone".into()]);
-        assert_eq!(without(&before, &all), before, "nothing changes if all are there");
+        assert_eq!(resolve(&before, &Dependencies::new(), ["kept"].into_iter()), lock(&one, &needs_one));
+        let all = resolve(&before, &Dependencies::new(), ["kept", "gone"].into_iter());
+        assert_eq!(all, before, "nothing changes if all are there");
+        let without_both = Dependencies::from([("kept", BTreeSet::new())]);
+        assert_eq!(
+            resolve(&before, &without_both, ["kept"].into_iter()),
+            lock("", &package("kept", "0.1.0", ""))
+        );
     }
 }

@@ -5,7 +5,7 @@
 //! student must write (a *hole*) gets the body `todo!("2aa: <path>")`, and the solution's helpers are
 //! removed. The rest of the source is unchanged. Files that students do not need (`leave_out` in
 //! `labs/stamp.toml`) are not copied, and files that only students need (`labs/overlay`) are added. Lints
-//! about unused code are turned off, since a `todo!` body uses nothing.
+//! about unused code are turned off, since a `todo!` body uses nothing. No crate keeps its own tests.
 //!
 //! A harder difficulty [`level`] removes more code. Parts that are handed out solved can be obfuscated
 //! ([`seal`]).
@@ -17,6 +17,7 @@ pub mod links;
 mod lock;
 pub mod seal;
 pub mod tree;
+mod workspace;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -217,7 +218,7 @@ impl Stamper {
             content.bytes = edit::apply(text, edits)?.into_bytes();
         }
         self.drop_modules(&parts, &mut files);
-        self.drop_tests(&mut files)?;
+        drop_tests(&self.student_crates(), &mut files)?;
         let mut left_out = self.settings.leave_out.clone();
         let mut open: Vec<Part> = parts.iter().map(|part| (*part).clone()).collect();
         if let Some(level) = &self.level {
@@ -226,6 +227,7 @@ impl Stamper {
             let gone = before.iter().filter(|file| !files.contains_key(*file));
             left_out.extend(gone.map(|file| file.display().to_string()));
         }
+        self.drop_given_tests(&mut files)?;
         self.list_holes(solved.into_iter().chain(&open), &mut files)?;
         for (file, content) in
             files.iter_mut().filter(|(file, _)| file.extension().is_some_and(|e| e == "md"))
@@ -249,7 +251,7 @@ impl Stamper {
         let sealed = if self.is_sealed { "-sealed" } else { "" };
         let label = self.label.clone().unwrap_or_else(|| format!("from-{first}-{level}{sealed}"));
         tree::relabel(files, &label)?;
-        lock::prune(files)?;
+        workspace::split(files, &self.course)?;
         tree::overlay(&self.root.join("labs/overlay"), first, files)?;
         if self.level.is_some() {
             tree::overlay(&self.root.join(level::OVERLAY), first, files)?;
@@ -393,23 +395,39 @@ impl Stamper {
         }
     }
 
-    /// Removes the reference solution's unit tests from the crates in which students write code.
-    fn drop_tests(&self, files: &mut tree::Files) -> Result<()> {
-        let crates = self.student_crates();
-        let mut gone = Vec::new();
-        let is_source = |file: &Path| is_rust(file) && crates.module_of(file).is_some();
-        for (file, content) in files.iter_mut().filter(|(file, _)| is_source(file)) {
-            let text = String::from_utf8(std::mem::take(&mut content.bytes))?;
-            let (kept, modules) =
-                edit::without_tests(&text).with_context(|| format!("{}", file.display()))?;
-            content.bytes = kept.into_bytes();
-            gone.extend(modules.into_iter().map(|module| submodule_folder(file).join(module)));
+    /// Removes the tests of the crates that students do not edit. The open level is derived before this, so
+    /// that it keeps the items that only these tests use.
+    fn drop_given_tests(&self, files: &mut tree::Files) -> Result<()> {
+        drop_tests(&self.crates, files)?;
+        let students = self.student_crates();
+        for source in self.crates.folders().filter(|source| students.folders().all(|own| own != *source)) {
+            let folder = source.parent().unwrap_or(source);
+            if files.contains_key(&folder.join("Cargo.toml")) {
+                workspace::drop_test_targets(files, folder)?;
+            }
         }
-        files.retain(|file, _| {
-            !gone.iter().any(|module| file.starts_with(module) || *file == module.with_extension("rs"))
-        });
         Ok(())
     }
+}
+
+/// Removes the unit tests from the source files of `crates`.
+fn drop_tests(crates: &Crates, files: &mut tree::Files) -> Result<()> {
+    let mut gone = Vec::new();
+    let is_source = |file: &Path| is_rust(file) && crates.module_of(file).is_some();
+    for (file, content) in files.iter_mut().filter(|(file, _)| is_source(file)) {
+        // Parsing is slow, and most files have no tests.
+        if !std::str::from_utf8(&content.bytes)?.contains("#[cfg(test)]") {
+            continue;
+        }
+        let text = String::from_utf8(std::mem::take(&mut content.bytes))?;
+        let (kept, modules) = edit::without_tests(&text).with_context(|| format!("{}", file.display()))?;
+        content.bytes = kept.into_bytes();
+        gone.extend(modules.into_iter().map(|module| submodule_folder(file).join(module)));
+    }
+    files.retain(|file, _| {
+        !gone.iter().any(|module| file.starts_with(module) || *file == module.with_extension("rs"))
+    });
+    Ok(())
 }
 
 /// Turns off the lints about unused code in a Cargo manifest, because functions whose body is `todo!` leave

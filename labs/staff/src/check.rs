@@ -78,7 +78,7 @@ fn ownerless(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
 pub fn round_trip(root: &Path, stamper: &Stamper, open: &Open) -> Result<Vec<String>> {
     let out = root.join("target/stamped/check");
     stamper.stamp(open, &out, true)?;
-    let (parts, students) = (stamper.open_parts(open)?, stamper.student_crates());
+    let parts = stamper.open_parts(open)?;
     let mut stamped = tree::files(&out, &[])?;
     let filled = fill(stamper, &parts, &out)?;
     for (file, text) in filled {
@@ -87,13 +87,14 @@ pub fn round_trip(root: &Path, stamper: &Stamper, open: &Open) -> Result<Vec<Str
     let mut complaints = Vec::new();
     for (file, content) in &stamped {
         let changed = file.ends_with("Cargo.toml")
-            || ["Cargo.lock", MARK, handout::FILE].map(Path::new).contains(&file.as_path())
+            || file.ends_with("Cargo.lock")
+            || [MARK, handout::FILE].map(Path::new).contains(&file.as_path())
             || file.extension().is_some_and(|e| e == "md")
             || root.join("labs/overlay").join(file).exists();
         if changed {
             continue;
         }
-        let expected = match is_rust(file) && students.module_of(file).is_some() {
+        let expected = match is_rust(file) && stamper.crates().module_of(file).is_some() {
             true => expected(stamper, &parts, file)?.into_bytes(),
             false => std::fs::read(root.join(file)).unwrap_or_default(),
         };
@@ -127,5 +128,6 @@ fn expected(stamper: &Stamper, parts: &[&Part], file: &Path) -> Result<String> {
             removals.push(edit::Edit::removal(&text, place.item));
         }
     }
-    Ok(edit::without_tests(&edit::apply(&text, &removals)?)?.0)
+    let text = edit::apply(&text, &removals)?;
+    Ok(if text.contains("#[cfg(test)]") { edit::without_tests(&text)?.0 } else { text })
 }

@@ -1,0 +1,190 @@
+//! Makes the Cargo workspace of a student tree small, so that editors and `cargo test` are quick in it.
+//!
+//! - The given crates lose their tests and development dependencies.
+//! - The packages that grading does not need, such as the servers, move to a second workspace in
+//!   [`PROGRAMS`]. Their files stay where they are.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use toml::{Table, Value};
+
+use super::lock::{self, Dependencies};
+use super::tree::{Content, Files};
+use crate::manifest::{Course, suite_manifest};
+
+/// The folder with the manifest and the lock file of the second workspace.
+const PROGRAMS: &str = "labs/programs";
+/// The folders of the programs that grade. With the test suites and their dependencies, they stay in the first
+/// workspace.
+const GRADERS: [&str; 2] = ["labs", "labs/grader"];
+
+/// A member of the course's workspace.
+struct Member {
+    folder: PathBuf,
+    name: String,
+    /// The packages that the library and the programs always depend on.
+    required: BTreeSet<String>,
+    /// The optional and the development dependencies, which cargo resolves only for a workspace's members.
+    extra: BTreeSet<String>,
+}
+
+/// Removes the test targets and development dependencies from the manifest of the package in `folder`.
+pub fn drop_test_targets(files: &mut Files, folder: &Path) -> Result<()> {
+    let mut text = String::new();
+    for section in sections(&read(files, &folder.join("Cargo.toml"))?) {
+        match header(section) {
+            "[dev-dependencies]" | "[[test]]" => {}
+            "[lib]" | "[[bin]]" => {
+                let lines = section.trim_end().lines().filter(|line| *line != "test = false");
+                text.extend(lines.chain(["test = false", "bench = false", ""]).flat_map(|line| [line, "\n"]));
+            }
+            _ => text += section,
+        }
+    }
+    files.insert(folder.join("Cargo.toml"), Content::new(text));
+    Ok(())
+}
+
+/// Divides the workspace in `files` into two, and writes the manifest and the lock file of each.
+pub fn split(files: &mut Files, course: &Course) -> Result<()> {
+    let (manifest, members) = (read(files, Path::new("Cargo.toml"))?, members(files)?);
+    let suites: Vec<PathBuf> = course.suites().into_iter().map(suite_manifest).collect();
+    let grades = |member: &&Member| {
+        GRADERS.map(Path::new).contains(&&*member.folder)
+            || suites.contains(&member.folder.join("Cargo.toml"))
+    };
+    let mut needed: BTreeSet<&String> = members.iter().filter(grades).map(|member| &member.name).collect();
+    for _ in &members {
+        for member in &members {
+            if needed.contains(&member.name) {
+                needed.extend(member.required.iter().chain(&member.extra));
+            }
+        }
+    }
+    let (first, second): (Vec<&Member>, Vec<&Member>) =
+        members.iter().partition(|member| needed.is_empty() || needed.contains(&member.name));
+    let Ok(lock) = read(files, Path::new("Cargo.lock")) else { return Ok(()) };
+    let mut write = |folder: &str, manifest: &str, own: &[&Member], up: &str| {
+        let lock = lock::resolve(&lock, &dependencies(&members, own), own.iter().map(|member| &*member.name));
+        let manifest = without_unknown_profiles(&with_members(manifest, own, up), &lock);
+        files.insert(Path::new(folder).join("Cargo.toml"), Content::new(manifest));
+        files.insert(Path::new(folder).join("Cargo.lock"), Content::new(lock));
+    };
+    write("", &with_quick_tests(&manifest, course), &first, "");
+    if second.is_empty() {
+        return Ok(());
+    }
+    let head = "# The servers and the book's builder, for `make demo` and `make docs`. They are not in the top workspace, \
+                so that\n# an editor does not build them.\n";
+    let manifest =
+        manifest.replace("path = \"", "path = \"../../").replace("readme = \"", "readme = \"../../");
+    write(PROGRAMS, &format!("{head}{manifest}"), &second, "../../");
+    for member in second {
+        let (file, up) = (member.folder.join("Cargo.toml"), "../".repeat(member.folder.iter().count()));
+        let package = format!("[package]\nworkspace = \"{up}{PROGRAMS}\"\n");
+        let text = read(files, &file)?.replacen("[package]\n", &package, 1);
+        files.insert(file, Content::new(text));
+    }
+    Ok(())
+}
+
+/// Returns the dependencies of each of the course's packages, in the workspace whose members are `own`.
+fn dependencies<'a>(members: &'a [Member], own: &[&Member]) -> Dependencies<'a> {
+    let of = |member: &'a Member| {
+        let extra = member.extra.iter().filter(|_| own.iter().any(|own| own.name == member.name));
+        (member.name.as_str(), member.required.iter().chain(extra).map(String::as_str).collect())
+    };
+    members.iter().map(of).collect()
+}
+
+fn members(files: &Files) -> Result<Vec<Member>> {
+    let parse =
+        |file: &Path| read(files, file)?.parse::<Table>().with_context(|| format!("in {}", file.display()));
+    let root = parse(Path::new("Cargo.toml"))?;
+    let workspace = root.get("workspace").context("Cargo.toml has no [workspace] section")?;
+    let member = |folder: &str| {
+        let manifest = Value::Table(parse(&Path::new(folder).join("Cargo.toml"))?);
+        let name = manifest.get("package").and_then(|package| package.get("name")?.as_str());
+        let name = name.with_context(|| format!("{folder}/Cargo.toml has no package name"))?.to_owned();
+        let mut member =
+            Member { folder: folder.into(), name, required: BTreeSet::new(), extra: BTreeSet::new() };
+        for table in entries(manifest.get("target")).map(|(_, table)| table).chain([&manifest]) {
+            for kind in ["dependencies", "build-dependencies", "dev-dependencies"] {
+                for (key, dependency) in entries(table.get(kind)) {
+                    let shared = workspace.get("dependencies").and_then(|shared| shared.get(key));
+                    let package =
+                        [Some(dependency), shared].into_iter().find_map(|of| of?.get("package")?.as_str());
+                    let is_extra = kind == "dev-dependencies" || dependency.get("optional").is_some();
+                    let set = if is_extra { &mut member.extra } else { &mut member.required };
+                    set.insert(package.unwrap_or(key).to_owned());
+                }
+            }
+        }
+        Ok(member)
+    };
+    let folders = workspace.get("members").and_then(Value::as_array).into_iter().flatten();
+    folders.filter_map(Value::as_str).map(member).collect()
+}
+
+fn entries(table: Option<&Value>) -> impl Iterator<Item = (&String, &Value)> {
+    table.and_then(Value::as_table).into_iter().flatten()
+}
+
+/// Returns the workspace's `manifest` with only the `members`, whose folders are reached by the prefix `up`.
+fn with_members(manifest: &str, members: &[&Member], up: &str) -> String {
+    let start = manifest.find("members = [").unwrap_or_default();
+    let end = manifest[start..].find("\n\n").map_or(manifest.len(), |at| start + at);
+    let list: String =
+        members.iter().map(|member| format!("    \"{up}{}\",\n", member.folder.display())).collect();
+    format!("{}members = [\n{list}]{}", &manifest[..start], &manifest[end..])
+}
+
+/// Returns `manifest` with a test profile in which the students' crates are not optimised.
+fn with_quick_tests(manifest: &str, course: &Course) -> String {
+    const HEADER: &str = "[profile.test.package]";
+    let line = |name| format!("tinykv-{name} = {{ opt-level = 0, debug = true }}\n");
+    let quick = format!("{HEADER}\n{}\n", course.student_crates().into_iter().map(line).collect::<String>());
+    sections(manifest)
+        .into_iter()
+        .map(|section| if header(section) == HEADER { &quick } else { section })
+        .collect()
+}
+
+/// Removes the profile settings of packages that are not in `lock`, about which cargo would warn.
+fn without_unknown_profiles(manifest: &str, lock: &str) -> String {
+    let is_unknown = |line: &str| {
+        let name = line.split_once(" = {").map(|(name, _)| name).filter(|name| *name != "\"*\"");
+        name.is_some_and(|name| !lock.contains(&format!("\nname = \"{name}\"\n")))
+    };
+    let lines = sections(manifest).into_iter().flat_map(|section| {
+        section
+            .split_inclusive('\n')
+            .filter(|line| !(header(section).starts_with("[profile.") && is_unknown(line)))
+    });
+    lines.collect()
+}
+
+/// Splits a TOML file into its tables, each with the comments directly above its header.
+fn sections(text: &str) -> Vec<&str> {
+    let (mut starts, mut comment, mut at) = (vec![0], None, 0);
+    for line in text.split_inclusive('\n') {
+        if line.starts_with('[') {
+            starts.push(comment.unwrap_or(at));
+        }
+        comment = line.starts_with('#').then(|| comment.unwrap_or(at));
+        at += line.len();
+    }
+    starts.push(text.len());
+    starts.windows(2).map(|pair| &text[pair[0]..pair[1]]).collect()
+}
+
+fn header(section: &str) -> &str {
+    section.lines().find(|line| line.starts_with('[')).unwrap_or_default()
+}
+
+fn read(files: &Files, file: &Path) -> Result<String> {
+    let content = files.get(file).with_context(|| format!("the course has no file {}", file.display()))?;
+    String::from_utf8(content.bytes.clone()).with_context(|| format!("{} is not UTF-8", file.display()))
+}
