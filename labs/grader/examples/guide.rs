@@ -183,7 +183,7 @@ fn follow_the_guide(instructor: &Machine) -> Result<String> {
     instructor.read("desk/tinykv/alice.json")
 }
 
-/// Simulates grading on GitHub Actions: runs the steps of the workflow `grade.yml` in order on `runner`. This
+/// Simulates a full grading on GitHub Actions: runs the steps of the workflow `grade.yml` in order on `runner`. This
 /// function imitates predefined steps such as `actions/checkout`. The step that restores the build cache
 /// finds nothing.
 fn github(mut runner: Machine, instructor: &Machine) -> Result<String> {
@@ -196,6 +196,7 @@ fn github(mut runner: Machine, instructor: &Machine) -> Result<String> {
     for step in workflow["jobs"]["grade"]["steps"].as_vec().context("grade.yml has no job steps")? {
         let path = step["with"]["path"].as_str().unwrap_or_default();
         match (step["run"].as_str(), step["uses"].as_str().and_then(|action| action.split('@').next())) {
+            (Some(_), _) if step["if"].as_str() == Some("env.TESTS == 'unit'") => {}
             (Some(script), _) => {
                 let misses_points = step["name"].as_str() == Some("grade");
                 runner.expect("/runner", script, misses_points.into(), "")?;
@@ -207,13 +208,19 @@ fn github(mut runner: Machine, instructor: &Machine) -> Result<String> {
             }
             (_, Some("actions/cache/restore")) => {}
             (_, Some("actions/cache/save" | "actions/upload-artifact")) => {
-                ensure!(runner.disk.join("runner").join(path).exists(), "there is no {path} to keep");
+                // The simulated runner gets its toolchain from the host.
+                for path in path.lines().filter(|path| !path.starts_with('~')) {
+                    ensure!(runner.disk.join("runner").join(path).exists(), "there is no {path} to keep");
+                }
             }
             _ => bail!("this test cannot emulate a step of the GitHub workflow: {step:?}"),
         }
     }
     ensure!(runner.read("tmp/summary")?.contains("120"), "the job's page has no points");
-    runner.read("runner/result.json")
+    let result = runner.read("runner/result.json")?;
+    let push = "TESTS=unit grader/grade.sh $PART submission";
+    runner.expect("/runner", push, 1, "Only unit tests were run")?;
+    Ok(result)
 }
 
 fn gitlab(mut runner: Machine, instructor: &Machine) -> Result<String> {
@@ -245,7 +252,7 @@ fn docker(mut container: Machine, instructor: &Machine) -> Result<String> {
             Some(("#" | "FROM", _)) => {}
             Some(("COPY", ". /grader")) => container.take(instructor, "desk/course/grader", "grader")?,
             Some(("RUN", script)) => container.expect("/", script, 0, "")?,
-            Some(("ENV", both)) => {
+            Some(("ENV" | "ARG", both)) => {
                 both.split_once('=').map(|(name, is)| container.set(name, is)).context("ENV")?
             }
             Some(("ENTRYPOINT", words)) => entry = serde_json::from_str::<Vec<String>>(words)?.join(" "),

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use anyhow::{Context, Result, bail, ensure};
-use labs::grade::COMPILING_MAX;
-use labs::grade::build::{self, Build};
+use labs::grade::Selection;
+use labs::grade::build::Build;
 use labs::manifest::Course;
 use labs::report::text::say;
 use labs::stamp::tree::{self, Content, Files};
@@ -162,30 +162,28 @@ impl BuildDir {
     /// # Errors
     /// The skeleton does not compile, so nothing can be graded.
     pub fn judges(&self, suites: &[&str]) -> Result<BTreeMap<String, PathBuf>> {
-        let digest = &digest(self.clean())[..16];
-        let mut judges = BTreeMap::new();
-        for suite in suites {
-            let judge = self.folder.join(format!("judge-{suite}-{digest}"));
-            if !judge.exists() {
-                let tree = self.tree();
-                tree::write(self.clean(), &tree, true)?;
-                let built = self.compile(|| build::build(&tree, suite), is_done)?;
-                let Build::Done { worker, .. } = built else {
-                    bail!(
-                        "the course does not compile even without a submission: run `make test` to see the \
-                         errors"
-                    );
-                };
-                self.forget_judges(suite)?;
-                // Install the worker atomically, because a partly written one would fail every submission.
-                let fresh = judge.with_extension("fresh");
-                std::fs::copy(worker, &fresh)
-                    .and_then(|_| std::fs::rename(&fresh, &judge))
-                    .with_context(|| format!("cannot write {}", judge.display()))?;
-            }
-            judges.insert((*suite).to_owned(), judge);
+        suites.iter().map(|suite| Ok(((*suite).to_owned(), self.judge(&Selection::whole(suite))?))).collect()
+    }
+
+    /// Does what [`BuildDir::judges`] does, for the tests of `selection`.
+    pub(crate) fn judge(&self, selection: &Selection) -> Result<PathBuf> {
+        let (suite, digest) = (&selection.suite, &digest(self.clean())[..16]);
+        let judge = self.folder.join(format!("judge-{suite}-{digest}-{}", selection.id()));
+        if judge.exists() {
+            return Ok(judge);
         }
-        Ok(judges)
+        let tree = self.tree();
+        tree::write(self.clean(), &tree, true)?;
+        let Build::Done { worker, .. } = self.compile(|| selection.build(&tree, &[]), is_done)? else {
+            bail!("the course does not compile even without a submission: run `make test` to see the errors");
+        };
+        self.forget_judges(suite, digest)?;
+        // Install the worker atomically, because a partly written one would fail every submission.
+        let fresh = judge.with_extension("fresh");
+        std::fs::copy(worker, &fresh)
+            .and_then(|_| std::fs::rename(&fresh, &judge))
+            .with_context(|| format!("cannot write {}", judge.display()))?;
+        Ok(judge)
     }
 
     /// Runs the compilation `work`, and protects it from a corrupt incremental cache.
@@ -202,8 +200,10 @@ impl BuildDir {
         is_well: impl FnOnce(&T) -> bool,
     ) -> Result<T> {
         let mark = self.folder.join("compiling");
-        let caches = [self.tree(), self.first_release()].map(|tree| tree.join("target/debug/incremental"));
-        for cache in caches.iter().filter(|cache| mark.exists() && cache.exists()) {
+        let caches = [self.tree(), self.first_release()].map(|tree| {
+            ["debug", "quick"].map(|profile| tree.join("target").join(profile).join("incremental"))
+        });
+        for cache in caches.iter().flatten().filter(|cache| mark.exists() && cache.exists()) {
             std::fs::remove_dir_all(cache).with_context(|| format!("cannot remove {}", cache.display()))?;
         }
         let unwritable = || format!("cannot write {}", mark.display());
@@ -221,9 +221,13 @@ impl BuildDir {
     /// # Errors
     /// The course's tree does not compile with `builder`.
     pub fn check_builder(&self, suite: &str, builder: &[String]) -> Result<()> {
+        self.check_build(&Selection::whole(suite), builder)
+    }
+
+    /// Does what [`BuildDir::check_builder`] does, for the tests of `selection`.
+    pub(crate) fn check_build(&self, selection: &Selection, builder: &[String]) -> Result<()> {
         tree::write(self.clean(), &self.tree(), true)?;
-        let built =
-            self.compile(|| build::build_within(&self.tree(), suite, builder, COMPILING_MAX), is_done)?;
+        let built = self.compile(|| selection.build(&self.tree(), builder), is_done)?;
         ensure!(
             is_done(&built),
             "the course does not compile in the sandbox even without a submission: read cargo's errors \
@@ -232,13 +236,13 @@ impl BuildDir {
         Ok(())
     }
 
-    /// Deletes the cached checker executables of the test suite `suite`, which were built from earlier
-    /// versions of the course. A checker is a process without student code that verifies the results of a
+    /// Deletes the cached checker executables of the test suite `suite`, which were built from another
+    /// version of the course than `digest`. A checker is a process without student code that verifies the results of a
     /// submission's tests.
-    fn forget_judges(&self, suite: &str) -> Result<()> {
+    fn forget_judges(&self, suite: &str, digest: &str) -> Result<()> {
         let is_old = |file: &Path| {
             let name = file.file_name().and_then(|name| name.to_str());
-            name.is_some_and(|name| name.starts_with(&format!("judge-{suite}-")))
+            name.is_some_and(|name| name.starts_with(&format!("judge-{suite}-")) && !name.contains(digest))
         };
         for entry in std::fs::read_dir(&self.folder)? {
             let file = entry?.path();

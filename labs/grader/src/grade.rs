@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Mutex;
 
 use anyhow::Result;
-use labs::grade::{Graded, TestInfo, TestResult, Watch};
+use labs::grade::{Graded, TestInfo, TestKind, TestResult, Watch};
 use labs::manifest::Part;
 use labs::parallel::lock;
 use labs::report::scorecard::{self, Scorecard};
@@ -49,7 +49,9 @@ fn tell(grader: &Grader, graded: &Graded) {
         None => say(explain::failures(graded, grader.options())),
     }
     notes::print(&graded.notes);
-    say(scorecard::total(graded));
+    let is_partial = grader.options().kinds == [TestKind::Unit] && !graded.whole;
+    let caveat = if is_partial { ". Only unit tests were run, so this result is not a grade." } else { "" };
+    say(scorecard::total(graded) + caveat);
 }
 
 /// A listener that prints each test's result as grading proceeds, and keeps the result files up to date.

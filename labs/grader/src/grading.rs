@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 use labs::config::CourseConfig;
 use labs::grade::build::{self, CompileError, CompileErrors};
 use labs::grade::run::Runner;
-use labs::grade::{self, Graded, Options, Watch};
+use labs::grade::{self, Graded, Options, Selection, TestKind, Watch};
 use labs::later_parts;
 use labs::manifest::{Course, Part};
 use labs::report::json;
@@ -43,6 +43,8 @@ pub struct Grader {
     /// The folder in which submissions are built.
     pub build_dir: BuildDir,
     target: String,
+    /// The tests that are compiled, for each suite.
+    selections: Vec<Selection>,
     options: Options,
     sandbox: Sandbox,
     /// The submission that [`Grader::turn_to`] read last: its path, and the source tree to compile for it.
@@ -59,6 +61,24 @@ impl Grader {
     /// The assignment does not exist, `root` is not a course, or `jailed` is set and the kernel has no
     /// Landlock.
     pub fn new(root: &Path, target: &str, seeds: Seeds, jailed: bool) -> Result<Grader> {
+        Grader::for_kinds(root, target, seeds, jailed, Options::default().kinds)
+    }
+
+    /// Creates a grader like [`Grader::new`] that runs only the unit tests, and so needs no optimised build.
+    ///
+    /// # Errors
+    /// Those of [`Grader::new`].
+    pub fn for_unit_tests(root: &Path, target: &str, seeds: Seeds, jailed: bool) -> Result<Grader> {
+        Grader::for_kinds(root, target, seeds, jailed, vec![TestKind::Unit])
+    }
+
+    fn for_kinds(
+        root: &Path,
+        target: &str,
+        seeds: Seeds,
+        jailed: bool,
+        kinds: Vec<TestKind>,
+    ) -> Result<Grader> {
         let course = Course::load(root)?;
         let config = CourseConfig::load(root, &course)?;
         let (_, parts) = config.target(&course, target)?;
@@ -66,13 +86,16 @@ impl Grader {
         let build_dir = BuildDir::open(root, &course)?;
         let suites = Part::suites(&parts);
         suites.iter().try_for_each(|suite| build::fetch(root, suite))?;
+        let selections: Vec<_> =
+            suites.iter().map(|suite| Selection::of_parts(root, suite, &parts, &kinds)).collect();
         let judges =
-            build_dir.judges(&suites)?.into_iter().map(|(suite, worker)| (suite, grade::program(worker)));
+            selections.iter().map(|tests| Ok((tests.suite.clone(), grade::program(build_dir.judge(tests)?))));
         let options = Options {
             starter: sandbox.worker_prefix(scratch.path())?,
             builder: sandbox.build_prefix(scratch.path(), &build_dir.tree())?,
             sandbox: Some(sandbox.level()),
-            judges: judges.collect(),
+            judges: judges.collect::<Result<_>>()?,
+            kinds,
             part_time: Some(PART_TIME),
             // A failing run of one submission says nothing about the next, and the result contains its plan.
             save: false,
@@ -86,7 +109,18 @@ impl Grader {
             config.select_tests(part, runner.list(&part.id)?)?;
         }
         let target = target.to_owned();
-        Ok(Grader { course, config, seeds, build_dir, target, options, sandbox, current: None, scratch })
+        Ok(Grader {
+            course,
+            config,
+            seeds,
+            build_dir,
+            target,
+            selections,
+            options,
+            sandbox,
+            current: None,
+            scratch,
+        })
     }
 
     /// Returns the part or group of parts that is graded, such as `2b`.
@@ -233,8 +267,9 @@ impl Grader {
         let grade = || grade::grade(&tree, &course, &self.target, &self.options, watch);
         let graded = self.build_dir.compile(grade, has_compiler_ended)?;
         if !has_compiler_ended(&graded) && !self.options.within_deadline(PART_TIME).is_zero() {
-            let Options { judges, builder, .. } = &self.options;
-            judges.keys().try_for_each(|suite| self.build_dir.check_builder(suite, builder))?;
+            self.selections
+                .iter()
+                .try_for_each(|tests| self.build_dir.check_build(tests, &self.options.builder))?;
         }
         Ok(Graded { notes, ..graded })
     }

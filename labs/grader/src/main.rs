@@ -46,6 +46,9 @@ enum Command {
         /// Stop after this many seconds in total. Tests that have not run by then earn no points.
         #[arg(long, value_name = "SECONDS")]
         time_limit: Option<u32>,
+        /// Run only the unit tests, which is much quicker. The result says that it is not a grade.
+        #[arg(long)]
+        unit_tests: bool,
     },
     /// Grade a class into a folder, and write its gradebook. An interrupted run continues where it stopped.
     /// Status 0: every submission has a result; 3: some have none.
@@ -198,12 +201,16 @@ struct How {
 
 impl How {
     fn grader(&self) -> Result<Grader> {
+        self.grader_from(Grader::new)
+    }
+
+    fn grader_from(&self, create: fn(&Path, &str, Seeds, bool) -> Result<Grader>) -> Result<Grader> {
         let root = self.course.root()?;
         let seeds = match &self.key {
             Some(file) => Seeds::Hidden(Key::read(file)?),
             None => Seeds::Open(self.base),
         };
-        let mut grader = Grader::new(&root, &self.target, seeds, !self.no_jail)?;
+        let mut grader = create(&root, &self.target, seeds, !self.no_jail)?;
         if let Some(jobs) = self.jobs {
             grader.set_jobs(jobs.into());
         }
@@ -258,10 +265,11 @@ fn grade() -> ExitCode {
 
 fn run(command: Command) -> Result<u8> {
     match command {
-        Command::Grade { how, submission, json, format, time_limit } => {
+        Command::Grade { how, submission, json, format, time_limit, unit_tests } => {
             must_exist(&submission)?;
             let deadline = time_limit.map(|seconds| Instant::now() + Duration::from_secs(seconds.into()));
-            let mut grader = how.grader()?;
+            let mut grader =
+                how.grader_from(if unit_tests { Grader::for_unit_tests } else { Grader::new })?;
             deadline.into_iter().for_each(|deadline| grader.set_deadline(deadline));
             grade::grade(&mut grader, &submission, json.as_deref(), &format)
         }

@@ -1,7 +1,9 @@
 # docker build -t grader .
-# docker run --rm --network none -v "$PWD/alice.zip:/alice.zip:ro" grader 2b /alice.zip
+# docker run --rm --network none -v "$PWD/alice.zip:/alice.zip:ro" grader {{part}} /alice.zip
 FROM rust:1.95-bookworm
 COPY . /grader
-RUN /grader/warm.sh
+# The parts that are built in advance. Others take longer to grade.
+ARG PARTS={{part}}
+RUN /grader/warm.sh $PARTS
 ENV CARGO_NET_OFFLINE=true
 ENTRYPOINT ["/grader/grade.sh"]

@@ -5,4 +5,4 @@ apt-get update
 apt-get install -y build-essential curl git
 curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs | sh -s -- -y --default-toolchain none
 export PATH="$HOME/.cargo/bin:$PATH"
-/autograder/source/warm.sh
+/autograder/source/warm.sh {{part}}

@@ -1,11 +1,12 @@
-# Grades each push that changes the code. The result is feedback only: the owner of a repository can change
-# this file, so the instructor's own grading is what counts.
+# Runs the unit tests for each push that changes the code, and all tests in a pipeline that is started by hand. The
+# result is feedback only: the owner of a project can change this file, so the instructor's own grading is what counts.
 #
 # The grader is the public project `grader` in the top-level group. Group variables named GRADER (a URL to
-# clone) and PART (such as 2b) override these defaults.
+# clone), PART (such as 2b) and TESTS (`all`, to grade each push in full) override these defaults.
 variables:
   GRADER: "$CI_SERVER_URL/$CI_PROJECT_ROOT_NAMESPACE/grader.git"
   PART: "{{part}}"
+  TESTS: unit
   # In seconds. Tests that have not run by then score 0.
   TIME_LIMIT: "3000"
 
@@ -16,22 +17,24 @@ grade:
   interruptible: true
   rules:
     - if: $CI_PIPELINE_SOURCE == "web"
+      variables: { TESTS: all }
     - if: $CI_PIPELINE_SOURCE == "push" && $CI_COMMIT_BRANCH
       changes: ["raft/**/*", "kv/**/*", "scheduler/**/*", ".gitlab-ci.yml"]
   cache:
-    key: grader
+    key: grader-$PART-$TESTS
     paths: [.grader]
     when: always
   script:
     # The grader is cloned outside the submission, because cargo reads configuration from parent directories.
-    # GitLab caches only paths inside the project, so the build directory is moved out and back.
+    # GitLab caches only paths inside the project, so the builds and the downloaded crates are moved out and back.
     - grader="$CI_PROJECT_DIR.grader" && rm -rf "$grader" && git clone -q --depth 1 "$GRADER" "$grader"
-    - mkdir -p .grader && mv .grader "$grader/target"
+    - mkdir -p .grader "$grader/target" && mv .grader "$grader/target/grader"
+    - export CARGO_HOME="$grader/target/grader/cargo"
     - >
       "$grader/grade.sh" "$PART" "$CI_PROJECT_DIR" --json "$CI_PROJECT_DIR/result.json"
       --format "junit=$CI_PROJECT_DIR/junit.xml"
   after_script:
-    - mv "$CI_PROJECT_DIR.grader/target" .grader
+    - mv "$CI_PROJECT_DIR.grader/target/grader" .grader
   artifacts:
     when: always
     paths: [result.json]

@@ -12,9 +12,9 @@ mod swap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
-use labs::grade::build::{self, Build};
+use labs::grade::build::Build;
 use labs::grade::run::Runner;
-use labs::grade::{self, Options, Status};
+use labs::grade::{self, Options, Selection, Status};
 use labs::manifest::{Course, Part};
 use labs::report::text::say;
 
@@ -123,7 +123,9 @@ fn build_both(
     let mut swap = Swap::new(root, tree, course, part)?;
     for _ in 0..BUILDS {
         swap.write(tree)?;
-        match build::build_within(tree, &part.suite, builder, grade::COMPILING_MAX)? {
+        match Selection::of_parts(tree, &part.suite, &[part], &Options::default().kinds)
+            .build(tree, builder)?
+        {
             Build::Done { worker, .. } => return Ok((swap, worker)),
             Build::Broken(errors) => {
                 let places = errors.errors.iter().map(|error| error.at.as_str());

@@ -1,9 +1,9 @@
-# Grades each push that changes the code. The result is feedback only: the owner of a repository can change
-# this file, so the instructor's own grading is what counts.
+# Runs the unit tests for each push that changes the code, and all tests when it is started by hand. The result is
+# feedback only: the owner of a repository can change this file, so the instructor's own grading is what counts.
 #
 # The grader is the public repository `grader` of the same owner. The variables GRADER (such as
-# my-course/grader) and PART (such as 2b) override the defaults. GitHub Free does not pass organisation
-# variables to private repositories.
+# my-course/grader), PART (such as 2b) and TESTS (`all`, to grade each push in full) override the defaults.
+# GitHub Free does not pass organisation variables to private repositories.
 name: grade
 on:
   push:
@@ -13,7 +13,7 @@ on:
 
 # A new push cancels the run for the previous one, which saves runner minutes.
 concurrency:
-  group: grade-${{ github.ref }}
+  group: grade-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 permissions:
@@ -25,36 +25,49 @@ jobs:
     timeout-minutes: 60
     env:
       PART: ${{ vars.PART || '{{part}}' }}
+      TESTS: ${{ github.event_name == 'workflow_dispatch' && 'all' || vars.TESTS || 'unit' }}
       # In seconds. Tests that have not run by then score 0.
       TIME_LIMIT: 1800
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           path: submission
           persist-credentials: false
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           repository: ${{ vars.GRADER || format('{0}/grader', github.repository_owner) }}
           path: grader
           persist-credentials: false
-      - uses: actions/cache/restore@v4
+      # The key has the content of all code, so that each published correction is built once and not for each push.
+      - uses: actions/cache/restore@v6
         id: cache
         with:
-          path: grader/target
-          key: grader-${{ env.PART }}-${{ hashFiles('grader/Cargo.lock') }}
+          path: |
+            grader/target/grader
+            ~/.cargo/registry
+            ~/.rustup/toolchains/1.*
+          key: grader-${{ env.PART }}-${{ env.TESTS }}-${{ hashFiles('grader/**/*.rs', 'grader/**/*.toml', 'grader/Cargo.lock', 'grader/labs/**') }}
+          restore-keys: grader-${{ env.PART }}-${{ env.TESTS }}-
       # The cache is saved before grading, because a job with missing points fails and would not save it.
       - if: steps.cache.outputs.cache-hit != 'true'
         run: grader/warm.sh "$PART"
       - if: steps.cache.outputs.cache-hit != 'true'
-        uses: actions/cache/save@v4
+        uses: actions/cache/save@v6
         with:
-          path: grader/target
+          path: |
+            grader/target/grader
+            ~/.cargo/registry
+            ~/.rustup/toolchains/1.*
           key: ${{ steps.cache.outputs.cache-primary-key }}
+      - if: env.TESTS == 'unit'
+        run: >
+          echo 'This job runs **only the unit tests**. For all tests, open *Actions*, choose *grade*, and press
+          *Run workflow*.' >>"$GITHUB_STEP_SUMMARY"
       - name: grade
         run: >
           grader/grade.sh "$PART" "$GITHUB_WORKSPACE/submission" --json "$GITHUB_WORKSPACE/result.json"
           --format "summary=$GITHUB_STEP_SUMMARY" --format annotations=-
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: result
