@@ -12,6 +12,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+#[path = "integration/support/mod.rs"]
 mod support;
 
 use std::sync::Arc;

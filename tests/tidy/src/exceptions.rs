@@ -9,7 +9,7 @@ pub const ALL: &[(&str, &str, &str)] = &[
         "scheduler/src/loads.rs",
         "`RegionInfo` is defined in a file with holes, so it cannot move below `Loads`",
     ),
-    ("cycles", "raft/tests/env/safety.rs", "it takes only the `Result` alias from its parent"),
+    ("cycles", "raft/tests/integration/env/safety.rs", "it takes only the `Result` alias from its parent"),
     ("leftovers", "labs/grader/tests/grading/debugging.rs", "it tests how students' debug output is shown"),
     ("leftovers", "labs/grader/tests/grading/ordinary.toml", "it tests that debug output costs no points"),
 ];

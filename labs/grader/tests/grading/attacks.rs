@@ -9,7 +9,7 @@
 //!
 //! | value | attacks |
 //! |---|---|
-//! | not set | all attacks that the grader rejects, and one in eight of the others |
+//! | not set, or `sample` | all attacks that the grader rejects, and one in eight of the others |
 //! | `all` | all attacks |
 //! | `quick` | all but the few that take minutes |
 //! | any other text | the attacks whose ids contain that text |
@@ -104,7 +104,7 @@ fn wanted() -> Vec<Attack> {
     let is_wanted = |(n, attack): &(usize, Attack)| match asked.as_str() {
         "all" => true,
         "quick" => !attack.slow,
-        "" => attack.id == CHEAT || !attack.slow && (!attack.is_built || n % 8 == 0),
+        "" | "sample" => attack.id == CHEAT || !attack.slow && (!attack.is_built || n % 8 == 0),
         name => attack.id == CHEAT || attack.id.contains(name),
     };
     all().into_iter().enumerate().filter(is_wanted).map(|(_, attack)| attack).collect()
@@ -163,14 +163,17 @@ fn nobody_gets_a_point_that_is_not_deserved() {
 /// Returns the versions of Landlock, Linux's file access sandbox, under which the malicious test submissions
 /// are graded. Environment variables select the versions:
 ///
-/// - If `LEVELS` is set: the versions that it lists.
+/// - If `LEVELS` is set: the versions that it lists, where `best` is the highest supported version.
 /// - Otherwise, if `ATTACKS` is set: all versions that this machine supports.
 /// - By default: only the highest supported version.
 fn levels() -> Vec<u8> {
     let best = sandbox::Sandbox::detect(true).unwrap().level();
     let best: u8 = best.trim_start_matches("landlock-").parse().unwrap();
     match (std::env::var("LEVELS"), std::env::var("ATTACKS")) {
-        (Ok(levels), _) => levels.split_whitespace().map(|level| level.parse().unwrap()).collect(),
+        (Ok(levels), _) => levels
+            .split_whitespace()
+            .map(|level| if level == "best" { best } else { level.parse().unwrap() })
+            .collect(),
         (_, Ok(_)) => sandbox::LANDLOCK_LEVELS.into_iter().filter(|level| *level <= best).collect(),
         _ => vec![best],
     }

@@ -1,7 +1,7 @@
 //! Tests that the grader still accepts submissions that are based on the starter code of old course releases.
 //!
 //! One test simulates a whole semester in which students work on the starter code of release 50af263. The
-//! other tests grade the unedited starter code of releases 50af263 and 03cb27d. To get that code, the tests
+//! other tests grade the unedited starter code of each release. To get that code, the tests
 //! build each release's generator from the git history and run it.
 
 use std::collections::BTreeMap;
@@ -112,6 +112,30 @@ fn grade(shell: &Shell, part: &str, folder: &str, expected: &[&str]) {
         expected.iter().all(|text| output.contains(text)),
         "{folder} should give {expected:?}:\n{output}"
     );
+}
+
+#[test]
+fn a_tree_of_release_e380d085_keeps_its_points_and_can_be_updated() {
+    let shell = Shell::new();
+    if !can_grade("no old tree was graded") || !shell.check_out("e380d085") {
+        return;
+    }
+    shell.run("e380d085", "make -s lab FROM=1 GIT=1 OUT=../course", "");
+    shell.run(
+        ".",
+        "git clone -q course alice; cp -R e380d085/raft/src alice/raft; cp -R e380d085/kv/src alice/kv",
+        "",
+    );
+    shell.run("alice", "add raft/src/election.rs '// My comment.'", "");
+    grade(&shell, "2a", "alice", &["project2a: 250/250 points"]);
+    grade(&shell, "2b", "alice", &["project2b: 200/200 points"]);
+
+    shell.run(".", "staff publish OUT=$PLACE/course", "committed");
+    shell.run("alice", "make -s update", "is updated");
+    shell.run("alice", "cat raft/src/election.rs", "// My comment.");
+    shell.run("alice", "make -s project1", "project1: 60/60 points");
+    shell.run("alice", "make -s project2aa", "project2aa: 90/90 points");
+    assert_eq!(shell.run("alice", "git status --porcelain", ""), "");
 }
 
 #[test]

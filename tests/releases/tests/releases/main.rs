@@ -9,7 +9,7 @@ mod names;
 mod newer;
 mod rolling;
 #[allow(dead_code)]
-#[path = "../../../../kv/server/tests/support/site.rs"]
+#[path = "../../../../kv/server/tests/integration/support/site.rs"]
 mod site;
 mod stores;
 mod support;

@@ -1,0 +1,149 @@
+//! Disk space comes back after data is deleted, without further writes.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use client::Client;
+use kv::client::Transaction;
+use proto::kvrpcpb::{RawDeleteRequest, RawPutRequest};
+use rpc::tikvpb::tikv_client::TikvClient;
+use runtime::disk::{capacity, used};
+use server::config::Config;
+use tools::regions::Regions;
+
+use crate::support;
+use crate::support::cluster::Cluster;
+use crate::support::one_store::commit;
+use crate::support::wait::until;
+
+const KEYS: usize = 10;
+const VALUE_BYTES: usize = 1 << 20;
+const DATA_BYTES: u64 = (KEYS * VALUE_BYTES) as u64;
+
+fn hurry(config: &mut Config) {
+    config.raftstore.compaction_check_ms = 200;
+    config.server.version_life_ms = 0;
+    (config.raftstore.raft_log_gc_ticks, config.raftstore.raft_log_idle_ticks) = (2, 4);
+}
+
+async fn fill(client: &mut Client) {
+    for key in 0..KEYS {
+        client.put("", format!("k{key}").as_bytes(), &vec![7; VALUE_BYTES]).await.unwrap();
+    }
+}
+
+async fn until_small(path: &Path) {
+    until("the directory is small", async || used(path) < DATA_BYTES / 4).await;
+}
+
+/// Runs `tinykv-ctl` with `args`, and returns its output or its error message.
+fn ctl(args: &[&str]) -> Result<String, String> {
+    let run = || Command::new(env!("CARGO_BIN_EXE_tinykv-ctl")).args(args).output().unwrap();
+    let (output, text) = (tokio::task::block_in_place(run), |bytes| String::from_utf8(bytes).unwrap());
+    if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deletions_free_both_databases_across_a_restart() {
+    let mut cluster = Cluster::start_with(1, |config| config.raftstore.compaction_check_ms = 0).await;
+    let mut client = cluster.client().await;
+    fill(&mut client).await;
+    for key in 1..KEYS {
+        client.delete("", format!("k{key}").as_bytes()).await.unwrap();
+    }
+    cluster.stop_store(0).await;
+    assert!(used(&cluster.path(0)) > 2 * DATA_BYTES);
+    cluster.start_store_with(0, hurry).await;
+    until_small(&cluster.path(0)).await;
+    let mut client = cluster.client().await;
+    assert_eq!(client.get("", b"k0").await.unwrap().unwrap().len(), VALUE_BYTES);
+    assert_eq!(client.get("", b"k1").await.unwrap(), None);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn collected_versions_free_their_space() {
+    let cluster = Cluster::start_with(1, |config| {
+        hurry(config);
+        // The store asks for the safe point ten times per version life. The test advances it.
+        config.server.version_life_ms = 20_000;
+    })
+    .await;
+    let mut client = cluster.client().await;
+    for _ in 0..KEYS {
+        commit(&mut client, "key", &vec![7; VALUE_BYTES]).await.unwrap();
+    }
+    let mut txn = Transaction::begin(&mut client).await.unwrap();
+    txn.delete("key");
+    txn.commit().await.unwrap();
+    until("the directory is small", async || {
+        let now = client.pd().timestamp().await.unwrap();
+        client.pd().update_gc_safe_point(now).await.unwrap();
+        used(&cluster.path(0)) < DATA_BYTES / 4
+    })
+    .await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_replica_frees_its_space() {
+    let cluster = Cluster::start_with(2, |config| {
+        hurry(config);
+        // Only the store that loses its replica needs to compact.
+        config.raftstore.compaction_check_ms = if config.server.path.ends_with("store1") { 200 } else { 0 };
+    })
+    .await;
+    let mut client = cluster.client().await;
+    fill(&mut client).await;
+    let id_of = |place: usize| cluster.stores[place].as_ref().unwrap().board.identity().store.id;
+    let region_id = client.pd().region_at(b"").await.unwrap().region.id;
+    let mut regions = Regions::new(client.pd().clone(), Duration::from_secs(60));
+    regions.transfer_leader(region_id, id_of(0)).await.unwrap();
+    until("the replica is removed", async || regions.remove_peer(region_id, id_of(1)).await.is_ok()).await;
+    until_small(&cluster.path(1)).await;
+    let error = ctl(&["--scheduler", &cluster.scheduler_addr(), "compact", "99"]).unwrap_err();
+    assert!(error.contains("no store 99"), "{error}");
+    let printed = ctl(&["--scheduler", &cluster.scheduler_addr(), "compact", &id_of(1).to_string()]).unwrap();
+    assert!(
+        printed.starts_with(&format!("store {} at ", id_of(1))) && printed.lines().count() == 1,
+        "{printed}"
+    );
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standalone_store_below_its_reserve_deletes_and_compacts_on_request() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut config = support::standalone(dir.path());
+    config.raftstore.compaction_check_ms = 0;
+    let put = |key: usize| RawPutRequest {
+        key: format!("k{key}").into(),
+        value: vec![7; VALUE_BYTES].into(),
+        ..RawPutRequest::default()
+    };
+    let store = server::server::start(config.clone()).await.unwrap();
+    let mut tikv = TikvClient::connect(format!("http://{}", store.addr)).await.unwrap();
+    for key in 0..KEYS {
+        assert_eq!(tikv.raw_put(put(key)).await.unwrap().into_inner().region_error, None);
+    }
+    drop(tikv);
+    store.stop().await.unwrap();
+
+    // The free space is now between the reserve and half of it.
+    config.server.reserve_bytes = capacity(dir.path()).unwrap().1 / 2 * 3;
+    let store = server::server::start(config).await.unwrap();
+    let mut tikv = TikvClient::connect(format!("http://{}", store.addr)).await.unwrap();
+    assert!(tikv.raw_put(put(0)).await.unwrap().into_inner().region_error.unwrap().disk_full.is_some());
+    for key in 0..KEYS {
+        let delete = RawDeleteRequest { key: put(key).key, ..RawDeleteRequest::default() };
+        assert_eq!(tikv.raw_delete(delete).await.unwrap().into_inner().region_error, None);
+    }
+    assert!(used(dir.path()) > DATA_BYTES);
+    let printed = ctl(&["--json", "compact", "--addr", &store.addr.to_string()]).unwrap();
+    let printed: serde_json::Value = serde_json::from_str(&printed).unwrap();
+    assert!(printed["bytes_before"].as_u64().unwrap() > DATA_BYTES, "{printed}");
+    until_small(dir.path()).await;
+    drop(tikv);
+    store.stop().await.unwrap();
+}

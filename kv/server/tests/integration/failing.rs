@@ -1,0 +1,127 @@
+//! If a database fails in the background, or start-up cannot continue, the process must exit and say why.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+
+use kv::engine::{Cf, Engine, Engines, FjallEngine, FjallOptions, WriteBatch};
+use kv::raftstore::bootstrap::bootstrap_store;
+use launcher::{Process, Signal};
+use proto::kvrpcpb::{RawPutRequest, RawPutResponse};
+use rpc::tikvpb::tikv_client::TikvClient;
+
+use crate::support::{assert_contains, spawn_store};
+
+/// Waits until a store has exited because its database failed.
+fn expect_database_failure(mut store: Process) {
+    let (status, output) = (store.wait_for_exit().unwrap(), store.output());
+    assert_eq!(status.code(), Some(1), "{output}");
+    assert_contains(&output, &["the store cannot continue", "a background flush or compaction failed"]);
+}
+
+/// Returns the directories of the column families of the engine at `path`.
+fn keyspaces(path: &Path) -> Vec<PathBuf> {
+    let keyspaces = fs::read_dir(path.join("data/db/keyspaces")).unwrap();
+    // Number 0 is fjall's own.
+    keyspaces.map(|entry| entry.unwrap().path()).filter(|path| !path.ends_with("0")).collect()
+}
+
+/// Returns an empty directory in `/proc` or `/sys`, in which not even root can create a file.
+fn barren() -> Option<&'static Path> {
+    let candidates = ["/proc/driver", "/proc/fs/nfsd", "/sys/fs/pstore", "/sys/kernel/software_nodes"];
+    let is_empty = |path: &&Path| fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none());
+    let is_barren = |path: &&Path| is_empty(path) && fs::File::create(path.join("tinykv-test")).is_err();
+    candidates.into_iter().map(Path::new).filter(is_empty).find(is_barren)
+}
+
+/// Creates a database at `path` that is set up to fail in a background flush, once the test opens it.
+///
+/// The database has unflushed writes in its write-ahead logs, as after a crash, so opening it starts a flush.
+/// That flush cannot create its files, because the table directories are links to an unwritable directory.
+/// Returns `None` if this system has no unwritable directory.
+fn unwritten_memory(path: &Path) -> Option<()> {
+    let barren = barren()?;
+    let engine = FjallEngine::open(path, &Cf::ALL).unwrap();
+    let mut batch = WriteBatch::new();
+    batch.put(Cf::Default, "k".to_owned(), vec![7; 1000]);
+    engine.write(batch).unwrap();
+    engine.sync().unwrap();
+    drop(engine);
+    let journals = path.join("data/db");
+    for next in 1..6 {
+        // fjall treats every journal but the last as a full memtable.
+        fs::copy(journals.join("0.jnl"), journals.join(format!("{next}.jnl"))).unwrap();
+    }
+    for keyspace in keyspaces(path) {
+        let tables = keyspace.join("tables");
+        fs::remove_dir(&tables).unwrap();
+        symlink(barren, &tables).unwrap();
+    }
+    Some(())
+}
+
+#[test]
+fn a_database_that_fails_at_the_start_ends_a_store_that_serves_nobody() {
+    // The second store waits for a scheduler that does not exist, so only the failure can end it. Each store
+    // needs its own directory, because a start marks the directory as standalone or not.
+    for flags in [&["--standalone"][..], &["--scheduler", "127.0.0.1:1"]] {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("store");
+        fs::create_dir(&path).unwrap();
+        if flags != ["--standalone"] {
+            // A store of a cluster rejects data without an identity before it waits for the scheduler.
+            let open = |name, cfs: &[Cf]| Arc::new(FjallEngine::open(path.join(name), cfs).unwrap());
+            bootstrap_store(&Engines { raft: open("raft", &[Cf::Raft]), kv: open("kv", &Cf::ALL) }, 1, 1)
+                .unwrap();
+        }
+        if unwritten_memory(&path.join("kv")).is_none() {
+            return launcher::skip("this system has no empty directory in which root cannot create a file");
+        }
+        expect_database_failure(spawn_store(&path, flags));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_database_that_fails_in_the_background_ends_a_store_that_is_idle() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("store");
+    let mut store = spawn_store(&path, &["--standalone"]);
+    let addr = store.wait_for_line("store listens on ").unwrap();
+    for keyspace in keyspaces(&path.join("kv")) {
+        fs::rename(keyspace.join("tables"), keyspace.join("gone")).unwrap();
+    }
+    let mut client = TikvClient::connect(format!("http://{addr}")).await.unwrap();
+    let put = RawPutRequest { key: "k".into(), value: vec![7; 7 << 20].into(), ..RawPutRequest::default() };
+    for _ in 0..FjallOptions::default().memtable_bytes / put.value.len() as u64 {
+        assert_eq!(client.raw_put(put.clone()).await.unwrap().into_inner(), RawPutResponse::default());
+    }
+    // This write fills the memtable. The background flush may fail before the response arrives.
+    drop(client.raw_put(put).await);
+    expect_database_failure(store);
+}
+
+#[test]
+fn a_start_that_waits_for_its_disk_hears_signals() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("store");
+    drop(FjallEngine::open(path.join("kv"), &Cf::ALL).unwrap());
+    // Opening a named pipe blocks until it has a writer, which simulates a hanging disk.
+    let pipe = keyspaces(&path.join("kv"))[0].join("current");
+    fs::remove_file(&pipe).unwrap();
+    assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    for signal in [Signal::TERM, Signal::INT] {
+        let mut store = spawn_store(&path, &["--standalone"]);
+        let _writer = store.wait_for("a reader of the pipe", |_| open_for_writing(&pipe)).unwrap();
+        store.signal(signal).unwrap();
+        assert_eq!(store.wait_for_exit().unwrap().code(), Some(0), "{signal:?}: {}", store.output());
+    }
+}
+
+/// Opens the named pipe `pipe` for writing, or returns `None` if it has no reader. While the returned file
+/// stays open, the reader blocks, because it gets neither data nor EOF.
+fn open_for_writing(pipe: &Path) -> Option<fs::File> {
+    use rustix::fs::{Mode, OFlags, open};
+    open(pipe, OFlags::WRONLY | OFlags::NONBLOCK, Mode::empty()).ok().map(fs::File::from)
+}

@@ -1,0 +1,60 @@
+//! Tests lease reads and hibernation on real processes, by counting Raft messages.
+
+use std::time::Duration;
+
+use client::Client;
+use tokio::runtime::Handle;
+
+use crate::support::processes::Processes;
+
+/// The number of consecutive reads over which messages are counted.
+const READS: u64 = 50;
+
+fn sent_by(processes: &Processes, store_id: usize) -> u64 {
+    processes.cluster.stores()[store_id - 1].figure("tinykv_raft_messages_sent_total").unwrap()
+}
+
+/// Returns the number of Raft messages that the stores send during [`READS`] reads.
+fn messages_for_reads(processes: &Processes, client: &Client) -> u64 {
+    let (sent, mut client) = (|| (1..=3).map(|id| sent_by(processes, id)).sum::<u64>(), client.clone());
+    let before = sent();
+    for _ in 0..READS {
+        assert_eq!(Handle::current().block_on(client.get("", b"key")).unwrap().unwrap(), "right");
+    }
+    sent() - before
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn by_default_reads_and_idle_regions_need_no_messages_and_a_dead_leader_is_replaced() {
+    let mut processes = Processes::start("").await;
+    let client = Client::connect(&processes.cluster.scheduler, Default::default()).await.unwrap();
+    processes.until("reads use the lease", |all| messages_for_reads(all, &client) < READS);
+    processes.until("the region hibernates", |all| {
+        let sent = || [1, 2, 3].map(|id| sent_by(all, id));
+        let before = sent();
+        std::thread::sleep(Duration::from_secs(1));
+        sent() == before
+    });
+    // No request wakes the followers, so they must notice that their connections have broken.
+    let leader = processes.region().await.leader.unwrap().store_id;
+    processes.kill(leader as usize);
+    processes.until("another store leads", |all| {
+        let region = Handle::current().block_on(all.pd.clone().region_at(b"key")).unwrap();
+        region.leader.is_some_and(|next| next.store_id != leader)
+    });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_has_no_lease_if_its_followers_have_a_shorter_election_timeout() {
+    let mut processes = Processes::start("").await;
+    processes.reconfigure(1, "raft_election_timeout_ticks = 100");
+    let client = Client::connect(&processes.cluster.scheduler, Default::default()).await.unwrap();
+    let transfer = format!("region transfer {} 1", processes.region_id);
+    // A read that a quorum confirms takes a heartbeat to each follower, and at least one response.
+    processes.until("store 1 confirms each read with a quorum", |all| {
+        all.ctl(&transfer).is_ok() && (0..3).all(|_| messages_for_reads(all, &client) >= 3 * READS)
+    });
+    let log = processes.log(1);
+    assert!(log.contains("it may vote 900 ms after a heartbeat, and the leases need 9900 ms"), "{log}");
+    assert!(!processes.log(2).contains("leader leases"));
+}

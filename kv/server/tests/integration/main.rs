@@ -1,0 +1,36 @@
+//! The integration tests of the store's server. They are one program, so that they are linked once.
+
+#![allow(clippy::unwrap_used)]
+
+mod backup;
+mod broken_connections;
+mod client_numbers;
+mod cluster;
+mod commands;
+mod configuration;
+mod connections;
+mod consistency;
+mod demo;
+mod disk_space;
+mod failing;
+mod formats;
+mod health;
+mod key_formats;
+mod leases;
+mod membership;
+mod metrics;
+mod placement;
+mod playground;
+mod programs;
+mod protocol;
+mod regions;
+mod restored;
+mod runbooks;
+mod scheduler;
+mod standalone;
+mod stopping;
+mod support;
+mod tls;
+mod torn_reads;
+mod transactions;
+mod transport;

@@ -1,0 +1,204 @@
+//! Tests the programs' command lines: flags, configuration files, exit statuses and messages.
+
+use std::io::Write;
+use std::process::{Command, Output, Stdio};
+use std::time::Duration;
+
+use launcher::Signal;
+use scheduler_server::server::placement;
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::health_client::HealthClient;
+
+use crate::support;
+use crate::support::cluster::Cluster;
+use crate::support::killing::start_scheduler;
+use crate::support::{assert_contains, channel};
+
+/// Runs a program to completion with `RUST_BACKTRACE=1`. This lets tests check that a usage error prints no
+/// backtrace, which only a panic may do.
+fn run(program: &str, args: &[&str]) -> Output {
+    tokio::task::block_in_place(|| {
+        Command::new(program).args(args).env("RUST_BACKTRACE", "1").output().unwrap()
+    })
+}
+
+fn words(output: &Output) -> String {
+    String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned()
+}
+
+const SERVER: &str = env!("CARGO_BIN_EXE_tinykv-server");
+const CTL: &str = env!("CARGO_BIN_EXE_tinykv-ctl");
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ctl_reads_writes_and_looks_into_stopped_stores() {
+    let mut cluster = Cluster::start(1).await;
+    let scheduler = cluster.scheduler_addr();
+    let ctl = |args: &[&str]| {
+        let output = run(CTL, &[&["--scheduler", &scheduler], args].concat());
+        (output.status.code().unwrap(), words(&output))
+    };
+    assert_eq!(ctl(&["put", "hello", "wor\\x00ld"]), (0, String::new()));
+    assert_eq!(ctl(&["get", "hello"]), (0, "wor\\x00ld\n".to_owned()));
+    assert_eq!(ctl(&["get", "none"]), (1, "there is no key \"none\"\n".to_owned()));
+    assert_eq!(ctl(&["--cf", "lock", "put", "hello", "x"]).0, 0);
+    assert_eq!(ctl(&["cas", "hello", "2", "--expect", "1"]).0, 1);
+    assert_eq!(ctl(&["cas", "new", "1"]).0, 0);
+    assert_eq!(ctl(&["scan", "--limit", "5"]), (0, "hello\twor\\x00ld\nnew\t1\n".to_owned()));
+    assert_eq!(ctl(&["delete", "new"]).0, 0);
+    assert_eq!(ctl(&["scan", "n"]), (0, String::new()));
+    let (status, told) = ctl(&["--cf", "raft", "get", "hello"]);
+    assert!(status == 2 && told.contains("choose default, lock or write"), "{told}");
+    assert_eq!(ctl(&["put", "ключ", "значение"]).0, 0);
+    assert_eq!(ctl(&["get", "ключ"]), (0, "значение\n".to_owned()));
+    let pair = "{\"key\":\"ключ\",\"value\":\"значение\"}\n";
+    assert_eq!(ctl(&["scan", "к", "--json"]), (0, pair.to_owned()));
+    let (status, told) = ctl(&["scan", "z", "a"]);
+    assert!(status == 2 && told.contains("must be before the end key"), "{told}");
+    assert_eq!(ctl(&["--timeout", "0", "get", "hello"]).0, 2);
+    let (_, told) = ctl(&["stores"]);
+    assert!(told.contains("up, heard 0 s ago") && told.contains("status page 127.0.0.1:"), "{told}");
+    bytes_go_through_pipes(&scheduler);
+    assert!(ctl(&["region", "show", "x"]).1.contains("leader"));
+    options_change_at_run_time(&ctl);
+    let path = cluster.path(0);
+    let (status, told) = ctl(&["inspect", path.to_str().unwrap()]);
+    assert!(status == 2 && told.contains("in use by another process"), "{told}");
+    cluster.stop_store(0).await;
+    let (status, told) = ctl(&["inspect", path.to_str().unwrap()]);
+    assert_eq!(status, 0, "{told}");
+    assert_contains(
+        &told,
+        &["store 1 of cluster", "region 2", "start .. end", "log ", "default 3 keys", "snapshots  none"],
+    );
+    let (status, told) = ctl(&["--timeout", "1", "get", "hello"]);
+    assert!(status == 2 && told.contains("no response within"), "{told}");
+    cluster.stop().await;
+    let (status, told) = ctl(&["get", "hello"]);
+    assert!(status == 2 && told.contains("is it running?"), "{told}");
+}
+
+fn options_change_at_run_time(ctl: &dyn Fn(&[&str]) -> (i32, String)) {
+    assert_eq!(ctl(&["config", "balance-region", "off"]), (0, String::new()));
+    let (status, told) = ctl(&["config", "balance-region"]);
+    assert!(status == 0 && told.starts_with("balance-region") && !told.contains("default"), "{told}");
+    for (args, expected_status, expected) in [
+        (&["moves-max", "0"][..], 2, "between 1 and 1000"),
+        (&["replicas", "2"], 2, "cannot keep 2 replicas"),
+        (&["replace_after", "1h"], 2, "did you mean replace-after-ms?"),
+        (&["replace-after-ms", "30"], 2, "did you mean \"30m\"?"),
+        (&["replace-after-ms", "-1h"], 2, "the value is negative"),
+        (&["replace-after-ms", "10s"], 0, "warning: replace-after-ms is 10s"),
+        (&["replace-after-ms", "--timeout", "1m"], 0, " 10000 "),
+    ] {
+        let (status, told) = ctl(&[&["config"], args].concat());
+        assert!(status == expected_status && told.contains(expected), "{args:?}: {told}");
+    }
+}
+
+/// Checks that a value is read from standard input and written to standard output unchanged.
+fn bytes_go_through_pipes(scheduler: &str) {
+    let value = b"\x00\xff\r\n\\ \n";
+    let mut put = Command::new(CTL);
+    put.args(["put", "bytes"]).env("TINYKV_SCHEDULER", scheduler).stdin(Stdio::piped());
+    let mut put = put.spawn().unwrap();
+    put.stdin.take().unwrap().write_all(value).unwrap();
+    assert!(tokio::task::block_in_place(|| put.wait().unwrap()).success());
+    let get = run(CTL, &["--scheduler", scheduler, "get", "bytes", "--raw"]);
+    assert_eq!(get.stdout, value);
+}
+
+/// Tests that an isolated store keeps trying to reach the other stores and the scheduler, but logs only a few
+/// lines.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outage_does_not_fill_the_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let scheduler = start_scheduler(dir.path(), placement::Options::default()).await;
+    let config = dir.path().join("quick.toml");
+    std::fs::write(&config, "[server]\nreconnect_ms_max = 10\n[raftstore]\nraft_base_tick_ms = 10\n")
+        .unwrap();
+    let flags = ["--config", config.to_str().unwrap()];
+    let mut cluster = support::start_stores(scheduler.addr, dir.path(), 3, &flags);
+    let log = || std::fs::read_to_string(dir.path().join("store1.log")).unwrap();
+    let before = log().lines().count();
+    scheduler.stop().await.unwrap();
+    let attempts = tokio::task::block_in_place(|| {
+        (1..3).for_each(|place| cluster.kill_store(place).unwrap());
+        let attempts = || cluster.stores()[0].figure("tinykv_raft_connection_breaks_total").unwrap();
+        let enough = || Some(attempts()).filter(|count| *count >= 60).ok_or(());
+        launcher::retry(Duration::from_secs(60), Duration::from_millis(50), enough)
+            .unwrap_or_else(|()| attempts())
+    });
+    assert!(attempts >= 60, "the store has given up after {attempts} attempts");
+    let log = log();
+    assert_contains(&log, &["store 2 cannot be reached: ", "store 3 cannot be reached: "]);
+    assert_contains(&log, &["cannot send heartbeats to the scheduler: "]);
+    let told: Vec<&str> = log.lines().skip(before).collect();
+    assert!(told.len() <= 12, "{} lines for {attempts} attempts: {told:#?}", told.len());
+}
+
+#[test]
+fn help_fits_the_terminal() {
+    for program in [SERVER, CTL, env!("CARGO_BIN_EXE_tinykv-demo")] {
+        for (columns, width) in [("80", 80), ("300", 108)] {
+            let help = Command::new(program).arg("--help").env("COLUMNS", columns).output().unwrap();
+            let wide = words(&help).lines().find(|line| line.chars().count() > width).map(str::to_owned);
+            assert!(help.status.success() && wide.is_none(), "{program}: {wide:?}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_that_cannot_start_says_what_to_do() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("store").to_str().unwrap().to_owned();
+    let file = dir.path().join("tinykv.toml");
+    let ended = |status: i32, args: &[&str], told: &[&str]| {
+        let output = run(SERVER, args);
+        assert_eq!(output.status.code(), Some(status), "{}", words(&output));
+        assert!(!words(&output).contains("backtrace"), "{}", words(&output));
+        assert_contains(&words(&output), told);
+    };
+    let refused = |args: &[&str], told: &[&str]| ended(2, args, told);
+    refused(&[], &["--path", "--scheduler"]);
+    let cluster = ["--path", &path, "--scheduler", "127.0.0.1:1"];
+    refused(&[&cluster[..], &["--addr", "0.0.0.0:0"]].concat(), &["--advertise-addr"]);
+    refused(&["--path", &path, "--scheduler", "127.0.0.1:0"], &["cannot connect to port 0"]);
+    refused(
+        &["--path", &path, "--standalone", "--addr", "nowhere"],
+        &["invalid addr \"nowhere\"", "host:port"],
+    );
+    refused(&["--path", &path, "--standalone", "--loglevel", "loud"], &["use error, warn, info"]);
+    refused(&["--config", file.to_str().unwrap()], &["cannot read the configuration"]);
+    std::fs::write(&file, "[raftstore]\nraft_election_timeout_ticks = 2\nraft_heartbeat_ticks = 0\n")
+        .unwrap();
+    let config = ["--config", file.to_str().unwrap(), "--path", &path, "--scheduler", "127.0.0.1:1"];
+    refused(&config, &["raft_heartbeat_ticks is 0"]);
+    std::fs::write(&file, "[raftstore]\nraft_election_ticks = 2\n").unwrap();
+    refused(&config, &["raft_election_ticks", "line 2"]);
+    std::fs::write(dir.path().join("foreign"), "not a store").unwrap();
+    let foreign = dir.path().join("foreign").to_str().unwrap().to_owned();
+    ended(
+        1,
+        &["--path", &foreign, "--standalone", "--addr", "127.0.0.1:0", "--status-addr", ""],
+        &["foreign"],
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_that_is_told_to_stop_ends_well() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("store");
+    for signal in [Signal::TERM, Signal::INT] {
+        let mut server = support::spawn_store(&path, &["--standalone"]);
+        let addr = server.wait_for_line("store listens on ").unwrap();
+        let mut health = HealthClient::new(channel(addr).await);
+        let request = HealthCheckRequest { service: "tikvpb.Tikv".to_owned() };
+        let answer = health.check(request).await.unwrap().into_inner();
+        assert_eq!(answer.status(), ServingStatus::Serving);
+        drop(health);
+        server.signal(signal).unwrap();
+        let status = tokio::task::block_in_place(|| server.wait_for_exit().unwrap());
+        assert_eq!(status.code(), Some(0), "{signal:?}");
+    }
+}

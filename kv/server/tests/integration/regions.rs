@@ -1,0 +1,125 @@
+//! Splits, moves and leader transfers on a real cluster, while a client reads and writes.
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use kv::codec::encode_key;
+use proto::kvrpcpb::{Context, RawGetRequest, SplitRegionRequest};
+use tokio::net::{TcpListener, TcpStream};
+use tonic::Code;
+use tools::regions::{Error, Regions};
+
+use crate::support::cluster::Cluster;
+
+/// A generous timeout that only a hanging test reaches.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+async fn regions(cluster: &Cluster) -> Regions {
+    Regions::new(cluster.client().await.pd().clone(), PATIENCE)
+}
+
+/// Waits until the scheduler's list of regions, which lags behind the leaders, satisfies `is_so`.
+async fn until(regions: &mut Regions, what: &str, is_so: impl Fn(&[client::pd::RegionInfo]) -> bool) {
+    let began = Instant::now();
+    while !is_so(&regions.list().await.unwrap()) {
+        assert!(began.elapsed() < PATIENCE, "it never happens that {what}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn regions_are_split_and_moved_under_a_client() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.start_store(3).await;
+    let (mut client, mut regions) = (cluster.client().await, regions(&cluster).await);
+    for n in 0..100 {
+        client.put("", format!("n{n:03}").as_bytes(), b"1").await.unwrap();
+    }
+    let first = regions.list().await.unwrap().remove(0).region;
+    let parts = regions.split(&["n050".into()]).await.unwrap();
+    assert_eq!(parts.len(), 2);
+    // The client's region cache still holds the old region.
+    client.put("", b"n000", b"2").await.unwrap();
+    client.put("", b"n099", b"2").await.unwrap();
+    assert_eq!(client.scan("", b"n", b"o", 1000).await.unwrap().len(), 100);
+    until(&mut regions, "both halves have leaders", |all| {
+        all.len() == 2 && all.iter().all(|info| info.leader.is_some())
+    })
+    .await;
+
+    let moved = parts.iter().find(|part| part.id != first.id).unwrap().id;
+    let newcomer = cluster.stores[3].as_ref().unwrap().board.identity().store.id;
+    regions.add_peer(moved, newcomer, false).await.unwrap();
+    regions.transfer_leader(moved, newcomer).await.unwrap();
+    let old = first.peers[0].store_id;
+    regions.remove_peer(moved, old).await.unwrap();
+    let peers = client.pd().clone().region(moved).await.unwrap().region.peers;
+    assert!(
+        peers.len() == 3 && peers.iter().all(|peer| peer.store_id != old),
+        "the scheduler knows {peers:?}"
+    );
+    client.put("", b"n001", b"3").await.unwrap();
+    assert_eq!(client.scan("", b"n", b"o", 1000).await.unwrap().len(), 100);
+    let refused = regions.remove_peer(moved, old).await.unwrap_err();
+    assert!(matches!(refused, Error::Refused(_)), "{refused}");
+    cluster.stop().await;
+}
+
+/// Acts as a proxy that forwards one client's requests to `store` and drops all responses. Disconnects once
+/// the scheduler, queried through `heard`, reports that the region has split.
+async fn lose_answers(relay: TcpListener, store: SocketAddr, mut heard: Regions) {
+    let (mut client, _) = relay.accept().await.unwrap();
+    let (mut answers, mut requests) = TcpStream::connect(store).await.unwrap().into_split();
+    let mut nobody = tokio::io::sink();
+    tokio::select! {
+        _ = tokio::io::copy(&mut client, &mut requests) => {}
+        _ = tokio::io::copy(&mut answers, &mut nobody) => {}
+        () = until(&mut heard, "the region is split", |all| all.len() == 2) => {}
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_split_whose_answer_is_lost_has_taken_effect_all_the_same() {
+    let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let advertised = relay.local_addr().unwrap().to_string();
+    let cluster =
+        Cluster::start_with(1, |config| config.server.advertise_addr = Some(advertised.clone())).await;
+    let store = cluster.stores[0].as_ref().unwrap().addr;
+    tokio::spawn(lose_answers(relay, store, regions(&cluster).await));
+    // A raw key would make the store check for existing data, through the relay.
+    let key = encode_key(b"m");
+    let parts = regions(&cluster).await.split(&[key.clone().into()]).await.unwrap();
+    assert_eq!(parts.iter().map(|part| &part.start_key[..]).collect::<Vec<_>>(), [&b""[..], &key]);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_split_that_makes_no_sense_says_so() {
+    let cluster = Cluster::start(1).await;
+    cluster.client().await.put("", b"k", b"1").await.unwrap();
+    let (mut client, context) = cluster.connect(0).await;
+    let split = |context: Context, keys: &[&'static str]| SplitRegionRequest {
+        context: Some(context),
+        split_keys: keys.iter().map(|key| (*key).into()).collect(),
+        is_raw_kv: true,
+        ..SplitRegionRequest::default()
+    };
+    for (keys, is_raw_kv) in [(&[][..], true), (&["m", ""], true), (&[""], false)] {
+        let request = SplitRegionRequest { is_raw_kv, ..split(context, keys) };
+        let refused = client.split_region(request).await.unwrap_err();
+        assert_eq!(refused.code(), Code::InvalidArgument, "{refused}");
+    }
+    let elsewhere = Context { region_id: 999, ..context };
+    let answer = client.split_region(split(elsewhere, &["m"])).await.unwrap().into_inner();
+    assert!(answer.region_error.unwrap().region_not_found.is_some());
+
+    // The split keys are unsorted and contain a duplicate.
+    let answer = client.split_region(split(context, &["m", "d", "m"])).await.unwrap().into_inner();
+    assert_eq!(answer.regions.len(), 3, "{answer:?}");
+    let late = client.split_region(split(context, &["x"])).await.unwrap().into_inner();
+    assert!(late.region_error.unwrap().epoch_not_match.is_some());
+    let stale = RawGetRequest { context: Some(context), key: "k".into(), ..RawGetRequest::default() };
+    let told = client.raw_get(stale).await.unwrap().into_inner().region_error.unwrap();
+    assert_eq!(told.epoch_not_match.unwrap().current_regions.len(), 3, "all that the old region has become");
+    cluster.stop().await;
+}

@@ -1,0 +1,271 @@
+//! Tests a standalone store over real gRPC: valid requests, and the errors for invalid ones.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use kv::storage::{Callback, KeyRange, Modify, Reader, Storage};
+use proto::kvrpcpb::*;
+use proto::raft_serverpb::RaftMessage;
+use rpc::tikvpb::tikv_client::TikvClient;
+use server::metrics::Metrics;
+use server::service::Service;
+use tonic::transport::Channel;
+use tonic::{Code, Request};
+
+use crate::support;
+use crate::support::wait::TIMEOUT;
+use crate::support::{channel, http, standalone};
+
+async fn connect(running: &server::server::Running) -> TikvClient<Channel> {
+    TikvClient::connect(format!("http://{}", running.addr)).await.unwrap()
+}
+
+fn put(key: &str, value: &str) -> RawPutRequest {
+    RawPutRequest { key: key.to_owned().into(), value: value.to_owned().into(), ..RawPutRequest::default() }
+}
+
+fn get(key: &str) -> RawGetRequest {
+    RawGetRequest { key: key.to_owned().into(), ..RawGetRequest::default() }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_was_acknowledged_is_there_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    for round in 0..3 {
+        let running = server::server::start(standalone(dir.path())).await.unwrap();
+        let mut client = connect(&running).await;
+        for earlier in 0..round {
+            let found = client.raw_get(get(&format!("k{earlier}"))).await.unwrap().into_inner();
+            assert_eq!(found.value, format!("v{earlier}"));
+        }
+        let answer = client.raw_put(put(&format!("k{round}"), &format!("v{round}"))).await.unwrap();
+        assert_eq!(answer.into_inner(), RawPutResponse::default());
+        drop(client);
+        running.stop().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn column_families_scans_and_swaps() {
+    let dir = tempfile::tempdir().unwrap();
+    let running = server::server::start(standalone(dir.path())).await.unwrap();
+    let mut client = connect(&running).await;
+    for (cf, value) in [("", "d"), ("lock", "l"), ("write", "w")] {
+        client.raw_put(RawPutRequest { cf: cf.to_owned(), ..put("k", value) }).await.unwrap();
+    }
+    for (cf, value) in [("default", "d"), ("lock", "l"), ("write", "w")] {
+        let found =
+            client.raw_get(RawGetRequest { cf: cf.to_owned(), ..get("k") }).await.unwrap().into_inner();
+        assert_eq!((found.value, found.not_found), (value.to_owned().into(), false));
+    }
+    assert!(client.raw_get(get("none")).await.unwrap().into_inner().not_found);
+    for key in ["a", "b", "c", "d"] {
+        client.raw_put(put(key, key)).await.unwrap();
+    }
+    let scan =
+        RawScanRequest { start_key: "b".into(), end_key: "d".into(), limit: 10, ..RawScanRequest::default() };
+    let keys = |answer: RawScanResponse| answer.kvs.into_iter().map(|pair| pair.key).collect::<Vec<_>>();
+    assert_eq!(keys(client.raw_scan(scan.clone()).await.unwrap().into_inner()), ["b", "c"]);
+    let back = RawScanRequest { start_key: "d".into(), end_key: "b".into(), reverse: true, ..scan };
+    assert_eq!(keys(client.raw_scan(back).await.unwrap().into_inner()), ["c", "b"]);
+    let swap = RawCasRequest {
+        key: "a".into(),
+        previous_value: "a".into(),
+        value: "A".into(),
+        ..RawCasRequest::default()
+    };
+    assert!(client.raw_compare_and_swap(swap.clone()).await.unwrap().into_inner().succeed);
+    let again = client.raw_compare_and_swap(swap).await.unwrap().into_inner();
+    assert_eq!((again.succeed, again.previous_value), (false, "A".into()));
+    running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wrong_requests_are_answered_and_change_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let running = server::server::start(standalone(dir.path())).await.unwrap();
+    let mut client = connect(&running).await;
+    let told = client.raw_put(put("", "v")).await.unwrap().into_inner().error;
+    assert_eq!(told, "the key is empty");
+    let told = client.raw_put(put(&"k".repeat(65_536), "v")).await.unwrap().into_inner().error;
+    assert!(told.contains("65536 bytes"), "{told}");
+    let unknown = RawPutRequest { cf: "raft".to_owned(), ..put("k", "v") };
+    let told = client.raw_put(unknown).await.unwrap().into_inner().error;
+    assert!(told.contains("choose default, lock or write"), "{told}");
+    let told = client.raw_put(RawPutRequest { ttl: 5, ..put("k", "v") }).await.unwrap().into_inner().error;
+    assert!(told.contains("time to live"), "{told}");
+    for limit in [0, 10_241, u32::MAX] {
+        let refused =
+            client.raw_scan(RawScanRequest { limit, ..RawScanRequest::default() }).await.unwrap_err();
+        assert_eq!(refused.code(), Code::InvalidArgument);
+        assert!(refused.message().contains("between 1 and 10240"), "{}", refused.message());
+    }
+    let scan = RawScanRequest { limit: 10, ..RawScanRequest::default() };
+    assert_eq!(client.raw_scan(scan).await.unwrap().into_inner().kvs, []);
+    running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_not_here_says_so() {
+    let dir = tempfile::tempdir().unwrap();
+    let running = server::server::start(standalone(dir.path())).await.unwrap();
+    let mut client = connect(&running).await;
+    let refused = client.raft(tokio_stream::once(RaftMessage::default())).await.unwrap_err();
+    assert_eq!(refused.code(), Code::FailedPrecondition);
+    running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn too_long_requests_are_refused_before_they_are_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut config = standalone(dir.path());
+    config.raftstore.raft_entry_bytes_max = 1 << 10;
+    config.raftstore.raft_message_bytes_max = 1 << 10;
+    config.server.snapshot_chunk_bytes = 1 << 10;
+    config.server.request_bytes_max = 1 << 17;
+    let running = server::server::start(config).await.unwrap();
+    let mut client = connect(&running).await;
+    client.raw_put(put("fits", &"v".repeat(100_000))).await.unwrap();
+    let refused = client.raw_put(put("k", &"v".repeat(200_000))).await.unwrap_err();
+    assert_eq!(refused.code(), Code::OutOfRange, "{}", refused.message());
+    assert!(client.raw_get(get("k")).await.unwrap().into_inner().not_found);
+    running.stop().await.unwrap();
+}
+
+/// A storage that never responds, like a region that has lost its quorum.
+#[derive(Default)]
+struct Silent(Mutex<Vec<Callback<Box<dyn Reader>>>>);
+
+impl Storage for Silent {
+    fn async_snapshot(&self, _: &Context, callback: Callback<Box<dyn Reader>>) {
+        self.0.lock().unwrap().push(callback);
+    }
+
+    // Dropping the callback also completes the request.
+    fn async_write(&self, _: &Context, _: u64, _: Vec<Modify>, _: Callback<()>) {}
+
+    fn writable_range(&self, _: &Context) -> kv::storage::Result<KeyRange> {
+        Ok(KeyRange::default())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_without_an_answer_are_given_up() {
+    let ways = support::ways(Arc::new(Silent::default()));
+    let metrics = Arc::new(Metrics::default());
+    let timeout = Duration::from_millis(200);
+    let service = Service::new(ways, None, None, metrics.clone(), timeout, support::no_streams());
+    let mut client = TikvClient::new(channel(support::serve(service).await).await);
+    let refused = client.raw_get(get("k")).await.unwrap_err();
+    assert_eq!(refused.code(), Code::DeadlineExceeded);
+    assert_eq!(metrics.of("RawGet").errors.get(), 1);
+    let refused = client.raw_put(put("k", "v")).await.unwrap_err();
+    assert_eq!(refused.code(), Code::Unavailable);
+    assert!(refused.message().contains("may or may not"), "{}", refused.message());
+    // The client's deadline is shorter than the server's timeout.
+    let mut request = Request::new(get("k"));
+    request.set_timeout(Duration::from_millis(20));
+    let refused = client.raw_get(request).await.unwrap_err();
+    assert!(matches!(refused.code(), Code::Cancelled | Code::DeadlineExceeded), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn garbage_on_the_port_harms_nobody() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    let dir = tempfile::tempdir().unwrap();
+    let running = server::server::start(standalone(dir.path())).await.unwrap();
+    let garbage: Vec<u8> = (0..4096u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
+    for preface in [&b""[..], b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"] {
+        let mut socket = tokio::net::TcpStream::connect(running.addr).await.unwrap();
+        socket.write_all(preface).await.unwrap();
+        // The server may close the connection during this write.
+        drop(socket.write_all(&garbage).await);
+        drop(socket.shutdown().await);
+        drop(socket.read_to_end(&mut Vec::new()).await);
+    }
+    connect(&running).await.raw_put(put("k", "v")).await.unwrap();
+    running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_pages_tell_what_happened() {
+    let dir = tempfile::tempdir().unwrap();
+    let running = server::server::start(standalone(dir.path())).await.unwrap();
+    connect(&running).await.raw_put(put("k", "v")).await.unwrap();
+    let addr = running.status_addr.unwrap();
+    let (status, body) = http(addr, "/metrics").await;
+    assert_eq!(status, 200);
+    for what in [
+        "tinykv_request_seconds_count{rpc=\"RawPut\"} 1",
+        "tinykv_database_write_seconds_count{database=\"kv\"} 1",
+        "tinykv_serving 1",
+        "tinykv_disk_free_bytes ",
+        "tinykv_used_bytes{part=\"kv\"} ",
+        "tinykv_build_info{version=",
+        "process_start_time_seconds ",
+    ] {
+        assert!(body.lines().any(|line| line.starts_with(what)), "{what} is not in\n{body}");
+    }
+    assert_eq!(http(addr, "/healthz").await, (200, "serving\n".to_owned()));
+    let (status, body) = http(addr, "/").await;
+    assert_eq!(status, 200);
+    assert!(body.contains("RawPut") && body.ends_with("</html>"), "{body}");
+    assert_eq!(http(addr, "/none").await.0, 404);
+    running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_or_an_address_in_use_is_refused_with_what_to_do() {
+    let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let running = server::server::start(standalone(dir.path())).await.unwrap();
+    let refused = format!("{:#}", server::server::start(standalone(dir.path())).await.err().unwrap());
+    assert!(refused.contains("in use by another process"), "{refused}");
+    let mut config = standalone(other.path());
+    config.server.addr = running.addr.to_string();
+    let refused = format!("{:#}", server::server::start(config).await.err().unwrap());
+    assert!(refused.contains("choose another addr"), "{refused}");
+    running.stop().await.unwrap();
+}
+
+/// Asks for a pessimistic lock on `key` for the transaction `start_ts`, and returns the errors.
+async fn lock(mut client: TikvClient<Channel>, start_ts: u64, key: &'static str) -> Vec<KeyError> {
+    let request = PessimisticLockRequest {
+        mutations: vec![KeyToLock { key: key.into(), ..KeyToLock::default() }],
+        primary_lock: key.into(),
+        start_version: start_ts,
+        for_update_ts: start_ts,
+        lock_ttl: 600_000,
+        ..PessimisticLockRequest::default()
+    };
+    client.kv_pessimistic_lock(request).await.unwrap().into_inner().errors
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deadlock_is_detected_without_a_scheduler() {
+    let dir = tempfile::tempdir().unwrap();
+    let running = server::server::start(standalone(dir.path())).await.unwrap();
+    let client = connect(&running).await;
+    assert_eq!(lock(client.clone(), 10, "a").await, []);
+    assert_eq!(lock(client.clone(), 20, "b").await, []);
+    // A transaction retries after each wait that times out. After a deadlock, it releases its own lock.
+    let cross = async |start_ts, own: &'static str, wanted| loop {
+        let error = lock(client.clone(), start_ts, wanted).await.pop()?;
+        if let Some(deadlock) = error.deadlock {
+            let release = PessimisticRollbackRequest {
+                start_version: start_ts,
+                for_update_ts: start_ts,
+                keys: vec![own.into()],
+                ..PessimisticRollbackRequest::default()
+            };
+            assert_eq!(client.clone().kv_pessimistic_rollback(release).await.unwrap().get_ref().errors, []);
+            return Some((deadlock.lock_ts, deadlock.lock_key));
+        }
+        assert!(error.locked.is_some(), "{error:?}");
+    };
+    let both = async { tokio::join!(cross(10, "a", "b"), cross(20, "b", "a")) };
+    let outcomes = tokio::time::timeout(TIMEOUT, both).await.expect("the deadlock is not detected");
+    let one_fails = [(Some((20, "b".into())), None), (None, Some((10, "a".into())))];
+    assert!(one_fails.contains(&outcomes), "{outcomes:?}");
+    drop(client);
+    running.stop().await.unwrap();
+}

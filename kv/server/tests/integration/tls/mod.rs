@@ -1,0 +1,6 @@
+//! Mutual TLS between real processes, with certificates that each test generates.
+
+mod certificates;
+mod cluster;
+mod connections;
+mod mistakes;

@@ -1,0 +1,259 @@
+//! Transactions on a real cluster: over several regions, while these split and lose their leaders.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use kv::client::{Error, Link, Transaction};
+use kv::codec::encode_key;
+use proto::kvrpcpb::PessimisticRollbackRequest;
+use tools::bank::Bank;
+use tools::regions::Regions;
+
+use crate::support;
+use crate::support::Draws;
+use crate::support::cluster::Cluster;
+use crate::support::one_store::{commit, read};
+
+const BANK: Bank = Bank { accounts: 40, balance: 100 };
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_is_seen_whole_or_not_at_all() {
+    let cluster = Cluster::start(1).await;
+    let (mut one, mut other) = (cluster.client().await, cluster.client().await);
+    let mut early = Transaction::begin(&mut other).await.unwrap();
+    let mut txn = Transaction::begin(&mut one).await.unwrap();
+    let long = vec![b'x'; 5000];
+    txn.put("a", "1");
+    txn.put("b", long.clone());
+    assert_eq!(txn.get(b"a").await.unwrap(), Some("1".into()), "it sees its own writes");
+    assert_eq!(early.get(b"a").await.unwrap(), None, "nobody else does");
+    txn.commit().await.unwrap().tidy(&mut one).await;
+    assert_eq!(early.get(b"b").await.unwrap(), None, "nor do those who began before");
+    early.put("a", "2");
+    assert!(matches!(early.commit().await, Err(Error::Conflict(_))), "the first to commit wins");
+
+    let mut late = Transaction::begin(&mut other).await.unwrap();
+    assert_eq!(late.get(b"b").await.unwrap(), Some(long.into()));
+    late.delete("a");
+    late.put("c", "3");
+    let keys = late.scan(b"", b"", 10).await.unwrap().into_iter().map(|(key, _)| key);
+    assert_eq!(keys.collect::<Vec<_>>(), ["b", "c"]);
+    late.commit().await.unwrap();
+
+    let mut huge = Transaction::begin(&mut one).await.unwrap();
+    huge.put("d", vec![7; 9 << 20]);
+    let told = huge.commit().await;
+    assert!(matches!(told, Err(Error::Refused(_))), "no entry holds it, however often it is tried: {told:?}");
+    cluster.stop().await;
+}
+
+/// Tests a batch get with few keys but large values. The store first tries it on a Tokio worker thread, finds
+/// the response too large, and must repeat it on a blocking thread.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_get_of_a_few_large_values_returns_them_all() {
+    let cluster = Cluster::start(1).await;
+    let (mut client, value) = (cluster.client().await, vec![7; 200 << 10]);
+    for key in ["a", "b", "c"] {
+        support::one_store::commit(&mut client, key, &value).await.unwrap();
+    }
+    let (mut store, context) = cluster.direct(b"a").await;
+    let (keys, version) = (vec!["a".into(), "b".into(), "c".into()], client.pd().timestamp().await.unwrap());
+    let request = proto::kvrpcpb::BatchGetRequest { context, keys, version };
+    let pairs = store.kv_batch_get(request).await.unwrap().into_inner().pairs;
+    assert_eq!(pairs.iter().filter(|pair| pair.value == value).count(), 3);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_transaction_inside_one_region_commits_in_one_phase() {
+    let cluster = Cluster::start(1).await;
+    let mut client = cluster.client().await;
+    let mut regions = Regions::new(client.pd().clone(), Duration::from_secs(30));
+    regions.split(&[encode_key(b"m").into()]).await.unwrap();
+    let status_addr = cluster.stores[0].as_ref().unwrap().status_addr.unwrap();
+    // The first transaction finds that its cached region has split.
+    for (keys, is_allowed, total) in [(["a", "z"], true, 0), (["b", "c"], true, 1), (["d", "e"], false, 1)] {
+        let mut txn = Transaction::begin(&mut client).await.unwrap();
+        txn.set_one_phase_commit(is_allowed);
+        keys.into_iter().for_each(|key| txn.put(key, "value"));
+        txn.commit().await.unwrap().tidy(&mut client).await;
+        let mut reader = Transaction::begin(&mut client).await.unwrap();
+        assert_eq!(reader.get_all(&keys.map(Into::into)).await.unwrap(), vec![Some("value".into()); 2]);
+        let (_, metrics) = support::http(status_addr, "/metrics").await;
+        assert!(metrics.contains(&format!("\ntinykv_txn_one_phase_total {total}\n")), "{keys:?}: {metrics}");
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn money_is_neither_made_nor_lost() {
+    let mut cluster = Cluster::start(3).await;
+    let mut client = cluster.client().await;
+    BANK.open(&mut client).await.unwrap();
+    let stop = Arc::new(AtomicBool::new(false));
+    let mut tellers = Vec::new();
+    for teller in 0..4 {
+        let (mut client, stop) = (cluster.client().await, stop.clone());
+        tellers.push(tokio::spawn(async move {
+            let (mut draws, mut moved) = (Draws(teller), 0);
+            while !stop.load(Ordering::Relaxed) {
+                let (from, to) = (draws.below(BANK.accounts), draws.below(BANK.accounts));
+                // A failed transfer may still have committed. Either way, the total is the same.
+                moved += Bank::transfer(&mut client, (from, to), draws.below(50), None).await.unwrap_or(0);
+            }
+            moved
+        }));
+    }
+    let mut regions = Regions::new(client.pd().clone(), Duration::from_secs(30));
+    for account in [10, 30, 20] {
+        check(&mut client).await;
+        regions.split(&[encode_key(&Bank::key(account)).into()]).await.unwrap();
+    }
+    check(&mut client).await;
+    for place in 0..3 {
+        cluster.stop_store(place).await;
+        check(&mut client).await;
+        cluster.start_store(place).await;
+        check(&mut client).await;
+    }
+    stop.store(true, Ordering::Relaxed);
+    for teller in tellers {
+        assert!(teller.await.unwrap() > 0, "nobody has moved any money");
+    }
+    check(&mut client).await;
+    cluster.stop().await;
+}
+
+async fn check(client: &mut client::Client) {
+    let balances = BANK.balances(client).await.unwrap();
+    assert_eq!(balances.len() as u64, BANK.accounts, "every account is there once");
+    assert_eq!(balances.iter().sum::<u64>(), BANK.sum(), "{balances:?}");
+}
+
+/// A generous timeout that only a hanging test reaches.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_versions_go_and_old_transactions_are_told() {
+    let cluster = Cluster::start_with(1, |config| config.server.version_life_ms = 200).await;
+    let (mut client, mut other) = (cluster.client().await, cluster.client().await);
+    let mut regions = Regions::new(client.pd().clone(), Duration::from_secs(30));
+    regions.split(&[encode_key(b"b").into()]).await.unwrap();
+    let mut early = Transaction::begin(&mut other).await.unwrap();
+    for round in 0..20 {
+        let mut txn = Transaction::begin(&mut client).await.unwrap();
+        txn.put("a", format!("{round}"));
+        txn.put("b", vec![round; 1000]);
+        txn.put("c", "");
+        txn.commit().await.unwrap().tidy(&mut client).await;
+    }
+    // This transaction commits only its primary key, as if its client had crashed. Garbage collection must
+    // first resolve the remaining locks, so that none of its writes is lost.
+    let mut left = Transaction::begin(&mut client).await.unwrap();
+    ["a", "b", "c"].into_iter().for_each(|key| left.put(key, "last"));
+    left.commit().await.unwrap();
+
+    let began = Instant::now();
+    loop {
+        let versions = client.scan("write", b"", b"", 100).await.unwrap().len();
+        let values = client.scan("default", b"", b"", 100).await.unwrap().len();
+        let locks = client.scan("lock", b"", b"", 100).await.unwrap().len();
+        if (versions, values, locks) == (3, 0, 0) {
+            break;
+        }
+        assert!(began.elapsed() < PATIENCE, "{versions} versions, {values} values, {locks} locks are left");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    let told = early.get(b"a").await;
+    assert!(matches!(&told, Err(Error::Refused(why)) if why.contains("too old")), "{told:?}");
+    let mut late = Transaction::begin(&mut client).await.unwrap();
+    for key in [b"a", b"b", b"c"] {
+        assert_eq!(late.get(key).await.unwrap(), Some("last".into()));
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pessimistic_increments_wait_for_each_other_and_never_conflict() {
+    let cluster = Cluster::start(1).await;
+    let mut tasks = tokio::task::JoinSet::new();
+    for _ in 0..4 {
+        let mut client = cluster.client().await;
+        tasks.spawn(async move {
+            for _ in 0..10 {
+                let mut txn = Transaction::begin(&mut client).await.unwrap();
+                txn.set_lock_ttl(600_000);
+                let count = txn.get_for_update(b"counter").await.unwrap().unwrap_or_default();
+                txn.put("counter", [&count[..], b"1"].concat());
+                txn.commit().await.unwrap();
+            }
+        });
+    }
+    tasks.join_all().await;
+    let count = Transaction::begin(&mut cluster.client().await).await.unwrap().get(b"counter").await.unwrap();
+    assert_eq!(count.unwrap().len(), 40);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deadlock_across_stores_aborts_one_transaction_before_any_lock_expires() {
+    let cluster = Cluster::start(3).await;
+    let (mut one, mut other) = (cluster.client().await, cluster.client().await);
+    let mut regions = Regions::new(one.pd().clone(), Duration::from_secs(60));
+    regions.split(&[encode_key(b"m").into()]).await.unwrap();
+    for (key, peer) in [(b"a", 0), (b"z", 1)] {
+        let region = regions.at(&encode_key(key)).await.unwrap().region;
+        regions.transfer_leader(region.id, region.peers[peer].store_id).await.unwrap();
+    }
+    let both_locked = tokio::sync::Barrier::new(2);
+    let cross = async |client: &mut client::Client, first: &'static str, second: &'static str| {
+        let mut txn = Transaction::begin(client).await.unwrap();
+        txn.set_lock_ttl(600_000);
+        txn.get_for_update(first.as_bytes()).await.unwrap();
+        both_locked.wait().await;
+        if let Err(error) = txn.get_for_update(second.as_bytes()).await {
+            txn.rollback().await;
+            return error.to_string();
+        }
+        txn.put(second, first);
+        txn.commit().await.map_or_else(|error| error.to_string(), |_| "committed".to_owned())
+    };
+    let mut outcomes: [String; 2] =
+        tokio::join!(cross(&mut one, "a", "z"), cross(&mut other, "z", "a")).into();
+    outcomes.sort();
+    assert!(outcomes[0] == "committed" && outcomes[1].contains("deadlock"), "{outcomes:?}");
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_covers_the_keys_that_were_only_locked() {
+    let cluster = Cluster::start(1).await;
+    let (mut client, mut other) = (cluster.client().await, cluster.client().await);
+    let mut txn = Transaction::begin(&mut client).await.unwrap();
+    txn.set_lock_ttl(600_000);
+    txn.get_for_update(b"written").await.unwrap();
+    txn.get_for_update(b"only locked").await.unwrap();
+    txn.put("written", "first");
+    txn.commit().await.unwrap().tidy(&mut other).await;
+    assert_eq!(other.scan("lock", b"", b"", 10).await.unwrap(), [], "the commit releases all locks");
+
+    // This time, the lock on the key that is only read is removed, as if it had expired.
+    let mut txn = Transaction::begin(&mut client).await.unwrap();
+    txn.set_lock_ttl(600_000);
+    txn.get_for_update(b"written").await.unwrap();
+    txn.get_for_update(b"only locked").await.unwrap();
+    txn.put("written", "depends on an outdated read");
+    let release = PessimisticRollbackRequest {
+        start_version: txn.start_ts(),
+        for_update_ts: u64::MAX,
+        keys: vec!["only locked".into()],
+        ..Default::default()
+    };
+    assert_eq!(other.send(&encode_key(b"only locked"), release).await.unwrap().errors, []);
+    commit(&mut other, "only locked", b"changed").await.unwrap();
+    let outcome = txn.commit().await;
+    assert!(matches!(&outcome, Err(Error::Conflict(why)) if why.contains("lost its lock")), "{outcome:?}");
+    assert_eq!(read(&mut other, "written").await.unwrap(), b"first");
+    cluster.stop().await;
+}

@@ -1,0 +1,438 @@
+//! Tests Raft messages between two stores over real gRPC, with a slow mock in place of the raftstore.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Condvar, Mutex};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use client::pd::Pd;
+use kv::raftstore::context::Transport;
+use kv::raftstore::peer_message::{PeerContent, PeerMessage};
+use kv::snap::{MemFiles, SnapLimits, SnapManager};
+use kv::storage::{Callback, KeyRange, Modify, Reader, Storage};
+use prost::Message as _;
+use proto::eraftpb::{Entry, Message, MessageType, Snapshot, SnapshotMetadata};
+use proto::kvrpcpb::Context;
+use proto::metapb::{Peer, Region, RegionEpoch, Store};
+use proto::raft_serverpb::{RaftMessage, RaftSnapshotData, SnapshotChunk, SnapshotMeta, StoreIdent};
+use raft::SnapshotStatus;
+use rpc::tikvpb::tikv_client::TikvClient;
+use rpc::tikvpb::tikv_server::TikvServer;
+use scheduler_server::server as scheduler;
+use server::config::ServerConfig;
+use server::metrics::Metrics;
+use server::resolver::Resolver;
+use server::service::{RaftStreams, Service};
+use server::stopping;
+use server::transport::{FirstReleaseGate, RaftInbox, ServerTransport};
+use tempfile::TempDir;
+use tokio_stream::StreamExt;
+use tokio_stream::wrappers::{TcpListenerStream, UnboundedReceiverStream};
+use tonic::service::interceptor::InterceptedService;
+use tonic::{Code, Status};
+
+use crate::support;
+use crate::support::ANY_PORT;
+use crate::support::raw_codec::stream_of;
+use crate::support::wait::until;
+
+/// A generous timeout that only a hanging test reaches.
+const PATIENCE: Duration = Duration::from_secs(30);
+const MIB: usize = 1 << 20;
+
+/// The id of a region whose mailbox is always full.
+const FULL: u64 = 99;
+
+/// A mock raftstore. Delivering an append blocks the caller until the test sets `is_open`.
+#[derive(Default)]
+struct Inbox {
+    is_open: Mutex<bool>,
+    opened: Condvar,
+    /// The number of received messages of each type.
+    came: Mutex<BTreeMap<i32, usize>>,
+    /// The peer that sent the most recent Raft message that this test inbox has received.
+    last_sender: Mutex<Option<Peer>>,
+    /// The number of messages that were rejected because they were for [`FULL`], the region whose mailbox is
+    /// always full.
+    refused: AtomicUsize,
+    unreachable: AtomicUsize,
+    snapshots: Mutex<Vec<SnapshotStatus>>,
+}
+
+impl Inbox {
+    fn open(&self) {
+        *self.is_open.lock().unwrap() = true;
+        self.opened.notify_all();
+    }
+
+    fn came(&self, kind: MessageType) -> usize {
+        self.came.lock().unwrap().get(&(kind as i32)).copied().unwrap_or_default()
+    }
+}
+
+impl RaftInbox for Inbox {
+    fn deliver(&self, message: Box<PeerMessage>) -> Result<(), Box<PeerMessage>> {
+        if message.region_id == FULL {
+            self.refused.fetch_add(1, Ordering::SeqCst);
+            return Err(message);
+        }
+        let PeerContent::Raft(Message { msg_type: kind, .. }) = message.content else { return Ok(()) };
+        *self.last_sender.lock().unwrap() = Some(message.from);
+        *self.came.lock().unwrap().entry(kind).or_default() += 1;
+        if kind == MessageType::MsgAppend as i32 {
+            tokio::task::block_in_place(|| {
+                let is_open = self.is_open.lock().unwrap();
+                drop(self.opened.wait_while(is_open, |is_open| !*is_open).unwrap());
+            });
+        }
+        Ok(())
+    }
+
+    fn report_unreachable(&self, _: u64, _: u64) {
+        self.unreachable.fetch_add(1, Ordering::SeqCst);
+    }
+
+    fn report_store_unreachable(&self, _: u64) {}
+
+    fn report_snapshot(&self, _: u64, _: u64, status: SnapshotStatus) {
+        self.snapshots.lock().unwrap().push(status);
+    }
+}
+
+/// A placeholder storage, since these tests read and write no data.
+struct NoStorage;
+
+impl Storage for NoStorage {
+    fn writable_range(&self, _: &Context) -> kv::storage::Result<KeyRange> {
+        Ok(KeyRange::default())
+    }
+
+    fn async_snapshot(&self, _: &Context, _: Callback<Box<dyn Reader>>) {}
+
+    fn async_write(&self, _: &Context, _: u64, _: Vec<Modify>, _: Callback<()>) {}
+}
+
+/// A sending store and a receiving store.
+struct Pair {
+    _dir: TempDir,
+    scheduler: Option<scheduler::Running>,
+    transport: ServerTransport,
+    metrics: Arc<Metrics>,
+    sender: Arc<Inbox>,
+    receiver: Arc<Inbox>,
+    receiving: SnapManager,
+    addr: String,
+    cluster_id: u64,
+    to: u64,
+    pd: Pd,
+    /// The signal that tells the receiving store that the scheduler was upgraded. After it fires, that store
+    /// rejects senders that use the old protocol version 1.
+    scheduler_upgraded: stopping::Stop,
+    stopping: stopping::Stopping,
+    _stop: stopping::Stop,
+}
+
+impl Drop for Pair {
+    /// Unblocks pending deliveries, which would keep the runtime of a failed test from shutting down.
+    fn drop(&mut self) {
+        self.receiver.open();
+    }
+}
+
+fn snap_manager() -> SnapManager {
+    let limits = SnapLimits { sending_max: 1, receiving_max: 1, bytes_max: 1 << 40, free_bytes_min: 0 };
+    SnapManager::open(Arc::new(MemFiles::default()), limits, &BTreeSet::new()).unwrap()
+}
+
+/// Serves `streams` on `listener`. If `cluster_id` is set, it is inserted into the metadata of every incoming
+/// stream, so that every sender passes the cluster id check. That simulates a store of TinyKV's first
+/// release, which has no such check.
+fn serve(listener: tokio::net::TcpListener, streams: RaftStreams, cluster_id: Option<u64>) {
+    let (ways, streams) = (support::ways(Arc::new(NoStorage)), Some(Arc::new(streams)));
+    let service = Service::new(ways, streams, None, Arc::default(), PATIENCE, support::no_streams());
+    let service = TikvServer::new(service).max_decoding_message_size(usize::MAX);
+    let service = InterceptedService::new(service, move |mut request: tonic::Request<()>| {
+        cluster_id.map(|id| request.metadata_mut().insert("tinykv-cluster-id", id.into()));
+        Ok(request)
+    });
+    let server = tonic::transport::Server::builder().add_service(service);
+    tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
+}
+
+impl Pair {
+    async fn start(change: impl FnOnce(&mut ServerConfig)) -> Pair {
+        let dir = tempfile::tempdir().unwrap();
+        let scheduler = scheduler::start(support::scheduler_options(dir.path(), 3)).await.unwrap();
+        let listener = tokio::net::TcpListener::bind(ANY_PORT).await.unwrap();
+        let addr = listener.local_addr().unwrap().to_string();
+        let mut pd = Pd::connect(&scheduler.addr.to_string()).await.unwrap();
+        let to = pd.alloc_id().await.unwrap();
+        pd.put_store(Store { id: to, address: addr.clone(), ..Store::default() }).await.unwrap();
+
+        let (sender, receiver) = (Arc::new(Inbox::default()), Arc::new(Inbox::default()));
+        let (stop, stopping) = stopping::channel();
+        let receiving = snap_manager();
+        let ident = StoreIdent { cluster_id: pd.cluster_id(), store_id: to };
+        let (scheduler_upgraded, closed) = stopping::channel();
+        let gate = FirstReleaseGate::new(ident, Resolver::new(pd.clone()), closed);
+        let streams =
+            RaftStreams::new(ident, receiver.clone(), receiving.clone(), Arc::default(), stopping.clone());
+        serve(listener, streams.with_first_release(Some(gate)), None);
+
+        let mut config = ServerConfig::default();
+        change(&mut config);
+        let metrics = Arc::new(Metrics::default());
+        let cluster_id = pd.cluster_id();
+        let transport =
+            ServerTransport::new(cluster_id, (&config).into(), Resolver::new(pd.clone()), metrics.clone())
+                .unwrap();
+        transport.attach(sender.clone(), snap_manager());
+        Pair {
+            _dir: dir,
+            scheduler: Some(scheduler),
+            transport,
+            metrics,
+            sender,
+            receiver,
+            receiving,
+            addr,
+            cluster_id,
+            to,
+            pd,
+            scheduler_upgraded,
+            stopping,
+            _stop: stop,
+        }
+    }
+
+    fn message(&self, kind: MessageType, bytes: usize) -> RaftMessage {
+        let entry = Entry { data: vec![7; bytes].into(), ..Entry::default() };
+        let entries = if bytes > 0 { vec![entry] } else { Vec::new() };
+        let message = Message { msg_type: kind as i32, entries, ..Message::default() };
+        RaftMessage {
+            region_id: 1,
+            from_peer: Some(Peer::voter(11, 1000)),
+            to_peer: Some(Peer::voter(12, self.to)),
+            region_epoch: Some(RegionEpoch::default()),
+            message: Some(message),
+            ..RaftMessage::default()
+        }
+    }
+
+    fn snapshot(&self, index: u64) -> RaftMessage {
+        let region = Region { id: 1, ..Region::default() };
+        let meta = Some(SnapshotMeta::default());
+        let data = RaftSnapshotData { region: Some(region), file_size: 1 << 30, data: Vec::new(), meta };
+        let metadata = SnapshotMetadata { index, term: 5, ..SnapshotMetadata::default() };
+        let mut message = self.message(MessageType::MsgSnapshot, 0);
+        let snapshot = Snapshot { data: data.encode_to_vec().into(), metadata: Some(metadata) };
+        message.message.as_mut().unwrap().snapshot = Some(snapshot);
+        message
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn heartbeats_and_votes_overtake_entries() {
+    let pair = Pair::start(|_| {}).await;
+    for _ in 0..16 {
+        pair.transport.send(pair.message(MessageType::MsgAppend, MIB));
+    }
+    until("an append comes", async || pair.receiver.came(MessageType::MsgAppend) > 0).await;
+    let urgent = [MessageType::MsgHeartbeat, MessageType::MsgRequestVote, MessageType::MsgTimeoutNow];
+    for kind in urgent {
+        pair.transport.send(pair.message(kind, 0));
+    }
+    for kind in urgent {
+        until("what is urgent comes first", async || pair.receiver.came(kind) == 1).await;
+    }
+    assert_eq!(pair.receiver.came(MessageType::MsgAppend), 1);
+    pair.receiver.open();
+    until("the rest comes", async || pair.receiver.came(MessageType::MsgAppend) == 16).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn entries_that_wait_are_bounded_in_bytes_and_their_loss_is_no_storm() {
+    let pair = Pair::start(|config| config.raft_queue_bytes_max = 4 * MIB).await;
+    pair.transport.send(pair.message(MessageType::MsgAppend, MIB));
+    until("an append comes", async || pair.receiver.came(MessageType::MsgAppend) > 0).await;
+    let began = Instant::now();
+    for _ in 0..1000 {
+        pair.transport.send(pair.message(MessageType::MsgAppend, MIB));
+    }
+    let (took, taken) = (began.elapsed(), pair.metrics.raft_sent.get());
+    // The bound covers the queue, and the buffers of HTTP/2 and the kernel.
+    assert!(taken < 64, "{taken} MiB wait");
+    assert_eq!(pair.metrics.raft_dropped.get(), 1001 - taken);
+    let told = pair.sender.unreachable.load(Ordering::SeqCst) as u128;
+    assert!(told >= 1 && told <= 1 + took.as_millis() / 100, "{told} reports in {took:?}");
+    pair.receiver.open();
+    until("what was taken comes", async || pair.receiver.came(MessageType::MsgAppend) as u64 == taken).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_for_a_store_without_address_is_reported() {
+    let pair = Pair::start(|_| {}).await;
+    let mut message = pair.snapshot(7);
+    message.to_peer = Some(Peer::voter(12, 999));
+    pair.transport.send(message);
+    until("its loss is told", async || *pair.sender.snapshots.lock().unwrap() == [SnapshotStatus::Failure])
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_receiver_that_is_busy_says_so_before_the_file_comes() {
+    const PIECES: usize = 256;
+    let pair = Pair::start(|_| {}).await;
+    let mut client = TikvClient::connect(format!("http://{}", pair.addr)).await.unwrap();
+    let first = |message| SnapshotChunk { message: Some(message), data: Bytes::new() };
+    // One snapshot takes the only slot, and stalls in mid-transfer.
+    let busy = tokio_stream::iter([first(pair.snapshot(7))]).chain(tokio_stream::pending());
+    let mut other = client.clone();
+    let holding = tokio::spawn(async move { other.snapshot(stream_of(pair.cluster_id, busy)).await });
+    until("the place is taken", async || pair.receiving.stats().receiving == 1).await;
+    let sent = Arc::new(AtomicUsize::new(0));
+    let counted = sent.clone();
+    let pieces = (0..PIECES).map(move |_| {
+        counted.fetch_add(1, Ordering::SeqCst);
+        SnapshotChunk { message: None, data: vec![7; MIB].into() }
+    });
+    let file = tokio_stream::iter([first(pair.snapshot(8))]).chain(tokio_stream::iter(pieces));
+    let refused = client.snapshot(stream_of(pair.cluster_id, file)).await.unwrap_err();
+    assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
+    let sent = sent.load(Ordering::SeqCst);
+    assert!(sent < PIECES / 4, "{sent} of {PIECES} MiB were sent in vain");
+    holding.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stores_find_each_other_again_while_the_scheduler_is_away() {
+    let mut pair = Pair::start(|_| {}).await;
+    pair.transport.send(pair.message(MessageType::MsgHeartbeat, 0));
+    until("a heartbeat comes", async || pair.receiver.came(MessageType::MsgHeartbeat) == 1).await;
+    pair.scheduler.take().unwrap().stop().await.unwrap();
+    // A malformed message makes the receiver close the stream, as its shutdown would.
+    let senseless = RaftMessage { region_epoch: None, ..pair.message(MessageType::MsgHeartbeat, 0) };
+    pair.transport.send(senseless);
+    until("the connection breaks", async || pair.metrics.raft_breaks.get() > 0).await;
+    until("heartbeats come again", async || {
+        pair.transport.send(pair.message(MessageType::MsgHeartbeat, 0));
+        pair.receiver.came(MessageType::MsgHeartbeat) > 1
+    })
+    .await;
+}
+
+/// Tests that messages for a region with a full mailbox are dropped, and do not block the stream that all
+/// regions share.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_region_without_room_loses_its_messages_and_holds_up_no_other() {
+    let pair = Pair::start(|_| {}).await;
+    for _ in 0..100 {
+        pair.transport.send(RaftMessage { region_id: FULL, ..pair.message(MessageType::MsgHeartbeat, 0) });
+    }
+    pair.transport.send(pair.message(MessageType::MsgHeartbeat, 0));
+    until("the other region's comes", async || pair.receiver.came(MessageType::MsgHeartbeat) == 1).await;
+    assert_eq!(pair.receiver.refused.load(Ordering::SeqCst), 100, "each is offered once");
+}
+
+/// A Raft stream without metadata, as a store of the first release sends it.
+struct OldStream {
+    from: Peer,
+    messages: tokio::sync::mpsc::UnboundedSender<RaftMessage>,
+    ended: tokio::task::JoinHandle<Status>,
+}
+
+impl Pair {
+    /// Starts another test store, and registers it with the scheduler. With `is_first_release`, the store
+    /// imitates TinyKV's first release. Returns a peer on the new store, and the inbox that records the Raft
+    /// messages that the store receives.
+    async fn add_store(&mut self, is_first_release: bool) -> (Peer, Arc<Inbox>) {
+        let listener = tokio::net::TcpListener::bind(ANY_PORT).await.unwrap();
+        let (id, address) = (self.pd.alloc_id().await.unwrap(), listener.local_addr().unwrap().to_string());
+        self.pd.put_store(Store { id, address, ..Store::default() }).await.unwrap();
+        let (ident, inbox) =
+            (StoreIdent { cluster_id: self.cluster_id, store_id: id }, Arc::new(Inbox::default()));
+        inbox.open();
+        let streams =
+            RaftStreams::new(ident, inbox.clone(), snap_manager(), Arc::default(), self.stopping.clone());
+        serve(listener, streams, is_first_release.then_some(self.cluster_id));
+        (Peer::voter(11, id), inbox)
+    }
+
+    /// Opens a Raft stream without a cluster id, as stores of TinyKV's first release do. Sends a vote request
+    /// on it that names the peer `from` as its sender.
+    async fn old_stream(&self, from: Peer) -> OldStream {
+        let mut client = TikvClient::connect(format!("http://{}", self.addr)).await.unwrap();
+        let (messages, stream) = tokio::sync::mpsc::unbounded_channel();
+        let ended =
+            tokio::spawn(async move { client.raft(UnboundedReceiverStream::new(stream)).await.unwrap_err() });
+        let stream = OldStream { from, messages, ended };
+        stream.send(self.message(MessageType::MsgRequestVote, 0));
+        stream
+    }
+
+    /// Sends the first chunk of a snapshot without a cluster id, as a store of the first release would, and
+    /// returns the code of the resulting error.
+    async fn old_snapshot(&self, from: Peer) -> Code {
+        let mut client = TikvClient::connect(format!("http://{}", self.addr)).await.unwrap();
+        let message = Some(RaftMessage { from_peer: Some(from), ..self.snapshot(7) });
+        client
+            .snapshot(tokio_stream::once(SnapshotChunk { message, data: Bytes::new() }))
+            .await
+            .unwrap_err()
+            .code()
+    }
+}
+
+impl OldStream {
+    fn send(&self, message: RaftMessage) {
+        self.messages.send(RaftMessage { from_peer: Some(self.from), ..message }).unwrap();
+    }
+
+    async fn expect_rejection(self, reason: &str) {
+        let status = tokio::time::timeout(PATIENCE, self.ended).await.unwrap().unwrap();
+        assert!(status.code() == Code::FailedPrecondition && status.message().contains(reason), "{status}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_of_the_first_release_is_accepted_until_the_scheduler_is_upgraded() {
+    let mut pair = Pair::start(|_| {}).await;
+    let (from, inbox) = pair.add_store(true).await;
+    let stream = pair.old_stream(from).await;
+    until("the challenge comes", async || inbox.came(MessageType::MsgAppend) == 1).await;
+    assert_eq!(pair.old_snapshot(from).await, Code::FailedPrecondition);
+    let challenger = *inbox.last_sender.lock().unwrap();
+    for _ in 0..2 {
+        stream.send(RaftMessage { to_peer: challenger, ..pair.message(MessageType::MsgAppendResponse, 0) });
+    }
+    stream.send(pair.message(MessageType::MsgHeartbeat, 0));
+    until("a heartbeat comes", async || pair.receiver.came(MessageType::MsgHeartbeat) == 1).await;
+    assert_eq!(
+        pair.receiver.came.lock().unwrap().len(),
+        1,
+        "only messages after the challenge are delivered"
+    );
+    assert_eq!(pair.old_snapshot(from).await, Code::DataLoss, "it is admitted, and then lacks its file");
+
+    pair.scheduler_upgraded.stop();
+    stream.expect_rejection("upgrade the sender").await;
+    pair.old_stream(from).await.expect_rejection("upgrade the sender").await;
+    assert_eq!(pair.old_snapshot(from).await, Code::FailedPrecondition);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_first_release_store_of_another_cluster_is_rejected() {
+    let mut pair = Pair::start(|_| {}).await;
+    // The challenge goes to this cluster's store with that id, so the foreign store cannot respond to it.
+    let (old, _) = pair.add_store(true).await;
+    let stream = pair.old_stream(old).await;
+    stream.send(pair.message(MessageType::MsgAppendResponse, 0));
+    stream.expect_rejection("did not respond").await;
+    let (upgraded, inbox) = pair.add_store(false).await;
+    pair.old_stream(upgraded).await.expect_rejection("does not accept protocol version 1").await;
+    assert!(inbox.came.lock().unwrap().is_empty(), "no challenge reaches a newer raftstore");
+    pair.old_stream(Peer::voter(11, 999)).await.expect_rejection("cannot resolve the store's address").await;
+    assert_eq!(pair.old_snapshot(old).await, Code::FailedPrecondition);
+    assert!(pair.receiver.came.lock().unwrap().is_empty());
+}

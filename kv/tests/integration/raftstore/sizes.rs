@@ -1,0 +1,60 @@
+//! Tests that a leader reports the correct size of its region, even if the region receives no further writes.
+
+use kv::config::{RaftStoreConfig, ReadMode};
+use kv::engine::Cf;
+use kv::storage::Modify;
+
+use crate::raftstore::common::{Cluster, config, delete};
+
+const KEYS: u64 = 40;
+const VALUE_BYTES: u64 = 50_000;
+
+/// Returns three configurations: the default one, one without automatic splits, and one in which a region
+/// hibernates before its size is first measured.
+fn configs() -> [RaftStoreConfig; 3] {
+    let usual = config(ReadMode::Index);
+    [
+        RaftStoreConfig { region_bytes_max: 0, ..usual.clone() },
+        RaftStoreConfig { hibernate_ticks: 5, ..usual.clone() },
+        usual,
+    ]
+}
+
+/// Writes about 2 MB, and waits until the leader includes them in the region's reported size. Returns the
+/// cluster and the leader's store.
+fn filled(config: RaftStoreConfig) -> (Cluster, u64) {
+    let mut cluster = Cluster::new(3, config);
+    let leader = cluster.elect();
+    let value = "v".repeat(VALUE_BYTES as usize);
+    (0..KEYS).for_each(|n| cluster.must_put(leader, &format!("k{n}"), &value));
+    cluster.until("the size is reported", |cluster| size(cluster, leader) >= KEYS * VALUE_BYTES);
+    (cluster, leader)
+}
+
+fn size(cluster: &Cluster, store_id: u64) -> u64 {
+    cluster.status(store_id).unwrap().approximate_bytes
+}
+
+#[test]
+fn the_size_of_an_idle_region_falls_after_deletions() {
+    let range = Modify::DeleteRange { cf: Cf::Default, start: "k".into(), end: "l".into() };
+    let one_by_one: Vec<Modify> = (0..KEYS).map(|n| delete(&format!("k{n}"))).collect();
+    for config in configs() {
+        for deletions in [vec![range.clone()], one_by_one.clone()] {
+            let (mut cluster, leader) = filled(config.clone());
+            cluster.write(leader, deletions);
+            cluster.until("the region is reported as empty", |cluster| size(cluster, leader) == 1);
+        }
+    }
+}
+
+#[test]
+fn a_new_leader_measures_an_idle_region() {
+    for config in configs() {
+        let (mut cluster, leader) = filled(config);
+        (1..=3).for_each(|id| cluster.stop(id));
+        (1..=3).filter(|id| *id != leader).for_each(|id| cluster.start(id));
+        let next = cluster.elect();
+        cluster.until("the size is reported", |cluster| size(cluster, next) >= KEYS * VALUE_BYTES);
+    }
+}

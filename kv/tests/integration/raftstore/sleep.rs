@@ -1,0 +1,207 @@
+//! Tests that idle regions hibernate, and that they wake up when they are needed.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use kv::config::{RaftStoreConfig, ReadMode};
+use kv::engine::Cf;
+use kv::raftstore::meta::region::is_vote_msg;
+use proto::eraftpb::ConfChangeType::{AddLearnerNode, RemoveNode};
+use proto::metapb::Peer;
+use raft::Role;
+
+use crate::raftstore::common::{Asked, Cluster, REGION, config};
+
+fn cluster(read_mode: ReadMode) -> Cluster {
+    Cluster::with_data(3, RaftStoreConfig { hibernate_ticks: 5, ..config(read_mode) }).0
+}
+
+/// Runs the cluster for four ticks, which is longer than the heartbeat interval. Returns `true` if no peer
+/// sent any message in that time.
+fn sleeps(cluster: &mut Cluster) -> bool {
+    let said = Arc::new(AtomicUsize::new(0));
+    let heard = said.clone();
+    *cluster.wire.watch.lock().unwrap() = Some(Box::new(move |_| {
+        heard.fetch_add(1, Ordering::Relaxed);
+    }));
+    cluster.ticks(4);
+    said.load(Ordering::Relaxed) == 0
+}
+
+fn fall_asleep(cluster: &mut Cluster) {
+    for _ in 0..100 {
+        if sleeps(cluster) {
+            return;
+        }
+    }
+    panic!("the region never sleeps");
+}
+
+#[test]
+fn an_idle_region_sleeps_and_serves_whoever_comes() {
+    for read_mode in [ReadMode::Log, ReadMode::Index, ReadMode::Lease] {
+        let mut cluster = cluster(read_mode);
+        let leader = cluster.elect();
+        for n in 0..3 {
+            fall_asleep(&mut cluster);
+            cluster.advance_clock(100_000);
+            assert_eq!(cluster.must_get(leader, "a").unwrap(), if n == 0 { "1" } else { "2" });
+            fall_asleep(&mut cluster);
+            cluster.must_put(leader, "a", "2");
+        }
+        assert_eq!(cluster.leader(), Some(leader), "nobody else had a reason to lead");
+    }
+}
+
+#[test]
+fn a_region_whose_leader_has_died_in_its_sleep_elects_another_when_it_is_needed() {
+    let mut cluster = cluster(ReadMode::Index);
+    let leader = cluster.elect();
+    fall_asleep(&mut cluster);
+    cluster.stop(leader);
+    assert!(sleeps(&mut cluster), "nobody has noticed");
+    let other = (1..4).find(|id| *id != leader).unwrap();
+    // The follower rejects the write, wakes up, and detects that its leader is down.
+    drop(cluster.put(other, "b", "1"));
+    cluster.until("another leads", |cluster| cluster.leader().is_some_and(|next| next != leader));
+    let next = cluster.leader().unwrap();
+    cluster.must_put(next, "b", "2");
+}
+
+#[test]
+fn a_region_sleeps_through_roll_calls_while_its_leader_lives_and_no_longer() {
+    let config = RaftStoreConfig { hibernate_ticks: 5, leader_missing_ticks: 30, ..config(ReadMode::Index) };
+    let mut cluster = Cluster::new(3, config);
+    let leader = cluster.elect();
+    fall_asleep(&mut cluster);
+    *cluster.wire.watch.lock().unwrap() =
+        Some(Box::new(|sent| assert_eq!(sent.message, None, "Raft is awake")));
+    cluster.ticks(200);
+    *cluster.wire.watch.lock().unwrap() = None;
+    cluster.stop(leader);
+    cluster.until("another leads, unasked", |cluster| cluster.leader().is_some_and(|next| next != leader));
+}
+
+#[test]
+fn a_region_with_a_member_that_is_away_stays_awake_for_it() {
+    let mut cluster = cluster(ReadMode::Index);
+    let leader = cluster.elect();
+    let away = (1..4).find(|id| *id != leader).unwrap();
+    cluster.cut = [away].into();
+    cluster.must_put(leader, "b", "1");
+    assert!(!(0..100).any(|_| sleeps(&mut cluster)));
+    cluster.cut.clear();
+    cluster.until("it catches up", |cluster| cluster.on_disk(away, "b").is_some());
+    fall_asleep(&mut cluster);
+    assert!(
+        cluster
+            .nodes
+            .values()
+            .all(|node| { kv::engine::Read::get(&*node.engines.kv, Cf::Default, b"b").unwrap().is_some() })
+    );
+}
+
+#[test]
+fn a_learner_that_starts_in_a_sleeping_region_learns_who_leads() {
+    let mut cluster = cluster(ReadMode::Lease);
+    cluster.add_store(4);
+    cluster.must_change(REGION, AddLearnerNode, Peer::learner(40, 4));
+    cluster.until("it has the data", |cluster| cluster.on_disk(4, "a").is_some());
+    fall_asleep(&mut cluster);
+    cluster.restart(4);
+    cluster.until("it follows", |cluster| {
+        cluster.status(4).is_some_and(|peer| peer.raft.leader_id != raft::NONE)
+    });
+    fall_asleep(&mut cluster);
+}
+
+#[test]
+fn a_peer_that_was_removed_in_its_sleep_asks_and_goes() {
+    let scheduler = Arc::new(Asked::default());
+    let config = RaftStoreConfig { hibernate_ticks: 5, leader_missing_ticks: 200, ..config(ReadMode::Index) };
+    let mut cluster = Cluster::new(3, config);
+    cluster.placement = scheduler.clone();
+    (1..4).for_each(|id| cluster.restart(id));
+    let leader = cluster.elect();
+    fall_asleep(&mut cluster);
+    let away = (1..4).find(|id| *id != leader).unwrap();
+    cluster.cut = [away].into();
+    let peer = cluster.status(away).unwrap().peer;
+    cluster.must_change(REGION, RemoveNode, peer);
+    cluster.until("it asks", |_| scheduler.0.lock().unwrap().contains(&peer));
+    assert!(cluster.status(away).is_some());
+    let since = cluster.region(REGION).region_epoch.unwrap();
+    cluster.nodes[&away].store.as_ref().unwrap().router().report_gone(REGION, peer.id, since);
+    cluster.until("it goes", |cluster| cluster.status(away).is_none());
+}
+
+/// Checks that a leader serves no stale lease read while it waits for responses to its hibernate request. The
+/// leader is partitioned after the request, and waits long enough for the other peers to elect a new leader.
+#[test]
+fn a_leader_that_has_asked_the_others_to_sleep_has_no_longer_lease() {
+    for cut_after in 0..30 {
+        let config = RaftStoreConfig { hibernate_ticks: 20, ..config(ReadMode::Lease) };
+        let mut cluster = Cluster::new(3, config);
+        let leader = cluster.elect();
+        cluster.must_put(leader, "a", "old");
+        let read = |cluster: &mut Cluster| {
+            let slot = cluster.read_locally(leader);
+            cluster.settle();
+            let answer = slot.lock().unwrap().take();
+            answer.and_then(Result::ok).and_then(|reader| reader.get_cf(Cf::Default, b"a").unwrap())
+        };
+        cluster.ticks(cut_after);
+        (cluster.cut, cluster.cut_silently) = ([leader].into(), true);
+        let others_leader = |cluster: &Cluster| {
+            let leads = |id: &u64| cluster.status(*id).is_some_and(|peer| peer.raft.role == Role::Leader);
+            (1..4).filter(|id| *id != leader).find(leads)
+        };
+        for _ in 0..60 {
+            cluster.tick();
+            if others_leader(&cluster).is_some() {
+                break;
+            }
+        }
+        // The other peers may have started to hibernate before the partition, in which case they elect no
+        // leader.
+        let Some(next) = others_leader(&cluster) else { continue };
+        cluster.must_put(next, "a", "new");
+        let seen = read(&mut cluster);
+        assert!(
+            seen.is_none_or(|value| value == "new"),
+            "cut off after {cut_after} ticks, it answers of old"
+        );
+    }
+}
+
+/// Runs the cluster for 400 ticks, and asserts that no peer requests a vote.
+fn assert_no_campaign(cluster: &mut Cluster) {
+    *cluster.wire.watch.lock().unwrap() = Some(Box::new(|sent| {
+        assert!(!sent.message.as_ref().is_some_and(is_vote_msg), "a follower campaigns: {sent:?}");
+    }));
+    cluster.ticks(400);
+}
+
+#[test]
+fn a_leader_that_waits_for_a_confirmation_keeps_its_followers() {
+    let mut cluster = Cluster::new(3, RaftStoreConfig { hibernate_ticks: 100, ..config(ReadMode::Index) });
+    let leader = cluster.elect();
+    // This follower holds the whole log but has not applied it, so it stays awake and expects heartbeats.
+    cluster.lazy.insert((1..=3).find(|id| *id != leader).unwrap());
+    cluster.must_put(leader, "a", "1");
+    assert_no_campaign(&mut cluster);
+}
+
+#[test]
+fn followers_that_are_woken_by_a_dead_store_wake_their_leader() {
+    let mut cluster = Cluster::new(5, RaftStoreConfig { hibernate_ticks: 5, ..config(ReadMode::Index) });
+    let leader = cluster.elect();
+    fall_asleep(&mut cluster);
+    let mut followers = (1..=5).filter(|id| *id != leader);
+    let dead = followers.next().unwrap();
+    cluster.stop(dead);
+    for id in followers {
+        cluster.nodes[&id].store.as_ref().unwrap().router().report_store_unreachable(dead);
+    }
+    assert_no_campaign(&mut cluster);
+}

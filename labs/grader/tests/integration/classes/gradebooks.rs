@@ -1,0 +1,219 @@
+//! Tests the gradebook, its export formats and the page that summarizes a class's grades. No code is graded:
+//! the tests make up each student's results.
+
+use std::fs;
+
+use grader::class::{self, ledger::Ledger};
+use grader::download::Download;
+use grader::gradebook::Gradebook;
+use grader::key::{Key, Seeds};
+use grader::roster::Roster;
+use labs::config::CourseConfig;
+use labs::grade::Graded;
+use labs::grade::build::CompileErrors;
+use labs::manifest::Course;
+use labs::stamp::tree;
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::classes::{folder, root, write};
+
+/// The fake grading outcome that a test stores for a submission.
+#[derive(Clone, Copy)]
+enum Gets {
+    /// The made-up student earns this many points, out of 90, in every part of the assignment.
+    Points(u32),
+    Rejected,
+    NoVerdict,
+}
+use Gets::{NoVerdict, Points, Rejected};
+
+fn seeds() -> Seeds {
+    Seeds::Hidden(Key::new(&"k".repeat(32)).unwrap())
+}
+
+struct Out(TempDir);
+
+impl Out {
+    fn new() -> Out {
+        Out(folder(&[]))
+    }
+
+    /// Simulates `grade-all` on the folder `from` without running any tests. The submissions in that folder
+    /// are sorted by name, and each is recorded with the corresponding element of `outcomes` as its result.
+    fn grade(&self, target: &str, from: &TempDir, outcomes: &[Gets]) {
+        let (out, download) = (self.0.path(), Download::open(from.path(), &[]).unwrap());
+        let course = Course::load(&root()).unwrap();
+        let (target, parts) = course.target(target).unwrap();
+        let mut book = Gradebook::open(out).unwrap();
+        let mut ledger = Ledger::open(out, &book).unwrap();
+        ledger.begin(&target, &download);
+        assert_eq!(download.with_code().count(), outcomes.len());
+        for ((submission, _), outcome) in download.with_code().zip(outcomes) {
+            let mut graded = Graded { max: 90, ..Graded::new(&target) };
+            let mut earned = Vec::new();
+            match outcome {
+                Points(n) => {
+                    earned.extend(parts.iter().map(|p| json!({ "part": p.id, "points": n, "max": 90 })))
+                }
+                Rejected => {
+                    graded.broken = Some(CompileErrors { crate_name: "submission".into(), errors: vec![] })
+                }
+                NoVerdict => {
+                    ledger.finish(&submission.name, &download.source, Err("the disk is full".into()));
+                    continue;
+                }
+            }
+            let notes =
+                ["review", "ignored"].map(|e| json!({ "effect": e, "at": "", "message": format!("<{e}>") }));
+            let result = json!({ "schema": "tinykv/result/2", "target": target, "points": 0, "max": 90,
+                "status": 1, "whole": true, "base": 1, "tests": [], "parts": earned, "notes": notes });
+            book.add(&submission.name, &target, &graded, &result.to_string(), &seeds()).unwrap();
+            ledger.finish(&submission.name, &download.source, Ok(true));
+        }
+        ledger.save(out).unwrap();
+    }
+
+    /// Writes the gradebook for a course that grades only parts 2aa and 2ab, with the weights 10 and 20.
+    /// Returns its rows without the header.
+    fn rows(&self, roster: Option<&str>) -> Vec<String> {
+        let weights = [("2aa".to_owned(), 10.0), ("2ab".to_owned(), 20.0)].into();
+        let config =
+            CourseConfig { parts: Some(vec!["2aa".into(), "2ab".into()]), weights, ..Default::default() };
+        let roster = roster.map(|text| Roster::parse(text.as_bytes()).unwrap());
+        class::rewrite(self.0.path(), roster, &Course::load(&root()).unwrap(), &config).unwrap();
+        self.read("gradebook.csv").lines().skip(1).map(Into::into).collect()
+    }
+
+    fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.0.path().join(file)).unwrap()
+    }
+}
+
+#[test]
+fn two_targets_give_one_row_per_student() {
+    let out = Out::new();
+    let first = folder(&["al.zip", "bo (1).zip", "bo.zip", "cy.zip", "di.pdf", "zed.zip"]);
+    out.grade("2aa", &first, &[Points(90), Points(30), Points(90), Rejected, Points(90)]);
+    out.rows(Some("name,id,login\nAl A,01,al\nBo B,2,bo\n=Cy,3,cy\nDi D,4,di"));
+    out.grade("2ab", &folder(&["al.zip", "bo.zip"]), &[Points(60), NoVerdict]);
+    let expected = [
+        "Al A,01,al,,,10,13.33,23.33,",
+        "Bo B,2,bo,,,3.33,,,2ab: not graded",
+        "'=Cy,3,cy,,,0,0,0,2aa: rejected; 2ab: no submission",
+        "Di D,4,di,,,0,0,0,2aa: the submission contains no code: it is empty or has only documents; 2ab: no submission",
+    ];
+    assert_eq!(out.rows(None), expected);
+    assert!(
+        out.read("al.zip.json").contains("project2aa") && out.read("project2ab/al.zip.json").contains("2ab")
+    );
+    let canvas = "Student,ID,SIS User ID,SIS Login ID,Section,TinyKV 2aa,TinyKV 2ab\n\
+                  Points Possible,,,,,10,20\nAl A,,01,al,,10,13.33\n";
+    assert!(out.read("canvas.csv").starts_with(canvas));
+    assert!(out.read("moodle.csv").contains("\nAl A,01,al,,10,13.33,23.33,\n"));
+    let page = out.read("project2aa.html");
+    let order =
+        ["Rejected (1)", "Missing (1)", "zed is not in", "&lt;review", ">Students<", ">Tests<", ">Similar"];
+    assert!(order.map(|text| page.find(text).expect(text)).is_sorted());
+    assert!(page.contains("./project2ab.html") && !page.contains("&lt;ignored"));
+    let index = out.read("index.html");
+    assert!(index.contains("the disk is full") && index.contains("./project2ab/al.zip.json"));
+}
+
+#[test]
+fn overlapping_targets_count_once() {
+    let out = Out::new();
+    out.grade("2aa", &folder(&["al.zip", "bo.zip"]), &[Points(45), Points(45)]);
+    out.grade("2a", &folder(&["al.zip"]), &[Points(90)]);
+    let expected = [
+        "al,,,,,10,20,30,2aa: the later result from project2a is used for the grade",
+        "bo,,,,,5,0,5,2a: no submission",
+    ];
+    assert_eq!(out.rows(None), expected);
+}
+
+#[test]
+fn the_latest_attempt_counts_across_downloads() {
+    let out = Out::new();
+    out.grade("2aa", &folder(&["libo_LATE_7_30_a.zip"]), &[Points(45)]);
+    out.grade("2aa", &folder(&["libo_7_20_a.zip", "libo_8_21_a.zip"]), &[Points(90), Points(9)]);
+    assert_eq!(out.rows(None), ["libo,7,,,,5,5,", "libo,8,,,,1,1,"]);
+    let out = Out::new();
+    out.grade("2aa", &folder(&["bo (1).zip", "bo.zip", "cy.zip"]), &[Points(9), Points(18), Points(90)]);
+    out.grade("2aa", &folder(&["bo.zip"]), &[Points(45)]);
+    assert_eq!(out.rows(Some("login\nbo\ncy")), ["bo,,bo,,,5,5,", "cy,,cy,,,10,10,"]);
+}
+
+#[test]
+fn students_with_the_same_name_are_not_merged() {
+    let out = Out::new();
+    let from = folder(&["Al Kim_1_assignsubmission_file/a.zip", "Al Kim_2_assignsubmission_file/a.zip"]);
+    out.grade("2aa", &from, &[Points(90), Points(45)]);
+    assert_eq!(out.rows(None), ["Al Kim,1,,,,10,10,", "Al Kim,2,,,,5,5,"]);
+    assert_eq!(
+        out.rows(Some("name\nAl Kim")),
+        ["Al Kim,,,,,,,2aa: a submission with an ambiguous name may belong to this student"]
+    );
+    let worksheet = "Identifier,Full name\nParticipant 2,Al Kim\nParticipant 1,Al Kim";
+    assert_eq!(out.rows(Some(worksheet)), ["Al Kim,2,,,,5,5,", "Al Kim,1,,,,10,10,"]);
+}
+
+#[test]
+fn each_moodle_assignment_keeps_its_participant_numbers() {
+    let out = Out::new();
+    for (target, [a, b]) in [("2aa", [1, 2]), ("2ab", [3, 4])] {
+        let names = [a, b].map(|n| format!("Al Kim_{n}_assignsubmission_file/a.zip"));
+        out.grade(target, &folder(&[&names[0], &names[1]]), &[Points(90), Points(45)]);
+        out.rows(Some(&format!(
+            "Identifier,Name,Email\nParticipant {a},Al Kim,a@x\nParticipant {b},Al Kim,b@x"
+        )));
+    }
+    assert_eq!(out.rows(None), ["Al Kim,3,,a@x,,10,20,30,", "Al Kim,4,,b@x,,5,10,15,"]);
+}
+
+#[test]
+fn partners_share_the_latest_submission_if_the_order_is_known() {
+    let roster = "login,id,partner\nal,1,bo\nbo,2,\ncy,3,";
+    let (out, from) = (Out::new(), folder(&["export/submission_1/a.rs", "export/submission_2/a.rs"]));
+    let metadata = "---
+submission_1:
+  :submitters:
+  - :name: A
+    :sid: '1'
+  - :sid: 3
+  :created_at: 2026-03-01 23:00:00.000000000 -08:00
+submission_2:
+  :submitters:
+  - :sid: '2'
+  :created_at: 2026-03-02 01:00:00.000000000 Z
+";
+    write(&from.path().join("export/submission_metadata.yml"), metadata);
+    out.grade("2aa", &from, &[Points(45), Points(90)]);
+    let expected = [
+        "al,1,al,,,5,5,",
+        "bo,2,bo,,,5,5,2aa: the partner's submission submission_1 is used for the grade",
+        "cy,3,cy,,,5,5,",
+    ];
+    assert_eq!(out.rows(Some(roster)), expected);
+    let out = Out::new();
+    out.grade("2aa", &folder(&["al.zip", "bo.zip", "cy.tgz", "cy.zip"]), &[45, 90, 9, 18].map(Points));
+    let rows = out.rows(Some(roster));
+    for (row, start) in rows.iter().zip(["al,1,al,,,5,5,", "bo,2,bo,,,10,10,", "cy,3,cy,,,,,"]) {
+        assert!(row.starts_with(start) && row.contains("unknown which is the latest"), "{row}");
+    }
+}
+
+#[test]
+fn a_folder_of_release_50af263_opens_and_keeps_its_signatures() {
+    let out = Out::new();
+    let golden = root().join("labs/grader/tests/golden/grades-50af263");
+    tree::write(&tree::files(&golden, &[]).unwrap(), out.0.path(), false).unwrap();
+    assert_eq!(out.rows(None), ["alice,,,,,10,10,", "\"bob, jr\",,,,,3.33,3.33,"]);
+    out.grade("2ab", &folder(&["alice.zip"]), &[Points(45)]);
+    assert_eq!(out.rows(None)[0], "alice,,,,,10,10,20,");
+    let book = Gradebook::open(out.0.path()).unwrap();
+    assert_eq!((book.grades().count(), book.grade("alice.zip").unwrap().points), (3, 90));
+    for grade in book.grades() {
+        assert_eq!(grade.sealed(&seeds(), &book.result(grade).unwrap()), grade.seal);
+    }
+}

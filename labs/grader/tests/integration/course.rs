@@ -1,0 +1,83 @@
+//! Tests of the course folder that `make init-course` writes.
+
+#![allow(clippy::disallowed_methods)]
+
+use std::fs::{self, File};
+use std::io::Read as _;
+use std::path::Path;
+use std::process::Command;
+
+use grader::course;
+use grader::prepare::Preparer;
+use labs::manifest::Course;
+use labs::stamp::Level;
+use labs::syntax::Crates;
+
+#[test]
+fn a_course_begins_with_all_that_its_platforms_need() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap();
+    let place = tempfile::tempdir().unwrap();
+    let out = place.path().join("course");
+    course::init(&root, "2aa", Level::Guided, &out).unwrap();
+    for tree in ["students", "grader"] {
+        nothing_is_solved(&out.join(tree));
+    }
+    assert!(!out.join("students/labs/grader").exists() && out.join("grader/labs/grader/src").is_dir());
+    for workspace in ["students", "students/labs/programs", "grader"] {
+        // Cargo must neither change the lock file nor warn. See `OPTIONAL` in labs/src/stamp/lock.rs.
+        let mut cargo = Command::new(env!("CARGO"));
+        cargo.args(["tree", "--locked", "--quiet", "--workspace"]).current_dir(out.join(workspace));
+        let tree = cargo.output().unwrap();
+        assert!(tree.status.success(), "{workspace}: {}", String::from_utf8_lossy(&tree.stderr));
+        let packages = String::from_utf8_lossy(&tree.stdout);
+        assert!(!packages.contains("jsonschema"), "{workspace}: {packages}");
+        assert_eq!(packages.contains("tonic"), workspace.ends_with("programs"), "{workspace}: {packages}");
+    }
+    let workflow = fs::read_to_string(out.join("students/.github/workflows/grade.yml")).unwrap();
+    assert!(workflow.contains("PART: ${{ vars.PART || '2aa' }}"), "{workflow}");
+
+    // Gradescope expects these two scripts at the top of the archive, and executes them.
+    let mut archive = zip::ZipArchive::new(File::open(out.join("gradescope.zip")).unwrap()).unwrap();
+    for script in ["setup.sh", "run_autograder", "grade.sh", "warm.sh"] {
+        let mut entry = archive.by_name(script).unwrap();
+        assert_eq!(entry.unix_mode().unwrap() & 0o111, 0o111, "{script} cannot be started");
+        let mut text = String::new();
+        entry.read_to_string(&mut text).unwrap();
+        assert!(!text.contains("{{part}}"), "{text}");
+        let checked = Command::new("sh").arg("-n").arg(out.join("grader").join(script)).status().unwrap();
+        assert!(checked.success(), "{script} is no shell script");
+    }
+    assert!(
+        course::init(&root, "2aa", Level::Guided, &out).is_err(),
+        "a course that has begun is not begun again"
+    );
+    assert!(
+        course::init(&out.join("students"), "2aa", Level::Guided, &place.path().join("other")).is_err(),
+        "solutions are needed"
+    );
+}
+
+#[test]
+fn what_grades_the_open_level_takes_the_files_that_are_the_students_there() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap();
+    for (level, is_theirs) in [(Level::Guided, false), (Level::Open, true)] {
+        let place = tempfile::tempdir().unwrap();
+        course::init(&root, "2aa", level, place.path()).unwrap();
+        let grader = place.path().join("grader");
+        let preparer = Preparer::new(&grader).unwrap();
+        assert_eq!(preparer.rules.is_students(Path::new("raft/src/role.rs")), is_theirs, "{level:?}");
+        let prepared = preparer.prepare(&place.path().join("students"), &["raft", "cluster"]).unwrap();
+        assert_eq!(prepared.assembly.notes, [], "{level:?}");
+    }
+}
+
+/// Asserts that every function that students write has a `todo!` or a placeholder body.
+fn nothing_is_solved(tree: &Path) {
+    let (course, crates) = (Course::load(tree).unwrap(), Crates::find(tree).unwrap());
+    for part in &course.parts {
+        for hole in &part.holes {
+            let body = crates.body(&hole.path).unwrap();
+            assert!(body.contains("todo!") || body.contains(": yours"), "{} is solved:\n{body}", hole.path);
+        }
+    }
+}

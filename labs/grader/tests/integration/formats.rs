@@ -1,0 +1,236 @@
+//! Tests the result formats against golden files and against the rules of the platforms that read them.
+//!
+//! `UPDATE_GOLDEN=1 cargo test -p grader --test integration formats::` rewrites `tests/golden`. Review the diff before you
+//! commit it.
+
+use std::path::PathBuf;
+
+use clap::ValueEnum as _;
+use grader::formats::Format;
+use serde_json::{Value, json};
+
+fn golden(name: &str) -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(name)
+}
+
+fn result() -> Value {
+    serde_json::from_str(&std::fs::read_to_string(golden("result.json")).unwrap()).unwrap()
+}
+
+/// Returns the result of a submission that does not compile.
+fn broken() -> Value {
+    let error = json!({ "at": "raft/src/log.rs:7", "message": "no, really: 100%, no", "rendered": "error: no\n --> <b>\n" });
+    let mut result = result();
+    let changes =
+        json!({ "points": 0, "status": 2, "build": "broken", "errors": [error], "tests": [], "parts": [] });
+    result.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+    result
+}
+
+/// Returns the environment variable `name` as the Classroom 50 runner sets it for an autograder.
+fn environment(name: &str) -> Option<String> {
+    let values = [
+        ("CLASSROOM", "databases"),
+        ("ASSIGNMENT", "project2a"),
+        ("ASSIGNMENT_TYPE", "individual"),
+        ("OWNER", "alice"),
+        ("SUBMISSION_TAG", "submit/2026-11-20T10-00-00Z-a1b2c3d"),
+        ("COMMIT_URL", "https://example.org/commit"),
+        ("RELEASE_URL", "https://example.org/release"),
+    ];
+    values.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
+}
+
+fn render(format: Format, result: &Value) -> String {
+    format.render(&result.to_string(), &environment).unwrap()
+}
+
+#[test]
+fn every_format_is_as_it_was() {
+    let files = ["gradescope.json", "classroom50.json", "summary.md", "annotations.txt", "junit.xml"];
+    for (format, file) in Format::value_variants().iter().zip(files) {
+        let text = render(*format, &result());
+        if std::env::var_os("UPDATE_GOLDEN").is_some() {
+            std::fs::write(golden(file), &text).unwrap();
+        }
+        assert_eq!(text, std::fs::read_to_string(golden(file)).unwrap(), "{file}");
+    }
+}
+
+/// Tests that no output format contains terminal escapes or bidirectional control characters.
+#[test]
+fn nothing_can_steer_a_terminal_or_turn_text_around() {
+    for format in Format::value_variants() {
+        let text = render(*format, &result());
+        let steers = |c: char| (c.is_control() && c != '\n') || c == '\u{202e}';
+        assert!(!text.contains(steers), "{format:?}: {text:?}");
+        assert!(!text.contains("\\u001b") && !text.contains("\\u0007"), "{format:?}: {text}");
+    }
+}
+
+#[test]
+fn what_is_no_result_is_told() {
+    for (text, told) in [
+        ("", "not valid JSON"),
+        ("{}", "schema"),
+        (r#"{"schema": "tinykv/result/2"}"#, "incomplete or malformed"),
+    ] {
+        let error = Format::Gradescope.render(text, &environment).unwrap_err();
+        assert!(format!("{error:#}").contains(told), "{error:#}");
+    }
+}
+
+#[test]
+fn the_example_is_a_result_of_ours() {
+    let schema = serde_json::from_str(include_str!("../../../../docs/src/result.schema.json")).unwrap();
+    holds(&schema, &result());
+    holds(&schema, &broken());
+}
+
+fn holds(schema: &Value, value: &Value) {
+    let schema = jsonschema::validator_for(schema).unwrap();
+    let told = schema.iter_errors(value).map(|error| format!("{}: {error}", error.instance_path()));
+    assert_eq!(told.collect::<Vec<_>>(), Vec::<String>::new());
+}
+
+/// Tests that the Gradescope result uses only the fields and values in Gradescope's autograder specification.
+/// Gradescope would not show others.
+#[test]
+fn gradescope_knows_every_field() {
+    let format = json!({ "enum": ["text", "html", "simple_format", "md", "ansi"] });
+    let visibility = json!({ "enum": ["hidden", "after_due_date", "after_published", "visible"] });
+    let number = json!({ "type": "number", "minimum": 0 });
+    let text = json!({ "type": "string" });
+    let test = json!({
+        "type": "object",
+        "additionalProperties": false,
+        "required": ["score"],
+        "properties": {
+            "score": number, "max_score": number, "status": { "enum": ["passed", "failed"] }, "name": text, "name_format": format,
+            "number": text, "output": text, "output_format": format, "tags": { "type": "array", "items": text },
+            "visibility": visibility, "extra_data": { "type": "object" },
+        },
+    });
+    let schema = json!({
+        "type": "object",
+        "additionalProperties": false,
+        "required": ["score", "tests"],
+        "properties": {
+            "score": number, "execution_time": number, "output": text, "output_format": format, "test_output_format": format,
+            "test_name_format": format, "visibility": visibility, "stdout_visibility": visibility, "extra_data": { "type": "object" },
+            "tests": { "type": "array", "items": test }, "leaderboard": { "type": "array" },
+        },
+    });
+    for result in [result(), broken()] {
+        let value: Value = serde_json::from_str(&render(Format::Gradescope, &result)).unwrap();
+        holds(&schema, &value);
+        // Any other output format would interpret markup in text from students.
+        assert!(
+            ["output_format", "test_output_format", "test_name_format"]
+                .iter()
+                .all(|name| value[name] == "text")
+        );
+        assert_eq!(value["stdout_visibility"], "hidden");
+        assert_eq!(value["score"], result["points"]);
+    }
+}
+
+/// Tests that the Classroom 50 runner would accept the result. Each assertion mirrors one of the runner's
+/// checks.
+#[test]
+fn classroom50_accepts_it() {
+    for result in [result(), broken()] {
+        let value: Value = serde_json::from_str(&render(Format::Classroom50, &result)).unwrap();
+        let is_text = |name: &str| value[name].as_str().is_some_and(|text| !text.is_empty());
+        let is_score =
+            |value: &Value| value["score"].as_u64().unwrap() <= value["max-score"].as_u64().unwrap();
+        assert_eq!(value["schema"], "classroom50/result/v1");
+        assert_eq!((&value["classroom"], &value["assignment"]), (&json!("databases"), &json!("project2a")));
+        assert!(["individual", "group"].iter().any(|kind| value["assignment_type"] == *kind));
+        assert!(value["submission"].as_str().unwrap().starts_with("submit/"));
+        assert!(["owner", "commit", "release", "review"].iter().all(|name| is_text(name)), "{value:#}");
+        assert_eq!(value["datetime"], "2026-11-20T10:00:00Z");
+        assert!(is_score(&value));
+        let tests = value["tests"].as_array().unwrap();
+        assert!(!tests.is_empty());
+        for test in tests {
+            assert!(test["test-name"].as_str().is_some_and(|name| !name.is_empty()));
+            assert!(test["passed"].is_boolean() && is_score(test), "{test:#}");
+        }
+    }
+    let lost = Format::Classroom50.render(&result().to_string(), &|_| None).unwrap_err();
+    assert!(lost.to_string().contains("SUBMISSION_TAG"), "{lost}");
+}
+
+/// Tests that text from students cannot inject commands into the grader's output for GitHub Actions
+/// (`Format::Annotations`). Each output line must be one well-formed `::error` command.
+///
+/// GitHub's runner executes a line that starts with `::`, even after white space. It also executes anything
+/// after `##[` in any line.
+#[test]
+fn every_remark_is_one_command_of_ours() {
+    let mut many = result();
+    let failed = many["tests"][1].clone();
+    many["tests"].as_array_mut().unwrap().extend(vec![failed; 20]);
+    for result in [result(), broken(), many] {
+        let text = render(Format::Annotations, &result);
+        assert!((1..=10).contains(&text.lines().count()), "GitHub shows 10 of a step: {text}");
+        for line in text.lines() {
+            let (properties, message) = line.strip_prefix("::error").unwrap().split_once("::").unwrap();
+            assert!(!message.contains('\r'), "{line}");
+            for property in properties.trim().split(',').filter(|property| !property.is_empty()) {
+                let (name, value) = property.split_once('=').unwrap();
+                assert!(["file", "line", "title"].contains(&name) && !value.contains(':'), "{line}");
+            }
+        }
+    }
+    let told = render(Format::Annotations, &broken());
+    assert_eq!(
+        told,
+        "::error file=raft/src/log.rs,line=7,title=the submission cannot be graded::no, really: 100%25, no\n"
+    );
+}
+
+#[test]
+fn a_summary_has_no_markup_but_ours_and_fits() {
+    let page = render(Format::Summary, &result());
+    let is_ours = |tag: &str| {
+        ["details>", "/details>", "summary>", "/summary>", "code>", "/code>", "pre>", "/pre>"]
+            .iter()
+            .any(|ours| tag.starts_with(ours))
+    };
+    // Markup has no effect in a line of preformatted text, so skip those lines.
+    let outside = page.lines().filter(|line| !line.starts_with('|')).collect::<Vec<_>>().join("\n");
+    assert!(outside.split('<').skip(1).all(is_ours), "{outside}");
+    for row in page.lines().filter(|line| line.starts_with("| ") && line.contains("::")) {
+        assert_eq!((row.matches('|').count(), row.matches('`').count() % 2), (5, 0), "{row}");
+    }
+    let mut huge = result();
+    let failed = huge["tests"][1].clone();
+    let story: Vec<String> = (0..30).map(|_| "&".repeat(900)).collect();
+    let mut long = failed.clone();
+    long["failure"]["story"] = json!(story);
+    huge["tests"].as_array_mut().unwrap().extend(vec![long; 200]);
+    let page = render(Format::Summary, &huge);
+    assert!(page.len() <= 1 << 20, "{} bytes", page.len());
+    assert!(page.contains("did not fit"), "the rest is counted");
+}
+
+#[test]
+fn junit_is_xml_that_adds_up() {
+    for (result, suites) in [(result(), vec!["2aa", "2ab"]), (broken(), vec!["build"])] {
+        let text = render(Format::Junit, &result);
+        let xml = roxmltree::Document::parse(&text).unwrap();
+        let named = |name: &'static str| xml.descendants().filter(move |node| node.has_tag_name(name));
+        let names: Vec<&str> = named("testsuite").map(|suite| suite.attribute("name").unwrap()).collect();
+        assert_eq!(names, suites);
+        for suite in named("testsuite") {
+            for (total, each) in
+                [("tests", "testcase"), ("failures", "failure"), ("errors", "error"), ("skipped", "skipped")]
+            {
+                let found = suite.descendants().filter(|node| node.has_tag_name(each)).count();
+                assert_eq!(suite.attribute(total).unwrap(), found.to_string(), "{total}: {text}");
+            }
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Tests the HTML report that shows an instructor the grading results of a whole class of students.
+
+use std::path::Path;
+
+use grader::formats::result::Report;
+use grader::gradebook::{Grade, Standing};
+use grader::report::similar::{self, Alike};
+use grader::report::{Entry, render};
+use labs::stamp::tree;
+use serde_json::{Value, json};
+
+const RESULT: &str = include_str!("../golden/result.json");
+
+/// Returns the entry of the student `name`, whose result is `RESULT` with the fields in `changes` replaced.
+fn entry(name: &str, changes: &Value) -> Entry {
+    let mut value: Value = serde_json::from_str(RESULT).unwrap();
+    value.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+    let report = Report::read(&value.to_string()).unwrap();
+    let status = [Standing::Full, Standing::Partial, Standing::Broken][usize::from(report.status)];
+    let grade = Grade {
+        submission: name.into(),
+        target: report.target.clone(),
+        points: report.points,
+        max: report.max,
+        status,
+        digest: String::new(),
+        seal: String::new(),
+    };
+    Entry { name: name.into(), graded: Ok((grade, report)) }
+}
+
+fn entries() -> Vec<Entry> {
+    let mut tests = serde_json::from_str::<Value>(RESULT).unwrap()["tests"].take();
+    tests[1]["failure"]["findings"][0]["seen"] = json!("Peers 4 and 5 both lead term 9.");
+    let error = json!({ "at": "raft/src/log.rs:7", "message": "expected `;`", "rendered": "error" });
+    vec![
+        entry("alice", &json!({})),
+        entry("<script>bob", &json!({ "tests": tests })),
+        entry("carol", &json!({ "points": 45, "status": 0, "tests": [tests[0]] })),
+        entry("dan", &json!({ "points": 0, "status": 2, "tests": [], "errors": [error] })),
+        Entry { name: "eve".into(), graded: Err("the disk is full".into()) },
+    ]
+}
+
+#[test]
+fn who_broke_the_same_rule_stands_together() {
+    let entries = entries();
+    let causes = grader::report::causes::causes(&entries);
+    let by = |title: &str| {
+        let cause = causes.iter().find(|cause| cause.title.contains(title)).unwrap();
+        cause.by.iter().map(String::as_str).collect::<Vec<_>>()
+    };
+    assert_eq!(by("one leader per term"), ["<script>bob", "alice"]);
+    assert_eq!(by("not implemented yet: raft::log::RaftLog::append"), ["<script>bob", "alice"]);
+    assert_eq!(by("expected `;`"), ["dan"]);
+    assert_eq!(causes.len(), 4, "{causes:?}");
+    assert_eq!(causes.last().unwrap().by.len(), 1, "the most frequent ones come first");
+}
+
+#[test]
+fn the_page_has_everybody_and_no_markup_of_theirs() {
+    let alike = Alike {
+        names: ["alice".into(), "<script>bob".into()],
+        percent: 71,
+        places: ["raft/src/log.rs:3-40".into(), "raft/src/log.rs:5-44".into()],
+    };
+    let page = render(&entries(), &[alike]);
+    assert!(!page.contains("<script"), "{page}");
+    for told in ["carol", "dan", "the disk is full", "raft/src/log.rs:5-44", "71 %", "one leader per term"] {
+        assert!(page.contains(told), "{told} is missing");
+    }
+    // The cell of every failed test links to the cause of the failure.
+    let targets = page.match_indices("href=\"#").map(|(at, _)| page[at + 7..].split('"').next().unwrap());
+    for target in targets {
+        assert!(page.contains(&format!("id=\"{target}\"")), "nothing is called {target}");
+    }
+}
+
+#[test]
+fn nobody_and_nothing_are_fine() {
+    assert!(render(&[], &[]).contains("0</strong> submissions"));
+}
+
+#[test]
+fn solutions_that_were_written_apart_are_not_alike() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let of =
+        |folder: &str| (folder.to_owned(), similar::prints(&tree::files(&root.join(folder), &[]).unwrap()));
+    let (ours, other) = (of("raft/src"), of("labs/cores/second/raft/src"));
+    assert!(other.1.len() > 100, "{} prints", other.1.len());
+    let copy = ("copy".to_owned(), ours.1.clone());
+    let alike = similar::pairs(&[ours, other, copy], &similar::Prints::new());
+    assert_eq!(alike.len(), 1, "{alike:?}");
+    assert_eq!((alike[0].names[1].as_str(), alike[0].percent), ("copy", 100));
+}

@@ -1,0 +1,49 @@
+//! Tests which files the grader sets aside when a submission has compile errors in the work on a later part.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use labs::grade::build::{CompileError, CompileErrors};
+use labs::later_parts::set_aside;
+use labs::stamp::tree::Content;
+use labs::submission::Assembly;
+use labs::syntax::Crates;
+
+use crate::submissions::{GRADER, root};
+
+/// Returns the tree that the grader builds for `part` after compile errors in all of `files`.
+fn retried(part: &str, files: &[&Path]) -> Option<Assembly> {
+    let error = |file: &&Path| {
+        let at = format!("{}:1", file.display());
+        CompileError { at, message: "expected `;`".into(), rendered: String::new() }
+    };
+    let errors = CompileErrors { crate_name: String::new(), errors: files.iter().map(error).collect() };
+    let files = files.iter().map(|file| (file.to_path_buf(), Content::new("broken"))).collect();
+    let part = GRADER.rules.course().part(part).unwrap();
+    set_aside(&GRADER.rules, &Assembly { files, ..Assembly::default() }, part, &errors)
+}
+
+#[test]
+fn a_file_is_set_aside_only_if_all_its_holes_belong_to_later_parts() {
+    let (crates, parts) = (Crates::find(&root()).unwrap(), &GRADER.rules.course().parts);
+    let holes = parts.iter().flat_map(|part| part.holes.iter().map(move |hole| (part, hole)));
+    let holes: BTreeSet<_> =
+        holes.map(|(part, hole)| (part.order, crates.locate(&hole.path).unwrap().file)).collect();
+    for part in parts {
+        for (_, file) in &holes {
+            let is_needed = holes.iter().any(|(order, other)| other == file && *order <= part.order);
+            let compiled = retried(&part.id, &[file]).map(|assembly| assembly.files[file].clone());
+            let expected = (!is_needed).then(|| GRADER.rules.files()[file].clone());
+            assert!(compiled == expected, "{} in part {}", file.display(), part.id);
+        }
+    }
+}
+
+#[test]
+fn nothing_is_set_aside_if_another_file_has_an_error_too() {
+    let later = Path::new("scheduler/src/balance.rs");
+    assert!(retried("3b", &[later]).unwrap().notes[0].at.starts_with("scheduler/src/balance.rs:1"));
+    for other in ["kv/src/raftstore/operation/split.rs", "kv/src/own.rs"] {
+        assert!(retried("3b", &[later, Path::new(other)]).is_none(), "{other}");
+    }
+}

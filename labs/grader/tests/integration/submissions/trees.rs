@@ -1,0 +1,230 @@
+//! Tests the submission rules on whole student trees. The cases include the starting tree of each part, trees
+//! with obfuscated solutions, trees in which the student added code to files that the course provides, and
+//! trees from before a change to the course.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use grader::build_dir::BuildDir;
+use grader::prepare::Preparer;
+use grader::report::similar;
+use labs::manifest::Course;
+use labs::stamp::tree::{self, Files};
+use labs::stamp::{Level, Open, Stamper, seal};
+use labs::submission::{Effect, handout};
+
+use crate::submissions::{GRADER, SOLVED_2AA, append, notes, on_disk, replace, root, stamp, text};
+
+const ALL: &[&str] = &["raft", "cluster", "client"];
+
+#[test]
+fn our_solution_passes_without_a_note_at_both_levels_sealed_or_not() {
+    let all = Course::load(&root()).unwrap().parts.into_iter().map(|part| part.id).collect();
+    let solved =
+        handout::add_to(Stamper::new(&root()).unwrap().files(&Open::AllBut(all)).unwrap().0).unwrap();
+    let [guided, open] = [Level::Guided, Level::Open].map(|level| level.stamper(&root()).unwrap().sealed());
+    for files in [solved, stamp(&guided, "4c"), stamp(&open, "3c")] {
+        assert_eq!(GRADER.prepare(on_disk(&files).path(), ALL).unwrap().assembly.notes, []);
+    }
+}
+
+#[test]
+fn part_5_is_handed_out_without_its_design_and_takes_the_students_own() {
+    let folder = Path::new("kv/percolator/src");
+    let handed_out = SOLVED_2AA.keys().filter_map(|file| file.strip_prefix(folder).ok()?.to_str());
+    assert_eq!(Vec::from_iter(handed_out), ["client.rs", "cluster.rs", "error.rs", "lib.rs", "rpc.rs"]);
+    let skeleton = text(&SOLVED_2AA, "kv/percolator/src/client.rs");
+    assert!(!skeleton.contains("mod ") && skeleton.contains("pub struct Transaction {\n}"), "{skeleton}");
+
+    // The student's module has the name of one in the reference solution.
+    let tree = on_disk(&SOLVED_2AA);
+    append(&tree.path().join("kv/percolator/src/client.rs"), "mod locks;");
+    append(&tree.path().join("kv/percolator/src/client/locks.rs"), "fn mine() {}");
+    let assembly = GRADER.prepare(tree.path(), &["client"]).unwrap().assembly;
+    assert_eq!(assembly.notes, []);
+    assert!(text(&assembly.files, "kv/percolator/src/client/locks.rs").contains("fn mine"));
+}
+
+#[test]
+fn forbidden_code_in_part_5_costs_only_the_points_of_part_5() {
+    let tree = on_disk(&SOLVED_2AA);
+    append(&tree.path().join("kv/percolator/src/client.rs"), crate::submissions::code::FORBIDDEN[0].0);
+    let is_rejected = |suite: &&str| GRADER.prepare(tree.path(), &[suite]).unwrap().assembly.is_rejected();
+    assert_eq!(Vec::from_iter(ALL.iter().copied().filter(is_rejected)), ["client"]);
+}
+
+#[test]
+fn a_tree_without_part_5_is_graded_for_the_other_parts() {
+    let tree = on_disk(&SOLVED_2AA);
+    for folder in ["kv/percolator", "tests/client"] {
+        fs::remove_dir_all(tree.path().join(folder)).unwrap();
+    }
+    assert_eq!(GRADER.prepare(tree.path(), ALL).unwrap().assembly.notes, []);
+}
+
+#[test]
+fn a_seal_must_be_harmless_and_name_its_own_part() {
+    let hole = "todo!(\"2ab: raft::quorum::committed_index\")";
+    for (part, body, cause) in [
+        ("2ab", "{ 7 }", None),
+        ("4c", "{ 7 }", Some("does not belong")),
+        ("none", "{ 7 }", Some("does not belong")),
+        ("2ab", "{ unsafe { 7 } }", Some("Unsafe code")),
+        ("2ab", "{ sealed_body::sealed!(\"2ab 00\") }", Some("does not belong")),
+    ] {
+        let tree = on_disk(&SOLVED_2AA);
+        replace(&tree, "raft/src/quorum.rs", hole, &seal::close(part, body));
+        let found = notes(&GRADER.prepare(tree.path(), &["raft"]).unwrap(), Effect::Rejected);
+        assert!(cause.map_or(found.is_empty(), |cause| found.contains(cause)), "{part} {body}: {found}");
+    }
+}
+
+#[test]
+fn a_correction_reaches_an_older_tree_and_keeps_its_additions() {
+    let course = on_disk(&tree::of_course(&root(), &[]).unwrap());
+    replace(&course, "Cargo.toml", "memchr = { opt-level = 1 }", "memchr = { opt-level = 2 }");
+    replace(
+        &course,
+        "kv/src/raftstore/peer.rs",
+        "    region_id: RegionId,",
+        "region_id: RegionId, newer: u8,",
+    );
+    replace(&course, "kv/src/raftstore/peer.rs", "Ok(Peer {", "Ok(Peer { newer: 1,");
+    replace(&course, "raft/src/role.rs", "=> Role::Leader", "=> { Role::Leader.clone() }");
+    append(&course.path().join("raft/src/types.rs"), "pub const NEWER: u8 = 1;");
+    let student = on_disk(&SOLVED_2AA);
+    replace(&student, "kv/src/raftstore/peer.rs", "    tag: String,", "tag: String, own: u8,");
+    replace(&student, "kv/src/raftstore/peer.rs", "Ok(Peer {", "Ok(Peer { own: 2,");
+    replace(&student, "raft/src/role.rs", "    pub unsent: bool,", "pub unsent: bool, pub acks: u8,");
+
+    let prepared = Preparer::new(course.path()).unwrap().prepare(student.path(), ALL).unwrap();
+    assert_eq!(prepared.assembly.notes, [], "the course's changes are not the student's");
+    assert!(prepared.is_outdated);
+    for (file, expected) in [
+        ("kv/src/raftstore/peer.rs", &["newer: u8", "newer: 1", "own: u8", "own: 2"][..]),
+        ("raft/src/role.rs", &["Role::Leader.clone()", "pub acks: u8"]),
+        ("raft/src/types.rs", &["NEWER"]),
+    ] {
+        let merged = text(&prepared.assembly.files, file);
+        assert!(expected.iter().all(|piece| merged.contains(piece)), "{merged}");
+    }
+}
+
+#[test]
+fn every_given_file_keeps_a_new_module_and_new_fields() {
+    let tree = on_disk(&SOLVED_2AA);
+    let is_given = |file: &&PathBuf| GRADER.rules.is_source(file) && !GRADER.rules.is_students(file);
+    let given: Vec<&PathBuf> = SOLVED_2AA.keys().filter(is_given).collect();
+    for file in &given {
+        let original = fs::read_to_string(tree.path().join(file)).unwrap();
+        let opens_struct = |line: &str| line.starts_with("pub struct ") && line.ends_with(" {");
+        let lines = original
+            .lines()
+            .map(|line| format!("{line}{}\n", if opens_struct(line) { "\nstudents_field: u8," } else { "" }));
+        fs::write(tree.path().join(file), lines.collect::<String>() + "mod own { fn helper() {} }\n")
+            .unwrap();
+    }
+    let assembly = GRADER.prepare(tree.path(), ALL).unwrap().assembly;
+    assert_eq!(assembly.notes, []);
+    // The conformance suite of the engines is behind a feature, so it is not compiled.
+    for file in given.into_iter().filter(|file| !file.ends_with("conformance.rs")) {
+        let tokens = |text: &[u8]| String::from_utf8_lossy(text).split_whitespace().collect::<String>();
+        let expected = tokens(&fs::read(tree.path().join(file)).unwrap());
+        assert!(tokens(&assembly.files[file].bytes) == expected, "{} differs", file.display());
+    }
+}
+
+#[test]
+fn changes_that_are_not_used_are_listed_with_file_and_line() {
+    let tree = on_disk(&SOLVED_2AA);
+    replace(&tree, "raft/src/role.rs", "=> Role::Leader", "=> Role::Follower");
+    replace(&tree, "rustfmt.toml", "\"Max\"", "\"Off\"");
+    let prepared = GRADER.prepare(tree.path(), &["raft"]).unwrap();
+    let role = text(&SOLVED_2AA, "raft/src/role.rs");
+    let line = role.lines().position(|line| line.contains("pub fn role(")).unwrap() + 1;
+    assert!(
+        notes(&prepared, Effect::Replaced)
+            .starts_with(&format!("raft/src/role.rs:{line} You changed `fn role`"))
+    );
+    assert!(notes(&prepared, Effect::Ignored).starts_with("rustfmt.toml:2 You changed"));
+    assert_eq!(text(&prepared.assembly.files, "raft/src/role.rs"), role);
+}
+
+#[test]
+fn a_tree_of_a_newer_format_is_not_graded() {
+    let tree = on_disk(&SOLVED_2AA);
+    replace(&tree, "labs/stamped.toml", "format = 1", "format = 2");
+    assert!(GRADER.prepare(tree.path(), &["raft"]).err().unwrap().to_string().contains("newer format"));
+}
+
+#[test]
+fn omitted_parts_are_never_handed_out_readable() {
+    let course = on_disk(&tree::of_course(&root(), &[]).unwrap());
+    fs::write(course.path().join("course.toml"), "parts = ['2b']").unwrap();
+    let files = stamp(&Stamper::new(course.path()).unwrap(), "1");
+    assert!(text(&files, "raft/src/election.rs").contains("sealed_body::sealed!"));
+    assert!(text(&files, "kv/src/txn/commands/get.rs").contains("todo!"));
+    fs::remove_file(course.path().join("labs/parts/4b.toml")).unwrap();
+    assert!(Stamper::new(course.path()).err().unwrap().to_string().contains("labs/parts/4b.toml is missing"));
+}
+
+#[test]
+fn seeds_depend_only_on_the_students_code() {
+    let (course, tree, other_course) =
+        (Course::load(&root()).unwrap(), on_disk(&SOLVED_2AA), on_disk(&SOLVED_2AA));
+    let digests =
+        |course_at: &Path| BuildDir::open(course_at, &course).unwrap().digests(tree.path()).unwrap();
+    let (ours, elsewhere) = (digests(&root()), digests(other_course.path()));
+    assert_eq!(ours.source, elsewhere.source);
+    assert_ne!(ours.all, elsewhere.all);
+    fs::write(other_course.path().join("grades.csv"), "").unwrap();
+    assert_eq!(digests(other_course.path()).all, elsewhere.all, "results beside a course do not change it");
+    fs::remove_file(tree.path().join("Cargo.toml")).unwrap();
+    assert_eq!(digests(&root()).source, ours.source);
+    append(&tree.path().join("raft/src/role.rs"), "fn helper() {}");
+    assert_ne!(digests(&root()).source, ours.source, "an addition to a given file could exploit known seeds");
+}
+
+#[test]
+fn the_incremental_state_of_a_killed_compiler_is_discarded() {
+    let tree = on_disk(&SOLVED_2AA);
+    let build_dir = BuildDir::open(tree.path(), &Course::load(&root()).unwrap()).unwrap();
+    let state = build_dir.tree().join("target/debug/incremental");
+    let finds_state = |has_ended: bool| {
+        let work = || {
+            let found = state.exists();
+            fs::create_dir_all(&state)?;
+            Ok(found)
+        };
+        build_dir.compile(work, |_| has_ended).unwrap()
+    };
+    assert_eq!([true, false, true, true].map(finds_state), [false, true, false, true]);
+}
+
+#[test]
+fn the_state_of_a_killed_compiler_is_discarded_in_every_tree_before_a_checker_is_built() {
+    let tree = on_disk(&SOLVED_2AA);
+    let build_dir = BuildDir::open(tree.path(), &Course::load(&root()).unwrap()).unwrap();
+    let trees = [build_dir.tree(), build_dir.tree().with_file_name("first-release")];
+    let states = trees.map(|tree| tree.join("target/debug/incremental"));
+    build_dir.compile(|| Ok(states.iter().try_for_each(fs::create_dir_all)?), |()| false).unwrap();
+    // Cargo rejects an unknown suite at once, so the test compiles nothing.
+    assert!(build_dir.judges(&["unknown"]).is_err());
+    assert_eq!(states.map(|state| state.exists()), [false, false]);
+}
+
+#[test]
+fn a_copy_of_our_solution_is_found_unless_it_is_still_sealed() {
+    let build_dir = BuildDir::open(&root(), &Course::load(&root()).unwrap()).unwrap();
+    let alike = |files: &Files| {
+        let ours =
+            ["2aa", "2ab"].map(|part| (part.to_owned(), similar::prints(&build_dir.solutions()[part])));
+        let theirs =
+            ("alice".to_owned(), similar::prints(&build_dir.written(on_disk(files).path()).unwrap()));
+        let all: Vec<_> = [theirs].into_iter().chain(ours).collect();
+        similar::pairs(&all, &similar::prints(&build_dir.handed_out()))
+    };
+    let found = alike(&SOLVED_2AA);
+    assert!(found.len() == 1 && found[0].names == ["alice", "2aa"] && found[0].percent > 50, "{found:?}");
+    assert_eq!(alike(&stamp(&Stamper::new(&root()).unwrap().sealed(), "2ab")), []);
+}

@@ -1,0 +1,11 @@
+//! The integration tests of `lab` and the stamper. They are one program, so that they are linked once.
+
+#![allow(clippy::unwrap_used)]
+
+mod attacks;
+mod command;
+mod common;
+mod make;
+mod queue;
+mod reports;
+mod stamping;

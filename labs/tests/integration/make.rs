@@ -1,0 +1,212 @@
+//! Tests the scripts that start `lab`: the Makefile, `labs/run` and `labs/cargo`. A shell script stands in
+//! for cargo.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output, Stdio};
+
+const TREE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+
+/// Writes an executable shell script to `folder`, and returns its path.
+fn script(folder: &Path, name: &str, text: &str) -> PathBuf {
+    let file = folder.join(name);
+    fs::write(&file, format!("#!/bin/sh\n{text}\n")).expect("the folder is writable");
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).expect("it is ours");
+    file
+}
+
+/// Runs `program` in the course's tree, with the shell script `cargo` in place of the real cargo.
+fn run(program: &str, arguments: &[&str], cargo: &str) -> Output {
+    let folder = tempfile::tempdir().expect("a folder for the test");
+    let mut command = Command::new(program);
+    command.args(arguments).current_dir(TREE).env("CARGO", script(folder.path(), "cargo", cargo));
+    // Under `make test`, the outer make's flags are in the environment.
+    command.env_remove("MAKEFLAGS").env_remove("MAKELEVEL").output().expect("it starts")
+}
+
+fn words(output: &Output) -> String {
+    String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned()
+}
+
+/// Returns a fake cargo that reports `program` as built.
+fn cargo_for(program: &Path) -> String {
+    format!("echo '{{\"executable\":\"{}\"}}'", program.display())
+}
+
+#[test]
+fn a_status_comes_through() {
+    let folder = tempfile::tempdir().expect("a folder for the test");
+    for (status, through_make) in [(0, 0), (1, 2), (2, 2), (3, 2)] {
+        let lab = script(folder.path(), "lab", &format!("echo \"asked: $*\"; exit {status}"));
+        let cargo = cargo_for(&lab);
+        let direct = run("labs/run", &["labs", "lab", "grade", "2aa"], &cargo);
+        assert_eq!(direct.status.code(), Some(status), "{}", words(&direct));
+        let made = run("make", &["project2aa", "SEEDS=0", "TRACE=0", "AUDIT=1"], &cargo);
+        assert_eq!(made.status.code(), Some(through_make), "{}", words(&made));
+        assert!(words(&made).starts_with("asked: grade project2aa --seeds 0 --audit\n"), "{}", words(&made));
+    }
+}
+
+#[test]
+fn neither_make_nor_the_shell_evaluates_a_variable() {
+    let folder = tempfile::tempdir().expect("a folder for the test");
+    let program = script(folder.path(), "program", "printf '[%s]' \"$@\"");
+    let (cargo, proof) = (cargo_for(&program), folder.path().join("evaluated"));
+    let touch = format!("touch {}", proof.display());
+    let value = format!("o'brien \"(1)\" $({touch}) `{touch}` $(shell {touch}); {touch} #\n{touch}");
+    for (target, variables) in [
+        ("project2aa", "SEEDS SEED BASE TEST PLAN JSON"),
+        ("watch", "PART"),
+        ("fixcheck", "PLAN"),
+        ("handin", "PART"),
+        ("grade", "PART SUBMISSION JSON COURSE KEY BASE JOBS"),
+        ("grade-all", "PART SUBMISSIONS OUT ROSTER"),
+        ("audit", "PART SUBMISSIONS OUT SAMPLE"),
+        ("gradebook", "OUT ROSTER COURSE"),
+        ("init-course", "OUT PART LEVEL"),
+        ("publish", "OUT PART"),
+        ("lab", "FROM LEVEL OUT"),
+        ("mutants", "PART ONLY SEEDS"),
+        ("soak", "RUNS TEST"),
+        ("bench-edit", "PART"),
+    ] {
+        let settings: Vec<String> = variables.split(' ').map(|name| format!("{name}={value}")).collect();
+        let arguments: Vec<&str> = settings.iter().map(String::as_str).chain([target]).collect();
+        let received = words(&run("make", &arguments, &cargo));
+        assert_eq!(received.matches(&format!("{value}]")).count(), settings.len(), "{target}: {received}");
+        assert!(!proof.exists(), "{target} evaluated a value");
+    }
+}
+
+#[test]
+fn a_build_that_fails_says_why() {
+    let cargo = "echo '   Compiling x v1' >&2; echo 'error: no linker' >&2; exit 101";
+    let built = run("labs/run", &["labs", "lab"], cargo);
+    assert_eq!((built.status.code(), words(&built).as_str()), (Some(3), "error: no linker\n"));
+}
+
+#[test]
+fn a_target_that_needs_a_word_does_not_start_without_it() {
+    for (target, needs) in [
+        ("watch", "PART="),
+        ("fixcheck", "PLAN="),
+        ("lab", "FROM="),
+        ("grade", "PART="),
+        ("grade-all", "PART="),
+    ] {
+        let refused = run("make", &[target], "echo 'cargo was started' >&2");
+        let told = words(&refused);
+        assert_eq!(refused.status.code(), Some(2), "{told}");
+        assert!(told.contains(needs) && told.lines().count() == 1, "{told}");
+    }
+}
+
+/// Tests that a long build prints its progress, even if the output is not a terminal. The fake cargo waits
+/// until the test has read the progress line, or for at most 30 seconds.
+#[test]
+fn a_long_build_is_never_silent() {
+    for (cargo_says, told) in [
+        ("    Building [=====>    ] 5/99: kv, raft\\r", "building 5/99: kv, raft, "),
+        ("    Blocking waiting for file lock on build directory\\n", "waiting for another cargo, "),
+        ("       Fetch [==>       ] 1 complete; 2 pending\\r", "fetching: 1 complete; 2 pending, "),
+    ] {
+        let folder = tempfile::tempdir().expect("a folder for the test");
+        let read = folder.path().join("read");
+        let wait = format!("for n in $(seq 300); do [ -e '{}' ] && exit; sleep 0.1; done", read.display());
+        let cargo = script(folder.path(), "cargo", &format!("printf '{cargo_says}' >&2\n{wait}"));
+        let mut building = Command::new("labs/cargo")
+            .arg("build")
+            .current_dir(TREE)
+            .env("CARGO", cargo)
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("it starts");
+        let mut first = String::new();
+        let said = BufReader::new(building.stderr.take().expect("it is a pipe")).read_line(&mut first);
+        fs::write(&read, "").expect("the folder is writable");
+        building.wait().expect("it was started here");
+        assert!(said.is_ok() && first.starts_with(told), "{first:?}");
+    }
+}
+
+#[test]
+fn help_fits_the_terminal() {
+    let wide = |text: &str, width: usize| {
+        let line = text.lines().find(|line| line.chars().count() > width);
+        line.map(str::to_owned)
+    };
+    let help = run("make", &[], "exit 1");
+    assert_eq!(wide(&words(&help), 80), None);
+    for (columns, width) in [("80", 80), ("300", 108)] {
+        for command in [&["--help"][..], &["grade", "--help"]] {
+            let help = Command::new(env!("CARGO_BIN_EXE_lab")).args(command).env("COLUMNS", columns).output();
+            let help = words(&help.expect("lab starts"));
+            assert!(help.contains("Usage"), "{help}");
+            assert_eq!(wide(&help, width), None);
+        }
+    }
+}
+
+/// Runs `sh` like [`run`]. Returns the exit status, standard output, and standard error without the progress
+/// lines that a slow machine adds.
+fn sh(arguments: &[&str], cargo: &str) -> (Option<i32>, String, String) {
+    let output = run("sh", arguments, cargo);
+    let errors = String::from_utf8_lossy(&output.stderr);
+    let errors = errors.split_inclusive('\n').filter(|line| !line.ends_with(" s\n")).collect();
+    (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned(), errors)
+}
+
+/// Runs the wrapper script `labs/cargo` with a fake cargo that prints `errors` and fails. Returns what the
+/// wrapper prints to standard error. `errors` is passed to the shell's `printf`, so it may contain escapes
+/// such as `\n`.
+fn shown(errors: &str) -> String {
+    let (status, _, shown) = sh(&["labs/cargo", "build"], &format!("printf '{errors}' >&2; exit 101"));
+    assert_eq!(status, Some(101));
+    shown
+}
+
+#[test]
+fn every_line_of_an_error_is_kept() {
+    for error in [
+        "error: failed to write `x`\n\nCaused by:\n  No space left on device (os error 28)\n",
+        "error: failed to run custom build command\n\nCaused by:\n  --- stderr\n  Compiling it failed\n",
+        "error: failed to download\n\nCaused by:\n    Permission denied\n  Running out of retries\n",
+    ] {
+        assert_eq!(shown(&format!("   Compiling x v1\n{error}")), error);
+    }
+}
+
+#[test]
+fn status_lines_and_progress_bars_are_dropped() {
+    let said = "    Updating crates.io index\n  Downloaded x v1\n\\033[1m\\033[92m   Compiling\\033[0m x v1\n    \
+                Building [=>  ] 1/9: x  \\r    Building [==> ] 2/9: y  \\r\\033[K\\033[91merror\\033[0m: no linker\n    \
+                Finished in 1s\n    Building [===>] 8/9: z  \\r";
+    assert_eq!(shown(said), "error: no linker\n");
+}
+
+#[test]
+fn bytes_that_are_not_text_lose_no_line() {
+    assert_eq!(shown("error: \\377\n  Is a directory\n"), "error: \u{fffd}\n  Is a directory\n");
+}
+
+#[test]
+fn a_log_that_cannot_be_written_is_reported() {
+    let script = "trap '' XFSZ; ulimit -f 0; exec sh labs/cargo build";
+    let (status, _, errors) = sh(&["-c", script], "echo 'error: lost' >&2; exit 101");
+    assert_eq!(status, Some(101));
+    assert!(errors.ends_with("so cargo's messages may be incomplete. Is the disk full?\n"), "{errors}");
+}
+
+#[test]
+fn run_needs_no_executable_bits() {
+    let copy = tempfile::tempdir().unwrap();
+    for name in ["run", "cargo"] {
+        fs::write(copy.path().join(name), fs::read(Path::new(TREE).join("labs").join(name)).unwrap())
+            .unwrap();
+    }
+    let script = copy.path().join("run");
+    let result = sh(&[script.to_str().unwrap(), "p", "b", "hello"], r#"echo '{"executable":"/bin/echo"}'"#);
+    assert_eq!(result, (Some(0), "hello\n".to_owned(), String::new()));
+}
