@@ -53,8 +53,8 @@ help-staff:
 	@echo '  make install-check        installs by each route and uses the programs;'
 	@echo '                            needs bubblewrap; QUICK=1 does not optimise'
 
-STAFF := sh labs/run staff lab-staff
-GRADER := sh labs/run grader grader
+STAFF := sh labs/run --profile=quick staff lab-staff
+GRADER := sh labs/run --profile=quick grader grader
 # KEY=course.key hides the seeds and signs the results. JOBS=n limits the processes. COURSE=dir grades by another tree.
 COURSE_FLAG = $(if $(COURSE),--course="$$COURSE")
 GRADER_FLAGS = $(COURSE_FLAG) $(if $(KEY),--key="$$KEY") $(if $(BASE),--base="$$BASE") $(if $(JOBS),--jobs="$$JOBS") $(FLAGS)
@@ -86,10 +86,11 @@ publish:
 GRADINGS := $(RUN_CARGO) test --no-run -p grader --test grading
 GRADING := cargo test -q -p grader --test grading -- --nocapture
 
-# Each end-to-end test of the grader, at its smallest size. The next four targets run one of them in full.
+# Each end-to-end test of the grader, at its smallest size. FLAGS=name selects tests. The next four targets run one of
+# them in full.
 grader-tests:
 	$(GRADINGS)
-	$(GRADING)
+	$(GRADING) $(FLAGS)
 
 # Submissions that try to cheat. ATTACKS=name selects attacks.
 attacks:

@@ -84,7 +84,7 @@ pub fn cores(root: &Path) -> Result<Vec<String>> {
 
 /// Overwrites the starter code in the folder `out` with the source files of the reference solution. To get
 /// those files, asks the starter code generator `guided` for a version in which all course parts are solved.
-fn put_back(root: &Path, guided: &Stamper, out: &Path) -> Result<()> {
+pub(crate) fn put_back(root: &Path, guided: &Stamper, out: &Path) -> Result<()> {
     let solved = root.join("target/stamped/solved");
     let all = guided.course().parts.iter().map(|part| part.id.clone()).collect();
     guided.stamp(&Open::AllBut(all), &solved, true)?;

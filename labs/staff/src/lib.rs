@@ -6,6 +6,7 @@
 //! | [`check`] | checks that the manifests, planted bugs and variants match the source |
 //! | [`switchable`], [`planted`] | one build that can switch on a deliberate ("planted") bug, an alternative correct solution ("variant"), or a `todo!` in place of a function that students write |
 //! | [`selftest`], [`levels`] | tests that bugs are caught, that variants pass, and that student trees work |
+//! | [`sample`] | short forms of the self-tests |
 //! | [`shrinking`] | tests that the reference solution passes the shrunk failing runs of planted bugs |
 //! | [`matrix`] | the kill matrix: which check catches which planted bug |
 //! | [`mutants`] | mutation testing of the functions that students write |
@@ -18,6 +19,7 @@ pub mod levels;
 pub mod matrix;
 pub mod mutants;
 pub mod planted;
+pub mod sample;
 pub mod selftest;
 pub mod shard;
 pub mod shrinking;
@@ -65,7 +67,7 @@ pub enum Staff {
     Check,
     /// Run the checks of `make test`.
     Test,
-    /// Run the checks of `make test-full`, except those that have already passed on the current source code.
+    /// Run the checks of `make test-full`, except those that have passed and whose inputs have not changed since.
     TestFull(checks::FullOptions),
     /// Test the course's tests and student trees.
     Selftest {

@@ -3,18 +3,31 @@
 
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{Parser, Subcommand};
 use staff::Staff;
+use staff::sample::{self, Sample};
 
 /// Generates student trees and tests the course.
 #[derive(Parser)]
 #[command(name = "lab-staff", version, max_term_width = 108)]
 struct Arguments {
     #[command(subcommand)]
-    command: Staff,
+    command: Command,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    #[command(flatten)]
+    Staff(Staff),
+    /// Run a short form of a self-test, as `make test` and `make test-full` do.
+    #[command(subcommand)]
+    Sample(Sample),
 }
 
 fn main() -> ExitCode {
     let arguments = labs::version::parse::<Arguments>();
-    labs::run_at_root(|root| staff::run(root, arguments.command))
+    labs::run_at_root(|root| match arguments.command {
+        Command::Staff(command) => staff::run(root, command),
+        Command::Sample(what) => sample::run(root, what),
+    })
 }

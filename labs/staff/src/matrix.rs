@@ -167,6 +167,15 @@ fn stored_lines(root: &Path) -> Result<BTreeMap<String, String>> {
     Ok(table.lines().filter_map(with_id).collect())
 }
 
+/// Returns the ids of the planted bugs that a simulation catches, according to the table in [`FILE`].
+pub(crate) fn caught_by_simulations(root: &Path) -> Result<BTreeSet<String>> {
+    let is_caught = |line: &str| {
+        let mut cells = COLUMNS.iter().zip(line.split(" | "));
+        cells.any(|(column, cell)| ALONE.iter().any(|(name, _)| name == column) && cell != MISSED)
+    };
+    Ok(stored_lines(root)?.into_iter().filter(|(_, line)| is_caught(line)).map(|(id, _)| id).collect())
+}
+
 /// Checks that the table in `labs/bugs/matrix.md` has a row for each planted bug, and no other rows. Returns
 /// an error message for each mismatch.
 pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {

@@ -10,7 +10,7 @@ use verdict::TestKind;
 
 use super::shard::Shard;
 use super::switchable::{self, Injection, Kind, Only, SwitchableBuild};
-use labs::grade::build::{self, Build};
+use labs::grade::build::{self, Build, Effort};
 use labs::grade::untouched::Untouched;
 use labs::grade::worker::Program;
 use labs::grade::{self, Options, Silent, Status, TestResult, run_part};
@@ -110,15 +110,7 @@ pub fn variants(root: &Path, only: &str, part: Option<&str>, seeds: Option<u64>)
     let (mut failed, mut tried, mut skipped) = (0, 0, 0);
     for variant in switchable.of(Kind::Variant).filter(|variant| variant.id.contains(only)) {
         let (mut accused, mut is_tested) = (Vec::new(), false);
-        let kinds = match variant.only {
-            Only::All => vec![TestKind::Unit, TestKind::Simulation, TestKind::Search],
-            Only::Random => vec![TestKind::Simulation, TestKind::Search],
-        };
-        // The client is part of the simulation, so a judge without this variant would play a different run.
-        let is_client =
-            switchable::bodies(&stamper, variant)?.keys().any(|path| path.starts_with("kv::client::"));
-        let judges = if is_client { Default::default() } else { switchable.judges() };
-        let options = Options { seeds, kinds, judges, ..Options::bare() };
+        let options = Options { seeds, ..variant_options(&stamper, &switchable, variant)? };
         for part in stamper.course().parts.iter().filter(|of| wanted.is_none_or(|part| of.id == part.id)) {
             if !can_affect(root, &stamper, variant, part)? {
                 continue;
@@ -148,6 +140,22 @@ pub fn variants(root: &Path, only: &str, part: Option<&str>, seeds: Option<u64>)
         tried - failed
     );
     Ok(u8::from(failed > 0))
+}
+
+/// Returns the options with which `variant` is graded.
+pub(crate) fn variant_options(
+    stamper: &Stamper,
+    switchable: &SwitchableBuild,
+    variant: &Injection,
+) -> Result<Options> {
+    let kinds = match variant.only {
+        Only::All => vec![TestKind::Unit, TestKind::Simulation, TestKind::Search],
+        Only::Random => vec![TestKind::Simulation, TestKind::Search],
+    };
+    // The client is part of the simulation, so a judge without this variant would play a different run.
+    let is_client = switchable::bodies(stamper, variant)?.keys().any(|path| path.starts_with("kv::client::"));
+    let judges = if is_client { Default::default() } else { switchable.judges() };
+    Ok(Options { kinds, judges, ..Options::bare() })
 }
 
 /// Checks that the grader's defense against faked passes works for every unit test and simulation.
@@ -180,7 +188,7 @@ pub fn judges(root: &Path) -> Result<u8> {
 ///
 /// They cannot if their executable does not link the function's crate. They also cannot if students write the
 /// function in a later part, because [`parts`] checks that the tests pass without it.
-fn can_affect(root: &Path, stamper: &Stamper, injection: &Injection, part: &Part) -> Result<bool> {
+pub(crate) fn can_affect(root: &Path, stamper: &Stamper, injection: &Injection, part: &Part) -> Result<bool> {
     let manifest: toml::Table =
         toml::from_str(&std::fs::read_to_string(root.join(build::suite_manifest(&part.suite)))?)?;
     let needs =
@@ -274,18 +282,31 @@ pub struct Examined<'a> {
 /// without full points, or an unsolved part with any result other than *not implemented yet*.
 pub fn examine(tree: &Examined<'_>, solved: impl Fn(&Part) -> bool) -> Result<usize> {
     let Examined { root, stamper, out, name, seeds } = *tree;
-    let (workers, warnings) = build_suites(root, stamper, out)
+    let (workers, warnings) = build_suites(root, stamper, out, Effort::Usual)
         .with_context(|| format!("cannot build the student tree `{name}`"))?;
+    let program = |part: &Part| grade::program(workers[&part.suite].clone());
+    examine_with(tree, program, &warnings, Options { seeds, ..Options::bare() }, solved)
+}
+
+/// Does the work of [`examine`] for a tree that was built with `warnings`. `program` returns the test
+/// executable of a part.
+pub(crate) fn examine_with(
+    tree: &Examined<'_>,
+    program: impl Fn(&Part) -> Program,
+    warnings: &[String],
+    options: Options,
+    solved: impl Fn(&Part) -> bool,
+) -> Result<usize> {
+    let Examined { stamper, out, name, .. } = *tree;
     let mut complaints = Vec::new();
     if let Some(first) = warnings.first() {
         complaints.push(format!("{} compiler warnings, the first: {first}", warnings.len()));
     }
     let mut said = Vec::new();
     let course = Course::load(out)?;
-    let options =
-        Options { untouched: Untouched::find(out, &course, &course.parts), seeds, ..Options::bare() };
+    let options = Options { untouched: Untouched::find(out, &course, &course.parts), ..options };
     for part in &stamper.course().parts {
-        let verdict = judge(stamper, part, grade::program(workers[&part.suite].clone()), &options)?;
+        let verdict = judge(stamper, part, program(part), &options)?;
         let state = match (&verdict.first, verdict.all_open) {
             (None, _) => "full".into(),
             (Some(_), true) => "all open".into(),
@@ -317,10 +338,11 @@ pub fn examine(tree: &Examined<'_>, solved: impl Fn(&Part) -> bool) -> Result<us
 }
 
 /// Builds a generated student tree. Returns its test executables by suite, and the compiler's warnings.
-fn build_suites(
+pub(crate) fn build_suites(
     root: &Path,
     stamper: &Stamper,
     out: &Path,
+    effort: Effort,
 ) -> Result<(BTreeMap<String, PathBuf>, Vec<String>)> {
     let (mut workers, mut warned) = (BTreeMap::new(), Vec::new());
     for suite in stamper.course().suites() {
@@ -330,7 +352,7 @@ fn build_suites(
         if !text.contains(&format!("{suite}-worker-stamped")) {
             std::fs::write(&manifest, build::rename_worker(&text, suite, "stamped")?)?;
         }
-        match build::build_copy(root, out, suite, "stamped")? {
+        match build::build_copy_with(root, out, suite, "stamped", effort)? {
             Build::Done { worker, warnings } => {
                 workers.insert(suite.to_owned(), worker);
                 warned.extend(warnings);

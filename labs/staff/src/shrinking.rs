@@ -9,8 +9,9 @@ use anyhow::{Context, Result};
 use verdict::{Plan, TestKind};
 
 use super::selftest::{cause, judge, patience, say};
-use super::switchable::{Kind, SwitchableBuild};
+use super::switchable::{Injection, Kind, SwitchableBuild};
 use labs::grade::Options;
+use labs::parallel;
 use labs::stamp::Stamper;
 
 /// The folder in which the plans that the reference solution fails are saved.
@@ -20,6 +21,16 @@ const FOLDER: &str = "target/shrinking";
 /// `only`. Shrinks the first failing run as a student's grading does, and checks that the reference solution
 /// passes the shrunk plan. Returns the exit status.
 pub fn check(root: &Path, only: &str, part: Option<&str>, seeds: u64) -> Result<u8> {
+    check_bugs(root, &|id| id.contains(only), part, seeds)
+}
+
+/// Does the work of [`check`] for the bugs whose ids `is_wanted` accepts.
+pub(crate) fn check_bugs(
+    root: &Path,
+    is_wanted: &dyn Fn(&str) -> bool,
+    part: Option<&str>,
+    seeds: u64,
+) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let wanted = part.map(|id| stamper.course().part(id)).transpose()?;
     let switchable = SwitchableBuild::open(root, &stamper)?;
@@ -29,31 +40,29 @@ pub fn check(root: &Path, only: &str, part: Option<&str>, seeds: u64) -> Result<
         limit: Some(patience(TestKind::Simulation)),
         stop_early: true,
         save: false,
+        jobs: 1,
         ..Options::default()
     };
-    let (mut replayed, mut failed, mut skipped) = (0, 0, 0);
-    for bug in switchable.of(Kind::Bug) {
-        if !bug.id.contains(only) || wanted.is_some_and(|part| part.id != bug.part) {
-            continue;
-        }
+    let is_chosen = |bug: &&Injection| is_wanted(&bug.id) && wanted.is_none_or(|part| part.id == bug.part);
+    let bugs: Vec<&Injection> = switchable.of(Kind::Bug).filter(is_chosen).collect();
+    // The result for a bug is whether the reference solution passes its plan, if there is a plan.
+    let passed = parallel::map(bugs.into_iter(), Options::bare().jobs, |bug| {
         let part = stamper.course().part(&bug.part)?;
         let caught = judge(&stamper, part, switchable.with(bug, part), &find_and_shrink)?.first;
         // There is no plan if every seed passes, or if the bug kills the test process.
-        let Some(plan) = caught.and_then(|result| result.failure?.plan) else {
-            skipped += 1;
-            continue;
-        };
-        replayed += 1;
+        let Some(plan) = caught.and_then(|result| result.failure?.plan) else { return Ok(None) };
         let replay = Options { plan: Some(plan.clone()), ..Options::bare() };
         let Some(result) = judge(&stamper, part, switchable.reference(part), &replay)?.first else {
             say('✔', &bug.id, &plan.test);
-            continue;
+            return Ok(Some(true));
         };
-        failed += 1;
-        let file = save(root, &bug.id, &plan)?;
-        let command = format!("make project{} PLAN={file}", part.id);
+        let command = format!("make project{} PLAN={}", part.id, save(root, &bug.id, &plan)?);
         say('✘', &bug.id, &format!("the reference solution fails ({}): {command}", cause(&result)));
-    }
+        Ok(Some(false))
+    })?;
+    let count = |outcome| passed.iter().filter(|passed| **passed == outcome).count();
+    let (failed, skipped) = (count(Some(false)), count(None));
+    let replayed = passed.len() - skipped;
     println!(
         "shrinking: the reference solution passes {}/{replayed} shrunk plans; {skipped} bugs left no plan in \
          {seeds} seeds",

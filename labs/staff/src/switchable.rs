@@ -48,6 +48,12 @@ use labs::stamp::{Stamper, hole_body};
 /// [`SwitchableBuild::judges`].
 const JUDGE: u16 = u16::MAX;
 
+/// Returns the value of `TINYKV_PLANTED` that leaves the functions of `first` and of all later parts
+/// unimplemented, as in the student tree that starts at `first`.
+fn open_from(first: &Part) -> u16 {
+    JUDGE - 1 - first.order as u16
+}
+
 /// A change to the reference solution that can be switched on at run time: a planted bug, an alternative
 /// correct solution (legal variant), or one function left unimplemented (an open hole).
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -187,6 +193,12 @@ impl SwitchableBuild {
         planted::alive(program(self.programs[&part.suite].clone()), injection.number)
     }
 
+    /// Returns the command that runs the tests of `part` with the functions of `first` and of all later parts
+    /// unimplemented.
+    pub(crate) fn open_from(&self, first: &Part, part: &Part) -> Program {
+        planted::alive(self.reference(part), open_from(first))
+    }
+
     /// Returns, for each test suite, a test program that exits with status 9 as soon as it enters a function
     /// that students write.
     ///
@@ -265,10 +277,13 @@ pub fn generate(root: &Path, stamper: &Stamper, injections: &[Injection], folder
         for (path, body) in bodies(stamper, injection).with_context(|| format!("`{}`", injection.id))? {
             arms.entry(path).or_default().push((injection.number, body));
         }
-        if injection.kind == Kind::Hole {
-            arms.entry(injection.id.clone())
-                .or_default()
-                .push((JUDGE, "{ std::process::exit(9) }".to_owned()));
+        if let Some((part, hole)) =
+            stamper.course().hole(&injection.id).filter(|_| injection.kind == Kind::Hole)
+        {
+            let (arms, body) = (arms.entry(injection.id.clone()).or_default(), hole_body(part, hole)?);
+            arms.push((JUDGE, "{ std::process::exit(9) }".to_owned()));
+            let firsts = stamper.course().parts.iter().filter(|first| first.order <= part.order);
+            arms.extend(firsts.map(|first| (open_from(first), format!("{{ {body} }}"))));
         }
     }
     let choice = |(path, arms): (String, Vec<_>)| {

@@ -10,6 +10,7 @@
 //! 3. An edit above the closure shifts that line number, and so changes the instantiation. This is as slow as
 //!    adding a new instantiation, for example by using a new collection type.
 
+use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -25,6 +26,8 @@ const STATEMENT: &str = "assert!(std::hint::black_box(true));";
 /// The statement that the benchmark inserts to simulate an edit that is slow to compile: it instantiates a
 /// generic standard library type with an argument that is new to the crate.
 const COLLECTION: &str = "std::hint::black_box((0..7).map(|n| [n; 3]).collect::<Vec<[u16; 3]>>());";
+/// An edit that is as slow to compile, and that makes tests fail.
+const FAILING: &str = "assert!((0..7).map(|n| [n; 5]).collect::<Vec<[u16; 5]>>().is_empty());";
 
 /// Measures how long a student waits for test results after an edit. In a student tree that is solved up to
 /// and including `part`, edits each function that students write in `part`, and prints how long the grading
@@ -46,8 +49,11 @@ pub fn measure(root: &Path, part: &str) -> Result<u8> {
         tell(wait, &hole.path);
         waits.push(wait);
     }
-    edit(&tree, part.holes.first().context("the part has no functions for students to write")?, COLLECTION)?;
+    let first = part.holes.first().context("the part has no functions for students to write")?;
+    edit(&tree, first, COLLECTION)?;
     tell(grade(&tree, part)?, "an edit that uses a new collection type");
+    edit(&tree, first, FAILING)?;
+    tell(until_failure(&tree, part)?, "such an edit with a bug, until the first failure is shown");
     waits.sort();
     tell(waits[waits.len() / 2], "median over the edited functions");
     tell(waits[waits.len() - 1], "longest among the edited functions");
@@ -66,13 +72,36 @@ fn edit(tree: &Path, hole: &Hole, line: &str) -> Result<()> {
     Ok(std::fs::write(file, text)?)
 }
 
-/// Runs `make` for `part` and returns the elapsed time. Fails unless the part gets full points.
-fn grade(tree: &Path, part: &Part) -> Result<Duration> {
+fn make(tree: &Path, part: &Part) -> Command {
     let mut make = Command::new("make");
     // A student's `make` would not inherit the variables of the `make` that started this program.
     make.arg(part.target()).current_dir(tree).env_remove("MAKEFLAGS").stdin(Stdio::null());
+    make
+}
+
+/// Runs `make` for `part`, and returns the time until it prints a failed test.
+fn until_failure(tree: &Path, part: &Part) -> Result<Duration> {
     let began = Instant::now();
-    let made = make.output().context("cannot run make")?;
+    let mut make = make(tree, part)
+        .env("LC_ALL", "C.UTF-8")
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()
+        .context("cannot run make")?;
+    let lines = make
+        .stdout
+        .take()
+        .into_iter()
+        .flat_map(|output| BufReader::new(output).lines().map_while(Result::ok));
+    let failures: Vec<Duration> = lines.filter(|line| line.contains('✘')).map(|_| began.elapsed()).collect();
+    make.wait()?;
+    failures.first().copied().context("no test failed after the benchmark's edit")
+}
+
+/// Runs `make` for `part` and returns the elapsed time. Fails unless the part gets full points.
+fn grade(tree: &Path, part: &Part) -> Result<Duration> {
+    let began = Instant::now();
+    let made = make(tree, part).output().context("cannot run make")?;
     let said = String::from_utf8_lossy(&[made.stdout, made.stderr].concat()).into_owned();
     ensure!(
         made.status.success(),

@@ -2,7 +2,9 @@
 //!
 //! A *step* is a named shell command. [`steps`] lists the steps of both targets, [`runner`] runs them, and
 //! [`passed`] records which steps of `make test-full` have passed, so that an interrupted run can resume.
+//! `inputs` says which files each step depends on.
 
+mod inputs;
 pub mod passed;
 pub mod runner;
 pub mod steps;
@@ -29,6 +31,9 @@ pub struct FullOptions {
     /// List the checks of `make test-full` and say which have passed, without running any.
     #[arg(long)]
     list: bool,
+    /// Run every check at its full size instead of a sample. This takes more than ten hours on two cores.
+    #[arg(long)]
+    exhaustive: bool,
 }
 
 /// Runs `make test`, and returns the exit status.
@@ -54,9 +59,10 @@ pub fn test(root: &Path) -> Result<u8> {
     Ok(runner.summarize(&outcomes))
 }
 
-/// Runs the steps of `make test-full` that have not yet passed on this tree, and returns the exit status.
+/// Runs the steps of `make test-full` that have not yet passed with their current inputs, and returns the exit status.
 pub fn test_full(root: &Path, options: &FullOptions) -> Result<u8> {
-    let chosen = choose(steps::full(root)?, options)?;
+    let chosen =
+        choose(if options.exhaustive { steps::exhaustive(root)? } else { steps::full(root)? }, options)?;
     let passed = Passed::open(root)?;
     if options.list {
         for step in &chosen {
@@ -91,7 +97,7 @@ fn choose(all: Vec<Step>, options: &FullOptions) -> Result<Vec<Step>> {
 fn resume(runner: &Runner, passed: &Passed, steps: &[Step]) -> Result<Vec<Outcome>> {
     let (done, left): (Vec<&Step>, Vec<&Step>) = steps.iter().partition(|step| passed.contains(step));
     println!(
-        "skipping {} of {} test steps, which have already passed with the current source files",
+        "skipping {} of {} test steps, which have passed and whose inputs have not changed",
         done.len(),
         steps.len()
     );

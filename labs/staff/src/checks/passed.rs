@@ -1,40 +1,42 @@
-//! Records which steps of `make test-full` have passed on the current contents of the tree.
+//! Records which steps of `make test-full` have passed with the current contents of their inputs.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use labs::stamp::tree;
 
+use super::inputs::is_input;
 use super::runner::Step;
-use crate::{matrix, mutants};
 
 /// The record of which steps of `make test-full` have passed: one file for each, which holds a hash of the
-/// source tree and the step's command.
+/// step's inputs, and its command.
 pub struct Passed {
     root: PathBuf,
-    digest: String,
+    /// The hash of each file of the course.
+    files: BTreeMap<PathBuf, blake3::Hash>,
 }
 
 impl Passed {
-    /// Opens the saved list of checks that have already passed in the repository at `root`. A saved pass is
-    /// ignored if the repository's files have changed since, so that check runs again.
+    /// Opens the record of the repository at `root`, and hashes its files.
     pub fn open(root: &Path) -> Result<Passed> {
-        Ok(Passed { root: root.into(), digest: digest(root)? })
+        let files =
+            tree::of_course(root, &[])?.into_iter().map(|(name, file)| (name, blake3::hash(&file.bytes)));
+        Ok(Passed { root: root.into(), files: files.collect() })
     }
 
-    /// Returns whether `step`, one command of `make test-full`, has already passed with the current source
-    /// files.
+    /// Returns whether `step` has passed with the current contents of its inputs.
     pub fn contains(&self, step: &Step) -> bool {
         fs::read_to_string(self.file(step)).is_ok_and(|text| text == self.record(step))
     }
 
-    /// Records that `step`, one command of `make test-full`, has passed. Records nothing if source files were
-    /// edited since [`Passed::open`], because it is then unknown which version the command tested.
+    /// Records that `step` has passed. Records nothing if its inputs were edited since [`Passed::open`],
+    /// because it is then unknown which version the step tested.
     pub fn insert(&self, step: &Step) -> Result<()> {
-        if digest(&self.root)? != self.digest {
+        if Passed::open(&self.root)?.record(step) != self.record(step) {
             println!(
-                "    The test step {} passed, but source files changed during this run. The next \
+                "    The test step {} passed, but its inputs changed during this run. The next \
                  `make test-full` will therefore repeat it.",
                 step.name
             );
@@ -49,17 +51,10 @@ impl Passed {
     }
 
     fn record(&self, step: &Step) -> String {
-        format!("{}\n{}\n", self.digest, step.command)
+        let mut hasher = blake3::Hasher::new();
+        for (name, hash) in self.files.iter().filter(|(name, _)| is_input(&step.name, name)) {
+            hasher.update(name.as_os_str().as_encoded_bytes()).update(b"\0").update(hash.as_bytes());
+        }
+        format!("{}\n{}\n", hasher.finalize(), step.command)
     }
-}
-
-/// Hashes the names and contents of the course's files. The generated result tables `labs/bugs/matrix.md` and
-/// `labs/mutants/table.md` are left out, because the test steps rewrite them.
-fn digest(root: &Path) -> Result<String> {
-    let mut hasher = blake3::Hasher::new();
-    for (name, content) in tree::of_course(root, &[matrix::FILE.into(), mutants::table::FILE.into()])? {
-        hasher.update(format!("{}\0{}\0", name.display(), content.bytes.len()).as_bytes());
-        hasher.update(&content.bytes);
-    }
-    Ok(hasher.finalize().to_hex().to_string())
 }

@@ -10,14 +10,14 @@ use super::runner::Step;
 use crate::levels;
 
 /// The shell command that builds and runs `lab-staff`, the command-line tool for the course's maintainers.
-const STAFF: &str = "sh labs/run staff lab-staff";
+const STAFF: &str = "sh labs/run --profile=quick staff lab-staff";
 
 /// Returns the first steps of `make test`. They run in order, and the first failure ends the run.
 pub fn builds() -> Vec<Step> {
     vec![
         Step::new("format", "cargo fmt --all --check"),
-        Step::new("clippy", "sh labs/cargo clippy --workspace --all-targets -- -D warnings"),
-        Step::new("doc", "RUSTDOCFLAGS='-D warnings' sh labs/cargo doc --workspace --no-deps"),
+        Step::new("clippy", "sh labs/cargo clippy --profile test --workspace --all-targets -- -D warnings"),
+        Step::new("doc", "RUSTDOCFLAGS='-D warnings' sh labs/cargo doc --profile test --workspace --no-deps"),
         Step::new("build", "sh labs/cargo build --profile test --workspace --bins --tests --examples"),
     ]
 }
@@ -36,15 +36,56 @@ pub fn course_checks() -> Vec<Step> {
     vec![
         step("manifests", "lab-staff check"),
         step("book", "book --phone"),
-        step("course", "lab grade course"),
-        step("project5", "lab grade project5"),
+        step("course", "lab-staff sample course \"${CARGO_TARGET_DIR:-target}\"/debug"),
         // This tree has solved, obfuscated and open parts in the Raft and the cluster suite.
-        step("student-tree", "lab-staff selftest parts 3a --sealed --seeds 2"),
+        step("student-tree", "lab-staff sample tree 3a --sealed"),
     ]
 }
 
 /// Returns the steps of `make test-full`, with the quicker kinds first.
 pub fn full(root: &Path) -> Result<Vec<Step>> {
+    let parts: Vec<String> = Course::load(root)?.parts.into_iter().map(|part| part.id).collect();
+    let make = |arguments: &str| {
+        Step::new(arguments.split(' ').next().unwrap_or_default(), format!("make -s {arguments}"))
+    };
+    let staff = |name: &str, arguments: &str| Step::new(name, format!("{STAFF} {arguments}"));
+    let mut steps = vec![make("course"), make("api"), staff("features", "sample features")];
+    steps.extend(["holes", "judges", "bugs"].map(|name| staff(name, &format!("selftest {name}"))));
+    steps.extend([
+        staff("checkpoints", "sample checkpoints"),
+        staff("guided-trees", "sample trees"),
+        staff("sealed-trees", "sample trees --sealed"),
+        staff("open-trees", "sample trees --level open"),
+        staff("sealed-solved", "sample tree --sealed"),
+        staff("open-2b", "sample tree 2b --level open"),
+        staff("open-reference", "sample tree --level open"),
+    ]);
+    steps.extend(
+        levels::cores(root)?
+            .iter()
+            .map(|name| staff(&format!("open-{name}"), &format!("selftest open {name}"))),
+    );
+    // The other tests of the grader have steps of their own.
+    steps.push(make("grader-tests FLAGS='debugging:: term:: update::'"));
+    steps.extend(
+        ["proof", "upgrades", "compat", "submissions", "why BLAMED=8", "class CLASS=20 ALONE=20"].map(make),
+    );
+    // Landlock 1 confines the compiler by another mechanism than the later versions do.
+    steps.extend([
+        make("attacks LEVELS=best"),
+        Step::new("attacks-1", "make -s attacks ATTACKS=sample LEVELS=1"),
+    ]);
+    steps.extend(["install-check QUICK=1", "guide"].map(make));
+    for part in &parts {
+        steps.push(staff(&format!("shrinking-{part}"), &format!("sample shrinking {part}")));
+        steps.push(staff(&format!("variants-{part}"), &format!("sample variants {part}")));
+    }
+    steps.push(staff("mutants", "mutants --seeds 2"));
+    Ok(steps)
+}
+
+/// Returns the steps of `make test-full FLAGS=--exhaustive`, which take no samples.
+pub(super) fn exhaustive(root: &Path) -> Result<Vec<Step>> {
     let parts: Vec<String> = Course::load(root)?.parts.into_iter().map(|part| part.id).collect();
     let make = |target: &str| Step::new(target, format!("make -s {target}"));
     let selftest = |name: String, arguments: &str| Step::new(name, format!("{STAFF} selftest {arguments}"));

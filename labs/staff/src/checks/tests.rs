@@ -6,13 +6,13 @@ use std::fs;
 use super::*;
 
 fn options(shard: &str, only: &str) -> FullOptions {
-    FullOptions { shard: shard.parse().unwrap(), only: only.into(), list: false }
+    FullOptions { shard: shard.parse().unwrap(), only: only.into(), list: false, exhaustive: false }
 }
 
 fn tree() -> tempfile::TempDir {
     let root = tempfile::tempdir().unwrap();
     fs::write(root.path().join("Cargo.toml"), "[workspace]\nmembers = []\n").unwrap();
-    fs::write(root.path().join("README.md"), "first").unwrap();
+    fs::write(root.path().join("Makefile"), "first").unwrap();
     root
 }
 
@@ -25,23 +25,23 @@ fn run(root: &Path, steps: &[Step]) -> (u8, Vec<String>) {
 }
 
 #[test]
-fn a_second_run_repeats_only_the_failed_steps_until_the_tree_changes() {
+fn a_second_run_repeats_only_the_failed_steps_until_their_inputs_change() {
     let root = tree();
     let steps = [Step::new("a", "test -e target/fixed"), Step::new("b", "true")];
     assert_eq!(run(root.path(), &steps), (1, vec!["a".into(), "b".into()]));
     fs::write(root.path().join("target/fixed"), "").unwrap();
     assert_eq!(run(root.path(), &steps), (0, vec!["a".into()]));
     assert_eq!(run(root.path(), &steps), (0, vec![]));
-    fs::write(root.path().join("README.md"), "second").unwrap();
+    fs::write(root.path().join("Makefile"), "second").unwrap();
     assert_eq!(run(root.path(), &steps), (0, vec!["a".into(), "b".into()]));
 }
 
 #[test]
 fn a_step_is_not_recorded_if_the_tree_changes_while_it_runs() {
     let root = tree();
-    let steps = [Step::new("edit", "echo second > README.md")];
+    let steps = [Step::new("edit", "echo second > Makefile")];
     run(root.path(), &steps);
-    fs::write(root.path().join("README.md"), "first").unwrap();
+    fs::write(root.path().join("Makefile"), "first").unwrap();
     assert_eq!(run(root.path(), &steps).1, ["edit"]);
 }
 
@@ -76,4 +76,27 @@ fn the_name_of_a_step_selects_only_that_step() {
     };
     assert_eq!(names("guide"), ["guide"]);
     assert_eq!(names("guided"), ["guided-1", "guided-2aa"]);
+}
+
+#[test]
+fn an_edit_repeats_only_the_steps_that_read_the_file() {
+    let course = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
+    let steps: Vec<Step> =
+        steps::full(course).unwrap().into_iter().map(|step| Step::new(step.name, "true")).collect();
+    let root = tree();
+    let repeated_after_editing = |file: &str| {
+        let passed = Passed::open(root.path()).unwrap();
+        fs::create_dir_all(root.path().join("target/test-full")).unwrap();
+        steps.iter().for_each(|step| passed.insert(step).unwrap());
+        fs::create_dir_all(root.path().join(file).parent().unwrap()).unwrap();
+        fs::write(root.path().join(file), "edited").unwrap();
+        let passed = Passed::open(root.path()).unwrap();
+        steps.iter().filter(|step| !passed.contains(step)).map(|step| step.name.as_str()).collect::<Vec<_>>()
+    };
+    assert_eq!(repeated_after_editing("docs/src/welcome.md"), [""; 0]);
+    assert_eq!(repeated_after_editing("README.md"), [""; 0]);
+    assert_eq!(repeated_after_editing("docs/src/grading.md"), ["guide"]);
+    assert_eq!(repeated_after_editing("labs/mutants/2b.toml"), ["mutants"]);
+    assert!(repeated_after_editing("labs/grader/src/main.rs").contains(&"attacks-1"));
+    assert_eq!(repeated_after_editing("labs/src/lib.rs").len(), steps.len());
 }

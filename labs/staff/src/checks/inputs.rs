@@ -1,0 +1,70 @@
+//! The files on which each step of `make test-full` depends.
+//!
+//! A step depends on every file of the course, except those of the areas below that it does not read. When you
+//! add a step, add it to the readers of the areas that it uses.
+
+use std::path::Path;
+
+use crate::{matrix, mutants};
+
+/// A group of files, and the steps that read it. The reader `open` also matches the step `open-2b`.
+struct Area {
+    /// Files and folders.
+    paths: &'static [&'static str],
+    readers: &'static [&'static str],
+}
+
+/// The steps that build the servers.
+const SERVERS: &[&str] = &["api", "upgrades", "compat", "install-check", "guided", "sealed", "open"];
+/// The steps that run the grader, and `api`.
+const GRADER: &[&str] =
+    &["api", "grader-tests", "submissions", "why", "class", "attacks", "install-check", "guide"];
+/// The steps that use the switchable build, or the list of its changes.
+const SWITCHABLE: &[&str] =
+    &["holes", "judges", "bugs", "checkpoints", "variants", "shrinking", "kill-matrix", "why"];
+
+/// The first area that contains a file decides. Markdown files outside all areas are read by no step.
+const AREAS: &[Area] = &[
+    Area { paths: &["docs/src/grading.md"], readers: &["guide"] },
+    Area { paths: &["docs/src/installation.md"], readers: &["install-check"] },
+    Area { paths: &["docs/src/security.md"], readers: &["compat"] },
+    Area { paths: &[matrix::FILE], readers: &["shrinking"] },
+    Area { paths: &["docs/builder"], readers: &["guided", "sealed", "open"] },
+    Area { paths: &["docs", mutants::table::FILE, "labs/promises", ".ci"], readers: &[] },
+    // `make test` runs these tests. The rolling upgrade borrows one of their fixtures.
+    Area {
+        paths: &[
+            "raft/tests",
+            "kv/tests",
+            "kv/server/tests/integration",
+            "scheduler/tests",
+            "scheduler/server/tests",
+            "labs/tests",
+            "labs/grader/tests/integration",
+            "tests/tidy",
+        ],
+        readers: &["upgrades"],
+    },
+    Area {
+        paths: &["kv/client", "kv/runtime", "kv/server", "kv/tools", "scheduler/server", "proto/rpc"],
+        readers: SERVERS,
+    },
+    Area { paths: &["labs/grader"], readers: GRADER },
+    Area { paths: &["labs/bugs", "labs/variants"], readers: SWITCHABLE },
+    Area { paths: &["labs/mutants"], readers: &["mutants"] },
+    Area { paths: &["labs/cores"], readers: &["open"] },
+    Area { paths: &["labs/packaging"], readers: &["install-check"] },
+    Area { paths: &["tests/releases"], readers: &["api", "upgrades"] },
+    Area { paths: &["tests/compat"], readers: &["compat"] },
+];
+
+/// Returns whether the result of the step `name` can depend on `file`.
+pub(super) fn is_input(name: &str, file: &Path) -> bool {
+    let is_reader = |reader: &&str| {
+        name.strip_prefix(reader).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
+    };
+    match AREAS.iter().find(|area| area.paths.iter().any(|path| file.starts_with(path))) {
+        Some(area) => area.readers.iter().any(is_reader),
+        None => file.extension().is_none_or(|end| end != "md"),
+    }
+}

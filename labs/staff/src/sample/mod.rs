@@ -1,0 +1,104 @@
+//! Short forms of the self-tests. Each makes the same kind of check as its full form in [`crate::selftest`],
+//! without the runs that mostly repeat others.
+
+mod trees;
+mod variants;
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use clap::Subcommand;
+use labs::grade::{self, Graded, Options, run_parts};
+use labs::manifest::Course;
+use labs::report::scorecard::{Scorecard, total};
+use labs::report::{explain, text::say};
+use labs::stamp::Level;
+
+use crate::{matrix, shrinking};
+
+/// The number of seeds with which a planted bug must fail for its failing run to be shrunk.
+const SHRINKING_SEEDS: u64 = 8;
+
+/// The commands of `lab-staff sample`.
+#[derive(Subcommand)]
+#[non_exhaustive]
+pub enum Sample {
+    /// Grade every part of the reference solution with test executables that are already built.
+    Course {
+        /// The folder with the executables, such as target/debug.
+        workers: PathBuf,
+    },
+    /// Check that each part's tests compile alone without warnings, as `make` builds them for a student.
+    Features,
+    /// Check the legal variants: with all seeds in their own part, and with a tenth in the later parts.
+    Variants {
+        /// The part to grade.
+        part: String,
+    },
+    /// Check the shrunk plans of the planted bugs that, according to the kill matrix, a simulation catches.
+    Shrinking {
+        /// The part whose bugs are checked.
+        part: String,
+    },
+    /// Type-check the student tree that starts at each part.
+    Trees {
+        /// The kind of tree.
+        #[command(flatten)]
+        kind: TreeKind,
+    },
+    /// Check that each part passes while the functions of all later parts are unimplemented, and that those
+    /// parts score 0. Uses the switchable build instead of a student tree for each part.
+    Checkpoints,
+    /// Build one student tree without optimisation, and run its unit tests and one seed of each simulation.
+    Tree {
+        /// The first unsolved part. Without it, the tree holds the reference solution of every part.
+        from: Option<String>,
+        /// The kind of tree.
+        #[command(flatten)]
+        kind: TreeKind,
+    },
+}
+
+/// The options with which a student tree is generated.
+#[derive(Clone, Copy, clap::Args)]
+pub struct TreeKind {
+    /// The level of the tree.
+    #[arg(long, default_value = "guided")]
+    level: Level,
+    /// Obfuscate the solved parts.
+    #[arg(long)]
+    sealed: bool,
+}
+
+/// Runs the short self-test `what` in the tree at `root`, and returns the exit status.
+pub fn run(root: &Path, what: Sample) -> Result<u8> {
+    let problems = match what {
+        Sample::Course { workers } => return course(root, &workers),
+        Sample::Shrinking { part } => {
+            let caught = matrix::caught_by_simulations(root)?;
+            return shrinking::check_bugs(root, &|id| caught.contains(id), Some(&part), SHRINKING_SEEDS);
+        }
+        Sample::Features => trees::features(root)?,
+        Sample::Variants { part } => variants::check(root, &part)?,
+        Sample::Trees { kind } => trees::check_all(root, kind)?,
+        Sample::Checkpoints => trees::checkpoints(root)?,
+        Sample::Tree { from, kind } => trees::build_one(root, from.as_deref(), kind)?,
+    };
+    println!("{problems} problems found");
+    Ok(u8::from(problems > 0))
+}
+
+fn course(root: &Path, workers: &Path) -> Result<u8> {
+    let (course, options) = (Course::load(root)?, Options::bare());
+    let worker = |suite: &str| grade::program(root.join(workers).join(format!("{suite}-worker")));
+    let programs: Vec<_> = course.parts.iter().map(|part| (part, worker(&part.suite))).collect();
+    let results = run_parts(&programs, &course, &options, &Scorecard::new())?;
+    let (mut required, mut optional) = (Graded::new("course"), Graded::new("optional parts"));
+    for (part, results) in course.parts.iter().zip(results) {
+        if part.is_optional() { &mut optional } else { &mut required }.add(results.results);
+    }
+    for graded in [&required, &optional] {
+        say(explain::failures(graded, &options) + &total(graded));
+    }
+    Ok(required.status().max(optional.status()))
+}
