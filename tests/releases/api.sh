@@ -1,24 +1,18 @@
 #!/usr/bin/env bash
-# `make api`: checks that Rust programs written for earlier releases compile against today's crates.
+# `make api`: checks that Rust programs written for the releases before the latest compile against today's crates.
+# Then runs api-latest.sh.
 #
 # 1. The tests, examples and programs of the baseline compile, and so do its graded suites.
-# 2. Every public item of every release exists, except for those in api-exceptions.txt.
+# 2. Every public item of each of these releases exists, except for those in api-exceptions.txt.
 # 3. The baseline's files with holes compile with today's other files, as a student's solution must.
 set -euo pipefail
-. "$(dirname "$0")/releases.sh"
+. "$(dirname "$0")/api-common.sh"
 
 baseline=50af263
-work=$cache/api
 old=$work/$baseline
 today=$work/today
 crates=(proto=proto rpc=proto/rpc raft=raft kv=kv scheduler=scheduler server=kv/server
   scheduler_server=scheduler/server)
-
-fail() {
-  echo "make api: $1" >&2
-  echo "Keep the old item as a hidden alias: see \"Keep releases working\" in docs/src/HACKING.md." >&2
-  exit 1
-}
 
 # The old tests name the programs of their own package, which are not built here.
 check() {
@@ -29,10 +23,8 @@ check() {
 # Turns the baseline into a workspace whose tests and programs depend on a copy of today's crates.
 write_workspace() {
   local file name
-  rm -rf "$today"
-  mkdir -p "$today" "$old/api/src"
-  git -C "$root" ls-files -z --cached --others --exclude-standard |
-    tar -c -C "$root" --null --ignore-failed-read -T - | tar -xm -C "$today"
+  copy_today "$today"
+  mkdir -p "$old/api/src"
   cp "$root/Cargo.lock" "$old"
   cd "$old"
   {
@@ -70,16 +62,16 @@ item_checks() {
       generated+=("$crate::$name=$file")
     done
   done
-  for commit in $(releases); do
+  for commit in $(releases | grep -vx "$latest"); do
     roots=()
     for crate in "${crates[@]}"; do roots+=("${crate%=*}=$work/$commit/${crate#*=}/src/lib.rs"); done
     echo "mod release_$commit { use super::any;"
     {
-      "$target/debug/api-checks" "${roots[@]}"
+      "$api_checks" "${roots[@]}"
       # Protocol buffers may gain fields and values.
       [ "$commit" != $baseline ] || {
         echo 'mod generated { use super::any;'
-        "$target/debug/api-checks" "${generated[@]}" | grep -v '{\.\.}$'
+        "$api_checks" "${generated[@]}" | grep -v '{\.\.}$'
         echo '}'
       }
     } | awk -v commit="$commit" -F ' // ' 'NR == FNR { known[$0]; next }
@@ -90,24 +82,20 @@ item_checks() {
 }
 
 for commit in $(releases); do export_tree "$commit" "$work/$commit"; done
-(cd "$root" && cargo build --workspace --bin api-checks)
+(cd "$root" && cargo build --profile quick -p releases --bin api-checks)
 write_workspace
 
 check --all-targets --message-format=json-render-diagnostics >"$work/messages" ||
   fail "the tests or programs of $baseline no longer compile."
 
 item_checks >api/src/lib.rs
-if ! check --all-targets --message-format=short 2>"$work/errors"; then
-  grep error "$work/errors" | sort -u >&2
-  sed -nE 's#^api/src/lib.rs:([0-9]+):.* error.*#\1p#p' "$work/errors" | sort -nu >"$work/lines"
-  sed -nf "$work/lines" api/src/lib.rs | sed 's#.* // ##' | sort -u | tee "$work/broken" >&2
-  fail "these public items of earlier releases are missing or have changed."
-fi
+check_items --all-targets
 
-# Every source file that the course does not restore has holes.
-holes=$(find {raft,kv,scheduler}/src -name '*.rs' | grep -v tests | grep -vFf <(grep -ohE '[a-z]+/src/[a-z_/]+\.rs' labs/parts/*))
+holes=$(files_with_holes {raft,kv,scheduler}/src)
 for file in $holes; do cp "$file" "$today/$file"; done
 check --lib || fail "the files with holes of $baseline no longer compile."
 
 echo "make api: $(grep -c ' // ' api/src/lib.rs) checks of public items, the tests and programs of $baseline," \
   "and its $(wc -w <<<"$holes") files with holes compile."
+
+bash "$here/api-latest.sh"

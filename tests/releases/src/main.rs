@@ -207,6 +207,12 @@ fn is_exhaustive(attributes: &[Attribute]) -> bool {
     !attributes.iter().any(|attribute| attribute.path().is_ident("non_exhaustive"))
 }
 
+/// Returns whether an item with these attributes may be missing from a normal build. All features but
+/// `shuttle` count as enabled.
 fn is_conditional(attributes: &[Attribute]) -> bool {
-    attributes.iter().any(|attribute| attribute.path().is_ident("cfg"))
+    let mut conditions = attributes.iter().filter(|attribute| attribute.path().is_ident("cfg"));
+    conditions.any(|condition| {
+        let text = condition.to_token_stream().to_string();
+        !text.contains("feature") || text.contains("not (") || text.contains("shuttle")
+    })
 }

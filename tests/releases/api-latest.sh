@@ -1,0 +1,84 @@
+#!/usr/bin/env bash
+# The second half of `make api`: checks that Rust programs written for the latest release compile against today's
+# crates. It covers every library of that release, and has no exceptions.
+#
+# 1. The release's integration tests, examples and programs compile.
+# 2. Every public item exists.
+# 3. The release's files with holes compile with today's other files, as a student's solution must.
+set -euo pipefail
+. "$(dirname "$0")/api-common.sh"
+
+old=$work/$latest
+today=$work/today-$latest
+
+check() {
+  (cd "$today" && cargo check --workspace --keep-going --target-dir "$work/build" "$@")
+}
+
+# Prints the folder, the package name and the crate name of each member of the release's workspace. The crate name
+# is missing if the package has no library, or only a macro.
+members() {
+  (cd "$old" && cargo metadata --no-deps --format-version 1) | jq -r '.workspace_root as $root | .packages[] |
+    [(.manifest_path | ltrimstr($root + "/") | rtrimstr("/Cargo.toml")), .name,
+      (.targets[] | select(.kind == ["lib"]) | .name)] | join(" ")'
+}
+
+# Puts the release's tests, examples and programs in place of today's, and adds the package `api`.
+write_workspace() {
+  local folder package crate features path
+  copy_today "$today"
+  mkdir -p "$today/api/src"
+  : >"$today/api/src/lib.rs"
+  printf '[package]\nname = "api"\nedition.workspace = true\n\n[dependencies]\n' >"$today/api/Cargo.toml"
+  members | while read -r folder package crate; do
+    [ -n "$crate" ] || continue
+    features=$([ "$crate" != kv ] || echo '"testkit"')
+    echo "$crate = { path = \"../$folder\", package = \"$package\", features = [$features] }" >>"$today/api/Cargo.toml"
+    for path in "$folder"/{tests,examples,src/main.rs,src/bin}; do
+      rm -rf "${today:?}/$path"
+      [ ! -e "$old/$path" ] || cp -R "$old/$path" "$today/$path"
+    done
+  done
+  # The tests of the releases share a module with those of the server, and use no other library.
+  rm -r "$today/tests/releases/tests"
+  sed -i.orig 's/^members = \[/&"api", /; s/= "deny"/= "allow"/' "$today/Cargo.toml"
+}
+
+# Prints the Rust files that the release's build scripts generate from its .proto files, as MODULE=FILE.
+generated() {
+  local crate file name
+  (cd "$old" && cargo check -p tinykv-rpc --target-dir "$work/build" --message-format=json) >"$work/messages"
+  for crate in proto rpc; do
+    for file in "$(jq -r "select(.reason == \"build-script-executed\" and (.package_id | contains(\"tinykv-$crate@\")))
+      | .out_dir" "$work/messages")"/*.rs; do
+      name=$(basename "$file" .rs)
+      # The build script of rpc also writes files that the crate does not include.
+      [ $crate = proto ] || grep -q "mod $name " "$old/proto/rpc/src/lib.rs" || continue
+      echo "$crate::$name=$file"
+    done
+  done
+}
+
+command -v jq >/dev/null || { echo 'make api needs the program jq: install it.' >&2; exit 2; }
+write_workspace
+check --test '*' --examples --bins || fail "the tests or programs of $latest no longer compile."
+
+mapfile -t roots < <(members | awk -v old="$old" 'NF == 3 { print $3 "=" old "/" $1 "/src/lib.rs" }')
+mapfile -t protocols < <(generated)
+cd "$today"
+{
+  echo '#![allow(warnings)] fn any<T>() -> T { unimplemented!() }'
+  "$api_checks" "${roots[@]}"
+  # Protocol buffers may gain fields and values.
+  echo 'mod generated { use super::any;'
+  "$api_checks" "${protocols[@]}" | grep -v '{\.\.}$'
+  echo '}'
+} >api/src/lib.rs
+check_items --lib
+
+holes=$(cd "$old" && files_with_holes {raft,kv,scheduler,kv/percolator}/src)
+for file in $holes; do cp "$old/$file" "$file"; done
+check --lib || fail "the files with holes of $latest no longer compile."
+
+echo "make api: $(grep -c ' // ' api/src/lib.rs) checks of public items in ${#roots[@]} libraries, the tests and" \
+  "programs of $latest, and its $(wc -w <<<"$holes") files with holes compile."
