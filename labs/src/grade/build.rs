@@ -13,8 +13,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
-use super::Selection;
+pub use super::selection::Effort;
+use super::selection::Selection;
 pub use crate::manifest::suite_manifest;
+
+/// Time limit for compiling one suite in the sandbox: about ten times the normal duration.
+pub const COMPILING_MAX: Duration = Duration::from_secs(900);
 
 const CARGO: &str = include_str!("../../cargo");
 
@@ -113,19 +117,6 @@ impl Span {
     }
 }
 
-/// The optimisation level of a build, which trades compile time for run time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Effort {
-    /// An unoptimised build, which compiles in a fifth of the usual time. The test executable is fast enough
-    /// for unit tests and for a single simulated run.
-    Quick,
-    /// The optimised build in which simulations run.
-    Usual,
-    /// The most optimised build, for long simulations. It takes minutes to compile and runs nearly twice as
-    /// fast, with the same results.
-    Soak,
-}
-
 /// The parameters of one cargo build of a suite's test executable.
 pub(super) struct Order<'a> {
     pub selection: &'a Selection,
@@ -154,6 +145,18 @@ impl<'a> Order<'a> {
             in_background: false,
             cancelled: &|| false,
         }
+    }
+}
+
+impl Selection {
+    /// Builds the selected tests in the tree at `root`. `starter` is the command prefix that sandboxes the
+    /// compiler, or empty.
+    ///
+    /// # Errors
+    /// The build failed for another reason than an error in the source code.
+    pub fn build(&self, root: &Path, starter: &[String]) -> Result<Build> {
+        let time = if starter.is_empty() { Duration::MAX } else { COMPILING_MAX };
+        build_selection_within(root, self, starter, time)
     }
 }
 

@@ -6,6 +6,7 @@ pub mod confirm;
 mod fixcheck;
 mod observer;
 mod options;
+mod programs;
 mod queue;
 mod result;
 pub mod run;
@@ -14,13 +15,15 @@ mod stages;
 pub mod untouched;
 pub mod worker;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+pub use build::COMPILING_MAX;
 pub use fixcheck::fixcheck;
 pub use observer::{Silent, Watch};
 pub use options::{Options, WIDEST};
+pub use programs::program;
 pub use queue::{PartResults, run_parts};
 pub use result::{Graded, Missing, Size, Status, TestResult};
 pub use selection::Selection;
@@ -29,15 +32,10 @@ pub use verdict::{TestInfo, TestKind};
 
 use crate::manifest::{Course, Part};
 use crate::stamp::seal;
-use build::{Build, CompileErrors};
+use build::CompileErrors;
+use programs::{build_suites, launcher};
 use untouched::Untouched;
 use worker::Program;
-
-/// Time limit for compiling one suite in the sandbox: about ten times the normal duration.
-pub const COMPILING_MAX: Duration = Duration::from_secs(900);
-
-/// Parts of the course, each with the executable that runs its tests.
-type Programs<'a> = Vec<(&'a Part, Program)>;
 
 /// Compiles the tree at `root`, and runs the tests of the selected part or group of parts.
 pub fn grade(
@@ -132,32 +130,6 @@ fn run_with_limits(
     }
 }
 
-/// Returns the command that starts `program`: in the instructor's sandbox if there is one, and otherwise with
-/// its output captured for the student.
-fn launcher(program: Program, options: &Options) -> Program {
-    if options.starter.is_empty() { program.capturing_output() } else { program.by(&options.starter) }
-}
-
-/// Calls `build` once for each test suite that `parts` need. Returns each part with its test executable, or
-/// the errors of the first suite that does not compile.
-fn build_suites<'a>(
-    parts: &[&'a Part],
-    build: impl Fn(&str) -> Result<Build>,
-) -> Result<Result<Programs<'a>, CompileErrors>> {
-    let mut programs: Programs<'a> = Vec::new();
-    for &part in parts {
-        let program = match programs.iter().find(|(earlier, _)| earlier.suite == part.suite) {
-            Some((_, program)) => program.clone(),
-            None => match build(&part.suite)? {
-                Build::Done { worker, .. } => program(worker),
-                Build::Broken(errors) => return Ok(Err(errors)),
-            },
-        };
-        programs.push((part, program));
-    }
-    Ok(Ok(programs))
-}
-
 /// Runs the tests of the course parts, one part after another. The tests of each part may take at most `time`
 /// in total.
 fn run_timed(
@@ -176,11 +148,6 @@ fn run_timed(
         results.extend(run_parts(&parts[n..=n], course, &options, watch)?);
     }
     Ok(results)
-}
-
-/// Returns the command that starts the test executable at `path`, with a minimal environment.
-pub fn program(path: PathBuf) -> Program {
-    Program { path, args: vec![], env: vec![("RUST_BACKTRACE".into(), "0".into())] }
 }
 
 /// Runs the selected tests of one part. Returns their results and the total number of tests in the part.

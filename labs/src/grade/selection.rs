@@ -10,16 +10,25 @@
 //! A suite without features is always compiled whole.
 
 use std::path::Path;
-use std::time::Duration;
 
-use anyhow::Result;
 use verdict::TestKind;
 
-use super::COMPILING_MAX;
-use super::build::{self, Build, Effort};
 use crate::manifest::{Part, suite_manifest};
 
 const SIMULATIONS: &str = "simulations";
+
+/// The optimisation level of a build, which trades compile time for run time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effort {
+    /// An unoptimised build, which compiles in a fifth of the usual time. The test executable is fast enough
+    /// for unit tests and for a single simulated run.
+    Quick,
+    /// The optimised build in which simulations run.
+    Usual,
+    /// The most optimised build, for long simulations. It takes minutes to compile and runs nearly twice as
+    /// fast, with the same results.
+    Soak,
+}
 
 /// The tests that one test executable (worker) contains, and how much it is optimised.
 #[derive(Clone, Debug)]
@@ -55,16 +64,6 @@ impl Selection {
     pub fn simulations(root: &Path, suite: &str) -> Selection {
         let features = features(root, suite).contains_key(SIMULATIONS).then(|| vec![SIMULATIONS.to_owned()]);
         Selection { features, ..Selection::whole(suite) }
-    }
-
-    /// Builds the selected tests in the tree at `root`. `starter` is the command prefix that sandboxes the
-    /// compiler, or empty.
-    ///
-    /// # Errors
-    /// The build failed for another reason than an error in the source code.
-    pub fn build(&self, root: &Path, starter: &[String]) -> Result<Build> {
-        let time = if starter.is_empty() { Duration::MAX } else { COMPILING_MAX };
-        build::build_selection_within(root, self, starter, time)
     }
 
     /// Returns a short text that identifies this selection within its suite, for use in a file name.

@@ -12,9 +12,10 @@ use anyhow::Result;
 use verdict::{TestInfo, TestKind};
 
 use super::build::{self, CompileErrors, Order};
+use super::programs::{build_suites, launcher};
 use super::queue::Queue;
 use super::selection::has_simulations;
-use super::{Options, PartResults, Selection, Status, Watch, build_suites, launcher};
+use super::{Options, PartResults, Selection, Status, Watch};
 use crate::manifest::{Course, Part};
 
 /// The condition under which the simulations run.
