@@ -25,12 +25,8 @@ mod p4b;
 mod p4c;
 #[cfg(feature = "simulations")]
 mod p4c_sim;
-#[cfg(test)]
-mod regressions;
-#[cfg(test)]
-mod shrinking;
 #[cfg(feature = "simulations")]
-mod soak;
+pub(crate) mod soak;
 
 use harness::suite::Suites;
 
@@ -82,38 +78,3 @@ pub static SUITES: Suites = Suites {
     ],
     limit_ms: 60_000,
 };
-
-#[cfg(test)]
-mod tests {
-    use harness::{proof, suite::Body};
-
-    use super::SUITES;
-
-    #[test]
-    fn the_list_is_sound() {
-        proof::of_the_list(&SUITES);
-    }
-
-    #[test]
-    fn the_reference_passes_every_exact_test() {
-        proof::of_exact_tests(&SUITES);
-    }
-
-    #[test]
-    fn simulations_are_worth_their_share() {
-        for (part, points) in [("2b", 109), ("2c-store", 45), ("3b", 60), ("4c", 12)] {
-            let simulated = SUITES.of_part(part).filter(|test| matches!(test.body, Body::Simulation(..)));
-            assert_eq!(simulated.map(|test| test.points).sum::<u32>(), points, "part {part}");
-        }
-    }
-
-    #[test]
-    fn the_reference_passes_a_run_of_every_simulation() {
-        proof::of_runs(&SUITES, 0);
-    }
-
-    #[test]
-    fn runs_are_judged_by_what_stores_have_done() {
-        proof::of_evidence(&SUITES, 1);
-    }
-}

@@ -1,9 +1,8 @@
 //! Regression tests: seeds that exposed bugs in the store or the checkers, each with a description of the
 //! bug.
 
+use cluster_tests::suite::SUITES;
 use harness::proof;
-
-use super::SUITES;
 
 const FOUND: &[(&str, u64, &str)] = &[
     (

@@ -3,6 +3,7 @@
 
 use std::sync::Mutex;
 
+use cluster_tests::suite::SUITES;
 use harness::panics::Panic;
 use harness::plan::Calmer;
 use harness::rng;
@@ -10,8 +11,6 @@ use harness::shrink::shrink;
 use harness::simulation::{Place, Played, Simulation, Wrong};
 use harness::suite::{Body, SOAK};
 use verdict::{Knobs, Layers, Operation, Plan};
-
-use super::SUITES;
 
 /// The number of simulation events that the shrinker may spend on minimizing one run.
 const EVENTS_MAX: u64 = 150_000;

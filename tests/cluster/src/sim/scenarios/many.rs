@@ -141,12 +141,13 @@ mod tests {
 
     use super::*;
     use crate::sim::World;
-    use crate::suite::SUITES;
+    use crate::suite::soak;
 
     #[test]
     fn sweeps_meet_every_boundary_and_fill_the_empty_store() {
-        for name in ["soak::region_sweep", "soak::replacement_sweep"] {
-            let Body::Simulation(sweep, _) = SUITES.find(name).unwrap().body else { panic!("{name}") };
+        for name in ["region_sweep", "replacement_sweep"] {
+            let test = soak::TESTS.iter().find(|test| test.name == name).unwrap();
+            let Body::Simulation(sweep, _) = test.body else { panic!("{name}") };
             let mut plan = sweep.draw_plan(0);
             plan.faults
                 .retain(|fault| !matches!(fault.what, Fault::Store(StoreFault::PowerLossAtWrite { .. })));

@@ -1,0 +1,45 @@
+//! Tests the list of graded tests, and runs the reference solution through it.
+
+use cluster_tests::suite::SUITES;
+use harness::{proof, suite::Body};
+
+#[test]
+fn the_list_is_sound() {
+    proof::of_the_list(&SUITES);
+}
+
+#[test]
+fn the_reference_passes_every_exact_test() {
+    proof::of_exact_tests(&SUITES);
+}
+
+#[test]
+fn simulations_are_worth_their_share() {
+    for (part, points) in [("2b", 109), ("2c-store", 45), ("3b", 60), ("4c", 12)] {
+        let simulated = SUITES.of_part(part).filter(|test| matches!(test.body, Body::Simulation(..)));
+        assert_eq!(simulated.map(|test| test.points).sum::<u32>(), points, "part {part}");
+    }
+}
+
+#[test]
+fn the_reference_passes_a_run_of_every_simulation() {
+    proof::of_runs(&SUITES, 0);
+}
+
+#[test]
+fn runs_are_judged_by_what_stores_have_done() {
+    proof::of_evidence(&SUITES, 1);
+}
+
+/// Without the feature, a student's build would lack the simulations, and their points would go to the unit tests.
+#[test]
+fn the_feature_of_a_part_lists_its_simulations() {
+    for (part, _) in SUITES.parts {
+        let line = include_str!("../../Cargo.toml")
+            .lines()
+            .find(|line| line.starts_with(&format!("part-{part} = ")));
+        let is_simulated =
+            SUITES.of_part(part).any(|test| matches!(test.body, Body::Simulation(..) | Body::Search(_)));
+        assert_eq!(line.map(|line| line.contains("\"simulations\"")), Some(is_simulated), "part {part}");
+    }
+}
