@@ -83,8 +83,9 @@ init-course:
 publish:
 	@$(GRADER) publish $(COURSE_FLAG) $(if $(PART),--part="$$PART") -- $(call need,OUT,make publish needs OUT=dir)
 
-GRADINGS := $(RUN_CARGO) test --no-run -p grader --test grading
-GRADING := cargo test -q -p grader --test grading -- --nocapture
+# With --workspace, the crates have the same features as in `make test`, and are not built again.
+GRADINGS := $(RUN_CARGO) test --no-run --workspace --test grading
+GRADING := cargo test -q --workspace --test grading -- --nocapture
 
 # Each end-to-end test of the grader, at its smallest size. FLAGS=name selects tests. The next four targets run one of
 # them in full.

@@ -12,7 +12,7 @@
 //! Generic items are only imported, and the types of arguments are not checked. The release's own tests cover
 //! those.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::{Context, Result};
@@ -28,6 +28,8 @@ struct Api {
     public: BTreeMap<String, String>,
     /// Every `pub` definition, by the path at which it is defined.
     definitions: BTreeMap<String, Item>,
+    /// The path of every definition, private ones too.
+    paths: BTreeSet<String>,
     /// Every inherent `impl` block, with its module.
     impls: Vec<(String, ItemImpl)>,
 }
@@ -39,7 +41,8 @@ fn main() -> Result<()> {
         api.public.insert(module.to_owned(), module.to_owned());
         api.read_file(module, Path::new(file), true)?;
     }
-    let checks = api.public.iter().flat_map(|(path, source)| api.checks(path, source));
+    let impls: Vec<_> = api.impls.iter().map(|(module, block)| (api.owner(module, block), block)).collect();
+    let checks = api.public.iter().flat_map(|(path, source)| api.checks(path, source, &impls));
     for (n, (name, code)) in checks.enumerate() {
         println!("fn check_{n}() {{ {code} }} // {name}");
     }
@@ -77,6 +80,7 @@ impl Api {
             _ => return Ok(()),
         };
         let (path, folder) = (format!("{module}::{name}"), folder.join(name.to_string()));
+        self.paths.insert(path.clone());
         let is_exported = is_exported(visibility, attributes);
         let is_public = is_public && is_exported;
         if is_public {
@@ -125,11 +129,12 @@ impl Api {
     }
 
     /// Generates lines of Rust that stop compiling if a released public item is removed or changed. `path` is
-    /// the path under which users import the item, and `source` is the path of its definition.
+    /// the path under which users import the item, and `source` is the path of its definition. `impls`
+    /// has every inherent `impl` block with the path of its type.
     ///
     /// Returns one (label, line) pair per check. The label names what the line checks, such as a field or a
     /// method.
-    fn checks(&self, path: &str, source: &str) -> Vec<(String, String)> {
+    fn checks(&self, path: &str, source: &str, impls: &[(Option<&str>, &ItemImpl)]) -> Vec<(String, String)> {
         let mut checks = vec![(path.to_owned(), format!("use {path} as _;"))];
         let member = |name: &syn::Ident| format!("{path}::{name}");
         let whole = format!("{path} {{..}}");
@@ -159,7 +164,7 @@ impl Api {
             }
             _ => return checks,
         }
-        let impls = self.impls.iter().filter(|(module, block)| self.owner(module, block) == Some(source));
+        let impls = impls.iter().filter(|(owner, _)| *owner == Some(source));
         for item in impls.flat_map(|(_, block)| &block.items) {
             match item {
                 ImplItem::Fn(item) if is_exported(&item.vis, &item.attrs) => {
@@ -181,7 +186,7 @@ impl Api {
         let ending = format!("::{}", own.path.segments.last()?.ident);
         let shared =
             |path: &str| path.split("::").zip(module.split("::")).take_while(|(a, b)| a == b).count();
-        let named = self.definitions.keys().filter(|path| path.ends_with(&ending));
+        let named = self.paths.iter().filter(|path| path.ends_with(&ending));
         named.map(String::as_str).max_by_key(|path| shared(path)).filter(|path| shared(path) > 0)
     }
 }
