@@ -120,18 +120,18 @@ fn a_tree_of_release_e380d085_keeps_its_points_and_can_be_updated() {
     if !can_grade("no old tree was graded") || !shell.check_out("e380d085") {
         return;
     }
-    shell.run("e380d085", "make -s lab FROM=1 GIT=1 OUT=../course", "");
+    shell.run("e380d085", "make -s lab FROM=1 OUT=../course", "");
     shell.run(
         ".",
-        "git clone -q course alice; cp -R e380d085/raft/src alice/raft; cp -R e380d085/kv/src alice/kv",
+        "cp -R course alice; cp -R e380d085/raft/src alice/raft; cp -R e380d085/kv/src alice/kv",
         "",
     );
     shell.run("alice", "add raft/src/election.rs '// My comment.'", "");
     grade(&shell, "2a", "alice", &["project2a: 250/250 points"]);
-    grade(&shell, "2b", "alice", &["project2b: 200/200 points"]);
+    grade(&shell, "1", "alice", &["project1: 60/60 points"]);
 
     shell.run(".", "staff publish OUT=$PLACE/course", "committed");
-    shell.run("alice", "make -s update", "is updated");
+    shell.run("alice", "make -s update UPSTREAM=../course", "is updated");
     shell.run("alice", "cat raft/src/election.rs", "// My comment.");
     shell.run("alice", "make -s project1", "project1: 60/60 points");
     shell.run("alice", "make -s project2aa", "project2aa: 90/90 points");
