@@ -18,6 +18,8 @@ mod config;
 pub mod disk;
 #[cfg(feature = "simulations")]
 pub mod files;
+#[cfg(any(feature = "simulations", feature = "part-3c"))]
+mod regions;
 #[cfg(feature = "simulations")]
 pub mod sim;
 pub mod suite;
