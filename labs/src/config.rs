@@ -16,6 +16,10 @@ use crate::manifest::{Course, Part};
 /// The path of the instructor's course configuration file, relative to the root of the repository.
 pub const FILE: &str = "course.toml";
 
+/// The tests of Raft's extensions. `dropped_tests` may name them, although trees of the open level list them
+/// only if the student takes the optional exercise.
+const EXTENSION_TESTS: &[&str] = &[];
+
 /// The contents of `course.toml`. The default grades every part and every test.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -120,7 +124,7 @@ impl CourseConfig {
         let prefix = format!("{}::", part.id);
         for name in self.dropped_tests.iter().filter(|name| name.starts_with(&prefix)) {
             ensure!(
-                tests.iter().any(|test| test.name == *name),
+                tests.iter().any(|test| test.name == *name) || EXTENSION_TESTS.contains(&name.as_str()),
                 "{FILE} drops `{name}`, but there is no such test: `make {}` lists the names",
                 part.target()
             );

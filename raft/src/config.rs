@@ -76,6 +76,11 @@ pub enum ReadMode {
 }
 
 impl Config {
+    /// Whether this Raft core implements pre-vote, check-quorum, read index and leases. If it does not, the
+    /// store and the tests leave them off. It is `false` in student trees of the open level, where they are
+    /// an optional exercise (`docs/src/2a-extensions.md`).
+    pub const EXTENSIONS: bool = true;
+
     /// Returns the default configuration for peer `id`, with election timeouts of 10 to 19 ticks and a
     /// heartbeat every 2 ticks.
     pub fn new(id: PeerId) -> Config {

@@ -12,6 +12,7 @@ use labs::manifest::Course;
 use labs::report::text::say;
 use labs::stamp::tree::{self, Content, Files};
 use labs::stamp::{MARK, Stamper};
+use labs::submission::Rules;
 
 use crate::prepare::{self, Prepared, Preparer};
 use crate::{Rejection, compat};
@@ -167,17 +168,24 @@ impl BuildDir {
 
     /// Does what [`BuildDir::judges`] does, for the tests of `selection`.
     pub(crate) fn judge(&self, selection: &Selection) -> Result<PathBuf> {
-        let (suite, digest) = (&selection.suite, &digest(self.clean())[..16]);
-        let judge = self.folder.join(format!("judge-{suite}-{digest}-{}", selection.id()));
+        self.judge_for(&self.preparer.rules, selection)
+    }
+
+    /// Does what [`BuildDir::judge`] does, from the skeleton of `rules`. The tests differ between the levels.
+    pub(crate) fn judge_for(&self, rules: &Rules, selection: &Selection) -> Result<PathBuf> {
+        let level = if rules.mark().is_open_level() { "open" } else { "guided" };
+        let prefix = format!("judge-{}-{level}-", selection.suite);
+        let digest = &digest(rules.files())[..16];
+        let judge = self.folder.join(format!("{prefix}{digest}-{}", selection.id()));
         if judge.exists() {
             return Ok(judge);
         }
         let tree = self.tree();
-        tree::write(self.clean(), &tree, true)?;
+        tree::write(rules.files(), &tree, true)?;
         let Build::Done { worker, .. } = self.compile(|| selection.build(&tree, &[]), is_done)? else {
             bail!("the course does not compile even without a submission: run `make test` to see the errors");
         };
-        self.forget_judges(suite, digest)?;
+        self.forget_judges(&prefix, digest)?;
         // Install the worker atomically, because a partly written one would fail every submission.
         let fresh = judge.with_extension("fresh");
         std::fs::copy(worker, &fresh)
@@ -236,13 +244,12 @@ impl BuildDir {
         Ok(())
     }
 
-    /// Deletes the cached checker executables of the test suite `suite`, which were built from another
-    /// version of the course than `digest`. A checker is a process without student code that verifies the results of a
-    /// submission's tests.
-    fn forget_judges(&self, suite: &str, digest: &str) -> Result<()> {
+    /// Deletes the cached judges whose names start with `prefix`, and which were built from another version of
+    /// the course than `digest`.
+    fn forget_judges(&self, prefix: &str, digest: &str) -> Result<()> {
         let is_old = |file: &Path| {
             let name = file.file_name().and_then(|name| name.to_str());
-            name.is_some_and(|name| name.starts_with(&format!("judge-{suite}-")) && !name.contains(digest))
+            name.is_some_and(|name| name.starts_with(prefix) && !name.contains(digest))
         };
         for entry in std::fs::read_dir(&self.folder)? {
             let file = entry?.path();

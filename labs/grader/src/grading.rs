@@ -251,7 +251,22 @@ impl Grader {
         Ok(later_parts::set_aside(rules, &prepared.assembly, last, errors))
     }
 
+    /// Returns the options of the grading run, with the judges for the level of `assembly`.
+    fn options_for(&self, assembly: &Assembly) -> Result<Options> {
+        let mut options = self.options.clone();
+        let rules = self.build_dir.preparer.rules_of(assembly)?;
+        if rules.mark().is_open_level() != self.build_dir.preparer.rules.mark().is_open_level() {
+            for tests in &self.selections {
+                options
+                    .judges
+                    .insert(tests.suite.clone(), grade::program(self.build_dir.judge_for(rules, tests)?));
+            }
+        }
+        Ok(options)
+    }
+
     fn grade_current(&self, assembly: &Assembly, watch: &dyn Watch) -> Result<Graded> {
+        let options = self.options_for(assembly)?;
         let (tree, notes) = (self.build_dir.tree(), assembly.notes.clone());
         tree::write(&assembly.files, &tree, true)?;
         // The holes depend on the level of the tree.
@@ -264,7 +279,7 @@ impl Grader {
         self.empty_scratch()?;
         let has_compiler_ended =
             |graded: &Graded| graded.broken.as_ref().is_none_or(CompileErrors::has_place);
-        let grade = || grade::grade(&tree, &course, &self.target, &self.options, watch);
+        let grade = || grade::grade(&tree, &course, &self.target, &options, watch);
         let graded = self.build_dir.compile(grade, has_compiler_ended)?;
         if !has_compiler_ended(&graded) && !self.options.within_deadline(PART_TIME).is_zero() {
             self.selections

@@ -15,6 +15,7 @@ pub mod handout;
 pub mod level;
 pub mod links;
 mod lock;
+pub mod passages;
 pub mod seal;
 pub mod tree;
 mod workspace;
@@ -217,6 +218,7 @@ impl Stamper {
             let text = std::str::from_utf8(&content.bytes).with_context(|| format!("{}", file.display()))?;
             content.bytes = edit::apply(text, edits)?.into_bytes();
         }
+        self.select_passages(&mut files)?;
         self.drop_modules(&parts, &mut files);
         drop_tests(&self.student_crates(), &mut files)?;
         let mut left_out = self.settings.leave_out.clone();
@@ -237,6 +239,18 @@ impl Stamper {
         }
         self.finish(&parts, &mut files)?;
         Ok((files, open.iter().map(|part| part.holes.len()).sum()))
+    }
+
+    /// Removes from the Markdown pages the passages that apply only to the other level.
+    fn select_passages(&self, files: &mut tree::Files) -> Result<()> {
+        let level = if self.level.is_some() { Level::Open } else { Level::Guided };
+        for (file, content) in
+            files.iter_mut().filter(|(file, _)| file.extension().is_some_and(|e| e == "md"))
+        {
+            let text = passages::select(std::str::from_utf8(&content.bytes)?, level);
+            content.bytes = text.with_context(|| format!("in {}", file.display()))?.into_bytes();
+        }
+        Ok(())
     }
 
     /// Turns `files` into a standalone Cargo workspace, and records in it which parts the student must write.

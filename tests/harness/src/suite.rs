@@ -20,6 +20,18 @@ const SEARCH_LIMIT_FACTOR: u64 = 4;
 /// such as `2aa`. Soak tests cover features that the course does not.
 pub const SOAK: &str = "soak";
 
+/// Whether the tests of pre-vote, check-quorum, read index and leases carry points. It is `false` in student
+/// trees of the open level.
+const EXTENSIONS_HAVE_POINTS: bool = true;
+
+/// Returns the points of a test that is worth `guided` at the guided level and `open` at the open level.
+///
+/// At the open level, a test of Raft's extensions gives its points to a basic test that its own set-up
+/// depends on. So the part keeps its total, and a solution that passed the former loses nothing.
+pub const fn points(guided: u32, open: u32) -> u32 {
+    if EXTENSIONS_HAVE_POINTS { guided } else { open }
+}
+
 /// The graded tests of one package.
 pub struct Suites {
     /// Name of the worker executable, used in its error messages.

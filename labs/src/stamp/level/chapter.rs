@@ -30,6 +30,9 @@ pub fn open(page: &str, write: &str) -> String {
 /// Removes the paragraph that begins with `start` from `page`, or the whole section if that paragraph is a
 /// heading. Returns `None` if no paragraph matches.
 pub fn without(page: &str, start: &str) -> Option<String> {
+    if start.starts_with("///") {
+        return without_doc_paragraph(page, start);
+    }
     let at = if page.starts_with(start) { 0 } else { page.find(&format!("\n{start}"))? + 1 };
     let level = start.find(' ').filter(|&level| level > 0 && start[..level].chars().all(|c| c == '#'));
     let rest = &page[at..];
@@ -45,6 +48,16 @@ pub fn without(page: &str, start: &str) -> Option<String> {
     Some(format!("{}\n", left.trim_end()))
 }
 
+/// Removes a paragraph of an item's doc comment, together with the empty comment line before it.
+fn without_doc_paragraph(source: &str, start: &str) -> Option<String> {
+    let mut lines: Vec<&str> = source.split_inclusive('\n').collect();
+    let first = lines.iter().position(|line| line.trim_start().starts_with(start))?;
+    let length = lines[first..].iter().take_while(|line| line.trim_start().starts_with("/// ")).count();
+    let is_empty = |n: &usize| lines[*n].trim() == "///";
+    lines.drain(first.checked_sub(1).filter(is_empty).unwrap_or(first)..first + length);
+    Some(lines.concat())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -57,6 +70,7 @@ mod tests {
         assert_eq!(without(page, "## D").unwrap(), "# A\n\nOne.\n\nTwo\ntwo.\n\n## B\n\nB.\n\n### C\n");
         assert_eq!(without(page, "Three"), None);
         assert_eq!(without("//! A\n//!\n//! B\n//!\n//! C\n", "//! B").unwrap(), "//! A\n//!\n//! C\n");
+        assert_eq!(without("  /// A\n  ///\n  /// B\n  /// b\n  fn f", "/// B").unwrap(), "  /// A\n  fn f");
     }
 
     #[test]

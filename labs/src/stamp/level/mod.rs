@@ -13,8 +13,10 @@
 //! write = "…"                       # text of the section *What you write*; {{part}} becomes the part's id
 //! write_all = "…"                   # replaces `write` for a part that has no holes left
 //! leave_out = ["docs/src/hints/"]   # files to omit in addition to those in labs/stamp.toml
-//! # Paragraphs or sections to remove because they are false at this level, identified by their first words.
-//! untrue = [{ file = "docs/src/welcome.md", start = "If" }]
+//! # Paragraphs of doc comments that are false at this level, identified by their first words. Markdown pages
+//! # mark such passages themselves (see `passages`).
+//! untrue = [{ file = "raft/src/lib.rs", start = "//! Each" }]
+//! switch = ["raft::config::Config::EXTENSIONS"] # boolean constants that have the opposite value at this level
 //! guided = ["2c-store"]             # parts that stay as in the guided level
 //! keep = ["kv::…::Peer::wake"]      # items to keep although only the reference solution uses them
 //!
@@ -71,6 +73,8 @@ pub struct OpenLevel {
     pub leave_out: Vec<String>,
     #[serde(default)]
     untrue: Vec<Passage>,
+    #[serde(default)]
+    switch: Vec<String>,
     #[serde(default)]
     guided: Vec<String>,
     #[serde(default)]
@@ -153,6 +157,9 @@ impl OpenLevel {
             let missing = || format!("{FILE}: no passage of {file} begins with `{start}`");
             content.bytes = text.with_context(missing)?.into_bytes();
         }
+        for path in &self.switch {
+            switch(crates, path, files).with_context(|| format!("in `switch` of {FILE}"))?;
+        }
         Ok(parts)
     }
 
@@ -228,6 +235,19 @@ impl OpenLevel {
         content.bytes = chapter::open(text, &write.replace("{{part}}", &part.id)).into_bytes();
         Ok(())
     }
+}
+
+/// Negates the boolean constant at `path`.
+fn switch(crates: &Crates, path: &str, files: &mut Files) -> Result<()> {
+    let name = path.rsplit("::").next().unwrap_or(path);
+    let content = files.get_mut(&crates.locate(path)?.file);
+    let content = content.with_context(|| format!("student trees do not have the file of `{path}`"))?;
+    let text = std::str::from_utf8(&content.bytes)?;
+    let line = |value: bool| format!("const {name}: bool = {value};");
+    let value = [true, false].into_iter().find(|value| text.contains(&line(*value)));
+    let value = value.with_context(|| format!("`{path}` is neither `true` nor `false`"))?;
+    content.bytes = text.replacen(&line(value), &line(!value), 1).into_bytes();
+    Ok(())
 }
 
 /// Returns the manifest of `part` (its file in `labs/parts`) as students receive it, listing the functions

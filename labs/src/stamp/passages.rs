@@ -1,0 +1,86 @@
+//! Selects the passages of a Markdown page that apply to one level.
+//!
+//! ```text
+//! <!-- guided -->Only the guided level has this text.<!-- /guided -->
+//! <!-- open: Only the open level has this text. -->
+//! ```
+//!
+//! A mark can be inside a paragraph, or alone on its line. A mark directly after a backtick is ordinary text.
+
+use anyhow::{Context, Result};
+
+use super::Level;
+
+const GUIDED: (&str, &str) = ("<!-- guided -->", "<!-- /guided -->");
+const OPEN: (&str, &str) = ("<!-- open:", "-->");
+
+/// Returns `page` without its marks, and without the passages of the other level.
+///
+/// # Errors
+/// A passage has no closing mark.
+pub fn select(page: &str, level: Level) -> Result<String> {
+    let page = resolve(page, GUIDED, level == Level::Guided)?;
+    resolve(&page, OPEN, level == Level::Open)
+}
+
+fn resolve(page: &str, (start, end): (&str, &str), is_kept: bool) -> Result<String> {
+    let (mut text, mut rest) = (String::new(), page);
+    while let Some((before, after)) = rest.split_once(start) {
+        text.push_str(before);
+        if before.ends_with('`') {
+            text.push_str(start);
+            rest = after;
+            continue;
+        }
+        let (passage, after) = after.split_once(end).with_context(|| {
+            let line = page[..page.len() - after.len()].lines().count();
+            format!("line {line}: the passage that starts with `{start}` does not end: add `{end}`")
+        })?;
+        rest = after;
+        if is_kept {
+            text.push_str(passage.trim_matches('\n').trim_start_matches(' ').trim_end());
+        } else if text.ends_with("\n\n") {
+            rest = rest.trim_start();
+        } else if text.ends_with('\n') {
+            // The rest of the line moves up, unless it is empty.
+            rest = rest.strip_prefix('\n').unwrap_or(rest.trim_start_matches(' '));
+        } else if rest.starts_with([' ', '\n']) {
+            text.truncate(text.trim_end_matches(' ').len());
+        }
+    }
+    Ok(text + rest)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn both(page: &str) -> [String; 2] {
+        [Level::Guided, Level::Open].map(|level| select(page, level).unwrap())
+    }
+
+    #[test]
+    fn each_level_gets_its_own_passages() {
+        assert_eq!(both("A. <!-- guided -->B.<!-- /guided --> C.\n"), ["A. B. C.\n", "A. C.\n"]);
+        assert_eq!(both("A.\n<!-- guided -->B.<!-- /guided --> C.\n"), ["A.\nB. C.\n", "A.\nC.\n"]);
+        assert_eq!(
+            both("A.\n\n<!-- guided -->\nB.\n<!-- /guided -->\n\nC.\n"),
+            ["A.\n\nB.\n\nC.\n", "A.\n\nC.\n"]
+        );
+        assert_eq!(
+            both("- A\n<!-- guided -->\n- B\n<!-- /guided -->\n- C\n"),
+            ["- A\n- B\n- C\n", "- A\n- C\n"]
+        );
+        assert_eq!(
+            both("It is <!-- guided -->given<!-- /guided --><!-- open: yours -->.\n"),
+            ["It is given.\n", "It is yours.\n"]
+        );
+        assert_eq!(both("Write `<!-- guided -->`."), ["Write `<!-- guided -->`."; 2]);
+    }
+
+    #[test]
+    fn a_passage_without_an_end_is_an_error() {
+        let error = select("A.\nB <!-- guided -->\n", Level::Guided).unwrap_err().to_string();
+        assert!(error.starts_with("line 2: "), "{error}");
+    }
+}
