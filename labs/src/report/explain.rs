@@ -90,11 +90,11 @@ fn told(page: &mut Page, finding: &Finding, handout: &str) {
 
 /// Returns a comma-separated reading list for a student whose code has violated a requirement.
 ///
-/// `named` is the requirement's own list of references. Those that point into the Raft paper, the Raft thesis
-/// or the course book are kept. If none points into the course book, `handout` is added, which is the book
+/// `named` is the requirement's own list of references. Those that point into the Raft paper, the Raft thesis,
+/// the course book or a doc comment are kept. If none points into the course book, `handout` is added, which is the book
 /// section for the failed test.
 fn sections(named: &str, handout: &str) -> String {
-    let is_place = |part: &&str| [".md", "§", "figure"].iter().any(|mark| part.contains(mark));
+    let is_place = |part: &&str| [".md", "§", "figure", "::"].iter().any(|mark| part.contains(mark));
     let mut read: Vec<&str> = named.split(", ").filter(is_place).collect();
     if !handout.is_empty() && !read.iter().any(|part| part.contains(".md")) {
         read.push(handout);

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
-use super::{matrix, mutants, planted, switchable};
+use super::{matrix, mutants, planted, switchable, text};
 use labs::manifest::Part;
 use labs::stamp::{MARK, Open, Stamper, edit, tree};
 use labs::submission::handout;
@@ -16,7 +16,8 @@ use labs::syntax::{Crates, is_rust};
 /// functions that students write, planted bugs, alternative correct solutions, and exceptions to mutation
 /// testing.
 ///
-/// Also checks that starter code can be generated for a student who begins at any course part.
+/// Also checks that starter code can be generated for a student who begins at any course part, and that its
+/// text is true and complete ([`text`]).
 pub fn check(root: &Path) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let mut complaints = switchable::complaints(root, &stamper)?;
@@ -26,12 +27,8 @@ pub fn check(root: &Path) -> Result<u8> {
     for part in &stamper.course().parts {
         complaints.extend(round_trip(root, &stamper, &Open::From(part.id.clone()))?);
     }
-    // Opening every part makes the stamper resolve every item that the open level lists.
-    let open_level = Stamper::new(root)?.open_level()?;
-    let stamped = open_level.stamp(&Open::AllBut(Vec::new()), &root.join("target/stamped/open"), true);
-    complaints.extend(
-        stamped.err().map(|error| format!("cannot generate the student tree of the open level: {error:#}")),
-    );
+    // This also makes the stamper resolve every item that the open level lists.
+    complaints.extend(text::complaints(root)?);
     for complaint in &complaints {
         println!("  ✘ {complaint}");
     }

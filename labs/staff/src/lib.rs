@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`checks`], [`shard`] | `make test` and `make test-full` |
 //! | [`check`] | checks that the manifests, planted bugs and variants match the source |
+//! | [`text`] | checks that the text of each student tree states the tests' requirements, and names only code that the tree has |
 //! | [`switchable`], [`planted`] | one build that can switch on a deliberate ("planted") bug, an alternative correct solution ("variant"), or a `todo!` in place of a function that students write |
 //! | [`selftest`], [`levels`] | tests that bugs are caught, that variants pass, and that student trees work |
 //! | [`sample`] | short forms of the self-tests |
@@ -25,6 +26,7 @@ pub mod shard;
 pub mod shrinking;
 pub mod soak;
 pub mod switchable;
+pub mod text;
 pub mod wait;
 
 use std::path::{Path, PathBuf};

@@ -22,6 +22,8 @@ enum Command {
     /// Run a short form of a self-test, as `make test` and `make test-full` do.
     #[command(subcommand)]
     Sample(Sample),
+    /// Run only the part of `check` that compares the book and the doc comments with the tests and the code.
+    CheckText,
 }
 
 fn main() -> ExitCode {
@@ -29,5 +31,6 @@ fn main() -> ExitCode {
     labs::run_at_root(|root| match arguments.command {
         Command::Staff(command) => staff::run(root, command),
         Command::Sample(what) => sample::run(root, what),
+        Command::CheckText => staff::text::check(root),
     })
 }

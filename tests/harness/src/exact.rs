@@ -14,12 +14,20 @@ const STORY_LINES: usize = 40;
 /// The result of a unit test, or of one of its steps.
 pub type Check<T = ()> = Result<T, Fail>;
 
-/// A requirement that a unit test checks, from the Raft paper, the Raft thesis or the course book, and the
-/// reason for it.
+/// A requirement that a unit test checks, and the reason for it.
+///
+/// Students must be able to read every requirement. Each promise is therefore a constant whose doc comment
+/// quotes the sentences that state it, and `lab check` verifies that student trees contain them:
+///
+/// ```text
+/// /// > It wins with a majority of all voters, not merely of those that responded.
+/// const WINS: Promise = Promise::new("§5.2, 2a-election.md#campaign", "a majority elects …", "…");
+/// ```
 #[derive(Clone, Copy, Debug)]
 pub struct Promise {
-    /// The section of the Raft paper, the Raft thesis or the course book that states the requirement, such as
-    /// `§5.2`.
+    /// The places that state the requirement, separated by commas: sections of the Raft paper or thesis
+    /// (`§5.2`), sections of the course book (`2a-election.md#votes`), and items with a doc comment
+    /// (`raft::raw_node::RawNode::ready`).
     pub section: &'static str,
     /// The required behavior.
     pub text: &'static str,

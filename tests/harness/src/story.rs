@@ -4,7 +4,8 @@
 //! drops them.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 
 use crate::output;
 
@@ -29,6 +30,44 @@ struct Line {
 
 thread_local! {
     static LINES: RefCell<Vec<Line>> = const { RefCell::new(Vec::new()) };
+    /// The options that differ from their defaults, by the name of the peer or store that has them.
+    static OPTIONS: RefCell<BTreeMap<String, String>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// Records the configuration with which `owner`, such as `peer 1`, has started. A failure report begins with
+/// the fields in which `config` differs from `default`, however long the event log is.
+///
+/// Call it after [`note_start`], which forgets the options of an earlier scenario.
+pub fn note_options<C: Debug>(owner: &str, config: &C, default: &C) {
+    let (config, default) = (format!("{config:?}"), format!("{default:?}"));
+    let default = fields(&default);
+    let mut changed = fields(&config);
+    changed.retain(|field| !default.contains(field));
+    OPTIONS
+        .with_borrow_mut(|options| options.insert(owner.to_owned(), changed.join(", ").replace(": ", " = ")));
+}
+
+/// Splits the `Debug` form of a struct into its fields.
+fn fields(debug: &str) -> Vec<&str> {
+    let inside = debug.split_once('{').and_then(|(_, rest)| rest.strip_suffix('}')).unwrap_or(debug);
+    let mut depth = 0;
+    let is_separator = |c: char| {
+        depth += i32::from("{([".contains(c)) - i32::from("})]".contains(c));
+        c == ',' && depth == 0
+    };
+    inside.split(is_separator).map(str::trim).collect()
+}
+
+/// Returns one line for each set of options that are not at their defaults, and forgets them.
+fn take_options() -> Vec<String> {
+    let mut owners: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (owner, options) in OPTIONS.take().into_iter().filter(|(_, options)| !options.is_empty()) {
+        owners.entry(options).or_default().push(owner);
+    }
+    owners
+        .into_iter()
+        .map(|(options, owners)| format!("options of {}: {options}", owners.join(", ")))
+        .collect()
 }
 
 /// Appends `text` to the running test's event log, as a line that belongs to no particular peer.
@@ -53,6 +92,7 @@ pub fn note_start(peer: u64, text: String) {
     LINES.with_borrow_mut(|lines| {
         if lines.iter().any(|line| line.peer == peer) {
             lines.clear();
+            OPTIONS.take();
         }
     });
     note_at(peer, 0, text);
@@ -67,6 +107,7 @@ pub fn was_idle() {
 /// Clears the event log.
 pub fn forget() {
     LINES.take();
+    OPTIONS.take();
     output::take();
 }
 
@@ -76,7 +117,7 @@ pub fn forget() {
 /// A line is relevant if it is about a peer that the failure message `seen` mentions as `peer N`. If such a
 /// line shows a message from another peer, that sender's earlier lines are relevant too. If `seen` mentions
 /// no peer, the lines of all peers are relevant. The newest lines that the code under test has printed are
-/// returned as well, and do not count towards `most`.
+/// returned as well, and so are the options of [`note_options`]. Neither counts towards `most`.
 pub fn take_last(most: usize, seen: &str) -> (Vec<String>, u64) {
     let lines = LINES.take();
     let mut matter: BTreeSet<u64> = seen.split("peer ").skip(1).filter_map(leading_number).collect();
@@ -97,6 +138,7 @@ pub fn take_last(most: usize, seen: &str) -> (Vec<String>, u64) {
         }
         told.extend(newest(&line.printed));
     }
+    told.extend(take_options().into_iter().rev());
     told.reverse();
     (told, lines.len() as u64)
 }
@@ -131,6 +173,25 @@ mod tests {
         );
         assert_eq!(count, 11);
         assert_eq!(take_last(6, ""), (Vec::new(), 0));
+    }
+
+    #[test]
+    fn options_that_are_not_at_their_defaults_come_first() {
+        #[derive(Debug)]
+        #[expect(dead_code, reason = "only `Debug` reads the fields")]
+        struct Config {
+            ticks: (u32, u32),
+            pre_vote: bool,
+        }
+        let default = Config { ticks: (10, 2), pre_vote: false };
+        forget();
+        note_start(1, "starts".into());
+        note_options("peer 1", &Config { pre_vote: true, ..default }, &default);
+        note_options("peer 2", &Config { ticks: (10, 3), ..default }, &default);
+        note_options("peer 3", &default, &default);
+        note("ticks".into());
+        let expected = ["options of peer 1: pre_vote = true", "options of peer 2: ticks = (10, 3)", "ticks"];
+        assert_eq!(take_last(1, "").0, expected);
     }
 
     #[test]

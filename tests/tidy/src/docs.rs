@@ -5,7 +5,7 @@ use crate::links;
 use crate::tree::{File, Tree, complain};
 
 /// The folder that contains the chapters of the course book.
-pub const HANDOUTS: &str = "docs/src";
+const HANDOUTS: &str = "docs/src";
 
 #[test]
 fn links_lead_somewhere() {
@@ -100,7 +100,7 @@ fn headings(markdown: &str) -> Vec<String> {
 }
 
 /// Returns the anchor that mdBook generates for a heading with this text.
-pub fn slug(text: &str) -> String {
+fn slug(text: &str) -> String {
     let keep = |c: char| match c {
         c if c.is_alphanumeric() || c == '_' || c == '-' => Some(c),
         c if c.is_whitespace() => Some('-'),

@@ -10,7 +10,6 @@ mod layers;
 #[path = "../../../docs/builder/src/links.rs"]
 mod links;
 mod packages;
-mod promises;
 mod security;
 mod speed;
 mod tree;

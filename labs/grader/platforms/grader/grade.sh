@@ -27,7 +27,7 @@ course=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd) || exit 3
 # Cargo would rebuild the grader in every new checkout, because it compares the times of files. So the program is
 # kept under a checksum of its sources.
 sources=$(cd "$course" && find Cargo.toml Cargo.lock rust-toolchain.toml labs kv/cli tests/verdict -type f \
-    ! -name stamped.toml ! -name open.zip ! -path 'labs/parts/*' ! -path 'labs/promises/*' |
+    ! -name stamped.toml ! -name open.zip ! -path 'labs/parts/*' |
     LC_ALL=C sort | tr '\n' '\0' | xargs -0 cat | cksum | tr ' ' -)
 grader=$course/target/grader/program-$sources
 if [ ! -x "$grader" ]; then

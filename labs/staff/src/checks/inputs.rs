@@ -30,7 +30,7 @@ const AREAS: &[Area] = &[
     Area { paths: &["docs/src/security.md"], readers: &["compat"] },
     Area { paths: &[matrix::FILE], readers: &["shrinking"] },
     Area { paths: &["docs/builder"], readers: &["guided", "sealed", "open"] },
-    Area { paths: &["docs", mutants::table::FILE, "labs/promises", ".ci"], readers: &[] },
+    Area { paths: &["docs", mutants::table::FILE, ".ci"], readers: &[] },
     // `make test` runs these tests. The rolling upgrade borrows one of their fixtures.
     Area {
         paths: &[

@@ -1,0 +1,230 @@
+//! Checks that students can read the requirement behind every check of a unit test.
+//!
+//! A check fails with a `Promise` (see `harness::exact`). The promise's doc comment must quote at least one
+//! sentence, and each quotation must be in a place that the promise names, at both levels. Hints and the
+//! chapters of later parts do not count, because a student need not have read them. The checks of
+//! simulations are rules, which `rules.md` lists.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use syn::spanned::Spanned;
+use syn::visit::Visit;
+
+use super::Stamped;
+use labs::manifest::Course;
+use labs::syntax::is_rust;
+
+/// The minimum length of a quotation. A shorter one cannot state a requirement.
+const QUOTATION_BYTES_MIN: usize = 15;
+
+/// A call of `Promise::new` with literal arguments.
+#[derive(Debug, PartialEq)]
+struct Promise {
+    line: usize,
+    places: Vec<String>,
+    quotations: Vec<String>,
+}
+
+pub fn complaints(course: &Course, trees: &[Stamped]) -> Result<Vec<String>> {
+    let (mut complaints, mut count) = (Vec::new(), 0);
+    let is_test = |file: &&std::path::PathBuf| is_rust(file) && file.starts_with("tests");
+    for file in trees[0].files.keys().filter(is_test) {
+        let source = trees[0].text(file).unwrap_or_default();
+        if !source.contains("Promise::new") {
+            continue;
+        }
+        for promise in parse(source).with_context(|| format!("cannot parse {}", file.display()))? {
+            count += 1;
+            let problem = later_chapter(course, file, &promise)
+                .or_else(|| trees.iter().find_map(|tree| unsupported(&promise, tree)));
+            complaints
+                .extend(problem.map(|problem| format!("{}:{}: {problem}", file.display(), promise.line)));
+        }
+    }
+    if count == 0 {
+        complaints.push("found no `Promise::new` below tests/, so no requirement was checked".to_owned());
+    }
+    Ok(complaints)
+}
+
+/// Reports a promise that cites the chapter of a part after the last one whose tests are in `file`.
+fn later_chapter(course: &Course, file: &Path, promise: &Promise) -> Option<String> {
+    let (_, below) = file.to_str()?.split_once("/unit/p")?;
+    let id = below.split(['/', '.']).next()?;
+    let parts = course.parts.iter().filter(|part| part.id.starts_with(id));
+    let last = parts
+        .filter(|part| file.starts_with(format!("tests/{}", part.suite)))
+        .map(|part| part.order)
+        .max()?;
+    let is_cited = |page: &str| promise.places.iter().any(|place| place.split('#').next() == Some(page));
+    let later = course.parts.iter().find(|part| part.order > last && is_cited(&part.handout))?;
+    Some(format!("the promise cites {}, which students read only after this test's part", later.handout))
+}
+
+/// Returns the reason why the text of `tree` does not state `promise`, if there is one.
+fn unsupported(promise: &Promise, tree: &Stamped) -> Option<String> {
+    let level = tree.level;
+    if promise.quotations.is_empty() {
+        return Some("the promise quotes nothing: add `/// > ` and the sentence that states it".to_owned());
+    }
+    let mut texts = Vec::new();
+    for place in promise.places.iter().filter(|place| place.contains(".md") || place.contains("::")) {
+        match text_of(place, tree) {
+            Some(text) => texts.push(plain(&text)),
+            None => return Some(format!("the promise cites {place}, which the {level} level lacks")),
+        }
+    }
+    let is_found = |quotation: &str| {
+        quotation.len() >= QUOTATION_BYTES_MIN && texts.iter().any(|text| text.contains(quotation))
+    };
+    let missing = promise.quotations.iter().find(|quotation| !is_found(&plain(quotation)))?;
+    Some(format!(
+        "at the {level} level, no place that the promise names has the sentence \"{missing}\": correct the \
+         quotation or the place, or relax the check"
+    ))
+}
+
+/// Returns the text of a section of the book, or the doc comments of an item, its fields and its variants.
+fn text_of(place: &str, tree: &Stamped) -> Option<String> {
+    if let Some((page, anchor)) = place.split_once('#') {
+        return section(
+            tree.text(&Path::new("docs/src").join(page)).filter(|_| !page.contains('/'))?,
+            anchor,
+        );
+    }
+    let found = tree.crates.locate(place).ok()?;
+    let item = tree.text(&found.file)?.get(found.item)?;
+    Some(item.lines().filter_map(|line| line.trim().strip_prefix("///")).collect::<Vec<_>>().join("\n"))
+}
+
+/// Returns the section of `page` whose heading has this anchor, with its subsections but without its hints.
+fn section(page: &str, anchor: &str) -> Option<String> {
+    let depth = |line: &str| {
+        line.split_once(' ').map(|(head, _)| head).filter(|head| head.starts_with("#")).map(str::len)
+    };
+    let mut lines = page.lines().skip_while(|line| depth(line).is_none() || slug(line) != anchor);
+    // The page's title stands for the text before the first section.
+    let own = depth(lines.next()?)?.max(2);
+    let mut is_hint = false;
+    let is_visible = |line: &&str| {
+        is_hint = line.starts_with("<details><summary>Hint") || (is_hint && *line != "</details>");
+        !is_hint
+    };
+    let lines = lines.take_while(|line| depth(line).is_none_or(|depth| depth > own));
+    Some(lines.filter(is_visible).collect::<Vec<_>>().join("\n"))
+}
+
+fn slug(heading: &str) -> String {
+    let words = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+    words.chars().filter(|c| c.is_alphanumeric() || "_-".contains(*c)).collect()
+}
+
+/// Removes line breaks, emphasis and link targets, which a quotation need not repeat.
+fn plain(text: &str) -> String {
+    let mut pieces = text.split("](");
+    let first = pieces.next().into_iter();
+    let text: String =
+        first.chain(pieces.map(|rest| rest.split_once(')').map_or(rest, |(_, after)| after))).collect();
+    text.replace(['*', '`', '[', ']'], "").split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+fn parse(source: &str) -> Result<Vec<Promise>> {
+    let mut finder = Finder::default();
+    finder.visit_file(&syn::parse_file(source)?);
+    Ok(finder.promises)
+}
+
+#[derive(Default)]
+struct Finder {
+    promises: Vec<Promise>,
+    /// The quotations in the doc comment of the constant that is being visited.
+    quotations: Vec<String>,
+}
+
+impl Visit<'_> for Finder {
+    fn visit_item_const(&mut self, constant: &syn::ItemConst) {
+        let line = |attribute: &syn::Attribute| literal(&attribute.meta.require_name_value().ok()?.value);
+        let lines: Vec<String> = constant.attrs.iter().filter_map(line).collect();
+        let quoted: Vec<Option<&str>> = lines.iter().map(|line| line.strip_prefix(" > ")).collect();
+        let paragraphs = quoted.split(Option::is_none).filter(|lines| !lines.is_empty());
+        self.quotations =
+            paragraphs.map(|lines| Vec::from_iter(lines.iter().flatten().copied()).join(" ")).collect();
+        self.visit_expr(&constant.expr);
+        self.quotations.clear();
+    }
+
+    fn visit_expr_call(&mut self, call: &syn::ExprCall) {
+        if let syn::Expr::Path(function) = &*call.func
+            && function
+                .path
+                .segments
+                .iter()
+                .rev()
+                .take(2)
+                .map(|name| name.ident.to_string())
+                .eq(["new", "Promise"])
+            && call.args.iter().any(|argument| literal(argument).is_some())
+        {
+            let places = call.args.first().and_then(literal).unwrap_or_default();
+            self.promises.push(Promise {
+                line: call.span().start().line,
+                places: places.split(", ").map(str::to_owned).collect(),
+                quotations: self.quotations.clone(),
+            });
+        }
+        syn::visit::visit_expr_call(self, call);
+    }
+}
+
+fn literal(expression: &syn::Expr) -> Option<String> {
+    match expression {
+        syn::Expr::Lit(syn::ExprLit { lit: syn::Lit::Str(text), .. }) => Some(text.value()),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use labs::stamp::tree::Content;
+    use labs::syntax::Crates;
+
+    const PAGE: &str = "# T\n\n## Votes\n\nA peer grants [one](a.md#b) *vote*\nper term.\n\n<details><summary>Hint 1\n\n\
+                        Only a hint says this.\n</details>\n\n## Next\n\nAnother section says this.\n";
+
+    fn root() -> &'static Path {
+        Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
+    }
+
+    fn promise(doc: &str, places: &str) -> Promise {
+        parse(&format!("{doc}\nconst A: Promise = Promise::new({places:?}, \"\", \"\");")).unwrap().remove(0)
+    }
+
+    #[test]
+    fn a_promise_needs_its_sentences_in_the_places_that_it_names() {
+        let files = [("docs/src/a.md".into(), Content::new(PAGE))].into();
+        let tree = Stamped { level: "open", files, crates: Crates::find(root()).unwrap() };
+        let problem = |doc, places| unsupported(&promise(doc, places), &tree).unwrap_or_default();
+        assert_eq!(problem("/// > A peer grants one\n/// > vote per term.", "§5.2, a.md#votes"), "");
+        assert!(problem("/// No quotation.", "a.md#votes").contains("quotes nothing"));
+        assert!(problem("/// > Only a hint says this.", "a.md#votes").contains("no place"));
+        assert!(
+            problem("/// > one vote per term.\n///\n/// > Another section says this.", "a.md#votes")
+                .contains("Another")
+        );
+        assert!(problem("/// > A peer grants one vote", "a.md#terms").contains("open level lacks"));
+        assert!(
+            problem("/// > A peer grants one vote", "raft::raft::Raft::gone").contains("open level lacks")
+        );
+    }
+
+    #[test]
+    fn a_promise_cannot_cite_a_later_part() {
+        let course = Course::load(root()).unwrap();
+        let is_later = |file, place| later_chapter(&course, Path::new(file), &promise("", place)).is_some();
+        assert!(is_later("tests/raft/src/unit/p2aa/votes.rs", "3a-membership.md#a"));
+        assert!(is_later("tests/raft/src/unit/p2c/behind.rs", "2c-store.md#a"));
+        assert!(!is_later("tests/cluster/src/unit/p2c/apply.rs", "2c-store.md#a"));
+    }
+}
