@@ -18,7 +18,19 @@ pub const FILE: &str = "course.toml";
 
 /// The tests of Raft's extensions. `dropped_tests` may name them, although trees of the open level list them
 /// only if the student takes the optional exercise.
-const EXTENSION_TESTS: &[&str] = &[];
+const EXTENSION_TESTS: &[&str] = &[
+    "2aa::heartbeat_context_comes_back",
+    "2aa::heartbeats_carry_their_context",
+    "2aa::late_pre_candidate_is_told",
+    "2aa::new_leader_has_its_full_time",
+    "2aa::pre_candidate_follows_the_leader",
+    "2aa::pre_votes_come_once_a_timeout",
+    "2ab::any_answer_keeps_a_leader",
+    "2ab::read_is_confirmed_by_heartbeats",
+    "2ac::confirmed_read_is_handed_out_once",
+    "2c-raft::follower_that_waits_for_a_snapshot_is_alive",
+    "3a::order_to_campaign_ends_the_lease",
+];
 
 /// The contents of `course.toml`. The default grades every part and every test.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]

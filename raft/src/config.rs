@@ -49,8 +49,8 @@ pub struct Config {
     /// This saves messages in a busy group. In an idle group, followers apply an entry up to one heartbeat
     /// interval later.
     pub lazy_commit: bool,
-    /// Whether this peer has never run before, and so may vote immediately. Otherwise it assumes at startup
-    /// that it has just heard from a leader. This matters only with `check_quorum`.
+    /// Whether this peer has never run before, and so may vote immediately. Otherwise a peer that starts in a
+    /// term above 0 assumes that it has just heard from a leader. This matters only with `check_quorum`.
     pub is_new: bool,
     /// Whether a peer asks if it could win before it increases its term, so that a peer that was partitioned
     /// away does not disrupt the group (thesis §9.6). Requires `check_quorum`.

@@ -76,6 +76,9 @@
 //! | `MsgRequestPreVote`, `MsgRequestPreVoteResponse` | as votes | `term`: the term of the planned campaign | |
 //! | `MsgReadIndex`, `MsgReadIndexResp` | member → leader → member | `entries[0].data`: identifies the read; `index` | |
 //!
+//! The last three rows belong to the extensions (see [`Config::EXTENSIONS`]). `commit` and `commit_term` in
+//! votes are needed only for membership changes.
+//!
 //! Every message from a peer carries the sender's term. If that term is higher, the receiver first becomes a
 //! follower in it. A request with a lower term is rejected, so that its sender learns the current term. A
 //! response with a lower term is dropped.
@@ -88,7 +91,7 @@
 //! 3. Two logs that have an entry with the same index and term are equal up to that entry (§5.3, Log
 //!    Matching).
 //! 4. A leader's log has every entry that was committed in an earlier term (§5.4, Leader Completeness).
-//! 5. `applied ≤ committed ≤ last`, and only `last` can decrease.
+//! 5. `applied ≤ commit ≤ last`, and only `last` can decrease.
 //! 6. Acknowledged state is durable, because messages are sent after the writes that they depend on.
 //!
 //! With check-quorum, one more invariant holds:

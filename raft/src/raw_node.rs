@@ -113,6 +113,8 @@ impl<S: Storage> RawNode<S> {
     ///
     /// Each read of a peer should have a unique `context`, because responses with the same context cannot be
     /// told apart. Repeating a pending request restarts it, and produces one response.
+    ///
+    /// Only a core with [`Config::EXTENSIONS`] has to respond.
     pub fn read_index(&mut self, context: impl Into<Bytes>) {
         self.raft.read_index(context.into());
     }
@@ -139,7 +141,8 @@ impl<S: Storage> RawNode<S> {
         self.raft.on_snapshot_status(peer, status == SnapshotStatus::Failure);
     }
 
-    /// Reports that the last message to `peer` could not be sent.
+    /// Reports that the last message to `peer` could not be sent. This is only a hint, which lets a leader
+    /// resend sooner.
     pub fn report_unreachable(&mut self, peer: PeerId) {
         self.raft.on_unreachable(peer);
     }
@@ -155,9 +158,9 @@ impl<S: Storage> RawNode<S> {
             || raft.has_output()
     }
 
-    /// Returns the work that has accumulated since the last `Ready`. Messages, committed entries and read
-    /// states are each returned only once. The caller must finish this `Ready` and pass it to
-    /// [`RawNode::advance`] before it takes the next one.
+    /// Returns the work that has accumulated since the last `Ready`, which may be none. Messages, committed
+    /// entries and read states are each returned only once. The caller must finish this `Ready` and pass it
+    /// to [`RawNode::advance`] before it takes the next one.
     pub fn ready(&mut self) -> Ready {
         let (soft_state, hard_state) = (self.raft.soft_state(), self.raft.hard_state());
         let entries = self.raft.log.unstable_entries().to_vec();
@@ -190,7 +193,8 @@ impl<S: Storage> RawNode<S> {
         self.raft.check();
     }
 
-    /// Reports that the state machine has applied everything up to `index`.
+    /// Reports that the state machine has applied everything up to `index`. An index at or below the applied
+    /// index changes nothing.
     pub fn advance_apply(&mut self, index: Index) {
         self.raft.log.applied_to(index);
     }
@@ -268,7 +272,7 @@ impl<S: Storage> RawNode<S> {
         self.raft.log.term(index).ok()
     }
 
-    /// Returns the membership as of the last applied change.
+    /// Returns the membership as of the last applied change or accepted snapshot. The ids are sorted.
     pub fn conf_state(&self) -> ConfState {
         self.raft.conf_state()
     }

@@ -21,12 +21,12 @@ impl<S: Storage> Raft<S> {
     /// Nothing is appended if an error is returned.
     ///
     /// - `ProposalDropped` if this peer is not the leader, is no longer a member, or is transferring its
-    ///   leadership, or if `entries` is empty.
+    ///   leadership.
     /// - `ConfChangePending` for a membership change while another one is pending.
     pub(crate) fn handle_propose(&mut self, entries: Vec<Entry>) -> Result<()> {
         let accepts =
             self.is_leader() && self.transferee() == NONE && self.membership.contains(self.config.id);
-        if !accepts || entries.is_empty() {
+        if !accepts {
             return Err(Error::ProposalDropped);
         }
         if entries.iter().any(|entry| entry.entry_type() == EntryType::EntryConfChange) {

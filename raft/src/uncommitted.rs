@@ -22,6 +22,9 @@ impl<S: Storage> Raft<S> {
     /// uncommitted. Otherwise the errors of [`Raft::handle_propose`] or of the storage. Nothing is appended
     /// if an error is returned.
     pub(crate) fn propose(&mut self, entries: Vec<Entry>) -> Result<()> {
+        if entries.is_empty() {
+            return Err(Error::ProposalDropped);
+        }
         let bytes = data_bytes(&entries);
         let limited = self.config.max_uncommitted_bytes != u64::MAX && self.is_leader();
         if limited {

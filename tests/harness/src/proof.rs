@@ -7,7 +7,7 @@ use verdict::{Layers, Plan};
 
 use crate::judge::{self, Verdict};
 use crate::simulation::Simulation;
-use crate::suite::{Body, SOAK, Suites, Test};
+use crate::suite::{Body, SOAK, Suites, Test, points};
 use crate::{evidence, exact, panics};
 
 /// Checks that the graded tests' names, points, descriptions, links to the course book and order are
@@ -29,9 +29,10 @@ pub fn of_the_list(suites: &Suites) {
             usize::from(test.part != SOAK),
             "test {name} belongs to {parts} parts of the course, but must belong to exactly one"
         );
-        assert_eq!(
-            test.points > 0,
-            test.part != SOAK,
+        // At the open level, the tests of the optional exercise have no points.
+        let least = points(1, 0);
+        assert!(
+            if test.part == SOAK { test.points == 0 } else { test.points >= least },
             "test {name} has {} points, but a graded test needs at least one and a soak test must have none",
             test.points
         );

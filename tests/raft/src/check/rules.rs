@@ -181,7 +181,7 @@ rules! {
     MUST_SYNC "R40" Safety "relation" "figure 2, 2a-rawnode.md#ready" "must_sync is set when an fsync is needed"
         promised "must_sync is true if a Ready contains a new term, a new vote, entries or a snapshot"
         why "messages are sent before the state that they depend on is durable"
-    READ_FRESH "R41" Safety "invariant" "thesis §6.4, 2a-election.md#heartbeats" "a read sees what was committed before it"
+    READ_FRESH "R41" Safety "invariant" "thesis §6.4, 2a-extensions.md#read-index" "a read sees what was committed before it"
         promised "the index of a confirmed read is at least the group's commit index at the time of the \
                   read request"
         why "a client reads a value that was overwritten before its request"

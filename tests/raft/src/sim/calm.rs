@@ -46,7 +46,7 @@ impl World<'_> {
         if strangers || !self.layers.liveness {
             return self.ask(None);
         }
-        if self.test.face == CoreApi::Bare {
+        if self.test.face == CoreApi::Bare || !raft::Config::EXTENSIONS {
             return self.enter_quiet();
         }
         let until = self.now + READ_ELECTIONS * self.acts.election_us();

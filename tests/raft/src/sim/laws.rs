@@ -22,7 +22,7 @@ rules! {
         why "The caller keeps the client's request under (index, term), and responds when that entry is \
              applied or replaced. If neither happens, the client waits forever; if another entry of the \
              same term is at that index, the wrong client gets the response."
-    READS "L7" Liveness "liveness" "thesis §6.4, 2a-election.md#heartbeats" "reads are confirmed"
+    READS "L7" Liveness "liveness" "thesis §6.4, 2a-extensions.md#read-index" "reads are confirmed"
         promised "In a fault-free group, a leader confirms a read as soon as a majority has responded to \
                   its heartbeats."
         why "The store responds to a read only after it is confirmed, so the client would wait forever."

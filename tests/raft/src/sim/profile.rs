@@ -32,7 +32,7 @@ pub struct Profile {
     pub membership: bool,
     /// Whether some runs enable the Raft options that a real store uses: pre-vote, check-quorum and
     /// `lazy_commit`. With the last, a new commit index waits for the next append or heartbeat instead of
-    /// getting its own message.
+    /// getting its own message. It has no effect on a core without `Config::EXTENSIONS`.
     pub modes: bool,
     /// Whether most runs enable pre-vote and check-quorum, and clients request reads continually. No graded
     /// test sets it.

@@ -7,6 +7,7 @@
 
 use harness::plan::{PLAN_VERSION, calm_knobs};
 use harness::rng::{self, Noise, Rng, Stream};
+use raft::Config;
 use verdict::{Fault, Knobs, Operation, Plan, Timed};
 
 use super::profile::{Profile, SimTest};
@@ -23,7 +24,7 @@ pub fn draw_plan(test: &SimTest, seed: u64) -> Plan {
     let mut rng = Rng::new(seed, entity);
     let everything = rng.one_in(2);
     let mut knobs = draw_knobs(&test.profile, &mut rng, everything);
-    if test.profile.modes && !test.profile.extensions {
+    if Config::EXTENSIONS && test.profile.modes && !test.profile.extensions {
         draw_modes(&mut knobs, &test.profile, &mut Rng::new(seed, rng::mix(entity)));
     }
     let mut faults = draw_faults(&knobs, &mut rng, everything);

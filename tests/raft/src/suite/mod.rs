@@ -32,22 +32,32 @@ pub static SUITES: Suites = Suites {
     tests: &[
         #[cfg(feature = "part-2aa")]
         p2aa::EXACT,
+        #[cfg(feature = "part-2aa")]
+        if_extended(p2aa::EXTENSIONS),
         #[cfg(feature = "simulations")]
         p2aa_sim::SIMULATED,
         #[cfg(feature = "part-2ab")]
         p2ab::EXACT,
+        #[cfg(feature = "part-2ab")]
+        if_extended(p2ab::EXTENSIONS),
         #[cfg(feature = "simulations")]
         p2ab_sim::SIMULATED,
         #[cfg(feature = "part-2ac")]
         p2ac::EXACT,
+        #[cfg(feature = "part-2ac")]
+        if_extended(p2ac::EXTENSIONS),
         #[cfg(feature = "simulations")]
         p2ac_sim::SIMULATED,
         #[cfg(feature = "part-2c-raft")]
         p2c::EXACT,
+        #[cfg(feature = "part-2c-raft")]
+        if_extended(p2c::EXTENSIONS),
         #[cfg(feature = "simulations")]
         p2c_sim::SIMULATED,
         #[cfg(feature = "part-3a")]
         p3a::EXACT,
+        #[cfg(feature = "part-3a")]
+        if_extended(p3a::EXTENSIONS),
         #[cfg(feature = "simulations")]
         p3a_sim::SIMULATED,
         #[cfg(feature = "simulations")]
@@ -55,6 +65,12 @@ pub static SUITES: Suites = Suites {
     ],
     limit_ms: 30_000,
 };
+
+/// Returns `tests` if the Raft core has the extensions, and otherwise no tests.
+#[cfg(feature = "fixtures")]
+const fn if_extended<T>(tests: &[T]) -> &[T] {
+    if raft::Config::EXTENSIONS { tests } else { &[] }
+}
 
 #[cfg(test)]
 mod tests {

@@ -1,6 +1,6 @@
 //! Part 2ab, log replication: the unit tests.
 
-use harness::suite::{Test, exact};
+use harness::suite::{Test, exact, points};
 
 use crate::unit::p2ab::{
     answers, append_terms, catch_up, commit, cost, flow, follower, group, leader, modes, stream, tail, votes,
@@ -14,8 +14,8 @@ const COMMIT: &str = "2a-replication.md#commit";
 const RESPONSES: &str = "2a-replication.md#responses";
 const VOTES: &str = "2a-replication.md#votes";
 const FLOW: &str = "2a-replication.md#flow-control";
-/// The section of the course book on heartbeats, which is in the chapter of part 2aa.
-const HEARTBEATS: &str = "2a-election.md#heartbeats";
+const CHECK_QUORUM: &str = "2a-extensions.md#check-quorum";
+const READ_INDEX: &str = "2a-extensions.md#read-index";
 
 /// The unit tests of part 2ab, in the order in which they run.
 #[rustfmt::skip]
@@ -23,7 +23,7 @@ pub static EXACT: &[Test] = &[
     exact(PART, "restart_keeps_the_log", 1, LOG, "a restarted peer recovers its persisted log", leader::restart_keeps_the_log),
     exact(PART, "no_term_behind_the_end", 1, LOG, "the log returns no term for an index past its last entry", leader::no_term_behind_the_end),
     exact(PART, "new_leader_appends_an_empty_entry", 2, APPEND, "a new leader appends an empty entry and sends it to its followers", leader::new_leader_appends_an_empty_entry),
-    exact(PART, "proposal_is_appended_and_sent", 1, APPEND, "a leader appends a proposal to its log and sends it to every follower", leader::proposal_is_appended_and_sent),
+    exact(PART, "proposal_is_appended_and_sent", points(1, 2), APPEND, "a leader appends a proposal to its log and sends it to every follower", leader::proposal_is_appended_and_sent),
     exact(PART, "proposals_in_one_message_follow_each_other", 1, APPEND, "entries proposed together get consecutive indexes", leader::proposals_in_one_message_follow_each_other),
     exact(PART, "only_a_leader_takes_proposals", 1, APPEND, "a peer that is not the leader rejects proposals", leader::only_a_leader_takes_proposals),
     exact(PART, "matching_append_is_taken", 1, APPEND, "a follower stores an append that matches its log, and acknowledges its last index", follower::matching_append_is_taken),
@@ -46,7 +46,7 @@ pub static EXACT: &[Test] = &[
     exact(PART, "leader_takes_no_append_of_its_term", 1, APPEND, "a leader does not accept an append of its own term", append_terms::leader_takes_no_append_of_its_term),
     exact(PART, "append_restarts_the_wait", 1, APPEND, "an append resets a follower's election timer", append_terms::append_restarts_the_wait),
     exact(PART, "old_append_does_not_restart_the_wait", 1, APPEND, "an append with an older term does not reset the election timer", append_terms::old_append_does_not_restart_the_wait),
-    exact(PART, "majority_commits", 1, COMMIT, "a leader commits an entry if and only if a majority has stored it", commit::majority_commits),
+    exact(PART, "majority_commits", points(1, 2), COMMIT, "a leader commits an entry if and only if a majority has stored it", commit::majority_commits),
     exact(PART, "commit_is_what_a_majority_holds", 1, COMMIT, "the leader's commit index is the highest index that a majority has stored", commit::commit_is_what_a_majority_holds),
     exact(PART, "single_peer_commits_at_once", 1, COMMIT, "a leader that is the only voter commits without any messages", commit::single_peer_commits_at_once),
     exact(PART, "old_terms_are_not_counted", 3, COMMIT, "a leader does not commit entries of older terms by counting replicas", commit::old_terms_are_not_counted),
@@ -87,8 +87,6 @@ pub static EXACT: &[Test] = &[
     exact(PART, "one_loss_costs_few_copies", 1, FLOW, "one lost append causes only a bounded number of resent entries", cost::one_loss_costs_few_copies),
     exact(PART, "small_gap_costs_little", 1, CONFLICTS, "a follower that lacks a few entries of a long log is sent only a few", cost::small_gap_costs_little),
     exact(PART, "calm_group_is_quiet", 1, FLOW, "an idle group sends few messages besides heartbeats", cost::calm_group_is_quiet),
-    exact(PART, "any_answer_keeps_a_leader", 1, RESPONSES, "with check-quorum, any response marks a follower as active", modes::any_answer_keeps_a_leader),
-    exact(PART, "read_is_confirmed_by_heartbeats", 1, HEARTBEATS, "a leader confirms a read once a majority has responded to its heartbeats", modes::read_is_confirmed_by_heartbeats),
     exact(PART, "lazy_commit_needs_no_messages", 1, COMMIT, "with lazy commit, a leader sends no message only to announce a commit", modes::lazy_commit_needs_no_messages),
     exact(PART, "learner_gets_the_log_and_commits_nothing", 1, COMMIT, "a learner receives the log but does not count towards a commit", modes::learner_gets_the_log_and_commits_nothing),
     exact(PART, "proposals_reach_everybody", 1, COMMIT, "all peers apply the same entries across a change of leader", group::proposals_reach_everybody),
@@ -99,4 +97,11 @@ pub static EXACT: &[Test] = &[
     exact(PART, "returning_peer_does_not_stop_the_group", 1, COMMIT, "a peer that rejoins after a partition causes at most one election", group::returning_peer_does_not_stop_the_group),
     exact(PART, "committed_entries_survive_crashes", 1, COMMIT, "committed entries survive crashes", group::committed_entries_survive_crashes),
     exact(PART, "cut_off_candidate_follows", 1, VOTES, "a candidate that was partitioned away follows the elected leader afterwards", group::cut_off_candidate_follows),
+];
+
+/// The tests of Raft's extensions, which run only if the core has them.
+#[rustfmt::skip]
+pub static EXTENSIONS: &[Test] = &[
+    exact(PART, "any_answer_keeps_a_leader", points(1, 0), CHECK_QUORUM, "with check-quorum, any response marks a follower as active", modes::any_answer_keeps_a_leader),
+    exact(PART, "read_is_confirmed_by_heartbeats", points(1, 0), READ_INDEX, "a leader confirms a read once a majority has responded to its heartbeats", modes::read_is_confirmed_by_heartbeats),
 ];

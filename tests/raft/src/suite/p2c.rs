@@ -1,6 +1,6 @@
 //! Part 2c-raft, snapshots in Raft: the unit tests.
 
-use harness::suite::{Test, exact};
+use harness::suite::{Test, exact, points};
 
 use crate::unit::p2c::{behind, installing, meanwhile, sending};
 
@@ -8,11 +8,12 @@ const PART: &str = "2c-raft";
 const SEND: &str = "2c-snapshots.md#send";
 const RESTORE: &str = "2c-snapshots.md#restore";
 const COMPACTION: &str = "2c-snapshots.md#compaction";
+const CHECK_QUORUM: &str = "2a-extensions.md#check-quorum";
 
 /// The unit tests of part 2c-raft, in the order in which they run.
 #[rustfmt::skip]
 pub static EXACT: &[Test] = &[
-    exact(PART, "follower_behind_the_log_gets_a_snapshot", 1, SEND, "a follower that needs compacted entries is sent a snapshot", sending::follower_behind_the_log_gets_a_snapshot),
+    exact(PART, "follower_behind_the_log_gets_a_snapshot", points(1, 2), SEND, "a follower that needs compacted entries is sent a snapshot", sending::follower_behind_the_log_gets_a_snapshot),
     exact(PART, "follower_within_the_log_gets_entries", 1, SEND, "a follower whose missing entries are still in the log is sent entries, not a snapshot", sending::follower_within_the_log_gets_entries),
     exact(PART, "busy_storage_is_asked_again", 1, SEND, "a leader retries if storage is still generating the snapshot", sending::busy_storage_is_asked_again),
     exact(PART, "one_snapshot_at_a_time", 1, SEND, "at most one snapshot is in flight to a follower", sending::one_snapshot_at_a_time),
@@ -33,10 +34,15 @@ pub static EXACT: &[Test] = &[
     exact(PART, "append_below_the_snapshot_is_accepted", 1, COMPACTION, "an append that starts before the follower's snapshot is not rejected", behind::append_below_the_snapshot_is_accepted),
     exact(PART, "log_shrinks_when_the_host_compacts", 1, COMPACTION, "compacted entries are no longer part of the log", behind::log_shrinks_when_the_host_compacts),
     exact(PART, "snapshot_on_its_way_silences_nobody", 1, SEND, "while a snapshot is in flight, its receiver gets heartbeats and other followers get entries", meanwhile::snapshot_on_its_way_silences_nobody),
-    exact(PART, "follower_that_waits_for_a_snapshot_is_alive", 1, SEND, "a follower that responds to heartbeats while it waits for a snapshot counts as active", meanwhile::follower_that_waits_for_a_snapshot_is_alive),
     exact(PART, "late_answers_bring_no_second_snapshot", 1, SEND, "delayed responses do not trigger a second snapshot", meanwhile::late_answers_bring_no_second_snapshot),
     exact(PART, "late_report_changes_nothing", 1, SEND, "a leader ignores a snapshot status report that arrives after the follower's response", meanwhile::late_report_changes_nothing),
     exact(PART, "snapshots_are_for_members", 1, RESTORE, "learners receive snapshots, and a peer ignores a snapshot whose membership omits it", meanwhile::snapshots_are_for_members),
     exact(PART, "absent_peer_catches_up_by_snapshot", 1, SEND, "a peer that was unreachable for a long time catches up through a snapshot", behind::absent_peer_catches_up_by_snapshot),
     exact(PART, "one_snapshot_is_enough", 1, SEND, "one snapshot brings a peer up to date", behind::one_snapshot_is_enough),
+];
+
+/// The tests of Raft's extensions, which run only if the core has them.
+#[rustfmt::skip]
+pub static EXTENSIONS: &[Test] = &[
+    exact(PART, "follower_that_waits_for_a_snapshot_is_alive", points(1, 0), CHECK_QUORUM, "a follower that responds to heartbeats while it waits for a snapshot counts as active", meanwhile::follower_that_waits_for_a_snapshot_is_alive),
 ];

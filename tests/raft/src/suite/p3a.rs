@@ -1,12 +1,13 @@
 //! Part 3a, leader transfer and membership change: the unit tests.
 
-use harness::suite::{Test, exact};
+use harness::suite::{Test, exact, points};
 
 use crate::unit::p3a::{backlog, events, joint, members, pending, transfer, transfer_ends};
 
 const PART: &str = "3a";
 const TRANSFER: &str = "3a-membership.md#transfer";
 const CONF_CHANGE: &str = "3a-membership.md#conf-change";
+const LEASES: &str = "2a-extensions.md#leases";
 
 /// The unit tests of part 3a, in the order in which they run.
 #[rustfmt::skip]
@@ -18,7 +19,7 @@ pub static EXACT: &[Test] = &[
     exact(PART, "transfer_to_self_or_stranger_does_nothing", 1, TRANSFER, "a request to transfer to the leader itself or to a non-member starts no transfer", transfer::transfer_to_self_or_stranger_does_nothing),
     exact(PART, "follower_passes_the_request_on", 1, TRANSFER, "a follower forwards a transfer request to its leader", transfer::follower_passes_the_request_on),
     exact(PART, "timeout_now_starts_a_campaign", 1, TRANSFER, "MsgTimeoutNow makes its receiver campaign immediately", transfer::timeout_now_starts_a_campaign),
-    exact(PART, "old_or_misdirected_order_is_ignored", 1, TRANSFER, "MsgTimeoutNow is ignored if its term is old or its receiver is not a voter", transfer::old_or_misdirected_order_is_ignored),
+    exact(PART, "old_or_misdirected_order_is_ignored", points(1, 2), TRANSFER, "MsgTimeoutNow is ignored if its term is old or its receiver is not a voter", transfer::old_or_misdirected_order_is_ignored),
     exact(PART, "transfer_is_given_up_after_a_while", 2, TRANSFER, "a leader aborts a transfer that takes too long", transfer_ends::transfer_is_given_up_after_a_while),
     exact(PART, "hand_over_has_its_full_time", 1, TRANSFER, "a leader transfer gets a full election timeout, whenever it starts", transfer_ends::hand_over_has_its_full_time),
     exact(PART, "repeated_request_prolongs_nothing", 1, TRANSFER, "a repeated transfer request does not extend the transfer's timeout", transfer_ends::repeated_request_prolongs_nothing),
@@ -28,7 +29,6 @@ pub static EXACT: &[Test] = &[
     exact(PART, "hand_over_ends_with_each_of_its_events", 1, TRANSFER, "each of the five events that must end a leader transfer ends it", events::hand_over_ends_with_each_of_its_events),
     exact(PART, "nothing_else_ends_a_hand_over", 1, TRANSFER, "unrelated events do not end a leader transfer", events::nothing_else_ends_a_hand_over),
     exact(PART, "target_on_a_snapshot_is_told_in_the_end", 1, TRANSFER, "a transfer target that needs a snapshot is sent the snapshot and then MsgTimeoutNow", events::target_on_a_snapshot_is_told_in_the_end),
-    exact(PART, "order_to_campaign_ends_the_lease", 1, TRANSFER, "a leader that has sent MsgTimeoutNow stops serving reads from its lease", transfer_ends::order_to_campaign_ends_the_lease),
     exact(PART, "change_travels_as_an_entry_of_its_type", 1, CONF_CHANGE, "a membership change is replicated as an entry of type EntryConfChange", members::change_travels_as_an_entry_of_its_type),
     exact(PART, "change_takes_effect_when_applied", 2, CONF_CHANGE, "a membership change takes effect when it is applied", members::change_takes_effect_when_applied),
     exact(PART, "empty_change_changes_nothing", 1, CONF_CHANGE, "a membership change without a peer id has no effect", pending::empty_change_changes_nothing),
@@ -48,4 +48,10 @@ pub static EXACT: &[Test] = &[
     exact(PART, "group_changes_peer_by_peer", 1, CONF_CHANGE, "a group grows and shrinks one peer at a time", joint::group_changes_peer_by_peer),
     exact(PART, "membership_survives_a_restart", 1, CONF_CHANGE, "the membership survives a restart", joint::membership_survives_a_restart),
     exact(PART, "learner_gets_the_log_and_does_not_count", 1, CONF_CHANGE, "a learner receives the log but does not count towards the quorum", joint::learner_gets_the_log_and_does_not_count),
+];
+
+/// The tests of Raft's extensions, which run only if the core has them.
+#[rustfmt::skip]
+pub static EXTENSIONS: &[Test] = &[
+    exact(PART, "order_to_campaign_ends_the_lease", points(1, 0), LEASES, "a leader that has sent MsgTimeoutNow stops serving reads from its lease", transfer_ends::order_to_campaign_ends_the_lease),
 ];

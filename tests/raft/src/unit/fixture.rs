@@ -25,33 +25,46 @@ pub const HEARTBEAT: u32 = 3;
 /// row, or exchanges this many rounds of messages with its followers. No correct peer reaches it.
 const STORM: usize = 5_000;
 
+/// > Creates a peer from the persisted state in `storage`.
+///
+/// > A peer that is about to join a group starts with a membership that lacks it, or with an empty one.
 const STARTS: Promise = Promise::new(
-    "handout",
+    "raft::raft::Raft::new, 2a-election.md#start",
     "a peer starts from the state in its storage",
     "a store that restarts could not recover its peers",
 );
+/// > `has_ready()` returns true if any field of the next `Ready` would have content, and false otherwise.
+/// > Each message and committed entry appears in exactly one `Ready`.
 const QUIET: Promise = Promise::new(
-    "handout",
+    "2a-rawnode.md#ready",
     "after an event, has_ready() becomes false once all of the event's output has been returned",
     "the store would spin on this peer forever",
 );
+/// > An idle group should exchange only heartbeats and their responses.
 const SETTLES: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#flow-control",
     "on a network that delivers everything, an exchange of messages terminates",
     "peers that keep responding to each other saturate the network",
 );
+/// > A follower or candidate campaigns when its election timer expires, and immediately on the local message
+/// > `MsgHup`. To campaign, a peer enters the next term, votes for itself, and sends a vote request to every
+/// > other voter.
 const CAMPAIGNS: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#campaign",
     "a peer that is told to campaign raises its term by one and becomes candidate, or leader if it is alone",
     "without candidates there is never a leader",
 );
+/// > It wins with a majority of all voters, not merely of those that responded.
 const WINS: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#campaign",
     "a candidate becomes leader once a majority, itself included, has granted its vote",
     "the group would have no leader",
 );
+/// > A follower that receives nothing from a leader for its election timeout starts an election, or
+/// > campaigns. The timeout is drawn at random from `election_ticks..2 * election_ticks`, which is 10 to 19
+/// > ticks by default.
 const TIMES_OUT: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#timers",
     "a peer that receives no messages campaigns after election_ticks to 2 * election_ticks ticks",
     "a group whose leader has failed would never elect another",
 );
@@ -120,9 +133,10 @@ impl Setup {
     }
 
     /// Turns the optional Raft features check-quorum, lease reads and pre-vote on or off for the test peer,
-    /// as `mode` selects.
+    /// as `mode` selects. With check-quorum, the peer counts as new, so that it may campaign at once.
     pub fn mode(mut self, mode: Mode) -> Setup {
         self.config.check_quorum = mode >= Mode::CheckQuorum;
+        self.config.is_new = self.config.check_quorum;
         self.config.read_mode = if mode >= Mode::Leases { ReadMode::Lease } else { ReadMode::Quorum };
         self.config.pre_vote = mode >= Mode::PreVote;
         self
@@ -183,6 +197,7 @@ impl Setup {
             (self.config.id, msg::describe_log(&log), msg::describe_members(&self.members));
         let state = format!("term {}, vote {}, commit {}, log {log}", hard.term, hard.vote, hard.commit);
         story::note_start(id, format!("peer {id} of {members} starts: {state}"));
+        story::note_options(&format!("peer {id}"), &self.config, &Config::new(id));
         Peer::open(self.face, self.config, disk)
     }
 
@@ -418,7 +433,7 @@ impl Peer {
         disk.crash(0);
         let applied = disk.view().applied.index;
         story::note(format!("peer {} crashes and restarts from its disk", config.id));
-        Peer::open(face, Config { applied, ..config }, disk)
+        Peer::open(face, Config { applied, is_new: false, ..config }, disk)
     }
 
     /// Exchanges messages with `models`, minimal correct followers, until the peer sends nothing more.

@@ -1,7 +1,7 @@
 //! Exhaustive lists of message types, for tests that check a rule for every type.
 
 use proto::eraftpb::{Message, MessageType};
-use raft::{PeerId, Term};
+use raft::{Config, PeerId, Term};
 
 use super::msg::{self, at};
 
@@ -43,8 +43,19 @@ pub fn is_from_leader(kind: MessageType) -> bool {
     matches!(kind, MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot)
 }
 
+/// Returns whether only Raft's extensions use messages of type `kind`.
+fn is_extension(kind: MessageType) -> bool {
+    use MessageType::*;
+    matches!(
+        kind,
+        MsgCheckQuorum | MsgRequestPreVote | MsgRequestPreVoteResponse | MsgReadIndex | MsgReadIndexResp
+    )
+}
+
+/// Returns the message types that the core under test must know.
 fn all() -> impl Iterator<Item = MessageType> {
-    (0..64).filter_map(|number| MessageType::try_from(number).ok())
+    let kinds = (0..64).filter_map(|number| MessageType::try_from(number).ok());
+    kinds.filter(|&kind| Config::EXTENSIONS || !is_extension(kind))
 }
 
 /// Returns the local message types, which an application passes to its own peer and never sends over the

@@ -13,13 +13,17 @@ use super::{Check, Promise, ensure};
 /// and no correct group reaches it.
 const STORM: usize = 20_000;
 
+/// > An idle group should exchange only heartbeats and their responses.
 const SETTLES: Promise = Promise::new(
-    "§5.2, §5.3",
+    "§5.2, §5.3, 2a-replication.md#flow-control",
     "on a network that delivers everything, an exchange of messages terminates",
     "peers that keep responding to each other saturate the network",
 );
+/// > An undisturbed campaign elects the candidate, whose heartbeats make all other peers its followers.
+///
+/// > It wins with a majority of all voters, not merely of those that responded.
 const LEADS: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#roles, 2a-election.md#campaign",
     "a candidate that reaches a majority of peers with logs no newer than its own becomes leader, and the others follow it",
     "the group would have no leader",
 );

@@ -6,8 +6,9 @@ use raft::{NONE, PeerId, Role};
 use crate::unit::fixture::Setup;
 use crate::unit::{Check, Promise, ensure, msg};
 
+/// > A peer that starts for the first time is a follower in term 0, with no vote and no known leader.
 const FIRST_START: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#start",
     "a new peer starts as a follower in term 0, with no vote and no known leader, and sends no messages",
     "a peer that starts in any other state disrupts the group, or helps to elect two leaders",
 );
@@ -23,8 +24,11 @@ pub fn starts_as_follower() -> Check {
     Ok(())
 }
 
+/// > A peer that restarts is also a follower, with the term and the vote that it had persisted.
+///
+/// > A peer grants at most one vote per term, first come, first served (§5.2).
 const RESTORES: Promise = Promise::new(
-    "§5.2, figure 2",
+    "§5.2, figure 2, 2a-election.md#start, 2a-election.md#votes",
     "currentTerm and votedFor are persistent: a restarted peer has the term and the vote that are on its \
      disk",
     "a peer that forgets its vote votes again in the same term, and two leaders are elected",
@@ -53,8 +57,11 @@ pub fn restart_keeps_term_and_vote() -> Check {
     Ok(())
 }
 
+/// > Returns the state that the caller must persist: the term, the vote and the commit index.
+///
+/// > A vote that another peer has received therefore survives a crash.
 const VOTE_STORED: Promise = Promise::new(
-    "§5.2, figure 2",
+    "§5.2, figure 2, raft::raft::Raft::hard_state, 2a-election.md#start",
     "a vote is part of the hard state, which the application persists before it sends the response",
     "after a crash the peer would vote again in the same term, and two leaders are elected",
 );
@@ -91,26 +98,19 @@ pub fn vote_survives_a_crash() -> Check {
     Ok(())
 }
 
+/// > To campaign, a peer enters the next term, votes for itself, and sends a vote request to every other
+/// > voter.
 const CAMPAIGN: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#campaign",
     "to begin an election a peer raises its term by one, votes for itself, and asks every other member for its vote",
     "without a new term there can be two leaders in one term; a voter that is not asked cannot contribute \
      to a majority",
 );
 
-const TELLS_COMMIT: Promise = Promise::new(
-    "handout",
-    "a vote request carries the index and term of its sender's last committed entry; the method `send` \
-     fills in both fields",
-    "if only the candidate knows that a membership change is committed, the others keep using the old \
-     membership forever",
-);
-
 /// Tests that a candidate increments its term, votes for itself and requests a vote from every other voter.
-/// The test covers a candidate with an empty disk and one with a snapshot.
 pub fn campaign_asks_everybody() -> Check {
-    for (voters, snapshot) in [(2, msg::at(0, 0)), (3, msg::at(0, 0)), (5, msg::at(9, 4))] {
-        let mut peer = Setup::bare(1, voters).hard(6, 2, 0).compacted(snapshot).start()?;
+    for voters in [2, 3, 5] {
+        let mut peer = Setup::bare(1, voters).hard(6, 2, 0).start()?;
         peer.campaigns()?;
         let (status, sent) = (peer.status(), peer.sends_kind(MsgRequestVote));
         let stands =
@@ -127,20 +127,13 @@ pub fn campaign_asks_everybody() -> Check {
         );
         let own_term = sent.iter().all(|request| request.term == 7 && request.from == 1);
         ensure!(CAMPAIGN, own_term, "candidate 1 of term 7 sent {}", msg::describe_all(&sent));
-        let told: Vec<_> = sent.iter().map(|request| msg::at(request.commit, request.commit_term)).collect();
-        let right = told.iter().all(|&committed| committed == snapshot);
-        ensure!(
-            TELLS_COMMIT,
-            right,
-            "the candidate's last committed entry is that of its snapshot, {snapshot:?}, but its vote \
-             requests reported {told:?} as committed"
-        );
     }
     Ok(())
 }
 
+/// > It wins with a majority of all voters, not merely of those that responded.
 const MAJORITY: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#campaign",
     "a candidate wins if, and only if, it has the votes of a majority of all members, its own included",
     "with fewer votes, two candidates can win the same term; if more are required, one failed member blocks \
      elections",
@@ -177,8 +170,9 @@ pub fn majority_wins() -> Check {
     Ok(())
 }
 
+/// > In a group of one, its own vote is a majority.
 const ALONE: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#campaign",
     "a peer that is alone in its group is a majority: it becomes leader as soon as it campaigns",
     "a group of one could never serve clients",
 );
@@ -205,8 +199,11 @@ pub fn single_peer_leads_at_once() -> Check {
     Ok(())
 }
 
+/// > It wins with a majority of all voters, not merely of those that responded.
+///
+/// > Once enough voters have rejected it to make a majority impossible, the candidate becomes a follower.
 const REFUSED: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#campaign",
     "a rejected vote does not count for the candidate, whatever the number of responses",
     "two leaders could be elected in one term",
 );
@@ -236,8 +233,11 @@ pub fn refusals_do_not_count() -> Check {
     Ok(())
 }
 
+/// > A single rejection does not end the campaign while a majority is still possible.
+///
+/// > It wins with a majority of all voters, not merely of those that responded.
 const GOES_ON: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#campaign",
     "one rejection does not lose an election: a candidate wins as soon as a majority has granted its vote",
     "a single peer that voted for another candidate could prevent any leader from being elected",
 );
@@ -270,8 +270,9 @@ pub fn refusal_is_no_defeat() -> Check {
     Ok(())
 }
 
+/// > Each voter counts once, even if its response is duplicated.
 const ONE_EACH: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#campaign",
     "each member has one vote in a term: the same grant received twice counts once",
     "the network may deliver a message twice; a candidate would lead without a majority",
 );
@@ -299,8 +300,9 @@ pub fn repeated_grant_counts_once() -> Check {
     Ok(())
 }
 
+/// > A peer that is not a voter of the group never campaigns, and its vote is not counted.
 const STRANGERS: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#campaign",
     "only members of the group have a vote",
     "removed peers could elect a leader without a majority of the group",
 );
@@ -321,8 +323,9 @@ pub fn strangers_have_no_vote() -> Check {
     Ok(())
 }
 
+/// > A peer that is not a voter of the group never campaigns, and its vote is not counted.
 const NOT_A_MEMBER: Promise = Promise::new(
-    "§5.2, thesis §4.2.2",
+    "§5.2, thesis §4.2.2, 2a-election.md#campaign",
     "a peer that is not a member of its group never campaigns",
     "a removed peer would disturb the group with ever higher terms; a new peer that does not know its group \
      yet would elect itself",
@@ -355,8 +358,12 @@ pub fn non_member_never_campaigns() -> Check {
     Ok(())
 }
 
+/// > If the election is undecided when its timer expires, it campaigns again in the next term.
+///
+/// > To campaign, a peer enters the next term, votes for itself, and sends a vote request to every other
+/// > voter.
 const AGAIN: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#campaign",
     "a candidate that neither wins nor learns of a winner times out, and starts a new election in the next \
      term",
     "after a split vote the group would stay without a leader",
@@ -386,8 +393,9 @@ pub fn candidate_tries_again() -> Check {
     Ok(())
 }
 
+/// > Only votes of the current term count.
 const FRESH_VOTES: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#campaign",
     "votes count for one election: those of an earlier term say nothing about the current one",
     "a candidate would lead without a majority in its term, perhaps beside another leader",
 );

@@ -17,8 +17,9 @@ fn all_follow(net: &Net, leader: PeerId) -> bool {
     })
 }
 
+/// > An undisturbed campaign elects the candidate, whose heartbeats make all other peers its followers.
 const ELECTS: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#roles",
     "without faults, a campaign elects one leader, and all other peers follow it after its first heartbeats",
     "the group could not serve clients",
 );
@@ -39,8 +40,11 @@ pub fn undisturbed_campaign_wins() -> Check {
     Ok(())
 }
 
+/// > An undisturbed campaign elects the candidate, whose heartbeats make all other peers its followers.
+///
+/// > A later campaign has a higher term, so the old leader steps down.
 const CHANGES: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#roles",
     "a peer that campaigns in the next term is elected, and the previous leader steps down",
     "a group could not replace a failed leader",
 );
@@ -63,8 +67,11 @@ pub fn leadership_changes_hands() -> Check {
     Ok(())
 }
 
+/// > An undisturbed campaign elects the candidate, whose heartbeats make all other peers its followers.
+///
+/// > A candidate that cannot reach a majority does not win.
 const QUORUM: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#roles",
     "a leader is elected if, and only if, the candidate reaches a majority",
     "both sides of a network partition would have a leader",
 );
@@ -91,8 +98,9 @@ pub fn majority_must_be_reachable() -> Check {
     Ok(())
 }
 
+/// > If votes are split or lost, the term has no leader, and a later campaign elects one.
 const SPLIT: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#roles",
     "a split vote elects no leader in that term, and a later term elects one",
     "the group would have two leaders, or none forever",
 );
@@ -121,8 +129,9 @@ pub fn split_vote_elects_nobody() -> Check {
     Ok(())
 }
 
+/// > Of two candidates in the same term, at most one wins, and the other then follows it.
 const RIVALS: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#roles",
     "two candidates of one term: at most one of them wins, and the other follows it",
     "there would be two leaders in one term",
 );
@@ -153,8 +162,9 @@ pub fn rivals_settle_on_one() -> Check {
     Ok(())
 }
 
+/// > If votes are split or lost, the term has no leader, and a later campaign elects one.
 const LOST_ANSWERS: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#roles",
     "lost votes elect no leader, and do not block the next election",
     "one lost message would cost the group its leader forever",
 );
@@ -182,8 +192,10 @@ pub fn lost_votes_are_made_up_for() -> Check {
     Ok(())
 }
 
+/// > With the election timer and the heartbeat timer, a group of connected peers elects a leader on its own,
+/// > and keeps it.
 const ALIVE: Promise = Promise::new(
-    "§5.2, §5.6",
+    "§5.2, §5.6, 2a-election.md#timers",
     "a fully connected group elects a leader within a few election timeouts, and keeps it",
     "the group would be unavailable some or all of the time",
 );

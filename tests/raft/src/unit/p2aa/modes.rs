@@ -1,5 +1,4 @@
-//! Tests of elections with learners, pre-vote, check-quorum and leases. The course provides the code for
-//! pre-vote, check-quorum and leases, but that code depends on the student's election code.
+//! Tests of elections with learners, pre-vote, check-quorum and leases.
 
 use std::collections::BTreeSet;
 
@@ -11,8 +10,10 @@ use raft::{PeerId, Role};
 use crate::unit::fixture::{ELECTION, HEARTBEAT, Mode, Setup};
 use crate::unit::{Check, Promise, ensure, msg};
 
+/// > To campaign, a peer becomes a `PreCandidate`, keeps its term and vote, and sends `MsgRequestPreVote`
+/// > with the next term. Its election timer restarts, as for any campaign.
 const ROUNDS: Promise = Promise::new(
-    "§5.2, thesis §9.6",
+    "§5.2, thesis §9.6, 2a-extensions.md#pre-vote",
     "after a failed campaign, a peer waits a full election timeout before it retries, even if it only \
      requests pre-votes",
     "a partitioned peer would flood the network with requests",
@@ -52,8 +53,13 @@ fn asks_in_vain(seed: u64) -> Check {
     Ok(())
 }
 
+/// > To campaign, a peer becomes a `PreCandidate`, keeps its term and vote, and sends `MsgRequestPreVote`
+/// > with the next term.
+///
+/// > A pre-candidate that receives a message from the leader of its term becomes a follower, and ignores
+/// > later pre-votes.
 const YIELDS: Promise = Promise::new(
-    "§5.2, thesis §9.6",
+    "§5.2, thesis §9.6, 2a-extensions.md#pre-vote",
     "a pre-candidate that receives a message from the leader of its term becomes a follower and stops \
      counting pre-votes",
     "the pre-candidate would go on to depose a healthy leader",
@@ -79,11 +85,19 @@ pub fn pre_candidate_follows_the_leader() -> Check {
     Ok(())
 }
 
+/// > A new leader has a full `election_ticks` until its first check.
 const FULL_TIME: Promise = Promise::new(
-    "§5.2, thesis §6.2",
+    "§5.2, thesis §6.2, 2a-extensions.md#check-quorum",
     "with check-quorum, a new leader waits a full election timeout before it steps down for lack of \
-     responses. A deposed leader waits a full election timeout before it campaigns",
+     responses",
     "leaders would be deposed before their first heartbeat can be answered",
+);
+
+/// > A peer restarts its timers when it becomes the leader and when it steps down.
+const DEPOSED: Promise = Promise::new(
+    "§5.2, 2a-election.md#roles",
+    "a deposed leader waits a full election timeout before it campaigns",
+    "the former leader would depose its successor at once",
 );
 
 /// Tests that a new leader's timer restarts when it wins, even if it wins late in its campaign, so that
@@ -107,7 +121,7 @@ pub fn new_leader_has_its_full_time() -> Check {
         peer.tick(ELECTION - 1)?;
         let waits = peer.role() == Role::Follower && peer.term() == 7;
         ensure!(
-            FULL_TIME,
+            DEPOSED,
             waits,
             "a message of term 7 deposed the leader; {ticks} ticks later, {}",
             peer.describe()
@@ -116,8 +130,10 @@ pub fn new_leader_has_its_full_time() -> Check {
     higher_term_ends_no_promise()
 }
 
+/// > For `election_ticks` after a message from a leader, a peer neither grants a vote nor campaigns, even if
+/// > it sees higher terms meanwhile (thesis §4.2.3).
 const BOUND: Promise = Promise::new(
-    "thesis §4.2.3, §6.4.1",
+    "thesis §4.2.3, §6.4.1, 2a-extensions.md#check-quorum",
     "with check-quorum, a peer grants no vote within election_ticks of a leader's message, even if it \
      learns of higher terms meanwhile",
     "the old leader would serve reads from its lease while a new leader is elected and accepts writes",
@@ -144,16 +160,15 @@ fn higher_term_ends_no_promise() -> Check {
     new_peer_has_promised_nothing()
 }
 
+/// > A peer that starts in a term above 0 waits in the same way, unless `Config::is_new` is set.
 const UNBOUND: Promise = Promise::new(
-    "`Config::is_new`",
+    "2a-extensions.md#check-quorum",
     "a peer that has never run before is not bound by any leader's lease, and votes immediately",
     "a region created by a split would have no leader for an election timeout",
 );
 
 fn new_peer_has_promised_nothing() -> Check {
-    let mut setup = Setup::bare(1, 3).mode(Mode::CheckQuorum).hard(5, 0, 0);
-    setup.config.is_new = true;
-    let mut peer = setup.start()?;
+    let mut peer = Setup::bare(1, 3).mode(Mode::CheckQuorum).hard(5, 0, 0).start()?;
     peer.hears(msg::vote(2, 1, 6, msg::at(0, 0)))?;
     ensure!(
         UNBOUND,
@@ -164,14 +179,16 @@ fn new_peer_has_promised_nothing() -> Check {
     Ok(())
 }
 
+/// > The heartbeats of one tick all carry the same `context`, which includes a timestamp and so differs from
+/// > those of earlier ticks.
 const CONTEXT: Promise = Promise::new(
-    "handout, thesis §6.4",
-    "each heartbeat carries the current value of `heartbeat_context`, which is the same for all followers",
+    "thesis §6.4, 2a-extensions.md#leases",
+    "with leases, the heartbeats of one tick share a context that no earlier tick has used",
     "the leader could not match responses to heartbeats, so a store could not serve reads",
 );
 
-/// Tests that a leader puts the result of `heartbeat_context` into the `context` field of each heartbeat.
-/// With leases enabled, that value encodes the time of sending, so it must differ from tick to tick.
+/// Tests that with leases, the `context` of heartbeats differs from tick to tick, because it encodes the time
+/// of sending.
 pub fn heartbeats_carry_their_context() -> Check {
     let mut peer = Setup::bare(1, 3).mode(Mode::Leases).leader()?;
     let mut seen = BTreeSet::new();
@@ -198,11 +215,23 @@ pub fn heartbeats_carry_their_context() -> Check {
     Ok(())
 }
 
+/// > A peer that is not a voter of the group never campaigns, and its vote is not counted.
+///
+/// > It wins with a majority of all voters, not merely of those that responded.
 const LEARNERS: Promise = Promise::new(
-    "thesis §4.2.1",
-    "learners are members: a leader keeps track of them, and they get its heartbeats; but they have no vote, and never campaign",
-    "a learner would never hear from its leader, or would help to elect one without a majority of the \
-     voters",
+    "thesis §4.2.1, 2a-election.md#campaign",
+    "a learner never campaigns, and its vote does not count",
+    "a leader would be elected without a majority of the voters",
+);
+
+/// > `progress` returns its record of each member, and `None` for any other peer.
+///
+/// > The members of a group are its voters and its learners. A learner follows the leader and receives its
+/// > messages like any other member, but does not count towards a majority.
+const LEARNERS_FOLLOW: Promise = Promise::new(
+    "thesis §4.2.1, 2a-election.md#roles, 2a-election.md#heartbeats",
+    "a leader tracks the progress of learners, and sends them heartbeats",
+    "a learner would never hear from its leader",
 );
 
 /// Tests that learners receive heartbeats, but their votes do not count and they never campaign. The test
@@ -229,7 +258,7 @@ pub fn learners_follow_and_elect_nobody() -> Check {
     );
     for learner in [4, 5] {
         ensure!(
-            LEARNERS,
+            LEARNERS_FOLLOW,
             peer.progress(learner).is_some(),
             "the leader has no progress entry for the learner {learner}"
         );
@@ -238,7 +267,7 @@ pub fn learners_follow_and_elect_nobody() -> Check {
     peer.tick(HEARTBEAT)?;
     let to: BTreeSet<PeerId> = peer.sends_kind(MsgHeartbeat).iter().map(|beat: &Message| beat.to).collect();
     ensure!(
-        LEARNERS,
+        LEARNERS_FOLLOW,
         to == [2, 3, 4, 5].into(),
         "the voters are 1 to 3 and the learners 4 and 5; the leader sent heartbeats to {to:?}"
     );

@@ -7,8 +7,10 @@ use raft::{PeerId, Role};
 use crate::unit::fixture::{ELECTION, Setup};
 use crate::unit::{Check, Promise, ensure, msg};
 
+/// > A candidate that receives a message from the leader of its term has lost, and becomes that leader's
+/// > follower.
 const YIELDS: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#roles",
     "a candidate that receives a message from the leader of its own term becomes that leader's follower",
     "the candidate would keep campaigning, and depose a legitimate leader",
 );
@@ -32,8 +34,9 @@ pub fn candidate_follows_the_winner() -> Check {
     Ok(())
 }
 
+/// > A leader ignores late vote responses and requests to campaign.
 const LATE_VOTES: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#roles",
     "once a leader is elected, later vote responses change nothing, whether they grant or reject",
     "the leader would step down after each contested election",
 );
@@ -62,8 +65,9 @@ pub fn late_votes_do_not_depose() -> Check {
     Ok(())
 }
 
+/// > A leader ignores late vote responses and requests to campaign.
 const NO_SELF_RIVAL: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#roles",
     "a leader ignores a request to campaign",
     "the leader would depose itself unnecessarily",
 );
@@ -87,8 +91,9 @@ pub fn leader_does_not_campaign() -> Check {
     Ok(())
 }
 
+/// > It leads until it sees a higher term, even if it receives no messages.
 const PATIENT: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#roles",
     "a leader stays leader until it learns of a higher term: it has no election timeout",
     "leadership would change in a healthy group",
 );
@@ -110,8 +115,9 @@ pub fn leader_stays_leader() -> Check {
     Ok(())
 }
 
+/// > The follower restarts its election timer, and responds with a `MsgHeartbeatResponse`.
 const ANSWERED: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#heartbeats",
     "a follower responds to its leader's heartbeat",
     "the leader could not tell which followers are alive, nor notice that one lacks entries",
 );
@@ -136,8 +142,9 @@ pub fn heartbeat_is_answered() -> Check {
     Ok(())
 }
 
+/// > A follower always repeats a heartbeat's `context` in its response.
 const CONTEXT: Promise = Promise::new(
-    "handout",
+    "2a-extensions.md#read-index",
     "the response to a heartbeat carries the heartbeat's context back, unchanged",
     "the leader could not tell which heartbeat was acknowledged, and therefore which reads it may serve",
 );
@@ -161,8 +168,10 @@ pub fn heartbeat_context_comes_back() -> Check {
     Ok(())
 }
 
+/// > A leader should never receive a message from another leader of the same term. If it does, it remains the
+/// > leader and ignores the message.
 const ONE_LEADER: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#roles",
     "there is one leader in a term: a leader never follows another one of its own term",
     "two leaders in one term mean that a peer has voted twice, and following the other leader hides that \
      bug",
@@ -194,8 +203,10 @@ pub fn leader_follows_nobody_in_its_term() -> Check {
     Ok(())
 }
 
+/// > A leader sends `MsgHeartbeat` to every other member every `heartbeat_ticks`, and immediately on the
+/// > local message `MsgBeat`. Only leaders send heartbeats.
 const BEAT: Promise = Promise::new(
-    "handout",
+    "2a-election.md#heartbeats",
     "MsgBeat makes a leader send a heartbeat to every other member immediately; peers in other roles ignore \
      it",
     "followers that receive no heartbeats start an election",

@@ -30,8 +30,14 @@ fn peer_as(role: Role) -> Check<Peer> {
 
 const ROLES: [Role; 3] = [Role::Follower, Role::Candidate, Role::Leader];
 
+/// > Adopt that term, become a follower, and then handle the message.
+///
+/// > These rules hold for every type of message, including those of later parts, and whether or not the
+/// > sender and the receiver are members.
+///
+/// > It is cleared when the term increases, and at no other time.
 const HIGHER: Promise = Promise::new(
-    "§5.1",
+    "§5.1, 2a-election.md#terms, 2a-election.md#invariants-to-keep-in-mind",
     "a message of any type with a higher term makes its receiver a follower in that term, and clears its \
      vote",
     "a deposed leader would keep leading, and the peers would never agree on a term",
@@ -61,8 +67,12 @@ pub fn higher_term_makes_a_follower() -> Check {
     Ok(())
 }
 
+/// > If the message is an append, a heartbeat or a snapshot, its sender is the new leader. Otherwise the
+/// > leader is not known yet.
+///
+/// > Leader of `term`, or `NONE` if not known.
 const WHO_LEADS: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#terms, raft::status::Status",
     "the leader of a term is the peer that sends heartbeats in it. Until a heartbeat arrives, a new term \
      has no known leader, and the previous term's leader no longer counts",
     "clients would be sent to a leader that is deposed",
@@ -113,8 +123,12 @@ pub fn leader_is_known_only_from_its_own_messages() -> Check {
     Ok(())
 }
 
+/// > A stale message must not change any state, and must not restart the election timer.
+///
+/// > These rules hold for every type of message, including those of later parts, and whether or not the
+/// > sender and the receiver are members.
 const STALE: Promise = Promise::new(
-    "§5.1",
+    "§5.1, 2a-election.md#terms",
     "a message with an older term is stale, and does not change the receiver's state",
     "a deposed leader or a late response would undo what the new term has decided",
 );
@@ -143,8 +157,12 @@ pub fn older_terms_change_nothing() -> Check {
     Ok(())
 }
 
+/// > If it is a request, send a rejection, so that the sender learns the current term and steps down.
+///
+/// > These rules hold for every type of message, including those of later parts, and whether or not the
+/// > sender and the receiver are members.
 const LATE_LEADER: Promise = Promise::new(
-    "§5.1, figure 2",
+    "§5.1, figure 2, 2a-election.md#terms",
     "a leader of an older term gets a response with the current term (in the Raft paper: reply false if \
      term < currentTerm)",
     "a deposed leader that receives no other messages would never step down, and would keep its clients \
@@ -186,8 +204,11 @@ pub fn deposed_leader_learns_of_its_end() -> Check {
     Ok(())
 }
 
+/// > A pre-vote request with a lower term is rejected, even if `pre_vote` is off.
+///
+/// > A rejection carries its sender's current term, under the usual rules for terms.
 const LATE_PRE_CANDIDATE: Promise = Promise::new(
-    "§5.1, thesis §9.6",
+    "§5.1, thesis §9.6, 2a-extensions.md#pre-vote",
     "a pre-vote request for an older term is rejected, and the rejection carries the current term",
     "a pre-candidate does not raise its own term: if it is the only peer that could win, it must learn the \
      current term from others",
@@ -213,8 +234,10 @@ pub fn late_pre_candidate_is_told() -> Check {
     Ok(())
 }
 
+/// > Every message from a peer carries the sender's term, and comparing it with the receiver's term shows
+/// > which of the two is out of date.
 const OWN_TERM: Promise = Promise::new(
-    "§5.1",
+    "§5.1, 2a-election.md#terms",
     "every message to another peer carries the term of its sender",
     "the receiver could not distinguish a current message from one that was delayed for an hour",
 );

@@ -16,8 +16,10 @@ fn follower(seed: u64) -> Check<Peer> {
     Setup::bare(1, 3).hard(2, 0, 0).seed(seed).start()
 }
 
+/// > The timeout is drawn at random from `election_ticks..2 * election_ticks`, which is 10 to 19 ticks by
+/// > default.
 const RANGE: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#timers",
     "a peer that receives no messages campaigns after at least election_ticks and at most 2 * \
      election_ticks ticks",
     "a shorter timeout deposes a live leader; a longer one leaves the group without a leader for too long",
@@ -42,8 +44,13 @@ pub fn timeout_is_in_range() -> Check {
     Ok(())
 }
 
+/// > The timeout is drawn at random from `election_ticks..2 * election_ticks`, which is 10 to 19 ticks by
+/// > default. It is drawn again for each term, and differently by each peer, even if all peers have the same
+/// > seed.
+///
+/// > The seed for the random election timeouts.
 const RANDOM: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#timers, raft::config::Config",
     "each peer draws its own random election timeout, and draws again for each election",
     "peers that time out together split the vote, again and again",
 );
@@ -93,8 +100,11 @@ pub fn timeout_is_random() -> Check {
     Ok(())
 }
 
+/// > The election timer restarts on these events, and on no others:
+///
+/// > The peer receives a heartbeat, an append or a snapshot from the leader of the current term.
 const HEARS_LEADER: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#timers",
     "a follower stays a follower as long as it hears from its leader: each heartbeat resets its election \
      timer",
     "followers would depose a healthy leader",
@@ -124,8 +134,11 @@ pub fn heartbeat_restarts_the_wait() -> Check {
     Ok(())
 }
 
+/// > The election timer restarts on these events, and on no others:
+///
+/// > The peer receives a heartbeat, an append or a snapshot from the leader of the current term.
 const NEW_LEADER: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#timers",
     "a message from the leader of a new term resets the receiver's election timer",
     "a newly elected leader would be deposed by a peer whose timer was still running from the previous term",
 );
@@ -155,8 +168,11 @@ pub fn new_leader_restarts_the_wait() -> Check {
     Ok(())
 }
 
+/// > The election timer restarts on these events, and on no others:
+///
+/// > The peer grants a vote, which gives that candidate time to win.
 const VOTED: Promise = Promise::new(
-    "§5.2, figure 2",
+    "§5.2, figure 2, 2a-election.md#timers",
     "a peer that gives its vote waits a whole election timeout for the outcome before it campaigns itself",
     "voters would start rival elections before the winner can send its first heartbeat",
 );
@@ -187,8 +203,9 @@ pub fn given_vote_restarts_the_wait() -> Check {
     Ok(())
 }
 
+/// > So only a granted vote restarts the timer.
 const NOT_VOTED: Promise = Promise::new(
-    "§5.2, figure 2",
+    "§5.2, figure 2, 2a-election.md#timers",
     "a rejected vote request does not reset the election timer: only a granted vote or a leader's message \
      does",
     "a candidate that cannot win but keeps retrying would stop the peers that could win from campaigning",
@@ -217,8 +234,9 @@ pub fn refused_vote_does_not_restart_the_wait() -> Check {
     Ok(())
 }
 
+/// > A stale message must not change any state, and must not restart the election timer.
 const OLD_LEADER: Promise = Promise::new(
-    "§5.1, §5.2",
+    "§5.1, §5.2, 2a-election.md#terms",
     "messages from a deposed leader or from a candidate of an older term do not reset the election timer",
     "a deposed leader that can send but not receive messages would stop its former followers from \
      campaigning, and the group would have no leader",
@@ -248,8 +266,10 @@ pub fn old_messages_do_not_restart_the_wait() -> Check {
     Ok(())
 }
 
+/// > A leader sends `MsgHeartbeat` to every other member every `heartbeat_ticks`, and immediately on the
+/// > local message `MsgBeat`.
 const BEATS: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#heartbeats",
     "a leader sends a heartbeat to every other member, once in heartbeat_ticks ticks",
     "with fewer heartbeats, followers start elections; with more, heartbeats flood the network",
 );
@@ -296,8 +316,12 @@ pub fn leader_sends_heartbeats() -> Check {
     Ok(())
 }
 
-const ONLY_LEADERS: Promise =
-    Promise::new("§5.2", "only leaders send heartbeats", "others would follow a peer that was not elected");
+/// > Only leaders send heartbeats.
+const ONLY_LEADERS: Promise = Promise::new(
+    "§5.2, 2a-election.md#heartbeats",
+    "only leaders send heartbeats",
+    "others would follow a peer that was not elected",
+);
 
 /// Ticks a follower and a candidate for a long time, and checks that they send no heartbeats.
 pub fn only_leaders_send_heartbeats() -> Check {

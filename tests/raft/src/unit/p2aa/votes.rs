@@ -15,11 +15,21 @@ fn asks(peer: &mut Peer, candidate: PeerId, term: Term) -> Check<Vec<bool>> {
     Ok(answers.iter().filter(|answer| answer.to == candidate).map(|answer| !answer.reject).collect())
 }
 
+/// > A peer grants at most one vote per term, first come, first served (§5.2).
+///
+/// > Every request gets a response, whether the vote is granted or not.
 const FREE_VOTE: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#votes",
     "a peer that has not voted in the candidate's term grants its vote, persists it, and responds with the \
      candidate's term",
     "candidates would never reach a majority",
+);
+
+/// > A peer decides on a request without consulting its membership, which may be out of date (thesis §4.1).
+const ANY_MEMBERSHIP: Promise = Promise::new(
+    "thesis §4.1, 2a-election.md#votes",
+    "a peer grants its vote even if its membership lacks the candidate or the peer itself",
+    "a group that has just added this peer may need its vote to elect a leader",
 );
 
 /// Tests that a peer that has not voted in a term grants its vote, persists it and responds. The test covers
@@ -27,14 +37,15 @@ const FREE_VOTE: Promise = Promise::new(
 pub fn free_vote_is_given() -> Check {
     for (is_new, term, candidate) in [(false, 1, 2), (false, 1, 3), (false, 7, 2), (true, 1, 3), (true, 7, 2)]
     {
-        let voters: &[PeerId] = if is_new { &[] } else { &[1, 2, 3] };
+        let (voters, promise): (&[PeerId], _) =
+            if is_new { (&[], ANY_MEMBERSHIP) } else { (&[1, 2, 3], FREE_VOTE) };
         let mut peer = Setup::bare(1, 3).voters(voters).hard(1, NONE, 0).start()?;
         peer.hears(msg::vote(candidate, 1, term, msg::at(0, 0)))?;
         let sent = peer.sends_kind(MsgRequestVoteResponse);
         let granted =
             sent.iter().any(|answer| !answer.reject && answer.to == candidate && answer.term == term);
         ensure!(
-            FREE_VOTE,
+            promise,
             granted,
             "the peer knows the members {voters:?}, and candidate {candidate} requested its vote for term \
              {term}; it sent {}",
@@ -52,8 +63,9 @@ pub fn free_vote_is_given() -> Check {
     Ok(())
 }
 
+/// > A peer grants at most one vote per term, first come, first served (§5.2).
 const ONE_VOTE: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#votes",
     "each peer votes for at most one candidate in a term, first come, first served",
     "two candidates could both reach a majority, and lead in the same term",
 );
@@ -79,8 +91,9 @@ pub fn one_vote_per_term() -> Check {
     Ok(())
 }
 
+/// > Every request gets a response, whether the vote is granted or not.
 const REFUSAL_TOLD: Promise = Promise::new(
-    "§5.2, figure 2",
+    "§5.2, figure 2, 2a-election.md#votes",
     "every vote request gets a response, which either grants or rejects it",
     "a candidate that cannot win would wait for its whole timeout",
 );
@@ -99,8 +112,11 @@ pub fn refused_candidate_is_told() -> Check {
     Ok(())
 }
 
+/// > A candidate that already has your vote may send its request a second time.
+///
+/// > Repeating a vote for the same candidate in the same term is always safe.
 const SAME_AGAIN: Promise = Promise::new(
-    "§5.2, figure 2",
+    "§5.2, figure 2, 2a-election.md#votes",
     "a candidate that repeats its request in the same term is granted the vote again (in the Raft paper: \
      votedFor is null or candidateId)",
     "if the first response was lost, the vote would be lost with it",
@@ -123,8 +139,9 @@ pub fn same_candidate_is_granted_again() -> Check {
     Ok(())
 }
 
+/// > In each new term, the peer can vote again.
 const NEW_TERM: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#votes",
     "a peer can vote again in each new term, regardless of its previous vote",
     "after a few elections every peer would have used its vote, and no leader could be elected",
 );
@@ -150,8 +167,12 @@ pub fn new_term_frees_the_vote() -> Check {
     Ok(())
 }
 
+/// > A vote request with a higher term first turns the receiver, whatever its role, into a follower with no
+/// > known leader (see Terms).
+///
+/// > In each new term, the peer can vote again.
 const ANY_STATE: Promise = Promise::new(
-    "§5.1, §5.2",
+    "§5.1, §5.2, 2a-election.md#votes",
     "a vote request with a higher term makes a peer of any role a follower in that term, with no known \
      leader and free to vote for the candidate",
     "a leader or candidate of an old term could not be replaced; a candidate mistaken for a leader would be \
@@ -191,8 +212,11 @@ pub fn votes_from_any_role() -> Check {
     Ok(())
 }
 
+/// > Candidates and leaders have already voted for themselves.
+///
+/// > A peer grants at most one vote per term, first come, first served (§5.2).
 const OWN_VOTE: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#votes",
     "candidates and leaders have voted for themselves: they reject other candidates of their term, and keep \
      their role",
     "a candidate that also votes for a rival has voted twice in one term, and two leaders are elected",
@@ -227,8 +251,9 @@ pub fn candidate_keeps_its_own_vote() -> Check {
     Ok(())
 }
 
+/// > A request with a lower term is rejected, and does not use up the vote.
 const STALE_CANDIDATE: Promise = Promise::new(
-    "§5.1",
+    "§5.1, 2a-election.md#votes",
     "a candidate of an older term gets no vote, and changes nothing",
     "the vote of the current term would be spent on an election that is over",
 );
@@ -263,8 +288,9 @@ pub fn stale_candidate_gets_nothing() -> Check {
     Ok(())
 }
 
+/// > A vote holds for the whole term, even if the candidate gives up.
 const KEPT_VOTE: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-election.md#votes",
     "a vote holds for the whole term, even if a candidate steps down because another peer has won",
     "a second vote in the same term elects a second leader",
 );

@@ -30,8 +30,12 @@ fn known(promise: Promise, peer: &Peer, follower: PeerId) -> Check<ProgressStatu
     Ok(progress.expect("just checked"))
 }
 
+/// > A successful response raises `matched` to the response's `index`, and allows more appends to be sent.
+///
+/// > `matched` never decreases during a term. `next` stays above `matched`, and is at most the last index
+/// > plus one.
 const NEVER_BACK: Promise = Promise::new(
-    "§5.3, figure 2",
+    "§5.3, figure 2, 2a-replication.md#responses",
     "matchIndex never decreases while a peer leads: a delayed, older response carries no new information",
     "the commit index would lag behind what is replicated, or entries would be resent unnecessarily",
 );
@@ -56,8 +60,9 @@ pub fn late_success_does_not_lower_match() -> Check {
     Ok(())
 }
 
+/// > A rejection of an index at or below `matched` changes nothing.
 const LATE_REFUSAL: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#responses",
     "a rejection at or below the follower's match index is stale, and changes nothing",
     "the next index would fall below the match index, and the leader would send entries or a snapshot that \
      the follower already has",
@@ -98,8 +103,9 @@ pub fn late_refusal_changes_nothing() -> Check {
     Ok(())
 }
 
+/// > Responses from earlier terms are dropped, as you implemented in 2aa.
 const OLD_TERM: Promise = Promise::new(
-    "§5.1, §5.3",
+    "§5.1, §5.3, 2a-replication.md#responses",
     "a response of an older term says nothing about the current one: the follower's log may have been replaced since",
     "an entry would be committed that a majority does not hold",
 );
@@ -133,8 +139,12 @@ pub fn old_answers_are_not_counted() -> Check {
     Ok(())
 }
 
+/// > For the same reason, a newly elected leader sets every follower's `matched` index to 0.
+///
+/// > A leader commits an entry once a majority has stored it and the entry is from the leader's own term
+/// > (§5.4.2).
 const FORGOTTEN: Promise = Promise::new(
-    "§5.3, figure 2",
+    "§5.3, figure 2, 2a-replication.md#responses, 2a-replication.md#commit",
     "matchIndex starts at 0 with each election: what a follower held under an earlier leadership may have been replaced",
     "an entry would be committed that a majority does not hold",
 );
@@ -175,8 +185,9 @@ pub fn match_is_forgotten_at_each_election() -> Check {
     Ok(())
 }
 
+/// > A peer that is not the leader ignores responses.
 const ONLY_LEADERS: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#responses",
     "a peer that is not the leader ignores append responses",
     "a follower would commit what its leader has not committed",
 );
@@ -207,8 +218,14 @@ pub fn followers_ignore_answers() -> Check {
     Ok(())
 }
 
+/// > Adopt that term, become a follower, and then handle the message.
+///
+/// > These rules hold for every type of message, including those of later parts, and whether or not the
+/// > sender and the receiver are members.
+///
+/// > If the message is an append, a heartbeat or a snapshot, its sender is the new leader.
 const HIGHER: Promise = Promise::new(
-    "§5.1",
+    "§5.1, 2a-election.md#terms",
     "a message of any type with a higher term makes a leader step down",
     "two leaders would be active at the same time",
 );
@@ -232,8 +249,13 @@ pub fn higher_answer_deposes() -> Check {
     Ok(())
 }
 
+/// > `matched` never decreases during a term. `next` stays above `matched`, and is at most the last index
+/// > plus one.
+///
+/// > A leader's `matched` index for a follower (the paper's `matchIndex`) never exceeds what that follower
+/// > has acknowledged in this term, and never decreases during the term.
 const ANY_ORDER: Promise = Promise::new(
-    "§5.3, figure 2",
+    "§5.3, figure 2, 2a-replication.md#responses, 2a-replication.md#invariants-to-keep-in-mind",
     "in whatever order responses arrive, the match and commit indexes never decrease. The match index stays \
      below the next index, which is at most the leader's last index plus one",
     "the leader would send entries that do not exist, or commit entries that are not replicated",
@@ -260,7 +282,8 @@ pub fn answers_in_any_order() -> Check {
                 told = told.max(index);
                 msg::append_ok(2, 1, 2, index)
             } else {
-                msg::append_reject(2, 1, 2, 1 + below(6), at(below(2), 1))
+                let (rejected, hint) = (1 + below(6), below(2));
+                msg::append_reject(2, 1, 2, rejected, at(hint, hint))
             };
             let heard = msg::describe(&answer);
             peer.hears(answer)?;

@@ -6,8 +6,11 @@ use crate::unit::fixture::{ELECTION, Setup};
 use crate::unit::msg::{at, describe_log, ids};
 use crate::unit::{Check, Promise, ensure, msg};
 
+/// > A candidate in the same term, and any peer in a lower term, becomes a follower of the sender.
+///
+/// > A follower that has this preceding entry accepts the append.
 const YIELDS: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-replication.md#append",
     "a candidate that receives an append of its own term follows the sender, which has won the election, \
      and accepts the entries",
     "the candidate would keep campaigning, and depose a legitimate leader",
@@ -36,8 +39,15 @@ pub fn candidate_follows_an_append() -> Check {
     Ok(())
 }
 
+/// > A candidate in the same term, and any peer in a lower term, becomes a follower of the sender.
+///
+/// > When a follower accepts an append, it deletes its first conflicting entry and all later ones, whether or
+/// > not they are already on disk (§5.3).
+///
+/// > An append carries the leader's commit index, and the follower commits up to that index or to the end of
+/// > the append, whichever is lower.
 const HIGHER: Promise = Promise::new(
-    "§5.1, §5.3",
+    "§5.1, §5.3, 2a-replication.md#append, 2a-replication.md#conflicts, 2a-replication.md#commit",
     "an append with a higher term makes any peer a follower of its sender, and replaces a deposed leader's \
      conflicting entries",
     "two leaders would be active at the same time",
@@ -69,8 +79,10 @@ pub fn higher_append_deposes_a_leader() -> Check {
     Ok(())
 }
 
+/// > An append from an older term changes nothing, not even the timer. Its sender gets a rejection with the
+/// > current term.
 const STALE: Promise = Promise::new(
-    "§5.1",
+    "§5.1, 2a-replication.md#append",
     "an append of an older term changes nothing, and its sender is told the current term",
     "a deposed leader would overwrite committed entries, and never learn that it is deposed",
 );
@@ -116,8 +128,9 @@ pub fn old_append_changes_nothing() -> Check {
     Ok(())
 }
 
+/// > A leader ignores an append of its own term, because a term cannot have a second leader.
 const OWN_TERM: Promise = Promise::new(
-    "§5.2, §5.3",
+    "§5.2, §5.3, 2a-replication.md#append",
     "a term has one leader, and a leader never overwrites its own log, so it does not accept an append of \
      its own term",
     "such an append means that a peer has voted twice, and accepting it hides that bug",
@@ -151,8 +164,9 @@ pub fn leader_takes_no_append_of_its_term() -> Check {
 /// Number of seeds per test. Each draws different timeouts, so that no test passes by luck.
 const SEEDS: u64 = 40;
 
+/// > A follower restarts its election timer, whether it accepts or rejects the entries.
 const RESETS: Promise = Promise::new(
-    "§5.2",
+    "§5.2, 2a-replication.md#append",
     "every append from the current leader, accepted or rejected, resets the follower's election timer",
     "followers would depose a leader that is alive, just when it is busy",
 );
@@ -180,8 +194,9 @@ pub fn append_restarts_the_wait() -> Check {
     Ok(())
 }
 
+/// > An append from an older term changes nothing, not even the timer.
 const NO_RESET: Promise = Promise::new(
-    "§5.1, §5.2",
+    "§5.1, §5.2, 2a-replication.md#append",
     "an append with an older term does not reset the election timer",
     "a deposed leader that can send but not receive messages would stop its former followers from \
      campaigning, and the group would have no leader",

@@ -8,8 +8,10 @@ use crate::unit::model_follower::ModelFollower;
 use crate::unit::msg::{at, describe_log, ids};
 use crate::unit::{Check, Promise, ensure, msg};
 
+/// > After a rejection that is not stale, the leader moves `next` back no further than the hint requires, and
+/// > retries immediately. Every follower in figure 7 of the paper then catches up without waiting for a tick.
 const FIGURE_7: Promise = Promise::new(
-    "§5.3, figure 7",
+    "§5.3, figure 7, 2a-replication.md#responses",
     "whatever a follower's log looks like, the leader makes it equal to its own: it goes back to where the logs agree, and \
      sends what follows",
     "a follower that missed entries could never catch up",
@@ -57,8 +59,10 @@ pub fn followers_of_figure_7_catch_up() -> Check {
     Ok(())
 }
 
+/// > After a rejection that is not stale, the leader moves `next` back no further than the hint requires, and
+/// > retries immediately.
 const RETRIES: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#responses",
     "after a rejection, the leader lowers the follower's next index and retries immediately",
     "catching up would take one heartbeat interval for each step back, or never end",
 );
@@ -84,8 +88,10 @@ pub fn refused_append_is_tried_again_at_once() -> Check {
     Ok(())
 }
 
+/// > After a rejection that is not stale, the leader moves `next` back no further than the hint requires, and
+/// > retries immediately.
 const HINT: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#responses",
     "a leader backs up no further than a rejection requires, and does not resend entries that the follower \
      is likely to have",
     "a follower that misses two entries would be sent the whole log, or a snapshot",
@@ -116,8 +122,11 @@ pub fn leader_goes_back_no_further_than_needed() -> Check {
     Ok(())
 }
 
+/// > Lost appends and lost responses must never stall replication permanently. If a follower that may lack
+/// > entries responds to a heartbeat, the leader sends it an append, even while it waits in the Probe state
+/// > or its window is full.
 const LOSSES: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#flow-control",
     "lost appends are resent within a few heartbeat intervals",
     "one lost message would leave a follower behind forever",
 );
@@ -174,8 +183,10 @@ pub fn lost_answers_are_made_up_for() -> Check {
     Ok(())
 }
 
+/// > If the leader temporarily cannot read its log, it sends neither entries nor a snapshot, and retries
+/// > later.
 const UNREADABLE: Promise = Promise::new(
-    "handout",
+    "2a-replication.md#flow-control",
     "while its log is temporarily unreadable, a leader sends nothing from it; once it is readable, the \
      leader sends the entries within a few heartbeat intervals",
     "one failed read would hang the leader, or leave a follower behind forever",
@@ -191,13 +202,8 @@ pub fn unreadable_log_is_sent_later() -> Check {
     peer.proposes("first")?;
     peer.core.storage_mut().unreadable = true;
     peer.serves_for(2, &mut models)?;
+    // The leader may accept or reject this proposal.
     peer.proposes("a")?;
-    let answer = &peer.answer;
-    ensure!(
-        UNREADABLE,
-        answer.is_ok(),
-        "a proposal does not need to read the log, but failed while the log was unreadable: {answer:?}"
-    );
     peer.serves_for(2, &mut models)?;
     let sent = msg::of_kind(&models[0].heard, MsgSnapshot).len();
     ensure!(
@@ -207,17 +213,18 @@ pub fn unreadable_log_is_sent_later() -> Check {
     );
     peer.core.storage_mut().unreadable = false;
     peer.serves_for(4, &mut models)?;
-    let held = models[0].entries().len();
+    let (held, all) = (models[0].entries().len(), peer.log().len());
     ensure!(
         UNREADABLE,
         models[0].entries() == peer.disk_entries(),
-        "the log has been readable again for 4 heartbeat intervals; follower 2 has {held} of 12 entries"
+        "the log has been readable again for 4 heartbeat intervals; follower 2 has {held} of {all} entries"
     );
     unreadable_log_is_not_cut_off()
 }
 
+/// > It deletes nothing else, even if it cannot read its log.
 const NOT_CUT_OFF: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#conflicts",
     "entries are removed only if they conflict: a temporarily unreadable entry must not be treated as \
      missing",
     "the later entries that the follower has acknowledged would be lost",
@@ -243,8 +250,13 @@ fn unreadable_log_is_not_cut_off() -> Check {
     Ok(())
 }
 
+/// > If a follower that may lack entries responds to a heartbeat, the leader sends it an append, even while
+/// > it waits in the Probe state or its window is full.
+///
+/// > If a message with a new commit index is lost, the next heartbeats, or the appends that their responses
+/// > trigger, deliver it.
 const REJOINS: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#flow-control, 2a-replication.md#commit",
     "heartbeats alone are enough to make a follower catch up after it was unreachable",
     "the follower would lag until the next client write, and add no fault tolerance until then",
 );

@@ -19,8 +19,10 @@ fn leader(voters: u64, proposals: u64) -> Check<Peer> {
     Ok(peer)
 }
 
+/// > A leader commits an entry once a majority has stored it and the entry is from the leader's own term
+/// > (§5.4.2).
 const MAJORITY: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#commit",
     "an entry of the leader's term is committed once a majority, the leader included, has stored it, and not before",
     "with fewer replicas, a committed entry can be lost; if more are required, one failed member stops the \
      group",
@@ -47,8 +49,10 @@ pub fn majority_commits() -> Check {
     Ok(())
 }
 
+/// > A leader commits an entry once a majority has stored it and the entry is from the leader's own term
+/// > (§5.4.2). All earlier entries are committed with it.
 const ORDER: Promise = Promise::new(
-    "§5.3, §5.4",
+    "§5.3, §5.4, 2a-replication.md#commit",
     "the commit index is the highest index that a majority has stored",
     "a higher commit index covers entries that a crash can lose; a lower one delays entries unnecessarily",
 );
@@ -91,8 +95,10 @@ pub fn commit_is_what_a_majority_holds() -> Check {
     Ok(())
 }
 
+/// > The leader counts itself, so in a group of one it commits immediately. Learners receive the log and the
+/// > commit index, but do not count.
 const ALONE: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#commit",
     "a leader that is alone in its group is a majority: what it appends is committed at once",
     "a group of one would never respond to a client",
 );
@@ -123,8 +129,10 @@ pub fn single_peer_commits_at_once() -> Check {
     Ok(())
 }
 
+/// > A leader commits an entry once a majority has stored it and the entry is from the leader's own term
+/// > (§5.4.2). All earlier entries are committed with it.
 const OWN_TERM: Promise = Promise::new(
-    "§5.4.2, figure 8",
+    "§5.4.2, figure 8, 2a-replication.md#commit",
     "a leader counts replicas only to commit entries of its own term; entries of earlier terms are \
      committed together with those",
     "an entry of an old term can be replaced even if a majority holds it, so committing it by counting \
@@ -164,8 +172,9 @@ pub fn old_terms_are_not_counted() -> Check {
     Ok(())
 }
 
+/// > The majority is counted among the voters only, and each voter counts once.
 const ONCE_EACH: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#commit",
     "a majority consists of distinct members: a duplicated response counts once, and a non-member's \
      response does not count",
     "an entry would be committed that a majority does not hold",
@@ -197,8 +206,10 @@ pub fn answers_count_once_and_from_members_only() -> Check {
     Ok(())
 }
 
+/// > Followers learn the commit index from the leader's appends and heartbeats, without waiting for another
+/// > proposal.
 const TOLD: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#commit",
     "followers learn that an entry is committed at the latest with the next heartbeats, without a new proposal",
     "followers would apply the last write only when a client writes again",
 );
@@ -231,8 +242,10 @@ pub fn followers_learn_of_the_commit() -> Check {
     Ok(())
 }
 
+/// > If a message with a new commit index is lost, the next heartbeats, or the appends that their responses
+/// > trigger, deliver it.
 const NEWS_LOST: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#commit",
     "a follower that missed a commit index update gets it with the next heartbeats, either in the \
      heartbeats or in appends that their responses trigger",
     "after one lost message, a follower would not apply the last write until a client writes again",
@@ -279,8 +292,9 @@ pub fn lost_commit_news_is_made_up_for() -> Check {
     Ok(())
 }
 
+/// > A heartbeat carries `min(matched, commit)`, and the follower commits up to that index.
 const WITHIN_MATCH: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#commit",
     "a heartbeat carries no commit index beyond what its receiver is known to hold",
     "the receiver may have different entries at those indexes, and would treat them as committed",
 );
@@ -311,8 +325,9 @@ pub fn heartbeat_commit_stays_within_match() -> Check {
     heartbeat_commit_stays_within_commit()
 }
 
+/// > A heartbeat carries `min(matched, commit)`, and the follower commits up to that index.
 const WITHIN_COMMIT: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#commit",
     "a heartbeat carries no commit index beyond the leader's own, however much its receiver holds",
     "the receiver would apply entries that only a minority has, and that the next leader may replace",
 );
@@ -337,8 +352,10 @@ fn heartbeat_commit_stays_within_commit() -> Check {
     Ok(())
 }
 
+/// > Every peer returns each committed entry once, in log order, and at most `max_ready_bytes` at a time,
+/// > even if the state machine has not finished the earlier ones.
 const GIVEN: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#commit",
     "committed entries, including those of earlier terms, are applied exactly once and in log order",
     "state machines would differ",
 );
@@ -360,8 +377,11 @@ pub fn leader_applies_in_order() -> Check {
     Ok(())
 }
 
+/// > Only committed entries are given to the caller to apply. Every peer returns each committed entry once,
+/// > in log order, and at most `max_ready_bytes` at a time, even if the state machine has not finished the
+/// > earlier ones.
 const NOT_BEFORE: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#commit",
     "no entry is applied before it is committed",
     "a write could take effect, and be lost",
 );

@@ -92,8 +92,10 @@ impl Line {
     }
 }
 
+/// > A follower should receive each entry about once, even if its responses are late or an append is lost.
+/// > The limit is four copies on average.
 const LATE_ANSWERS: Promise = Promise::new(
-    "handout",
+    "2a-replication.md#flow-control",
     "a follower whose responses are delayed is sent each entry about once, and at most four times on \
      average",
     "the busier the group, the more bandwidth would go to resent entries, which delays responses further",
@@ -114,8 +116,10 @@ pub fn late_answers_cost_no_copies() -> Check {
     Ok(())
 }
 
+/// > A follower should receive each entry about once, even if its responses are late or an append is lost.
+/// > The limit is four copies on average.
 const ONE_LOSS: Promise = Promise::new(
-    "handout",
+    "2a-replication.md#flow-control",
     "after one lost append, the entries that follow it are resent about once; each is sent at most four \
      times on average",
     "a slightly lossy network would be flooded with resent entries, and lose even more",
@@ -126,7 +130,7 @@ const ONE_LOSS: Promise = Promise::new(
 pub fn one_loss_costs_few_copies() -> Check {
     for lost in [0, 10, 40] {
         let mut line = Line::busy(ONE_LOSS, 1)?;
-        line.wire.remove(lost.min(line.wire.len() - 1));
+        line.wire.remove(lost.min(line.wire.len().saturating_sub(1)));
         line.settle(ONE_LOSS)?;
         for _ in 0..4 * HEARTBEAT {
             line.leader.tick(1)?;
@@ -137,8 +141,11 @@ pub fn one_loss_costs_few_copies() -> Check {
     Ok(())
 }
 
+/// > A valid hint is never below the last entry that the two logs share.
+///
+/// > A follower that lacks four entries should therefore be sent only a few, however long the log is.
 const SMALL_GAP: Promise = Promise::new(
-    "§5.3, handout",
+    "§5.3, 2a-replication.md#conflicts",
     "the cost of catching up depends on the entries that a follower lacks, not on the length of the log. \
      The hint in a rejection therefore names an index that is not below the last entry that the logs share, \
      and the follower's term at that index",
@@ -182,8 +189,10 @@ pub fn small_gap_costs_little() -> Check {
     Ok(())
 }
 
+/// > An idle group should exchange only heartbeats and their responses. The limit is eight messages per
+/// > follower and heartbeat interval.
 const CALM: Promise = Promise::new(
-    "handout",
+    "2a-replication.md#flow-control",
     "an idle group exchanges heartbeats and their responses, and at most eight messages per follower and \
      heartbeat interval",
     "ten thousand idle groups on one machine would keep it busy",

@@ -6,8 +6,13 @@ use crate::unit::fixture::{HEARTBEAT, Peer, Setup};
 use crate::unit::model_follower::ModelFollower;
 use crate::unit::{Check, Promise, ensure, msg};
 
+/// > An append carries at most `max_message_bytes` of entry data, but always at least one entry if there is
+/// > one to send.
+///
+/// > The leader then checks whether it can commit more entries, and sends this follower any entries that it
+/// > still lacks.
 const BYTES: Promise = Promise::new(
-    "handout",
+    "2a-replication.md#flow-control, 2a-replication.md#responses",
     "an append carries at most max_message_bytes of entry data, but always at least one entry if any is \
      pending. A limit of 0 therefore means one entry per message",
     "a follower that is far behind would be sent its whole backlog in one message, again and again",
@@ -47,14 +52,23 @@ pub fn appends_respect_the_byte_limit() -> Check {
     Ok(())
 }
 
+/// > At most `max_inflight_messages` appends with entries are in flight, and no more are sent once they total
+/// > `max_inflight_bytes`.
+///
+/// > A response frees the slots of all appends that it acknowledges.
 const INFLIGHT: Promise = Promise::new(
-    "handout",
+    "2a-replication.md#flow-control",
     "at most max_inflight_messages appends with entries are in flight to a follower that does not respond",
     "messages would overwhelm a slow follower and exhaust the leader's memory",
 );
 
+/// > A leader sends `MsgHeartbeat` to every other member every `heartbeat_ticks`, and immediately on the
+/// > local message `MsgBeat`.
+///
+/// > If a follower that may lack entries responds to a heartbeat, the leader sends it an append, even while
+/// > it waits in the Probe state or its window is full.
 const STILL_LED: Promise = Promise::new(
-    "§5.2, handout",
+    "§5.2, 2a-election.md#heartbeats, 2a-replication.md#flow-control",
     "a follower whose in-flight window is full still gets heartbeats, and their responses resume \
      replication",
     "if the append responses are lost, replication to that follower would stall forever",
@@ -110,8 +124,12 @@ pub fn unanswered_appends_are_limited() -> Check {
     Ok(())
 }
 
+/// > At most `max_inflight_messages` appends with entries are in flight, and no more are sent once they total
+/// > `max_inflight_bytes`.
+///
+/// > A response frees the slots of all appends that it acknowledges.
 const INFLIGHT_BYTES: Promise = Promise::new(
-    "handout",
+    "2a-replication.md#flow-control",
     "a leader stops sending appends to a follower once those in flight total max_inflight_bytes; the append \
      that reaches the limit is still sent",
     "a few large entries would fill the memory of a leader with a slow follower",
@@ -159,8 +177,9 @@ pub fn unanswered_bytes_are_limited() -> Check {
     Ok(())
 }
 
+/// > A response frees the slots of all appends that it acknowledges.
 const ROOM: Promise = Promise::new(
-    "handout",
+    "2a-replication.md#flow-control",
     "an acknowledged append is no longer in flight, and frees a slot for the next",
     "once the in-flight limit is reached, replication would proceed only at the pace of heartbeats",
 );
@@ -219,8 +238,9 @@ fn answer_makes_room_for_what_it_covers(mut peer: Peer, limit: usize) -> Check {
     Ok(())
 }
 
+/// > A follower that does not respond must not delay the others.
 const OTHERS: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#flow-control",
     "a follower that does not respond does not delay the other followers",
     "one slow machine would delay every write until the next heartbeat",
 );

@@ -24,23 +24,38 @@ fn follower(log: &[Term], commit: Index) -> Check<Peer> {
     Ok(peer)
 }
 
-/// Delivers `append` to the follower `peer`, and returns its response. Fails with a violation of the
-/// requirement `promise` unless there is exactly one response, addressed to leader 2 in term 5.
-fn answer(promise: Promise, peer: &mut Peer, append: Message) -> Check<Message> {
+/// Delivers `append` to the follower `peer`, and returns its response. Fails unless there is exactly one
+/// response, addressed to leader 2 in term 5.
+fn answer(peer: &mut Peer, append: Message) -> Check<Message> {
     let heard = msg::describe(&append);
     peer.hears(append)?;
     let sent = peer.sends_kind(MsgAppendResponse);
-    ensure!(promise, sent.len() == 1, "the follower received {heard}, and sent {}", msg::describe_all(&sent));
+    ensure!(
+        RESPONDS,
+        sent.len() == 1,
+        "the follower received {heard}, and sent {}",
+        msg::describe_all(&sent)
+    );
     let right = (sent[0].to, sent[0].term) == (2, 5);
-    ensure!(promise, right, "the follower received {heard}, and sent {}", msg::describe(&sent[0]));
+    ensure!(RESPONDS, right, "the follower received {heard}, and sent {}", msg::describe(&sent[0]));
     Ok(sent[0].clone())
 }
 
+/// > A follower that has this preceding entry accepts the append. It responds with the last index that this
+/// > message proves to match, which is `index + entries.len()`. If its own commit index is higher, it may
+/// > respond with that instead.
 const TAKES: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#append",
     "a follower that has an append's previous entry stores the new entries, and acknowledges the previous \
      index plus the number of new entries",
     "the leader would not know what it may commit",
+);
+
+/// > Either way it sends exactly one `MsgAppendResponse`.
+const RESPONDS: Promise = Promise::new(
+    "§5.3, 2a-replication.md#append",
+    "a follower sends its leader exactly one response to each append, with the current term",
+    "the leader could neither commit nor find where the logs match",
 );
 
 /// Tests that a follower stores an append that matches its log, and acknowledges the append's last index.
@@ -54,7 +69,7 @@ pub fn matching_append_is_taken() -> Check {
     ];
     for (log, prev, new, expected) in cases {
         let mut peer = follower(log, 0)?;
-        let answer = answer(TAKES, &mut peer, msg::append(2, 1, 5, prev, new, 0))?;
+        let answer = answer(&mut peer, msg::append(2, 1, 5, prev, new, 0))?;
         let (ours, seen) = (describe_log(&ids(log)), describe_log(&peer.log()));
         let name = format!(
             "a follower with the log {ours} received {} entries after {}@{} (index@term)",
@@ -69,8 +84,9 @@ pub fn matching_append_is_taken() -> Check {
     Ok(())
 }
 
+/// > It responds with the last index that this message proves to match, which is `index + entries.len()`.
 const COVERED: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#append",
     "a response acknowledges the last index that the append proved to match, not the follower's last index, \
      because later entries may differ from the leader's",
     "the leader would count entries as stored that its followers do not hold, and lose what it committed",
@@ -83,7 +99,7 @@ pub fn success_names_what_was_covered() -> Check {
         [(at(2, 1), &[], 2), (at(1, 1), &[1], 2), (at(0, 0), &[1], 1), (at(2, 1), &[1], 3)];
     for (prev, new, expected) in cases {
         let mut peer = follower(&[1, 1, 1, 3, 3, 3], 0)?;
-        let answer = answer(COVERED, &mut peer, msg::append(2, 1, 5, prev, new, 0))?;
+        let answer = answer(&mut peer, msg::append(2, 1, 5, prev, new, 0))?;
         let right = !answer.reject && answer.index == expected;
         let name = format!("the follower's log has 6 entries, and the append ended at index {expected}");
         ensure!(COVERED, right, "{name}; it responded {}", msg::describe(&answer));
@@ -91,8 +107,13 @@ pub fn success_names_what_was_covered() -> Check {
     Ok(())
 }
 
+/// > A follower that does not have the preceding entry rejects the append.
+///
+/// > `index` repeats the `index` of the rejected append.
+///
+/// > A rejected append changes neither the follower's log nor its commit index.
 const CHECKS: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#append, 2a-replication.md#conflicts",
     "a follower that lacks an append's previous entry responds with reject and that entry's index, and \
      leaves its log unchanged",
     "logs would have gaps, or differ below entries that are equal",
@@ -111,7 +132,7 @@ pub fn append_that_does_not_fit_is_refused() -> Check {
     ];
     for (log, prev, new) in cases {
         let mut peer = follower(log, 0)?;
-        let answer = answer(CHECKS, &mut peer, msg::append(2, 1, 5, prev, new, 9))?;
+        let answer = answer(&mut peer, msg::append(2, 1, 5, prev, new, 9))?;
         let (ours, seen) = (describe_log(&ids(log)), describe_log(&peer.log()));
         let name = format!(
             "a follower with the log {ours} received {} entries after {}@{} (index@term)",
@@ -132,8 +153,11 @@ pub fn append_that_does_not_fit_is_refused() -> Check {
     Ok(())
 }
 
+/// > A valid hint is never below the last entry that the two logs share.
+///
+/// > `log_term` is the term of the follower's entry at `reject_hint`, or 0 if it has none there.
 const HONEST: Promise = Promise::new(
-    "§5.3, handout",
+    "§5.3, 2a-replication.md#conflicts",
     "the hint of a rejection is not below the last entry that the logs share, and names the term that the follower has there",
     "the leader would go back further than it must, and send again what the follower holds",
 );
@@ -169,8 +193,10 @@ pub fn refusal_hints_honestly() -> Check {
     Ok(())
 }
 
+/// > When a follower accepts an append, it deletes its first conflicting entry and all later ones, whether or
+/// > not they are already on disk (§5.3).
 const REPLACES: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#conflicts",
     "if a new entry has the same index as an existing one but another term, the existing entry and all \
      later ones are deleted. The new entries take their place, on disk too",
     "logs would differ forever",
@@ -189,7 +215,7 @@ pub fn conflicting_entries_are_replaced() -> Check {
     ];
     for (log, prev, new, expected) in cases {
         let mut peer = follower(log, 0)?;
-        let answer = answer(REPLACES, &mut peer, msg::append(2, 1, 5, prev, new, 0))?;
+        let answer = answer(&mut peer, msg::append(2, 1, 5, prev, new, 0))?;
         let (ours, seen) = (describe_log(&ids(log)), describe_log(&peer.log()));
         let sent = describe_log(
             &(prev.index + 1..).zip(new).map(|(index, &term)| at(index, term)).collect::<Vec<_>>(),
@@ -265,8 +291,9 @@ pub fn unwritten_conflicts_are_replaced() -> Check {
     Ok(())
 }
 
+/// > In particular, a delayed append must not shorten a correct log.
 const KEEPS: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#conflicts",
     "entries are deleted only if they conflict: an append that is older than what the follower holds must not shorten its \
      log",
     "a delayed message would delete entries that the leader counts as replicated and may have committed",
@@ -289,7 +316,7 @@ pub fn late_append_does_not_shorten_the_log() -> Check {
         let end = msg::end_of(&append);
         let heard = msg::describe(&append);
         for _ in 0..2 {
-            let answer = answer(KEEPS, &mut peer, append.clone())?;
+            let answer = answer(&mut peer, append.clone())?;
             let seen = describe_log(&peer.log());
             let same = peer.log() == ids(&[1, 1, 2, 2, 5]) && peer.status().last == at(5, 5);
             ensure!(
@@ -299,7 +326,7 @@ pub fn late_append_does_not_shorten_the_log() -> Check {
                  {seen}"
             );
             ensure!(
-                KEEPS,
+                TAKES,
                 !answer.reject && (end..=end.max(commit)).contains(&answer.index),
                 "a follower with commit index {commit} received {heard}, which matches its log; it \
                  responded {}",
@@ -310,8 +337,10 @@ pub fn late_append_does_not_shorten_the_log() -> Check {
     Ok(())
 }
 
+/// > An append carries the leader's commit index, and the follower commits up to that index or to the end of
+/// > the append, whichever is lower.
 const COMMIT: Promise = Promise::new(
-    "§5.3, figure 2",
+    "§5.3, figure 2, 2a-replication.md#commit",
     "an append raises the commit index to the lower of the leader's commit index and the append's last \
      index, because later entries are not known to match the leader's log",
     "a follower would apply entries that the leader is about to replace",
@@ -334,7 +363,7 @@ pub fn commit_stops_at_the_last_new_entry() -> Check {
         let mut peer = follower(log, 0)?;
         let append = msg::append(2, 1, 5, prev, new, commit);
         let heard = msg::describe(&append);
-        answer(COMMIT, &mut peer, append)?;
+        answer(&mut peer, append)?;
         let ours = describe_log(&ids(log));
         ensure!(
             COMMIT,
@@ -344,13 +373,14 @@ pub fn commit_stops_at_the_last_new_entry() -> Check {
         );
         let given: Vec<Index> = peer.applied.iter().map(|entry| entry.index).collect();
         let right = given.iter().copied().eq(1..=expected);
-        ensure!(COMMIT, right, "the commit index is {expected}; the state machine applied {given:?}");
+        ensure!(APPLIES, right, "the commit index is {expected}; the state machine applied {given:?}");
     }
     Ok(())
 }
 
+/// > A delayed message never lowers the commit index.
 const NEVER_BACK: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#commit",
     "the commit index never decreases",
     "committed entries may already be applied, which cannot be undone",
 );
@@ -379,15 +409,15 @@ pub fn commit_never_falls() -> Check {
     Ok(())
 }
 
+/// > A heartbeat carries `min(matched, commit)`, and the follower commits up to that index.
 const BEAT_COMMIT: Promise = Promise::new(
-    "§5.3",
-    "a heartbeat raises the follower's commit index to the one that it carries, but not beyond the \
-     follower's last entry",
+    "§5.3, 2a-replication.md#commit",
+    "a heartbeat raises the follower's commit index to the one that it carries",
     "followers would apply the last write only when a client writes again",
 );
 
 /// Tests that a heartbeat advances a follower's commit index. The test delivers heartbeats with increasing
-/// commit indexes, and one whose commit index is beyond the log, which no correct leader sends.
+/// commit indexes.
 pub fn heartbeat_raises_the_commit() -> Check {
     let mut peer = follower(&[1, 1, 1], 0)?;
     for commit in [1, 3] {
@@ -399,20 +429,13 @@ pub fn heartbeat_raises_the_commit() -> Check {
             peer.describe()
         );
     }
-    if peer.survives(msg::heartbeat(2, 1, 5, 7)) {
-        ensure!(
-            BEAT_COMMIT,
-            peer.commit() <= 3,
-            "the follower's log ends at index 3, and a heartbeat carried commit index 7; state now: {}",
-            peer.describe()
-        );
-        peer.round()?;
-    }
     Ok(())
 }
 
+/// > Every peer returns each committed entry once, in log order, and at most `max_ready_bytes` at a time,
+/// > even if the state machine has not finished the earlier ones.
 const APPLIES: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#commit",
     "a follower applies committed entries exactly once and in log order",
     "state machines would differ",
 );
@@ -438,11 +461,20 @@ pub fn follower_applies_in_order() -> Check {
     Ok(())
 }
 
+/// > Every peer returns each committed entry once, in log order, and at most `max_ready_bytes` at a time,
+/// > even if the state machine has not finished the earlier ones.
 const GIVEN_ONCE: Promise = Promise::new(
-    "handout",
+    "2a-replication.md#commit",
     "committed entries are returned once and in order, in batches of at most max_ready_bytes. Entries that \
      do not fit are in the next batch, even if the state machine has not caught up",
     "writes would be applied twice, or not at all",
+);
+
+/// > Highest index that the caller reported as applied.
+const APPLIED: Promise = Promise::new(
+    "raft::status::Status",
+    "status().applied is the index that was last passed to applied_to()",
+    "the peer could not tell which entries are still waiting to be applied",
 );
 
 /// Tests that each committed entry is returned for applying once, regardless of batching. The test takes
@@ -474,13 +506,14 @@ pub fn committed_entries_are_given_once() -> Check {
         );
         peer.core.advance_apply(20);
         let applied = peer.status().applied;
-        ensure!(GIVEN_ONCE, applied == 20, "everything is applied; status().applied is {applied}");
+        ensure!(APPLIED, applied == 20, "everything is applied; status().applied is {applied}");
     }
     Ok(())
 }
 
+/// > Entries that were appended in the meantime stay in it.
 const NOT_WRITTEN_YET: Promise = Promise::new(
-    "handout",
+    "2a-replication.md#log",
     "entries that arrive while earlier ones are being persisted remain pending for the next write",
     "the entries would be acknowledged without being persisted",
 );

@@ -32,8 +32,16 @@ fn ensure_equal(promise: Promise, net: &Net, when: &str) -> Check {
     Ok(())
 }
 
+/// > A leader gives each proposed entry, even one without data, the next index and the current term, appends
+/// > it to its log, and sends it to all other members.
+///
+/// > Followers learn the commit index from the leader's appends and heartbeats, without waiting for another
+/// > proposal.
+///
+/// > Every peer returns each committed entry once, in log order, and at most `max_ready_bytes` at a time,
+/// > even if the state machine has not finished the earlier ones.
 const REPLICATES: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#append, 2a-replication.md#commit",
     "every proposal that the leader accepts reaches every peer's log and state machine, in the same order",
     "replicas would differ",
 );
@@ -63,8 +71,10 @@ pub fn proposals_reach_everybody() -> Check {
     Ok(())
 }
 
+/// > A leader that can reach only a minority commits nothing, and its uncommitted entries are overwritten
+/// > when the partition heals.
 const MAJORITY_SIDE: Promise = Promise::new(
-    "§5.3, §5.4",
+    "§5.3, §5.4, 2a-replication.md#commit",
     "a leader without a majority commits nothing; when the network heals, the new leader's entries replace \
      its own",
     "lost writes would be acknowledged to clients, or replicas would diverge permanently",
@@ -107,8 +117,10 @@ pub fn minority_leader_gives_way() -> Check {
     Ok(())
 }
 
+/// > A candidate without that entry may win a later term and overwrite it. The losing peers follow the winner
+/// > and adopt its log.
 const OVERWRITES: Promise = Promise::new(
-    "§5.2, §5.3, §5.4.1",
+    "§5.2, §5.3, §5.4.1, 2a-replication.md#votes",
     "a candidate that lost its first election can win a later term, and then replaces uncommitted entries \
      of a minority, even newer ones",
     "a former leader would keep entries that no other peer has",
@@ -146,8 +158,10 @@ pub fn newer_uncommitted_entries_are_replaced() -> Check {
     Ok(())
 }
 
+/// > A new leader appends an empty entry of its own term, and committing it also commits the previous
+/// > leader's entries.
 const NEW_LEADER_COMMITS: Promise = Promise::new(
-    "§5.4.2, §8",
+    "§5.4.2, §8, 2a-replication.md#commit",
     "a new leader commits its predecessor's entries by committing its own empty entry, without any proposal",
     "the last writes of a crashed leader would hang until a client writes again",
 );
@@ -179,8 +193,11 @@ pub fn new_leader_commits_what_was_left() -> Check {
     Ok(())
 }
 
+/// > A peer votes only for a candidate whose log is at least as up to date as its own.
+///
+/// > The losing peers follow the winner and adopt its log.
 const STALE_CANDIDATE: Promise = Promise::new(
-    "§5.4.1",
+    "§5.4.1, 2a-replication.md#votes",
     "a peer that missed committed entries is not elected, however often it campaigns, but the group still gets a leader",
     "committed entries would be lost",
 );
@@ -217,9 +234,13 @@ pub fn peer_without_committed_entries_is_not_elected() -> Check {
     Ok(())
 }
 
+/// > A peer that returns with a higher term causes an election, but no committed entry is lost.
+///
+/// > With the election timer and the heartbeat timer, a group of connected peers elects a leader on its own,
+/// > and keeps it.
 const REJOINS: Promise = Promise::new(
-    "§5.1, §5.2",
-    "a peer that rejoins with a higher term causes at most one election: the group soon has a leader again, \
+    "§5.1, §5.2, 2a-replication.md#commit, 2a-election.md#timers",
+    "a peer that rejoins with a higher term causes an election, but the group soon has a leader again, \
      keeps its committed entries and commits new ones",
     "one peer with an unreliable link would stop the group",
 );
@@ -265,8 +286,9 @@ pub fn returning_peer_does_not_stop_the_group() -> Check {
     Ok(())
 }
 
+/// > Committed entries survive a simultaneous crash of all peers, as long as the disks survive.
 const CRASHES: Promise = Promise::new(
-    "§5.3, §5.4",
+    "§5.3, §5.4, 2a-replication.md#commit",
     "committed entries survive the crash of every peer at once, as long as the disks do",
     "writes that were acknowledged to clients would be lost",
 );
@@ -299,8 +321,11 @@ pub fn committed_entries_survive_crashes() -> Check {
     Ok(())
 }
 
+/// > Of two candidates in the same term, at most one wins, and the other then follows it.
+///
+/// > The losing peers follow the winner and adopt its log.
 const LOSING_CANDIDATE: Promise = Promise::new(
-    "§5.2, §5.3",
+    "§5.2, §5.3, 2a-election.md#roles, 2a-replication.md#votes",
     "a candidate that was cut off follows the leader that the others elected, and takes its log",
     "the candidate would campaign forever",
 );

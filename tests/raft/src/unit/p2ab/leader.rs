@@ -9,19 +9,23 @@ use crate::unit::model_follower::ModelFollower;
 use crate::unit::msg::{at, ids};
 use crate::unit::{Check, Promise, ensure, msg};
 
+/// > A new leader immediately appends an empty entry of its own term, and sends it to all other members.
 const EMPTY_ENTRY: Promise = Promise::new(
-    "§8",
+    "§8, 2a-replication.md#append",
     "a new leader appends an empty entry of its own term to its log",
     "entries of earlier terms could not be committed before a client writes again, and reads would hang",
 );
+/// > A new leader immediately appends an empty entry of its own term, and sends it to all other members.
 const SENT_AT_ONCE: Promise = Promise::new(
-    "§5.3, §8",
+    "§5.3, §8, 2a-replication.md#append",
     "a new leader sends its empty entry to all others at once",
     "until the next heartbeat, nothing is committed and no peer learns of the new leader",
 );
 
+/// > An append carries the leader's commit index, and the follower commits up to that index or to the end of
+/// > the append, whichever is lower.
 const NO_MORE: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#commit",
     "an append's commit index does not exceed the leader's",
     "followers would apply entries that may still be replaced",
 );
@@ -73,8 +77,10 @@ pub fn new_leader_appends_an_empty_entry() -> Check {
     Ok(())
 }
 
+/// > A leader gives each proposed entry, even one without data, the next index and the current term, appends
+/// > it to its log, and sends it to all other members.
 const PROPOSED: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#append",
     "the leader appends a proposal to its log as a new entry of its term, then sends it to all others",
     "writes would be lost, or reach the logs of only some peers",
 );
@@ -113,10 +119,13 @@ pub fn proposal_is_appended_and_sent() -> Check {
     Ok(())
 }
 
+/// > A leader gives each proposed entry, even one without data, the next index and the current term, appends
+/// > it to its log, and sends it to all other members.
+///
+/// > The ten entries of one proposal get ten consecutive indexes.
 const BATCH: Promise = Promise::new(
-    "§5.3",
-    "entries that are proposed together get consecutive indexes in their order; a proposal without entries \
-     is rejected",
+    "§5.3, 2a-replication.md#append",
+    "entries that are proposed together get consecutive indexes in their order",
     "all but one of the proposals would be lost",
 );
 
@@ -145,15 +154,6 @@ pub fn proposals_in_one_message_follow_each_other() -> Check {
         "the commands {data:?} were proposed in one message, but the log has them in another order"
     );
     peer.serves(&mut models)?;
-    peer.hears(msg::local(MsgPropose, 1))?;
-    let nothing = peer.answer.is_err() && peer.disk_entries() == kept;
-    ensure!(
-        BATCH,
-        nothing,
-        "a proposal without entries must fail and append nothing; it returned {:?}; state now: {}",
-        peer.answer,
-        peer.describe()
-    );
     for model in &models {
         let seen = msg::describe_log(&model.log());
         ensure!(
@@ -166,8 +166,9 @@ pub fn proposals_in_one_message_follow_each_other() -> Check {
     Ok(())
 }
 
+/// > Any other peer rejects proposals with `ProposalDropped`, and appends nothing.
 const LEADERS_ONLY: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#append",
     "only a leader accepts proposals; other peers return an error and append nothing",
     "the entry would be in one log only, while the client believes that it is being replicated",
 );
@@ -204,8 +205,10 @@ pub fn only_a_leader_takes_proposals() -> Check {
     Ok(())
 }
 
+/// > A peer starts with the log and the commit index on its disk, an empty tail, and `Config::applied` as its
+/// > applied index.
 const STORED: Promise = Promise::new(
-    "§5.3, figure 2",
+    "§5.3, figure 2, 2a-replication.md#log",
     "a restarted peer has exactly the entries, terms and commit index that are on its disk",
     "committed entries would be lost, or missing entries would be treated as present",
 );
@@ -242,8 +245,9 @@ pub fn restart_keeps_the_log() -> Check {
     Ok(())
 }
 
+/// > A lower index gives `Compacted`, and an index after the last entry gives `Unavailable`.
 const OUTSIDE: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#log",
     "the log has no entries and no terms past its last index",
     "an append past the end of the log would seem to match, and leave a gap",
 );

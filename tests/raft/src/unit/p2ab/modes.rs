@@ -1,8 +1,5 @@
 //! Tests of log replication with learners, check-quorum, reads and lazy commit. With lazy commit, a leader
 //! sends no separate message to announce a commit.
-//!
-//! Students write the handling of learners. The course provides the other three features, but they work only
-//! if the student's replication code is correct.
 
 use proto::eraftpb::MessageType::{MsgAppend, MsgHeartbeat, MsgReadIndexResp};
 use raft::Role;
@@ -11,8 +8,13 @@ use crate::unit::fixture::{ELECTION, Mode, Setup};
 use crate::unit::model_follower::ModelFollower;
 use crate::unit::{Check, Promise, ensure, msg};
 
+/// > Every `election_ticks`, a leader becomes a follower unless a majority of the voters, including itself,
+/// > has responded since the previous check.
+///
+/// > Any response to an append or a heartbeat counts, even a rejection, and even from a follower that waits
+/// > for a snapshot.
 const ALIVE: Promise = Promise::new(
-    "thesis §6.2, handout",
+    "thesis §6.2, 2a-extensions.md#check-quorum",
     "any response shows that a follower is alive: with check-quorum, a leader stays leader while a majority \
      responds",
     "healthy leaders would step down again and again",
@@ -70,8 +72,16 @@ fn refusals_keep_a_leader() -> Check {
     Ok(())
 }
 
+/// > The leader notes its commit index as the read index, and immediately sends heartbeats with a new
+/// > `context`.
+///
+/// > Once a majority of the voters, including the leader, has repeated it, that read and all earlier ones are
+/// > confirmed.
+///
+/// > The leader responds to a forwarded read with one `MsgReadIndexResp`, which has the same entry and the
+/// > read index in `index`.
 const READS: Promise = Promise::new(
-    "thesis §6.4",
+    "thesis §6.4, 2a-extensions.md#read-index",
     "for a read request, a leader sends a round of heartbeats with a new context, and responds once a \
      majority has echoed that context",
     "a store could not serve reads, or would serve stale ones",
@@ -105,8 +115,12 @@ pub fn read_is_confirmed_by_heartbeats() -> Check {
     Ok(())
 }
 
+/// > With the option `lazy_commit`, the leader sends no extra message just to announce a commit index.
+///
+/// > Followers learn the commit index from the leader's appends and heartbeats, without waiting for another
+/// > proposal.
 const LAZY: Promise = Promise::new(
-    "handout",
+    "2a-replication.md#commit",
     "with `lazy_commit`, the commit index is sent with the next append or heartbeat, not in a separate \
      message",
     "a busy store would send twice as many messages as it needs",
@@ -149,8 +163,12 @@ pub fn lazy_commit_needs_no_messages() -> Check {
     Ok(())
 }
 
+/// > Learners receive the log and the commit index, but do not count.
+///
+/// > If a follower that may lack entries responds to a heartbeat, the leader sends it an append, even while
+/// > it waits in the Probe state or its window is full.
 const LEARNERS: Promise = Promise::new(
-    "thesis §4.2.1",
+    "thesis §4.2.1, 2a-replication.md#commit, 2a-replication.md#flow-control",
     "a learner receives the log and the commit index like any member, but does not count towards a majority",
     "a learner would never catch up enough to become a voter, or entries would be committed without a \
      majority of the voters",

@@ -18,8 +18,10 @@ fn leader(setup: Setup) -> Check<(Peer, Vec<ModelFollower>)> {
     Ok((peer, models))
 }
 
+/// > After a rejection that is not stale, the leader moves `next` back no further than the hint requires, and
+/// > retries immediately.
 const CLOSED: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#responses",
     "after a rejection that is not stale, the leader immediately resends the missing entries, even if more \
      appends are in flight",
     "after one lost append, the follower would lag until the next heartbeat",
@@ -53,8 +55,9 @@ pub fn gap_in_the_stream_is_closed_at_once() -> Check {
     Ok(())
 }
 
+/// > An append without entries does not count towards the window.
 const NO_PLACE: Promise = Promise::new(
-    "handout",
+    "2a-replication.md#flow-control",
     "an append without entries does not count towards the in-flight limit",
     "appends that only announce a commit would delay later entries",
 );
@@ -88,8 +91,9 @@ pub fn empty_appends_take_no_place() -> Check {
     Ok(())
 }
 
+/// > If the commit index did not change, the leader sends nothing to the other followers.
 const NO_NEWS: Promise = Promise::new(
-    "handout",
+    "2a-replication.md#responses",
     "a response that commits nothing triggers no messages to other followers",
     "every response would trigger a message to every follower, which would trigger more responses",
 );
@@ -138,8 +142,10 @@ fn late_answer_to_a_probe_is_no_news() -> Check {
     Ok(())
 }
 
+/// > An append carries the leader's commit index, and the follower commits up to that index or to the end of
+/// > the append, whichever is lower.
 const TOLD: Promise = Promise::new(
-    "§5.3",
+    "§5.3, 2a-replication.md#commit",
     "an append carries the leader's commit index",
     "under load, followers would apply an entry a heartbeat later, or never",
 );

@@ -7,8 +7,12 @@ use crate::unit::fixture::Setup;
 use crate::unit::msg::{at, describe_log, ids};
 use crate::unit::{Check, Promise, ensure, msg};
 
+/// > When the caller reports them as persisted, they leave the tail. Entries that were appended in the
+/// > meantime stay in it.
+///
+/// > `stable_to`, which handles the report, must compare both with the log.
 const LEAVES: Promise = Promise::new(
-    "handout",
+    "2a-replication.md#log",
     "persisted entries are removed from the log's in-memory tail; entries that arrived or were replaced \
      during the write stay in that tail",
     "entries would be written repeatedly, or be acknowledged without being persisted",

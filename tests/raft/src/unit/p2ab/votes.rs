@@ -7,8 +7,11 @@ use crate::unit::fixture::Setup;
 use crate::unit::msg::{at, ids};
 use crate::unit::{Check, Promise, ensure, msg};
 
+/// > A peer votes only for a candidate whose log is at least as up to date as its own.
+///
+/// > Compare the terms of the last entries first, and the lengths only if those terms are equal.
 const UP_TO_DATE: Promise = Promise::new(
-    "§5.4.1",
+    "§5.4.1, 2a-replication.md#votes",
     "a vote goes only to a candidate whose log is at least as up to date: its last term is higher, or equal with a last \
      index that is not lower",
     "a leader without all committed entries would be elected, and delete them everywhere; or none could be elected",
@@ -56,8 +59,9 @@ pub fn vote_needs_an_up_to_date_log() -> Check {
     Ok(())
 }
 
+/// > For this comparison, a vote request names the candidate's last entry, whether or not it is committed.
 const REQUEST: Promise = Promise::new(
-    "§5.4.1",
+    "§5.4.1, 2a-replication.md#votes",
     "a candidate's request names the index and term of the last entry of its log, committed or not",
     "voters would compare against the wrong entry, and elect the wrong candidate or none",
 );
@@ -84,8 +88,10 @@ pub fn request_names_the_last_entry() -> Check {
     Ok(())
 }
 
+/// > A voter that rejects a candidate because of its log still adopts the candidate's higher term and becomes
+/// > a follower. Its vote remains available for another candidate.
 const REFUSED_TERM: Promise = Promise::new(
-    "§5.1, §5.4.1",
+    "§5.1, §5.4.1, 2a-replication.md#votes",
     "a peer that rejects a candidate for its outdated log still adopts the candidate's higher term, and \
      keeps its vote unused",
     "the peer that could win would stay in an old term, and all others would reject it",
@@ -125,8 +131,10 @@ pub fn refusal_adopts_the_term_and_keeps_the_vote() -> Check {
     Ok(())
 }
 
+/// > A voter that rejects a candidate because of its log still adopts the candidate's higher term and becomes
+/// > a follower.
 const LEADER_YIELDS: Promise = Promise::new(
-    "§5.1",
+    "§5.1, 2a-replication.md#votes",
     "a leader or candidate steps down for a vote request with a higher term, even if it rejects the request",
     "two leaders would be active at the same time",
 );

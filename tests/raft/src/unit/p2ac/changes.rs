@@ -11,8 +11,9 @@ use crate::unit::fixture::{Peer, Setup, is_empty};
 use crate::unit::msg::at;
 use crate::unit::{Check, Promise, ensure, msg};
 
+/// > `has_ready()` returns true if any field of the next `Ready` would have content, and false otherwise.
 const QUIET: Promise = Promise::new(
-    "handout",
+    "2a-rawnode.md#ready",
     "without pending work has_ready() is false, even after a tick that changed nothing",
     "a store with ten thousand peers would write and sync for nothing",
 );
@@ -46,8 +47,9 @@ pub fn idle_peer_has_no_ready() -> Check {
     Ok(())
 }
 
+/// > `has_ready()` returns true if any field of the next `Ready` would have content, and false otherwise.
 const ANY_NEWS: Promise = Promise::new(
-    "handout",
+    "2a-rawnode.md#ready",
     "any single kind of pending work makes has_ready() true",
     "a message, an entry or a vote would not be sent or persisted until other work produces a Ready",
 );
@@ -121,8 +123,9 @@ pub fn committed_entry_alone_is_news() -> Check {
     Ok(())
 }
 
+/// > The term, vote and commit index, if any of them changed since the last `Ready`.
 const ON_CHANGE: Promise = Promise::new(
-    "handout",
+    "raft::ready::Ready",
     "a Ready contains hard_state if, and only if, term, vote or commit index changed since the last Ready \
      that had one",
     "if it is missing, a crash loses votes and terms; if it is always present, each message costs an fsync",
@@ -181,8 +184,9 @@ pub fn hard_state_comes_on_change_only() -> Check {
     Ok(())
 }
 
+/// > Leader and role, if either changed since the last `Ready`.
 const SOFT: Promise = Promise::new(
-    "handout",
+    "raft::ready::Ready",
     "a Ready contains soft_state if, and only if, the role or the known leader changed since the last Ready \
      that had one",
     "the store would not notice when its peer gains or loses leadership",
@@ -243,8 +247,9 @@ pub fn soft_state_alone_is_news() -> Check {
     Ok(())
 }
 
+/// > `must_sync` is true if the term or the vote has changed, or if there are new entries or a snapshot.
 const SYNC: Promise = Promise::new(
-    "handout",
+    "2a-rawnode.md#ready",
     "must_sync is set whenever term, vote or entries are to be written",
     "a crash could undo a vote or an acknowledgement that was already sent, causing two leaders or a lost \
      entry",
@@ -282,8 +287,12 @@ pub fn must_sync_is_set_for_what_must_last() -> Check {
     Ok(())
 }
 
-const ONCE: Promise =
-    Promise::new("handout", "each message is returned once", "the network would fill with duplicates");
+/// > Each message and committed entry appears in exactly one `Ready`.
+const ONCE: Promise = Promise::new(
+    "2a-rawnode.md#ready",
+    "each message is returned once",
+    "the network would fill with duplicates",
+);
 
 /// Checks that a peer removes messages from its outbox when it returns them in a `Ready`, so that the next
 /// `Ready` does not return them again. Two copies of a request within one `Ready` are allowed.
@@ -310,8 +319,10 @@ pub fn messages_are_handed_out_once() -> Check {
     Ok(())
 }
 
+/// > The peer can receive ticks, messages and proposals between `ready()` and `advance()`. The messages and
+/// > entries that they produce belong to the next `Ready`.
 const IN_BETWEEN: Promise = Promise::new(
-    "handout",
+    "2a-rawnode.md#advance",
     "output that is produced between ready() and advance() is in the next Ready",
     "responses would be lost, and elections with them",
 );

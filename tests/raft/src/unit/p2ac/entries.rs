@@ -11,8 +11,12 @@ use crate::unit::msg::{at, describe_entries, describe_log, ids};
 use crate::unit::net::Net;
 use crate::unit::{Check, Promise, ensure, msg};
 
+/// > `advance(ready)` reports that the writes of that `Ready` are durable. Its entries are not returned for
+/// > writing again.
+///
+/// > Nothing is returned for writing, because the log is already on disk.
 const UNTIL_STORED: Promise = Promise::new(
-    "handout",
+    "2a-rawnode.md#advance, 2a-rawnode.md#restart",
     "a Ready contains exactly the entries that are not persisted yet. Entries count as persisted if they \
      were on disk at the start, or in an earlier Ready that was passed to advance()",
     "each Ready would write the whole log, or overwrite what is on disk",
@@ -46,8 +50,10 @@ pub fn entries_are_handed_out_until_stored() -> Check {
     Ok(())
 }
 
+/// > The peer can receive ticks, messages and proposals between `ready()` and `advance()`. The messages and
+/// > entries that they produce belong to the next `Ready`.
 const IN_BETWEEN: Promise = Promise::new(
-    "handout",
+    "2a-rawnode.md#advance",
     "advance() marks only the entries of its own Ready as persisted; entries that were appended after \
      ready() are in the next Ready",
     "entries would be acknowledged without being persisted",
@@ -75,8 +81,9 @@ pub fn entries_appended_in_between_are_kept() -> Check {
     Ok(())
 }
 
+/// > If an entry is overwritten during that time, the next `Ready` contains its replacement.
 const REPLACED: Promise = Promise::new(
-    "handout, §5.3",
+    "§5.3, 2a-rawnode.md#advance",
     "if a newer leader replaces entries while they are being persisted, the next Ready contains the \
      replacements",
     "the disk would keep entries that have been replaced in the in-memory log",
@@ -103,11 +110,18 @@ pub fn entries_replaced_in_between_are_kept() -> Check {
     Ok(())
 }
 
+/// > Each committed entry is returned once, even if the state machine has not applied it yet.
 const ONCE: Promise = Promise::new(
-    "handout",
-    "each committed entry is returned once and in order, regardless of the state machine's progress; \
-     status().applied is the index last passed to advance_apply()",
+    "2a-rawnode.md#advance",
+    "each committed entry is returned once and in order, regardless of the state machine's progress",
     "a state machine that applies on another thread would get its entries twice",
+);
+
+/// > The `applied` index is the one that the caller last passed to `advance_apply`.
+const APPLIED: Promise = Promise::new(
+    "2a-rawnode.md#advance",
+    "status().applied is the index that was last passed to advance_apply()",
+    "entries would count as applied while the state machine still works on them",
 );
 
 /// Tests that each committed entry appears in exactly one `Ready`, even if applying lags. The test takes
@@ -127,7 +141,7 @@ pub fn committed_entries_are_handed_out_once() -> Check {
             }
         }
         let applied = peer.status().applied;
-        ensure!(ONCE, applied == 0, "nothing was reported as applied; status().applied is {applied}");
+        ensure!(APPLIED, applied == 0, "nothing was reported as applied; status().applied is {applied}");
     }
     ensure!(
         ONCE,
@@ -138,7 +152,7 @@ pub fn committed_entries_are_handed_out_once() -> Check {
     for index in [2, 4] {
         peer.core.advance_apply(index);
         let applied = peer.status().applied;
-        ensure!(ONCE, applied == index, "after advance_apply({index}), status().applied is {applied}");
+        ensure!(APPLIED, applied == index, "after advance_apply({index}), status().applied is {applied}");
         let again = left_over(&mut peer).committed_entries;
         ensure!(
             ONCE,
@@ -150,8 +164,10 @@ pub fn committed_entries_are_handed_out_once() -> Check {
     Ok(())
 }
 
+/// > It is never returned for applying before it has been returned for writing, although both can happen in
+/// > the same `Ready`.
 const STORED_FIRST: Promise = Promise::new(
-    "handout",
+    "2a-rawnode.md#advance",
     "an entry is not returned for applying before it is returned for persisting",
     "after a crash the state machine would be ahead of the log",
 );
@@ -196,8 +212,10 @@ pub fn committed_entries_are_on_disk() -> Check {
     Ok(())
 }
 
+/// > The committed entries in one `Ready` total at most `max_ready_bytes`, but there is always at least one
+/// > if any is waiting.
 const LIMIT: Promise = Promise::new(
-    "handout",
+    "2a-rawnode.md#ready",
     "a Ready's committed entries have at most max_ready_bytes of data, but a Ready always contains at least \
      one entry if any is waiting to be applied",
     "a restarted peer would apply its whole log at once, and block the store's other peers",
@@ -247,15 +265,25 @@ pub fn committed_entries_respect_the_limit() -> Check {
     Ok(())
 }
 
+/// > It rejects local message types with an error, and changes nothing.
 const NOT_FROM_OUTSIDE: Promise = Promise::new(
-    "handout",
-    "step() accepts all messages that peers send, but rejects local message types with an error and without \
-     changing state",
+    "2a-rawnode.md#step",
+    "step() rejects local message types with an error, and changes no state",
     "any peer could force elections, or propose at a follower",
 );
 
+/// > A message from an older term is not an error.
+const STALE: Promise = Promise::new(
+    "2a-rawnode.md#step",
+    "step() returns Ok for a message of an older term",
+    "delayed messages are normal, but the caller would treat them as a fault",
+);
+
+/// > `Malformed` for a message that no correct peer of this group could have sent. This includes a message
+/// > for another peer, a message from this peer itself (except `MsgTransferLeader`), and a request with term
+/// > 0.
 const IMPOSSIBLE: Promise = Promise::new(
-    "handout",
+    "raft::raw_node::RawNode::step",
     "step() returns an error for a message that no correct peer can have sent: one addressed to another \
      peer, one from the receiver itself, or one with term 0",
     "a peer with another peer's disk or with corrupted memory would go unnoticed",
@@ -297,7 +325,7 @@ pub fn local_messages_are_refused() -> Check {
         peer.hears(kinds::sample(kind, 2, 1, 4))?;
         let (name, answer) = (kind.as_str_name(), &peer.answer);
         ensure!(
-            NOT_FROM_OUTSIDE,
+            STALE,
             answer.is_ok(),
             "{name} of an older term arrived from member 2; step() should return Ok, but returned {answer:?}"
         );
@@ -310,8 +338,11 @@ pub fn local_messages_are_refused() -> Check {
     Ok(())
 }
 
+/// > `propose` returns an error if nothing was appended.
+///
+/// > Any other peer rejects proposals with `ProposalDropped`, and appends nothing.
 const REFUSAL: Promise = Promise::new(
-    "handout",
+    "2a-rawnode.md#step, 2a-replication.md#append",
     "propose() returns an error if nothing was appended, as on followers and candidates",
     "the client would wait for an entry that is in no log",
 );
@@ -340,8 +371,10 @@ pub fn refused_proposal_is_an_error() -> Check {
     Ok(())
 }
 
+/// > If every peer's caller runs the loop above, the group elects a leader, replicates entries and applies
+/// > them.
 const WORKS: Promise = Promise::new(
-    "handout",
+    "2a-rawnode.md#ready",
     "a group that is driven by Ready and advance alone elects a leader, replicates, and applies everywhere",
     "the store could not use this Raft implementation",
 );

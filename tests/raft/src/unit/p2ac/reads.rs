@@ -8,8 +8,15 @@ use crate::unit::fixture::Setup;
 use crate::unit::model_follower::ModelFollower;
 use crate::unit::{Check, Promise, ensure, msg};
 
+/// > Once a majority of the voters, including the leader, has repeated it, that read and all earlier ones are
+/// > confirmed.
+///
+/// > A follower keeps no record of its requests, and treats every such response as a confirmed read.
+///
+/// > The next `Ready` returns all confirmed reads in `read_states`, in order and only once, even if there is
+/// > no other work.
 const CONFIRMED: Promise = Promise::new(
-    "handout, thesis §6.4",
+    "thesis §6.4, 2a-extensions.md#read-index",
     "a confirmed read is in the next Ready, even if that contains nothing else, and in no later one",
     "the client that reads would wait forever, or be answered twice",
 );
@@ -74,8 +81,12 @@ pub fn confirmed_read_is_handed_out_once() -> Check {
     Ok(())
 }
 
+/// > No more committed entries are returned while those that the caller has not applied yet total
+/// > `max_unapplied_bytes`.
+///
+/// > The entry that crosses it is still returned, but no later one.
 const NOT_BURIED: Promise = Promise::new(
-    "handout",
+    "2a-rawnode.md#ready, raft::config::Config",
     "a Ready contains no committed entries while those that were returned but not yet applied total \
      max_unapplied_bytes. The entry that reaches the limit is still returned, and the rest follow as soon \
      as the total drops",

@@ -9,8 +9,13 @@ use crate::unit::fixture::Setup;
 use crate::unit::msg::{describe_entries, describe_log, ids};
 use crate::unit::{Check, Promise, ensure, msg};
 
+/// > A restarting peer reads its persisted state from `Storage`: the term, the vote, the commit index, the
+/// > membership and the entries.
+///
+/// > After a restart, only the committed entries after that index are returned for applying. Nothing is
+/// > returned for writing, because the log is already on disk.
 const RESUMES: Promise = Promise::new(
-    "handout",
+    "2a-rawnode.md#restart",
     "after a restart, the first Readys return the entries that are committed but not applied. They ask for \
      no write, because everything is on disk already",
     "writes would be applied twice, or not at all",
@@ -74,8 +79,12 @@ pub fn restart_resumes_after_applied() -> Check {
     Ok(())
 }
 
+/// > A restarting peer reads its persisted state from `Storage`: the term, the vote, the commit index, the
+/// > membership and the entries.
+///
+/// > It wins with a majority of all voters, not merely of those that responded.
 const MEMBERS: Promise = Promise::new(
-    "handout",
+    "2a-rawnode.md#restart, 2a-election.md#campaign",
     "the members of the group are those that the storage's ConfState names",
     "a peer would compute majorities over the wrong members",
 );
@@ -119,8 +128,11 @@ pub fn restart_takes_members_from_storage() -> Check {
     Ok(())
 }
 
+/// > Any state that a message depends on is in the same `Ready` as the message, or in an earlier one.
+///
+/// > So if the message was sent, that state survives a crash.
 const DURABLE: Promise = Promise::new(
-    "handout, figure 2",
+    "figure 2, 2a-rawnode.md#restart",
     "the state that a message depends on is in the same Ready as the message, or in an earlier one. An \
      acknowledgement depends on its entries, and a vote response on the term and vote",
     "a crash would lose state that other peers rely on",

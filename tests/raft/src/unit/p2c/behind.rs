@@ -17,8 +17,9 @@ fn follower(log: &[Term], commit: Index) -> Check<Peer> {
     Ok(peer)
 }
 
+/// > If its index is at or below the commit index, ignore it, and respond with the commit index.
 const OLD: Promise = Promise::new(
-    "§7",
+    "§7, 2c-snapshots.md#restore",
     "a snapshot that is not ahead of the commit index is not installed: nothing changes, and the leader is told what the \
      follower holds",
     "the state machine would be rolled back, and committed entries would be lost",
@@ -68,8 +69,12 @@ pub fn old_snapshot_is_not_installed() -> Check {
     Ok(())
 }
 
+/// > Commit up to that entry, and keep the entries after it (§7).
+///
+/// > Whether it installs the snapshot or not, the follower sends a `MsgAppendResponse` with the last index
+/// > that is now known to match the leader's log.
 const KEEPS: Promise = Promise::new(
-    "§7",
+    "§7, 2c-snapshots.md#restore",
     "if a follower has the snapshot's last entry with the same term, it keeps the later entries, which it \
      may have acknowledged",
     "a committed entry could be lost",
@@ -114,8 +119,12 @@ pub fn matching_entries_behind_a_snapshot_are_kept() -> Check {
     Ok(())
 }
 
+/// > The log has the snapshot's last entry (same index and term).
+///
+/// > Discard the whole log, adopt the snapshot's membership, commit the snapshot's index, and continue the
+/// > log after it.
 const DIVERGENT: Promise = Promise::new(
-    "§7",
+    "§7, 2c-snapshots.md#restore",
     "a snapshot ahead of the commit index is installed unless the follower's log has the snapshot's last \
      entry. A log without that entry is replaced even if it is longer, because it then conflicts with the \
      leader's",
@@ -145,8 +154,10 @@ pub fn longer_log_that_differs_gives_way() -> Check {
     Ok(())
 }
 
+/// > A snapshot message from an older term changes nothing, and its sender gets a rejection with the current
+/// > term.
 const STALE: Promise = Promise::new(
-    "§5.1",
+    "§5.1, 2c-snapshots.md#restore",
     "a snapshot of an older term changes nothing, and its sender is told the current one",
     "a deposed leader could replace the log of a peer that no longer follows it",
 );
@@ -176,8 +187,11 @@ pub fn snapshot_of_an_older_term_changes_nothing() -> Check {
     Ok(())
 }
 
+/// > A follower must not reject an append that starts in the compacted part of its log.
+///
+/// > If its own commit index is higher, it may respond with that instead.
 const BELOW: Promise = Promise::new(
-    "§5.3, §7",
+    "§5.3, §7, 2c-snapshots.md#compaction, 2a-replication.md#append",
     "an append that begins before the follower's snapshot is not rejected, because the entries that the \
      snapshot covers are committed and therefore match every leader's log",
     "the leader would go further back, and fall back on a snapshot that the follower does not need",
@@ -219,8 +233,13 @@ pub fn append_below_the_snapshot_is_accepted() -> Check {
     Ok(())
 }
 
+/// > The caller may compact the log at any time, without telling Raft.
+///
+/// > The term at `first_index() - 1`, the last compacted entry, remains known.
+///
+/// > A lower index gives `Compacted`, and an index after the last entry gives `Unavailable`.
 const COMPACTED: Promise = Promise::new(
-    "§7",
+    "§7, 2c-snapshots.md#compaction, 2c-snapshots.md#invariants-to-keep-in-mind, 2a-replication.md#log",
     "entries that the application has compacted are no longer in the log; the term of the last compacted \
      entry is still known",
     "memory would grow forever, or appends right after the snapshot would be rejected",
@@ -260,8 +279,12 @@ pub fn log_shrinks_when_the_host_compacts() -> Check {
     Ok(())
 }
 
+/// > If that entry has been compacted, the leader calls `Storage::snapshot()` and sends the result in a
+/// > `MsgSnapshot`.
+///
+/// > The leader continues with the entries after the snapshot.
 const CATCHES_UP: Promise = Promise::new(
-    "§7",
+    "§7, 2c-snapshots.md#send",
     "a peer that was unreachable while the log was compacted gets a snapshot, then entries, and catches up \
      fully",
     "the peer would never catch up, and would add no fault tolerance",
@@ -314,8 +337,9 @@ pub fn absent_peer_catches_up_by_snapshot() -> Check {
     Ok(())
 }
 
+/// > If no message is lost, one snapshot is enough to bring a follower up to date.
 const NO_STORM: Promise = Promise::new(
-    "§7",
+    "§7, 2c-snapshots.md#send",
     "bringing one peer up to date takes one snapshot",
     "the network would be full of snapshots",
 );

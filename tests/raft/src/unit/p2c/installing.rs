@@ -16,8 +16,13 @@ fn follower(log: &[Term], commit: Index) -> Check<Peer> {
     Ok(peer)
 }
 
+/// > Discard the whole log, adopt the snapshot's membership, commit the snapshot's index, and continue the
+/// > log after it.
+///
+/// > Until more entries follow, the snapshot's last entry counts as the last entry of the log, including in
+/// > elections and after a restart.
 const REPLACES: Promise = Promise::new(
-    "§7",
+    "§7, 2c-snapshots.md#restore",
     "a snapshot that is ahead of a follower replaces its log: no entries remain, the snapshot's index and \
      term become the log's last, and its index is committed",
     "old entries would remain at indexes that the snapshot covers, and the next append would be rejected",
@@ -77,8 +82,13 @@ pub fn snapshot_replaces_the_log() -> Check {
     Ok(())
 }
 
+/// > Whether it installs the snapshot or not, the follower sends a `MsgAppendResponse` with the last index
+/// > that is now known to match the leader's log.
+///
+/// > Discard the whole log, adopt the snapshot's membership, commit the snapshot's index, and continue the
+/// > log after it.
 const ANSWERED: Promise = Promise::new(
-    "§7",
+    "§7, 2c-snapshots.md#restore",
     "a follower acknowledges a snapshot, because it now has the leader's log up to the snapshot's index",
     "the leader would wait, or send the snapshot again and again",
 );
@@ -120,8 +130,12 @@ pub fn snapshot_is_answered() -> Check {
     Ok(())
 }
 
+/// > Discard the whole log, adopt the snapshot's membership, commit the snapshot's index, and continue the
+/// > log after it.
+///
+/// > `progress` returns its record of each member, and `None` for any other peer.
 const MEMBERS: Promise = Promise::new(
-    "§7",
+    "§7, 2c-snapshots.md#restore, 2a-election.md#roles",
     "the snapshot's membership replaces the follower's",
     "the follower would campaign and count votes in an outdated membership",
 );
@@ -171,11 +185,20 @@ pub fn snapshot_brings_the_members() -> Check {
     Ok(())
 }
 
+/// > The next `Ready` returns an accepted snapshot for installation, exactly once, and no entries are applied
+/// > before it.
 const ONCE: Promise = Promise::new(
-    "handout",
+    "2c-snapshots.md#restore",
     "a received snapshot is in the next Ready, even if that Ready contains nothing else, and in no later \
      one. No entry is applied before the snapshot",
     "the state machine would be reset repeatedly, or never receive the snapshot",
+);
+
+/// > `must_sync` is true if the term or the vote has changed, or if there are new entries or a snapshot.
+const SYNC: Promise = Promise::new(
+    "2a-rawnode.md#ready",
+    "must_sync is set in a Ready that contains a snapshot",
+    "a crash could lose a snapshot that the follower has acknowledged",
 );
 
 /// Tests that a received snapshot appears in exactly one `Ready`.
@@ -191,7 +214,7 @@ pub fn snapshot_is_handed_out_once() -> Check {
         let ready = peer.core.ready();
         if let Some(meta) = ready.snapshot.as_ref().and_then(|snapshot| snapshot.metadata.as_ref()) {
             handed.push(at(meta.index, meta.term));
-            ensure!(ONCE, ready.must_sync, "a Ready contains a snapshot, but must_sync is not set");
+            ensure!(SYNC, ready.must_sync, "a Ready contains a snapshot, but must_sync is not set");
         }
         let early = describe_entries(&ready.committed_entries);
         ensure!(
@@ -213,8 +236,12 @@ pub fn snapshot_is_handed_out_once() -> Check {
     Ok(())
 }
 
+/// > More entries can arrive before the caller has installed the snapshot.
+///
+/// > Neither the new entries nor the newer snapshot may be lost when the caller then reports the older
+/// > snapshot, or older entries, as persisted.
 const TOGETHER: Promise = Promise::new(
-    "handout",
+    "2c-snapshots.md#restore",
     "entries that follow a snapshot are kept if they arrive before it is installed. A snapshot is kept if \
      it arrives while older entries are being persisted",
     "the log would have a gap, or entries from before the snapshot",
@@ -261,8 +288,10 @@ pub fn snapshot_and_entries_come_together() -> Check {
     Ok(())
 }
 
+/// > A newer snapshot can also arrive and replace it. Neither the new entries nor the newer snapshot may be
+/// > lost when the caller then reports the older snapshot, or older entries, as persisted.
 const NEWER: Promise = Promise::new(
-    "handout",
+    "2c-snapshots.md#restore",
     "a newer snapshot that comes while an older one is being installed is returned next",
     "the newer snapshot would never reach the state machine, although its entries are gone from the log, so \
      acknowledged writes would be lost",
@@ -294,8 +323,13 @@ pub fn newer_snapshot_is_not_lost() -> Check {
     Ok(())
 }
 
+/// > Until more entries follow, the snapshot's last entry counts as the last entry of the log, including in
+/// > elections and after a restart.
+///
+/// > Compacted entries are committed and applied, so a peer starts with commit and applied indexes of at
+/// > least `first_index() - 1`.
 const RESTARTS: Promise = Promise::new(
-    "§7, §5.4.1",
+    "§7, §5.4.1, 2c-snapshots.md#restore, 2c-snapshots.md#compaction",
     "after a snapshot is installed, its last entry counts as the log's last entry in elections and for the \
      commit index. This also holds after a restart",
     "a peer with only a snapshot could elect a leader that lacks committed entries, or could never be \
@@ -345,8 +379,9 @@ pub fn snapshot_counts_as_log() -> Check {
     Ok(())
 }
 
+/// > A peer that receives a snapshot in its own or a higher term follows the sender.
 const LEADERS_WORD: Promise = Promise::new(
-    "§5.2, §7",
+    "§5.2, §7, 2c-snapshots.md#restore",
     "only leaders send snapshots: a peer that receives one with its own or a higher term follows the sender",
     "a candidate would go on campaigning against the leader of its term",
 );

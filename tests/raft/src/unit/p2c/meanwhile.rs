@@ -10,8 +10,9 @@ use crate::unit::model_follower::ModelFollower;
 use crate::unit::msg::{at, describe_log};
 use crate::unit::{Check, Promise, ensure, msg};
 
+/// > In this state, the leader sends the follower only heartbeats, and serves the other followers as before.
 const STILL_LED: Promise = Promise::new(
-    "§5.2, handout",
+    "§5.2, 2c-snapshots.md#send",
     "a follower whose snapshot is in flight still gets heartbeats, and the others get entries",
     "a follower that receives nothing during a snapshot transfer would campaign against its leader",
 );
@@ -56,8 +57,10 @@ pub fn snapshot_on_its_way_silences_nobody() -> Check {
     Ok(())
 }
 
+/// > Any response to an append or a heartbeat counts, even a rejection, and even from a follower that waits
+/// > for a snapshot.
 const ALIVE: Promise = Promise::new(
-    "thesis §6.2, handout",
+    "thesis §6.2, 2a-extensions.md#check-quorum",
     "with check-quorum, a follower that responds to heartbeats while its snapshot is in flight counts as \
      alive",
     "a leader would step down while its only reachable follower is catching up",
@@ -68,8 +71,6 @@ const ALIVE: Promise = Promise::new(
 pub fn follower_that_waits_for_a_snapshot_is_alive() -> Check {
     let setup = Setup::raw(1, 3).mode(Mode::CheckQuorum).compacted(at(5, 1)).log(&[1, 1, 1]);
     let mut peer = setup.start()?;
-    // A peer that has just started assumes that it recently heard from a leader, so let that lease expire.
-    peer.tick(ELECTION)?;
     peer.wins()?;
     until_snapshot(ALIVE, &mut peer)?;
     for interval in 1..=4 * ELECTION / HEARTBEAT {
@@ -86,8 +87,10 @@ pub fn follower_that_waits_for_a_snapshot_is_alive() -> Check {
     Ok(())
 }
 
+/// > In this state, the leader sends the follower only heartbeats, and serves the other followers as before.
+/// > Delayed responses to earlier appends do not end the state.
 const NO_SECOND: Promise = Promise::new(
-    "handout",
+    "2c-snapshots.md#send",
     "no more entries or snapshots are sent to a follower until its snapshot has arrived or failed, even if \
      delayed append responses arrive",
     "each late response would cost a snapshot, the biggest message there is",
@@ -122,8 +125,9 @@ pub fn late_answers_bring_no_second_snapshot() -> Check {
     Ok(())
 }
 
+/// > A call of `report_snapshot` that comes after the follower's acknowledgement changes nothing.
 const LATE_REPORT: Promise = Promise::new(
-    "handout",
+    "2c-snapshots.md#send",
     "a snapshot status report that arrives after the follower's own response changes nothing",
     "a follower that has just caught up would be treated as lagging, and wait until the next heartbeat for \
      each entry",
@@ -155,8 +159,14 @@ pub fn late_report_changes_nothing() -> Check {
     Ok(())
 }
 
+/// > If that entry has been compacted, the leader calls `Storage::snapshot()` and sends the result in a
+/// > `MsgSnapshot`.
+///
+/// > If the snapshot lists this peer neither as a voter nor as a learner, ignore it in the same way.
+///
+/// > If its index is at or below the commit index, ignore it, and respond with the commit index.
 const MEMBERS: Promise = Promise::new(
-    "§7, thesis §4.2.1",
+    "§7, thesis §4.2.1, 2c-snapshots.md#send, 2c-snapshots.md#restore",
     "a snapshot is for the voters and learners that it lists: a learner is sent one and installs it, and a \
      peer that is not listed keeps its state",
     "learners would never catch up enough to become voters, or a removed peer would revive as a member of \

@@ -61,8 +61,11 @@ pub(super) fn until_snapshot(promise: Promise, peer: &mut Peer) -> Check<Message
     ))
 }
 
+/// > A follower whose next entry is still in the leader's log gets entries, and never a snapshot. If that
+/// > entry has been compacted, the leader calls `Storage::snapshot()` and sends the result in a
+/// > `MsgSnapshot`.
 const SENDS: Promise = Promise::new(
-    "§7",
+    "§7, 2c-snapshots.md#send",
     "a follower whose next entry is compacted is sent the complete snapshot that the storage returns",
     "a peer that was away too long would never catch up",
 );
@@ -107,8 +110,9 @@ pub fn follower_behind_the_log_gets_a_snapshot() -> Check {
     Ok(())
 }
 
+/// > A follower whose next entry is still in the leader's log gets entries, and never a snapshot.
 const PREFERS_LOG: Promise = Promise::new(
-    "§7",
+    "§7, 2c-snapshots.md#send",
     "a follower whose next entry is still in the log gets entries, and no snapshot",
     "snapshots are a thousand times more expensive than entries",
 );
@@ -137,8 +141,12 @@ pub fn follower_within_the_log_gets_entries() -> Check {
     Ok(())
 }
 
+/// > Generating a snapshot takes time, and until it is done the storage returns
+/// > `SnapshotTemporarilyUnavailable`.
+///
+/// > Send nothing, and retry when the follower next responds.
 const BUSY: Promise = Promise::new(
-    "handout",
+    "2c-snapshots.md#send",
     "while the storage has no snapshot ready (temporarily unavailable), none is sent, and the leader asks again later",
     "the peer would crash, or the follower wait forever, because making a snapshot takes a while",
 );
@@ -165,8 +173,9 @@ pub fn busy_storage_is_asked_again() -> Check {
     Ok(())
 }
 
+/// > In this state, the leader sends the follower only heartbeats, and serves the other followers as before.
 const ONE_AT_A_TIME: Promise = Promise::new(
-    "handout",
+    "2c-snapshots.md#send",
     "while a snapshot is in flight to a follower, heartbeats do not trigger a second one",
     "snapshots are big: the network, and the follower's disk, would be full of them",
 );
@@ -188,8 +197,9 @@ pub fn one_snapshot_at_a_time() -> Check {
     Ok(())
 }
 
+/// > The leader sends another snapshot when the follower next responds.
 const FAILED: Promise = Promise::new(
-    "handout",
+    "2c-snapshots.md#send",
     "when the application reports that a snapshot failed, the leader sends another once it hears from the \
      follower",
     "after one lost snapshot, the follower would never catch up",
@@ -205,8 +215,10 @@ pub fn failed_snapshot_is_sent_again() -> Check {
     Ok(())
 }
 
+/// > The follower acknowledges the snapshot's index or a later one, or the caller calls
+/// > `report_snapshot(Finish)`. The leader continues with the entries after the snapshot.
 const GOES_ON: Promise = Promise::new(
-    "§7",
+    "§7, 2c-snapshots.md#send",
     "once a snapshot has arrived, the leader continues with the entries after it",
     "the follower would get snapshot after snapshot, and never the end of the log",
 );

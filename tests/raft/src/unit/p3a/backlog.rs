@@ -10,8 +10,11 @@ use crate::unit::fixture::{Peer, Setup};
 use crate::unit::msg::at;
 use crate::unit::{Check, Promise, ensure, msg};
 
+/// > A peer does not campaign while it has a committed but unapplied change, even if it is told to campaign.
+/// > That change can be anywhere among its unapplied entries. Unapplied entries of other types do not prevent
+/// > a campaign, and neither do entries that a snapshot has replaced.
 const ANYWHERE: Promise = Promise::new(
-    "thesis §4.1, handout",
+    "thesis §4.1, 3a-membership.md#conf-change",
     "a peer does not campaign while any entry after its applied index and up to its commit index is a \
      membership change; other unapplied entries do not prevent a campaign",
     "the peer would count votes in an outdated membership, or a slow state machine would leave the group \
@@ -103,8 +106,9 @@ fn snapshot_is_no_backlog() -> Check {
     Ok(())
 }
 
+/// > `Storage` if the log cannot be read.
 const TOLD: Promise = Promise::new(
-    "handout",
+    "raft::raw_node::RawNode::campaign",
     "if a peer cannot read its log to check for an unapplied membership change, campaign() returns the \
      storage error",
     "the application would wait for a leader, and the disk failure would go unnoticed",

@@ -49,8 +49,15 @@ fn applies(peer: &mut Peer) -> Check {
     peer.hears(msg::append_ok(4, 1, 1, 2))
 }
 
+/// > It ends with any of the following events, and with no others:
+///
+/// > The new transfer replaces the old one.
+///
+/// > A new request names the leader itself.
+///
+/// > It stops accepting proposals, so that its log no longer grows.
 const ENDS: Promise = Promise::new(
-    "thesis §3.10, handout",
+    "thesis §3.10, 3a-membership.md#transfer",
     "a leader transfer ends on a higher term, on its timeout, on the target's removal, on a request for \
      another target, and on a request to transfer to the leader itself",
     "the leader would reject writes because of a transfer that is no longer wanted",
@@ -107,8 +114,13 @@ fn ensure_handed_to(promise: Promise, peer: &mut Peer, what: &str, expected: Pee
     Ok(())
 }
 
+/// > It ends with any of the following events, and with no others:
+///
+/// > A repeated request for the same transferee is ignored, and does not extend the timeout.
+///
+/// > A request that names a learner, a non-member or the leader itself starts no transfer.
 const GOES_ON: Promise = Promise::new(
-    "thesis §3.10, handout",
+    "thesis §3.10, 3a-membership.md#transfer",
     "a leader transfer is not ended by other responses, changes to other members, rejected proposals or \
      invalid transfer requests",
     "transfers would fail in a busy group, and the scheduler could not move leaders",
@@ -148,8 +160,11 @@ pub fn nothing_else_ends_a_hand_over() -> Check {
     Ok(())
 }
 
+/// > It replicates its log until the transferee has all of it, using a snapshot if necessary.
+///
+/// > As soon as the transferee is up to date, the leader sends it `MsgTimeoutNow`.
 const FROM_A_SNAPSHOT: Promise = Promise::new(
-    "thesis §3.10, §7",
+    "thesis §3.10, §7, 3a-membership.md#transfer",
     "a transfer target that needs a snapshot is sent the snapshot, then the entries after it, and then \
      MsgTimeoutNow",
     "leadership could not be transferred to a peer that has just joined",

@@ -9,8 +9,11 @@ use crate::unit::model_follower::ModelFollower;
 use crate::unit::net::Net;
 use crate::unit::{Check, Promise, ensure, msg};
 
+/// > A group can therefore grow and shrink one peer at a time, while it keeps serving requests.
+///
+/// > It takes effect on a peer when the caller applies the entry and calls `apply_conf_change`.
 const GROWS: Promise = Promise::new(
-    "thesis §4.1",
+    "thesis §4.1, 3a-membership.md#conf-change",
     "a group grows and shrinks peer by peer without an outage, and all members agree on who belongs to it",
     "moving data to another machine would stop the group, or split it",
 );
@@ -104,8 +107,10 @@ pub fn group_changes_peer_by_peer() -> Check {
     Ok(())
 }
 
+/// > The caller persists the resulting membership, so a restarted peer uses the membership of its last
+/// > applied change.
 const PERSISTS: Promise = Promise::new(
-    "thesis §4.1",
+    "thesis §4.1, 3a-membership.md#conf-change",
     "a restarted peer uses the membership of its last applied change",
     "the peer would compute majorities over an outdated membership",
 );
@@ -134,8 +139,10 @@ pub fn membership_survives_a_restart() -> Check {
     Ok(())
 }
 
+/// > A learner receives the log, but does not count towards a quorum and cannot be a transferee. Adding it as
+/// > a voter promotes it.
 const LEARNS: Promise = Promise::new(
-    "thesis §4.2.1",
+    "thesis §4.2.1, 3a-membership.md#conf-change",
     "a learner receives the log, but does not count towards a majority and cannot be a transfer target; \
      once promoted to voter, it counts",
     "a new peer without data would delay commits, which learners exist to avoid",

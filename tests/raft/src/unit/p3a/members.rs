@@ -4,7 +4,7 @@ use prost::Message as _;
 use proto::eraftpb::{ConfChange, EntryType, MessageType::MsgRequestVote};
 use raft::{PeerId, ProgressStatus, Ready, Role};
 
-use super::leader;
+use super::{about_to_apply, leader};
 use crate::unit::fixture::{ELECTION, Peer, Setup};
 use crate::unit::model_follower::ModelFollower;
 use crate::unit::{Check, Promise, ensure, msg};
@@ -16,8 +16,10 @@ fn talks_to(peer: &mut Peer, other: PeerId) -> Check<bool> {
     Ok(peer.sends().iter().any(|message| message.to == other))
 }
 
+/// > A membership change is a log entry of type `EntryConfChange`, which is replicated and committed like any
+/// > other.
 const AN_ENTRY: Promise = Promise::new(
-    "thesis §4.1",
+    "thesis §4.1, 3a-membership.md#conf-change",
     "a membership change is an entry of its own type: it is replicated, committed and returned like any other, with its \
      content",
     "the change would never be applied, or be given to the state machine as a command",
@@ -67,8 +69,11 @@ pub fn change_travels_as_an_entry_of_its_type() -> Check {
     Ok(())
 }
 
+/// > It takes effect on a peer when the caller applies the entry and calls `apply_conf_change`.
+///
+/// > Elections and commits count only the voters of the current membership.
 const WHEN_APPLIED: Promise = Promise::new(
-    "handout, thesis §4.1",
+    "thesis §4.1, 3a-membership.md#conf-change, 3a-membership.md#invariants-to-keep-in-mind",
     "a membership change takes effect when it is applied, which is at the same index on every peer. Until \
      then, the old membership counts",
     "two peers would count different majorities at the same point of the log",
@@ -136,8 +141,10 @@ pub fn change_takes_effect_when_applied() -> Check {
     Ok(())
 }
 
+/// > A new peer starts with an empty log. The leader creates a progress for it in the Probe state, and a new
+/// > voter counts towards the quorum immediately.
 const JOINS: Promise = Promise::new(
-    "thesis §4.1, §4.2.1",
+    "thesis §4.1, §4.2.1, 3a-membership.md#conf-change",
     "a new member is sent the log, and counts in every majority from then on",
     "the new member would stay empty, or entries would be committed without a majority of the new group",
 );
@@ -180,10 +187,21 @@ pub fn new_member_gets_the_log_and_counts() -> Check {
     Ok(())
 }
 
+/// > Adding a peer that is already a member, or removing one that is not, changes nothing.
+///
+/// > If the peer is already a member, the leader keeps its existing progress.
 const AGAIN: Promise = Promise::new(
-    "handout",
+    "3a-membership.md#invariants-to-keep-in-mind, 3a-membership.md#conf-change",
     "adding an existing member changes nothing: the leader keeps that member's progress",
     "the member's match index would fall to 0, and commits would stall",
+);
+
+/// > Changes nothing if that entry was already applied or is covered by a snapshot, or if the change would
+/// > turn a voter into a learner.
+const NO_DEMOTION: Promise = Promise::new(
+    "raft::raw_node::RawNode::apply_conf_change",
+    "applying AddLearnerNode for a voter changes nothing",
+    "a change that only adds a peer would shrink the quorum",
 );
 
 /// Tests that adding a peer that is already a member has no effect. The test adds an existing voter again, as
@@ -214,12 +232,12 @@ pub fn adding_a_member_again_changes_nothing() -> Check {
         "two of the voters 1, 2 and 3 have entry 3; state now: {}",
         peer.describe()
     );
-    let mut peer = leader(3)?;
+    let mut peer = about_to_apply(true)?;
     let members = peer.core.apply_conf_change(2, &msg::add_learner(2));
     let matched = peer.progress(2).map(|progress| progress.matched);
-    let same = members.voters == [1, 2, 3] && members.learners.is_empty() && matched == Some(1);
+    let same = members.voters == [1, 2, 3] && members.learners.is_empty() && matched == Some(2);
     ensure!(
-        AGAIN,
+        NO_DEMOTION,
         same,
         "AddLearnerNode 2 was applied, but member 2 is already a voter; the members are {members:?}, and \
          its match index is {matched:?}"
@@ -227,8 +245,12 @@ pub fn adding_a_member_again_changes_nothing() -> Check {
     Ok(())
 }
 
+/// > The leader sends nothing more to a removed peer, and that peer's votes and acknowledgements no longer
+/// > count.
+///
+/// > `progress` returns its record of each member, and `None` for any other peer.
 const LEAVES: Promise = Promise::new(
-    "thesis §4.1, §4.2",
+    "thesis §4.1, §4.2, 3a-membership.md#conf-change, 2a-election.md#roles",
     "a removed member is sent no more messages, and neither its acknowledgements nor its votes count",
     "removed peers could commit entries, and elect leaders",
 );
@@ -288,8 +310,9 @@ pub fn removed_member_counts_for_nothing() -> Check {
     Ok(())
 }
 
+/// > The quorum may now be smaller, so the leader must check whether it can commit more.
 const SMALLER: Promise = Promise::new(
-    "thesis §4.2",
+    "thesis §4.2, 3a-membership.md#conf-change",
     "when a member leaves, entries that a majority of the smaller group holds already are committed at once",
     "the entries would stay uncommitted until the next write",
 );
@@ -331,10 +354,13 @@ pub fn removal_commits_what_the_smaller_group_holds() -> Check {
     Ok(())
 }
 
+/// > It leads until it has applied the change. It then sends its commit index to the other peers, and steps
+/// > down.
+///
+/// > A peer that is not in its own membership does not campaign.
 const SELF: Promise = Promise::new(
-    "thesis §4.2.2",
-    "a leader that removes itself stops leading when the change is applied, even if it was the only voter, \
-     and never campaigns again",
+    "thesis §4.2.2, 3a-membership.md#conf-change",
+    "a leader that removes itself stops leading when the change is applied, and never campaigns again",
     "a peer outside of the group would disturb it, or lead it",
 );
 
@@ -344,6 +370,10 @@ pub fn leader_can_remove_itself() -> Check {
     for voters in [1, 3] {
         let mut peer = leader(voters)?;
         peer.proposes_change(&msg::remove(1))?;
+        if voters == 1 && peer.answer.is_err() {
+            // A leader may refuse to remove the last voter.
+            continue;
+        }
         for follower in 2..=voters {
             peer.hears(msg::append_ok(follower, 1, 1, 2))?;
         }
@@ -376,8 +406,10 @@ pub fn leader_can_remove_itself() -> Check {
     Ok(())
 }
 
+/// > It leads until it has applied the change. It then sends its commit index to the other peers, and steps
+/// > down.
 const TOLD: Promise = Promise::new(
-    "thesis §4.2.2, handout",
+    "thesis §4.2.2, 3a-membership.md#conf-change",
     "a leader that has removed itself tells the others what is committed, and steps down",
     "the others would keep the old membership, and might never elect a leader",
 );
@@ -429,8 +461,10 @@ fn loses(peer: &mut Peer) -> Ready {
     ready
 }
 
+/// > Adding it as a voter promotes it. The entries that it already has then count towards a quorum, so the
+/// > leader must check whether it can commit more.
 const PROMOTED: Promise = Promise::new(
-    "thesis §4.2.1, handout",
+    "thesis §4.2.1, 3a-membership.md#conf-change",
     "a learner that becomes a voter counts towards the quorum immediately, with its existing match index",
     "entries that a majority of the new group has would stay uncommitted until the next write",
 );

@@ -5,13 +5,14 @@ use proto::eraftpb::MessageType::{MsgPropose, MsgRequestVote};
 use proto::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType, Message};
 use raft::{Error, Index, Role};
 
-use super::leader;
+use super::{about_to_apply, leader};
 use crate::unit::fixture::{ELECTION, Peer, Setup};
 use crate::unit::msg::at;
 use crate::unit::{Check, Promise, ensure, msg};
 
+/// > It rejects a further change with `ConfChangePending` until it has applied the previous one.
 const ONE_AT_A_TIME: Promise = Promise::new(
-    "thesis §4.1",
+    "thesis §4.1, 3a-membership.md#conf-change",
     "a membership change is accepted only when all membership changes before it in the log are applied",
     "two concurrent changes can create two disjoint majorities, and therefore two leaders",
 );
@@ -45,8 +46,9 @@ fn ensure_refused(peer: &mut Peer, applied: Index, when: &str) -> Check {
     Ok(())
 }
 
+/// > The error holds the index of that previous change.
 const NAMED: Promise = Promise::new(
-    "handout",
+    "3a-membership.md#conf-change",
     "if a membership change is rejected because another is pending, the error contains the pending change's \
      log index",
     "an application that waits for that index would wait for the wrong entry, or forever",
@@ -109,8 +111,9 @@ pub fn one_change_at_a_time() -> Check {
     Ok(())
 }
 
+/// > It accepts no change until it has applied all the entries that it had when it was elected.
 const INHERITED: Promise = Promise::new(
-    "thesis §4.1",
+    "thesis §4.1, 3a-membership.md#conf-change",
     "a new leader accepts no membership change until it has applied those that it inherited in its log",
     "two concurrent changes can create two disjoint majorities, and therefore two leaders",
 );
@@ -152,8 +155,11 @@ pub fn new_leader_waits_for_inherited_changes() -> Check {
     Ok(())
 }
 
+/// > At most one membership change is pending (appended but not yet applied) at a time.
+///
+/// > It rejects a further change with `ConfChangePending` until it has applied the previous one.
 const AMONG_OTHERS: Promise = Promise::new(
-    "thesis §4.1, handout",
+    "thesis §4.1, 3a-membership.md#invariants-to-keep-in-mind, 3a-membership.md#conf-change",
     "a membership change is pending until it is applied, even if it was proposed after other entries in one \
      message. Of two changes that are proposed together, at most one takes effect",
     "two concurrent changes can create two disjoint majorities, and therefore two leaders",
@@ -203,8 +209,11 @@ pub fn change_among_other_entries_is_pending() -> Check {
     Ok(())
 }
 
+/// > Only the leader accepts a membership change.
+///
+/// > Any other peer rejects proposals with `ProposalDropped`, and appends nothing.
 const REFUSED: Promise = Promise::new(
-    "handout",
+    "3a-membership.md#conf-change, 2a-replication.md#append",
     "only a leader accepts membership changes; other peers return an error and append nothing",
     "the change would be in one peer's log only",
 );
@@ -232,8 +241,11 @@ pub fn only_a_leader_takes_changes() -> Check {
     Ok(())
 }
 
+/// > A peer does not campaign while it has a committed but unapplied change, even if it is told to campaign.
+///
+/// > A peer that cannot read its log to find out does not campaign.
 const KNOWS_ITS_GROUP: Promise = Promise::new(
-    "handout, thesis §4.1",
+    "thesis §4.1, 3a-membership.md#conf-change",
     "a peer does not campaign while it has a membership change that is committed and not applied",
     "the peer would count votes in an outdated membership, which allows two leaders",
 );
@@ -290,11 +302,37 @@ pub fn no_campaign_before_a_change_is_applied() -> Check {
             msg::describe_all(&asked)
         );
     }
+    vote_requests_carry_the_commit_index()
+}
+
+/// > To prevent this, vote requests and their rejections carry the index and term of the sender's last
+/// > committed entry, in `commit` and `commit_term`.
+const TELLS_COMMIT: Promise = Promise::new(
+    "3a-membership.md#conf-change",
+    "a vote request carries the index and term of its sender's last committed entry, in `commit` and \
+     `commit_term`",
+    "if only the candidate knows that a membership change is committed, the others keep using the old \
+     membership forever",
+);
+
+fn vote_requests_carry_the_commit_index() -> Check {
+    let mut peer = Setup::raw(1, 3).log(&[1, 2, 3]).applied(2).start()?;
+    peer.campaigns()?;
+    for request in peer.sends_kind(MsgRequestVote) {
+        let Message { commit, commit_term, .. } = request;
+        ensure!(
+            TELLS_COMMIT,
+            (commit, commit_term) == (2, 2),
+            "the candidate's last committed entry is 2@2 (index@term), but its vote request has commit \
+             {commit} and commit_term {commit_term}"
+        );
+    }
     Ok(())
 }
 
+/// > A change with `node_id` 0 has no effect.
 const NOBODY: Promise = Promise::new(
-    "handout",
+    "3a-membership.md#conf-change",
     "a change with node_id 0 has no effect when it is applied, which is how an application cancels a change",
     "a peer that does not exist would count in every majority",
 );
@@ -304,7 +342,7 @@ const NOBODY: Promise = Promise::new(
 pub fn empty_change_changes_nothing() -> Check {
     for leads in [false, true] {
         for kind in [ConfChangeType::AddNode, ConfChangeType::RemoveNode, ConfChangeType::AddLearnerNode] {
-            let mut peer = if leads { leader(3)? } else { Setup::raw(1, 3).start()? };
+            let mut peer = about_to_apply(leads)?;
             let before = (peer.status(), peer.core.conf_state());
             let empty = ConfChange { change_type: kind as i32, ..ConfChange::default() };
             let told = peer.core.apply_conf_change(2, &empty);

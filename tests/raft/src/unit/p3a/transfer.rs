@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use proto::eraftpb::Message;
-use proto::eraftpb::MessageType::{MsgAppend, MsgRequestVote, MsgTimeoutNow, MsgTransferLeader};
+use proto::eraftpb::MessageType::{MsgRequestVote, MsgTimeoutNow, MsgTransferLeader};
 use raft::{NONE, PeerId, Role};
 
 use super::leader;
@@ -17,8 +17,9 @@ fn transfer(peer: &mut Peer, target: PeerId) -> Check {
     peer.round()
 }
 
+/// > As soon as the transferee is up to date, the leader sends it `MsgTimeoutNow`.
 const AT_ONCE: Promise = Promise::new(
-    "thesis §3.10",
+    "thesis §3.10, 3a-membership.md#transfer",
     "a transfer target whose log is up to date is sent MsgTimeoutNow immediately",
     "the transfer would be delayed unnecessarily",
 );
@@ -53,10 +54,12 @@ pub fn caught_up_target_is_told_at_once() -> Check {
     Ok(())
 }
 
+/// > It replicates its log until the transferee has all of it, using a snapshot if necessary.
+///
+/// > As soon as the transferee is up to date, the leader sends it `MsgTimeoutNow`.
 const FIRST_THE_LOG: Promise = Promise::new(
-    "thesis §3.10",
-    "a transfer target that lacks entries is sent them immediately, and is sent MsgTimeoutNow only when it \
-     has all of them",
+    "thesis §3.10, 3a-membership.md#transfer",
+    "a transfer target is sent MsgTimeoutNow when it has all entries, and not before",
     "the target would lose its election, and the group be without a leader meanwhile",
 );
 
@@ -67,9 +70,6 @@ pub fn lagging_target_catches_up_first() -> Check {
     peer.proposes("a")?;
     peer.hears(msg::append_ok(2, 1, 1, 2))?;
     peer.sends();
-    // A leader that allows one in-flight append to peer 3 must wait for its response or for a heartbeat
-    // response.
-    let paused = peer.progress(3).is_some_and(|progress| progress.paused);
     transfer(&mut peer, 3)?;
     let sent = peer.sends();
     let all = msg::describe_all(&sent);
@@ -77,12 +77,6 @@ pub fn lagging_target_catches_up_first() -> Check {
     ensure!(
         FIRST_THE_LOG,
         !early,
-        "the transfer target 3 is known to have 1 of 2 entries; the leader sent {all}"
-    );
-    let helped = msg::of_kind(&sent, MsgAppend).iter().any(|append| append.to == 3);
-    ensure!(
-        FIRST_THE_LOG,
-        helped || paused,
         "the transfer target 3 is known to have 1 of 2 entries; the leader sent {all}"
     );
     peer.hears(msg::append_ok(2, 1, 1, 2))?;
@@ -106,8 +100,11 @@ pub fn lagging_target_catches_up_first() -> Check {
     Ok(())
 }
 
+/// > It stops accepting proposals, so that its log no longer grows.
+///
+/// > The group accepts no writes during a transfer, so the transfer must not last forever.
 const NO_PROPOSALS: Promise = Promise::new(
-    "thesis §3.10",
+    "thesis §3.10, 3a-membership.md#transfer",
     "a leader rejects proposals during a transfer, from the request until it learns of the new leader",
     "new entries would make the target's log stale again: under load the transfer never ends",
 );
@@ -148,8 +145,9 @@ pub fn no_proposals_during_a_transfer() -> Check {
     Ok(())
 }
 
+/// > The new transfer replaces the old one.
 const REPLACED: Promise = Promise::new(
-    "handout",
+    "3a-membership.md#transfer",
     "a second transfer request with another target replaces the first",
     "a scheduler that made a mistake could not correct it",
 );
@@ -185,8 +183,9 @@ pub fn second_target_replaces_the_first() -> Check {
     Ok(())
 }
 
+/// > A request that names a learner, a non-member or the leader itself starts no transfer.
 const NOTHING_TO_DO: Promise = Promise::new(
-    "handout",
+    "3a-membership.md#transfer",
     "a transfer to the leader itself, or to a peer that is not a member, does nothing: the leader goes on taking proposals",
     "the group would reject writes, waiting for a peer that never responds",
 );
@@ -220,11 +219,31 @@ pub fn transfer_to_self_or_stranger_does_nothing() -> Check {
     Ok(())
 }
 
+/// > A follower forwards the request to its leader, without changing `from`, or drops it if it knows no
+/// > leader.
+///
+/// > Every message from a peer carries the sender's term, and comparing it with the receiver's term shows
+/// > which of the two is out of date.
 const FORWARDED: Promise = Promise::new(
-    "handout",
+    "3a-membership.md#transfer, 2a-election.md#terms",
     "a follower forwards a transfer request to its leader, with the target's id in the message's `from` \
      field",
     "the request would be lost, or the wrong peer become leader",
+);
+
+/// > A follower forwards the request to its leader, without changing `from`, or drops it if it knows no
+/// > leader.
+const NO_LEADER: Promise = Promise::new(
+    "3a-membership.md#transfer",
+    "a follower that knows no leader drops a transfer request",
+    "the message would be addressed to a peer that does not exist",
+);
+
+/// > The election timer restarts on these events, and on no others:
+const NO_RESET: Promise = Promise::new(
+    "§5.2, 2a-election.md#timers",
+    "a transfer request does not restart a follower's election timer",
+    "a caller that keeps retrying would stop the group from replacing a failed leader",
 );
 
 /// Tests that a follower forwards a leader transfer request to its leader. The target is either the follower
@@ -267,7 +286,7 @@ pub fn follower_passes_the_request_on() -> Check {
     let campaigns = !peer.sends_kind(MsgRequestVote).is_empty();
     let silence = 10 * ELECTION;
     ensure!(
-        FORWARDED,
+        NO_RESET,
         campaigns,
         "the follower received only transfer requests for {silence} ticks, and nothing from its leader; \
          state now: {}",
@@ -277,7 +296,7 @@ pub fn follower_passes_the_request_on() -> Check {
     transfer(&mut peer, 3)?;
     let sent = peer.sends();
     ensure!(
-        FORWARDED,
+        NO_LEADER,
         sent.is_empty(),
         "the follower knows no leader, but sent {}",
         msg::describe_all(&sent)
@@ -285,8 +304,9 @@ pub fn follower_passes_the_request_on() -> Check {
     Ok(())
 }
 
+/// > On `MsgTimeoutNow`, the transferee campaigns without waiting for its election timeout.
 const CAMPAIGNS: Promise = Promise::new(
-    "thesis §3.10",
+    "thesis §3.10, 3a-membership.md#transfer",
     "MsgTimeoutNow makes a follower campaign at once, though it has just heard from its leader",
     "the transfer would wait for an election timeout that never comes while the leader lives",
 );
@@ -317,8 +337,9 @@ pub fn timeout_now_starts_a_campaign() -> Check {
     Ok(())
 }
 
+/// > A peer ignores `MsgTimeoutNow` if the message is from an older term, or if the peer is not a voter.
 const NOT_ANY_MORE: Promise = Promise::new(
-    "§5.1, thesis §3.10",
+    "§5.1, thesis §3.10, 3a-membership.md#transfer",
     "MsgTimeoutNow of an older term, or for a peer that is not a member (any more), starts no campaign",
     "a message that comes late would disturb a healthy group",
 );

@@ -1,6 +1,6 @@
 //! Tests of how a leader transfer ends: with a new leader, a timeout or the target's removal.
 
-use raft::{NONE, Role};
+use raft::{Config, NONE, Role};
 
 use super::leader;
 use crate::unit::fixture::{ELECTION, Mode, Setup};
@@ -8,8 +8,11 @@ use crate::unit::model_follower::ModelFollower;
 use crate::unit::net::Net;
 use crate::unit::{Check, Promise, ensure, msg};
 
+/// > A full election timeout has passed since the request.
+///
+/// > The leader aborts the transfer, and accepts proposals again.
 const GIVES_UP: Promise = Promise::new(
-    "thesis §3.10",
+    "thesis §3.10, 3a-membership.md#transfer",
     "if a transfer has not finished after an election timeout, the leader aborts it and accepts proposals \
      again",
     "a dead target would block all writes forever",
@@ -54,8 +57,11 @@ pub fn transfer_is_given_up_after_a_while() -> Check {
     Ok(())
 }
 
+/// > It ends with any of the following events, and with no others:
+///
+/// > A full election timeout has passed since the request.
 const FULL_TIME: Promise = Promise::new(
-    "thesis §3.10",
+    "thesis §3.10, 3a-membership.md#transfer",
     "a transfer gets a full election timeout from its start, regardless of the leader's timer at that \
      moment",
     "a transfer that starts at the wrong moment would be aborted before the target could respond",
@@ -84,8 +90,9 @@ pub fn hand_over_has_its_full_time() -> Check {
     Ok(())
 }
 
+/// > A repeated request for the same transferee is ignored, and does not extend the timeout.
 const NO_LONGER: Promise = Promise::new(
-    "thesis §3.10",
+    "thesis §3.10, 3a-membership.md#transfer",
     "a repeated request for the same target changes nothing: the transfer still times out at its original \
      deadline",
     "a caller that keeps retrying would prevent the group from ever accepting a write",
@@ -117,8 +124,9 @@ pub fn repeated_request_prolongs_nothing() -> Check {
     Ok(())
 }
 
+/// > If the removed peer is the transferee, the transfer ends.
 const TARGET_GONE: Promise = Promise::new(
-    "thesis §3.10, §4.2",
+    "thesis §3.10, §4.2, 3a-membership.md#conf-change",
     "a transfer is aborted if its target is removed from the group",
     "the leader would reject writes for the sake of a peer that does not exist any more",
 );
@@ -154,8 +162,9 @@ pub fn transfer_ends_when_the_target_is_removed() -> Check {
     Ok(())
 }
 
+/// > If it is elected again later, it starts without a transfer.
 const FRESH_START: Promise = Promise::new(
-    "thesis §3.10",
+    "thesis §3.10, 3a-membership.md#transfer",
     "a re-elected leader does not resume a transfer from an earlier term",
     "the leader would reject writes from the start of its new term",
 );
@@ -185,10 +194,23 @@ pub fn next_leadership_starts_without_a_transfer() -> Check {
     Ok(())
 }
 
+/// > On `MsgTimeoutNow`, the transferee campaigns without waiting for its election timeout. It normally wins,
+/// > because its log is up to date and no other peer is campaigning yet.
+///
+/// > It replicates its log until the transferee has all of it, using a snapshot if necessary.
 const WORKS: Promise = Promise::new(
-    "thesis §3.10",
+    "thesis §3.10, 3a-membership.md#transfer",
     "in a healthy group the target leads the next term without any timeout, and nothing is lost",
     "moving a leader would cost an outage",
+);
+
+/// > A leader transfer overrides the wait. The transferee campaigns without a pre-vote, and marks its vote
+/// > requests in `context`, so that the voters handle them.
+const OVERRIDES: Promise = Promise::new(
+    "thesis §4.2.3, 2a-extensions.md#check-quorum",
+    "with check-quorum, a transfer's campaign needs no pre-vote, and wins although the voters have just \
+     heard from their leader",
+    "leadership could not be transferred in a healthy group",
 );
 
 /// Tests that in a healthy group, the transfer target becomes the next leader. The test transfers leadership
@@ -197,11 +219,15 @@ const WORKS: Promise = Promise::new(
 /// With check-quorum, a peer normally rejects vote requests shortly after it has heard from a leader. The
 /// test never ticks the followers, so it also shows that a transfer overrides this rule.
 pub fn leadership_moves_to_the_target() -> Check {
-    Mode::ALL.into_iter().try_for_each(leadership_moves_in)
+    Mode::ALL
+        .into_iter()
+        .filter(|&mode| Config::EXTENSIONS || mode == Mode::Plain)
+        .try_for_each(leadership_moves_in)
 }
 
 fn leadership_moves_in(mode: Mode) -> Check {
     let mut net = Net::start((1..=3).map(|id| Setup::raw(id, 3).mode(mode)))?;
+    let promise = if mode == Mode::Plain { WORKS } else { OVERRIDES };
     net.elect_in_any_mode(1)?;
     net.propose(1, "a")?;
     net.beats(1, 1)?;
@@ -212,7 +238,7 @@ fn leadership_moves_in(mode: Mode) -> Check {
         net.settle()?;
         let moved = net.leaders() == [to] && net.peer(to).term() == term + 1;
         ensure!(
-            WORKS,
+            promise,
             moved,
             "in mode {mode:?}, member {from} led term {term} and transferred leadership to member {to}; \
              state now: {}",
@@ -236,7 +262,7 @@ fn leadership_moves_in(mode: Mode) -> Check {
     net.settle()?;
     net.beats(2, 2)?;
     ensure!(
-        WORKS,
+        promise,
         net.leaders() == [3],
         "member 2 was the leader, and member 1 was asked for a transfer to member 3, which had missed an \
          entry; state now: {}",
@@ -250,8 +276,10 @@ fn leadership_moves_in(mode: Mode) -> Check {
     Ok(())
 }
 
+/// > A leader that has sent `MsgTimeoutNow` has no lease for the rest of its term, because the transferee may
+/// > act on that message much later.
 const NO_LEASE: Promise = Promise::new(
-    "thesis §3.10, §6.4.1",
+    "thesis §3.10, §6.4.1, 2a-extensions.md#leases",
     "a leader that has sent MsgTimeoutNow has no lease for the rest of its term, even if the transfer is \
      aborted",
     "MsgTimeoutNow may be delayed: two leaders would then serve reads, and one of them would serve stale \
