@@ -201,6 +201,11 @@ impl World {
         Ok(self.notices.pop_front())
     }
 
+    /// Returns the call that a [`Notice::Called`] has announced as `message`.
+    pub fn call(&self, message: usize) -> &Call {
+        &self.messages[message].call
+    }
+
     /// Sends the call `message` through the network.
     pub fn transmit(&mut self, message: usize, fate: Fate) {
         self.messages[message].fate = Some(fate);

@@ -3,24 +3,49 @@
 use harness::ensure;
 use harness::exact::{Check, Promise};
 
-use super::fixture::{CLIENT, Fault, Fixture, check, expect_success, get, scan};
+use super::fixture::{CLIENT, Fault, Fixture, check, expect_success, get, pairs, scan};
 use crate::describe;
 use crate::process::Operation;
 use crate::world::{MILLISECOND, SECOND};
 
-const SECTION: &str = "5-client.md#budgets";
+/// > These budgets apply if no call fails, and if the same `Client` has read from the regions before:
+///
+/// > | `begin` | 1 | 0 | | `get` | 1 | 1 | | `scan` whose range spans r regions of up to 32 keys | r | r | |
+/// > `commit` without writes | 0 | 0 | | `commit` of any number of keys in r regions | 5 | 2r + 2 |
 const ROUND_TRIPS: Promise = Promise::new(
-    SECTION,
+    "5-client.md#budgets",
     "an operation stays within its budget of round trips and requests",
     "the latency of a transaction is its number of round trips, and must not grow with its number of keys",
 );
+
+/// > After a split or a leader change, only the first read of a key may exceed its budget.
+const LEARNS: Promise = Promise::new(
+    "5-client.md#budgets",
+    "after a split or a leader change, only the first read of a key exceeds its budget",
+    "every later read would go to the wrong store first",
+);
+
+/// > | `get`, or `scan` in one region, that meets any number of locks of one committed or expired transaction
+/// > | 6 | any |
+///
+/// > A read also removes the locks that it has resolved, so that the next read of those keys takes one round
+/// > trip again.
+const RESOLVES_AT_ONCE: Promise = Promise::new(
+    "5-client.md#budgets",
+    "a read resolves any number of locks of one transaction within 6 round trips, and the next read takes \
+     one",
+    "a large crashed transaction would slow down every reader of its keys",
+);
+/// > While it waits for a lock or for the end of an outage, an operation on one key makes at most 30 calls
+/// > plus 100 for each second.
 const BACKS_OFF: Promise = Promise::new(
-    SECTION,
+    "5-client.md#budgets",
     "a waiting operation on one key makes at most 30 calls plus 100 for each second",
     "clients that retry without a pause overload a store just when it is recovering",
 );
+/// > It returns within 3 seconds after its obstacle is gone.
 const RESUMES: Promise = Promise::new(
-    SECTION,
+    "5-client.md#budgets",
     "a waiting operation returns within 3 seconds after the outage or the other transaction has ended",
     "a long backoff extends every outage for the application",
 );
@@ -40,16 +65,22 @@ fn warm_up(fixture: &mut Fixture) -> Check {
     ('a'..='h').try_for_each(|region| fixture.succeed(CLIENT, get(&format!("{region}1"))).map(drop))
 }
 
-fn expect_budget(fixture: &mut Fixture, operation: Operation, round_trips: u64, requests: u64) -> Check {
+fn expect_budget(
+    promise: &Promise,
+    fixture: &mut Fixture,
+    operation: Operation,
+    round_trips: u64,
+    requests: u64,
+) -> Check {
     let (name, used) = (describe::operation(&operation), fixture.succeed(CLIENT, operation)?);
     ensure!(
-        ROUND_TRIPS,
+        promise,
         used.round_trips <= round_trips,
         "{name} took {} round trips, but its budget is {round_trips}",
         used.round_trips
     );
     ensure!(
-        ROUND_TRIPS,
+        promise,
         used.requests <= requests,
         "{name} sent {} requests to stores, but its budget is {requests}",
         used.requests
@@ -60,12 +91,12 @@ fn expect_budget(fixture: &mut Fixture, operation: Operation, round_trips: u64, 
 pub fn reads_take_one_round_trip() -> Check {
     check(SPLITS, &writes("0"), |fixture| {
         warm_up(fixture)?;
-        expect_budget(fixture, Operation::Begin, 1, 0)?;
-        expect_budget(fixture, get("c2"), 1, 1)?;
-        expect_budget(fixture, get("h9"), 1, 1)?;
-        expect_budget(fixture, scan("b2", "d", 100), 2, 2)?;
-        expect_budget(fixture, scan("", "", 100), REGIONS, REGIONS)?;
-        expect_budget(fixture, Operation::Commit, 0, 0)
+        expect_budget(&ROUND_TRIPS, fixture, Operation::Begin, 1, 0)?;
+        expect_budget(&ROUND_TRIPS, fixture, get("c2"), 1, 1)?;
+        expect_budget(&ROUND_TRIPS, fixture, get("h9"), 1, 1)?;
+        expect_budget(&ROUND_TRIPS, fixture, scan("b2", "d", 100), 2, 2)?;
+        expect_budget(&ROUND_TRIPS, fixture, scan("", "", 100), REGIONS, REGIONS)?;
+        expect_budget(&ROUND_TRIPS, fixture, Operation::Commit, 0, 0)
     })
     .map(drop)
 }
@@ -77,23 +108,28 @@ pub fn commits_run_in_parallel() -> Check {
         check(SPLITS, "a1=0", |fixture| {
             warm_up(fixture)?;
             fixture.begin(CLIENT, &writes)?;
-            expect_budget(fixture, Operation::Commit, 5, 2 * regions + 2)
+            expect_budget(&ROUND_TRIPS, fixture, Operation::Commit, 5, 2 * regions + 2)
         })?;
     }
     Ok(())
 }
 
 pub fn the_cache_learns_of_changes() -> Check {
-    for fault in [Fault::Split, Fault::TransferLeaders, Fault::Election] {
+    for faults in pairs([Fault::Split, Fault::TransferLeaders, Fault::Election]) {
         check(SPLITS, &writes("0"), |fixture| {
             warm_up(fixture)?;
-            fixture.arm(&[(0, fault)]);
-            for key in ["c2", "c1", "c3"] {
-                fixture.succeed(CLIENT, get(key))?;
-                fixture.wait(SECOND)?;
+            for fault in faults {
+                fixture.arm(&[(0, fault)]);
+                for key in ["c2", "c1", "c3"] {
+                    fixture.succeed(CLIENT, get(key))?;
+                    fixture.wait(SECOND)?;
+                }
+                fixture.begin(CLIENT, "")?;
+                for key in ["c2", "c1", "c3"] {
+                    expect_budget(&LEARNS, fixture, get(key), 1, 1)?;
+                }
             }
-            fixture.begin(CLIENT, "")?;
-            ["c2", "c1", "c3"].into_iter().try_for_each(|key| expect_budget(fixture, get(key), 1, 1))
+            Ok(())
         })?;
     }
     Ok(())
@@ -115,10 +151,10 @@ pub fn locks_are_resolved_together() -> Check {
             }
             fixture.wait(2 * SECOND)?;
             fixture.begin(CLIENT, "")?;
-            expect_budget(fixture, operation.clone(), 6, u64::MAX)?;
+            expect_budget(&RESOLVES_AT_ONCE, fixture, operation.clone(), 6, u64::MAX)?;
             // The locks are gone, so a second read does not pay for them again.
             fixture.begin(CLIENT, "")?;
-            expect_budget(fixture, operation.clone(), 1, 1)
+            expect_budget(&RESOLVES_AT_ONCE, fixture, operation.clone(), 1, 1)
         })?;
     }
     Ok(())
@@ -141,10 +177,13 @@ pub fn waiting_backs_off() -> Check {
     for operation in [Operation::Begin, get("a"), scan("a", "b", 1), Operation::Commit] {
         for outage in [4_200 * MILLISECOND, 5_200 * MILLISECOND, 6_600 * MILLISECOND, 8_300 * MILLISECOND] {
             check("", "a=1", |fixture| {
-                fixture.begin(CLIENT, if matches!(operation, Operation::Commit) { "a=2" } else { "" })?;
-                fixture.arm(&[(0, Fault::Outage(outage))]);
-                fixture.start(CLIENT, operation.clone())?;
-                expect_backoff(fixture, &operation, fixture.world.now + outage)
+                // The time that the client has waited in the first outage must not count in the second.
+                (0..2).try_for_each(|_| {
+                    fixture.begin(CLIENT, if matches!(operation, Operation::Commit) { "a=2" } else { "" })?;
+                    fixture.arm(&[(0, Fault::Outage(outage))]);
+                    fixture.start(CLIENT, operation.clone())?;
+                    expect_backoff(fixture, &operation, fixture.world.now + outage)
+                })
             })?;
         }
     }

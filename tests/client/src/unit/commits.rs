@@ -9,11 +9,13 @@ use crate::describe;
 use crate::process::{Operation, Outcome};
 use crate::world::SECOND;
 
+/// > If none of its calls fails, `commit` leaves no lock behind, whether it succeeds or finds a conflict.
 const CLEANS_UP: Promise = Promise::new(
     "5-client.md#commit",
     "if none of its calls fails, `commit` leaves no lock behind, whatever its outcome",
     "each remaining lock costs the next reader several round trips, or makes it wait for the TTL",
 );
+/// > It returns `Conflict` if another transaction has committed one of its keys since it began.
 const CONFLICTS: Promise = Promise::new(
     "5-client.md#commit",
     "`commit` returns `Conflict` if another transaction has committed one of its keys since it began",

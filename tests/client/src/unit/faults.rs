@@ -2,7 +2,7 @@
 
 use harness::exact::Check;
 
-use super::fixture::{CLIENT, Fault, Fixture, OTHER, PAUSE, check, for_each_call, get, scan};
+use super::fixture::{CLIENT, Fault, Fixture, OTHER, PAUSE, check, for_each_call, get, pairs, scan};
 use crate::process::Operation;
 use crate::world::{MILLISECOND, SECOND};
 
@@ -19,6 +19,10 @@ const ROUTING_FAULTS: [Fault; 6] = [
 ];
 const LOSSES: [Fault; 3] =
     [Fault::LoseRequest, Fault::LoseResponse, Fault::DelayRequest(1_500 * MILLISECOND)];
+/// One fault for each way in which a call can fail while the cluster stays available.
+const TRANSIENT_FAULTS: [Fault; 7] =
+    [Fault::Reject, Fault::Split, Fault::TransferLeaders, Fault::Election, LOSSES[0], LOSSES[1], LOSSES[2]];
+const FOREVER: u64 = 1_000 * SECOND;
 
 /// Returns one operation of each kind that calls the cluster.
 fn operations() -> [Operation; 4] {
@@ -55,12 +59,60 @@ fn check_retries(faults: &[Fault]) -> Check {
 }
 
 pub fn region_errors_are_retried() -> Check {
-    check_retries(&ROUTING_FAULTS)
+    check_retries(&ROUTING_FAULTS)?;
+    check_second_operation()
+}
+
+/// Checks that a client that has met a fault survives the same fault again, in an old transaction.
+fn check_second_operation() -> Check {
+    for operation in operations() {
+        for fault in [Fault::Reject, Fault::Split, Fault::TransferLeaders, Fault::Election] {
+            for_each_call(|nth| {
+                check(SPLITS, DATA, |fixture| {
+                    (0..2).try_for_each(|_| {
+                        prepare(fixture, &operation, false)?;
+                        fixture.wait(30 * SECOND)?;
+                        fixture.arm(&[(nth, fault)]);
+                        fixture.succeed(CLIENT, operation.clone()).map(drop)
+                    })
+                })
+            })?;
+        }
+    }
+    Ok(())
+}
+
+/// Runs `case` for each call of its operation and each pair of faults. The first fault hits that call, the
+/// second one its retry, and `last` the retry after that. `case` must call its second argument right before
+/// the operation.
+fn check_pairs(last: Option<Fault>, case: impl Fn(&mut Fixture, &dyn Fn(&mut Fixture)) -> Check) -> Check {
+    pairs(TRANSIENT_FAULTS).try_for_each(|[first, second]| {
+        let later = Vec::from_iter([second].into_iter().chain(last));
+        for_each_call(|nth| {
+            check(SPLITS, DATA, |fixture| {
+                case(fixture, &|fixture| fixture.arm_with_retries(nth, first, &later))
+            })
+        })
+    })
 }
 
 pub fn lost_messages_are_retried() -> Check {
     check_retries(&LOSSES)?;
-    // The retry of a request that has taken effect meets a second fault.
+    // With the locks, the operations send every type of request except a rollback.
+    for operation in operations() {
+        check_pairs(None, |fixture, arm| {
+            prepare(fixture, &operation, true)?;
+            arm(fixture);
+            fixture.succeed(CLIENT, operation.clone()).map(drop)
+        })?;
+    }
+    check_pairs(None, |fixture, arm| {
+        prepare(fixture, &Operation::Commit, false)?;
+        fixture.load("d=9")?;
+        arm(fixture);
+        fixture.run(CLIENT, Operation::Commit).map(drop)
+    })?;
+    // A request has taken effect, and one of the next calls meets a second fault.
     for second in [Fault::Split, Fault::Election, Fault::LoseResponse] {
         for_each_call(|nth| {
             (1..=3).try_fold(false, |any, later| {
@@ -77,7 +129,6 @@ pub fn lost_messages_are_retried() -> Check {
 }
 
 pub fn outages_are_reported_truthfully() -> Check {
-    const FOREVER: u64 = 1_000 * SECOND;
     let outages = |nth: u64| {
         [
             vec![(nth, Fault::Outage(FOREVER))],
@@ -100,6 +151,12 @@ pub fn outages_are_reported_truthfully() -> Check {
             })
         })?;
     }
+    // No error of a retry removes the doubt about an earlier attempt, and only a timeout creates it.
+    check_pairs(Some(Fault::Outage(FOREVER)), |fixture, arm| {
+        prepare(fixture, &Operation::Commit, false)?;
+        arm(fixture);
+        fixture.run(CLIENT, Operation::Commit).map(drop)
+    })?;
     check_partial_outages()
 }
 

@@ -1,7 +1,8 @@
 //! The fixture of the unit tests: two clients on a network with a fixed delay, and scripted transactions and
 //! faults.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::mem::discriminant;
 
 use bytes::Bytes;
 use harness::exact::{Check, Fail, Promise};
@@ -14,7 +15,8 @@ use proto::kvrpcpb::{BatchRollbackRequest, CommitRequest, Mutation, Op, Prewrite
 use crate::cluster::{HEARTBEAT_US, STORES};
 use crate::describe;
 use crate::monitor::Origin;
-use crate::process::{Operation, Outcome};
+use crate::process::{Call, Operation, Outcome};
+use crate::store::keys_of;
 use crate::world::{Fate, MILLISECOND, Notice, SECOND, Usage, World};
 
 /// The client that the scripted faults hit.
@@ -27,8 +29,16 @@ pub const PAUSE: u64 = 8 * SECOND;
 const FAULTY_CALLS_MAX: u64 = 40;
 const HEALTHY: Fate = Fate { request: Some(MILLISECOND), response: Some(MILLISECOND), is_rejected: false };
 
+/// > An operation that meets the lock of a committed, rolled back or expired transaction resolves that lock,
+/// > and continues.
+///
+/// > A read waits for a live lock, until it gives up.
+///
+/// > an operation succeeds whichever of its calls meets a split, a new leader or an overloaded store.
+///
+/// > An operation retries after lost requests and lost responses.
 const SUCCEEDS: Promise = Promise::new(
-    "5-client.md#outcomes",
+    "5-client.md#locks, 5-client.md#routing, 5-client.md#outcomes",
     "an operation succeeds unless a live transaction is in its way or the cluster stays unavailable",
     "the application would have to repeat the work of the client",
 );
@@ -38,7 +48,7 @@ const SUCCEEDS: Promise = Promise::new(
 pub enum Fault {
     /// The receiver is overloaded.
     Reject,
-    /// The regions split at every stored key.
+    /// The regions split at every stored key, or right after it if they have split before.
     Split,
     /// Every region gets a new leader.
     TransferLeaders,
@@ -77,6 +87,12 @@ pub struct Fixture {
     /// The faults that have not happened yet, each with the number of the call that it hits.
     faults: Vec<(u64, Fault)>,
     calls: u64,
+    /// The faults for the retries of a call, in order.
+    retry_faults: VecDeque<Fault>,
+    /// The latest call that a fault has hit.
+    faulty_call: Option<Call>,
+    /// The number of times that [`Fault::Split`] has happened.
+    split_count: usize,
     /// The descriptions of the faults that have happened.
     injected: Vec<String>,
     /// The time at which each client's operation has returned, with its outcome.
@@ -116,6 +132,9 @@ pub fn check(splits: &str, data: &str, case: impl Fn(&mut Fixture) -> Check) -> 
         world: World::new(&splits, OTHER, is_recorded),
         faults: Vec::new(),
         calls: 0,
+        retry_faults: VecDeque::new(),
+        faulty_call: None,
+        split_count: 0,
         injected: Vec::new(),
         outcomes: BTreeMap::new(),
     };
@@ -153,6 +172,7 @@ pub fn check(splits: &str, data: &str, case: impl Fn(&mut Fixture) -> Check) -> 
     }
 }
 
+/// > Your client must behave the same whenever it gets the same replies at the same times
 const DETERMINISTIC: Promise = Promise::new(
     "5-client.md#what-you-write",
     "the client behaves the same when it gets the same replies at the same times",
@@ -169,10 +189,33 @@ pub fn for_each_call(mut case: impl FnMut(u64) -> Check<bool>) -> Check {
     Ok(())
 }
 
+/// Returns every ordered pair of `faults`, including each fault with itself.
+pub fn pairs<const N: usize>(faults: [Fault; N]) -> impl Iterator<Item = [Fault; 2]> {
+    faults.into_iter().flat_map(move |first| faults.map(|second| [first, second]))
+}
+
+/// Returns whether `call` repeats `earlier`: it is of the same type, and shares a key with it if it has keys.
+fn is_retry(call: &Call, earlier: &Call) -> bool {
+    let (Call::Send(_, request), Call::Send(_, earlier)) = (call, earlier) else {
+        return discriminant(call) == discriminant(earlier);
+    };
+    let (keys, earlier_keys) = (keys_of(request), keys_of(earlier));
+    discriminant(&**request) == discriminant(&**earlier)
+        && (keys.is_empty() || keys.iter().any(|key| earlier_keys.contains(key)))
+}
+
 impl Fixture {
     /// Schedules `faults`. Their numbers count the calls of [`CLIENT`] from now on, starting at 0.
     pub fn arm(&mut self, faults: &[(u64, Fault)]) {
         (self.faults, self.calls) = (faults.to_vec(), 0);
+        (self.retry_faults, self.faulty_call) = (VecDeque::new(), None);
+    }
+
+    /// Schedules `first` for the call `nth`, as [`Fixture::arm`] does. Each of the `later` faults hits the
+    /// next retry of that call, if there is one, whichever calls the client makes in between.
+    pub fn arm_with_retries(&mut self, nth: u64, first: Fault, later: &[Fault]) {
+        self.arm(&[(nth, first)]);
+        self.retry_faults.extend(later);
     }
 
     /// Makes `client` call `operation`, without waiting for it.
@@ -244,8 +287,15 @@ impl Fixture {
     fn on_call(&mut self, message: usize) {
         let (mut fate, nth) = (HEALTHY, self.calls);
         self.calls += 1;
-        let faults: Vec<Fault> =
+        let mut faults: Vec<Fault> =
             self.faults.extract_if(.., |(at, _)| *at == nth).map(|(_, fault)| fault).collect();
+        let call = self.world.call(message);
+        if self.faulty_call.as_ref().is_some_and(|earlier| is_retry(call, earlier)) {
+            faults.extend(self.retry_faults.pop_front());
+        }
+        if !faults.is_empty() {
+            self.faulty_call = Some(call.clone());
+        }
         for fault in &faults {
             match *fault {
                 Fault::Reject => fate.is_rejected = true,
@@ -269,10 +319,13 @@ impl Fixture {
         let (now, world) = (self.world.now, &mut self.world);
         let keys: Vec<Bytes> = world.store.keys.keys().cloned().collect();
         match fault {
-            Fault::Split => keys
-                .iter()
-                .zip([false, true].into_iter().cycle())
-                .for_each(|(key, right_derive)| world.cluster.split(now, key, right_derive)),
+            Fault::Split => {
+                let suffix = vec![b'~'; self.split_count];
+                for (key, right_derive) in keys.iter().zip([false, true].into_iter().cycle()) {
+                    world.cluster.split(now, &[key, &suffix[..]].concat().into(), right_derive);
+                }
+                self.split_count += 1;
+            }
             Fault::TransferLeaders => world.cluster.transfer_leaders(now, |_| true),
             Fault::Election => (1..=STORES).for_each(|store| world.cluster.replace_leaders_on(now, store)),
             Fault::Outage(micros) => {

@@ -60,6 +60,29 @@ pub fn abandoned_locks_are_resolved() -> Check {
             })?;
         }
     }
+    check_same_primary_key()
+}
+
+/// Checks that the client tells apart two transactions that have the same primary key and opposite outcomes.
+fn check_same_primary_key() -> Check {
+    for outcomes in [[true, false], [false, true]] {
+        check(SPLITS, DATA, |fixture| {
+            for (key, is_committed) in ["a", "b"].into_iter().zip(outcomes) {
+                let writes = format!("n=6 {key}=7");
+                let txn = fixture.script(&writes);
+                fixture.prewrite(&txn, &writes, 1_000)?;
+                if is_committed {
+                    let commit_ts = fixture.timestamp();
+                    fixture.commit(&txn, "n", commit_ts)?;
+                } else {
+                    fixture.roll_back(&txn, "n")?;
+                }
+                fixture.begin(CLIENT, "")?;
+                fixture.succeed(CLIENT, get(key))?;
+            }
+            Ok(())
+        })?;
+    }
     Ok(())
 }
 
