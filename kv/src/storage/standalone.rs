@@ -30,10 +30,14 @@ impl StandaloneStorage {
 }
 
 impl Storage for StandaloneStorage {
+    /// Passes `callback` a reader for the current state, before this function returns. The reader's term
+    /// is 0.
     fn async_snapshot(&self, _context: &Context, callback: Callback<Box<dyn Reader>>) {
         callback(Ok(Box::new(self.reader())));
     }
 
+    /// Makes all changes in `modifies` durable, and passes `callback` the result before this function
+    /// returns. The service takes `guard_term` from a reader, so it always passes 0.
     fn async_write(
         &self,
         _context: &Context,
@@ -44,6 +48,7 @@ impl Storage for StandaloneStorage {
         callback(check_guard(guard_term).and_then(|()| self.write(modifies)));
     }
 
+    /// Returns the range of all keys.
     fn writable_range(&self, _context: &Context) -> Result<KeyRange> {
         Ok(KeyRange::default())
     }

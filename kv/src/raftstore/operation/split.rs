@@ -178,7 +178,7 @@ impl Apply {
     /// One of the resulting regions keeps the original id, and becomes this apply FSM's region. Each new
     /// region that gets a peer on this store has a region state (`Normal`) and the apply state of an empty
     /// log. The peer FSM then receives all resulting regions, and the ids of the new ones that get a peer
-    /// here. Returns a `BatchSplit` response that lists all resulting regions.
+    /// here. Returns a `BatchSplit` response that lists all resulting regions in key order.
     ///
     /// If this store applies the split late, a new region may already have a newer peer or a tombstone here.
     /// The split must not create a peer for such a region or change its stored states, because a removed peer
@@ -193,7 +193,7 @@ impl Apply {
     /// # Errors
     /// - The errors of [`split_region`]. Nothing changes in that case. All replicas have the same region at
     ///   this index, so they all reject the entry.
-    /// - Errors of the storage engine.
+    /// - Errors of the storage engine, including those of `may_be_born`. They stop the store.
     pub fn exec_split(&mut self, ctx: &mut ApplyContext, split: &Split) -> Result<AdminResponse> {
         let parts = split_region(self.region(), split)?;
         let mut born = Vec::new();

@@ -11,7 +11,7 @@ use crate::txn::{Error, Result};
 /// every key that failed, and `txn` holds no writes.
 ///
 /// # Errors
-/// The storage errors of [`prewrite_key`].
+/// The errors of the reader.
 pub fn prewrite(txn: &mut MvccTxn<'_>, request: &PrewriteRequest) -> Result<PrewriteResponse> {
     let mut errors = Vec::new();
     for mutation in &request.mutations {

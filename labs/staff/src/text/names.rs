@@ -13,11 +13,13 @@ use labs::syntax::is_rust;
 pub fn complaints(course: &Course, reference: &Files, tree: &Stamped) -> Vec<String> {
     let present = |folder| names(&tree.files, folder, &|line| words(line).collect());
     let mut lacking: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
-    let mut anywhere = present(Path::new("proto/src"));
+    // Every crate uses the messages, so a text may always name their fields.
+    let of_messages = present(Path::new("proto/src"));
+    let mut anywhere = of_messages.clone();
     for name in course.student_crates() {
         let Some(folder) = tree.crates.folder(name) else { continue };
         let here = present(folder);
-        lacking.insert(name, &names(reference, folder, &definitions) - &here);
+        lacking.insert(name, &(&names(reference, folder, &definitions) - &here) - &of_messages);
         anywhere.extend(here);
     }
     let mut complaints = Vec::new();

@@ -5,7 +5,8 @@
 //! under test through [`call`](crate::witness::call).
 //!
 //! ```text
-//! const EMPTY: Promise = Promise::new("handout 1", "A missing key is not an error.", "Clients would retry for ever.");
+//! /// > If the key does not exist, the response has `not_found` set.
+//! const EMPTY: Promise = Promise::new("1-standalone.md#get", "a missing key is not an error", "…");
 //!
 //! pub fn missing_key() -> Check {
 //!     story::note("get of a key that nobody wrote".to_owned());

@@ -64,16 +64,21 @@ struct Watch {
     batches: Mutex<Vec<WriteBatch>>,
 }
 
+/// > Passes `callback` a reader for the current state, before this function returns.
+///
+/// > Makes all changes in `modifies` durable, and passes `callback` the result before this function returns.
 const ANSWERED: Promise = Promise::new(
-    "handout 1, storage",
-    "every call invokes its callback exactly once before it returns, because standalone storage has \
-     nothing to wait for",
+    "kv::storage::standalone::StandaloneStorage::async_snapshot, \
+     kv::storage::standalone::StandaloneStorage::async_write",
+    "on a healthy disk, a valid call succeeds, and invokes its callback exactly once before it returns",
     "the client would wait forever, or receive a second response",
 );
 
+/// > When a reader is dropped, its snapshot and its iterators must be released too. The storage itself keeps
+/// > none open between calls.
 const CLOSED: Promise = Promise::new(
-    "handout 1, storage",
-    "dropping a reader releases its snapshot and iterators",
+    "1-standalone.md#reader",
+    "a snapshot or an iterator is open only while its reader exists",
     "a snapshot keeps every older version of every key on the disk, for as long as it is open",
 );
 
@@ -171,11 +176,14 @@ impl Bench {
 
     /// Opens a reader on the storage.
     pub fn reader(&self) -> Check<Box<dyn Reader>> {
-        story::note("open a reader".to_owned());
-        let answer = once(|answer| reader::open(&self.storage, answer))?;
-        answer
-            .map(Witnessed::boxed)
+        self.try_reader()?
             .map_err(|error| ANSWERED.broken(format!("opening a reader failed: {}", error.describe())))
+    }
+
+    /// Asks the storage for a reader, and returns the result.
+    pub(super) fn try_reader(&self) -> Check<StorageResult<Box<dyn Reader>>> {
+        story::note("open a reader".to_owned());
+        Ok(once(|answer| reader::open(&self.storage, answer))?.map(Witnessed::boxed))
     }
 
     /// Returns the engine's contents.

@@ -11,6 +11,7 @@ use proto::kvrpcpb::{
 
 use super::bench::{Bench, Table, describe_table, once, show, table_of};
 use super::describe::Describe;
+use super::reading::ONE_MOMENT;
 use crate::unit::{Check, Promise, ensure, story};
 
 /// A client's view of a standalone store. Column families are given by name.
@@ -19,8 +20,14 @@ struct Server {
     service: KvService,
 }
 
+/// > A get returns the value that was last put, or `not_found` if the key was deleted or never written.
+///
+/// > A put or a delete changes its own key and no other.
+///
+/// > A scan returns the first `limit` key-value pairs in a range of one column family, and reads no more than
+/// > those.
 const NO_TROUBLE: Promise = Promise::new(
-    "handout 1, get",
+    "1-standalone.md#all-together, 1-standalone.md#scan",
     "a valid request succeeds",
     "the client would give up, although nothing is wrong",
 );
@@ -90,8 +97,9 @@ fn pairs(of: &[(&str, &str)]) -> Vec<(String, String)> {
     of.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
+/// > A get returns the value that was last put, or `not_found` if the key was deleted or never written.
 const GET: Promise = Promise::new(
-    "handout 1, get",
+    "1-standalone.md#all-together",
     "RawGet returns the key's value",
     "a store must return what was written to it",
 );
@@ -109,8 +117,9 @@ pub fn raw_get() -> Check {
     Ok(())
 }
 
+/// > If the key does not exist, the response has `not_found` set and no value.
 const NOT_FOUND: Promise = Promise::new(
-    "handout 1, get",
+    "kv::service::raw::raw_get",
     "a missing key is not an error: the response sets not_found and has no value",
     "a client could not tell a missing key from a failure, and would retry forever",
 );
@@ -131,8 +140,11 @@ pub fn raw_get_not_found() -> Check {
     Ok(())
 }
 
+/// > Returns the change that sets one key, whether or not it exists.
+///
+/// > A put or a delete changes its own key and no other.
 const PUT: Promise = Promise::new(
-    "handout 1, put",
+    "1-standalone.md#all-together, kv::service::raw::raw_put",
     "RawPut sets the key to the value, whether the key was there or not, and changes nothing else",
     "an acknowledged write would be missing",
 );
@@ -159,8 +171,9 @@ pub fn raw_put() -> Check {
     check_table(&PUT, &server, &expected)
 }
 
+/// > A get returns the value that was last put, or `not_found` if the key was deleted or never written.
 const READ_YOUR_WRITE: Promise = Promise::new(
-    "handout 1, storage",
+    "1-standalone.md#all-together",
     "a read that begins after a write was acknowledged sees that write",
     "a client would not find what it has just written",
 );
@@ -209,8 +222,11 @@ pub fn raw_get_after_raw_delete() -> Check {
     Ok(())
 }
 
+/// > Deleting a missing key is not an error.
+///
+/// > A put or a delete changes its own key and no other.
 const DELETE: Promise = Promise::new(
-    "handout 1, delete",
+    "1-standalone.md#all-together, kv::service::raw::raw_delete",
     "RawDelete removes only the given key from its column family; a missing key is not an error",
     "other data would vanish, or deleted data would remain",
 );
@@ -224,8 +240,13 @@ pub fn raw_delete() -> Check {
     check_table(&DELETE, &server, &table_of(&held[1..]))
 }
 
+/// > A scan returns the first `limit` key-value pairs in a range of one column family, and reads no more than
+/// > those.
+///
+/// > The range runs from `start_key` (inclusive) to `end_key` (exclusive), and an empty key means that there
+/// > is no bound.
 const SCAN: Promise = Promise::new(
-    "handout 1, scan",
+    "1-standalone.md#scan",
     "RawScan returns the first pairs from its start key on, in key order, up to the limit",
     "clients read a range page by page, so a pair that one response omits or repeats is lost or processed \
      twice",
@@ -291,7 +312,7 @@ pub fn iter_with_raw_delete() -> Check {
     let scan = || {
         reader
             .scan_cf(Cf::Default, b"", b"")
-            .map_err(|error| SCAN.broken(format!("the operation fails: {error}")))
+            .map_err(|error| ONE_MOMENT.broken(format!("the operation fails: {error}")))
     };
     let mut before = scan()?;
     let first = before.next();
@@ -301,12 +322,13 @@ pub fn iter_with_raw_delete() -> Check {
     check_scan(&server, "default", "1", 10, &[("3", "235")])?;
     let mut seen = Vec::new();
     for pair in first.into_iter().chain(before).chain(scan()?) {
-        let (key, _) = pair
-            .map_err(|error| SCAN.broken(format!("a scan that began before the deletions fails: {error}")))?;
+        let (key, _) = pair.map_err(|error| {
+            ONE_MOMENT.broken(format!("a scan that began before the deletions fails: {error}"))
+        })?;
         seen.push(show(&key));
     }
     ensure!(
-        SCAN,
+        ONE_MOMENT,
         seen == ["1", "2", "3", "4", "1", "2", "3", "4"],
         "a reader that was opened before the deletions must see the keys 1, 2, 3, 4 in each of its two \
          scans, but together they returned {}",

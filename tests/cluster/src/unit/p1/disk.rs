@@ -15,8 +15,11 @@ use super::reader::{self, Witnessed};
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::{Tested, call};
 
+/// > Dropping the storage and its readers drops the engine, so that its directory can be opened again.
+///
+/// > An acknowledged write survives a power failure.
 const REOPENED: Promise = Promise::new(
-    "handout 1, storage",
+    "1-standalone.md#reader, 1-standalone.md#invariants-to-keep-in-mind",
     "dropping the storage closes its engine: the directory can be reopened, and holds all acknowledged \
      writes",
     "a leaked handle would keep the directory locked, so the store could not restart",
@@ -63,8 +66,22 @@ pub fn survives_a_restart() -> Check {
     Ok(())
 }
 
+/// > A get returns the value that was last put, or `not_found` if the key was deleted or never written.
+///
+/// > A put or a delete changes its own key and no other.
+///
+/// > A scan returns the first `limit` key-value pairs in a range of one column family, and reads no more than
+/// > those.
+///
+/// > The range runs from `start_key` (inclusive) to `end_key` (exclusive), and an empty key means that there
+/// > is no bound.
+///
+/// > If `key_only` is set, the values are omitted.
+///
+/// > A reverse scan runs from high keys to low keys, so its bounds swap roles. `start_key` is the upper bound
+/// > (exclusive), and `end_key` is the lower bound (inclusive).
 const AS_A_MAP: Promise = Promise::new(
-    "handout 1, going further",
+    "1-standalone.md#all-together, 1-standalone.md#scan",
     "any sequence of requests returns the same results as an ordered map",
     "an ordered map defines what get, put, delete and scan must return",
 );
@@ -212,8 +229,10 @@ fn check_scan(
     Ok(())
 }
 
+/// > An acknowledged write survives a power failure. An unacknowledged write may survive or be lost, but only
+/// > as a whole.
 const POWER: Promise = Promise::new(
-    "handout 1, storage",
+    "1-standalone.md#invariants-to-keep-in-mind",
     "after any power loss, the storage holds exactly the acknowledged writes, and possibly one \
      unacknowledged write",
     "an acknowledged write would be lost",

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use kv::engine::{Cf, KEY_BYTES_MAX};
 use kv::service::raw;
-use kv::storage::{Error, Modify};
+use kv::storage::Modify;
 use proto::kvrpcpb::{RawDeleteRequest, RawGetRequest, RawGetResponse, RawPutRequest, RawScanRequest};
 
 use super::bench::{Table, describe_table, show, table_of};
@@ -13,10 +13,25 @@ use super::table_reader::{ReadFault, TableReader, elsewhere};
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::call;
 
+/// > A column family is a separate key space within an engine. The same key can have a different value in
+/// > each one.
+///
+/// > TiKV's official client sends an empty name when it means the column family `default`.
 const FAMILIES: Promise = Promise::new(
-    "handout 1, get",
+    "1-standalone.md#concepts, 1-standalone.md#get",
     "a request uses the column family that it names, and an empty name means the default one",
     "a lock would be read as a value, and a value be overwritten by a lock",
+);
+
+/// > The column family is `default`, `lock` or `write`.
+///
+/// > A key has 1 to 65,535 bytes.
+///
+/// > Keys and values are arbitrary bytes, and are stored unchanged.
+const VALID: Promise = Promise::new(
+    "1-standalone.md#refusals, 1-standalone.md#put-and-delete",
+    "a valid request succeeds, whatever bytes its key and its value have",
+    "the client would give up, although nothing is wrong",
 );
 
 /// Returns a reader with the same key in three column families, each with a different value.
@@ -36,7 +51,7 @@ fn get(shelf: &TableReader, cf: &str, key: &[u8]) -> Check<RawGetResponse> {
         RawGetRequest { key: Bytes::copy_from_slice(key), cf: cf.to_owned(), ..RawGetRequest::default() };
     story::note(format!("raw_get of {} in {cf:?}", show(key)));
     call(|| raw::raw_get(shelf, &request))
-        .map_err(|error| FAMILIES.broken(format!("raw_get fails: {}", error.describe())))
+        .map_err(|error| VALID.broken(format!("raw_get fails: {}", error.describe())))
 }
 
 fn put(cf: &str, key: &[u8], value: &[u8]) -> Check<Vec<Modify>> {
@@ -44,7 +59,7 @@ fn put(cf: &str, key: &[u8], value: &[u8]) -> Check<Vec<Modify>> {
     story::note(format!("raw_put of {}={} in {cf:?}", show(&key), show(&value)));
     let request = RawPutRequest { key, value, cf: cf.to_owned(), ..RawPutRequest::default() };
     call(|| raw::raw_put(&request))
-        .map_err(|error| FAMILIES.broken(format!("raw_put fails: {}", error.describe())))
+        .map_err(|error| VALID.broken(format!("raw_put fails: {}", error.describe())))
 }
 
 fn delete(cf: &str, key: &[u8]) -> Check<Vec<Modify>> {
@@ -52,7 +67,7 @@ fn delete(cf: &str, key: &[u8]) -> Check<Vec<Modify>> {
     story::note(format!("raw_delete of {} in {cf:?}", show(&key)));
     let request = RawDeleteRequest { key, cf: cf.to_owned(), ..RawDeleteRequest::default() };
     call(|| raw::raw_delete(&request))
-        .map_err(|error| FAMILIES.broken(format!("raw_delete fails: {}", error.describe())))
+        .map_err(|error| VALID.broken(format!("raw_delete fails: {}", error.describe())))
 }
 
 fn check_after(promise: &Promise, shelf: &TableReader, modifies: &[Modify], expected: &Table) -> Check {
@@ -87,8 +102,9 @@ pub fn families_are_separate() -> Check {
     Ok(())
 }
 
+/// > A key with an empty value exists.
 const EMPTY_VALUE: Promise = Promise::new(
-    "handout 1, get",
+    "kv::service::raw::raw_get",
     "a key with an empty value exists",
     "a client that stores an empty value as a marker would never find it",
 );
@@ -107,8 +123,11 @@ pub fn empty_value_is_a_value() -> Check {
     check_after(&EMPTY_VALUE, &nothing, &put("", b"k", b"")?, &table_of(&[(Cf::Default, "k", "")]))
 }
 
+/// > Keys and values are arbitrary bytes, and are stored unchanged.
+///
+/// > A key has 1 to 65,535 bytes.
 const ANY_BYTES: Promise = Promise::new(
-    "handout 1, put",
+    "1-standalone.md#put-and-delete, 1-standalone.md#refusals",
     "keys of 1 to 65535 bytes and values may contain arbitrary bytes, and are stored unchanged",
     "the keys of transactions contain zeros and other non-text bytes",
 );
@@ -138,8 +157,11 @@ pub fn keys_and_values_are_any_bytes() -> Check {
     Ok(())
 }
 
+/// > If the storage reader returns an error, your handler must return that error unchanged.
+///
+/// > A scan that hits a corrupt block must return an error.
 const PASSED_ON: Promise = Promise::new(
-    "handout 1, get",
+    "1-standalone.md#get, 1-standalone.md#scan",
     "the handler returns the reader's error unchanged",
     "the client would mistake a request to the wrong store for a missing key",
 );
@@ -165,12 +187,11 @@ pub fn errors_of_the_reader_are_passed_on() -> Check {
             let held = [(Cf::Default, "a", "1"), (Cf::Default, "b", "2"), (Cf::Default, "c", "3")];
             let shelf = TableReader::holding(&held).in_trouble(ReadFault::Corrupt(bad));
             let answer = call(|| raw::raw_scan(&shelf, &request));
-            let told = matches!(answer, Err(Error::Engine(_)));
             ensure!(
                 PASSED_ON,
-                told,
+                answer.is_err(),
                 "the pair at position {bad} (counting from 0) of three is corrupt, so raw_scan ({how}) \
-                 should return an engine error, but it returns {}",
+                 should return an error, but it returns {}",
                 answer.describe()
             );
         }

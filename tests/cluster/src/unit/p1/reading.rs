@@ -9,8 +9,12 @@ use super::bench::{Bench, delete, put, show};
 use super::describe::Describe;
 use crate::unit::{Check, Promise, ensure, story};
 
-const ONE_MOMENT: Promise = Promise::new(
-    "handout 1, storage",
+/// > holds a snapshot of the engine, which shows all column families at one point in time. All of its reads
+/// > use that snapshot.
+///
+/// > A scan returns the data as it was when the scan began, regardless of later writes.
+pub(super) const ONE_MOMENT: Promise = Promise::new(
+    "1-standalone.md#reader, 1-standalone.md#all-together",
     "a reader sees a snapshot from the moment it was opened, whatever is written afterwards",
     "a request that reads two keys would see half of another client's write, and act on a state that never \
      existed",
@@ -18,12 +22,12 @@ const ONE_MOMENT: Promise = Promise::new(
 
 fn get(reader: &dyn Reader, cf: Cf, key: &str) -> Check<Option<String>> {
     let value = reader.get_cf(cf, key.as_bytes());
-    let value = value.map_err(|error| ONE_MOMENT.broken(format!("reading {key} fails: {error}")))?;
+    let value = value.map_err(|error| WHAT_IS_THERE.broken(format!("reading {key} fails: {error}")))?;
     Ok(value.map(|value| show(&value)))
 }
 
 fn keys(reader: &dyn Reader, cf: Cf) -> Check<Vec<String>> {
-    let failed = |error: String| ONE_MOMENT.broken(format!("a scan fails: {error}"));
+    let failed = |error: String| WHAT_IS_THERE.broken(format!("a scan fails: {error}"));
     let pairs = reader.scan_cf(cf, b"", b"").map_err(|error| failed(error.to_string()))?;
     pairs.map(|pair| pair.map(|(key, _)| show(&key)).map_err(|error| failed(error.to_string()))).collect()
 }
@@ -63,8 +67,12 @@ pub fn reader_is_one_moment() -> Check {
     Ok(())
 }
 
+/// > Returns the value of `key` in the column family `cf`, or `None` if the key does not exist.
+///
+/// > Returns an iterator over the pairs from `start` (inclusive) to `end` (exclusive), limited to the
+/// > reader's region. An empty bound means the region's bound. Use `.rev()` to scan backwards.
 const WHAT_IS_THERE: Promise = Promise::new(
-    "handout 1, reader",
+    "kv::storage::Reader",
     "a reader reads the requested column family; a scan runs from its start (inclusive) to its end \
      (exclusive), and an empty bound means no bound",
     "every request that uses the reader would read the wrong data",
@@ -130,9 +138,12 @@ pub fn reader_brings_what_is_asked_for() -> Check {
     Ok(())
 }
 
+/// > Passes `callback` a reader that sees every write acknowledged before this call.
+///
+/// > All of its reads use that snapshot.
 const FRESH: Promise = Promise::new(
-    "handout 1, storage",
-    "a reader sees every write that was acknowledged before the reader was opened",
+    "kv::storage::Storage, 1-standalone.md#reader",
+    "a reader sees exactly the writes that were acknowledged before it was opened",
     "a client would read a value that it knows to be overwritten: reads would not be linearizable",
 );
 
@@ -172,7 +183,7 @@ pub fn nothing_is_left_open() -> Check {
         let scan = reader.scan_cf(Cf::Default, b"a", b"c");
         let first = scan.map(|mut pairs| pairs.next().is_some());
         ensure!(
-            ONE_MOMENT,
+            WHAT_IS_THERE,
             matches!(first, Ok(true)),
             "the scan of a..c should return a pair, but returns {}",
             first.err().describe()
@@ -184,8 +195,9 @@ pub fn nothing_is_left_open() -> Check {
     Ok(())
 }
 
+/// > The iterator is lazy: if the caller takes ten pairs, only ten pairs are read.
 const LAZY: Promise = Promise::new(
-    "handout 1, storage",
+    "1-standalone.md#reader",
     "a scan reads pairs lazily, only as the caller consumes them",
     "a scan of ten keys would read the whole database, and keep it in memory",
 );

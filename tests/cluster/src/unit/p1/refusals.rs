@@ -23,8 +23,11 @@ fn check_refused<T: Describe>(promise: &Promise, what: &str, answer: Result<T>) 
     Ok(())
 }
 
+/// > The column family is `default`, `lock` or `write`.
+///
+/// > For an invalid request, your handler only has to return `Error::Invalid`, as these functions do.
 const FAMILY: Promise = Promise::new(
-    "handout 1, refusals",
+    "1-standalone.md#refusals",
     "a request for a column family other than default, lock and write is rejected as invalid",
     "a client could read and overwrite the store's internal data, or its data would end up in another \
      column family",
@@ -48,8 +51,11 @@ pub fn wrong_families_are_refused() -> Check {
     Ok(())
 }
 
+/// > A key has 1 to 65,535 bytes. The bounds of a scan may also be empty.
+///
+/// > For an invalid request, your handler only has to return `Error::Invalid`, as these functions do.
 const KEY: Promise = Promise::new(
-    "handout 1, refusals",
+    "1-standalone.md#refusals",
     "a key that is empty or longer than 65535 bytes is rejected as invalid; a scan may leave its bounds empty",
     "the engine would fail on a key that it cannot store, and stop the whole store",
 );
@@ -90,9 +96,14 @@ pub fn wrong_keys_are_refused() -> Check {
     Ok(())
 }
 
+/// > The limit of a scan is between 1 and 10,240.
+///
+/// > Each handler validates the fields that it uses before it reads or returns anything.
+///
+/// > For an invalid request, your handler only has to return `Error::Invalid`, as these functions do.
 const LIMIT: Promise = Promise::new(
-    "handout 1, refusals",
-    "a scan with a limit of 0 or above 10240 is rejected as invalid",
+    "1-standalone.md#refusals",
+    "a scan with a limit of 0 or above 10240 is rejected as invalid before it reads anything",
     "a limit of 0 is a mistake that would look like the end of the data, and a huge limit would exhaust \
      memory",
 );
@@ -123,8 +134,11 @@ pub fn wrong_limits_are_refused() -> Check {
     Ok(())
 }
 
+/// > A put has no TTL (time to live), because raw keys do not expire in this store.
+///
+/// > For an invalid request, your handler only has to return `Error::Invalid`, as these functions do.
 const TTL: Promise = Promise::new(
-    "handout 1, refusals",
+    "1-standalone.md#refusals",
     "a put with a TTL is rejected as invalid, because this store never expires values",
     "the client would rely on the value expiring",
 );

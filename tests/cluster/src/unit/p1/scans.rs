@@ -60,8 +60,10 @@ fn check(promise: &Promise, request: &RawScanRequest, expected: &str) -> Check {
     Ok(())
 }
 
+/// > The range runs from `start_key` (inclusive) to `end_key` (exclusive), and an empty key means that there
+/// > is no bound.
 const BOUNDS: Promise = Promise::new(
-    "handout 1, scan",
+    "1-standalone.md#scan",
     "a scan runs from its start key (inclusive) to its end key (exclusive); an empty key means no bound",
     "clients read a range region by region, so a wrong bound duplicates or skips the key at a region \
      boundary",
@@ -96,8 +98,10 @@ pub fn scan_ends_before_its_end_key() -> Check {
     Ok(())
 }
 
+/// > A scan returns the first `limit` key-value pairs in a range of one column family, and reads no more than
+/// > those.
 const LIMIT: Promise = Promise::new(
-    "handout 1, scan",
+    "1-standalone.md#scan",
     "a scan returns `limit` pairs if that many exist, and reads no more than it returns",
     "a scan of ten keys would read the whole database",
 );
@@ -135,8 +139,10 @@ fn check_limit(shelf: &TableReader, held: usize, (limit, expected): (u32, usize)
     Ok(())
 }
 
+/// > A reverse scan runs from high keys to low keys, so its bounds swap roles. `start_key` is the upper bound
+/// > (exclusive), and `end_key` is the lower bound (inclusive).
 const BACKWARDS: Promise = Promise::new(
-    "handout 1, scan",
+    "1-standalone.md#scan",
     "a reverse scan runs down from its start key (exclusive) to its end key (inclusive); an empty key \
      means no bound",
     "clients also read a range backwards region by region, so a wrong bound duplicates or skips the key at \
@@ -165,8 +171,9 @@ pub fn scan_backwards() -> Check {
     Ok(())
 }
 
+/// > If `key_only` is set, the values are omitted.
 const KEY_ONLY: Promise = Promise::new(
-    "handout 1, scan",
+    "1-standalone.md#scan",
     "with key_only, a scan returns the same keys without their values",
     "a client that counts keys would be sent all the data",
 );
@@ -194,8 +201,13 @@ pub fn scan_without_values() -> Check {
     Ok(())
 }
 
-const FAMILY: Promise =
-    Promise::new("handout 1, scan", "a scan stays in its column family", "locks would be returned as data");
+/// > A scan returns the first `limit` key-value pairs in a range of one column family, and reads no more than
+/// > those.
+const FAMILY: Promise = Promise::new(
+    "1-standalone.md#scan",
+    "a scan stays in its column family",
+    "locks would be returned as data",
+);
 
 /// Tests that a scan of the lock or write column family returns no keys of other families.
 pub fn scan_stays_in_its_family() -> Check {

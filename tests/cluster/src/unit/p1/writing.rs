@@ -9,8 +9,12 @@ use super::describe::Describe;
 use super::shapes::{Shape, shapes};
 use crate::unit::{Check, Promise, ensure, story};
 
+/// > put all changes into one batch
+///
+/// > An acknowledged write survives a power failure. An unacknowledged write may survive or be lost, but only
+/// > as a whole.
 const WHOLE: Promise = Promise::new(
-    "handout 1, storage",
+    "1-standalone.md#write, 1-standalone.md#invariants-to-keep-in-mind",
     "a write is atomic across all column families: no reader sees, and no power loss leaves, only some of \
      its changes",
     "a transaction's lock could exist without its value",
@@ -71,8 +75,10 @@ fn check_is_whole(shape: &Shape) -> Check {
     check_all_or_nothing(&bench.seen_after_batches(held), held, &after, &who)
 }
 
+/// > To perform a write, put all changes into one batch in their original order, write the batch to the
+/// > engine, sync, and only then return.
 const ALL: Promise = Promise::new(
-    "handout 1, storage",
+    "1-standalone.md#write",
     "a write applies every one of its changes",
     "the client was told that all changes were written",
 );
@@ -97,8 +103,10 @@ pub fn every_change_of_a_batch_is_made() -> Check {
     Ok(())
 }
 
+/// > To perform a write, put all changes into one batch in their original order, write the batch to the
+/// > engine, sync, and only then return.
 const ORDER: Promise = Promise::new(
-    "handout 1, storage",
+    "1-standalone.md#write",
     "the changes of a write are applied in order, so the last change to a key wins",
     "a key that was removed would come back",
 );
@@ -120,8 +128,12 @@ pub fn changes_are_made_in_order() -> Check {
     Ok(())
 }
 
+/// > To perform a write, put all changes into one batch in their original order, write the batch to the
+/// > engine, sync, and only then return.
+///
+/// > An acknowledged write survives a power failure.
 const DURABLE: Promise = Promise::new(
-    "handout 1, storage",
+    "1-standalone.md#write, 1-standalone.md#invariants-to-keep-in-mind",
     "an acknowledged write survives a power loss",
     "the client would lose a write that it was told is durable",
 );
@@ -190,10 +202,20 @@ fn two_at_once_are_durable() -> Check {
     Ok(())
 }
 
+/// > If any of these calls fails, return its error.
+///
+/// > every other error of the engine becomes `Error::Engine`.
 const FAILURE: Promise = Promise::new(
-    "handout 1, storage",
+    "1-standalone.md#write",
     "a write that the engine fails to write or sync returns an engine error",
     "the client would be told that its data is durable when it is not",
+);
+
+/// > If the engine fails to read, the reader returns the error.
+const READ_FAILURE: Promise = Promise::new(
+    "1-standalone.md#reader",
+    "a read that the engine fails returns an error",
+    "a failed disk would look like missing data",
 );
 
 fn check_failure(fault: Fault) -> Check {
@@ -217,20 +239,21 @@ fn check_failure(fault: Fault) -> Check {
         "the engine has failed permanently, and the next write returned {}",
         later.describe()
     );
-    let reader = bench.reader()?;
+    // The error may come from opening the reader, from opening the scan, or from the scan's first step.
+    let Ok(reader) = bench.try_reader()? else { return Ok(()) };
     let read = reader.get_cf(Cf::Default, b"a");
     ensure!(
-        FAILURE,
+        READ_FAILURE,
         read.is_err(),
         "the engine has failed permanently, and a read returned {}",
         read.describe()
     );
-    let scanned = reader.scan_cf(Cf::Default, b"", b"").map(|pairs| pairs.count());
+    let first = reader.scan_cf(Cf::Default, b"", b"").and_then(|mut pairs| Ok(pairs.next().transpose()?));
     ensure!(
-        FAILURE,
-        scanned.is_err(),
-        "the engine has failed permanently, and a scan returned {} pairs",
-        scanned.unwrap_or_default()
+        READ_FAILURE,
+        first.is_err(),
+        "the engine has failed permanently, and a scan returned {}",
+        first.describe()
     );
     Ok(())
 }
@@ -245,8 +268,10 @@ pub fn failed_sync_is_told() -> Check {
     check_failure(Fault::Sync)
 }
 
+/// > The engine rejects a batch that has an invalid key, and changes nothing. That error becomes
+/// > `Error::Invalid`
 const BAD_KEY: Promise = Promise::new(
-    "handout 1, storage",
+    "1-standalone.md#write",
     "a write that contains an invalid key is rejected entirely, and the storage keeps working",
     "one wrong request would stop the store, or leave half of a write",
 );
@@ -280,8 +305,12 @@ pub fn bad_keys_change_nothing() -> Check {
     bench.write_well(vec![put(Cf::Default, "a", "2")])
 }
 
+/// > Removes all keys of `start..end`. Removes from `start` to the end of the region if `end` is empty.
+///
+/// > To delete a range, add a deletion for each of its keys, including the keys that earlier changes of the
+/// > same write put.
 const RANGE: Promise = Promise::new(
-    "handout 1, storage",
+    "1-standalone.md#write, kv::modify::Modify",
     "a range deletion removes the keys from its start (inclusive) to its end (exclusive; empty means no \
      bound) in its column family, in order with the other changes",
     "data outside the range would vanish, or data inside would stay",

@@ -155,6 +155,16 @@ pub fn messages_are_filtered_by_peer_id() -> Check {
     check_hibernation()
 }
 
+/// > A sender is a stale peer if its epoch is older than ours and it is not in our list of peers. None of its
+/// > messages may reach Raft.
+///
+/// > If a stale peer asks for a vote or a pre-vote, reply with a tombstone message, which carries our epoch
+/// > and says that the peer has been removed. Followers do this as well as leaders.
+///
+/// > Drop all other Raft messages from a stale peer without a reply.
+///
+/// > Look the sender up by its peer id, because its store may hold an earlier or a later peer of the region
+/// > than the one in our list.
 const STALE: Promise = Promise::new(
     "3b-regions.md#strangers",
     "a sender is stale if its epoch is older and its peer id is not in the region, even if its store has a \
@@ -181,6 +191,11 @@ fn check_stale_senders(receiver: Receiver) -> Check {
     Ok(())
 }
 
+/// > A sender counts as stale only if both conditions hold: its epoch is older than ours, and it is missing
+/// > from our list of peers. Messages from all other senders are accepted.
+///
+/// > Look the sender up by its peer id, because its store may hold an earlier or a later peer of the region
+/// > than the one in our list.
 const ACCEPTED: Promise = Promise::new(
     "3b-regions.md#strangers",
     "a message is accepted if its sender is a member, or if the sender's epoch is not older, even if the \
@@ -216,6 +231,9 @@ fn check_accepted_senders(receiver: Receiver) -> Check {
     Ok(())
 }
 
+/// > A message for a lower id was meant for an earlier peer of the region on this store, and is dropped. A
+/// > message for a higher id proves that this peer has been replaced, so this peer destroys itself to make
+/// > way for the new one.
 const RECIPIENT: Promise = Promise::new(
     "3b-regions.md#strangers",
     "a message of any kind for a lower peer id is dropped, and one for a higher id destroys the current \
@@ -247,6 +265,7 @@ fn check_recipients(receiver: Receiver) -> Check {
     Ok(())
 }
 
+/// > Only the id counts: a sender may still take a promoted peer for a learner.
 const BY_ID: Promise = Promise::new(
     "3b-regions.md#strangers",
     "the recipient of a message is identified by its peer id, whatever role the sender believes it to have",
@@ -273,6 +292,8 @@ fn check_recipient_role_is_ignored() -> Check {
     diff.check(&BY_ID)
 }
 
+/// > An uninitialized peer accepts vote requests too, because the region may need its vote to elect the
+/// > leader that will send it a snapshot.
 const UNINITIALIZED: Promise = Promise::new(
     "3b-regions.md#strangers",
     "an uninitialized peer accepts vote requests, because their senders are not stale",
@@ -302,8 +323,14 @@ fn check_uninitialized_receiver() -> Check {
     Ok(())
 }
 
+/// > A peer that receives a tombstone message destroys itself only if the message has a higher `conf_ver`
+/// > than its own.
+///
+/// > It does not matter whether the receiver knows the sender.
+///
+/// > This peer starts to destroy itself if the message proves that it has been removed or replaced.
 const REMOVED: Promise = Promise::new(
-    "3b-regions.md#strangers",
+    "3b-regions.md#strangers, kv::raftstore::operation::step::Peer::concerns_me",
     "a tombstone message destroys a peer exactly if its conf_ver is higher than the peer's own. The version, \
      the sender and the receiver's role do not matter",
     "an old message would destroy a member, or a removed leader would keep its data forever",
@@ -327,8 +354,11 @@ fn check_tombstones(receiver: Receiver) -> Check {
     Ok(())
 }
 
+/// > Messages from all other senders are accepted.
+///
+/// > The sender of a hibernation or wake-up message is not checked.
 const HIBERNATION: Promise = Promise::new(
-    "3b-regions.md#strangers",
+    "3b-regions.md#strangers, kv::raftstore::operation::step::Peer::concerns_me",
     "a hibernation message that is addressed to this peer is processed",
     "idle regions would never stop their heartbeats",
 );

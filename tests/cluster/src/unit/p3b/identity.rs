@@ -38,8 +38,23 @@ fn describe_peer(peer: Peer) -> String {
     format!("{role} {} on store {}", peer.id, peer.store_id)
 }
 
+/// > A valid change alters the membership, and preserves these rules:
+///
+/// > A peer id always refers to the same store.
+///
+/// > A store has at most one peer of the region.
+///
+/// > A voter is never demoted to a learner.
+///
+/// > The region has at least one voter.
+///
+/// > `Invalid` if the change would have no effect or would break one of the rules.
+///
+/// > The result has the new members and the next `conf_ver`, and is otherwise unchanged. The type of the
+/// > change determines whether the peer is a voter or a learner; the role in `change.peer` is ignored.
 const ID_AND_STORE: Promise = Promise::new(
-    "3b-regions.md#members",
+    "kv::raftstore::operation::change_peer::check_change, \
+     kv::raftstore::operation::change_peer::changed_region",
     "a membership change is valid only if it names a member with that member's own store, or a new peer id \
      with a store that has no member. The role in the command does not matter",
     "a delayed command for a replaced peer would remove or promote its successor on the same store",
@@ -101,8 +116,12 @@ pub(super) fn check_invalid_changes_on_a_store() -> Check {
     Ok(())
 }
 
+/// > Only a voter can lead. The leader rejects a transfer to a learner or to a peer that is not in the
+/// > region. The current region decides whether the peer is a voter, whatever role the command gives it.
+///
+/// > Otherwise the callback gets the error `Invalid`, and no transfer starts.
 const CURRENT_VOTER: Promise = Promise::new(
-    "3b-regions.md#transfer",
+    "3b-regions.md#transfer, kv::raftstore::operation::transfer_leader::Peer::propose_transfer_leader",
     "a transfer starts if the current region has a voter with the target's id, and is rejected with Invalid \
      otherwise. Neither the role in the command nor another peer on the target's store matters",
     "leadership would move to a peer that the caller did not name, or could never move to a promoted learner",

@@ -16,6 +16,12 @@ use crate::unit::{Check, Promise, ensure, story};
 /// The id of the region that the split creates. It holds the keys from `m` on.
 const NEW: u64 = 8;
 
+/// > A message has created an uninitialized peer with the id that the split assigns. | The split initializes
+/// > that peer.
+///
+/// > A message has created a peer with a higher id, so the split's peer has been removed since. | The split
+/// > creates no peer, and the old data in the new region's range is deleted. The newer peer waits for its
+/// > snapshot.
 const ALREADY: Promise = Promise::new(
     "3b-regions.md#split",
     "a message may create a peer of the new region before the split is applied. If that peer has the id that \
@@ -83,8 +89,9 @@ pub(super) fn peer_that_is_here_already() -> Check {
     unreadable_past_stops_the_store()
 }
 
+/// > Errors of the storage engine, including those of `may_be_born`. They stop the store.
 const UNREADABLE: Promise = Promise::new(
-    "3b-regions.md#split",
+    "kv::raftstore::operation::split::Apply::exec_split",
     "a store stops if it cannot read the new region's earlier state; an engine error must not be treated \
      as a rejected split",
     "the other replicas would split the region while this one keeps all its keys",

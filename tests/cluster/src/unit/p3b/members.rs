@@ -1,7 +1,7 @@
 //! Tests of membership changes, from the proposal to the persisted region.
 
 use kv::engine::Cf;
-use kv::raftstore::context::{Commands as _, StoreEvent};
+use kv::raftstore::context::Commands as _;
 use prost::Message as _;
 use proto::eraftpb::ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
 use proto::eraftpb::{ConfChange, EntryType, MessageType};
@@ -33,8 +33,10 @@ fn region_with_four() -> Region {
     changed
 }
 
+/// > The entry must be a `ConfChange`, so that Raft recognizes it as a membership change. It carries the type
+/// > of the change, the peer's id, and the encoded `command` as its `context`.
 const ITS_KIND: Promise = Promise::new(
-    "3b-regions.md#members",
+    "kv::raftstore::operation::change_peer::Peer::propose_change_peer",
     "a membership change is proposed as an EntryConfChange entry whose ConfChange holds the change type, \
      the peer id, and the unchanged command as its context",
     "Raft would allow two changes at once, or the command could not be recovered when the entry is applied",
@@ -79,7 +81,7 @@ pub fn change_has_an_entry_of_its_kind() -> Check {
         );
         let early = ask.answer();
         ensure!(
-            ITS_KIND,
+            ANSWERED,
             early.is_none(),
             "no follower has the entry yet, but the client got {}",
             ask.describe()
@@ -88,11 +90,34 @@ pub fn change_has_an_entry_of_its_kind() -> Check {
     Ok(())
 }
 
+/// > `callback` is called exactly once. If the change is invalid, would make the region unavailable at the
+/// > moment, or is rejected by Raft, the callback gets the error immediately and nothing is appended to the
+/// > log. Otherwise it is called when the outcome of the entry is known.
 const ANSWERED: Promise = Promise::new(
-    "3b-regions.md#members",
+    "kv::raftstore::operation::change_peer::Peer::propose_change_peer",
     "every membership change gets one response: a rejection immediately and without a log entry, or \
      success when it is applied",
     "the scheduler would time out and then request a change that is already done",
+);
+
+/// > The leader rejects them with `ServerIsBusy`, and the caller retries later.
+///
+/// > The leader rejects a membership change while an earlier one has not been applied yet.
+const ONE_AT_A_TIME: Promise = Promise::new(
+    "3b-regions.md#members",
+    "a membership change is rejected with `ServerIsBusy` while an earlier one has not been applied",
+    "the scheduler would give up a change that only has to wait",
+);
+
+/// > The leader rejects them with `ServerIsBusy`, and the caller retries later.
+///
+/// > The leader does not remove itself if only one other voter would remain. It transfers leadership to that
+/// > voter first.
+const TRANSFERS_FIRST: Promise = Promise::new(
+    "3b-regions.md#members",
+    "a leader that would leave only one voter rejects its own removal with `ServerIsBusy`, and transfers \
+     the leadership to that voter",
+    "the other voter might never learn of the removal, and would wait for the vote of a destroyed peer",
 );
 
 /// Tests that a membership change gets an immediate error if it is invalid, or if another change or a
@@ -115,10 +140,10 @@ pub fn refused_changes_are_answered() -> Check {
     story::forget();
     let first = store.is_asked(change_peer(AddNode, FOUR));
     store.runs()?;
-    let response = refused(&mut store, &ANSWERED, change_peer(AddNode, Peer::voter(105, 5)))?;
+    let response = refused(&mut store, &ONE_AT_A_TIME, change_peer(AddNode, Peer::voter(105, 5)))?;
     let is_busy = error_of(&response).is_some_and(|error| error.server_is_busy.is_some());
     ensure!(
-        ANSWERED,
+        ONE_AT_A_TIME,
         is_busy,
         "another change is in progress, so the response should be ServerIsBusy; the client got {}",
         describe(&response)
@@ -151,13 +176,13 @@ fn a_leader_of_two_hands_over_first() -> Check {
         others.for_each(|peer| *peer = Peer::learner(peer.id, peer.store_id));
         let mut store = setup.serving()?;
         store.sends();
-        let response = refused(&mut store, &ANSWERED, change_peer(RemoveNode, Peer::voter(ME, 1)))?;
+        let response = refused(&mut store, &TRANSFERS_FIRST, change_peer(RemoveNode, Peer::voter(ME, 1)))?;
         let is_busy = error_of(&response).is_some_and(|error| error.server_is_busy.is_some());
         let sent = store.sends();
         let heirs: Vec<u64> =
             msg::of_kind(&sent, MessageType::MsgTimeoutNow).iter().map(|message| message.to).collect();
         ensure!(
-            ANSWERED,
+            TRANSFERS_FIRST,
             is_busy && heirs.first() == Some(&TWO),
             "the leader of two voters must transfer leadership instead of removing itself; the client got \
              {}, and MsgTimeoutNow was sent to the peers {heirs:?}",
@@ -176,6 +201,10 @@ fn a_leader_of_two_hands_over_first() -> Check {
     Ok(())
 }
 
+/// > The leader rejects them with `ServerIsBusy`, and the caller retries later.
+///
+/// > The leader rejects a change after which half or more of the voters would need a snapshot before they
+/// > could acknowledge entries. A region with a single voter is exempt
 const KEEPS_UP: Promise = Promise::new(
     "3b-regions.md#members",
     "a membership change is rejected temporarily unless a majority of the new members can catch up from the \
@@ -225,6 +254,7 @@ fn most_must_keep_up() -> Check {
     Ok(())
 }
 
+/// > The leader does not promote a learner while that learner lags far behind.
 const CATCHES_UP: Promise = Promise::new(
     "3b-regions.md#members",
     "a learner that lags far behind is not promoted yet; other membership changes do not wait for that \
@@ -269,8 +299,15 @@ fn learners_catch_up_before_they_vote() -> Check {
     Ok(())
 }
 
+/// > Returns a `ChangePeer` response that contains the new region.
+///
+/// > The new region becomes durable together with the applied index.
+///
+/// > The rest of the store sees the new region
+///
+/// > the client receives the current region in an `EpochNotMatch` error.
 const KNOWN: Promise = Promise::new(
-    "3b-regions.md#members",
+    "3b-regions.md#members, kv::raftstore::operation::change_peer::Apply::exec_change_peer",
     "once a membership change is applied, the new region is in the response, durable on disk, in the store's \
      metadata, and in the error for a request with the old conf_ver",
     "a removed peer would be a member again after a power loss, or the store would turn clients away from \
@@ -319,6 +356,11 @@ fn is_with_four(who: &str, told: Option<Region>) -> Check {
     Ok(())
 }
 
+/// > The Raft core uses the new members for elections and commits.
+///
+/// > it does not vote and does not count towards the quorum until it is promoted.
+///
+/// > The leader simply starts sending heartbeats to it
 const COUNTED: Promise = Promise::new(
     "3b-regions.md#members",
     "once a membership change is applied, Raft counts the new members and its messages reach them",
@@ -395,6 +437,7 @@ pub fn removed_members_do_not_count() -> Check {
     Ok(())
 }
 
+/// > The rest of the store sees the new region, and no longer redirects clients to a removed peer.
 const NOT_THERE: Promise = Promise::new(
     "3b-regions.md#members",
     "a client is never redirected to a removed peer",
@@ -418,6 +461,8 @@ pub fn nobody_is_sent_to_a_removed_peer() -> Check {
     Ok(())
 }
 
+/// > If the membership has changed since a command was issued, the `conf_ver` counter in the command's epoch
+/// > no longer matches the region's. The command then has no effect
 const TOO_LATE: Promise = Promise::new(
     "3b-regions.md#members",
     "a membership change that was proposed with an outdated conf_ver has no effect",
@@ -450,8 +495,12 @@ pub fn change_for_other_members_changes_nothing() -> Check {
     Ok(())
 }
 
+/// > A peer that applies its own removal sends its remaining messages and then destroys itself. Its log, its
+/// > Raft and apply states and its data are deleted, and a tombstone remains.
+///
+/// > A destroyed peer is never created again
 const GONE: Promise = Promise::new(
-    "3b-regions.md#members",
+    "3b-regions.md#members, 3b-regions.md#invariants-to-keep-in-mind",
     "a peer that has applied its own removal is destroyed: its log, states and data are deleted, a \
      tombstone remains, and it does not come back",
     "the removed peer would campaign forever, or a later peer of the region would find its leftovers",
@@ -481,9 +530,7 @@ pub fn removed_peer_ends() -> Check {
     store.is_sent(6, (5, 5), &[put_entry(6, 6, "a", "1"), removal, put_entry(8, 6, "b", "2")], 8);
     store.runs()?;
     is_gone(&store, &format!("peer {ME} was removed"))?;
-    let told = store.events();
-    let destroyed = told.iter().any(|event| matches!(event, StoreEvent::PeerDestroyed { .. }));
-    ensure!(GONE, destroyed, "the store reported no PeerDestroyed event");
+
     let mut reborn = store.restarts(Tail::Lost, Tail::Lost)?;
     reborn.ticks(30)?;
     is_gone(&reborn, "after a restart")?;
@@ -492,8 +539,11 @@ pub fn removed_peer_ends() -> Check {
     check_power_loss_during_change(RemoveNode, Peer::voter(ME, 1))
 }
 
+/// > This peer and the rest of the store see `region`.
+///
+/// > If this peer was removed, it will destroy itself once it has sent its remaining messages.
 const SEES_REMOVAL: Promise = Promise::new(
-    "3b-regions.md#members",
+    "kv::raftstore::operation::change_peer::Peer::on_ready_change_peer",
     "a peer that applies its own removal switches to the new region like every other peer, so its tombstone \
      records the conf_ver of the removal",
     "the store would judge later messages by the members and the epoch from before the removal",

@@ -32,8 +32,18 @@ const REMOVE_LEARNER: Step = Change(RemoveNode, Peer::learner(105, 5));
 const REMOVE_LEADER: Step = Change(RemoveNode, Peer::voter(TWO, 2));
 const REMOVE_SELF: Step = Change(RemoveNode, Peer::voter(ME, 1));
 
+/// > apply, on every peer | The region on disk has the new members and the next `conf_ver`.
+///
+/// > after apply, on every peer | The Raft core uses the new members for elections and commits. The rest of
+/// > the store sees the new region, and no longer redirects clients to a removed peer.
+///
+/// > A peer that applies its own removal sends its remaining messages and then destroys itself. Its log, its
+/// > Raft and apply states and its data are deleted, and a tombstone remains.
+///
+/// > Applying an entry is deterministic. The resulting regions depend only on the entry and on the region
+/// > before it
 const EACH_CHANGE: Promise = Promise::new(
-    "3b-regions.md#members",
+    "3b-regions.md#members, 3b-regions.md#invariants-to-keep-in-mind",
     "every peer applies each valid membership change to its disk, its Raft core and the store map, whatever \
      its role is, and even if it applies several changes at once",
     "the replicas would disagree about the members, and two majorities could elect a leader each",
@@ -64,8 +74,23 @@ pub fn changes_apply_in_every_role() -> Check {
     check_histories(&EACH_CHANGE, &region, &modes, &histories)
 }
 
+/// > Each new region that gets a peer on this store has a region state (`Normal`) and the apply state of an
+/// > empty log.
+///
+/// > Returns a `BatchSplit` response that lists all resulting regions in key order.
+///
+/// > Nothing changes in that case. All replicas have the same region at this index, so they all reject the
+/// > entry.
+///
+/// > The store map assigns each key to the right region: this peer's region, a region in `born`, or none.
+///
+/// > This peer has its smaller region, and treats the size of that region as unknown until it is measured
+/// > again.
+///
+/// > The store starts a peer for each region in `born`.
 const EACH_SPLIT: Promise = Promise::new(
-    "3b-regions.md#split",
+    "kv::raftstore::operation::split::Apply::exec_split, \
+     kv::raftstore::operation::split::Peer::on_ready_split",
     "every peer applies each valid split to its disk, its region, its size estimate and the store map, and \
      starts the new peers, whatever its role is, and even if it applies several splits at once",
     "the stores would disagree about the regions, or a later leader would report a size that is too large",

@@ -15,8 +15,12 @@ use crate::unit::{Check, Promise, ensure, story};
 /// The index of the entry that holds the membership change.
 const CHANGE_INDEX: u64 = INIT + 2;
 
+/// > all effects of an entry go into one atomic write batch, and `Apply::set_region` marks that batch to be
+/// > synced to disk
+///
+/// > If `region` no longer contains this peer, writes a tombstone instead.
 const TOGETHER: Promise = Promise::new(
-    "3b-regions.md#power",
+    "3b-regions.md#power, kv::raftstore::apply::Apply::set_region",
     "the result of a membership change becomes durable together with the applied index. That result is the \
      new region, or a tombstone if the change removes this peer",
     "after a restart, the members would not match the applied index, and a removed peer could come back",

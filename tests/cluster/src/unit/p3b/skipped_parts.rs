@@ -15,8 +15,16 @@ use crate::unit::{Check, Promise, story};
 
 const SPLIT_KEYS: &[&str] = &["e", "p", "u"];
 
+/// > The split creates no peer, and the old data in the new region's range is deleted. The newer peer waits
+/// > for its snapshot.
+///
+/// > The split creates no peer, and the old data in the new region's range is deleted. The tombstone stays.
+///
+/// > The store map assigns each key to the right region: this peer's region, a region in `born`, or none.
+///
+/// > The store starts a peer for each region in `born`.
 const ONLY_THOSE: Promise = Promise::new(
-    "3b-regions.md#split",
+    "3b-regions.md#split, kv::raftstore::operation::split::Peer::on_ready_split",
     "a split creates no peer for a new region that has a tombstone or a newer peer on the store. It deletes \
      the data of exactly those regions, and leaves their ranges free in the store map",
     "a live region would lose its data, or the store could never receive the newer peer",

@@ -60,10 +60,21 @@ fn asks(store: &mut Store, region: &Region, request: RaftCmdRequest) -> Check<As
     Ok(ask)
 }
 
+/// > After a split, each region serves its own keys, including the data written before the split.
+///
+/// > Each new region that gets a peer on this store has a region state (`Normal`) and the apply state of an
+/// > empty log.
 const SERVE: Promise = Promise::new(
-    "3b-regions.md#split",
+    "3b-regions.md#split, kv::raftstore::operation::split::Apply::exec_split",
     "after a split both regions are on disk, and each serves its own keys with the existing data",
     "half of the keys would be unavailable",
+);
+
+/// > Returns a `BatchSplit` response that lists all resulting regions in key order.
+const LISTS: Promise = Promise::new(
+    "kv::raftstore::operation::split::Apply::exec_split",
+    "the response to a split has the type `BatchSplit`, and lists the resulting regions in key order",
+    "the caller could not tell which regions the split has created",
 );
 
 /// Tests that after a split, each region serves its own keys and keeps their data, whether the original
@@ -77,7 +88,7 @@ pub fn both_halves_serve() -> Check {
         let answer = ask.response().and_then(|response| response.admin_response);
         let kind = answer.as_ref().map(AdminResponse::cmd_type);
         ensure!(
-            SERVE,
+            LISTS,
             kind == Some(AdminCmdType::BatchSplit),
             "the admin response has type {kind:?}, not BatchSplit"
         );
@@ -85,7 +96,7 @@ pub fn both_halves_serve() -> Check {
         let told: Vec<String> = told.iter().map(describe_region).collect();
         let parts = expected.each_ref().map(describe_region);
         ensure!(
-            SERVE,
+            LISTS,
             told == parts,
             "the response should list the regions {parts:?}; the client got {}: {told:?}",
             ask.describe()
@@ -149,8 +160,10 @@ fn all_of_four_serve() -> Check {
     Ok(())
 }
 
+/// > `callback` is called exactly once. If the split is invalid or cannot be proposed, the callback gets the
+/// > error immediately and nothing is appended to the log.
 const REFUSED: Promise = Promise::new(
-    "3b-regions.md#split",
+    "kv::raftstore::operation::split::Peer::propose_split",
     "a split that is invalid or cannot be proposed is rejected immediately, with one response and no log \
      entry",
     "every peer would have to reject it when applying it, and the client could get two responses or none",
@@ -173,7 +186,7 @@ pub fn refused_splits_are_answered() -> Check {
     story::forget();
     let fine = store.is_asked(split(&[("m", NEW)], 3, false));
     store.replicates()?;
-    ensure!(REFUSED, fine.succeeded(), "a valid split should succeed; the client got {}", fine.describe());
+    ensure!(OWN_RESULT, fine.succeeded(), "a valid split should succeed; the client got {}", fine.describe());
     let mut store = Setup::new(3).serving()?;
     store.is_asked(transfer_leader(region(3).peers[1]));
     story::note("Raft rejects proposals during a leader transfer".to_owned());
@@ -181,12 +194,15 @@ pub fn refused_splits_are_answered() -> Check {
     check_proposal_after_pending_entry(&OWN_RESULT, &split(&[("m", NEW)], 3, false))
 }
 
+/// > Otherwise it is called when the outcome of the entry is known.
 const OWN_RESULT: Promise = Promise::new(
-    "3b-regions.md#split",
+    "kv::raftstore::operation::split::Peer::propose_split",
     "a split that is appended to the log gets its response when the outcome of that entry is known",
     "the client would get the result of another command, or an error for a split that takes effect",
 );
 
+/// > A command that was proposed with the old epoch, and that follows the split in the log, is rejected when
+/// > it is applied.
 const EPOCH: Promise = Promise::new(
     "3b-regions.md#split",
     "a command that follows a split in the log but carries the epoch from before it is rejected when it is \
@@ -222,6 +238,7 @@ pub fn commands_behind_a_split_are_refused() -> Check {
     Ok(())
 }
 
+/// > A client with a stale region cache gets an `EpochNotMatch` error that lists both halves of the split.
 const BOTH: Promise = Promise::new(
     "3b-regions.md#split",
     "the store's metadata reflects a split immediately: the error for a request with the old epoch lists \
@@ -250,8 +267,11 @@ pub fn old_maps_are_corrected() -> Check {
     Ok(())
 }
 
+/// > On each store, a key belongs to at most one region.
+///
+/// > The store map assigns each key to the right region: this peer's region, a region in `born`, or none.
 const FREE: Promise = Promise::new(
-    "3b-regions.md#split",
+    "3b-regions.md#invariants-to-keep-in-mind, kv::raftstore::operation::split::Peer::on_ready_split",
     "after a split each region reserves exactly its own range on the store, until its peer is destroyed",
     "a peer would be created inside another region's range, or never be created because a free range \
      counts as taken",
@@ -318,6 +338,8 @@ pub fn each_region_holds_its_keys() -> Check {
     snapshot_takes_no_keys_of_others(&FREE)
 }
 
+/// > It has a tombstone here. | The split creates no peer, and the old data in the new region's range is
+/// > deleted. The tombstone stays.
 const STAYS_GONE: Promise = Promise::new(
     "3b-regions.md#split",
     "a split does not create a peer that was already created and destroyed on this store: its tombstone \
@@ -372,8 +394,10 @@ pub fn peer_that_has_gone_is_not_born_again() -> Check {
     Ok(())
 }
 
+/// > The power can fail at any write. After the restart, the regions on disk must not overlap or lose keys,
+/// > and they must serve requests again. A split that was acknowledged to the client must still be in effect.
 const ANYWHERE: Promise = Promise::new(
-    "3b-regions.md#split",
+    "3b-regions.md#power",
     "after a power loss at any point, the regions on disk cover each key exactly once and keep serving, \
      and an acknowledged split is not lost",
     "the new region would be lost with all its data, or two regions would write the same keys",
@@ -476,8 +500,12 @@ impl Placement for Asked {
     fn validate_peer(&self, _: Arc<Region>, _: Peer) {}
 }
 
+/// > It happens when the region grows too large
+///
+/// > This peer has its smaller region, and treats the size of that region as unknown until it is measured
+/// > again.
 const AGAIN: Promise = Promise::new(
-    "3b-regions.md#split",
+    "3b-regions.md#split, kv::raftstore::operation::split::Peer::on_ready_split",
     "a split invalidates the region's size estimate: the region is measured again, and split again if it \
      is still too large",
     "a region that was split near its edge would stay too large until much more is written to it",
@@ -521,8 +549,12 @@ pub fn half_that_is_too_large_is_split_again() -> Check {
     Ok(())
 }
 
+/// > The empty log of a newly split region starts as if it had been truncated at index 5, term 5.
+///
+/// > Each new region that gets a peer on this store has a region state (`Normal`) and the apply state of an
+/// > empty log.
 const EMPTY: Promise = Promise::new(
-    "3b-regions.md#split",
+    "3b-regions.md#split, kv::raftstore::operation::split::Apply::exec_split",
     "a new region's initial apply state, for an empty log truncated at index 5, term 5, is written in the \
      same batch as its region state",
     "the new region's peers would disagree about where the log begins, and log GC would find no truncated \
@@ -549,8 +581,11 @@ pub fn new_region_begins_with_an_empty_log() -> Check {
     Ok(())
 }
 
+/// > The store finds no Raft state. That is normal for a region that has not written to its log yet
+///
+/// > `RaftLocalState`: term, vote, commit index, last index | raftdb
 const RIGHT_DATABASE: Promise = Promise::new(
-    "data-on-disk.md#keys",
+    "3b-regions.md#split, data-on-disk.md#keys",
     "kvdb holds a region's apply state and region state, but its Raft state belongs in raftdb",
     "a record in the wrong database is never read, and is not deleted when the peer is destroyed",
 );

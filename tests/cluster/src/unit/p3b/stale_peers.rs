@@ -25,6 +25,11 @@ fn leader_without_three() -> Check<Store> {
     Ok(store)
 }
 
+/// > A sender is a stale peer if its epoch is older than ours and it is not in our list of peers. None of its
+/// > messages may reach Raft.
+///
+/// > If a stale peer asks for a vote or a pre-vote, reply with a tombstone message, which carries our epoch
+/// > and says that the peer has been removed. Followers do this as well as leaders.
 const TOLD: Promise = Promise::new(
     "3b-regions.md#strangers",
     "a removed peer that requests votes gets a tombstone message, which tells it to destroy itself, and its \
@@ -93,6 +98,10 @@ fn followers_tell_as_well() -> Check {
     Ok(())
 }
 
+/// > A sender is a stale peer if its epoch is older than ours and it is not in our list of peers. None of its
+/// > messages may reach Raft.
+///
+/// > Drop all other Raft messages from a stale peer without a reply.
 const ECHO: Promise = Promise::new(
     "3b-regions.md#strangers",
     "messages from a removed peer, other than vote requests, are dropped without a response",
@@ -126,8 +135,14 @@ pub fn late_echoes_are_dropped() -> Check {
     Ok(())
 }
 
+/// > A peer that receives a tombstone message destroys itself only if the message has a higher `conf_ver`
+/// > than its own.
+///
+/// > It does not matter whether the receiver knows the sender.
+///
+/// > This peer starts to destroy itself if the message proves that it has been removed or replaced.
 const NEWER: Promise = Promise::new(
-    "3b-regions.md#strangers",
+    "3b-regions.md#strangers, kv::raftstore::operation::step::Peer::concerns_me",
     "a tombstone message destroys a peer only if the message's conf_ver is higher than the peer's own",
     "a message from before the peer was added would destroy a member that the region relies on",
 );
@@ -178,6 +193,9 @@ pub fn old_news_ends_nobody() -> Check {
     Ok(())
 }
 
+/// > A message for a lower id was meant for an earlier peer of the region on this store, and is dropped. A
+/// > message for a higher id proves that this peer has been replaced, so this peer destroys itself to make
+/// > way for the new one.
 const LATER: Promise = Promise::new(
     "3b-regions.md#strangers",
     "a message for a lower peer id than that of the region's peer on this store is dropped; a message for a \
@@ -243,7 +261,7 @@ pub fn later_peer_takes_the_place() -> Check {
         store.runs()?;
     }
     ensure!(
-        LATER,
+        NEWER,
         store.status().is_none(),
         "peer 301 was not destroyed by its tombstone message; the earlier message for peer 201 must not make \
          it ignore its own"
@@ -251,11 +269,23 @@ pub fn later_peer_takes_the_place() -> Check {
     Ok(())
 }
 
+/// > A sender counts as stale only if both conditions hold: its epoch is older than ours, and it is missing
+/// > from our list of peers. Messages from all other senders are accepted.
+///
+/// > An unknown sender whose epoch is not older than ours may have been added by an entry that we have not
+/// > applied yet.
 const UNKNOWN: Promise = Promise::new(
     "3b-regions.md#strangers",
     "a message from an unknown sender is accepted if its conf_ver is not older, because the sender may \
      have been added recently",
     "a lagging peer would reject the leader that could bring it up to date",
+);
+
+/// > A sender in our list of peers is accepted however old its epoch is, because it is only lagging.
+const LAGGING: Promise = Promise::new(
+    "3b-regions.md#strangers",
+    "a message from a member is accepted, however old its epoch is",
+    "a peer would ignore a leader that applies its log more slowly",
 );
 
 /// Tests that a follower accepts a heartbeat from a leader that is missing from the follower's list of
@@ -287,17 +317,20 @@ pub fn members_that_are_behind_are_heard() -> Check {
     store.runs()?;
     let last = store.last_index();
     ensure!(
-        UNKNOWN,
+        LAGGING,
         last == 7,
         "the leader, a member with an older conf_ver, sent entry 7, but the log ends at index {last}"
     );
     Ok(())
 }
 
+/// > Once a peer is destroyed, its tombstone records its id, so that delayed messages cannot create it again.
+///
+/// > If the region returns to the same store, the new peer has a higher id.
 const REVIVED: Promise = Promise::new(
-    "3b-regions.md#strangers",
-    "a tombstone records the removed peer and its conf_ver; a message for that peer, or with an older \
-     conf_ver, does not recreate it",
+    "3b-regions.md#strangers, 3b-regions.md#invariants-to-keep-in-mind",
+    "a message for a destroyed peer does not create it again, but a message for a later peer of the \
+     region creates that peer",
     "the peer would come back having forgotten its vote and the entries that it acknowledged",
 );
 

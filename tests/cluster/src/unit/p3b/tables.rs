@@ -33,8 +33,10 @@ fn in_order(mut region: Region) -> Region {
     region
 }
 
+/// > The result has the new members and the next `conf_ver`, and is otherwise unchanged. The type of the
+/// > change determines whether the peer is a voter or a learner; the role in `change.peer` is ignored.
 const CHANGED: Promise = Promise::new(
-    "3b-regions.md#members",
+    "kv::raftstore::operation::change_peer::changed_region",
     "a membership change updates the region's peers and their roles, increments `conf_ver`, and changes \
      nothing else",
     "Raft's configuration would differ from the region's, or the new region could not be distinguished \
@@ -83,8 +85,19 @@ pub fn members_by_the_table() -> Check {
     Ok(())
 }
 
+/// > A valid change alters the membership, and preserves these rules:
+///
+/// > A peer id always refers to the same store.
+///
+/// > A store has at most one peer of the region.
+///
+/// > A voter is never demoted to a learner.
+///
+/// > The region has at least one voter.
+///
+/// > `Invalid` if the change would have no effect or would break one of the rules.
 const IMPOSSIBLE: Promise = Promise::new(
-    "3b-regions.md#members",
+    "kv::raftstore::operation::change_peer::check_change",
     "a redundant or invalid change is rejected: adding a member in its current role, demoting a voter, \
      adding a second peer on a store, reusing an id from another store, removing a non-member, or removing \
      the last voter",
@@ -174,8 +187,17 @@ fn part(region_id: u64, range: (&str, &str), version: u64) -> Region {
     }
 }
 
+/// > Returns the regions that result from applying `split` to `region`, in key order.
+///
+/// > One of the resulting regions keeps the original id, peers and log: the last one if `right_derive` is
+/// > set, and otherwise the first one. Each of the other regions takes its ids from one `Cut`, in key order.
+///
+/// > has its peers on the same stores and in the same roles as `region`.
+///
+/// > All resulting regions have the same epoch: `conf_ver` is unchanged, and `version` increases by the
+/// > number of new regions.
 const PARTS: Promise = Promise::new(
-    "3b-regions.md#split",
+    "kv::raftstore::operation::split::split_region, kv::raftstore::command::admin::Split",
     "a split returns the resulting regions in key order. One keeps the old region's id and peers. Each other \
      one gets the ids that came with its split key, and has a peer of the same role on each store of the old \
      region. The version of each increases by the number of new regions",
@@ -221,8 +243,11 @@ pub fn parts_by_the_table() -> Check {
     Ok(())
 }
 
+/// > `KeyNotInRegion` if a split key is outside the region or would produce an empty range.
+///
+/// > `Invalid` if a new region would not have the same number of peers as `region`.
 const NO_SPLIT: Promise = Promise::new(
-    "3b-regions.md#split",
+    "kv::raftstore::operation::split::check_split",
     "a split is rejected if a key is outside the region or equals its start key, or if the number of new \
      peer ids differs from the number of peers",
     "the split would create an empty region, or one without a majority",

@@ -12,8 +12,12 @@ use crate::unit::fixture::words::{REGION, THREE, TWO, command, put, region, tran
 use crate::unit::p2b::propose::refused;
 use crate::unit::{Check, Promise, ensure, story};
 
+/// > A leader transfer changes no replicated state, so it is not written to the log. The leader passes the
+/// > request to its Raft core and responds immediately.
+///
+/// > the callback gets an empty `TransferLeader` response with the current term.
 const NO_ENTRY: Promise = Promise::new(
-    "3b-regions.md#transfer",
+    "3b-regions.md#transfer, kv::raftstore::operation::transfer_leader::Peer::propose_transfer_leader",
     "a leader transfer request is passed to Raft and gets an immediate response, without a log entry",
     "if the transfer were a log entry, every peer would repeat the transfer whenever it replays its log \
      after a restart",
@@ -66,7 +70,7 @@ fn peer_that_lags_may_lead() -> Check {
         store.ticks(1)?;
     }
     ensure!(
-        NO_ENTRY,
+        MOVES,
         is_told,
         "the transfer to {TWO} was requested while an entry was in flight; the target has now caught up, \
          but got no MsgTimeoutNow; the client got {}",
@@ -75,8 +79,12 @@ fn peer_that_lags_may_lead() -> Check {
     Ok(())
 }
 
+/// > Only a voter can lead. The leader rejects a transfer to a learner or to a peer that is not in the
+/// > region. The current region decides whether the peer is a voter, whatever role the command gives it.
+///
+/// > Otherwise the callback gets the error `Invalid`, and no transfer starts.
 const VOTER: Promise = Promise::new(
-    "3b-regions.md#transfer",
+    "3b-regions.md#transfer, kv::raftstore::operation::transfer_leader::Peer::propose_transfer_leader",
     "a transfer to a peer that is not a voter of the region is rejected, and the leader keeps serving",
     "the client would wait for a transfer that never happens",
 );
@@ -96,6 +104,7 @@ pub fn only_a_voter_is_asked_to_lead() -> Check {
     check_every_transfer_target()
 }
 
+/// > Normally the transferee becomes the leader shortly afterwards, once it has caught up with the log.
 const MOVES: Promise = Promise::new(
     "3b-regions.md#transfer",
     "leadership moves to the requested peer, and the region keeps serving",

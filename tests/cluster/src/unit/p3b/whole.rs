@@ -22,6 +22,9 @@ fn is_gone(stores: &Stores, id: u64) -> bool {
     state == Some(PeerState::Tombstone) && store.regions().is_empty()
 }
 
+/// > The leader then sends it a snapshot, after which it replicates the log like any other peer.
+///
+/// > The Raft core uses the new members for elections and commits.
 const COMES: Promise = Promise::new(
     "3b-regions.md#members",
     "an added peer is created on its store, receives the data, and takes part in the quorum",
@@ -44,6 +47,9 @@ pub fn added_member_gets_the_data() -> Check {
     stores.until(&COMES, "store 4 to receive the key b", |stores| stores.holds(4, "b").is_some())
 }
 
+/// > A peer that applies its own removal sends its remaining messages and then destroys itself.
+///
+/// > Any member can be removed, including the leader, as long as one voter is left.
 const GOES: Promise = Promise::new(
     "3b-regions.md#members",
     "any member, including the leader, can be removed until one is left, and the others keep serving",
@@ -71,6 +77,7 @@ pub fn leaders_can_be_removed() -> Check {
     Ok(())
 }
 
+/// > This is how a peer that was removed during a partition learns of its removal when the partition heals.
 const TOLD: Promise = Promise::new(
     "3b-regions.md#strangers",
     "a peer that was removed while it was partitioned learns of its removal when it reconnects",
@@ -91,6 +98,8 @@ pub fn removed_while_away() -> Check {
     stores.until(&TOLD, &format!("the peer on store {away} to be destroyed"), |stores| is_gone(stores, away))
 }
 
+/// > A store can therefore receive a new peer of a region even if it never learned that its old peer was
+/// > removed.
 const REPLACED: Promise = Promise::new(
     "3b-regions.md#strangers",
     "a store can host a new peer of a region that it held before, even if it never learned that the earlier \
@@ -127,6 +136,10 @@ pub fn later_peer_comes_to_the_same_store() -> Check {
     Ok(())
 }
 
+/// > The log entry contains the split keys and all of these ids, so every replica computes the same result.
+///
+/// > The new peer on the old leader's store campaigns immediately, so that the new region does not wait for
+/// > an election timeout. Each store also reports the split in a `RegionSplit` event.
 const LED: Promise = Promise::new(
     "3b-regions.md#split",
     "every store creates the new region with the same peers and reports the split, and the store that \
@@ -161,6 +174,7 @@ pub fn split_region_is_led_at_once() -> Check {
     Ok(())
 }
 
+/// > A store that applies it late must end up with the same regions and data as the others.
 const LATE: Promise = Promise::new(
     "3b-regions.md#split",
     "a store that applies the split later than the others still ends up with both regions and all data",

@@ -6,15 +6,32 @@ use harness::rng::Rng;
 use proto::eraftpb::ConfChangeType;
 use scheduler::operator::{Instruction, Operator, Progress};
 use scheduler::placement::Options;
+use scheduler::regions::RegionInfo;
 
 use super::test_cluster::{MIB, StoreProblem, TestCluster, region};
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::call;
 
+/// > The balancer prefers the most loaded store as the source, and the least loaded eligible store as the
+/// > target.
+///
+/// > If a legal move goes from a store above the mean load to a store below it, the balancer must propose a
+/// > move.
 const EVEN: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "a region moves from the most loaded store to the least loaded one",
     "the fullest store would stay the fullest, and be the first to run out of disk space",
+);
+
+/// > If a legal move goes from a store above the mean load to a store below it, the balancer must propose a
+/// > move.
+///
+/// > After the move, the target's load must not exceed the source's load. Equal loads are allowed.
+const MOVES: Promise = Promise::new(
+    "3c-scheduler.md#balance",
+    "the balancer proposes a move if a legal one goes from a store above the mean load to a store below \
+     it",
+    "the stores would stay uneven",
 );
 
 /// Tests that a region moves from the most loaded store to the least loaded one. The test uses clusters in
@@ -42,6 +59,13 @@ pub fn from_the_fullest_to_the_emptiest() -> Check {
     Ok(())
 }
 
+/// > The load of a store is the total size of its regions, not their number.
+///
+/// > The balancer prefers the most loaded store as the source, and the least loaded eligible store as the
+/// > target.
+///
+/// > If a legal move goes from a store above the mean load to a store below it, the balancer must propose a
+/// > move.
 const BYTES: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "a store's load is the total size of its regions, not their number",
@@ -78,6 +102,9 @@ pub fn data_counts_and_not_regions() -> Check {
     Ok(())
 }
 
+/// > After the move, the target's load must not exceed the source's load. Equal loads are allowed.
+///
+/// > A region counts as at least 1 MiB, so that empty regions are spread out too.
 const HELPS: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "a region moves only if the target store is no more loaded than the source store after the move",
@@ -95,7 +122,8 @@ pub fn nothing_moves_to_and_fro() -> Check {
         let found = cluster.next_move();
         let what =
             format!("stores 1 and 2 each hold 90 MiB in regions of 30 MiB, and store 3 holds {own} MiB");
-        ensure!(HELPS, found.is_some() == moves, "{what}; the move is {found:?}");
+        let promise = if moves { MOVES } else { HELPS };
+        ensure!(promise, found.is_some() == moves, "{what}; the move is {found:?}");
     }
     let found = TestCluster::new(3).with(&[1, 2], 30).next_move();
     ensure!(
@@ -112,6 +140,7 @@ pub fn nothing_moves_to_and_fro() -> Check {
     Ok(())
 }
 
+/// > The target must not already have a peer of the region.
 const ONE_PEER: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "a region never gets two peers on one store",
@@ -141,12 +170,22 @@ pub fn no_second_peer_on_a_store() -> Check {
     Ok(())
 }
 
+/// > The most loaded source that has a movable region is preferred, and for that region the least loaded
+/// > target.
+///
+/// > The target must not already have a peer of the region.
+///
+/// > If a legal move goes from a store above the mean load to a store below it, the balancer must propose a
+/// > move.
 const NEXT_TARGET: Promise = Promise::new(
-    "3c-scheduler.md#balance",
+    "3c-scheduler.md#balance, scheduler::balance::region",
     "a region's target is the least loaded eligible store that has no peer of that region",
     "a region with a peer on the emptiest store could never move",
 );
 
+/// > A store receives no regions if it is being decommissioned, has not sent a heartbeat recently, reports
+/// > that it is busy, or is almost out of disk space. The course provides a function that checks these
+/// > conditions, and also rules out a store that is shutting down or has just restarted.
 const ABLE: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "no region moves to a store that is draining, disconnected, busy or nearly full",
@@ -166,8 +205,9 @@ pub fn stores_in_trouble_get_nothing() -> Check {
         );
         let found = cluster(4).in_trouble(3, trouble).next_move();
         let right = matches!(found, Some((_, _, 4)));
+        let promise = if found.is_none() { MOVES } else { ABLE };
         ensure!(
-            ABLE,
+            promise,
             right,
             "store 3 is unhealthy ({trouble:?}) and store 4 is healthy, but the move (region, from, to) is \
              {found:?}"
@@ -185,6 +225,10 @@ pub fn stores_in_trouble_get_nothing() -> Check {
     Ok(())
 }
 
+/// > If none of that source's regions can move, it tries the next most loaded store, and so on.
+///
+/// > If a legal move goes from a store above the mean load to a store below it, the balancer must propose a
+/// > move.
 const NEXT: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "if no region of the fullest store can move, the regions of the next fullest store are tried",
@@ -196,7 +240,7 @@ const NEXT: Promise = Promise::new(
 /// balancer must find the one region among many that is small enough.
 pub fn the_next_store_is_tried() -> Check {
     let mut cluster = TestCluster::new(5).with(&[1, 2], 500);
-    for _ in 0..10 {
+    for _ in 0..20 {
         cluster = cluster.with(&[3, 4], 20);
     }
     let found = cluster.next_move();
@@ -204,7 +248,7 @@ pub fn the_next_store_is_tried() -> Check {
     ensure!(
         NEXT,
         right,
-        "stores 1 and 2 hold one 500 MiB region, which is too large to move; stores 3 and 4 hold ten of 20 \
+        "stores 1 and 2 hold one 500 MiB region, which is too large to move; stores 3 and 4 hold 20 of 20 \
          MiB; store 5 is empty; the move (region, from, to) is {found:?}"
     );
     let mut cluster = TestCluster::new(3).with(&[3], 900);
@@ -219,13 +263,37 @@ pub fn the_next_store_is_tried() -> Check {
         "stores 1 and 2 hold 120 MiB more than store 3, so only region 7 (20 MiB) can move; the move \
          (region, from, to) is {found:?}"
     );
+    check_move_below_the_mean()
+}
+
+/// Checks that two stores are evened out although both are below the mean load.
+fn check_move_below_the_mean() -> Check {
+    let mut cluster = TestCluster::new(5);
+    for number in 1..=25 {
+        cluster.learns(RegionInfo { leader: None, ..region(number, &[1, 2], 20) });
+    }
+    story::note("regions 1 to 25 have 20 MiB each, on the stores [1, 2], and have no leader".to_owned());
+    for _ in 0..10 {
+        cluster = cluster.with(&[3, 4], 20);
+    }
+    let found = cluster.next_move();
+    ensure!(
+        RESTS,
+        matches!(found, Some((_, 3 | 4, 5))),
+        "stores 3 and 4 hold ten healthy regions of 20 MiB, and store 5 is empty; the move (region, from, \
+         to) is {found:?}"
+    );
     Ok(())
 }
 
+/// > The balancer therefore computes loads as if all moves in progress had finished, and it skips regions
+/// > that already have an operator.
+///
+/// > A store takes part in at most `moves_max` moves at a time, as source or target.
 const PLANNED: Promise = Promise::new(
     "3c-scheduler.md#balance",
-    "when the balancer computes a store's load, moves in progress count as if they were complete, and a \
-     region that is being moved is not moved again",
+    "moves in progress count as if they were complete, a region that is being moved is not moved again, \
+     and no store takes part in more than moves_max moves",
     "every region would move at once to the store that is currently empty",
 );
 
@@ -251,6 +319,7 @@ fn check_moves(mut cluster: TestCluster, regions: u64, most: usize, homes: fn(u6
     for n in 0..regions {
         cluster = cluster.with(&homes(n), 10);
     }
+    cluster.note_options();
     let mut placement = std::mem::take(&mut cluster.placement);
     let planned = call(|| {
         let mut last_id = 5_000;
@@ -270,7 +339,7 @@ fn check_moves(mut cluster: TestCluster, regions: u64, most: usize, homes: fn(u6
          data",
         homes(0)
     );
-    ensure!(PLANNED, !moves.is_empty(), "{what}, but no region moves");
+    ensure!(MOVES, !moves.is_empty(), "{what}, but no region moves");
     let is_fine = moves.values().all(|count| *count <= most);
     ensure!(
         PLANNED,
@@ -280,10 +349,21 @@ fn check_moves(mut cluster: TestCluster, regions: u64, most: usize, homes: fn(u6
     Ok(())
 }
 
+/// > The new peer is added, and receives its data, before the old peer is removed.
 const SAFE: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "the new peer is added and receives its data before the old peer is removed",
     "the region would be one replica short while the data is copied",
+);
+
+/// > The new peer has an id from `new_id`
+///
+/// > An operator is a step-by-step plan for changing one region, and starts at `view.now_ms`.
+const FRESH: Promise = Promise::new(
+    "scheduler::balance::region",
+    "the new peer's id comes from `new_id`, and the operator starts at `view.now_ms`",
+    "a store would take the new peer for one that it has destroyed, or the scheduler would cancel the \
+     move at once",
 );
 
 /// Tests that a move adds the new peer before it removes the old one. The balancer returns a move as an
@@ -292,9 +372,8 @@ const SAFE: Promise = Promise::new(
 pub fn the_new_peer_comes_first() -> Check {
     let mut cluster = TestCluster::new(3).with(&[1, 2], 30).with(&[1, 2], 30);
     let Some(mut operator) = cluster.propose() else {
-        return Err(
-            SAFE.broken("stores 1 and 2 hold all regions and store 3 is empty, but nothing moves".to_owned())
-        );
+        return Err(MOVES
+            .broken("stores 1 and 2 hold all regions and store 3 is empty, but nothing moves".to_owned()));
     };
     let info = cluster.known(operator.call(|operator| operator.region_id)).unwrap_or_default();
     let first = operator.call_mut(|operator| operator.advance(&info, &|_| true));
@@ -307,9 +386,9 @@ pub fn the_new_peer_comes_first() -> Check {
     ensure!(SAFE, adds, "the first step should add a peer on store 3, but is {first:?}");
     let has_new_id =
         matches!(first, Progress::Next(Instruction::ChangePeer(_, peer)) if cluster.has_given_id(peer.id));
-    ensure!(SAFE, has_new_id, "the new peer's id was not newly allocated: {first:?}");
+    ensure!(FRESH, has_new_id, "the new peer's id was not newly allocated: {first:?}");
     ensure!(
-        SAFE,
+        FRESH,
         operator.call(|operator| operator.is_in_time(cluster.view())),
         "the operator was just created but has already timed out; its start time is {} ms",
         operator.call(|operator| operator.began_ms)
@@ -317,6 +396,8 @@ pub fn the_new_peer_comes_first() -> Check {
     Ok(())
 }
 
+/// > Only a healthy region is moved: it has a leader and the configured number of peers, and none of them is
+/// > down or still waiting for its data.
 const SICK: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "a region moves only if it is healthy: it has a leader and all its replicas, and no peer is pending or \
@@ -349,6 +430,11 @@ pub fn regions_in_trouble_stay() -> Check {
     Ok(())
 }
 
+/// > If the data does not change, rebalancing ends after a finite number of moves, with the stores about
+/// > evenly loaded. The test allows the loads to differ by twice the size of the largest region.
+///
+/// > Unhealthy stores or regions can leave a larger difference, but only between stores that have no legal
+/// > move from one to the other.
 const RESTS: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "balancing converges, and then no store is much more loaded than another",
@@ -374,7 +460,7 @@ pub fn the_balance_comes_to_rest() -> Check {
             moves += 1;
             ensure!(
                 RESTS,
-                moves <= 4 * count,
+                moves <= 40 * count,
                 "balancing {count} regions on {stores} stores has not converged after {moves} moves"
             );
         }

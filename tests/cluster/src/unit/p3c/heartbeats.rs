@@ -22,8 +22,13 @@ fn told(id: u64, range: (&str, &str), epoch: (u64, u64), term: u64) -> RegionInf
     RegionInfo { leader: region.peers.first().copied(), region, term, ..RegionInfo::default() }
 }
 
+/// > the scheduler accepts a region heartbeat only if it knows of nothing newer for any key in the region's
+/// > range.
+///
+/// > A heartbeat is stale if accepting it would replace newer information, either about the same region or
+/// > about any key in its range.
 const NEW: Promise = Promise::new(
-    "3c-scheduler.md#heartbeats",
+    "3c-scheduler.md#heartbeats, scheduler::regions::Regions::check_newest",
     "a region heartbeat is accepted unless the scheduler knows something newer about its region or its keys",
     "the scheduler would never learn where some keys are",
 );
@@ -62,10 +67,21 @@ fn check_heartbeat(promise: &Promise, known: &[RegionInfo], info: &RegionInfo, i
     Ok(())
 }
 
+/// > A heartbeat is stale if its `version` or its `conf_ver` is lower than the known one, whatever the other
+/// > counter is.
+///
+/// > A repeated heartbeat is not stale.
 const SAME: Promise = Promise::new(
-    "3c-scheduler.md#heartbeats",
+    "3c-scheduler.md#heartbeats, scheduler::regions::Regions::check_newest",
     "a heartbeat is stale if either its version or its conf_ver is lower than the known one",
     "the scheduler would forget a split or a membership change, and send clients to the wrong store",
+);
+
+/// > `Error::Stale`, with the id of the heartbeat's region, if the heartbeat is stale.
+const ERROR: Promise = Promise::new(
+    "scheduler::regions::Regions::check_newest",
+    "the error for a stale heartbeat is `Error::Stale`, with the id of the heartbeat's region",
+    "the caller could not tell a stale heartbeat from an invalid one",
 );
 
 /// Tests that the scheduler rejects a region heartbeat with a lower version or `conf_ver` than it knows.
@@ -91,13 +107,15 @@ pub fn old_epochs_are_refused() -> Check {
         told => (None, format!("{told:?}")),
     });
     ensure!(
-        SAME,
+        ERROR,
         stale == Some(1),
         "a stale heartbeat of region 1 should return Error::Stale, but returns {told}"
     );
     Ok(())
 }
 
+/// > It is also stale if its term is lower than the known term, because a leader with a higher term was
+/// > elected later. A term of 0 means that the heartbeat reports no term, and is not compared.
 const TERMS: Promise = Promise::new(
     "3c-scheduler.md#heartbeats",
     "a heartbeat from a leader with a lower term than the known leader's is rejected",
@@ -115,6 +133,10 @@ pub fn deposed_leaders_are_refused() -> Check {
     check_heartbeat(&TERMS, &known, &told(1, ("a", "m"), (6, 6), 6), false)
 }
 
+/// > A heartbeat is stale if its range overlaps another known region whose `version` is equal or higher.
+///
+/// > A range includes its start key and excludes its end key, so adjacent regions do not overlap. An empty
+/// > end key means that the range has no upper bound.
 const OTHERS: Promise = Promise::new(
     "3c-scheduler.md#heartbeats",
     "a heartbeat is stale if its range overlaps another region with an equal or higher version",
@@ -151,6 +173,8 @@ pub fn keys_that_others_hold_are_not_taken() -> Check {
     Ok(())
 }
 
+/// > the order in which heartbeats arrive does not matter: the information about a key never gets older, and
+/// > it is current once the latest heartbeats have arrived.
 const ANY_ORDER: Promise = Promise::new(
     "3c-scheduler.md#heartbeats",
     "however heartbeats are reordered or duplicated, the known version of each key's region never \

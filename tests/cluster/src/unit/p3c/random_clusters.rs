@@ -21,24 +21,55 @@ const LARGEST: u64 = 12;
 /// The maximum number of instructions that one move may need.
 const INSTRUCTIONS_MAX: usize = 10;
 
+/// > Only a healthy region is moved: it has a leader and the configured number of peers, and none of them is
+/// > down or still waiting for its data.
+///
+/// > A store receives no regions if it is being decommissioned, has not sent a heartbeat recently, reports
+/// > that it is busy, or is almost out of disk space. The course provides a function that checks these
+/// > conditions, and also rules out a store that is shutting down or has just restarted.
+///
+/// > The target must not already have a peer of the region.
+///
+/// > After the move, the target's load must not exceed the source's load. Equal loads are allowed.
+///
+/// > The balancer therefore computes loads as if all moves in progress had finished, and it skips regions
+/// > that already have an operator.
 const LEGAL: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "a move takes one replica of a healthy region to an eligible store that has no peer of it, and leaves \
-     that store no more loaded than the source. No store takes part in more than moves_max moves at a time",
+     that store no more loaded than the source",
     "a region would lose a replica, or would move back and forth",
 );
+
+/// > A store takes part in at most `moves_max` moves at a time, as source or target.
+const LIMITED: Promise = Promise::new(
+    "3c-scheduler.md#balance",
+    "no store takes part in more than moves_max moves at a time",
+    "copying regions would use up the store's disk and network",
+);
+/// > The new peer is added, and receives its data, before the old peer is removed. It gets a newly allocated
+/// > id, and ends up as a voter.
 const COMPLETE: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "an operator runs to its end, and replaces one voter by a voter with a new id. The region never has \
      fewer voters than before",
     "the region would be left with a learner or with too few replicas",
 );
+/// > The most loaded source that has a movable region is preferred, and for that region the least loaded
+/// > target.
+///
+/// > A store that is busy or almost out of disk space cannot be a target, but it is a source like any other.
 const PREFERRED: Promise = Promise::new(
-    "3c-scheduler.md#balance",
+    "3c-scheduler.md#balance, scheduler::balance::region",
     "the most loaded source with a movable region is preferred, even if it is busy or full, and for that \
      region the least loaded eligible target",
     "the store that most needs relief would keep its data",
 );
+/// > If the data does not change, rebalancing ends after a finite number of moves, with the stores about
+/// > evenly loaded. The test allows the loads to differ by twice the size of the largest region.
+///
+/// > Unhealthy stores or regions can leave a larger difference, but only between stores that have no legal
+/// > move from one to the other.
 const EVEN: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "rebalancing ends, but not while a region can move between two stores whose loads differ by more than \
@@ -162,6 +193,7 @@ impl Model {
     /// Carries out the instructions of `operator` until it ends, and checks that they are a legal move.
     /// Returns the move and the resulting region.
     fn run(&self, cluster: &TestCluster, mut operator: Tested<Operator>) -> Check<(Move, RegionInfo)> {
+        cluster.note_options();
         let (region_id, steps) = operator.call(|operator| (operator.region_id, operator.describe()));
         let Some(before) = self.regions.get(&region_id) else {
             return Err(LEGAL.broken(format!("the operator is for region {region_id}, which does not exist")));
@@ -241,7 +273,7 @@ pub fn random_clusters_are_balanced() -> Check {
 /// Finishes each move before it asks for the next.
 fn balance_one_by_one(mut model: Model) -> Check {
     let mut cluster = model.cluster();
-    let moves_max = 4 * REPLICAS as u64 * REGIONS;
+    let moves_max = 20 * REPLICAS as u64 * REGIONS;
     for _ in 0..moves_max {
         model.note_stores();
         let loads = model.loads();
@@ -286,7 +318,7 @@ fn start_many_moves(mut model: Model, moves_max: usize) -> Check {
             let count = moves.entry(id).or_default();
             *count += 1;
             ensure!(
-                LEGAL,
+                LIMITED,
                 *count <= moves_max,
                 "expected at most {moves_max} moves of store {id}, but found {count}"
             );

@@ -175,6 +175,11 @@ impl TestCluster {
         }
     }
 
+    /// Records the scheduler's options for the failure report.
+    pub(super) fn note_options(&self) {
+        story::note_options("the scheduler", &self.options, &Options::default());
+    }
+
     /// Returns the balancer's next move as (region, source store, target store).
     pub fn next_move(&mut self) -> Option<(u64, u64, u64)> {
         let operator = self.propose();
@@ -197,6 +202,7 @@ impl TestCluster {
     /// Asks the balancer for its next move. Returns the operator, the series of steps that performs the move,
     /// or `None` if no region should move.
     pub fn propose(&mut self) -> Option<Tested<Operator>> {
+        self.note_options();
         let (operator, last_id) = call(|| {
             let mut last_id = self.last_id;
             let operator = balance::region(self.view(), &self.placement, &mut || {
@@ -213,6 +219,7 @@ impl TestCluster {
     /// which the balancer proposed them.
     pub fn start_moves(&mut self) -> Vec<Tested<Operator>> {
         self.options.balances_leaders = false;
+        self.note_options();
         let mut placement = std::mem::take(&mut self.placement);
         let (region_ids, last_id): (Vec<u64>, u64) = call(|| {
             let mut last_id = self.last_id;

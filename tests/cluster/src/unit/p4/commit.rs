@@ -27,6 +27,9 @@ fn check_done(promise: &Promise, before: &[Row], keys: &[&'static str], after: &
     books.check(promise, &what, after)
 }
 
+/// > A commit request replaces this transaction's lock on each requested key with a write record at the
+/// > commit timestamp. The record has the same kind as the lock, and takes over its short value. A long value
+/// > stays where it is, in the column family `default`. Keys that the request does not name are not touched.
 const RECORDS: Promise = Promise::new(
     "4b-commit.md#commit",
     "a commit replaces each key's lock with a write record of the same kind and value",
@@ -58,6 +61,8 @@ pub fn commit_turns_locks_into_records() -> Check {
     check_done(&RECORDS, &before, &["a", "b", "c", "d", "f"], &after)
 }
 
+/// > The commit succeeds for such a key only if this transaction has already committed it. In that case the
+/// > request is a retry, and it goes on to commit its other keys.
 const AGAIN: Promise = Promise::new(
     "4b-commit.md#commit",
     "a key that this transaction has already committed is not an error, and the other keys are still \
@@ -86,11 +91,24 @@ pub fn commit_again_changes_nothing() -> Check {
     Ok(())
 }
 
+/// > The commit succeeds for such a key only if this transaction has already committed it.
+///
+/// > If the request fails for one key, none of its keys is committed.
 const NO_LOCK: Promise = Promise::new(
     "4b-commit.md#commit",
     "committing a key that this transaction has neither locked nor committed is an error, and then no key \
      is committed",
     "a client would be told that its write is committed although it does not exist",
+);
+
+/// > If the transaction was rolled back at the key, the failure is final (`Error::abort`).
+///
+/// > If the key has no record of the transaction, the client must restart the transaction (`Error::retry`).
+const WHICH_ERROR: Promise = Promise::new(
+    "4b-commit.md#commit",
+    "a commit fails with `abort` if the transaction was rolled back at the key, and with `retryable` if \
+     the key has no record of it",
+    "the client could not tell why its commit has failed",
 );
 
 fn check_refused(rows: &[Row]) -> Check<KeyError> {
@@ -106,7 +124,7 @@ pub fn commit_needs_a_lock() -> Check {
     let a = lock("a", 5, Kind::Put, "new");
     let told = check_refused(&[a.clone(), rollback("b", 5)])?;
     ensure!(
-        NO_LOCK,
+        WHICH_ERROR,
         !told.abort.is_empty(),
         "the transaction was rolled back on the key b, so the error should set `abort`; it is {}",
         told.describe()
@@ -121,7 +139,7 @@ pub fn commit_needs_a_lock() -> Check {
         let rows: Vec<Row> = other.into_iter().chain([a.clone()]).collect();
         let told = check_refused(&rows)?;
         ensure!(
-            NO_LOCK,
+            WHICH_ERROR,
             !told.retryable.is_empty(),
             "the transaction has no lock on the key b, so the error should set `retryable`; it is {}",
             told.describe()

@@ -31,11 +31,22 @@ fn check_done(promise: &Promise, rows: &[Row], keys: &[&'static str], expected: 
     after.check(promise, &what, expected)
 }
 
+/// > Rolling back a key removes the transaction's lock and its long value, if it has them. It leaves a
+/// > rollback record at the transaction's start timestamp, even if the transaction never locked the key.
+/// > Locks, values and records of other transactions are not touched. Repeating a rollback changes nothing.
 const RECORD: Promise = Promise::new(
     "4c-recovery.md#rollback",
     "a rollback leaves only a rollback record of the transaction on each key, even on keys that it never \
      locked, and does not touch other transactions' records",
     "a late prewrite would lock the key for a client that has given up, or even be committed",
+);
+
+/// > A client can send any start timestamp, including one at which another transaction committed the key.
+/// > That transaction's write record must not be overwritten.
+const OCCUPIED: Promise = Promise::new(
+    "4c-recovery.md#rollback",
+    "a rollback does not overwrite another transaction's write record at its start timestamp",
+    "a committed write would disappear",
 );
 
 /// Tests that a rollback removes the transaction's lock and value, and leaves a rollback record. The test
@@ -63,9 +74,11 @@ pub fn rollback_leaves_a_record() -> Check {
     check_done(&RECORD, &before, &keys, &after)?;
     check_done(&RECORD, &after, &keys, &after)?;
     let in_its_place = [write("a", 5, 3, Kind::Put, "theirs"), rollback("a", 6)];
-    check_done(&RECORD, &in_its_place, &["a"], &in_its_place)
+    check_done(&OCCUPIED, &in_its_place, &["a"], &in_its_place)
 }
 
+/// > If the transaction has committed any of the requested keys, the request fails with `Error::abort` and
+/// > changes nothing.
 const COMMITTED: Promise = Promise::new(
     "4c-recovery.md#rollback",
     "a transaction that is committed at one of the keys cannot be rolled back: it is an error, and nothing changes",
@@ -92,9 +105,16 @@ pub fn committed_transactions_stay() -> Check {
     Ok(())
 }
 
+/// > A prewrite that arrives after the rollback finds the record, and fails with a write conflict.
+///
+/// > The key has a write record of any kind at or after this transaction's start timestamp.
+///
+/// > If any mutation fails, the request writes nothing, and the response lists one error for each key that
+/// > failed.
 const LATE: Promise = Promise::new(
-    "4c-recovery.md#rollback",
-    "a prewrite that arrives after its transaction was rolled back is rejected",
+    "4c-recovery.md#rollback, 4b-commit.md#prewrite",
+    "a prewrite that arrives after its transaction was rolled back is rejected, but that of a later \
+     transaction is not",
     "the late prewrite would leave a lock that its client, which has given up, never removes",
 );
 
@@ -124,6 +144,10 @@ pub fn late_prewrites_are_refused() -> Check {
     Ok(())
 }
 
+/// > `resolve_lock` applies the outcome to the transaction's locks on the requested keys: it commits them all
+/// > at the transaction's commit timestamp, or rolls them all back if that timestamp is 0.
+///
+/// > A key on which the transaction holds no lock is left unchanged, and gets no rollback record.
 const RESOLVE: Promise = Promise::new(
     "4c-recovery.md#resolve",
     "resolving a transaction's locks follows the outcome on its primary key: all locks become write records \

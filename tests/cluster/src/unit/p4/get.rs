@@ -6,10 +6,12 @@ use proto::kvrpcpb::{LockInfo, Op};
 
 use super::describe::show_ts;
 use super::mvcc_rows::{MvccRows, TTL_MS, done, lock, refused, write};
+use super::records::ERRORS;
 use crate::unit::p1::describe::Describe;
 use crate::unit::p1::table_reader::{ReadFault, elsewhere};
 use crate::unit::{Check, Promise, ensure};
 
+/// > A read returns the value that the key had at the read's timestamp
 const SNAPSHOT: Promise = Promise::new(
     "4b-commit.md#get",
     "a read sees the key as it was at its timestamp",
@@ -42,15 +44,27 @@ pub fn get_sees_its_snapshot() -> Check {
     );
     let (answer, _) = books.read_in(ReadFault::Region, |reader| commands::get(reader, b"k", 30));
     let told = answer == Err(kv::txn::Error::Storage(elsewhere()));
-    ensure!(SNAPSHOT, told, "the key is in another region, but the response is {}", answer.describe());
+    ensure!(ERRORS, told, "the key is in another region, but the response is {}", answer.describe());
     Ok(())
 }
 
+/// > If the lock's transaction started at or before the read's timestamp, it may already have a commit
+/// > timestamp that is not later than the read's.
+///
+/// > In that case the read fails with an error that describes the lock.
 const WAITS: Promise = Promise::new(
     "4b-commit.md#get",
     "a read is rejected while the key is locked by a transaction that started at or before the read's \
      timestamp, and the error describes the lock",
     "that transaction may still commit before the read's timestamp, so the read would miss its write",
+);
+
+/// > Two kinds of locks do not block a read: the lock of a transaction that started after the read's
+/// > timestamp, and a lock of the kind `Lock`
+const PASSES: Promise = Promise::new(
+    "4b-commit.md#get",
+    "a read is blocked neither by the lock of a later transaction, nor by a lock of the kind `Lock`",
+    "readers would wait for transactions that cannot change what they read",
 );
 
 /// Tests that a read fails on the lock of an earlier transaction, which could still commit before the read's
@@ -80,9 +94,9 @@ pub fn get_waits_for_earlier_locks() -> Check {
             );
         }
         let found =
-            done(&WAITS, "k is read at timestamp 19", books.read(|reader| commands::get(reader, b"k", 19)))?;
+            done(&PASSES, "k is read at timestamp 19", books.read(|reader| commands::get(reader, b"k", 19)))?;
         ensure!(
-            WAITS,
+            PASSES,
             found.as_deref() == Some(b"one"),
             "the lock is newer than timestamp 19, so k should be \"one\"; it is {}",
             found.describe()
@@ -93,12 +107,12 @@ pub fn get_waits_for_earlier_locks() -> Check {
     refused(&WAITS, "the key a is locked, and is its transaction's primary key", answer)?;
     let books = MvccRows::of(&[before, lock("k", 20, Kind::Lock, "")]);
     let found = done(
-        &WAITS,
+        &PASSES,
         "k has a lock of kind Lock, which does not block reads",
         books.read(|reader| commands::get(reader, b"k", 30)),
     )?;
     ensure!(
-        WAITS,
+        PASSES,
         found.as_deref() == Some(b"one"),
         "k has a lock of kind Lock and should be \"one\"; it is read as {}",
         found.describe()

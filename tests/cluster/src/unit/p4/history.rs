@@ -14,6 +14,10 @@ use crate::unit::p1::describe::Describe;
 use crate::unit::p1::table_reader::ReadFault;
 use crate::unit::{Check, Promise, ensure, story};
 
+/// > The value of a key at a timestamp `ts` is determined by the newest `Put` or `Delete` record whose commit
+/// > timestamp is at most `ts`.
+///
+/// > `Lock` and `Rollback` records do not change the value, so they must not hide an older version.
 const VALUE: Promise = Promise::new(
     "4a-mvcc.md#reading",
     "a key's value at a timestamp is the one written by the newest transaction that committed at or before \
@@ -90,6 +94,8 @@ pub fn value_by_the_table() -> Check {
     Ok(())
 }
 
+/// > The records of other keys must never affect the result, even if those keys are adjacent or share a
+/// > prefix.
 const NEIGHBOURS: Promise = Promise::new(
     "4a-mvcc.md#reading",
     "records of other keys are ignored, even if they are adjacent",
@@ -134,6 +140,7 @@ pub fn neighbours_do_not_count() -> Check {
     Ok(())
 }
 
+/// > `most_recent_write` returns the write record with the highest timestamp, whatever its kind.
 const NEWEST: Promise = Promise::new(
     "4a-mvcc.md#records",
     "the most recent write record of a key is the one with the highest timestamp, of any kind",
@@ -168,6 +175,10 @@ pub fn most_recent_write_is_the_newest() -> Check {
     Ok(())
 }
 
+/// > `current_write` returns the write record that contains the transaction's start timestamp. It need not be
+/// > the newest record
+///
+/// > Do not confuse it with a record whose commit timestamp equals this start timestamp
 const CURRENT: Promise = Promise::new(
     "4a-mvcc.md#records",
     "a transaction's outcome on a key is given by the write record with its start timestamp, however many \
@@ -215,10 +226,20 @@ pub fn current_write_by_the_table() -> Check {
     Ok(())
 }
 
+/// > It must seek directly to the newest record that can matter, and read no more records than it needs.
 const LAZY: Promise = Promise::new(
     "4a-mvcc.md#reading",
     "write records are read starting at the newest one that can matter, and no further than necessary",
     "a key that is written often would be slower to read with every write",
+);
+
+/// > `most_recent_write` and `current_write` must stop scanning a key's write records as soon as the result
+/// > is certain. This also holds if the result is that the key has no matching record.
+const STOPS: Promise = Promise::new(
+    "4a-mvcc.md#records",
+    "`most_recent_write` and `current_write` stop reading as soon as the result is certain, even if there \
+     is no matching record",
+    "a key that is written often would be slower to commit with every write",
 );
 
 /// Tests that a lookup in a key with about a thousand versions reads only the records that it needs.
@@ -236,20 +257,20 @@ pub fn reads_what_it_needs() -> Check {
     );
     let (_, taken) = all.read_in(ReadFault::None, |reader| reader.most_recent_write(b"k"));
     ensure!(
-        LAZY,
+        STOPS,
         taken <= 1 + SLACK,
         "to find the newest of 999 versions, the lookup read {taken} of them, which is too many"
     );
     let (_, taken) = all.read_in(ReadFault::None, |reader| reader.current_write(b"k", 9980));
     ensure!(
-        LAZY,
+        STOPS,
         taken <= 2 + SLACK,
         "to find the second newest of 999 records, the lookup read {taken} of them, which is too many"
     );
     let (found, taken) = all.read_in(ReadFault::None, |reader| reader.current_write(b"k", 9987));
     let nobody = found == Ok(None);
     ensure!(
-        LAZY,
+        STOPS,
         nobody && taken <= 2 + SLACK,
         "to find out that no transaction started at timestamp 9987, the lookup read {taken} records, which \
          is too many"
@@ -257,6 +278,10 @@ pub fn reads_what_it_needs() -> Check {
     Ok(())
 }
 
+/// > The value of a key at a timestamp `ts` is determined by the newest `Put` or `Delete` record whose commit
+/// > timestamp is at most `ts`.
+///
+/// > `Lock` and `Rollback` records do not change the value, so they must not hide an older version.
 const ANY: Promise = Promise::new(
     "4a-mvcc.md#reading",
     "for any history, a read at a timestamp sees exactly what was committed up to it",

@@ -6,6 +6,7 @@ use kv::txn::mvcc::{Kind, MvccTxn};
 use proto::kvrpcpb::{KeyError, Mutation, Op, PrewriteRequest, PrewriteResponse};
 
 use super::mvcc_rows::{MvccRows, Row, TTL_MS, done, lock, long, long_value, rollback, write};
+use super::records::ERRORS;
 use crate::unit::p1::describe::Describe;
 use crate::unit::p1::table_reader::ReadFault;
 use crate::unit::{Check, Promise, ensure};
@@ -40,11 +41,23 @@ pub fn prewrite(
     Ok((done(promise, &what, answer)?, after))
 }
 
+/// > When the request succeeds, each key has a lock that records the pending change, the primary key, the
+/// > start timestamp, and the lock's time to live (TTL).
+///
+/// > A value of up to `SHORT_VALUE_BYTES_MAX` bytes is stored in the lock, and a longer one in `default`.
 const LOCKS: Promise = Promise::new(
     "4b-commit.md#prewrite",
     "a prewrite locks every key and records its mutation: short values are inlined in the lock, and long \
      ones are stored in `default`",
     "the commit would have nothing to write, or other transactions would write the same key meanwhile",
+);
+
+/// > The operations `Rollback` and `PessimisticLock` are not valid in a prewrite, and fail with an `abort`
+/// > error for their key.
+const INVALID: Promise = Promise::new(
+    "4b-commit.md#prewrite",
+    "the operations `Rollback` and `PessimisticLock` fail with an `abort` error for their key",
+    "the key would get a lock that no commit can turn into a write record",
 );
 
 /// Tests that a prewrite locks every key and stores its pending change, for each kind of mutation.
@@ -78,9 +91,9 @@ pub fn prewrite_locks_every_key() -> Check {
     ];
     after.check(&LOCKS, "six keys were prewritten", &rows)?;
     for op in [Op::Rollback, Op::PessimisticLock] {
-        let told = check_refused(&LOCKS, &[], 5, &[(Op::Put, "a", "x"), (op, "b", "")])?;
+        let told = check_refused(&INVALID, &[], 5, &[(Op::Put, "a", "x"), (op, "b", "")])?;
         ensure!(
-            LOCKS,
+            INVALID,
             !told.abort.is_empty(),
             "{op:?} is not a valid prewrite operation, so the error should set `abort`; it is {}",
             told.describe()
@@ -89,6 +102,8 @@ pub fn prewrite_locks_every_key() -> Check {
     Ok(())
 }
 
+/// > If this transaction has already locked a key, the request is a retry. That lock stays as it is, and the
+/// > mutation succeeds.
 const AGAIN: Promise = Promise::new(
     "4b-commit.md#prewrite",
     "a key that this transaction has already locked is left unchanged, and is not an error",
@@ -113,6 +128,9 @@ pub fn prewrite_again_changes_nothing() -> Check {
 /// All valid prewrite operations.
 const OPERATIONS: [Op; 5] = [Op::Put, Op::Del, Op::Lock, Op::Insert, Op::CheckNotExists];
 
+/// > The first two apply to every operation.
+///
+/// > Another transaction's lock is never overwritten, whichever of the two transactions started first.
 const FOREIGN: Promise = Promise::new(
     "4b-commit.md#prewrite",
     "a key that another transaction has locked is not touched, whichever of the two began first",
@@ -128,13 +146,14 @@ fn check_refused(
 ) -> Check<KeyError> {
     let (answer, after) = prewrite(promise, &MvccRows::of(rows), start_ts, mutations)?;
     let count = answer.errors.len();
+    ensure!(promise, count > 0, "one key should fail, but the response has no error");
     ensure!(
-        promise,
+        WHOLE,
         count == 1,
         "one key should fail, but the response has {count} errors: {}",
         answer.describe()
     );
-    after.check(promise, "the prewrite was rejected", rows)?;
+    after.check(&WHOLE, "the prewrite was rejected", rows)?;
     Ok(answer.errors.into_iter().next().expect("there is one"))
 }
 
@@ -154,6 +173,9 @@ pub fn prewrite_respects_foreign_locks() -> Check {
     Ok(())
 }
 
+/// > The first two apply to every operation.
+///
+/// > The key has a write record of any kind at or after this transaction's start timestamp.
 const CONFLICT: Promise = Promise::new(
     "4b-commit.md#prewrite",
     "a key that was written after this transaction started is a write conflict, and so is a key on which \
@@ -208,6 +230,8 @@ pub fn prewrite_meets_what_was_written_since() -> Check {
     Ok(())
 }
 
+/// > If any mutation fails, the request writes nothing, and the response lists one error for each key that
+/// > failed.
 const WHOLE: Promise = Promise::new(
     "4b-commit.md#prewrite",
     "if any key fails, no key is locked, and the response has an error for every failed key",
@@ -238,7 +262,7 @@ pub fn prewrite_locks_all_or_none() -> Check {
     let (answer, _) = MvccRows::of(&[])
         .read_in(ReadFault::Region, |reader| commands::prewrite(&mut MvccTxn::new(reader, 5), &request));
     ensure!(
-        WHOLE,
+        ERRORS,
         answer.is_err(),
         "the keys are in another region, but the response is {}",
         answer.describe()
@@ -246,6 +270,8 @@ pub fn prewrite_locks_all_or_none() -> Check {
     Ok(())
 }
 
+/// > An `Insert` or a `CheckNotExists` fails if the key has a value at the start timestamp. `CheckNotExists`
+/// > only checks, and never writes a lock.
 const INSERT: Promise = Promise::new(
     "4b-commit.md#prewrite",
     "an insertion, or a check that a key does not exist, is rejected if the key has a value; the check locks nothing",

@@ -7,6 +7,9 @@ use crate::unit::p1::describe::{Describe, describe_error};
 use crate::unit::p1::table_reader::{ReadFault, elsewhere};
 use crate::unit::{Check, Promise, ensure};
 
+/// > It is stored in the column family `lock` under the encoded key, without a timestamp. A key therefore has
+/// > at most one lock, and writing a new lock replaces the old one. Looking up the lock of a key must never
+/// > return the lock of another key.
 const LOCKS: Promise = Promise::new(
     "4a-mvcc.md#locks",
     "a key has at most one lock, which is stored in the column family `lock` under the encoded key",
@@ -52,6 +55,10 @@ pub fn a_key_has_one_lock() -> Check {
     after.check(&LOCKS, "the lock on the key a was removed", &[lock("b", 5, Kind::Put, "x")])
 }
 
+/// > A value is stored in the column family `default`, under the encoded key and the start timestamp of its
+/// > transaction.
+///
+/// > Deleting a value removes only the version that this transaction wrote.
 const VALUES: Promise = Promise::new(
     "4a-mvcc.md#values",
     "a value is stored in the column family `default`, under the encoded key and its transaction's start \
@@ -76,6 +83,8 @@ pub fn values_stand_at_the_start() -> Check {
     after.check(&VALUES, "transaction 5 has deleted its value again", &others)
 }
 
+/// > A write record is stored in the column family `write`, under the encoded key and a timestamp that the
+/// > caller chooses.
 const WRITES: Promise = Promise::new(
     "4a-mvcc.md#writes",
     "a write record is stored in the column family `write`, under the encoded key and the given timestamp",
@@ -97,10 +106,24 @@ pub fn writes_stand_at_their_timestamp() -> Check {
     )
 }
 
-const ERRORS: Promise = Promise::new(
+/// > Throughout part 4, pass every error of the underlying storage on to the caller.
+pub(super) const ERRORS: Promise = Promise::new(
     "4a-mvcc.md#locks",
     "an error from the reader is returned to the caller",
     "a key that is in another region, or on a damaged disk, would look like one that was never written",
+);
+
+/// > Malformed data is an error too:
+///
+/// > A lock or a write record cannot be decoded.
+///
+/// > A write record refers to a value in `default` that does not exist.
+///
+/// > A key in `write` is not an encoded key followed by a timestamp.
+const MALFORMED: Promise = Promise::new(
+    "4a-mvcc.md#locks",
+    "a record that cannot be decoded, a missing long value and an invalid key in `write` are errors",
+    "damaged data would look like a key that was never written",
 );
 
 /// Injects region errors and corrupt records, and checks that every read reports them.
@@ -144,10 +167,10 @@ pub fn errors_are_passed_on() -> Check {
         found.describe()
     );
     let found = MvccRows::of(&[no_lock("a")]).read(|reader| reader.get_lock(b"a"));
-    ensure!(ERRORS, found.is_err(), "the lock cannot be decoded, but is read as {}", found.describe());
+    ensure!(MALFORMED, found.is_err(), "the lock cannot be decoded, but is read as {}", found.describe());
     let found = MvccRows::of(&[no_version("a", 4)]).read(|reader| reader.get_value(b"a", 5));
     ensure!(
-        ERRORS,
+        MALFORMED,
         found.is_err(),
         "a key among the write records is not a valid MVCC key, so reading the key a should fail, but it is \
          read as {}",
@@ -156,7 +179,7 @@ pub fn errors_are_passed_on() -> Check {
     let books = MvccRows::of(&[write("a", 4, 3, Kind::Put, &long('x'))]);
     let found = books.read(|reader| reader.get_value(b"a", 5));
     ensure!(
-        ERRORS,
+        MALFORMED,
         found.is_err(),
         "the long value of the key a is missing, but it is read as {}",
         found.describe()

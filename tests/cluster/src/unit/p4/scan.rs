@@ -43,7 +43,7 @@ fn scan(
                 let lock = error.locked.unwrap_or_default();
                 let told = (&*lock.primary_lock, lock.lock_ttl);
                 ensure!(
-                    promise,
+                    LOCKED,
                     told == (b"a", TTL_MS),
                     "{what} reports a lock with the wrong primary key or TTL: {}",
                     lock.describe()
@@ -95,6 +95,10 @@ fn check(
     Ok(())
 }
 
+/// > A scan returns, in key order, every key of its range that has a value at the scan's timestamp, together
+/// > with that value.
+///
+/// > In a backward scan the keys come in descending order
 const SNAPSHOT: Promise = Promise::new(
     "4c-recovery.md#scan",
     "a scan returns, in order, each key of the range that had a value at the scan's timestamp, with that \
@@ -152,8 +156,12 @@ fn check_long_history() -> Check {
     check(&SNAPSHOT, &rows, ("", ""), 75, &[other])
 }
 
+/// > It skips keys that were deleted or not yet written at that timestamp. There may be very many of those in
+/// > a row.
+///
+/// > `Lock` and `Rollback` records do not change the value, so they must not hide an older version.
 const NOTHING: Promise = Promise::new(
-    "4c-recovery.md#scan",
+    "4c-recovery.md#scan, 4a-mvcc.md#reading",
     "a scan skips keys that have no value at its timestamp, because they were deleted or not yet written",
     "a client would see keys that do not exist, or stop before the end of its range",
 );
@@ -182,6 +190,9 @@ pub fn scan_leaves_out_what_has_no_value() -> Check {
     check(&NOTHING, &MvccRows::of(&rows), ("", ""), 30, &[("l", "x")])
 }
 
+/// > A lock blocks a scan under the same conditions as a read of one key, even if the key has no write record
+/// > yet. For a blocked key, the scan yields an error that describes the lock, instead of a value. It then
+/// > continues with the next key.
 const LOCKED: Promise = Promise::new(
     "4c-recovery.md#scan",
     "a locked key appears in its position as an error that describes the lock, and the scan continues \
@@ -225,11 +236,19 @@ pub fn scan_tells_of_locks() -> Check {
     check(&LOCKED, &books, ("", ""), 19, &[("a", "a1"), ("b", "b1"), ("d", "d1"), ("e", "e1")])
 }
 
+/// > A scan is lazy: it reads only as far as its caller asks.
 const LAZY: Promise = Promise::new(
     "4c-recovery.md#scan",
-    "a scan reads only as far as the caller consumes it, and reports storage errors",
-    "a page of ten keys would cost as much as the whole database, or corrupt data would look like the end \
-     of the range",
+    "a scan reads only as far as the caller consumes it",
+    "a page of ten keys would cost as much as the whole database",
+);
+
+/// > If it meets a storage error or a malformed key, it returns that error, and the caller stops. It must not
+/// > treat the error as the end of the range.
+const FAILS: Promise = Promise::new(
+    "4c-recovery.md#scan",
+    "a scan returns an error if it meets a storage error or a malformed key",
+    "corrupt data would look like the end of the range",
 );
 
 /// Tests that a scan reads only as far as needed, and that it reports storage errors. Fetching the first
@@ -258,7 +277,7 @@ pub fn scan_reads_what_it_needs() -> Check {
     let (found, _) = take(ReadFault::Corrupt(5), 20);
     let told = found.as_ref().map_or(true, |found| found.iter().any(Result::is_err));
     ensure!(
-        LAZY,
+        FAILS,
         told,
         "the sixth record is corrupt, so the scan should report an error, but it returns {} keys",
         found.map_or(0, |found| found.len())
@@ -266,7 +285,7 @@ pub fn scan_reads_what_it_needs() -> Check {
     let first = MvccRows::of(&[no_version("a", 4)])
         .read(|reader| Scanner::new(reader, (b"", b""), Direction::Forward, 20)?.next().transpose());
     ensure!(
-        LAZY,
+        FAILS,
         first.is_err(),
         "a key among the write records is not a valid MVCC key, but the scan returns {}",
         first.describe()

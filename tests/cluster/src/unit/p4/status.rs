@@ -52,8 +52,14 @@ fn request(lock_ts: u64, current_ts: u64) -> CheckTxnStatusRequest {
     }
 }
 
+/// > If it has committed, the response contains its commit timestamp (`commit_version`). If it was rolled
+/// > back earlier, the response is empty
+///
+/// > Locks and records of other transactions on the same key say nothing about it, and are left alone.
+///
+/// > The response sets only the fields that apply
 const ENDED: Promise = Promise::new(
-    "4c-recovery.md#status",
+    "4c-recovery.md#status, kv::txn::commands::check_txn_status::check_txn_status",
     "the status of a committed transaction is its commit timestamp; that of a rolled-back one has neither \
      a commit timestamp nor a lock",
     "the transaction's secondary keys would be committed at another timestamp, or be rolled back although \
@@ -93,11 +99,30 @@ pub fn ended_transactions_are_told() -> Check {
     Ok(())
 }
 
+/// > While the lock's age is less than its TTL, the transaction counts as alive: nothing is written, and the
+/// > response describes the lock (`lock_ttl` and `lock_info`).
+///
+/// > The age of a lock is the time from its start timestamp to the request's `current_ts`, using only the
+/// > physical parts
+///
+/// > Beware of overflow: `current_ts` may be older than the lock, and a TTL may be as large as `u64::MAX`.
 const ALIVE: Promise = Promise::new(
     "4c-recovery.md#status",
     "a transaction is alive while its lock is younger than its TTL, measured by the physical parts of the \
      timestamps; the response describes the lock, and nothing changes",
     "a slightly slow transaction would be aborted by any impatient reader",
+);
+
+/// > If it is set, the transaction is rolled back at the primary key, and the action is
+/// > `LockNotExistRollback`. Otherwise nothing is written, and the command fails with `Error::not_found`.
+///
+/// > Locks and records of other transactions on the same key say nothing about it, and are left alone.
+const NO_TRACE: Promise = Promise::new(
+    "4c-recovery.md#status",
+    "if the primary key has no trace of the transaction, `rollback_if_not_exist` decides between a \
+     rollback and `Error::not_found`",
+    "a transaction whose prewrite is in flight would be aborted, or could commit after its other keys \
+     were rolled back",
 );
 
 /// Tests that a status check does not roll back a transaction that may be alive, from right after its start
@@ -146,23 +171,31 @@ fn nobody_ends_what_may_begin() -> Check {
             CheckTxnStatusRequest { rollback_if_not_exist: false, ..request(start_ts, at_ms(BEGAN_MS) + 9) };
         let (answer, after) =
             MvccRows::of(&rows).run(what, start_ts, |txn| commands::check_txn_status(txn, &request));
-        let told = refused(&ALIVE, what, answer)?;
+        let told = refused(&NO_TRACE, what, answer)?;
         let is_named = |told: &TxnNotFound| told.start_ts == start_ts && told.primary_key == "a";
         ensure!(
-            ALIVE,
+            NO_TRACE,
             told.txn_not_found.as_ref().is_some_and(is_named),
             "{what}; the error is {}",
             told.describe()
         );
-        after.check(&ALIVE, what, &rows)?;
+        after.check(&NO_TRACE, what, &rows)?;
     }
     Ok(())
 }
 
+/// > Once the age has reached the TTL, the transaction is rolled back at the primary key, and the response
+/// > says so with the action `TtlExpireRollback`.
+///
+/// > The age of a lock is the time from its start timestamp to the request's `current_ts`, using only the
+/// > physical parts
+///
+/// > Rolling back a key removes the transaction's lock and its long value, if it has them. It leaves a
+/// > rollback record
 const DEAD: Promise = Promise::new(
-    "4c-recovery.md#status",
-    "a transaction whose lock has reached its TTL, or that has no lock or record on its primary key, is \
-     rolled back there: the lock and its value are removed, and a rollback record is written",
+    "4c-recovery.md#status, 4c-recovery.md#rollback",
+    "a transaction whose primary lock has reached its TTL is rolled back there: the lock and its value \
+     are removed, and a rollback record is written",
     "the keys of a crashed client would stay locked forever, or a late commit would still succeed",
 );
 
@@ -175,21 +208,22 @@ pub fn dead_transactions_are_rolled_back() -> Check {
         [others.clone(), lock("a", start_ts, Kind::Put, &long('x')), long_value("a", start_ts, &long('x'))];
     let after_all = [others.clone(), rollback("a", start_ts)];
     let check = |(answer, after): (CheckTxnStatusResponse, MvccRows), action: Action| {
+        let promise = if action == Action::TtlExpireRollback { DEAD } else { NO_TRACE };
         let expected = CheckTxnStatusResponse { action: action.into(), ..CheckTxnStatusResponse::default() };
         ensure!(
-            DEAD,
+            promise,
             answer == expected,
             "the response should be {}, but is {}",
             expected.describe(),
             answer.describe()
         );
-        after.check(&DEAD, "the transaction must be rolled back", &after_all)
+        after.check(&promise, "the transaction must be rolled back", &after_all)
     };
     for later_ms in [TTL_MS, 10 * TTL_MS] {
         check(ask(&DEAD, &locked, later_ms)?, Action::TtlExpireRollback)?;
     }
     check(ask_at(&DEAD, &locked, start_ts, u64::MAX)?, Action::TtlExpireRollback)?;
-    check(ask(&DEAD, std::slice::from_ref(&others), 0)?, Action::LockNotExistRollback)?;
+    check(ask(&NO_TRACE, std::slice::from_ref(&others), 0)?, Action::LockNotExistRollback)?;
     // Only the physical part counts, even for the last timestamp of a millisecond.
     let last_ts = at_ms(BEGAN_MS + 1) - 1;
     let (answer, _) =
@@ -202,16 +236,16 @@ pub fn dead_transactions_are_rolled_back() -> Check {
     );
     // Another transaction's lock does not count as this transaction's.
     let theirs = lock("a", start_ts + 50, Kind::Put, "theirs");
-    let (answer, after) = ask(&DEAD, &[others.clone(), theirs.clone()], 0)?;
+    let (answer, after) = ask(&NO_TRACE, &[others.clone(), theirs.clone()], 0)?;
     let action = answer.action();
     ensure!(
-        DEAD,
+        NO_TRACE,
         action == Action::LockNotExistRollback,
         "another transaction has locked the primary key a; the response is {}",
         answer.describe()
     );
     after.check(
-        &DEAD,
+        &NO_TRACE,
         "another transaction has locked the primary key a",
         &[others, theirs, rollback("a", start_ts)],
     )

@@ -13,11 +13,23 @@ use crate::unit::p1::bench::{Bench, once, show};
 use crate::unit::p1::describe::Describe;
 use crate::unit::{Check, Promise, ensure, story};
 
+/// > every transaction reads the snapshot at its start timestamp, and two transactions that write the same
+/// > key can both commit only if one started after the other had committed.
 const ISOLATED: Promise = Promise::new(
     "4b-commit.md#all-together",
     "each concurrent transaction reads the snapshot at its start timestamp, and two transactions that \
      write the same key both commit only if one starts after the other has committed",
     "applications rely on these guarantees of snapshot isolation",
+);
+
+/// > A mutation with a valid operation can fail for the following three reasons.
+///
+/// > A commit request replaces this transaction's lock on each requested key with a write record at the
+/// > commit timestamp.
+const COMMITS: Promise = Promise::new(
+    "4b-commit.md#prewrite, 4b-commit.md#commit",
+    "a transaction that meets no other one locks its keys, and the commit of locked keys succeeds",
+    "a store that rejects every transaction is isolated, but useless",
 );
 
 /// The number of concurrent transactions.
@@ -65,7 +77,7 @@ pub fn transactions_are_isolated() -> Check {
             return Err(ISOLATED.broken(seen));
         }
         let committed = history.iter().filter(|seen| seen.commit_ts > 0).count();
-        ensure!(ISOLATED, committed > 0, "none of the {} transactions could commit", history.len());
+        ensure!(COMMITS, committed > 0, "none of the {} transactions could commit", history.len());
     }
     Ok(())
 }
@@ -128,7 +140,7 @@ fn take_step(service: &KvService, open: &mut Open, ts: u64) -> Check<bool> {
             story::note(format!("transaction {start_ts} commits at timestamp {ts}: {}", answer.describe()));
             let fine = answer.as_ref().is_ok_and(|answer| answer.error.is_none());
             ensure!(
-                ISOLATED,
+                COMMITS,
                 fine,
                 "all keys of transaction {start_ts} are locked; its commit returns {}",
                 answer.describe()

@@ -17,11 +17,32 @@ use crate::unit::p1::table_reader::elsewhere;
 use crate::unit::p4::mvcc_rows::MvccRows;
 use crate::unit::{Check, Promise, ensure};
 
+/// > Throughout part 4, pass every error of the underlying storage on to the caller.
+///
+/// > Malformed data is an error too:
+///
+/// > A lock or a write record cannot be decoded.
+///
+/// > A write record refers to a value in `default` that does not exist.
+///
+/// > Any read can fail: a get, the opening of a scan, and each step of a scan.
 const ERRORS: Promise = Promise::new(
     "4a-mvcc.md#locks",
     "every error of the storage is passed on to the caller, and malformed data is an error too",
     "a damaged disk or a key of another region would look like missing data, so that a read would return an \
      old value, or a committed transaction would be rolled back",
+);
+
+/// > Throughout part 4, pass every error of the underlying storage on to the caller.
+///
+/// > Looking up the lock of a key in another region must fail, because that is how a command learns that the
+/// > key is not here.
+///
+/// > A caller that is not sure that a key is in this region should read its lock first
+const ELSEWHERE: Promise = Promise::new(
+    "4a-mvcc.md#locks, kv::txn::mvcc::reader::MvccReader",
+    "a command returns the region error if one of its keys is in another region",
+    "the key would look like one that was never written, and the client would not look for its region",
 );
 
 /// Tests the lookups of `MvccReader`.
@@ -181,7 +202,7 @@ fn check_outside_region(keys: &[KeyState], commands: &[Command]) -> Check {
     for command in commands {
         let actual = region.run(command, keys, None).replies;
         ensure!(
-            ERRORS,
+            ELSEWHERE,
             matches!(&actual[..], [reply] if expected.accepts(reply)),
             "{}, where {KEY} is in another region: expected {}, but got {}",
             command.describe(keys),

@@ -69,8 +69,17 @@ fn states_for_writes() -> [KeyState; 9] {
     ]
 }
 
+/// > Looking up the lock of a key must never return the lock of another key.
+///
+/// > The value of a key at a timestamp `ts` is determined by the newest `Put` or `Delete` record whose commit
+/// > timestamp is at most `ts`.
+///
+/// > `most_recent_write` returns the write record with the highest timestamp, whatever its kind.
+///
+/// > `current_write` returns the write record that contains the transaction's start timestamp. It need not be
+/// > the newest record
 const LOOKUPS: Promise = Promise::new(
-    "4a-mvcc.md#records",
+    "4a-mvcc.md#locks, 4a-mvcc.md#reading, 4a-mvcc.md#records",
     "get_lock, get_value, most_recent_write and current_write are correct for every combination of a lock \
      and write records",
     "the commands of parts 4B and 4C would act on a wrong value, or on the wrong transaction's record",
@@ -84,6 +93,15 @@ pub fn lookups_in_every_state() -> Check {
     check_single_keys(&LOOKUPS, &commands)
 }
 
+/// > A read returns the value that the key had at the read's timestamp
+///
+/// > If the lock's transaction started at or before the read's timestamp, it may already have a commit
+/// > timestamp that is not later than the read's.
+///
+/// > In that case the read fails with an error that describes the lock.
+///
+/// > Two kinds of locks do not block a read: the lock of a transaction that started after the read's
+/// > timestamp, and a lock of the kind `Lock`
 const GET: Promise = Promise::new(
     "4b-commit.md#get",
     "a read fails on a lock that blocks it, whatever write records the key has, and otherwise returns the \
@@ -96,6 +114,23 @@ pub fn get_in_every_state() -> Check {
     check_single_keys(&GET, &[START, LATE, u64::MAX].map(|ts| Command::Get { ts }))
 }
 
+/// > When the request succeeds, each key has a lock that records the pending change, the primary key, the
+/// > start timestamp, and the lock's time to live (TTL).
+///
+/// > A value of up to `SHORT_VALUE_BYTES_MAX` bytes is stored in the lock, and a longer one in `default`.
+///
+/// > Another transaction's lock is never overwritten, whichever of the two transactions started first.
+///
+/// > The key has a write record of any kind at or after this transaction's start timestamp.
+///
+/// > An `Insert` or a `CheckNotExists` fails if the key has a value at the start timestamp. `CheckNotExists`
+/// > only checks, and never writes a lock.
+///
+/// > If this transaction has already locked a key, the request is a retry. That lock stays as it is, and the
+/// > mutation succeeds.
+///
+/// > If any mutation fails, the request writes nothing, and the response lists one error for each key that
+/// > failed.
 const PREWRITE: Promise = Promise::new(
     "4b-commit.md#prewrite",
     "a mutation fails on another transaction's lock, on a write conflict, or on a value that must not exist. \
@@ -134,6 +169,16 @@ pub fn prewrite_in_every_state() -> Check {
     Ok(())
 }
 
+/// > A commit request replaces this transaction's lock on each requested key with a write record at the
+/// > commit timestamp. The record has the same kind as the lock, and takes over its short value. A long value
+/// > stays where it is, in the column family `default`. Keys that the request does not name are not touched.
+///
+/// > The commit succeeds for such a key only if this transaction has already committed it. In that case the
+/// > request is a retry, and it goes on to commit its other keys.
+///
+/// > If the transaction was rolled back at the key, the failure is final (`Error::abort`).
+///
+/// > If the key has no record of the transaction, the client must restart the transaction (`Error::retry`).
 const COMMITS: Promise = Promise::new(
     "4b-commit.md#commit",
     "a commit succeeds exactly if this transaction has locked or already committed each key. It replaces \
@@ -148,6 +193,14 @@ pub fn commit_in_every_state() -> Check {
     check_triples(&COMMITS, &states_for_writes(), &[Command::Commit { commit_ts: COMMIT }])
 }
 
+/// > A scan returns, in key order, every key of its range that has a value at the scan's timestamp, together
+/// > with that value.
+///
+/// > In a backward scan the keys come in descending order
+///
+/// > A lock blocks a scan under the same conditions as a read of one key, even if the key has no write record
+/// > yet. For a blocked key, the scan yields an error that describes the lock, instead of a value. It then
+/// > continues with the next key.
 const SCAN: Promise = Promise::new(
     "4c-recovery.md#scan",
     "in both directions, a scan yields for each key what a read of that key returns: the lock that blocks \
@@ -175,6 +228,19 @@ pub fn scan_in_every_state() -> Check {
     check_triples(&SCAN, &states, &scans(START))
 }
 
+/// > Locks and records of other transactions on the same key say nothing about it, and are left alone.
+///
+/// > If it has committed, the response contains its commit timestamp (`commit_version`). If it was rolled
+/// > back earlier, the response is empty
+///
+/// > While the lock's age is less than its TTL, the transaction counts as alive: nothing is written, and the
+/// > response describes the lock (`lock_ttl` and `lock_info`).
+///
+/// > Once the age has reached the TTL, the transaction is rolled back at the primary key, and the response
+/// > says so with the action `TtlExpireRollback`.
+///
+/// > If it is set, the transaction is rolled back at the primary key, and the action is
+/// > `LockNotExistRollback`. Otherwise nothing is written, and the command fails with `Error::not_found`.
 const STATUS: Promise = Promise::new(
     "4c-recovery.md#status",
     "the status of a transaction depends only on its own lock or write record. Locks and records of other \
@@ -190,6 +256,15 @@ pub fn status_in_every_state() -> Check {
     check_single_keys(&STATUS, [checks(at_ms(TTL_MS - 1)), checks(at_ms(TTL_MS))].as_flattened())
 }
 
+/// > Rolling back a key removes the transaction's lock and its long value, if it has them. It leaves a
+/// > rollback record at the transaction's start timestamp, even if the transaction never locked the key.
+/// > Locks, values and records of other transactions are not touched. Repeating a rollback changes nothing.
+///
+/// > If the transaction has committed any of the requested keys, the request fails with `Error::abort` and
+/// > changes nothing.
+///
+/// > A client can send any start timestamp, including one at which another transaction committed the key.
+/// > That transaction's write record must not be overwritten.
 const ROLLBACK: Promise = Promise::new(
     "4c-recovery.md#rollback",
     "a rollback fails if the transaction has committed one of the keys. Otherwise it removes the \
@@ -203,6 +278,10 @@ pub fn rollback_in_every_state() -> Check {
     check_triples(&ROLLBACK, &states_for_writes(), &[Command::Rollback { start_ts: START }])
 }
 
+/// > `resolve_lock` applies the outcome to the transaction's locks on the requested keys: it commits them all
+/// > at the transaction's commit timestamp, or rolls them all back if that timestamp is 0.
+///
+/// > A key on which the transaction holds no lock is left unchanged, and gets no rollback record.
 const RESOLVE: Promise = Promise::new(
     "4c-recovery.md#resolve",
     "lock resolution commits or rolls back each lock of the transaction, and leaves other keys unchanged",
