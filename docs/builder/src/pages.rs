@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use labs::stamp::{Level, passages};
+use labs::stamp::passages;
 use maud::{DOCTYPE, PreEscaped, html};
 
 use crate::{excerpts, generated, links, report};
@@ -101,7 +101,8 @@ pub fn prepare(
 ) -> Result<String> {
     let name =
         page.strip_prefix(src).context("cannot add a Markdown file to the book: it is not in docs/src")?;
-    let text = generated::expand(root, &passages::select(text, Level::Guided)?)?;
+    // The repository's own book is that of the guided level. A student tree has no marks left.
+    let text = generated::expand(root, &passages::select(text, false)?)?;
     complaints.extend(wide_blocks(&text).map(|complaint| format!("docs/src/{}:{complaint}", name.display())));
     // Excerpts are added after the width check, because their long lines scroll.
     let text = excerpts::expand(root, name, &text, sources.is_stamped)?;

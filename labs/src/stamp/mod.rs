@@ -243,11 +243,10 @@ impl Stamper {
 
     /// Removes from the Markdown pages the passages that apply only to the other level.
     fn select_passages(&self, files: &mut tree::Files) -> Result<()> {
-        let level = if self.level.is_some() { Level::Open } else { Level::Guided };
         for (file, content) in
             files.iter_mut().filter(|(file, _)| file.extension().is_some_and(|e| e == "md"))
         {
-            let text = passages::select(std::str::from_utf8(&content.bytes)?, level);
+            let text = passages::select(std::str::from_utf8(&content.bytes)?, self.level.is_some());
             content.bytes = text.with_context(|| format!("in {}", file.display()))?.into_bytes();
         }
         Ok(())

@@ -9,18 +9,16 @@
 
 use anyhow::{Context, Result};
 
-use super::Level;
-
 const GUIDED: (&str, &str) = ("<!-- guided -->", "<!-- /guided -->");
 const OPEN: (&str, &str) = ("<!-- open:", "-->");
 
-/// Returns `page` without its marks, and without the passages of the other level.
+/// Returns `page` as the open level has it if `is_open_level`, and otherwise as the guided level has it.
 ///
 /// # Errors
 /// A passage has no closing mark.
-pub fn select(page: &str, level: Level) -> Result<String> {
-    let page = resolve(page, GUIDED, level == Level::Guided)?;
-    resolve(&page, OPEN, level == Level::Open)
+pub fn select(page: &str, is_open_level: bool) -> Result<String> {
+    let page = resolve(page, GUIDED, !is_open_level)?;
+    resolve(&page, OPEN, is_open_level)
 }
 
 fn resolve(page: &str, (start, end): (&str, &str), is_kept: bool) -> Result<String> {
@@ -56,7 +54,7 @@ mod tests {
     use super::*;
 
     fn both(page: &str) -> [String; 2] {
-        [Level::Guided, Level::Open].map(|level| select(page, level).unwrap())
+        [false, true].map(|is_open_level| select(page, is_open_level).unwrap())
     }
 
     #[test]
@@ -80,7 +78,7 @@ mod tests {
 
     #[test]
     fn a_passage_without_an_end_is_an_error() {
-        let error = select("A.\nB <!-- guided -->\n", Level::Guided).unwrap_err().to_string();
+        let error = select("A.\nB <!-- guided -->\n", false).unwrap_err().to_string();
         assert!(error.starts_with("line 2: "), "{error}");
     }
 }

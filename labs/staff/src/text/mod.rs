@@ -3,26 +3,14 @@
 
 mod names;
 mod promises;
+mod stamped;
 
 use std::path::Path;
 
 use anyhow::Result;
 
-use labs::stamp::{Level, Open, Stamper, tree};
-use labs::syntax::Crates;
-
-/// A student tree in which no part is solved. A tree that starts at a later part only has more code.
-struct Stamped {
-    level: &'static str,
-    files: tree::Files,
-    crates: Crates,
-}
-
-impl Stamped {
-    fn text(&self, file: &Path) -> Option<&str> {
-        std::str::from_utf8(&self.files.get(file)?.bytes).ok()
-    }
-}
+use labs::stamp::{Level, Open, Stamper};
+use stamped::Stamped;
 
 /// Runs only the checks of the text, and prints the problems.
 ///
@@ -38,10 +26,7 @@ pub fn check(root: &Path) -> Result<u8> {
 pub(crate) fn complaints(root: &Path) -> Result<Vec<String>> {
     let mut trees = Vec::new();
     for (level, name) in [(Level::Guided, "guided"), (Level::Open, "open")] {
-        let (files, _) = level.stamper(root)?.files(&Open::AllBut(Vec::new()))?;
-        let out = root.join("target/stamped/text").join(name);
-        tree::write(&files, &out, true)?;
-        trees.push(Stamped { level: name, files, crates: Crates::find(&out)? });
+        trees.push(Stamped::new(root, level, name)?);
     }
     let stamper = Stamper::new(root)?;
     let mut complaints = promises::complaints(stamper.course(), &trees)?;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use super::Stamped;
+use super::stamped::Stamped;
 use labs::manifest::Course;
 use labs::stamp::tree::Files;
 use labs::syntax::is_rust;

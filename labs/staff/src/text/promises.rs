@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use syn::spanned::Spanned;
 use syn::visit::Visit;
 
-use super::Stamped;
+use super::stamped::Stamped;
 use labs::manifest::Course;
 use labs::syntax::is_rust;
 
