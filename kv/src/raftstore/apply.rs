@@ -15,7 +15,7 @@ use super::meta::keys;
 use super::meta::region::{find_peer_by_id, tombstone};
 use super::msg::{ApplyRes, Callback, CmdResult, ExecResult, PeerMsg, Registration};
 use super::proposals::PendingProposals;
-use crate::engine::{Cf, WriteBatch};
+use crate::engine::{Cf, Op, WriteBatch};
 
 /// The state of an apply FSM, which applies one region's committed entries to this store's data.
 pub struct Apply {
@@ -219,9 +219,14 @@ impl Apply {
         self.is_urgent = true;
     }
 
-    /// Records that `bytes` bytes were added to the write batch.
-    pub fn count_written(&mut self, bytes: u64) {
-        self.written_bytes += bytes;
+    /// Does nothing. Solutions of earlier releases call it for each write, which the apply FSM now counts.
+    #[doc(hidden)]
+    pub fn count_written(&mut self, _bytes: u64) {}
+
+    /// Attributes the user data that `ctx` has received since the last call to this region.
+    pub(super) fn count_user_bytes(&mut self, ctx: &mut ApplyContext) {
+        ctx.count_new_ops();
+        self.written_bytes += std::mem::take(&mut ctx.user_bytes);
     }
 
     /// Returns the bytes that were added to write batches since the last progress report to the peer FSM.
@@ -297,6 +302,10 @@ pub struct ApplyContext {
     /// Whether the pending writes to kvdb must be fsynced, because they change a region's metadata. The fsync
     /// happens before clients get their responses, and before peer FSMs learn the new applied indexes.
     pub(super) must_sync: bool,
+    /// The size in bytes of the changes to user data that are not attributed to a region yet.
+    user_bytes: u64,
+    /// The number of operations at the start of `batch` that have been added to `user_bytes`.
+    counted_ops: usize,
     answers: Vec<(Callback, CmdResult)>,
     reports: Vec<Report>,
 }
@@ -316,6 +325,8 @@ impl ApplyContext {
             store,
             batch: WriteBatch::new(),
             must_sync: false,
+            user_bytes: 0,
+            counted_ops: 0,
             answers: Vec::new(),
             reports: Vec::new(),
         }
@@ -339,6 +350,18 @@ impl ApplyContext {
         self.reports.push(Report { region_id, message: PeerMsg::Noop, is_urgent: true });
     }
 
+    /// Adds the batch's uncounted changes to user data to `user_bytes`.
+    fn count_new_ops(&mut self) {
+        let ops = self.batch.ops();
+        for op in ops.iter().skip(self.counted_ops).filter(|op| op.cf() != Cf::Raft) {
+            self.user_bytes += match op {
+                Op::Put { key, value, .. } => key.len() + value.len(),
+                Op::Delete { key, .. } => key.len(),
+            } as u64;
+        }
+        self.counted_ops = ops.len();
+    }
+
     /// Writes the batch to kvdb, then delivers the queued responses, then sends the queued reports to the
     /// peers.
     ///
@@ -353,6 +376,8 @@ impl ApplyContext {
     /// If the write fails, the store stops, and no response or report is delivered. A store that has already
     /// stopped writes nothing, because the batch may hold a partly applied entry.
     pub fn write(&mut self) {
+        self.count_new_ops();
+        self.counted_ops = 0;
         let batch = std::mem::take(&mut self.batch);
         self.store.disk.on_written(batch.bytes() as u64);
         let must_sync = std::mem::take(&mut self.must_sync);

@@ -500,8 +500,8 @@ fn snap_backoff(config: &RaftStoreConfig, region_id: u64) -> Backoff {
 /// Builds the configuration of a peer's Raft node from the raftstore's configuration.
 fn raft_config(config: &RaftStoreConfig, peer_id: u64, applied: u64) -> raft::Config {
     let read_mode = match config.read_mode {
-        ReadMode::Lease => raft::ReadMode::Lease,
-        ReadMode::Log | ReadMode::Index => raft::ReadMode::Quorum,
+        ReadMode::Lease if raft::Config::EXTENSIONS => raft::ReadMode::Lease,
+        ReadMode::Log | ReadMode::Index | ReadMode::Lease => raft::ReadMode::Quorum,
     };
     raft::Config {
         election_ticks: config.raft_election_timeout_ticks,
@@ -516,10 +516,10 @@ fn raft_config(config: &RaftStoreConfig, peer_id: u64, applied: u64) -> raft::Co
         max_unapplied_bytes: config.raft_unapplied_bytes_max,
         // A leader that cannot reach a quorum steps down. Otherwise its clients would keep waiting, and
         // leases would be unsafe.
-        check_quorum: true,
+        check_quorum: raft::Config::EXTENSIONS,
         // A partitioned peer does not raise its term without a quorum, so it cannot depose a healthy leader
         // when it returns.
-        pre_vote: true,
+        pre_vote: raft::Config::EXTENSIONS,
         lazy_commit: true,
         read_mode,
         ..raft::Config::new(peer_id)

@@ -49,8 +49,9 @@ impl PendingProposals {
     }
 
     /// Resolves the proposals for the entry at `index` and `term`, which is being applied. Removes and
-    /// returns the proposal for this entry, and all proposals that this entry proves to be overwritten. Each
-    /// callback is returned only once. Proposals that may still be applied stay in the queue.
+    /// returns the proposal for this entry, and all proposals of earlier terms, which this entry proves to be
+    /// overwritten. Each callback is returned only once. Proposals that may still be applied stay in the
+    /// queue.
     pub fn resolve(&mut self, index: u64, term: u64) -> Resolved {
         let mut resolved = Resolved::default();
         // Terms never decrease along a log, so no entry of an earlier term can follow this one.

@@ -38,7 +38,7 @@ use super::runner::{RaftLogGcRunner, RegionRunner, SnapshotRunner};
 use super::task::RegionTask;
 use crate::batch::{self, Address, BatchConfig, BatchSystem, ManualPoller, Threads};
 use crate::clock::Clock;
-use crate::config::RaftStoreConfig;
+use crate::config::{RaftStoreConfig, ReadMode};
 use crate::engine::{AFTER_DAMAGE, Cf, Engines};
 use crate::snap::{SnapFiles, SnapManager};
 use crate::worker::manual::ManualWorker;
@@ -276,7 +276,7 @@ impl StoreBuilder {
 
     fn context(&self, parts: &Parts, schedulers: Schedulers) -> Arc<StoreContext> {
         Arc::new(StoreContext {
-            config: self.config.clone(),
+            config: supported_by_raft(self.config.clone()),
             store_id: self.store.id,
             engines: self.engines.clone(),
             transport: self.transport.clone(),
@@ -310,6 +310,16 @@ impl StoreBuilder {
         router.start_store(self.store.clone());
         Ok(())
     }
+}
+
+/// Returns `config` without the features that need Raft's extensions, if the Raft core lacks them
+/// ([`raft::Config::EXTENSIONS`]).
+fn supported_by_raft(config: RaftStoreConfig) -> RaftStoreConfig {
+    if raft::Config::EXTENSIONS {
+        return config;
+    }
+    // Like read index, a probe depends on followers that repeat the context of a heartbeat.
+    RaftStoreConfig { read_mode: ReadMode::Log, change_peer_probe_ticks: 0, ..config }
 }
 
 fn register_peer(ctx: &StoreContext, router: &RaftRouter, region: metapb::Region) -> Result<()> {

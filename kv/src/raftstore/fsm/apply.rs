@@ -35,7 +35,10 @@ impl ApplyFsm {
         match message {
             ApplyMsg::Registration(registration) => apply.handle_registration(*registration),
             ApplyMsg::Proposals(proposals) => apply.handle_proposals(proposals),
-            ApplyMsg::Apply { term, entries } => apply.handle_committed_entries(ctx, term, entries),
+            ApplyMsg::Apply { term, entries } => {
+                apply.handle_committed_entries(ctx, term, entries);
+                apply.count_user_bytes(ctx);
+            }
             ApplyMsg::Report => apply.hurry(),
             ApplyMsg::Abandon => apply.abandon_proposals(),
             ApplyMsg::Snapshot(task) => apply.handle_snapshot(ctx, task),

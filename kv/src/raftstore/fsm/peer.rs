@@ -8,10 +8,15 @@ use crate::raftstore::RegionId;
 use crate::raftstore::command::{AdminCommand, CommandBody};
 use crate::raftstore::context::StoreContext;
 use crate::raftstore::error::Error;
-use crate::raftstore::msg::{CasualMsg, PeerMsg, RaftCommand};
+use crate::raftstore::msg::{ApplyRes, CasualMsg, PeerMsg, RaftCommand};
 use crate::raftstore::peer::Peer;
 use crate::raftstore::peer_message::{PeerContent, PeerMessage};
 use crate::raftstore::peer_storage::RoundWrites;
+
+/// The total size in bytes of unapplied entries at which the peer asks the apply FSM to report its applied
+/// index immediately. Raft stops returning committed entries while too many earlier ones are not known to be
+/// applied.
+const UNREPORTED_BYTES_MAX: u64 = 1 << 20;
 
 /// The FSM that drives Raft for one region's replica. It wraps a [`Peer`] for the batch system.
 pub struct PeerFsm {
@@ -80,7 +85,7 @@ impl PeerFsm {
             }
             PeerMsg::RaftCommand(command) => on_command(peer, ctx, *command),
             PeerMsg::Tick => peer.on_base_tick(ctx),
-            PeerMsg::ApplyRes(res) => peer.on_apply_res(ctx, *res),
+            PeerMsg::ApplyRes(res) => on_apply_report(peer, ctx, *res),
             PeerMsg::SignificantMsg(message) => peer.on_significant_msg(message),
             PeerMsg::CasualMsg(CasualMsg::SnapshotApplied) => {
                 peer.maybe_finish_snapshot(ctx);
@@ -132,7 +137,11 @@ impl PeerFsm {
         if peer.finish_end(ctx) {
             return;
         }
+        let has_written = peer.work.writing_mut().is_some();
         peer.post_raft_ready(ctx);
+        if has_written {
+            schedule_backlog(peer, ctx);
+        }
         peer.discard_replaced_checksums();
         if !peer.is_snapshot_useless(ctx) {
             peer.send_gen_snap_task(ctx);
@@ -151,6 +160,34 @@ impl PeerFsm {
         if let PeerMsg::RaftCommand(command) = message {
             command.callback.outcome_unknown();
         }
+    }
+}
+
+/// Lets the work that is left after a `Ready` continue without waiting for the next tick or message.
+fn schedule_backlog(peer: &mut Peer, ctx: &StoreContext) {
+    let applied_index = peer.get_store().applied_index();
+    if peer.handed.unapplied_bytes(applied_index) >= UNREPORTED_BYTES_MAX {
+        peer.handed.want_report();
+    }
+    // These reads were waiting for an earlier read index. A peer with another `Ready` has woken itself.
+    if peer.pending_reads.are_to_be_asked(peer.ticker.now()) && !peer.raft_group.has_ready() {
+        peer.wake(ctx);
+    }
+}
+
+/// Handles a report from the apply FSM. Then updates the entry cache and the size estimates of the log and
+/// the region, if the report included a compaction or a split.
+fn on_apply_report(peer: &mut Peer, ctx: &StoreContext, report: ApplyRes) {
+    let version = |peer: &Peer| peer.region().region_epoch.map(|epoch| epoch.version);
+    let (old_truncated, old_version) = (peer.get_store().truncated_index(), version(peer));
+    peer.on_apply_res(ctx, report);
+    let truncated = peer.get_store().truncated_index();
+    if truncated > old_truncated {
+        peer.handed.truncate(old_truncated + 1, truncated);
+        peer.mut_store().compact_cache_to(truncated + 1);
+    }
+    if version(peer) != old_version {
+        peer.size.forget();
     }
 }
 

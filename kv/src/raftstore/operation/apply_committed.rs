@@ -49,11 +49,18 @@ impl Apply {
     /// Executes one entry, and then advances the applied index to it (`set_applied`). The order matters,
     /// because executing the entry may flush the batch, which must not yet mark the entry as applied.
     ///
-    /// The command that waits for exactly this entry gets the result, once the batch is written. Commands
-    /// that this entry proves to be overwritten get `StaleCommand`.
+    /// The command that waits for exactly this entry gets the result, once the batch is written
+    /// (`ApplyContext::answer`). Commands that this entry proves to be overwritten get `StaleCommand`.
     ///
-    /// A new leader's empty entry changes no data. A command that fails validation changes only the applied
-    /// index, and does so on every replica.
+    /// - A new leader's empty entry changes no data.
+    /// - Any other entry holds an encoded `RaftCmdRequest`. From part 3B on, an `EntryConfChange` holds a
+    ///   `ConfChange`, whose `context` is that request.
+    /// - `exec_write`, `exec_read` and `exec_admin` execute the three kinds of commands.
+    /// - A command is rejected if `Command::parse` or its execution returns an error, or if its epoch does
+    ///   not match in the parts that `CommandBody::epoch_parts` names. `EpochNotMatch` carries the current
+    ///   region. A rejected command changes only the applied index, and does so on every replica.
+    /// - The store stops (`ctx.store.fatal`) if the entry is not valid protobuf, or if the execution returns
+    ///   `Error::Engine`.
     fn apply_entry(&mut self, ctx: &mut ApplyContext, entry: &Entry) {
         let expected = self.applied_index() + 1;
         assert_eq!(entry.index, expected, "{}: the entry does not follow the applied index", self.tag());

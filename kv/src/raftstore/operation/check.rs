@@ -19,9 +19,12 @@ impl Peer {
     /// 1. `StoreNotMatch` if the command is for another store.
     /// 2. `NotLeader` if this peer is not the leader. The error names the leader if it is known.
     /// 3. `EpochNotMatch` if the command is for another peer.
-    /// 4. `StaleCommand` if the sender's term is more than one behind this peer's term.
-    /// 5. `EpochNotMatch` if the command's epoch does not match the region's.
-    /// 6. `KeyNotInRegion` if a key is outside the region.
+    /// 4. `StaleCommand` if the sender's term is more than one behind this peer's term ([`is_term_stale`]).
+    /// 5. `EpochNotMatch` if the command's epoch does not match the region's, in the parts that
+    ///    [`CommandBody::epoch_parts`] names.
+    /// 6. `KeyNotInRegion` if a key is outside the region ([`check_keys`]).
+    ///
+    /// Each `EpochNotMatch` carries the current region.
     pub fn pre_propose_raft_command(&self, ctx: &StoreContext, command: &Command) -> Result<()> {
         let header = &command.header;
         self.check_store_id(ctx, header)?;

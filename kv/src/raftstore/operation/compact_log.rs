@@ -13,8 +13,7 @@
 //! Every replica advances its truncated state (`Apply::exec_compact_log`), which hides the entries from Raft.
 //!
 //! # After apply
-//! The peer drops the entries from its cache, and a worker deletes them from disk
-//! ([`Peer::on_ready_compact_log`]).
+//! A worker deletes the entries from disk ([`Peer::on_ready_compact_log`]).
 
 use proto::metapb;
 use proto::raft_serverpb::RaftTruncatedState;
@@ -49,7 +48,7 @@ pub struct LogExtent {
 
 /// Decides how much of the Raft log to compact. Returns the last index to remove (inclusive), or `None` if
 /// the log should not be compacted now. The indexes and `bytes` below are fields of `log`, and the limits are
-/// options in `config`.
+/// options in `config`. A difference of indexes that would be negative counts as 0.
 ///
 /// First choose the *target*, the first entry to keep. Use the first case that applies:
 ///
@@ -143,27 +142,23 @@ impl Peer {
         sent.into_iter().chain(made).fold(applied, u64::min)
     }
 
-    /// Cleans up after a log compaction has been applied. The compaction removed the entries from
-    /// `first_index` to `truncated_index` (inclusive).
-    ///
-    /// - Updates the recorded size of the log. The peer's field `handed` tracks that size, and its method
-    ///   `truncate` reduces it.
-    /// - Evicts the entries from the entry cache.
-    /// - Schedules a task that deletes them from disk.
+    /// Schedules a task that deletes the entries of an applied log compaction from disk. The compaction
+    /// removed the entries from `first_index` to `truncated_index` (inclusive).
     pub fn on_ready_compact_log(&mut self, ctx: &StoreContext, first_index: u64, truncated_index: u64) {
-        self.handed.truncate(first_index, truncated_index);
-        self.mut_store().compact_cache_to(truncated_index + 1);
         let task = RaftLogGcTask { region_id: self.region_id(), end_index: truncated_index + 1 };
         if ctx.schedulers.raftlog_gc.schedule(task).is_err() {
-            log::debug!("{} does not delete its compacted log entries: the store is stopping", self.tag());
+            log::debug!(
+                "{} does not delete the entries {first_index} to {truncated_index}: the store is stopping",
+                self.tag()
+            );
         }
     }
 }
 
 impl Apply {
     /// Sets the truncated state to `last`, the last entry to discard, and reports the compaction to the peer
-    /// FSM. Does nothing if the log is already compacted that far, because the truncated index must never
-    /// decrease.
+    /// FSM (`follow_up`). Does nothing if the log is already compacted that far, because the truncated index
+    /// must never decrease.
     ///
     /// # Errors
     /// `Invalid` if the entry `last` is not applied yet.

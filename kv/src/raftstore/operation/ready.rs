@@ -27,11 +27,6 @@ use crate::raftstore::peer_storage::RoundWrites;
 use crate::raftstore::ticker::PeerTick;
 use crate::raftstore::work::{Held, Writing};
 
-/// The total size in bytes of committed but unapplied entries at which the peer asks the apply FSM to report
-/// its applied index immediately. The peer needs that report because Raft stops handing out committed entries
-/// while too many earlier ones are not known to be applied.
-const UNREPORTED_BYTES_MAX: u64 = 1 << 20;
-
 impl Peer {
     /// Takes the next `Ready`, if one can be processed now (`take_ready`), and adds its writes to `writes`.
     /// Calls `on_role_changed` if the leader or the role has changed.
@@ -104,14 +99,10 @@ impl Peer {
     /// Finishes the `Ready` whose writes have just become durable, if there is one:
     ///
     /// - The peer's storage updates its in-memory Raft state and apply state, in `PeerStorage::post_ready`.
-    /// - The messages that had to wait for the writes are sent, and the committed entries go to the apply
-    ///   FSM.
-    /// - Raft is advanced, and the confirmed reads are served.
-    /// - If Raft's unapplied entries total `UNREPORTED_BYTES_MAX` or more, the peer requests a report from
-    ///   the apply FSM. The report tells the peer how far the log has been applied. The method
-    ///   `self.handed.want_report` makes this request.
-    /// - The peer is woken up if Raft already has another `Ready`. It is also woken up if more reads are
-    ///   waiting to be submitted to Raft, which the method `self.pending_reads.are_to_be_asked` checks.
+    /// - The messages that had to wait for the writes are sent, each once ([`Peer::send_messages`]), and the
+    ///   committed entries go to the apply FSM.
+    /// - Raft is advanced, and the confirmed reads are served ([`Peer::on_read_states`]).
+    /// - The peer is woken up if Raft already has another `Ready`.
     ///
     /// A `Ready` with a snapshot is different. This function calls [`Peer::on_snapshot_accepted`] for it. Its
     /// messages and committed entries must wait until the snapshot is installed. They are stored in
@@ -130,12 +121,8 @@ impl Peer {
         }
         self.raft_group.advance(ready);
         self.on_read_states(ctx, read_states);
-        if self.raft_group.unapplied_bytes() >= UNREPORTED_BYTES_MAX {
-            self.handed.want_report();
-        }
-        if self.raft_group.has_ready() || self.pending_reads.are_to_be_asked(self.ticker.now()) {
-            // More entries were committed than fit into one `Ready`, or reads were waiting for an earlier
-            // read index. The next round handles them.
+        if self.raft_group.has_ready() {
+            // More entries were committed than fit into one `Ready`. The next round handles them.
             self.wake(ctx);
         }
     }

@@ -196,7 +196,9 @@ impl Peer {
 }
 
 impl Apply {
-    /// Asks the snapshot worker to generate a snapshot of the region at the current applied index.
+    /// Asks the snapshot worker to generate a snapshot of the region at the current applied index. The task
+    /// carries the term of that entry, and an engine snapshot with the changes of exactly the applied
+    /// entries.
     pub fn handle_snapshot(&mut self, ctx: &mut ApplyContext, task: GenSnapTask) {
         // The engine snapshot must match the apply state exactly.
         self.flush(ctx);

@@ -127,8 +127,7 @@ impl Peer {
     /// The *store map* is the store's index from key ranges to regions, in `StoreMeta`. After this call:
     /// - The store map assigns each key to the right region: this peer's region, a region in `born`, or none.
     ///   The map changes atomically, so other threads never see a half-finished split.
-    /// - This peer has its smaller region, and treats the size of that region as unknown until it is measured
-    ///   again.
+    /// - This peer has its smaller region.
     /// - The store starts a peer for each region in `born`.
     /// - The data of the new regions that are not in `born` is deleted. The deletion must be scheduled before
     ///   the store map releases their ranges. Otherwise it could erase a snapshot that another peer installs
@@ -141,7 +140,6 @@ impl Peer {
         ctx.lock_meta().split_region(&here);
         let (own, new): (Vec<_>, Vec<_>) = here.into_iter().partition(|part| part.id == own_id);
         own.into_iter().for_each(|region| self.set_region(ctx, region));
-        self.size.forget();
         self.bring_to_life(ctx, new);
     }
 

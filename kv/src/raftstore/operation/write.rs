@@ -24,8 +24,8 @@ use crate::raftstore::meta::region::end_bound;
 
 impl Apply {
     /// Adds all `writes` of a command to the round's batch, in order, and returns a response of the matching
-    /// type for each. If any of them fails, none is added. The added bytes are counted (`count_written`), so
-    /// that a region with many writes yields to other regions.
+    /// type for each. If any of them fails, none is added. A range deletion (`delete_range`) also removes the
+    /// keys that earlier commands and earlier writes of this command have put.
     ///
     /// # Errors
     /// The errors of [`check_write`] for the current region, or `Engine` if a range could not be read.
@@ -39,7 +39,6 @@ impl Apply {
         let mut command = WriteBatch::new();
         let responses = writes.into_iter().map(|write| self.exec_one(ctx, write, &mut command));
         let responses = responses.collect::<Result<Vec<Response>>>()?;
-        self.count_written(command.bytes() as u64);
         ctx.batch.append(command);
         Ok(responses)
     }

@@ -1,6 +1,8 @@
 //! Tracks the log entries that a peer has sent to its apply FSM: the index of the last one, and their total
 //! size.
 
+use std::collections::VecDeque;
+
 use proto::eraftpb::Entry;
 use raft::LogId;
 
@@ -20,6 +22,12 @@ pub struct ApplyProgress {
     /// An upper bound on the total size in bytes of the log entries that are not compacted yet. Unlike the
     /// estimate in the field `bytes`, it holds even if the entries differ greatly in size.
     bytes_at_most: u64,
+    /// The truncated index that `bytes` already accounts for.
+    truncated_index: u64,
+    /// The last index and the size in bytes of each batch of entries that may not be applied yet.
+    unapplied: VecDeque<(u64, u64)>,
+    /// The sum of the sizes in `unapplied`.
+    unapplied_bytes: u64,
     /// A pair `(index, tick)` that shows for how long the log has not grown. `index` is the log's last index
     /// when the leader last looked. `tick` is the time at which the leader first saw that index, in ticks of
     /// its clock.
@@ -59,6 +67,19 @@ impl ApplyProgress {
             self.bytes += entry.data.len() as u64;
             self.bytes_at_most += entry.data.len() as u64;
         }
+        // Like Raft, count an empty entry as one byte.
+        let bytes = entries.iter().map(|entry| entry.data.len().max(1) as u64).sum();
+        self.unapplied.push_back((self.last_index, bytes));
+        self.unapplied_bytes += bytes;
+    }
+
+    /// Returns the size in bytes of the batches that were sent to the apply FSM and end after
+    /// `applied_index`. Forgets the other batches, so `applied_index` must never decrease.
+    pub(in crate::raftstore) fn unapplied_bytes(&mut self, applied_index: u64) -> u64 {
+        while let Some((_, bytes)) = self.unapplied.pop_front_if(|(last, _)| *last <= applied_index) {
+            self.unapplied_bytes -= bytes;
+        }
+        self.unapplied_bytes
     }
 
     /// Returns the index of the last entry that was sent to the apply FSM.
@@ -116,8 +137,12 @@ impl ApplyProgress {
     }
 
     /// Reduces the estimated size of the Raft log after a compaction. The compaction removed the entries from
-    /// `first_index` to `truncated_index` (inclusive).
+    /// `first_index` to `truncated_index` (inclusive). Reporting a compaction again has no effect.
     pub fn truncate(&mut self, first_index: u64, truncated_index: u64) {
+        if truncated_index <= self.truncated_index {
+            return;
+        }
+        self.truncated_index = truncated_index;
         // Assume that all entries have the same size, because their actual sizes are no longer known.
         let before = u128::from(self.last_index.saturating_sub(first_index - 1));
         let left = u128::from(self.last_index.saturating_sub(truncated_index));
@@ -161,6 +186,9 @@ mod tests {
         assert_eq!((log.last_index(), log.bytes()), (9, 200));
         log.truncate(6, 6);
         assert_eq!(log.bytes(), 150, "a quarter of the entries is gone");
+        log.truncate(6, 6);
+        assert_eq!(log.bytes(), 150, "the same compaction counts once");
+        assert_eq!([5, 7, 9].map(|applied| log.unapplied_bytes(applied)), [201, 100, 0]);
         log.truncate(7, 9);
         assert_eq!(log.bytes(), 0);
         log.truncate(10, 10);

@@ -21,6 +21,7 @@ impl PeerStorage {
     /// - The Raft state is written if it has changed, and always with a snapshot. The term and vote are
     ///   written even if the peer has no log or region yet.
     /// - With a snapshot, kvdb also gets the apply state, and a copy of the Raft state as of the snapshot.
+    ///   Without one, the apply state is not written, because the apply FSM may have stored a newer one.
     /// - `sync_raft` is set if the `Ready` requires a sync, and is never cleared.
     ///
     /// # Crash

@@ -18,9 +18,11 @@ use crate::raftstore::task::{Job, JobStatus, RegionTask};
 use crate::raftstore::{Error, Result};
 
 impl PeerStorage {
-    /// Returns the generated snapshot, if one is ready and still usable. Otherwise requests a new one, unless
-    /// a request is already in progress. The peer collects the request with
-    /// [`PeerStorage::take_gen_snap_task`], and sends it to the apply FSM.
+    /// Returns the generated snapshot, if one is ready and still usable (`is_of_use`). That ends the request,
+    /// and the state returns to `SnapState::Relax`.
+    ///
+    /// Otherwise requests a new snapshot, unless a request is already in progress. The peer collects the
+    /// request with [`PeerStorage::take_gen_snap_task`], and sends it to the apply FSM.
     ///
     /// If the generation fails or its task is dropped, the channel is disconnected, and the next call makes a
     /// new request. A peer that is installing a snapshot makes no request.
@@ -88,13 +90,15 @@ impl PeerStorage {
     /// touch the region's data. It adds the changes to `writes`, the write batches that are shared by all
     /// peers that are polled together:
     ///
-    /// - The peer's old states and log entries are deleted. The region state becomes *Applying*, with the
-    ///   snapshot's region.
+    /// - The peer's old states and log entries are deleted, also from the entry cache
+    ///   ([`PeerStorage::clear_meta`]). The region state becomes *Applying*, with the snapshot's region.
     /// - raftdb records the index up to which the log has been deleted from disk. That record is set to the
     ///   snapshot's index.
     ///
-    /// The new Raft state and apply state go into `ctx`, for [`PeerStorage::save_ready_state`] to write.
-    /// [`PeerStorage::post_ready`] later schedules the installation of the data.
+    /// The new Raft state and apply state go into `ctx`, for [`PeerStorage::save_ready_state`] to write. In
+    /// `ctx`, the snapshot's last entry becomes the last, the applied and the truncated entry, and
+    /// `snap_region` is the snapshot's region. [`PeerStorage::post_ready`] later schedules the installation
+    /// of the data.
     ///
     /// # Crash
     ///

@@ -41,8 +41,9 @@ impl RaftLogGcRunner {
     /// needs the entries since then. kvdb is therefore synced *before* any entry is deleted. All truncated
     /// states are read before that sync, so they are durable when the first entry is deleted.
     ///
-    /// The *deleted index* in raftdb is the last index that has been deleted. Each batch updates the deleted
-    /// index together with its deletions. If a batch is lost, the next task repeats it.
+    /// The *deleted index* in raftdb is the last index that has been deleted, so the deletions start after
+    /// it. Each batch updates the deleted index together with its deletions. If a batch is lost, the next
+    /// task repeats it.
     ///
     /// # Errors
     /// Fails if either engine fails.

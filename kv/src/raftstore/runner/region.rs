@@ -72,6 +72,9 @@ impl RegionRunner {
     /// Replaces the data of a region in the *Applying* state with its snapshot's data, and sets the state to
     /// *Normal*.
     ///
+    /// Does nothing if the region is in another state. If `job` is cancelled before `replace_data` has
+    /// finished, the region stays *Applying*.
+    ///
     /// # Crash
     ///
     /// The data is replaced without a sync. A final batch sets the state to *Normal* and deletes the
@@ -82,8 +85,9 @@ impl RegionRunner {
     /// marked *Finished*, and the file is deleted, only after the sync.
     ///
     /// # Errors
-    /// Fails if the engine fails, or if the file is missing or corrupt. The peer has already accepted the
-    /// snapshot and deleted its log, so it cannot continue without the file.
+    /// Fails if the engine fails, if the region's states cannot be read, or if the file is missing or
+    /// corrupt. The peer has already accepted the snapshot and deleted its log, so it cannot continue without
+    /// the file.
     fn install(&self, region_id: RegionId, job: &Job) -> Result<Installed> {
         let kvdb = &*self.engines.kv;
         let state = states::load_region_state(kvdb, region_id)?.unwrap_or_default();
