@@ -28,6 +28,7 @@ const EXTENSION_TESTS: &[&str] = &[
     "2ab::any_answer_keeps_a_leader",
     "2ab::read_is_confirmed_by_heartbeats",
     "2ac::confirmed_read_is_handed_out_once",
+    "2b::confirmed_reads_are_served",
     "2c-raft::follower_that_waits_for_a_snapshot_is_alive",
     "3a::order_to_campaign_ends_the_lease",
 ];

@@ -49,6 +49,8 @@ pub static SUITES: Suites = Suites {
         p1::TESTS,
         #[cfg(feature = "part-2b")]
         p2b::EXACT,
+        #[cfg(feature = "part-2b")]
+        if raft::Config::EXTENSIONS { p2b::EXTENSIONS } else { &[] },
         #[cfg(feature = "simulations")]
         p2b_sim::SIMULATED,
         #[cfg(feature = "part-2b")]

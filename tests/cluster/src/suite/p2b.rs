@@ -1,6 +1,6 @@
 //! Part 2b, the replicated store: the unit tests and the test on real threads and disks, 91 of 200 points.
 
-use harness::suite::{Test, exact, long, real as on_threads};
+use harness::suite::{Test, exact, long, points, real as on_threads};
 
 use crate::unit::p2b::{
     answers, apply, log, modes, propose, read, ready, refusals, restart, save, whole, write,
@@ -55,8 +55,7 @@ pub static EXACT: &[Test] = &[
     exact(PART, "messages_and_committed_entries_go_together", 1, READY, "a Ready with both messages and committed entries is handled completely", ready::messages_and_committed_entries_go_together),
     long(PART, "committed_entries_are_handed_on_in_order", 1, READY, "every committed entry goes to the apply FSM exactly once, in order", ready::committed_entries_are_handed_on_in_order),
     exact(PART, "lone_peer_goes_on_by_itself", 2, READY, "a peer that has another Ready pending is polled again", ready::lone_peer_goes_on_by_itself),
-    exact(PART, "a_round_may_commit_and_propose", 1, READY, "one poller iteration may commit one entry and propose another", ready::a_round_may_commit_and_propose),
-    exact(PART, "confirmed_reads_are_served", 2, READY, "reads that bypass the log are served under the default configuration", whole::confirmed_reads_are_served),
+    exact(PART, "a_round_may_commit_and_propose", points(1, 3), READY, "one poller iteration may commit one entry and propose another", ready::a_round_may_commit_and_propose),
     exact(PART, "new_leaders_are_known", 1, READY, "the store learns of a new leader as soon as a Ready reports it", whole::new_leaders_are_known),
     long(PART, "a_burst_is_applied_at_once", 1, READY, "a burst of writes is applied without waiting for a tick", whole::a_burst_is_applied_at_once),
     exact(PART, "work_is_in_proportion", 1, COSTS, "the number of writes, fsyncs and messages is proportional to the number of entries", whole::work_is_in_proportion),
@@ -89,6 +88,12 @@ pub static EXACT: &[Test] = &[
     long(PART, "commands_apply_in_every_role", 1, APPLY, "commands have the same effect in every role, with a lagging apply FSM, and with hibernation", modes::commands_apply_in_every_role),
     exact(PART, "failing_disk_silences_the_store", 1, READY, "after a failed disk write, the store reports no success to clients", restart::failing_disk_silences_the_store),
     exact(PART, "failing_disk_silences_a_follower", 1, READY, "after a failed disk write, a follower sends no messages", restart::failing_disk_silences_a_follower),
+];
+
+/// The tests that need a Raft core with read index and leases.
+#[rustfmt::skip]
+pub static EXTENSIONS: &[Test] = &[
+    exact(PART, "confirmed_reads_are_served", points(2, 0), READY, "reads that bypass the log are served under the default configuration", whole::confirmed_reads_are_served),
 ];
 
 /// The test on real threads and disks. It runs last, after the simulations.

@@ -16,12 +16,16 @@ use super::{Check, Promise, ensure};
 use crate::config::course_config;
 use crate::witness::{Tested, call};
 
+/// > The other two must keep serving, and reads must return the data that was written.
 const TRUE: Promise = Promise::new(
     "2b-store.md#the-real-thing",
     "stores on real threads and disks return the data that was written, whichever store was down in between",
     "the other tests would pass, but a real server would lose data",
 );
 
+/// > One store falls behind, and the other two delete the log entries that it lacks.
+///
+/// > it can continue only if the store catches up from a snapshot.
 const SHORT: Promise = Promise::new(
     "2c-store.md#the-real-thing",
     "running stores compact their logs, and a store that missed compacted entries catches up from a snapshot",

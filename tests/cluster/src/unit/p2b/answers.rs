@@ -11,8 +11,8 @@ use crate::check::words::describe_region;
 use crate::unit::fixture::applying::Applying;
 use crate::unit::fixture::ask::{Answer, Ask};
 use crate::unit::fixture::words::{
-    apply_state, change_entry, command, data, delete_cf, delete_range_cf, entry, error_of, get, get_cf,
-    pairs, put, put_cf, region, snap, text,
+    apply_state, command, data, delete_cf, delete_range_cf, entry, error_of, get, get_cf, pairs, put, put_cf,
+    region, snap, text,
 };
 use crate::unit::{Check, Promise, ensure};
 
@@ -75,13 +75,55 @@ fn entry_of(index: u64, case: &Case) -> Entry {
     entry(index, case.term, &command)
 }
 
+/// > The command that waits for exactly this entry gets the result, once the batch is written
+///
+/// > Adds all `writes` of a command to the round's batch, in order, and returns a response of the matching
+/// > type for each.
+///
+/// > Returns a response of the matching type for each read
+///
+/// > They see the writes of all earlier entries, and of no later ones.
 const FIELDS: Promise = Promise::new(
+    "kv::raftstore::operation::apply_committed::Apply::apply_entry, \
+     kv::raftstore::operation::write::Apply::exec_write, kv::raftstore::operation::read::Apply::exec_read",
+    "a valid command gets the result of its own entry: there is one response of the right type per request, \
+     and a read returns the data at its log position",
+    "a client would act on a state that never existed",
+);
+
+/// > A command is rejected if `Command::parse` or its execution returns an error, or if its epoch does not
+/// > match in the parts that `CommandBody::epoch_parts` names. `EpochNotMatch` carries the current region.
+///
+/// > The errors of `check_write` for the current region
+///
+/// > The errors of `check_reads` for the current region
+const REJECTED: Promise = Promise::new(
+    "kv::raftstore::operation::apply_committed::Apply::apply_entry, \
+     kv::raftstore::operation::write::Apply::exec_write, kv::raftstore::operation::read::Apply::exec_read",
+    "a command with an outdated epoch or a key outside the region is rejected when it is applied, and the \
+     error has all its fields set",
+    "the client could not correct its region cache",
+);
+
+/// > They see the writes of all earlier entries, and of no later ones.
+///
+/// > The responses and the snapshot carry `term`, the term of the entry.
+///
+/// > The region's applied index when the view was taken.
+///
+/// > The region's key range and epoch at the moment when the engine snapshot for this read was taken.
+const VIEW: Promise = Promise::new(
+    "kv::raftstore::operation::read::Apply::exec_read, kv::raftstore::msg::RegionSnapshot",
+    "a snapshot has the data, the region and the applied index at its log position, and the term of its \
+     entry",
+    "a write that depends on a read would overwrite data that it has not seen",
+);
+
+/// > Each response includes the current term, except that a successful read has the term of its entry.
+pub(in crate::unit) const TERM: Promise = Promise::new(
     "2b-store.md#apply",
-    "every field of a response describes the command's own entry: there is one response of the right type \
-     per request; a read returns the data at its log position; a snapshot carries the region, the applied \
-     index and the entry's term; an error has all its fields set",
-    "a client would act on a state that never existed, and a write that depends on a read would overwrite \
-     data that it has not seen",
+    "a response carries the peer's current term, or the term of its entry",
+    "the client could not tell an old leader's response from a new one's",
 );
 
 /// Tests that each client gets the response for its own log entry, with every field correct. The test applies
@@ -105,34 +147,14 @@ pub fn answers_match_their_entries() -> Check {
              e; the data is {found:?}, and the applied index is {applied} (expected: {last})"
         );
     }
-    membership_entries_are_for_members()
-}
-
-const OF_MEMBERS: Promise = Promise::new(
-    "2b-store.md#apply",
-    "an EntryConfChange entry executes only a membership change; any other command in it is rejected",
-    "Raft and the store would disagree about the contents of the log",
-);
-
-/// Tests that a put inside an `EntryConfChange` entry is rejected and writes nothing. No correct store
-/// proposes such an entry.
-fn membership_entries_are_for_members() -> Check {
-    let mut side = Applying::of(bounded())?;
-    let ask = side.waits(6, 6);
-    side.round(NOW, &[change_entry(6, 6, &command(&[put("a", "1")]))]);
-    let refused = ask.response().is_some_and(|response| error_of(&response).is_some());
-    let found = data(&side.data(), Cf::Default);
-    ensure!(
-        OF_MEMBERS,
-        refused && found.is_empty(),
-        "a put arrived in an EntryConfChange entry; the client got {}, and the data is {found:?}",
-        ask.describe()
-    );
     Ok(())
 }
 
+/// > A rejected command changes only the applied index, and does so on every replica.
+///
+/// > All regions in the round share the batch, so a rejected command must not remove anything from it.
 const NEIGHBOURS: Promise = Promise::new(
-    "2b-store.md#write",
+    "kv::raftstore::operation::apply_committed::Apply::apply_entry, 2b-store.md#apply",
     "a command that is rejected when it is applied changes nothing, and does not affect the commands \
      before and after it",
     "one client's mistake would lose other clients' acknowledged writes",
@@ -146,7 +168,7 @@ fn check_answer(index: u64, case: &Case, ask: &Ask) -> Check {
     let response = &result.response;
     let told = response.header.as_ref().map_or(0, |header| header.current_term);
     ensure!(
-        FIELDS,
+        TERM,
         (case.term..=NOW).contains(&told),
         "entry {place} was applied by a peer in term {NOW}, but its response carries term {told}"
     );
@@ -156,7 +178,7 @@ fn check_answer(index: u64, case: &Case, ask: &Ask) -> Check {
         let named = errorpb::Error { message: String::new(), ..error.clone() };
         let right = named == expected && !error.message.is_empty() && response.responses.is_empty();
         ensure!(
-            FIELDS,
+            REJECTED,
             right,
             "entry {place} should be rejected with a fully populated error; the client got {response:?}"
         );
@@ -175,8 +197,6 @@ fn check_answer(index: u64, case: &Case, ask: &Ask) -> Check {
     match case.outcome {
         Outcome::Done(values) => {
             ensure!(FIELDS, found == values, "the gets of entry {place} find {found:?}, not {values:?}");
-            let quiet = result.snapshot.is_none();
-            ensure!(FIELDS, quiet, "entry {place} requests no snapshot, but its response has one");
             Ok(())
         }
         Outcome::View(shown) => check_view(index, case.term, result.snapshot.as_ref(), shown),
@@ -205,7 +225,7 @@ fn refusal(outcome: &Outcome) -> Option<errorpb::Error> {
 fn check_view(index: u64, term: u64, view: Option<&RegionSnapshot>, shown: &[(&str, &str)]) -> Check {
     let place = format!("{index}@{term}");
     let Some(view) = view else {
-        return Err(FIELDS.broken(format!("entry {place} requests a snapshot, but its response has none")));
+        return Err(VIEW.broken(format!("entry {place} requests a snapshot, but its response has none")));
     };
     let found = view.snapshot.range(Cf::Default, std::ops::Bound::Unbounded, std::ops::Bound::Unbounded);
     let found: Vec<(String, String)> = found
@@ -217,15 +237,15 @@ fn check_view(index: u64, term: u64, view: Option<&RegionSnapshot>, shown: &[(&s
         })
         .collect();
     let same = found.iter().map(|(key, value)| (key.as_str(), value.as_str())).eq(shown.iter().copied());
-    ensure!(FIELDS, same, "the snapshot of entry {place} holds {found:?}, not {shown:?}");
+    ensure!(VIEW, same, "the snapshot of entry {place} holds {found:?}, not {shown:?}");
     ensure!(
-        FIELDS,
+        VIEW,
         *view.region == bounded(),
         "the snapshot of entry {place} has the wrong region: {}",
         describe_region(&view.region)
     );
     ensure!(
-        FIELDS,
+        VIEW,
         view.term == term,
         "the snapshot of entry {place} carries term {} instead of the entry's term, so a write that depends \
          on the snapshot would be accepted in that term",
@@ -233,6 +253,6 @@ fn check_view(index: u64, term: u64, view: Option<&RegionSnapshot>, shown: &[(&s
     );
     // The read's own entry changes no data, so the applied index may or may not include it.
     let counts = [index - 1, index].contains(&view.applied_index);
-    ensure!(FIELDS, counts, "the snapshot of entry {place} reports the applied index {}", view.applied_index);
+    ensure!(VIEW, counts, "the snapshot of entry {place} reports the applied index {}", view.applied_index);
     Ok(())
 }

@@ -19,8 +19,9 @@ use crate::unit::fixture::words::{
 use crate::unit::{Check, Promise, ensure};
 use crate::witness::call;
 
+/// > The changes of an entry and the applied index that covers it are written to kvdb in one atomic batch.
 const TOGETHER: Promise = Promise::new(
-    "2b-store.md#apply",
+    "2b-store.md#invariants-to-keep-in-mind",
     "the data of an entry and the applied index that includes it are in one batch",
     "a power loss between two separate batches would cause entries to be applied twice, or never",
 );
@@ -126,15 +127,18 @@ fn large_commands_survive() -> Check {
     }
     let applied = apply_state(&store.data()).applied_index;
     ensure!(
-        TOGETHER,
+        WRITTEN,
         applied == 8,
         "entries 6 to 8 are committed, but the applied index on disk is {applied}"
     );
     Ok(())
 }
 
+/// > Executes one entry, and then advances the applied index to it
+///
+/// > A new leader's empty entry changes no data.
 const WRITTEN: Promise = Promise::new(
-    "2b-store.md#apply",
+    "kv::raftstore::operation::apply_committed::Apply::apply_entry",
     "the applied index on disk advances with every entry, including empty ones",
     "a restart would apply those entries again",
 );
@@ -170,8 +174,12 @@ pub fn applied_index_moves_with_every_entry() -> Check {
     Ok(())
 }
 
+/// > If the applied index is behind the commit index, Raft returns the entries in between, and they are
+/// > applied again.
+///
+/// > Every peer applies each entry once, in log order, with the same result.
 const NOT_TWICE: Promise = Promise::new(
-    "2b-store.md#apply",
+    "2b-store.md#restart, 2b-store.md#invariants-to-keep-in-mind",
     "a restart reapplies exactly the entries whose changes kvdb lost",
     "a read would see an old state of the data, or miss acknowledged writes",
 );
@@ -207,8 +215,9 @@ pub fn restart_applies_what_is_missing() -> Check {
     Ok(())
 }
 
+/// > Every peer applies each entry once, in log order, with the same result.
 const IN_ORDER: Promise = Promise::new(
-    "2b-store.md#apply",
+    "2b-store.md#invariants-to-keep-in-mind",
     "a value written by an entry stays until a later entry changes it",
     "old values would overwrite newer ones",
 );
@@ -242,8 +251,13 @@ pub fn old_values_do_not_come_back() -> Check {
     Ok(())
 }
 
+/// > Commands that this entry proves to be overwritten get `StaleCommand`.
+///
+/// > Removes and returns the proposal for this entry, and all proposals of earlier terms, which this entry
+/// > proves to be overwritten.
 const OVERWRITTEN: Promise = Promise::new(
-    "2b-store.md#apply",
+    "kv::raftstore::operation::apply_committed::Apply::apply_entry, \
+     kv::raftstore::proposals::PendingProposals::resolve",
     "a command whose entry was overwritten by another leader fails with StaleCommand",
     "the client would time out, or be told that a lost write succeeded",
 );
@@ -274,13 +288,17 @@ pub fn overwritten_commands_are_stale() -> Check {
         }
         let last = (theirs - 1).to_string();
         let found = data(&store.data(), Cf::Default);
-        ensure!(OVERWRITTEN, found == pairs(&[("theirs", &last)]), "the data is {found:?}");
+        ensure!(IN_ORDER, found == pairs(&[("theirs", &last)]), "the data is {found:?}");
     }
     Ok(())
 }
 
+/// > The command that waits for exactly this entry gets the result, once the batch is written
+///
+/// > A command succeeds only if the applied entry has both the index and the term with which the command was
+/// > proposed.
 const CARRIED: Promise = Promise::new(
-    "2b-store.md#apply",
+    "kv::raftstore::operation::apply_committed::Apply::apply_entry, 2b-store.md#invariants-to-keep-in-mind",
     "a command whose entry a later leader commits gets a successful response",
     "the client would repeat a write that has already taken effect",
 );
@@ -313,8 +331,12 @@ pub fn command_survives_its_leader() -> Check {
     Ok(())
 }
 
+/// > Removes and returns the proposal for this entry, and all proposals of earlier terms, which this entry
+/// > proves to be overwritten.
+///
+/// > Proposals that may still be applied stay in the queue.
 const PENDING: Promise = Promise::new(
-    "2b-store.md#apply",
+    "kv::raftstore::proposals::PendingProposals::resolve",
     "applying an entry resolves the pending command with the same index and term, marks as stale the \
      commands that can no longer be committed, and leaves the others pending",
     "a callback would be lost, or receive the result of another entry",
@@ -392,6 +414,7 @@ fn resolves(waiting: &[(u64, u64)], index: u64, term: u64) -> [Vec<usize>; 4] {
     [early, found, stale, called()]
 }
 
+/// > The callbacks are called only after that batch has been written.
 const AFTER: Promise = Promise::new(
     "2b-store.md#apply",
     "a response is sent only after the command's batch is written, so the client can then read the data",
@@ -413,8 +436,13 @@ pub fn answers_come_after_the_write() -> Check {
     Ok(())
 }
 
+/// > The command is atomic: if one of its changes is invalid, none of them is made.
+///
+/// > A command is rejected if `Command::parse` or its execution returns an error
+///
+/// > A rejected command changes only the applied index, and does so on every replica.
 const ATOMIC: Promise = Promise::new(
-    "2b-store.md#write",
+    "2b-store.md#write, kv::raftstore::operation::apply_committed::Apply::apply_entry",
     "if one request of a command is invalid, none is executed, and the applied index still advances",
     "clients would see half of a batch, or replicas would stop at an entry that they can never apply",
 );
@@ -446,8 +474,11 @@ pub fn refused_command_changes_nothing() -> Check {
     Ok(())
 }
 
+/// > The store stops (`ctx.store.fatal`) if the entry is not valid protobuf
+///
+/// > An entry that cannot be decoded means that the log is corrupt, and the store stops.
 const NO_COMMAND: Promise = Promise::new(
-    "2b-store.md#apply",
+    "kv::raftstore::operation::apply_committed::Apply::apply_entry, 2b-store.md#apply",
     "an entry that cannot be decoded as a command stops the store, and does not count as applied",
     "the other replicas would execute it, and this one would diverge permanently",
 );
@@ -471,8 +502,12 @@ pub fn damaged_entry_stops_the_store() -> Check {
     Ok(())
 }
 
+/// > A region can change between the proposal and the apply of a command, so the command is validated at both
+/// > points.
+///
+/// > or if its epoch does not match in the parts that `CommandBody::epoch_parts` names
 const CHECKED_AGAIN: Promise = Promise::new(
-    "2b-store.md#apply",
+    "2b-store.md#invariants-to-keep-in-mind, kv::raftstore::operation::apply_committed::Apply::apply_entry",
     "every peer rejects a command whose epoch no longer matches the region's when it is applied",
     "after a split, a command would write keys that the region no longer owns",
 );

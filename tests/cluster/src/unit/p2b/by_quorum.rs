@@ -16,8 +16,12 @@ use crate::unit::fixture::words::{INIT, ME, THREE, TWO, command, get, put, snap,
 use crate::unit::{Check, Promise, ensure};
 use crate::witness::call;
 
+/// > Raft is advanced, and the confirmed reads are served (`Peer::on_read_states`).
+///
+/// > With read index, the leader confirms its leadership with a round of heartbeats, and then reads locally,
+/// > once it has applied everything that was committed when the read arrived.
 pub(super) const BY_INDEX: Promise = Promise::new(
-    "2b-store.md#ready",
+    "kv::raftstore::operation::ready::Peer::post_raft_ready, 2b-store.md#read",
     "the reads that a Ready confirms are served; with `ReadMode::Index` or `ReadMode::Lease`, reads do \
      not go through the log",
     "a store that served reads only through the log would pass the other tests, but serve no read in \
@@ -106,8 +110,18 @@ pub(super) fn reads_wait_for_what_is_committed() -> Check {
     Ok(())
 }
 
+/// > With a lease, it skips even the heartbeats for a limited time after a majority has responded.
+///
+/// > Calls `on_role_changed` if the leader or the role has changed.
+///
+/// > Revokes this peer's read lease
+///
+/// > Does nothing if there is no lease, if the leader has not applied an entry of its own term yet, or if it
+/// > has proposed a split that is not applied yet.
 const BY_LEASE: Promise = Promise::new(
-    "2b-store.md#ready",
+    "2b-store.md#read, kv::raftstore::operation::ready::Peer::handle_raft_ready_append, \
+     kv::raftstore::operation::ready::Peer::on_role_changed, \
+     kv::raftstore::operation::read::Peer::renew_lease",
     "with `ReadMode::Lease`, a confirmed read allows later reads on the caller's thread, while no other \
      peer can be leader and no split is in progress",
     "every read would cost a round trip, or a read could return stale data",

@@ -8,8 +8,11 @@ use crate::unit::fixture::power::Tail;
 use crate::unit::fixture::words::{REGION, entries, hard, ids, log, put_entry, raft_state, ready};
 use crate::unit::{Check, Promise, ensure};
 
+/// > Your `append` writes each entry to raftdb, under a key made of the region id and the entry's index
+///
+/// > Adds everything in `ready` that must be persisted to the round's writes.
 const WRITTEN: Promise = Promise::new(
-    "2b-store.md#log",
+    "2b-store.md#log, kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "all entries of a Ready are written and can be read back, also after a restart",
     "acknowledged entries would be lost",
 );
@@ -28,8 +31,12 @@ pub fn entries_are_written() -> Check {
     fixture.reopens(Tail::Lost, Tail::Lost)?.holds(&WRITTEN, &all, "after a power loss")
 }
 
+/// > Records the index and term of the new last entry in `ctx`.
+///
+/// > The Raft state is written if it has changed
 const LAST_INDEX: Promise = Promise::new(
-    "2b-store.md#log",
+    "kv::raftstore::peer_storage::entries::PeerStorage::append, \
+     kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "the batch that writes entries also records the new last index of the log",
     "a restart would not find the entries, although they are on disk",
 );
@@ -55,8 +62,9 @@ pub fn last_index_is_saved() -> Check {
     Ok(())
 }
 
+/// > Old entries after the last new one were never committed, and must be deleted from disk.
 const TAIL: Promise = Promise::new(
-    "2b-store.md#log",
+    "kv::raftstore::peer_storage::entries::PeerStorage::append",
     "when new entries overwrite part of the log, all old entries after the last new entry are deleted from \
      disk",
     "after a restart or the next append, entries that were never committed would reappear in the log",
@@ -82,7 +90,7 @@ pub fn old_tail_is_deleted() -> Check {
             ids(&new),
             ids(&on_disk)
         );
-        fixture.holds(&TAIL, &expected, "after the conflict")?;
+        fixture.holds(&SAME, &expected, "after the conflict")?;
         fixture.reopens(Tail::Lost, Tail::Lost)?.holds(
             &TAIL,
             &expected,
@@ -92,8 +100,9 @@ pub fn old_tail_is_deleted() -> Check {
     Ok(())
 }
 
+/// > Records the index and term of the new last entry in `ctx`.
 const LAST_TERM: Promise = Promise::new(
-    "2b-store.md#log",
+    "kv::raftstore::peer_storage::entries::PeerStorage::append",
     "the storage knows the term of the last entry as soon as the Ready with that entry is saved",
     "the peer would compare logs using an outdated term, and vote for a candidate that lacks entries",
 );
@@ -112,9 +121,14 @@ pub fn last_term_moves() -> Check {
     Ok(())
 }
 
+/// > Adds `entries` to the round's writes and to the entry cache.
+///
+/// > The entries are consecutive, and replace the existing log from their first index on.
+///
+/// > Records the index and term of the new last entry in `ctx`.
 const SAME: Promise = Promise::new(
-    "2b-store.md#log",
-    "entries read from memory are those on disk",
+    "kv::raftstore::peer_storage::entries::PeerStorage::append",
+    "the entry cache and the last index in memory match the log on disk",
     "overwritten entries would be sent to followers or applied",
 );
 
@@ -144,8 +158,9 @@ pub fn memory_agrees_with_the_disk() -> Check {
     new_entries_are_read_from_memory()
 }
 
+/// > Adds `entries` to the round's writes and to the entry cache.
 const FROM_MEMORY: Promise = Promise::new(
-    "2b-store.md#log",
+    "kv::raftstore::peer_storage::entries::PeerStorage::append",
     "entries that have just been written are read from memory",
     "a leader would read each entry from its disk once for every follower",
 );
@@ -170,8 +185,9 @@ fn new_entries_are_read_from_memory() -> Check {
     Ok(())
 }
 
+/// > Does nothing if `entries` is empty.
 const NOTHING: Promise = Promise::new(
-    "2b-store.md#log",
+    "kv::raftstore::peer_storage::entries::PeerStorage::append",
     "a Ready without entries leaves the log unchanged",
     "a heartbeat would truncate the log",
 );
@@ -188,6 +204,7 @@ pub fn no_entries_change_nothing() -> Check {
     fixture.reopens(Tail::Lost, Tail::Lost)?.holds(&NOTHING, &all, "after an empty Ready and a power loss")
 }
 
+/// > Your `append` writes each entry to raftdb, under a key made of the region id and the entry's index
 const ITS_OWN: Promise = Promise::new(
     "2b-store.md#log",
     "a peer writes its entries under the keys of its own region",

@@ -9,8 +9,14 @@ use crate::unit::fixture::replica::check_histories;
 use crate::unit::fixture::words::{region, text};
 use crate::unit::{Check, Promise};
 
+/// > Every peer applies each entry once, in log order, with the same result.
+///
+/// > The command that waits for exactly this entry gets the result, once the batch is written
+///
+/// > Calls `on_role_changed` if the leader or the role has changed.
 const SAME: Promise = Promise::new(
-    "2b-store.md#apply",
+    "2b-store.md#invariants-to-keep-in-mind, kv::raftstore::operation::apply_committed::Apply::apply_entry, \
+     kv::raftstore::operation::ready::Peer::handle_raft_ready_append",
     "a command has the same effect and the same response whatever the peer's role is, and however late the \
      peer applies it",
     "the replicas would diverge, and clients would see other data after a change of the leader",

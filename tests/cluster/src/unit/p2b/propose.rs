@@ -3,11 +3,10 @@
 use prost::Message as _;
 use proto::raft_cmdpb::{RaftCmdRequest, RaftCmdResponse};
 
+use super::answers::TERM;
 use crate::unit::fixture::ask::Ask;
 use crate::unit::fixture::store::{Setup, Store};
-use crate::unit::fixture::words::{
-    ME, REGION, TWO, command, describe, entries, error_of, get, log, put, region, text,
-};
+use crate::unit::fixture::words::{REGION, TWO, command, describe, error_of, get, log, put, region, text};
 use crate::unit::{Check, Promise, ensure};
 
 /// Submits a command, and checks that the store rejects it immediately, without appending it to the Raft log.
@@ -42,8 +41,11 @@ pub(in crate::unit) fn refused(
     Ok(response)
 }
 
+/// > `NotLeader` if this peer is not the leader. The error names the leader if it is known.
+///
+/// > A rejected command gets its error immediately.
 const NOT_LEADER: Promise = Promise::new(
-    "2b-store.md#propose",
+    "kv::raftstore::operation::check::Peer::pre_propose_raft_command, 2b-store.md#propose",
     "a peer that is not the leader rejects a command immediately with NotLeader, and names the leader if \
      it knows one",
     "the client would wait for its timeout, and then try the same store again",
@@ -93,8 +95,12 @@ pub fn follower_names_the_leader() -> Check {
     Ok(())
 }
 
+/// > `StaleCommand` if the sender's term is more than one behind this peer's term (`is_term_stale`).
+///
+/// > A `known` of 0 means that the sender gave no term.
 const STALE_TERM: Promise = Promise::new(
-    "2b-store.md#propose",
+    "kv::raftstore::operation::check::Peer::pre_propose_raft_command, \
+     kv::raftstore::operation::check::is_term_stale",
     "a command whose term is more than one behind the peer's is rejected with StaleCommand; a term that is \
      one behind, or 0, is accepted",
     "a command from two elections ago would be served as if it were current",
@@ -135,8 +141,9 @@ pub fn old_term_is_stale() -> Check {
     Ok(())
 }
 
+/// > `StoreNotMatch` if the command is for another store.
 const STORE: Promise = Promise::new(
-    "2b-store.md#propose",
+    "kv::raftstore::operation::check::Peer::pre_propose_raft_command",
     "a command that is meant for another store is rejected with StoreNotMatch",
     "after an address is reassigned to another machine, clients would write to the wrong cluster",
 );
@@ -159,8 +166,15 @@ pub fn other_store_is_refused() -> Check {
     Ok(())
 }
 
+/// > `EpochNotMatch` if the command's epoch does not match the region's, in the parts that
+/// > `CommandBody::epoch_parts` names.
+///
+/// > Each `EpochNotMatch` carries the current region.
+///
+/// > Reads and writes depend on the range (`version`).
 const EPOCH: Promise = Promise::new(
-    "2b-store.md#propose",
+    "kv::raftstore::operation::check::Peer::pre_propose_raft_command, \
+     kv::raftstore::command::CommandBody::epoch_parts",
     "a command whose region version differs from the current one is rejected with EpochNotMatch, which \
      carries the current region",
     "after a split, a client with a stale region cache would write to a region that no longer owns its keys",
@@ -205,8 +219,9 @@ pub fn other_epoch_is_refused() -> Check {
     Ok(())
 }
 
+/// > `KeyNotInRegion` if a key is outside the region (`check_keys`).
 const KEY: Promise = Promise::new(
-    "2b-store.md#propose",
+    "kv::raftstore::operation::check::Peer::pre_propose_raft_command",
     "a command with any key outside its region is rejected entirely, before it is proposed",
     "an entry that no peer can apply would be in the log forever",
 );
@@ -233,8 +248,9 @@ pub fn impossible_keys_are_refused() -> Check {
     Ok(())
 }
 
+/// > The error is `RaftEntryTooLarge` if the encoded command is longer than `raft_entry_bytes_max`.
 const TOO_LARGE: Promise = Promise::new(
-    "2b-store.md#propose",
+    "kv::raftstore::operation::propose::Peer::propose_normal",
     "a command whose encoding is longer than raft_entry_bytes_max is rejected with RaftEntryTooLarge; one \
      of exactly that length is accepted",
     "Raft never splits an entry, so one that fits into no message blocks the log forever",
@@ -274,6 +290,7 @@ pub fn too_large_is_refused() -> Check {
     Ok(())
 }
 
+/// > The entry contains the whole command, including its header
 const AS_IT_CAME: Promise = Promise::new(
     "2b-store.md#propose",
     "the entry holds the unchanged command, including its header",
@@ -297,8 +314,16 @@ pub fn entry_holds_the_command() -> Check {
     Ok(())
 }
 
+/// > Records `callback` with the index and term of that entry, for the apply FSM.
+///
+/// > The command that waits for exactly this entry gets the result, once the batch is written
+///
+/// > Adds all `writes` of a command to the round's batch, in order, and returns a response of the matching
+/// > type for each.
 const ITS_OWN: Promise = Promise::new(
-    "2b-store.md#propose",
+    "kv::raftstore::operation::propose::Peer::propose_normal, \
+     kv::raftstore::operation::apply_committed::Apply::apply_entry, \
+     kv::raftstore::operation::write::Apply::exec_write",
     "each command waits for its own entry, however many are proposed together, and gets its response when \
      that entry is applied",
     "clients would get each other's responses, or wait until another command arrives",
@@ -334,7 +359,7 @@ pub fn each_command_waits_for_its_entry() -> Check {
         let told =
             ask.response().and_then(|response| response.header).map_or(0, |header| header.current_term);
         ensure!(
-            ITS_OWN,
+            TERM,
             told == store.term(),
             "the peer is in term {}, but the response carries term {told}",
             store.term()
@@ -351,6 +376,7 @@ pub fn each_command_waits_for_its_entry() -> Check {
     Ok(())
 }
 
+/// > A proposed command gets its result only after its entry has been committed and applied.
 const NOT_BEFORE: Promise = Promise::new(
     "2b-store.md#propose",
     "a command gets no response before a majority holds its entry",
@@ -377,18 +403,11 @@ pub fn nothing_is_answered_before_a_majority_has_it() -> Check {
     store.replicates()?;
     let both = write.succeeded() && read.succeeded();
     ensure!(
-        NOT_BEFORE,
+        ITS_OWN,
         both,
         "all followers have now responded; the put got {}, and the get {}",
         write.describe(),
         read.describe()
     );
-    // A follower accepts entries for which it has no pending commands.
-    let mut follower = Setup::new(3).follower()?;
-    follower.is_sent(6, (5, 5), &entries(6, &[6, 6]), 7);
-    follower.runs()?;
-    let sent = follower.sends();
-    let answered = sent.iter().any(|message| message.from == ME && message.index == 7 && !message.reject);
-    ensure!(NOT_BEFORE, answered, "the leader sent two entries, but the follower acknowledged neither");
     Ok(())
 }

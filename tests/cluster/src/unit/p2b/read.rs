@@ -32,8 +32,9 @@ fn found(view: &RegionSnapshot, key: &str) -> Option<String> {
     value.map(|value| String::from_utf8_lossy(&value).into_owned())
 }
 
+/// > They see the writes of all earlier entries, and of no later ones.
 const IN_TURN: Promise = Promise::new(
-    "2b-store.md#read",
+    "kv::raftstore::operation::read::Apply::exec_read",
     "a read sees exactly the writes of the entries before it, even if later entries are applied together \
      with it",
     "a client would miss its own acknowledged write, or see a later one",
@@ -74,8 +75,11 @@ pub fn reads_take_their_turn() -> Check {
     Ok(())
 }
 
+/// > and a snapshot of the data for a `Snap`, as `serve` builds them
+///
+/// > A get reads the column family that it names, and yields an empty value if the key is missing.
 const BY_FAMILY: Promise = Promise::new(
-    "2b-store.md#read",
+    "kv::raftstore::operation::read::Apply::exec_read, kv::raftstore::operation::read::serve",
     "a get reads the column family that it names; a missing key yields an empty value, not an error",
     "clients would find locks where they look for values, or retry forever",
 );
@@ -109,8 +113,13 @@ pub fn get_reads_its_family() -> Check {
     Ok(())
 }
 
+/// > They see the writes of all earlier entries, and of no later ones.
+///
+/// > The region's applied index when the view was taken.
+///
+/// > The region's key range and epoch at the moment when the engine snapshot for this read was taken.
 const VIEW: Promise = Promise::new(
-    "2b-store.md#read",
+    "kv::raftstore::operation::read::Apply::exec_read, kv::raftstore::msg::RegionSnapshot",
     "a Snap returns the data, region and applied index as of its own log position, and later writes do not \
      change them",
     "a client that reads several keys would see them at different moments",
@@ -149,8 +158,12 @@ pub fn snap_stands_still() -> Check {
     Ok(())
 }
 
+/// > A proposed command gets its result only after its entry has been committed and applied.
+///
+/// > A command succeeds only if the applied entry has both the index and the term with which the command was
+/// > proposed.
 const DEPOSED: Promise = Promise::new(
-    "2b-store.md#read",
+    "2b-store.md#propose, 2b-store.md#invariants-to-keep-in-mind",
     "a leader that does not yet know that it was deposed serves no read",
     "a client would read a value that an acknowledged write has replaced",
 );
@@ -187,8 +200,11 @@ pub fn deposed_leader_answers_no_read() -> Check {
     Ok(())
 }
 
+/// > On the other peers no callback waits for the read, so its entry changes no data.
+///
+/// > Executes one entry, and then advances the applied index to it
 const FOLLOWERS: Promise = Promise::new(
-    "2b-store.md#read",
+    "2b-store.md#read, kv::raftstore::operation::apply_committed::Apply::apply_entry",
     "applying a read entry changes nothing on a peer that has no pending command for it",
     "a follower would do useless work for the leader's client, or get stuck at the entry",
 );

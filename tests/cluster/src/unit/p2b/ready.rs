@@ -13,9 +13,12 @@ use crate::unit::fixture::words::{
 };
 use crate::unit::{Check, Promise, ensure, story};
 
+/// > A message is sent only after the state that it depends on is durable.
+///
+/// > This function sends no messages and applies no entries.
 const DURABLE: Promise = Promise::new(
-    "2b-store.md#ready",
-    "a message is sent only after the state that it depends on is durable",
+    "2b-store.md#invariants-to-keep-in-mind, kv::raftstore::operation::ready::Peer::handle_raft_ready_append",
+    "a peer sends no message and applies no entry of a Ready before the Ready's writes are durable",
     "a power loss would undo state that other peers rely on",
 );
 
@@ -37,7 +40,7 @@ pub fn nothing_is_sent_before_it_is_durable() -> Check {
     voter.runs()?;
     let granted = voter.sends().iter().any(|sent| sent.to == THREE && sent.term == 9 && !sent.reject);
     ensure!(
-        DURABLE,
+        BOTH,
         granted,
         "peer {THREE} requested a vote in term 9 with an up-to-date log, but did not get it"
     );
@@ -55,8 +58,12 @@ fn follow(store: &mut Store) -> Check {
     store.runs()
 }
 
+/// > A message is sent only after the state that it depends on is durable.
+///
+/// > Adds everything in `ready` that must be persisted to the round's writes.
 const KEPT: Promise = Promise::new(
-    "2b-store.md#ready",
+    "2b-store.md#invariants-to-keep-in-mind, \
+     kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "a vote or acknowledgement that was sent survives a power loss at any later moment",
     "a term could have two leaders, or a committed entry could be lost",
 );
@@ -83,7 +90,7 @@ pub fn promises_survive_a_power_cut_anywhere() -> Check {
                 let (applied, last) =
                     (apply_state(&image).applied_index, raft_state(&reborn.disks.raft.image()).last_index);
                 ensure!(
-                    KEPT,
+                    LOG_FIRST,
                     applied <= last,
                     "entry {applied} is applied, but the log ends at index {last}"
                 );
@@ -124,9 +131,13 @@ fn kept(sent: &[Message], reborn: &Store) -> Check {
     Ok(())
 }
 
+/// > The applied index must therefore never be ahead of the persisted log.
+///
+/// > `sync_raft` is set if the `Ready` requires a sync
 const LOG_FIRST: Promise = Promise::new(
-    "2b-store.md#ready",
-    "entries are applied only after they and their term are durable in the peer's own log",
+    "2b-store.md#invariants-to-keep-in-mind, \
+     kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
+    "entries are applied only after they are durable in the peer's own log",
     "after a power loss the data would be ahead of the log, and the store could not start",
 );
 
@@ -200,9 +211,11 @@ pub fn nothing_leaves_between_the_halves() -> Check {
     Ok(())
 }
 
+/// > The messages that had to wait for the writes are sent, each once (`Peer::send_messages`), and the
+/// > committed entries go to the apply FSM.
 const BOTH: Promise = Promise::new(
-    "2b-store.md#ready",
-    "a Ready with messages and committed entries has its messages sent, and its entries applied",
+    "kv::raftstore::operation::ready::Peer::post_raft_ready",
+    "the messages of a Ready are sent, and its committed entries are applied",
     "the leader would wait for a response that was created but never sent",
 );
 
@@ -230,8 +243,14 @@ pub fn messages_and_committed_entries_go_together() -> Check {
     Ok(())
 }
 
+/// > Each entry is sent once, in order and without gaps.
+///
+/// > Also records the entries in `self.handed`
+///
+/// > The peer is woken up if Raft already has another `Ready`.
 const ONCE: Promise = Promise::new(
-    "2b-store.md#ready",
+    "kv::raftstore::operation::ready::Peer::apply_committed, \
+     kv::raftstore::operation::ready::Peer::post_raft_ready",
     "committed entries reach the apply FSM exactly once, in order, and without gaps",
     "replicas would differ forever",
 );
@@ -261,8 +280,12 @@ pub fn committed_entries_are_handed_on_in_order() -> Check {
     Ok(())
 }
 
+/// > The peer is woken up if Raft already has another `Ready`.
+///
+/// > The command that waits for exactly this entry gets the result, once the batch is written
 const GOES_ON: Promise = Promise::new(
-    "2b-store.md#ready",
+    "kv::raftstore::operation::ready::Peer::post_raft_ready, \
+     kv::raftstore::operation::apply_committed::Apply::apply_entry",
     "a peer that has more to do after handling a Ready is polled again, without waiting for a message or a \
      tick",
     "a region with a single peer gets no messages: its clients would wait for the next tick, or forever",
@@ -286,8 +309,13 @@ pub fn lone_peer_goes_on_by_itself() -> Check {
     Ok(())
 }
 
+/// > The messages that had to wait for the writes are sent, each once (`Peer::send_messages`), and the
+/// > committed entries go to the apply FSM.
+///
+/// > The command that waits for exactly this entry gets the result, once the batch is written
 const EVERYBODY: Promise = Promise::new(
-    "2b-store.md#ready",
+    "kv::raftstore::operation::ready::Peer::post_raft_ready, \
+     kv::raftstore::operation::apply_committed::Apply::apply_entry",
     "a peer sends, commits and applies everything that is due in one poller iteration, in any combination",
     "a follower would lag until the next message or tick made the leader act",
 );

@@ -93,8 +93,15 @@ fn told_of(fault: Fault, region: &Region, key: &str) -> errorpb::Error {
     told
 }
 
+/// > Returns the first of these errors that applies
+///
+/// > `EpochNotMatch` if the command is for another peer.
+///
+/// > Each `EpochNotMatch` carries the current region.
+///
+/// > `KeyNotInRegion` if a key is outside the region (`check_keys`).
 const IN_ORDER: Promise = Promise::new(
-    "2b-store.md#propose",
+    "kv::raftstore::operation::check::Peer::pre_propose_raft_command",
     "an invalid command is rejected before it is proposed; the error has all its fields set, and reports the \
      first defect in the order in which `pre_propose_raft_command` checks for them",
     "a command for another peer would be executed, or the client would react to the wrong error",
@@ -142,8 +149,11 @@ fn check_refusal(store: &mut Store, faults: Vec<Fault>, requests: (&Request, &Re
     Ok(())
 }
 
+/// > If the command cannot be proposed, responds immediately with an error.
+///
+/// > If Raft rejects the proposal, `Peer::proposal_refused` converts its error.
 const BY_RAFT: Promise = Promise::new(
-    "2b-store.md#propose",
+    "kv::raftstore::operation::propose::Peer::propose_normal",
     "a command whose proposal Raft drops gets an immediate error",
     "the command's callback would wait for an entry that was never proposed, and the client would time out",
 );
@@ -206,7 +216,7 @@ pub fn refused_by_raft_is_answered() -> Check {
     }
     store.replicates()?;
     ensure!(
-        BY_RAFT,
+        NEIGHBOURS,
         first.succeeded(),
         "the first command, which fits within the limit on uncommitted bytes, got {}",
         first.describe()
@@ -245,6 +255,9 @@ fn while_handing_over() -> Check {
     Ok(())
 }
 
+/// > Rejecting one command must not affect the other commands that the poller handles in the same round.
+///
+/// > A rejected command gets its error immediately.
 const NEIGHBOURS: Promise = Promise::new(
     "2b-store.md#propose",
     "a rejected command does not affect the other commands that the peer handles together with it",

@@ -11,6 +11,10 @@ use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{INIT, ME, TWO, command, data, delete_cf, entries, get, pairs, put};
 use crate::unit::{Check, Promise, ensure, story};
 
+/// > A restarting store reads each region's metadata, Raft state and apply state from disk, and recreates its
+/// > peers.
+///
+/// > Every acknowledged write is therefore recovered, however much unsynced data each database has lost.
 const SERVES: Promise = Promise::new(
     "2b-store.md#restart",
     "a restarted store has every acknowledged write, and resumes serving",
@@ -39,6 +43,7 @@ pub fn store_goes_on_after_a_restart() -> Check {
     Ok(())
 }
 
+/// > Every acknowledged write is therefore recovered, however much unsynced data each database has lost.
 const LASTS: Promise = Promise::new(
     "2b-store.md#restart",
     "acknowledged writes survive a power loss at any moment, whichever unsynced writes the two databases \
@@ -96,6 +101,8 @@ fn answered_alive(asks: &[Ask]) -> usize {
     asks.iter().filter(|ask| ask.succeeded() && !ask.was_late()).count()
 }
 
+/// > If the applied index is behind the commit index, Raft returns the entries in between, and they are
+/// > applied again.
 const BEHIND: Promise = Promise::new(
     "2b-store.md#restart",
     "a follower that lost unsynced data reapplies it from its log as soon as a leader reports the commit \
@@ -127,6 +134,7 @@ pub fn follower_replays_its_log() -> Check {
     Ok(())
 }
 
+/// > If a write or a sync fails, the store stops, and sends no more messages or responses.
 const FAIL_STOP: Promise = Promise::new(
     "2b-store.md#ready",
     "after a failed write or sync, the store sends no more messages or responses",

@@ -9,8 +9,13 @@ use crate::unit::fixture::power::Tail;
 use crate::unit::fixture::words::{ME, THREE, TWO, entries, hard, hard_state, ids, log, ready};
 use crate::unit::{Check, Promise, ensure};
 
+/// > The Raft state is written if it has changed
+///
+/// > The term and vote are written even if the peer has no log or region yet.
+///
+/// > `sync_raft` is set if the `Ready` requires a sync
 const HARD_STATE: Promise = Promise::new(
-    "2b-store.md#save",
+    "kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "term, vote and commit index are written when they change, with entries or without",
     "after a restart the peer could vote for another candidate in the same term, which allows two leaders",
 );
@@ -50,8 +55,11 @@ pub fn vote_of_a_new_peer_is_saved() -> Check {
     Ok(())
 }
 
+/// > The Raft state is written if it has changed
+///
+/// > the Raft state, which is the term, the vote, the commit index and the last index
 const COMMIT: Promise = Promise::new(
-    "2b-store.md#save",
+    "kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state, 2b-store.md#save",
     "the hard state is written even if only the commit index changed",
     "a restarted peer would not know what is committed before a leader tells it again",
 );
@@ -75,8 +83,9 @@ pub fn commit_alone_is_saved() -> Check {
     Ok(())
 }
 
+/// > Adds everything in `ready` that must be persisted to the round's writes.
 const BOTH: Promise = Promise::new(
-    "2b-store.md#save",
+    "kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "a Ready with entries and a hard state saves both",
     "a new leader's first message changes both the log and the hard state, and one of the changes would be \
      lost",
@@ -100,8 +109,9 @@ pub fn entries_and_hard_state_are_saved() -> Check {
     Ok(())
 }
 
+/// > `sync_raft` is set if the `Ready` requires a sync, and is never cleared.
 const SYNC: Promise = Promise::new(
-    "2b-store.md#save",
+    "kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "if a Ready must be synced, the shared write batch is synced, whatever other peers add to it",
     "a power loss would undo votes and acknowledgements that other peers rely on",
 );
@@ -144,6 +154,8 @@ pub fn sync_is_never_taken_back() -> Check {
     Ok(())
 }
 
+/// > It adds them to two write batches, one for raftdb and one for kvdb. All peers in a poller's round share
+/// > these batches, so they may already hold the writes of other peers.
 const ROUND: Promise = Promise::new(
     "2b-store.md#save",
     "save_ready_state adds to the shared write batches, and keeps the writes that other peers have put there",

@@ -23,7 +23,7 @@ use crate::unit::{Check, Promise, ensure};
 /// and must be rejected if the leader is deposed first.
 ///
 /// This graded test also includes the checks of read index and lease reads that are defined in
-/// `by_quorum.rs`.
+/// `by_quorum.rs`. It needs a Raft core with the extensions.
 pub fn confirmed_reads_are_served() -> Check {
     let mut setup = Setup::new(3);
     setup.config.read_mode = ReadMode::Index;
@@ -87,8 +87,12 @@ pub fn confirmed_reads_are_served() -> Check {
     by_quorum::lease_is_not_shared_in_a_split()
 }
 
+/// > Calls `on_role_changed` if the leader or the role has changed.
+///
+/// > records the new leader in the store's shared metadata
 const ROLE: Promise = Promise::new(
-    "2b-store.md#ready",
+    "kv::raftstore::operation::ready::Peer::handle_raft_ready_append, \
+     kv::raftstore::operation::ready::Peer::on_role_changed",
     "the store's metadata names a region's new leader as soon as a Ready reports it",
     "clients would wait for a leader that was replaced long ago, and writes would queue up where they can \
      never succeed",
@@ -140,8 +144,13 @@ pub fn new_leaders_are_known() -> Check {
     leaders_look_after_their_regions()
 }
 
+/// > Calls `on_role_changed` if the leader or the role has changed.
+///
+/// > If this peer is now the leader, starts its timers for log compaction, split checks and consistency
+/// > checks.
 const JOBS: Promise = Promise::new(
-    "2b-store.md#ready",
+    "kv::raftstore::operation::ready::Peer::handle_raft_ready_append, \
+     kv::raftstore::operation::ready::Peer::on_role_changed",
     "a new leader starts its periodic jobs: the split check and, if configured, the consistency check",
     "regions would grow without limit, and a diverged replica would go unnoticed",
 );
@@ -183,8 +192,13 @@ fn leaders_look_after_their_regions() -> Check {
     Ok(())
 }
 
+/// > All regions in the round share the batch, so a rejected command must not remove anything from it.
+///
+/// > `KeyNotInRegion` if a key is outside the region
+///
+/// > Every acknowledged write is therefore recovered, however much unsynced data each database has lost.
 const APART: Promise = Promise::new(
-    "2b-store.md#apply",
+    "2b-store.md#apply, kv::raftstore::operation::check::Peer::pre_propose_raft_command, 2b-store.md#restart",
     "regions on one store share its write batches and databases, but a command's outcome in one region never \
      affects another",
     "with a second region on the store, acknowledged writes would vanish, or old values would reappear \
@@ -243,6 +257,7 @@ pub fn regions_share_a_store() -> Check {
     Ok(())
 }
 
+/// > A lagging follower is no reason to reject a command, because a majority is enough to commit it.
 const MAJORITY: Promise = Promise::new(
     "2b-store.md#propose",
     "a majority that is connected serves its clients, however far one follower has fallen behind",
@@ -266,8 +281,12 @@ pub fn majority_serves_while_a_follower_is_away() -> Check {
     Ok(())
 }
 
+/// > The peer is woken up if Raft already has another `Ready`.
+///
+/// > Also records the entries in `self.handed`
 const GOES_ON: Promise = Promise::new(
-    "2b-store.md#ready",
+    "kv::raftstore::operation::ready::Peer::post_raft_ready, \
+     kv::raftstore::operation::ready::Peer::apply_committed",
     "committed entries are applied and acknowledged without waiting for a tick, however many arrive at once",
     "Raft limits the bytes of committed entries that it has handed out but not seen applied, so the rest of \
      a burst of writes would stall until the next tick or message",
@@ -338,10 +357,15 @@ fn follower_applies_a_burst() -> Check {
     Ok(())
 }
 
+/// > Adds all `writes` of a command to the round's batch, in order, and returns a response of the matching
+/// > type for each.
+///
+/// > Once the FSM has written `apply_round_bytes_max`, its remaining messages wait until it is polled again
 const TURNS: Promise = Promise::new(
-    "2b-store.md#write",
-    "the bytes that each command writes are counted (`count_written`); a region that reaches its byte limit \
-     for one iteration of the apply poller defers its other entries to the next iteration",
+    "kv::raftstore::operation::write::Apply::exec_write, \
+     kv::raftstore::fsm::handler::ApplyPoller::handle_normal",
+    "a command's changes go into the shared batch, where they are counted; a region that reaches its byte \
+     limit for one iteration of the apply poller defers its other entries to the next iteration",
     "one region with many writes would delay all other regions of its store",
 );
 
@@ -378,6 +402,11 @@ pub fn a_region_takes_turns() -> Check {
     Ok(())
 }
 
+/// > For one entry, a store is expected to write raftdb twice (the entry itself once, and later the commit
+/// > index), sync raftdb once, write kvdb once, and send each message once.
+///
+/// > A test fails only if they are several times higher than expected, or if the store keeps sending its
+/// > messages twice.
 const PROPORTION: Promise = Promise::new(
     "2b-store.md#costs",
     "a store's work is proportional to its entries: for each entry it writes and syncs a few times, and \
@@ -438,18 +467,20 @@ pub fn work_is_in_proportion() -> Check {
     check_proportion(&leader, ENTRIES, sent, "leader")?;
     let mut follower = Setup::new(3).follower()?;
     follower.disks.power.forget();
-    let mut sent = 0;
+    let (mut sent, mut repeated) = (0, 0);
     for index in 6..6 + ENTRIES as u64 {
         let prev = (index - 1, if index == 6 { 5 } else { 6 });
         follower.is_sent(6, prev, &[put_entry(index, 6, "k", &index.to_string())], index - 1);
         follower.runs()?;
-        sent += follower.sends().len();
+        let responses = follower.sends();
+        sent += responses.len();
+        repeated += usize::from((1..responses.len()).any(|n| responses[..n].contains(&responses[n])));
     }
-    // One response per append is enough; the margin is for Raft cores that send extra messages.
     ensure!(
         PROPORTION,
-        2 * sent < 3 * ENTRIES,
-        "{ENTRIES} appends arrived, but the follower sent {sent} messages"
+        2 * repeated < ENTRIES,
+        "{ENTRIES} appends arrived one by one, and the follower sent the same response twice to {repeated} \
+         of them"
     );
     check_proportion(&follower, ENTRIES, sent, "follower")
 }

@@ -37,8 +37,12 @@ fn holds(
     Ok(())
 }
 
+/// > A write command is a list of puts, deletes and range deletions, each in one column family.
+///
+/// > Adds all `writes` of a command to the round's batch, in order, and returns a response of the matching
+/// > type for each.
 const PUT: Promise = Promise::new(
-    "2b-store.md#write",
+    "2b-store.md#write, kv::raftstore::operation::write::Apply::exec_write",
     "a put sets the key in the column family that it names, or in default if it names none",
     "transactions (part 4 of the course) keep a key's locks, values and commit records in three column \
      families, and these would overwrite each other",
@@ -67,8 +71,12 @@ pub fn put_goes_to_its_family() -> Check {
     holds(&store, &PUT, Cf::Lock, &[("k", "")], "then k was set to an empty value in lock")
 }
 
+/// > A write command is a list of puts, deletes and range deletions, each in one column family.
+///
+/// > Adds all `writes` of a command to the round's batch, in order, and returns a response of the matching
+/// > type for each.
 const DELETE: Promise = Promise::new(
-    "2b-store.md#write",
+    "2b-store.md#write, kv::raftstore::operation::write::Apply::exec_write",
     "a delete removes the key from the column family that it names, and from no other",
     "a deleted key would remain, or another would disappear",
 );
@@ -91,8 +99,10 @@ pub fn delete_goes_to_its_family() -> Check {
     carries_out(&mut store, &DELETE, &[delete_cf("lock", "never there")])
 }
 
+/// > Adds all `writes` of a command to the round's batch, in order, and returns a response of the matching
+/// > type for each.
 const ALL: Promise = Promise::new(
-    "2b-store.md#write",
+    "kv::raftstore::operation::write::Apply::exec_write",
     "all requests of a command are executed in order",
     "only a part of a client's batch would take effect",
 );
@@ -109,8 +119,12 @@ pub fn all_requests_are_carried_out() -> Check {
     holds(&store, &ALL, Cf::Default, &[("c", "3"), ("d", "1")], after)
 }
 
+/// > Removes all keys of `start..end`.
+///
+/// > A range deletion (`delete_range`) also removes the keys that earlier commands and earlier writes of this
+/// > command have put.
 const RANGE: Promise = Promise::new(
-    "2b-store.md#write",
+    "kv::modify::Modify, kv::raftstore::operation::write::Apply::exec_write",
     "a range deletion removes the keys from its start (inclusive) to its end (exclusive), including keys \
      that were put just before it",
     "keys would survive their deletion, or keys outside the range would be deleted",

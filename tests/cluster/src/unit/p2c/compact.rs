@@ -25,8 +25,17 @@ use crate::unit::fixture::words::{
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::call;
 
+/// > The log is too large. That means that `applied_index - first_index` is at least
+/// > `raft_log_gc_count_limit`, or that `bytes` is at least `raft_log_gc_bytes_limit`.
+///
+/// > Enough entries have reached all peers: `replicated_index - first_index` exceeds `raft_log_gc_threshold`.
+///
+/// > The target is capped at `last_free_index`. The result is one less than the target, so that the log is
+/// > never empty.
+///
+/// > A difference of indexes that would be negative counts as 0.
 const WHEN: Promise = Promise::new(
-    "2c-store.md#compact",
+    "kv::raftstore::operation::compact_log::compact_index",
     "a log that exceeds its count or size limit is compacted by at least half, even past lagging followers. \
      A log that only exceeds the threshold is compacted as far as all peers hold it. Compaction never passes \
      `last_free_index`, and never removes the whole log",
@@ -114,8 +123,17 @@ fn follower(last: u64, commands: &[(u64, u64)]) -> Check<Store> {
     Ok(store)
 }
 
+/// > Sets the truncated state to `last`, the last entry to discard, and reports the compaction to the peer
+/// > FSM
+///
+/// > Schedules a task that deletes the entries of an applied log compaction from disk.
+///
+/// > Deletes each region's log entries below its index in `ends`, but none after the truncated index stored
+/// > in kvdb.
 const EVERYWHERE: Promise = Promise::new(
-    "2c-store.md#compact",
+    "kv::raftstore::operation::compact_log::Apply::exec_compact_log, \
+     kv::raftstore::operation::compact_log::Peer::on_ready_compact_log, \
+     kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
     "every peer that applies CompactLog sets its truncated state to the command's index and term; exactly \
      the entries up to that index are then deleted from disk",
     "the log would grow forever, or the next append would be rejected because a term is unknown",
@@ -181,14 +199,28 @@ pub fn compact_log_truncates() -> Check {
     Ok(())
 }
 
+/// > The command that waits for exactly this entry gets the result, once the batch is written
+///
+/// > Each response includes the current term, except that a successful read has the term of its entry.
+///
+/// > `Invalid` if the entry `last` is not applied yet.
 const ANSWERED: Promise = Promise::new(
-    "2b-store.md#apply",
+    "kv::raftstore::operation::apply_committed::Apply::apply_entry, 2b-store.md#apply, \
+     kv::raftstore::operation::compact_log::Apply::exec_compact_log",
     "a response, including that to an admin command, reports any error and the peer's current term",
     "the client could not distinguish an old leader's response from a new one's",
 );
 
+/// > Does nothing if the log is already compacted that far, because the truncated index must never decrease.
+///
+/// > `Invalid` if the entry `last` is not applied yet.
+///
+/// > A command is rejected if `Command::parse` or its execution returns an error
+///
+/// > A rejected command changes only the applied index, and does so on every replica.
 const FORWARD: Promise = Promise::new(
-    "2c-store.md#compact",
+    "kv::raftstore::operation::compact_log::Apply::exec_compact_log, \
+     kv::raftstore::operation::apply_committed::Apply::apply_entry",
     "a CompactLog has no effect if it would move the truncated index backwards or past the applied index, \
      or if it has no term",
     "a peer would claim to have entries that are deleted, or lose entries that it has not applied",
@@ -220,7 +252,7 @@ pub fn truncated_index_never_moves_back() -> Check {
     }
     let state = apply_state(&follower(12, &[(12, 6)])?.data());
     ensure!(
-        FORWARD,
+        EVERYWHERE,
         truncated(&state) == (12, 6),
         "entry 12 was applied, and then CompactLog up to 12; the truncated state is {:?}",
         truncated(&state)
@@ -228,7 +260,7 @@ pub fn truncated_index_never_moves_back() -> Check {
     let store = follower(12, &[(8, 6), (10, 6)])?;
     let state = apply_state(&store.data());
     ensure!(
-        FORWARD,
+        EVERYWHERE,
         truncated(&state) == (10, 6),
         "the log was compacted up to 8 and then up to 10; the truncated state is {:?}",
         truncated(&state)
@@ -236,8 +268,10 @@ pub fn truncated_index_never_moves_back() -> Check {
     Ok(())
 }
 
+/// > kvdb is therefore synced before any entry is deleted. All truncated states are read before that sync, so
+/// > they are durable when the first entry is deleted.
 const SYNCED: Promise = Promise::new(
-    "2c-store.md#compact",
+    "kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
     "an entry is deleted only after kvdb has synced both the entry's changes and the truncated state that \
      covers it",
     "the log is kvdb's redo log: a power loss would undo the changes, and the entries could not be replayed",
@@ -269,7 +303,7 @@ pub fn kvdb_is_synced_before_entries_go() -> Check {
             DiskOp::Synced(Db::Raft) => {}
         }
     }
-    ensure!(SYNCED, deleted >= 4, "the log was compacted up to 9, and {deleted} entries were deleted");
+    ensure!(EVERYWHERE, deleted >= 4, "the log was compacted up to 9, and {deleted} entries were deleted");
     Ok(())
 }
 
@@ -281,8 +315,9 @@ fn deleted_entries(batch: &WriteBatch) -> Vec<u64> {
     (0..40).filter(deleted).collect()
 }
 
+/// > Each batch updates the deleted index together with its deletions.
 const REMEMBERS: Promise = Promise::new(
-    "2c-store.md#compact",
+    "kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
     "the batch that deletes entries also records the index up to which they are deleted",
     "the next deletion would start at index 1 again, and scan everything that was ever deleted",
 );
@@ -322,8 +357,10 @@ impl Observer for Deaf {
     fn on_peer(&self, _: PeerStatus) {}
 }
 
+/// > Deletes each region's log entries below its index in `ends`, but none after the truncated index stored
+/// > in kvdb.
 const WORKER: Promise = Promise::new(
-    "2c-store.md#compact",
+    "kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
     "the log GC worker deletes the entries below its task's end index, but only those that the truncated \
      state in kvdb covers",
     "a late or wrong task would delete entries that are still needed",
@@ -402,7 +439,7 @@ fn log_is_truncated_meanwhile() -> Check {
     let first = log(&after.raft.image()).first().map_or(0, |entry| entry.index);
     let (covered, _) = truncated(&apply_state(&after.kv.image()));
     ensure!(
-        WORKER,
+        SYNCED,
         first <= covered + 1,
         "the log was truncated at index 10, and then at 15 while the log GC worker was running. After a \
          power loss the log begins at index {first}, but the truncated index is {covered}, so entries are \
@@ -411,8 +448,9 @@ fn log_is_truncated_meanwhile() -> Check {
     Ok(())
 }
 
+/// > Fails if either engine fails.
 const UNREADABLE: Promise = Promise::new(
-    "2c-store.md#compact",
+    "kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
     "the log GC worker stops the store if it cannot read a region's state from kvdb",
     "the region's log would fill the disk without any error being reported",
 );
@@ -473,8 +511,14 @@ pub fn worker_deletes_no_more_than_it_may() -> Check {
     Ok(())
 }
 
+/// > The leader periodically checks the length of its log, and proposes a `CompactLog` command
+///
+/// > Enough entries have reached all peers: `replicated_index - first_index` exceeds `raft_log_gc_threshold`.
+///
+/// > Schedules a task that deletes the entries of an applied log compaction from disk.
 const BY_ITSELF: Promise = Promise::new(
-    "2c-store.md#compact",
+    "2c-store.md#compact, kv::raftstore::operation::compact_log::compact_index, \
+     kv::raftstore::operation::compact_log::Peer::on_ready_compact_log",
     "a leader whose followers are up to date eventually compacts its log on its own",
     "the log would fill the disk",
 );

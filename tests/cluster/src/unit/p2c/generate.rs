@@ -30,8 +30,12 @@ fn peer() -> Check<StorageFixture> {
     Ok(fixture)
 }
 
+/// > The first call starts the generation and returns `SnapshotTemporarilyUnavailable`. A later call returns
+/// > the finished snapshot.
+///
+/// > Otherwise requests a new snapshot, unless a request is already in progress.
 const ONE: Promise = Promise::new(
-    "2c-store.md#generate",
+    "2c-store.md#generate, kv::raftstore::peer_storage::snapshot::PeerStorage::generated_snapshot",
     "the first call to snapshot() starts a generation task and reports that no snapshot is available; \
      later calls report the same and start no task until that one ends",
     "each call would discard the previous task, and no snapshot would ever be finished",
@@ -70,16 +74,21 @@ pub fn snapshot_is_asked_for_once() -> Check {
     );
     let kept = fixture.storage.call(|storage| storage.snapshot_floor());
     ensure!(
-        ONE,
+        IN_TURN,
         kept.is_none(),
         "no snapshot is being generated, but snapshot_floor() still retains the log from index {kept:?}"
     );
     Ok(())
 }
 
+/// > If the generation fails or its task is dropped, the channel is disconnected, and the next call makes a
+/// > new request.
+///
+/// > Otherwise requests a new snapshot, unless a request is already in progress.
 const AGAIN: Promise = Promise::new(
-    "2c-store.md#generate",
-    "if an attempt to generate a snapshot fails, another is started when Raft asks again",
+    "kv::raftstore::peer_storage::snapshot::PeerStorage::generated_snapshot",
+    "if an attempt to generate a snapshot fails or its result is outdated, another is started when Raft asks \
+     again",
     "this peer would never send a snapshot again, and a follower would wait forever",
 );
 
@@ -106,10 +115,13 @@ pub fn failed_attempt_is_repeated() -> Check {
     Ok(())
 }
 
+/// > That ends the request, and the state returns to `SnapState::Relax`.
+///
+/// > A peer that is installing a snapshot makes no request.
 const IN_TURN: Promise = Promise::new(
-    "2c-store.md#generate",
-    "after a snapshot is returned, the next call starts a new task; no task is started while a snapshot is \
-     being installed",
+    "kv::raftstore::peer_storage::snapshot::PeerStorage::generated_snapshot",
+    "returning a snapshot ends its request, so the next call starts a new task; no task is started while a \
+     snapshot is being installed",
     "a second lagging follower would get a stale snapshot or none, or the peer would forget that it is \
      installing one",
 );
@@ -163,8 +175,12 @@ pub fn snapshots_are_made_in_turn() -> Check {
     Ok(())
 }
 
+/// > Returns the generated snapshot, if one is ready and still usable (`is_of_use`).
+///
+/// > The log must still have the entries after it. Its membership must also be current
 const OF_USE: Promise = Promise::new(
-    "2c-store.md#generate",
+    "kv::raftstore::peer_storage::snapshot::PeerStorage::generated_snapshot, \
+     kv::raftstore::peer_storage::snapshot::PeerStorage::is_of_use",
     "a snapshot is returned to Raft only if the log continues right after it and its conf_ver is current",
     "a follower would install a stale snapshot, and then need entries that are compacted, or find that it is \
      not among the snapshot's members",
@@ -220,6 +236,7 @@ struct LaggingFollower {
     now: Data,
 }
 
+/// > A leader sends a snapshot to a follower that needs compacted entries.
 const SENDS: Promise = Promise::new(
     "2c-store.md#generate",
     "a follower whose next entry is compacted is sent a snapshot",
@@ -322,8 +339,12 @@ impl LaggingFollower {
     }
 }
 
+/// > A snapshot's data, term and region metadata all correspond to exactly the same log index.
+///
+/// > The task carries the term of that entry, and an engine snapshot with the changes of exactly the applied
+/// > entries.
 const MOMENT: Promise = Promise::new(
-    "2c-store.md#generate",
+    "2c-store.md#invariants-to-keep-in-mind, kv::raftstore::operation::snapshot::Apply::handle_snapshot",
     "a snapshot holds exactly the term, region and data as of the entry at its index",
     "the follower would miss entries forever, or apply them twice",
 );
@@ -375,8 +396,8 @@ pub fn snapshot_bears_the_term_of_its_entry() -> Check {
     story::note(format!(
         "the leader of term {now} has so far applied only entries of the earlier term {term}"
     ));
-    for _ in 0..10 {
-        lagging.store.runs()?;
+    for _ in 0..40 {
+        lagging.store.ticks(1)?;
         let sent = lagging.store.sends();
         if let Some(message) = sent.iter().find(|sent| sent.msg_type() == MessageType::MsgSnapshot) {
             return lagging.is_of_one_moment(message);
@@ -390,10 +411,13 @@ pub fn snapshot_bears_the_term_of_its_entry() -> Check {
         lagging.three_answers();
     }
     Err(SENDS.broken(
-        "follower 103 needs compacted entries and responded 10 times, but was sent no snapshot".to_owned(),
+        "follower 103 needs compacted entries and responded for 40 ticks, but was sent no snapshot"
+            .to_owned(),
     ))
 }
 
+/// > If the snapshot is lost in transit, the transport reports the failure, and Raft asks for a snapshot
+/// > again.
 const REPORTED: Promise = Promise::new(
     "2c-store.md#generate",
     "a snapshot is sent again after the transport reports that it was lost",

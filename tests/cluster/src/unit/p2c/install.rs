@@ -17,6 +17,7 @@ use proto::raft_serverpb::PeerState;
 use raft_tests::unit::msg;
 
 use super::compact::Deaf;
+use super::states::STATES;
 use crate::disk::SimEngine;
 use crate::unit::fixture::power::{Db, DiskOp, Tail};
 use crate::unit::fixture::snap::{Data, Made, data_of, made};
@@ -68,8 +69,13 @@ fn holds(store: &Store, promise: &Promise, expected: &Data, when: &str) -> Check
     }
 }
 
+/// > Replaces the data of a region in the Applying state with its snapshot's data, and sets the state to
+/// > Normal.
+///
+/// > A final batch sets the state to Normal and deletes the snapshot's copy of the Raft state, and then kvdb
+/// > is synced.
 const REPLACED: Promise = Promise::new(
-    "2c-store.md#install",
+    "kv::raftstore::runner::region::RegionRunner::install",
     "a snapshot replaces all data of the region: the old data is deleted, and all data in the file is \
      written",
     "deleted keys would reappear, or other keys would be missing",
@@ -86,7 +92,7 @@ pub fn snapshot_replaces_the_data() -> Check {
     holds(&reborn, &REPLACED, &snapshot.data, "after the snapshot and a power loss")?;
     let applied = (store.applied(), apply_state(&store.data()).applied_index);
     ensure!(
-        REPLACED,
+        STATES,
         applied == (30, 30),
         "after a snapshot at index 30, the applied index should be 30 both in the peer and on disk, but the \
          two are {applied:?}"
@@ -94,11 +100,22 @@ pub fn snapshot_replaces_the_data() -> Check {
     Ok(())
 }
 
+/// > A final batch sets the state to Normal and deletes the snapshot's copy of the Raft state, and then kvdb
+/// > is synced.
+///
+/// > So the job is marked Finished, and the file is deleted, only after the sync.
 const CLEAN: Promise = Promise::new(
-    "2c-store.md#install",
+    "kv::raftstore::runner::region::RegionRunner::install",
     "once the data is installed, the region is Normal, and both the copy of the Raft state in kvdb and the \
      snapshot file are deleted",
     "recovery during a later snapshot would find this one's state, or old files would fill the disk",
+);
+
+/// > Does nothing if the region is in another state.
+const REPEATED: Promise = Promise::new(
+    "kv::raftstore::runner::region::RegionRunner::install",
+    "an installation task for a region that is not in the state Applying does nothing",
+    "a task that was queued twice would stop the store, because the snapshot file is gone",
 );
 
 /// Tests that a finished snapshot installation leaves no temporary state in kvdb or among the snapshot files.
@@ -124,7 +141,7 @@ pub fn nothing_is_left_behind() -> Check {
     // A repeated installation task must find nothing to do.
     let (ended, is_stopped) = installs(&store, store.disks.engines(), &Arc::default());
     ensure!(
-        CLEAN,
+        REPEATED,
         ended == task::JobStatus::Finished && !is_stopped,
         "the region is Normal, so a repeated installation task should finish without stopping the store; its \
          final status is {ended:?}"
@@ -144,8 +161,13 @@ fn installs(store: &Store, engines: Engines, job: &Arc<task::Job>) -> (task::Job
     })
 }
 
+/// > A `Ready` with a snapshot is different. This function calls `Peer::on_snapshot_accepted` for it.
+///
+/// > In `ctx`, the snapshot's last entry becomes the last, the applied and the truncated entry, and
+/// > `snap_region` is the snapshot's region.
 const KNOWN: Promise = Promise::new(
-    "2c-store.md#install",
+    "kv::raftstore::operation::ready::Peer::post_raft_ready, \
+     kv::raftstore::peer_storage::snapshot::PeerStorage::apply_snapshot",
     "installing a snapshot updates the region in the store's metadata, and discards the old size estimate",
     "clients would be rejected with a stale region, or a region that has grown would not be split",
 );
@@ -180,8 +202,14 @@ fn region_is_known_as_it_is_now() -> Check {
     Ok(())
 }
 
+/// > Its messages and committed entries must wait until the snapshot is installed.
+///
+/// > Sends the apply FSM a `Registration` message, which resets it to the peer's new region and apply state.
+///
+/// > Wakes the peer, because it has taken no `Ready` during the installation.
 const WAITS: Promise = Promise::new(
-    "2c-store.md#install",
+    "kv::raftstore::operation::ready::Peer::post_raft_ready, \
+     kv::raftstore::operation::snapshot::Peer::on_snapshot_applied",
     "no entry is applied while the data is being replaced; afterwards the peer continues from the \
      snapshot's index",
     "new entries would be applied to partial data, and then be overwritten by the rest of the snapshot",
@@ -196,7 +224,7 @@ pub fn peer_waits_for_its_data() -> Check {
     store.runs_but(worker)?;
     let state = states::load_region_state(&store.data(), REGION).ok().flatten().map(|state| state.state());
     ensure!(
-        WAITS,
+        STATES,
         state == Some(PeerState::Applying),
         "the data is not installed; the region's state in kvdb is {state:?}"
     );
@@ -240,8 +268,11 @@ pub fn peer_waits_for_its_data() -> Check {
     store.has_not_lied()
 }
 
+/// > Reports the new applied index to Raft.
+///
+/// > Sends the messages and the committed entries that were held back during the installation.
 const GOES_ON: Promise = Promise::new(
-    "2c-store.md#install",
+    "kv::raftstore::operation::snapshot::Peer::on_snapshot_applied",
     "once the data is installed, Raft is told that the snapshot is applied, and the leader gets an \
      acknowledgement",
     "Raft would wait to be told that the snapshot is applied, and return no more committed entries",
@@ -274,6 +305,8 @@ pub fn raft_is_told_that_it_is_applied() -> Check {
     Ok(())
 }
 
+/// > The kvdb batch, which marks the region as Applying a snapshot, must be durable before the raftdb batch
+/// > deletes the old log.
 const ORDER: Promise = Promise::new(
     "2c-store.md#install",
     "kvdb is written and synced with the state Applying before raftdb deletes the old log",
@@ -317,8 +350,11 @@ pub fn kvdb_is_durable_before_the_log_goes() -> Check {
     Ok(())
 }
 
+/// > Fails if the engine fails, if the region's states cannot be read, or if the file is missing or corrupt.
+///
+/// > While a region's data is being replaced, its state in kvdb is Applying.
 const DAMAGED: Promise = Promise::new(
-    "2c-store.md#install",
+    "kv::raftstore::runner::region::RegionRunner::install, 2c-store.md#invariants-to-keep-in-mind",
     "if the snapshot file is missing or corrupt during the installation, the store stops and the region \
      stays *Applying*",
     "the peer has acknowledged the snapshot, and would serve half of its data",
@@ -357,8 +393,12 @@ pub fn damaged_file_stops_the_store() -> Check {
     damaged_state_stops_the_store()
 }
 
+/// > Fails if the engine fails, if the region's states cannot be read, or if the file is missing or corrupt.
+///
+/// > Stops the store if the state cannot be saved, for example because the disk cannot be read.
 const UNREADABLE: Promise = Promise::new(
-    "2c-store.md#install",
+    "kv::raftstore::runner::region::RegionRunner::install, \
+     kv::raftstore::operation::ready::Peer::handle_raft_ready_append",
     "a store stops if it cannot read its own states, both when a snapshot arrives and when it is installed",
     "the peer would hang silently, or continue from the snapshot's index with the old data",
 );
@@ -393,11 +433,22 @@ fn damaged_state_stops_the_store() -> Check {
     Ok(())
 }
 
+/// > After a crash at any moment, the store finds either the old state, or Applying and everything that it
+/// > needs to repeat the installation.
+///
+/// > A message is sent only after the state that it depends on is durable.
 const ANYWHERE: Promise = Promise::new(
-    "2c-store.md#install",
+    "2c-store.md#invariants-to-keep-in-mind, 2b-store.md#invariants-to-keep-in-mind",
     "after a power loss at any point, whichever unsynced writes each database loses, the store restarts \
      and ends up with the same data",
     "the store would be lost permanently or, worse, serve partial data",
+);
+
+/// > If `job` is cancelled before `replace_data` has finished, the region stays Applying.
+const CANCELLED: Promise = Promise::new(
+    "kv::raftstore::runner::region::RegionRunner::install",
+    "a cancelled installation leaves the region in the state Applying, so that a restart repeats it",
+    "the store would serve a part of the snapshot's data",
 );
 
 /// A kvdb wrapper that cancels the snapshot installation `job` when the region worker writes to it, so that
@@ -444,7 +495,7 @@ fn cancelled_installation_is_done_again(snapshot: &Made) -> Check {
     story::note("the worker is told to stop after its first write".to_owned());
     installs(&store, engines, &job);
     let reborn = store.reborn(Tail::Kept, Tail::Kept)?;
-    holds(&reborn, &ANYWHERE, &snapshot.data, "the installation was cancelled, and the store started again")
+    holds(&reborn, &CANCELLED, &snapshot.data, "the installation was cancelled, and the store started again")
 }
 
 /// Tests that a power loss after any write or sync of a snapshot installation loses nothing. Also covers a

@@ -67,8 +67,12 @@ fn extent(image: &Image, region_id: u64) -> (u64, u64, u64) {
     (first.unwrap_or(0), last.unwrap_or(0), indexes.len() as u64)
 }
 
+/// > In kvdb: the region state, the apply state, and the copy of the Raft state that is saved with a
+/// > snapshot.
+///
+/// > In raftdb: the log, the Raft state, and the record of how far the log has been deleted.
 const FORGOTTEN: Promise = Promise::new(
-    "2c-store.md#install",
+    "kv::raftstore::peer_storage::clear::clear_meta",
     "`clear_meta` deletes all of a region's metadata and nothing else. In kvdb, that is the region state, \
      the apply state and the copy of the Raft state. In raftdb, it is the log, the Raft state and the index \
      up to which the log is deleted",
@@ -145,12 +149,31 @@ fn deletes(disks: &Disks, ends: &[(u64, u64)]) -> Vec<StoreEvent> {
     })
 }
 
+/// > Deletes each region's log entries below its index in `ends`, but none after the truncated index stored
+/// > in kvdb.
+///
+/// > Each batch updates the deleted index together with its deletions.
+///
+/// > If a batch is lost, the next task repeats it.
 const STOPPED: Promise = Promise::new(
-    "2c-store.md#compact",
-    "the log GC worker handles the tasks of all regions with few syncs of kvdb. If it is stopped between any \
-     two writes, entries recorded as deleted are gone, needed entries remain, and repeating the tasks \
-     finishes the job",
+    "kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
+    "the log GC worker handles the tasks of all regions. If it is stopped between any two writes, entries \
+     recorded as deleted are gone, needed entries remain, and repeating the tasks finishes the job",
     "leaked entries would fill the disk, or a problem in one region would block log GC in all others",
+);
+
+/// > Each write batch deletes at most `ENTRIES_PER_BATCH` entries, and kvdb is synced at most once.
+const BATCHED: Promise = Promise::new(
+    "kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
+    "the log GC worker syncs kvdb once for all its tasks, and deletes a long log in several batches",
+    "log GC would delay the store's other writes",
+);
+
+/// > Returns the last deleted index of each region that had entries to delete.
+const REPORTED: Promise = Promise::new(
+    "kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
+    "`delete_entries` returns the last deleted index of exactly the regions that had entries to delete",
+    "the store would report compactions that did not happen, or miss some",
 );
 
 /// The initial logs of four test regions. The log GC worker has a few entries to delete in the first, many in
@@ -174,7 +197,7 @@ fn syncs_are_shared() -> Check {
     let syncs =
         disks.power.disk_ops().iter().filter(|disk_op| matches!(disk_op, DiskOp::Synced(Db::Kv))).count();
     ensure!(
-        STOPPED,
+        BATCHED,
         (1..4).contains(&syncs),
         "the log GC worker ran the tasks of 20 regions together; it should sync kvdb 1 to 3 times, but \
          synced it {syncs} times"
@@ -196,7 +219,7 @@ pub fn worker_may_be_stopped_anywhere() -> Check {
     let compacted = |region_id, index| StoreEvent::LogCompacted { region_id, index };
     let expected = [compacted(6, 9), compacted(REGION, 2_500)];
     ensure!(
-        STOPPED,
+        REPORTED,
         told.len() == 2 && expected.iter().all(|event| told.contains(event)),
         "the worker should report compacting region 6 up to 9 and region {REGION} up to 2500; it reported \
          {told:?}"
@@ -208,7 +231,7 @@ pub fn worker_may_be_stopped_anywhere() -> Check {
     });
     let largest = sizes.max().unwrap_or(0);
     ensure!(
-        STOPPED,
+        BATCHED,
         largest <= 2_000,
         "the worker had to delete 2500 entries, and put {largest} changes into one batch, which is too many"
     );
@@ -256,8 +279,17 @@ fn check_entries(disks: &Disks, is_done: bool) -> Check {
     Ok(())
 }
 
+/// > The log is too large. That means that `applied_index - first_index` is at least
+/// > `raft_log_gc_count_limit`, or that `bytes` is at least `raft_log_gc_bytes_limit`.
+///
+/// > Sets the truncated state to `last`, the last entry to discard, and reports the compaction to the peer
+/// > FSM
+///
+/// > Also records the entries in `self.handed`
 const SIZE: Promise = Promise::new(
-    "2c-store.md#compact",
+    "kv::raftstore::operation::compact_log::compact_index, \
+     kv::raftstore::operation::compact_log::Apply::exec_compact_log, \
+     kv::raftstore::operation::ready::Peer::apply_committed",
     "the leader tracks the approximate size of its log, also across compactions, and compacts by size \
      exactly when it exceeds `raft_log_gc_bytes_limit`",
     "the disk would fill, or the log would be compacted so often that every paused follower needs a snapshot",
@@ -339,9 +371,15 @@ pub fn size_of_the_log_is_known() -> Check {
     new_leader_knows_the_size()
 }
 
+/// > raftdb records the index up to which the log has been deleted from disk. That record is set to the
+/// > snapshot's index.
+///
+/// > The deleted index in raftdb is the last index that has been deleted, so the deletions start after it.
 const BEGINS: Promise = Promise::new(
-    "2c-store.md#install",
-    "installing a snapshot records that the log is deleted up to the snapshot's index",
+    "kv::raftstore::peer_storage::snapshot::PeerStorage::apply_snapshot, \
+     kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
+    "installing a snapshot records that the log is deleted up to the snapshot's index, and the next deletion \
+     starts there",
     "the next compaction would try to delete every entry that the region has ever had",
 );
 

@@ -8,8 +8,24 @@ use crate::unit::fixture::replica::check_histories;
 use crate::unit::fixture::words::region;
 use crate::unit::{Check, Promise};
 
+/// > Sets the truncated state to `last`, the last entry to discard, and reports the compaction to the peer
+/// > FSM
+///
+/// > Schedules a task that deletes the entries of an applied log compaction from disk.
+///
+/// > Replaces the data of a region in the Applying state with its snapshot's data, and sets the state to
+/// > Normal.
+///
+/// > In `ctx`, the snapshot's last entry becomes the last, the applied and the truncated entry, and
+/// > `snap_region` is the snapshot's region.
+///
+/// > Every peer applies each entry once, in log order, with the same result.
 const REPEATED: Promise = Promise::new(
-    "2c-store.md#compact",
+    "kv::raftstore::operation::compact_log::Apply::exec_compact_log, \
+     kv::raftstore::operation::compact_log::Peer::on_ready_compact_log, \
+     kv::raftstore::runner::region::RegionRunner::install, \
+     kv::raftstore::peer_storage::snapshot::PeerStorage::apply_snapshot, \
+     2b-store.md#invariants-to-keep-in-mind",
     "every compaction and every snapshot leaves exactly the later entries in the log, whatever the peer's \
      role is, and however late the peer applies its entries",
     "the log of some replicas would grow forever, or a replica would stop after its second snapshot",

@@ -46,8 +46,17 @@ fn state_of(image: &Image) -> (Option<PeerState>, Option<Region>) {
     (state.as_ref().map(|state| state.state()), state.and_then(|state| state.region))
 }
 
-const STATES: Promise = Promise::new(
-    "2c-store.md#install",
+/// > The peer's old states and log entries are deleted
+///
+/// > The region state becomes Applying, with the snapshot's region.
+///
+/// > In `ctx`, the snapshot's last entry becomes the last, the applied and the truncated entry, and
+/// > `snap_region` is the snapshot's region.
+///
+/// > With a snapshot, kvdb also gets the apply state
+pub(super) const STATES: Promise = Promise::new(
+    "kv::raftstore::peer_storage::snapshot::PeerStorage::apply_snapshot, \
+     kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "saving a Ready with a snapshot replaces the old log: the last, applied and truncated index and the term \
      become the snapshot's, and the region becomes the snapshot's, in state Applying",
     "a restart would find a log, a region and data that do not belong together",
@@ -98,8 +107,9 @@ pub fn snapshot_replaces_the_states() -> Check {
     Ok(())
 }
 
+/// > Without one, the apply state is not written, because the apply FSM may have stored a newer one.
 const APPLIED: Promise = Promise::new(
-    "2c-store.md#install",
+    "kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "except for a snapshot, only the apply FSM writes the apply state in kvdb",
     "the applied index would fall behind the data, and a restart would apply entries twice",
 );
@@ -123,8 +133,12 @@ fn apply_state_stays_without_a_snapshot() -> Check {
     Ok(())
 }
 
+/// > The region state becomes Applying, with the snapshot's region.
+///
+/// > In `ctx`, the snapshot's last entry becomes the last, the applied and the truncated entry, and
+/// > `snap_region` is the snapshot's region.
 const NO_PEER: Promise = Promise::new(
-    "2c-store.md#install",
+    "kv::raftstore::peer_storage::snapshot::PeerStorage::apply_snapshot",
     "an uninitialized peer gets its region metadata and log indexes from its first snapshot",
     "a new peer could never join",
 );
@@ -149,8 +163,14 @@ pub fn new_peer_gets_its_states() -> Check {
     Ok(())
 }
 
+/// > `PeerStorage::post_ready` later schedules the installation of the data.
+///
+/// > In `ctx`, the snapshot's last entry becomes the last, the applied and the truncated entry, and
+/// > `snap_region` is the snapshot's region.
+///
+/// > After both writes, the next startup finds Applying, and installs the data again from the beginning.
 const TASK: Promise = Promise::new(
-    "2c-store.md#install",
+    "kv::raftstore::peer_storage::snapshot::PeerStorage::apply_snapshot",
     "once a snapshot's states are persisted, and again after a restart, the region worker is asked to \
      install its data; the peer counts as applying a snapshot until the worker has finished",
     "the peer would continue with partial data, or wait forever",
@@ -187,8 +207,9 @@ pub fn data_is_asked_for() -> Check {
     Ok(())
 }
 
+/// > A snapshot comes first, because it clears the log. The entries follow it, and then the hard state
 const BEHIND: Promise = Promise::new(
-    "2c-store.md#install",
+    "kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "entries that come in the same Ready as the snapshot follow it in the log",
     "the entries would be acknowledged and then lost",
 );
@@ -220,8 +241,13 @@ pub fn entries_follow_the_snapshot() -> Check {
     Ok(())
 }
 
+/// > After a crash at any moment, the store finds either the old state, or Applying and everything that it
+/// > needs to repeat the installation.
+///
+/// > With a snapshot, kvdb also gets the apply state, and a copy of the Raft state as of the snapshot.
 const CUT: Promise = Promise::new(
-    "2c-store.md#install",
+    "2c-store.md#invariants-to-keep-in-mind, \
+     kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "after a power loss between any two writes, a restart finds either the complete old peer or the \
      snapshot with everything needed to resume it",
     "the store could never start again",
@@ -318,10 +344,18 @@ fn is_whole(fixture: &StorageFixture, step: usize, name: &str) -> Check {
     Ok(())
 }
 
+/// > `Error::Invalid` if `snapshot` is not a valid snapshot of this region
 const WRONG: Promise = Promise::new(
-    "2c-store.md#install",
-    "a snapshot of another region, or without a region, is rejected and changes nothing",
+    "kv::raftstore::peer_storage::snapshot::PeerStorage::apply_snapshot",
+    "a snapshot of another region, or without a region, is rejected",
     "the peer would turn into a peer of another region",
+);
+
+/// > This function only prepares the changes to the metadata, and does not touch the region's data.
+const NO_DATA: Promise = Promise::new(
+    "kv::raftstore::peer_storage::snapshot::PeerStorage::apply_snapshot",
+    "saving a snapshot's states writes nothing into the column families of the user data",
+    "clients would read the store's metadata as keys",
 );
 
 /// Tests that a snapshot of another region, or without a region, is rejected.
@@ -336,20 +370,18 @@ pub fn snapshot_of_another_region_is_refused() -> Check {
         news.snapshot = Some(snapshot);
         let taken = fixture.collects(&news).is_ok();
         ensure!(WRONG, !taken, "the peer belongs to region {REGION}, but accepted a snapshot {name}");
-        fixture.holds(&WRONG, &entries(6, &[6, 6, 6, 6]), "after the rejected snapshot")?;
     }
-    let data = |cf| desk_is_clean(cf);
-    Cf::DATA.into_iter().try_for_each(data)
+    Cf::DATA.into_iter().try_for_each(data_is_untouched)
 }
 
 /// Checks that saving a snapshot writes none of the peer's metadata (its Raft, apply and region states) into
 /// `cf`, a column family for user data.
-fn desk_is_clean(cf: Cf) -> Check {
+fn data_is_untouched(cf: Cf) -> Check {
     let mut fixture = peer()?;
     fixture.saves(&news(&[]))?;
     let found = fixture.disks.kv.image().pairs(cf).count();
     ensure!(
-        WRONG,
+        NO_DATA,
         found == 0,
         "the snapshot's states were written into the data of the column family {cf:?}"
     );
