@@ -127,7 +127,7 @@ impl Peer {
     /// The *store map* is the store's index from key ranges to regions, in `StoreMeta`. After this call:
     /// - The store map assigns each key to the right region: this peer's region, a region in `born`, or none.
     ///   The map changes atomically, so other threads never see a half-finished split.
-    /// - This peer has its smaller region.
+    /// - This peer has its smaller region. The peer FSM notices that, and measures the region again.
     /// - The store starts a peer for each region in `born`.
     /// - The data of the new regions that are not in `born` is deleted. The deletion must be scheduled before
     ///   the store map releases their ranges. Otherwise it could erase a snapshot that another peer installs

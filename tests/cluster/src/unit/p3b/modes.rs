@@ -84,8 +84,7 @@ pub fn changes_apply_in_every_role() -> Check {
 ///
 /// > The store map assigns each key to the right region: this peer's region, a region in `born`, or none.
 ///
-/// > This peer has its smaller region, and treats the size of that region as unknown until it is measured
-/// > again.
+/// > This peer has its smaller region. The peer FSM notices that, and measures the region again.
 ///
 /// > The store starts a peer for each region in `born`.
 const EACH_SPLIT: Promise = Promise::new(

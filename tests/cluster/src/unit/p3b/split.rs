@@ -502,8 +502,7 @@ impl Placement for Asked {
 
 /// > It happens when the region grows too large
 ///
-/// > This peer has its smaller region, and treats the size of that region as unknown until it is measured
-/// > again.
+/// > This peer has its smaller region. The peer FSM notices that, and measures the region again.
 const AGAIN: Promise = Promise::new(
     "3b-regions.md#split, kv::raftstore::operation::split::Peer::on_ready_split",
     "a split invalidates the region's size estimate: the region is measured again, and split again if it \
