@@ -29,7 +29,7 @@ pub fn table(root: &Path, crates: &Crates, part: &Part) -> Result<String> {
     let mut table = String::from("| function | section | what it is for |\n|---|---|---|\n");
     for hole in &part.holes {
         let place = crates.locate(&hole.path)?;
-        let source = std::fs::read_to_string(root.join(&place.file))?;
+        let source = crate::files::read_text(root.join(&place.file))?;
         let mut summary = summary(source.get(place.item).context(
             "cannot list the functions that students write: one was located past the end of its file",
         )?);

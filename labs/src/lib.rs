@@ -5,6 +5,7 @@
 //! | [`manifest`] | `labs/parts/*.toml`: which functions students write, part by part |
 //! | [`config`] | `course.toml`: the graded parts, their weights and the dropped tests |
 //! | [`holes`] | the table of each part's functions, for the chapters |
+//! | [`rules`] | the list of the checkers' rules, for the book |
 //! | [`syntax`] | finds the source text of an item by its path |
 //! | [`stamp`] | generates a student tree: a copy of this one in which those functions say `todo!` |
 //! | [`grade`] | compiles the test suites against a tree's code, and runs each test in separate processes |
@@ -42,6 +43,7 @@
 //! process that ends without such a record has failed its test, regardless of its output and exit status.
 
 pub mod config;
+mod files;
 pub mod grade;
 pub mod handin;
 pub mod holes;
@@ -52,11 +54,14 @@ pub mod parallel;
 pub mod progress;
 pub mod report;
 mod root;
+pub mod rules;
 pub mod stamp;
 pub mod submission;
 pub mod syntax;
+mod test_names;
 pub mod trace;
 pub mod version;
 pub mod watch;
 
+pub use files::read_text;
 pub use root::run_at_root;

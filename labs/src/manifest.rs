@@ -30,6 +30,8 @@ use anyhow::{Context, Result, bail, ensure};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::files::{is_hidden, read_text};
+
 /// The ids of the parts that the target `course` leaves out.
 const OPTIONAL: [&str; 1] = ["5"];
 
@@ -224,11 +226,10 @@ impl Course {
 pub fn read_folder<T: DeserializeOwned>(folder: &Path) -> Result<Vec<T>> {
     let entries = std::fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))?;
     let mut files: Vec<_> = entries.map(|entry| Ok(entry?.path())).collect::<Result<_>>()?;
-    files.retain(|file| file.extension().is_some_and(|e| e == "toml"));
+    files.retain(|file| file.extension().is_some_and(|e| e == "toml") && !is_hidden(file));
     files.sort();
-    let parse = |file: &PathBuf| {
-        toml::from_str(&std::fs::read_to_string(file)?).with_context(|| format!("in {}", file.display()))
-    };
+    let parse =
+        |file: &PathBuf| toml::from_str(&read_text(file)?).with_context(|| format!("in {}", file.display()));
     files.iter().map(parse).collect()
 }
 

@@ -1,4 +1,4 @@
-//! `make progress`: the last complete result of each part, remembered in `target/progress.json`.
+//! `make progress`: the last complete result of each part, remembered in `.progress.json`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -7,16 +7,16 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::config::CourseConfig;
-use crate::grade::Graded;
+use crate::grade::{Graded, digest};
 use crate::manifest::{Course, Part};
 use crate::report::text::say;
-use crate::stamp::tree;
 use crate::submission::Note;
-use crate::syntax::Crates;
 
 /// The file that stores the last result of each part. It is only a cache: if it cannot be read, the parts
 /// count as not run.
-const FILE: &str = "target/progress.json";
+const FILE: &str = ".progress.json";
+/// The place of that file in earlier releases, where `cargo clean` deletes it.
+const OLD_FILE: &str = "target/progress.json";
 
 /// The last result of one part.
 #[derive(Deserialize, Serialize)]
@@ -31,7 +31,8 @@ struct Last {
 }
 
 fn load(root: &Path) -> BTreeMap<String, Last> {
-    let bytes = std::fs::read(root.join(FILE)).unwrap_or_default();
+    let bytes =
+        std::fs::read(root.join(FILE)).or_else(|_| std::fs::read(root.join(OLD_FILE))).unwrap_or_default();
     serde_json::from_slice(&bytes).unwrap_or_default()
 }
 
@@ -59,9 +60,8 @@ pub fn record(root: &Path, course: &Course, parts: &[&Part], graded: &Graded) ->
             Last { points, problem: problem.map(Into::into), sources: sources.clone() },
         );
     }
-    let (file, json) = (root.join(FILE), serde_json::to_vec_pretty(&results)?);
-    let written = std::fs::create_dir_all(root.join("target")).and_then(|()| std::fs::write(file, json));
-    written.with_context(|| format!("cannot write {FILE}"))
+    std::fs::write(root.join(FILE), serde_json::to_vec_pretty(&results)?)
+        .with_context(|| format!("cannot write {FILE}"))
 }
 
 /// Prints the last result of each graded part.
@@ -100,16 +100,4 @@ pub fn show(root: &Path) -> Result<()> {
         ));
     }
     Ok(())
-}
-
-fn digest(root: &Path, course: &Course) -> Result<String> {
-    let (crates, mut hasher) = (Crates::find(root)?, blake3::Hasher::new());
-    for folder in course.student_crates().into_iter().filter_map(|name| crates.folder(name)) {
-        for (file, content) in tree::files(&root.join(folder), &[])? {
-            if file.extension().is_some_and(|end| end == "rs") {
-                hasher.update(&content.bytes);
-            }
-        }
-    }
-    Ok(hasher.finalize().to_hex()[..16].to_owned())
 }

@@ -86,7 +86,7 @@ impl Crates {
     /// Returns the body of the function at `path`.
     pub fn body(&self, path: &str) -> Result<String> {
         let place = self.locate(path)?;
-        let text = std::fs::read_to_string(self.root.join(&place.file))?;
+        let text = crate::files::read_text(self.root.join(&place.file))?;
         Ok(text[place.body.with_context(|| format!("`{path}` is not a function with a body"))?].to_owned())
     }
 

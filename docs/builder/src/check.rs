@@ -1,7 +1,6 @@
 //! Finds broken links in the built book.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
@@ -33,7 +32,7 @@ fn read_pages(out: &Path) -> Result<BTreeMap<PathBuf, Page>> {
     let mut pages = BTreeMap::new();
     for name in tree::names(out, &[])? {
         if name.extension().is_some_and(|extension| extension == "html") {
-            let html = fs::read_to_string(out.join(&name))?;
+            let html = labs::read_text(out.join(&name))?;
             let mut targets = attributes(&html, "href");
             targets.extend(attributes(&html, "src"));
             targets.retain(|target| !target.contains("://") && !target.starts_with("mailto:"));

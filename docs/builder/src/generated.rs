@@ -4,11 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
-use labs::holes;
 use labs::manifest::Course;
 use labs::syntax::Crates;
-
-use crate::rules;
+use labs::{holes, rules};
 
 const OPEN: &str = "<!-- generated: ";
 const CLOSE: &str = " -->";

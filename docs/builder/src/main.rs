@@ -23,7 +23,6 @@ mod links;
 mod pages;
 mod phone;
 mod report;
-mod rules;
 #[cfg(test)]
 mod tests;
 
@@ -68,7 +67,7 @@ fn build(is_thorough: bool) -> Result<()> {
     for name in files.iter().filter(|name| name.extension().is_some_and(|extension| extension == "md")) {
         names.push(name.with_extension("html").display().to_string());
         let page = copy.join("src").join(name);
-        let text = fs::read_to_string(&page)?;
+        let text = labs::read_text(&page)?;
         let changed = pages::prepare(&root, &copy.join("src"), &page, &text, &mut sources, &mut complaints)?;
         fs::write(&page, changed)?;
     }

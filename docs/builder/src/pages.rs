@@ -33,7 +33,7 @@ impl Sources {
     /// Writes one HTML page for each linked source file, below `out/code`.
     pub fn write(&self, out: &Path) -> Result<()> {
         for file in &self.files {
-            let text = fs::read_to_string(self.root.join(file))?;
+            let text = labs::read_text(self.root.join(file))?;
             let page = out.join(page_of(file));
             fs::create_dir_all(
                 page.parent().context("cannot write a source file as HTML: the output path has no folder")?,

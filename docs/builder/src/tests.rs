@@ -3,7 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use crate::{check, generated, links, pages, rules};
+use labs::rules;
+
+use crate::{check, generated, links, pages};
 
 #[test]
 fn links_are_found_outside_code_only() {

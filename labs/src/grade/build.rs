@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 pub use super::selection::Effort;
 use super::selection::Selection;
+use crate::files::copy_program;
 pub use crate::manifest::suite_manifest;
 
 /// Time limit for compiling one suite in the sandbox: about ten times the normal duration.
@@ -411,7 +412,7 @@ fn keep(worker: &Path, root: &Path, effort: Effort) -> Result<PathBuf> {
             let _ = std::fs::remove_file(entry.path());
         }
     }
-    std::fs::copy(worker, &kept).with_context(|| format!("cannot write {}", kept.display()))?;
+    copy_program(worker, &kept)?;
     Ok(kept)
 }
 

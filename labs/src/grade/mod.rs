@@ -3,6 +3,7 @@
 
 pub mod build;
 pub mod confirm;
+mod digest;
 mod fixcheck;
 mod observer;
 mod options;
@@ -20,6 +21,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 pub use build::COMPILING_MAX;
+pub(crate) use digest::digest;
 pub use fixcheck::fixcheck;
 pub use observer::{Silent, Watch};
 pub use options::{Options, WIDEST};
@@ -58,6 +60,7 @@ pub(crate) fn grade_until(
     simulate: Simulate,
 ) -> Result<Graded> {
     let (name, parts) = options.config.target(course, target)?;
+    let sources = digest(root, course)?;
     let untouched = Untouched::find(root, course, parts.iter().copied());
     let options = &Options { untouched, ..options.clone() };
     let mut graded = Graded::new(&name);
@@ -71,7 +74,7 @@ pub(crate) fn grade_until(
          for it. It earns no points; `make help` lists the parts"
     );
     let by_part = if options.builder.is_empty() && options.part_time.is_none() {
-        stages::run(root, &parts, course, options, watch, simulate)?
+        stages::run(root, &parts, course, options, watch, simulate, sources)?
     } else {
         run_with_limits(root, &parts, course, options, watch)?
     };

@@ -12,9 +12,11 @@ use anyhow::Result;
 use verdict::{TestInfo, TestKind};
 
 use super::build::{self, CompileErrors, Order};
+use super::digest::digest;
 use super::programs::{build_suites, launcher};
 use super::queue::Queue;
 use super::selection::has_simulations;
+use super::untouched::Untouched;
 use super::{Options, PartResults, Selection, Status, Watch};
 use crate::manifest::{Course, Part};
 
@@ -25,7 +27,8 @@ pub(crate) enum Simulate {
     IfUnitTestsPass,
 }
 
-/// Builds and runs the tests of `parts`. Returns their results, or the compile errors.
+/// Builds and runs the tests of `parts`. Returns their results, or the compile errors. `sources` is the
+/// [`digest`] of the code that `options.untouched` describes.
 pub(super) fn run(
     root: &Path,
     parts: &[&Part],
@@ -33,6 +36,7 @@ pub(super) fn run(
     options: &Options,
     watch: &dyn Watch,
     simulate: Simulate,
+    mut sources: String,
 ) -> Result<Result<Vec<PartResults>, CompileErrors>> {
     let jobs = Some(options.jobs).filter(|jobs| *jobs != Options::default().jobs);
     let cancelled = || options.cancelled.load(Ordering::Relaxed);
@@ -50,9 +54,17 @@ pub(super) fn run(
     std::thread::scope(|scope| {
         // The build is repeated in the foreground, which reports its errors.
         let early = scope.spawn(|| early.iter().for_each(|suite| drop(optimised(suite, true))));
-        let programs = match build_suites(parts, quick)? {
-            Ok(programs) => programs,
-            Err(errors) => return Ok(Err(errors)),
+        let options = &mut options.clone();
+        // A first build takes minutes, during which the student may save code. The tests must run that code.
+        let programs = loop {
+            let built = build_suites(parts, quick)?;
+            let now = digest(root, course)?;
+            match built {
+                _ if now != sources => sources = now,
+                Ok(programs) => break programs,
+                Err(errors) => return Ok(Err(errors)),
+            }
+            options.untouched = Untouched::find(root, course, parts.iter().copied());
         };
         let programs: Vec<_> =
             programs.into_iter().map(|(part, program)| (part, launcher(program, options))).collect();

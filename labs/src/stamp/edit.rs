@@ -57,6 +57,32 @@ pub fn apply(text: &str, edits: &[Edit]) -> Result<String> {
     Ok(result)
 }
 
+/// Does what [`apply`] does, and also removes the white space that rustfmt would remove where adjacent items were
+/// deleted: a second blank line, and the line break in a block that is now empty.
+pub fn apply_formatted(text: &str, edits: &[Edit]) -> Result<String> {
+    /// Marks the place of a deletion. Rust source does not contain this character.
+    const GAP: char = '\0';
+    let mark = |edit: &Edit| match edit.text.is_empty() {
+        true => Edit { text: GAP.into(), ..edit.clone() },
+        false => edit.clone(),
+    };
+    let marked = apply(text, &edits.iter().map(mark).collect::<Vec<_>>())?;
+    let mut result = String::with_capacity(marked.len());
+    for mut piece in marked.split(GAP) {
+        if result.ends_with("\n\n") || result.ends_with("{\n") {
+            piece = piece.trim_start_matches('\n');
+        }
+        if result.ends_with("{\n") && piece.trim_start().starts_with('}') {
+            result.pop();
+            piece = piece.trim_start();
+        } else if result.ends_with("\n\n") && piece.trim_start().starts_with('}') {
+            result.pop();
+        }
+        result.push_str(piece);
+    }
+    Ok(result)
+}
+
 /// Returns the block `{ inside }`, indented as rustfmt would indent it. `body` is the byte range in `text` of
 /// the function body that the block will replace.
 pub fn block(text: &str, body: &Range<usize>, inside: &str) -> String {
@@ -103,7 +129,7 @@ pub fn without_tests(text: &str) -> Result<(String, Vec<String>)> {
             modules.push(module.ident.to_string());
         }
     }
-    Ok((apply(text, &edits)?, modules))
+    Ok((apply_formatted(text, &edits)?, modules))
 }
 
 #[cfg(test)]

@@ -5,15 +5,18 @@
 //! student must write (a *hole*) gets the body `todo!("2aa: <path>")`, and the solution's helpers are
 //! removed. The rest of the source is unchanged. Files that students do not need (`leave_out` in
 //! `labs/stamp.toml`) are not copied, and files that only students need (`labs/overlay`) are added. Lints
-//! about unused code are turned off, since a `todo!` body uses nothing. No crate keeps its own tests.
+//! about style and unused code are turned off. No crate keeps its own tests, and `cargo test` runs the graded
+//! ones instead.
 //!
 //! A harder difficulty [`level`] removes more code. Parts that are handed out solved can be obfuscated
 //! ([`seal`]).
 
+mod cargo_tests;
 pub mod edit;
 pub mod handout;
 pub mod level;
 pub mod links;
+mod lints;
 mod lock;
 pub mod passages;
 pub mod seal;
@@ -27,10 +30,11 @@ use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
 use crate::config::CourseConfig;
-use crate::holes;
 pub use crate::manifest::hole_body;
 use crate::manifest::{Course, Hole, Part};
 use crate::syntax::{Crates, is_rust, submodule_folder};
+use crate::{holes, rules};
+pub use cargo_tests::CARGO_TESTS;
 use edit::Edit;
 use level::OpenLevel;
 pub use tree::MARK;
@@ -216,7 +220,7 @@ impl Stamper {
                 )
             })?;
             let text = std::str::from_utf8(&content.bytes).with_context(|| format!("{}", file.display()))?;
-            content.bytes = edit::apply(text, edits)?.into_bytes();
+            content.bytes = edit::apply_formatted(text, edits)?.into_bytes();
         }
         self.select_passages(&mut files)?;
         self.drop_modules(&parts, &mut files);
@@ -231,10 +235,13 @@ impl Stamper {
         }
         self.drop_given_tests(&mut files)?;
         self.list_holes(solved.into_iter().chain(&open), &mut files)?;
+        self.list_rules(&mut files)?;
+        cargo_tests::add(&self.root, &self.config, &self.course, &parts, &mut files)?;
         for (file, content) in
             files.iter_mut().filter(|(file, _)| file.extension().is_some_and(|e| e == "md"))
         {
-            let text = std::str::from_utf8(&content.bytes)?;
+            let text =
+                std::str::from_utf8(&content.bytes).with_context(|| format!("in {}", file.display()))?;
             content.bytes = links::unlink(file, text, &left_out).into_bytes();
         }
         self.finish(&parts, &mut files)?;
@@ -257,7 +264,7 @@ impl Stamper {
         let manifest = files
             .get_mut(Path::new("Cargo.toml"))
             .context("cannot generate the starter code: the course's repository has no Cargo.toml")?;
-        let text = relax(std::str::from_utf8(&manifest.bytes)?)?;
+        let text = lints::relax(std::str::from_utf8(&manifest.bytes)?)?;
         manifest.bytes = fewer_members(&text, &self.settings.leave_out).into_bytes();
         let first = parts.first().map_or("none", |part| part.id.as_str());
         let level = if self.level.is_some() { "open" } else { "guided" };
@@ -295,6 +302,14 @@ impl Stamper {
                 content.bytes = text.replace(&mark, table.trim_end()).into_bytes();
             }
         }
+        Ok(())
+    }
+
+    /// Inserts the checkers' rules into the book's page about them.
+    fn list_rules(&self, files: &mut tree::Files) -> Result<()> {
+        let Some(page) = files.get_mut(Path::new("docs/src/rules.md")) else { return Ok(()) };
+        let (text, list) = (std::str::from_utf8(&page.bytes)?, rules::sections(&self.root)?);
+        page.bytes = text.replace("<!-- generated: rules -->", list.trim_end()).into_bytes();
         Ok(())
     }
 
@@ -429,7 +444,7 @@ fn drop_tests(crates: &Crates, files: &mut tree::Files) -> Result<()> {
     let is_source = |file: &Path| is_rust(file) && crates.module_of(file).is_some();
     for (file, content) in files.iter_mut().filter(|(file, _)| is_source(file)) {
         // Parsing is slow, and most files have no tests.
-        if !std::str::from_utf8(&content.bytes)?.contains("#[cfg(test)]") {
+        if !String::from_utf8_lossy(&content.bytes).contains("#[cfg(test)]") {
             continue;
         }
         let text = String::from_utf8(std::mem::take(&mut content.bytes))?;
@@ -441,21 +456,6 @@ fn drop_tests(crates: &Crates, files: &mut tree::Files) -> Result<()> {
         !gone.iter().any(|module| file.starts_with(module) || *file == module.with_extension("rs"))
     });
     Ok(())
-}
-
-/// Turns off the lints about unused code in a Cargo manifest, because functions whose body is `todo!` leave
-/// variables, imports and helpers unused.
-fn relax(manifest: &str) -> Result<String> {
-    const HEAD: &str = "[workspace.lints.rust]\n";
-    ensure!(
-        manifest.contains(HEAD),
-        "Cargo.toml has no [workspace.lints.rust] section: add it, so that student trees can allow the \
-         unused code that unwritten functions cause"
-    );
-    let unused = format!(
-        "{HEAD}# A body that is not written yet uses nothing.\nunused = {{ level = \"allow\", priority = -2 }}\n"
-    );
-    Ok(manifest.replacen(HEAD, &unused, 1).replace("\ntodo = \"deny\"\n", "\n"))
 }
 
 /// Removes the packages in `leave_out` from the workspace members of a Cargo manifest.

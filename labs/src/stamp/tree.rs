@@ -9,6 +9,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 
+use crate::files::{is_hidden, read_text};
 use crate::syntax::Crates;
 
 /// The file that marks a folder as a generated student tree, and lists the parts that the student must write.
@@ -92,7 +93,17 @@ fn tracked(root: &Path) -> Result<Vec<PathBuf>> {
         .context("cannot run git, which is needed to list the repository's files")?;
     ensure!(output.status.success(), "git: {}", String::from_utf8_lossy(&output.stderr).trim_end());
     let listed = output.stdout.split(|byte| *byte == 0).filter(|name| !name.is_empty());
-    Ok(listed.map(|name| OsStr::from_bytes(name).into()).collect())
+    Ok(listed
+        .map(|name| OsStr::from_bytes(name).into())
+        .filter(|name: &PathBuf| !is_metadata(name))
+        .collect())
+}
+
+/// Returns whether a desktop has written `file` to describe a folder or another file, as macOS writes
+/// `.DS_Store` and `._lib.rs`.
+fn is_metadata(file: &Path) -> bool {
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    name.starts_with("._") || [".DS_Store", "Thumbs.db", "desktop.ini"].contains(&&*name)
 }
 
 /// Returns the abbreviated commit of the course at `root`, which is a git checkout or the output of
@@ -165,8 +176,9 @@ pub fn overlay(folder: &Path, part: &str, files: &mut Files) -> Result<()> {
     if folder.is_dir() {
         walk(folder, Path::new(""), &mut names)?;
     }
-    for name in names {
-        let text = std::fs::read_to_string(folder.join(&name))?;
+    // Editors keep their swap and lock files under hidden names.
+    for name in names.into_iter().filter(|name| !is_hidden(name)) {
+        let text = read_text(folder.join(&name))?;
         files.insert(name, Content::new(text.replace("{{part}}", part)));
     }
     Ok(())
@@ -238,14 +250,15 @@ pub fn relabel(files: &mut Files, label: &str) -> Result<()> {
     Ok(())
 }
 
-/// Adds the paths of all files below `root/folder` to `names`, skipping `.git` and `target`.
+/// Adds the paths of all files below `root/folder` to `names`, skipping `.git`, `target` and a desktop's
+/// metadata.
 fn walk(root: &Path, folder: &Path, names: &mut Vec<PathBuf>) -> Result<()> {
     let path = root.join(folder);
     for entry in std::fs::read_dir(&path).with_context(|| format!("cannot read {}", path.display()))? {
         let entry = entry?;
         let name = folder.join(entry.file_name());
         let kind = entry.file_type()?;
-        if kind.is_file() {
+        if kind.is_file() && !is_metadata(&name) {
             names.push(name);
         } else if kind.is_dir() && entry.file_name() != ".git" && entry.file_name() != "target" {
             walk(root, &name, names)?;

@@ -16,9 +16,9 @@ use crate::manifest::{Course, suite_manifest};
 
 /// The folder with the manifest and the lock file of the second workspace.
 const PROGRAMS: &str = "labs/programs";
-/// The folders of the programs that grade. With the test suites and their dependencies, they stay in the first
+/// The folders of the packages that grade. With the test suites and their dependencies, they stay in the first
 /// workspace.
-const GRADERS: [&str; 2] = ["labs", "labs/grader"];
+const GRADERS: [&str; 3] = ["labs", "labs/grader", "tests/graded"];
 
 /// A member of the course's workspace.
 struct Member {
@@ -167,7 +167,7 @@ fn without_unknown_profiles(manifest: &str, lock: &str) -> String {
 }
 
 /// Splits a TOML file into its tables, each with the comments directly above its header.
-fn sections(text: &str) -> Vec<&str> {
+pub(super) fn sections(text: &str) -> Vec<&str> {
     let (mut starts, mut comment, mut at) = (vec![0], None, 0);
     for line in text.split_inclusive('\n') {
         if line.starts_with('[') {
@@ -180,7 +180,7 @@ fn sections(text: &str) -> Vec<&str> {
     starts.windows(2).map(|pair| &text[pair[0]..pair[1]]).collect()
 }
 
-fn header(section: &str) -> &str {
+pub(super) fn header(section: &str) -> &str {
     section.lines().find(|line| line.starts_with('[')).unwrap_or_default()
 }
 

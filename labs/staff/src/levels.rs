@@ -106,7 +106,7 @@ pub(crate) fn put_back(root: &Path, guided: &Stamper, out: &Path) -> Result<()> 
 fn core(tree: &Examined<'_>, name: &str, parts: &[String]) -> Result<usize> {
     let Examined { root, stamper, out, .. } = *tree;
     let folder = root.join(CORES).join(name);
-    let about: Core = toml::from_str(&std::fs::read_to_string(folder.join(ABOUT))?)
+    let about: Core = toml::from_str(&labs::read_text(folder.join(ABOUT))?)
         .with_context(|| format!("in {CORES}/{name}/{ABOUT}"))?;
     let solved = parts.iter().filter(|part| !about.parts.contains(part)).cloned().collect();
     stamper.stamp(&Open::AllBut(solved), out, true)?;

@@ -98,7 +98,7 @@ pub fn hand_written(
 ) -> Result<BTreeMap<PathBuf, String>> {
     let changed = edits(crates, bodies)?;
     let change = |(file, edits): (PathBuf, Vec<Edit>)| {
-        let text = edit::apply(&std::fs::read_to_string(folder.join(&file))?, &edits)?;
+        let text = edit::apply(&labs::read_text(folder.join(&file))?, &edits)?;
         Ok((file, text))
     };
     changed.into_iter().map(change).collect()

@@ -190,7 +190,7 @@ pub fn judges(root: &Path) -> Result<u8> {
 /// function in a later part, because [`parts`] checks that the tests pass without it.
 pub(crate) fn can_affect(root: &Path, stamper: &Stamper, injection: &Injection, part: &Part) -> Result<bool> {
     let manifest: toml::Table =
-        toml::from_str(&std::fs::read_to_string(root.join(build::suite_manifest(&part.suite)))?)?;
+        toml::from_str(&labs::read_text(root.join(build::suite_manifest(&part.suite)))?)?;
     let needs =
         manifest.get("dependencies").context("the test suite's Cargo.toml has no [dependencies] section")?;
     let is_linked = |path: &str| path.split("::").next().is_some_and(|name| needs.get(name).is_some());
@@ -347,7 +347,7 @@ pub(crate) fn build_suites(
     let (mut workers, mut warned) = (BTreeMap::new(), Vec::new());
     for suite in stamper.course().suites() {
         let manifest = out.join(build::suite_manifest(suite));
-        let text = std::fs::read_to_string(&manifest)?;
+        let text = labs::read_text(&manifest)?;
         // The worker is already renamed if this tree was built before with other files.
         if !text.contains(&format!("{suite}-worker-stamped")) {
             std::fs::write(&manifest, build::rename_worker(&text, suite, "stamped")?)?;

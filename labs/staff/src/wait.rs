@@ -67,7 +67,7 @@ fn edit(tree: &Path, hole: &Hole, line: &str) -> Result<()> {
         format!("cannot make the benchmark's edit: the function `{}` has no body", hole.path)
     })?;
     let file = tree.join(place.file);
-    let mut text = std::fs::read_to_string(&file)?;
+    let mut text = labs::read_text(&file)?;
     text.insert_str(body.start + "{".len(), &format!("\n{line}"));
     Ok(std::fs::write(file, text)?)
 }

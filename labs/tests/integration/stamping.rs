@@ -8,8 +8,10 @@
 //! After an intended change, `UPDATE_GOLDEN=1 cargo test -p labs --test integration stamping::` rewrites the expected
 //! output. Review the diff before you commit it.
 
+use std::collections::BTreeSet;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use labs::stamp::{Open, Stamper, tree};
 use labs::submission::handout;
@@ -72,6 +74,47 @@ fn what_an_instructor_has_put_beside_the_course_goes_to_no_student() {
     }
     tree::write(&files, course.path(), true).unwrap();
     assert_eq!(stamped(), before);
+}
+
+#[test]
+fn the_files_that_a_mac_leaves_in_every_folder_change_nothing() {
+    let course = tempfile::tempdir().unwrap();
+    let stamped = || Stamper::new(course.path()).unwrap().files(&from("1")).unwrap();
+    let mut files = tree::files(&golden("in"), &[]).unwrap();
+    tree::write(&files, course.path(), false).unwrap();
+    let before = stamped();
+    for file in files.clone().keys() {
+        for name in [".DS_Store".to_owned(), format!("._{}", file.file_name().unwrap().display())] {
+            files.insert(file.with_file_name(name), tree::Content::new(b"\0\x05\x16\x07\xff"));
+        }
+    }
+    tree::write(&files, course.path(), true).unwrap();
+    assert_eq!(stamped(), before);
+}
+
+#[test]
+fn student_trees_are_formatted_and_list_the_rules() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let (sealed, open) =
+        (Stamper::new(&root).unwrap().sealed(), Stamper::new(&root).unwrap().open_level().unwrap());
+    let mut changed = BTreeSet::new();
+    // In the later trees, files have solved and unsolved functions side by side.
+    for (stamper, part) in [(&sealed, "2ab"), (&open, "1"), (&open, "2c-store")] {
+        let (files, _) = stamper.files(&from(part)).unwrap();
+        assert!(String::from_utf8_lossy(&files[Path::new("docs/src/rules.md")].bytes).contains("### R1: "));
+        let sources = files.into_iter().filter(|(file, _)| file.extension() == Some("rs".as_ref()));
+        changed.extend(sources.map(|(file, content)| (file, content.bytes)));
+    }
+    changed.retain(|(file, bytes)| std::fs::read(root.join(file)).ok().as_ref() != Some(bytes));
+    for (file, bytes) in changed {
+        let mut rustfmt = Command::new("rustfmt");
+        rustfmt.args(["--edition=2024", "--check"]).current_dir(&root);
+        let mut rustfmt = rustfmt.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        rustfmt.stdin.take().unwrap().write_all(&bytes).unwrap();
+        let output = rustfmt.wait_with_output().unwrap();
+        let diff = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() && diff.is_empty(), "{}: {diff}", file.display());
+    }
 }
 
 #[test]

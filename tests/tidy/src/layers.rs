@@ -30,6 +30,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("tests/raft", &["proto", "raft", "verdict", "harness"]),
     ("tests/cluster", &["proto", "raft", "kv", "scheduler", "verdict", "harness", "raft-tests"]),
     ("tests/client", &["proto", "percolator", "verdict", "harness"]),
+    ("tests/graded", &[]),
     ("tests/releases", &[]),
     ("tests/tidy", &[]),
     ("tests/chart", &[]),

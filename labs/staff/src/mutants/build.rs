@@ -74,7 +74,7 @@ fn guilty(folder: &Path, errors: &CompileErrors) -> Result<BTreeSet<u16>> {
         let (file, line) = error.at.rsplit_once(':').with_context(|| error.rendered.clone())?;
         let text = match texts.get(file) {
             Some(text) => text,
-            None => texts.entry(file).or_insert(std::fs::read_to_string(folder.join(file))?),
+            None => texts.entry(file).or_insert(labs::read_text(folder.join(file))?),
         };
         match planted::arm_at(text, line.parse()?) {
             Some(number) => drop(numbers.insert(number)),

@@ -177,7 +177,7 @@ impl<'a> Entered<'a> {
     /// Returns their total number, and the unreached ones. Code that follows an unreached statement in the
     /// same block is not listed separately.
     pub fn missing<'p>(&self, places: &'p [Place]) -> Result<(usize, Vec<&'p Place>)> {
-        let entered = std::fs::read_to_string(&self.file)?;
+        let entered = labs::read_text(&self.file)?;
         let entered: BTreeSet<usize> = entered.lines().filter_map(|number| number.parse().ok()).collect();
         let (mut count, mut missing) = (0, Vec::<&Place>::new());
         let ours = |place: &Place| self.part.holes.iter().any(|hole| hole.path == place.path);

@@ -34,7 +34,7 @@ fn folder(root: &Path) -> PathBuf {
 pub(super) fn features(root: &Path) -> Result<usize> {
     let (course, mut problems) = (Course::load(root)?, 0);
     for suite in course.suites() {
-        let manifest = std::fs::read_to_string(root.join(labs::manifest::suite_manifest(suite)))?;
+        let manifest = labs::read_text(root.join(labs::manifest::suite_manifest(suite)))?;
         let parts = course.parts.iter().map(|part| format!("part-{}", part.id));
         for feature in
             parts.chain(["simulations".into()]).filter(|name| manifest.contains(&format!("\n{name} = [")))

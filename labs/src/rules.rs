@@ -1,5 +1,6 @@
 //! Generates the book page that lists the correctness rules that the tests check. The rules are read from the
-//! checkers' source code, and each gets one section.
+//! checkers' source code, and each gets one section. The page's source contains only a placeholder, which is
+//! replaced when a student tree is generated, and when the book is built.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -8,7 +9,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 
 /// The source files that declare the correctness rules that the tests check.
-pub const RULES: [&str; 5] = [
+pub const RULES: &[&str] = &[
     "tests/raft/src/check/rules.rs",
     "tests/raft/src/sim/laws.rs",
     "tests/cluster/src/check/rules.rs",
@@ -44,6 +45,7 @@ pub fn sections(root: &Path) -> Result<String> {
 
 /// A correctness rule that the tests check, as parsed from the source file that declares it.
 #[derive(Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Rule {
     /// The rule's id, as in `R13`.
     pub id: String,
