@@ -2,7 +2,7 @@
 
 # The variables that users set. A value may be a file name that a student chose, so neither make nor the shell may
 # evaluate it: each is frozen here and exported, and recipes read it as "$$NAME". Only FLAGS is shell text.
-INPUTS := ALONE ATTACKS AUDIT BASE BLAMED CLASS COURSE DATA DIR ETCD FORMAT FROM GIT GONE JOBS JSON KEY KILLS LEVEL LEVELS ONCE ONLY \
+INPUTS := ALONE ATTACKS AUDIT BASE BLAMED CLASS COURSE DATA DEBUGGER DIR ETCD FORMAT FROM GIT GONE JOBS JSON KEY KILLS LEVEL LEVELS ONCE ONLY \
           OUT PART PLAN QUICK REGIONS ROSTER RUNS RUST_LOG SAMPLE SCALE SEALED SEED SEEDS SHARD STORES SUBMISSION SUBMISSIONS \
           SURVIVORS TEST TRACE TURNS TXN UPSTREAM VERBOSE
 $(foreach name,$(INPUTS),$(if $(value $(name)),$(eval override $(name) := $$(value $(name)))$(eval export $(name))))
@@ -28,7 +28,7 @@ HOW := $(if $(SEEDS),--seeds "$$SEEDS") $(if $(SEED),--seed "$$SEED") $(if $(BAS
 PARTS := project1 project2aa project2ab project2ac project2a project2b project2c-raft project2c-store project2c \
          project2 project3a project3b project3c project3 project4a project4b project4c project4 project5
 
-.PHONY: help course $(PARTS) watch fixcheck progress handin update demo filesystem playground docs fix test
+.PHONY: help course $(PARTS) watch debug fixcheck progress handin update demo filesystem playground docs fix test
 
 help:
 	@echo 'The course:'
@@ -57,7 +57,8 @@ help:
 	@echo '  TEST=name SEEDS=n SEED=s BASE=n AUDIT=1 PLAN=file TRACE=1 JSON=file'
 	@echo '  VERBOSE=1 lists every test; JOBS=n runs at most n processes at a time'
 	@echo '  make watch PART=2aa       runs the tests again whenever you save'
-	@echo '  make fixcheck PLAN=file   replays a saved failure with 300 other seeds'
+	@echo '  make debug TEST=name      runs one test in gdb or lldb; SEED=n or PLAN=file'
+	@echo '  make fixcheck PLAN=file   replays a saved failure with many other timings'
 	@echo ''
 	@echo 'In a student tree:'
 	@echo '  make progress             the last result of each part; runs no test'
@@ -85,8 +86,12 @@ course $(PARTS):
 watch:
 	@$(LAB) watch $(call need,PART,make watch needs PART=2aa or another part) $(HOW)
 
+debug:
+	@$(LAB) debug $(if $(PLAN),--plan "$$PLAN" $(if $(TEST),--test "$$TEST"),--test $(call need,TEST,make debug needs TEST=name or PLAN=file)) \
+		$(if $(SEED),--seed "$$SEED") $(if $(BASE),--base "$$BASE") $(if $(DEBUGGER),--debugger "$$DEBUGGER")
+
 fixcheck:
-	@$(LAB) fixcheck $(call need,PLAN,make fixcheck needs PLAN=failures/….json) $(JOBS_FLAG)
+	@$(LAB) fixcheck $(call need,PLAN,make fixcheck needs PLAN=failures/….json) $(if $(RUNS),--runs "$$RUNS") $(JOBS_FLAG)
 
 progress:
 	@$(LAB) progress

@@ -18,7 +18,7 @@ pub const FILE: &str = "course.toml";
 
 /// The tests of Raft's extensions. `dropped_tests` may name them, although trees of the open level list them
 /// only if the student takes the optional exercise.
-const EXTENSION_TESTS: &[&str] = &[
+pub(crate) const EXTENSION_TESTS: &[&str] = &[
     "2aa::heartbeat_context_comes_back",
     "2aa::heartbeats_carry_their_context",
     "2aa::late_pre_candidate_is_told",

@@ -12,9 +12,9 @@ use clap::{Args, Parser, Subcommand};
 
 use labs::config::CourseConfig;
 use labs::grade::build::CompileErrors;
-use labs::grade::{self, Options, Selection};
+use labs::grade::{self, Options, Rarity, Selection};
 use labs::manifest::{Course, Part};
-use labs::report::text::{say, width};
+use labs::report::text::{say, short, width};
 use labs::report::{costs, explain, json, notes, scorecard};
 use labs::{handin, home};
 
@@ -41,12 +41,15 @@ enum Command {
     Fixcheck {
         /// The file in which the failing simulation run was saved.
         plan: PathBuf,
-        /// Number of replays, each with different random message delays and losses.
-        #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..))]
-        runs: u64,
+        /// Number of replays, each with different random message delays and losses. By default, it depends on how
+        /// rarely the code with the bug fails them.
+        #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+        runs: Option<u64>,
         #[command(flatten)]
         jobs: Jobs,
     },
+    /// Run one test in a debugger: in one process, without limits or optimisation.
+    Debug(Debug),
     /// Check this tree against the submission rules, and write handin.zip.
     Handin {
         /// The part or group of parts to check. By default, the parts in the crates that you have changed.
@@ -96,6 +99,25 @@ struct Grade {
 }
 
 #[derive(Args)]
+struct Debug {
+    /// The test's name, or a text that only its name contains.
+    #[arg(long, value_name = "NAME")]
+    test: Option<String>,
+    /// The seed of a simulation. By default, its saved failure runs, or else seed 0.
+    #[arg(long, value_name = "N")]
+    seed: Option<u64>,
+    /// The base seed, from which all other seeds are derived.
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    base: u64,
+    /// Replay the simulation run saved in this file.
+    #[arg(long, value_name = "FILE")]
+    plan: Option<PathBuf>,
+    /// The debugger; `none` only builds. By default, the one that is installed.
+    #[arg(long, value_parser = ["gdb", "lldb", "none"])]
+    debugger: Option<String>,
+}
+
+#[derive(Args)]
 struct Jobs {
     /// Maximum number of concurrent test processes and compilers. The default is the number of CPUs.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
@@ -114,6 +136,7 @@ fn main() -> ExitCode {
         Command::Grade(asked) => grade(root, &asked),
         Command::Watch(asked) => watch(root, &asked),
         Command::Fixcheck { plan, runs, jobs } => fixcheck(root, &plan, runs, jobs.count()),
+        Command::Debug(asked) => debug(root, asked),
         Command::Handin { target } => handin::handin(root, target.as_deref()),
         Command::Progress => labs::progress::show(root).map(|()| 0),
         Command::Parts => parts(root),
@@ -195,7 +218,10 @@ fn grade(root: &Path, asked: &Grade) -> Result<u8> {
     if options.test.is_none() && options.seed.is_none() && options.plan.is_none() {
         labs::progress::record(root, &course, &parts, &graded)?;
     }
-    Ok(graded.status())
+    // An optional test has no points to miss.
+    let is_unmet =
+        options.test.is_some() && graded.tests.iter().any(|test| test.status != grade::Status::Passed);
+    Ok(graded.status().max(is_unmet.into()))
 }
 
 fn watch(root: &Path, asked: &Grade) -> Result<u8> {
@@ -215,7 +241,7 @@ fn read_plan(file: &Path, test: Option<&str>) -> Result<verdict::Plan> {
         .with_context(|| format!("{} does not contain a saved simulation run to replay", file.display()))
 }
 
-fn fixcheck(root: &Path, file: &Path, runs: u64, jobs: usize) -> Result<u8> {
+fn fixcheck(root: &Path, file: &Path, runs: Option<u64>, jobs: usize) -> Result<u8> {
     let course = Course::load(root)?;
     let plan = read_plan(file, None)?;
     let options = Options { plan_path: Some(file.into()), width: width(), jobs, ..Options::bare() };
@@ -227,12 +253,69 @@ fn fixcheck(root: &Path, file: &Path, runs: u64, jobs: usize) -> Result<u8> {
             return Ok(2);
         }
     };
+    let rarity = runs.is_none().then(|| Rarity::measure(&course, &program, part, &plan, &options)).flatten();
+    match rarity {
+        Some(Rarity { failed, runs, .. }) => {
+            println!("fixcheck: the code that had the bug fails {failed} of {runs} runs");
+        }
+        None if runs.is_none() => {
+            println!(
+                "fixcheck: the build that had the bug is gone, so it is unknown how rare the failure is"
+            );
+        }
+        None => {}
+    }
+    let runs = runs.unwrap_or(Rarity::runs_needed(rarity));
     let (failed, first) = grade::fixcheck(&course, program, part, &plan, runs, &options)?;
     if let Some(result) = first {
         say(explain::failure(&result, &options));
     }
     println!("fixcheck: {}/{runs} runs of {} passed", runs - failed, plan.test);
+    if failed == 0 && !rarity.is_some_and(|rarity| rarity.is_conclusive()) {
+        println!(
+            "A rare bug can pass these runs. Also try: make {} TEST={} SEEDS=1000",
+            part.target(),
+            short(&plan.test)
+        );
+    }
     Ok(u8::from(failed > 0))
+}
+
+fn debug(root: &Path, asked: Debug) -> Result<u8> {
+    let course = Course::load(root)?;
+    let is_installed = |name: &&str| std::process::Command::new(name).arg("--version").output().is_ok();
+    let preferred = if cfg!(target_os = "macos") { ["lldb", "gdb"] } else { ["gdb", "lldb"] };
+    let debugger = match asked.debugger.as_deref() {
+        Some("none") => None,
+        Some(name) => {
+            Some(Some(name).filter(is_installed).with_context(|| format!("{name} is not installed"))?)
+        }
+        None => Some(
+            preferred
+                .into_iter()
+                .find(is_installed)
+                .context("no debugger is installed: install gdb or lldb")?,
+        ),
+    };
+    let plan = asked.plan.as_deref().map(|file| read_plan(file, asked.test.as_deref())).transpose()?;
+    let Debug { test, seed, base: base_seed, plan: plan_path, .. } = asked;
+    let options = Options { test, seed, base_seed, plan, plan_path, ..Options::default() };
+    let run = match grade::prepare_debugging(root, &course, &options)? {
+        Ok(run) => run,
+        Err(errors) => {
+            compile_errors(&course, &errors);
+            return Ok(2);
+        }
+    };
+    let Some(debugger) = debugger else {
+        say(format!("{}: {}", run.title, run.command()));
+        return Ok(0);
+    };
+    say(format!(
+        "{}\nSet a breakpoint with `b FILE:LINE`, then type `run`. See docs/src/debugging.md.",
+        run.title
+    ));
+    Err(run.start(debugger))
 }
 
 fn parts(root: &Path) -> Result<u8> {

@@ -50,8 +50,12 @@ mod tests {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         for part in &Course::load(&root).unwrap().parts {
             let sources = sources(&root, part).unwrap();
-            let points =
-                |(_, rest): (&str, &str)| rest.split(',').nth(1).unwrap().trim().parse::<u32>().unwrap();
+            // The first number after the name is the test's points at the guided level.
+            let points = |(_, rest): (&str, &str)| {
+                rest.split(|c: char| !c.is_ascii_digit())
+                    .find_map(|digits| digits.parse::<u32>().ok())
+                    .unwrap()
+            };
             let found: u32 = sources.iter().flat_map(|source| declarations(source)).map(points).sum();
             assert_eq!(found, part.points, "part {}", part.id);
         }

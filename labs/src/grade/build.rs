@@ -132,6 +132,8 @@ pub(super) struct Order<'a> {
     pub jobs: Option<usize>,
     /// Whether the build runs at a low CPU priority and prints nothing.
     pub in_background: bool,
+    /// The packages that get full debug information. The others are shared with the usual build.
+    pub with_debug_info: Vec<String>,
     pub cancelled: &'a (dyn Fn() -> bool + Sync),
 }
 
@@ -144,6 +146,7 @@ impl<'a> Order<'a> {
             starter: &[],
             jobs: None,
             in_background: false,
+            with_debug_info: Vec::new(),
             cancelled: &|| false,
         }
     }
@@ -294,6 +297,9 @@ fn build_command(root: &Path, order: &Order<'_>, profile: &str) -> Command {
     cargo.args(["--profile", profile]).args(order.jobs.map(|jobs| format!("--jobs={jobs}")));
     if let Some(features) = &order.selection.features {
         cargo.args(["--no-default-features", "--features", &features.join(",")]);
+    }
+    for package in &order.with_debug_info {
+        cargo.arg(format!("--config=profile.{profile}.package.{package}.debug=true"));
     }
     let loud = std::io::stderr().is_terminal();
     cargo.arg(if loud { "--message-format=json-diagnostic-rendered-ansi" } else { "--message-format=json" });

@@ -3,6 +3,7 @@
 
 pub mod build;
 pub mod confirm;
+mod debug;
 mod digest;
 mod fixcheck;
 mod observer;
@@ -21,8 +22,9 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 pub use build::COMPILING_MAX;
+pub use debug::{DebugRun, prepare_debugging};
 pub(crate) use digest::digest;
-pub use fixcheck::fixcheck;
+pub use fixcheck::{Rarity, fixcheck};
 pub use observer::{Silent, Watch};
 pub use options::{Options, WIDEST};
 pub use programs::program;
@@ -89,6 +91,10 @@ pub(crate) fn grade_until(
     };
     let available: usize = by_part.iter().map(|part| part.available).sum();
     by_part.into_iter().for_each(|part| graded.add(part.results));
+    if graded.tests.iter().any(TestResult::has_hung) && options.test.is_none() && !options.is_one_run() {
+        // The tests that did not run earn no points.
+        graded.max = graded.sealed_points() + parts.iter().map(|part| part.points).sum::<u32>();
+    }
     let enough = |test: &TestResult| test.seeds >= test.info.seeds || test.status != Status::Passed;
     graded.whole =
         graded.tests.len() == available && options.plan.is_none() && graded.tests.iter().all(enough);

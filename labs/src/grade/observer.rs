@@ -21,6 +21,8 @@ pub trait Watch: Sync {
     /// Called with the results of all unit tests once the last of them has finished. It is not called if the
     /// grading run has only unit tests.
     fn unit_tests_done(&self, _: &[TestResult], _: &Options) {}
+    /// Called with the result of a test in which the student's code hangs. No further test runs.
+    fn hung(&self, _: &TestResult, _: &Options) {}
     /// Called with `true` when the simulations start to wait for a build that prints no progress of its own,
     /// and with `false` when it has finished.
     fn building(&self, _: bool) {}

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 use verdict::{TestInfo, TestKind};
 
 use super::options::is_named;
-use super::run::Runner;
+use super::run::{Runner, STOPPED};
 use super::worker::Program;
 use super::{Options, Status, TestResult, Watch, confirm};
 use crate::manifest::{Course, Part};
@@ -103,6 +103,16 @@ impl<'a> Queue<'a> {
         }
     }
 
+    /// Makes the first hang end the run with an explanation. The parts' executables must be unoptimised.
+    pub fn find_hangs(&mut self) {
+        self.parts.iter_mut().for_each(|part| part.runner.find_hangs());
+    }
+
+    /// Returns whether a hang has ended the run. The tests that had not finished are then dropped.
+    pub fn has_hung(&self) -> bool {
+        self.parts.iter().any(|part| part.runner.has_hung())
+    }
+
     /// Runs the unit tests.
     pub fn run_unit_tests(&mut self) -> Result<()> {
         self.run_until(self.unit_tests())
@@ -143,9 +153,10 @@ impl<'a> Queue<'a> {
         let done = std::mem::take(&mut self.done);
         let (next, stop) = (AtomicUsize::new(done.len()), AtomicBool::new(false));
         let Queue { parts, tests, options, watch, .. } = &*self;
-        let stopped = || stop.load(Ordering::Relaxed) || options.cancelled.load(Ordering::Relaxed);
+        let stopped =
+            || stop.load(Ordering::Relaxed) || options.cancelled.load(Ordering::Relaxed) || self.has_hung();
         let (sender, arrivals) = channel();
-        self.done = std::thread::scope(|scope| {
+        let (done, later) = std::thread::scope(|scope| {
             // Use one more thread than there are processes, so that a test's last shards overlap with the
             // next test.
             for _ in 0..=options.jobs {
@@ -167,17 +178,30 @@ impl<'a> Queue<'a> {
             drop(sender);
             self.report(done, end, arrivals)
         })?;
+        self.done = done;
+        if self.has_hung() {
+            let tests = std::mem::take(&mut self.tests).into_iter().enumerate();
+            let has_finished = |n: &usize| *n < self.done.len() || later.contains_key(n);
+            self.tests = tests.filter(|(n, _)| has_finished(n)).map(|(_, test)| test).collect();
+            later.values().for_each(|result| self.watch.done(result));
+            self.done.extend(later.into_values());
+            self.done
+                .iter()
+                .filter(|result| result.has_hung())
+                .for_each(|hung| self.watch.hung(hung, self.options));
+        }
         Ok(())
     }
 
     /// Receives results from `arrivals` as the tests before position `end` finish, each with its position.
-    /// Reports them to the observer, and appends them to `done` in the order of the queue.
+    /// Reports them to the observer, and appends them to `done` in the order of the queue. Also returns the
+    /// results that follow a missing one, by position.
     fn report(
         &self,
         mut done: Vec<TestResult>,
         end: usize,
         arrivals: Receiver<(usize, Result<TestResult>)>,
-    ) -> Result<Vec<TestResult>> {
+    ) -> Result<(Vec<TestResult>, BTreeMap<usize, TestResult>)> {
         let mut waiting = BTreeMap::new();
         for (n, result) in arrivals {
             let result = result?;
@@ -185,17 +209,20 @@ impl<'a> Queue<'a> {
             if self.options.cancelled.load(Ordering::Relaxed) {
                 break;
             }
+            if result.died.as_deref() == Some(STOPPED) {
+                continue;
+            }
             self.watch.arrived(&result);
             waiting.insert(n, result);
             while let Some(result) = waiting.remove(&done.len()) {
                 self.watch.done(&result);
                 done.push(result);
-                if done.len() < end {
+                if done.len() < end && !self.has_hung() {
                     self.announce(&done);
                 }
             }
         }
-        Ok(done)
+        Ok((done, waiting))
     }
 
     /// Tells the observer if the test after those in `done` is the first slow one, or begins another part.

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use serde::Serialize;
-use verdict::{Cost, Failure, FailureKind, Plan, TestInfo};
+use verdict::{Cost, Failure, FailureKind, Hang, Plan, TestInfo};
 
 use super::build::CompileErrors;
 use crate::submission::Note;
@@ -141,6 +141,11 @@ impl TestResult {
     /// student has not written yet.
     pub fn has_failed(&self) -> bool {
         matches!(self.status, Status::Failed | Status::Crashed)
+    }
+
+    /// Returns whether a call into the student's code hung in this test, which has ended the grading run.
+    pub(crate) fn has_hung(&self) -> bool {
+        self.failure.iter().flat_map(|failure| &failure.findings).any(|finding| finding.rule == Hang::RULE)
     }
 
     /// Returns whether the failure is a bug in the course's checkers, and not in the student's code.

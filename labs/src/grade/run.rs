@@ -1,6 +1,7 @@
 //! Runs one graded test. First replays the failing run that an earlier grading saved, if there is one. Then
 //! runs the test's seeds, split across parallel processes.
 
+mod hang;
 mod permits;
 mod share;
 mod show;
@@ -17,11 +18,15 @@ use super::worker::{self, Ending, Limits, Program};
 use super::{Options, Status, TestResult};
 use crate::manifest::Course;
 use crate::parallel::{self, lock};
-use permits::Permits;
+use permits::{Permit, Permits};
+pub(super) use show::failing_worker;
 
 /// Maximum number of seeds per process, so that a test with thousands of seeds stays within the process
 /// limits.
 const SHARD_SEEDS: u64 = 200;
+
+/// The value of [`TestResult::died`] for a test that was cancelled.
+pub(super) const STOPPED: &str = "was stopped";
 
 /// Runs the tests of one test executable, with a bounded number of concurrent processes.
 pub struct Runner<'a> {
@@ -36,6 +41,10 @@ pub struct Runner<'a> {
     pub progress: &'a (dyn Fn(&str, u64, u64) + Sync),
     permits: Arc<Permits>,
     began: Instant,
+    /// The unoptimised executable in which hangs are located. If it is `None`, workers have no watchdog.
+    unoptimised: Option<Program>,
+    /// Whether a hang has been found, by this runner or by one of its copies.
+    has_hung: Arc<AtomicBool>,
 }
 
 /// The results that a test process reported for one test. If the test's seeds were split among several
@@ -49,6 +58,8 @@ pub(super) struct WorkerReport {
     in_flight: Option<u64>,
     printed: String,
     pub evidence: Option<Evidence>,
+    /// The explanation of the process's death, if a call into the student's code hung.
+    hang: Option<Failure>,
 }
 
 #[derive(Debug)]
@@ -75,17 +86,35 @@ impl<'a> Runner<'a> {
             progress,
             permits: Arc::new(Permits::new(options.jobs)),
             began: Instant::now(),
+            unoptimised: None,
+            has_hung: Arc::default(),
         }
     }
 
     /// Returns a copy of this runner that runs the tests of another executable, `program`. The two runners
     /// share one limit on the number of concurrent test processes.
     pub(super) fn with_program(&self, program: Program) -> Runner<'a> {
-        Runner { program, permits: self.permits.clone(), ..*self }
+        Runner {
+            program,
+            permits: self.permits.clone(),
+            unoptimised: None,
+            has_hung: self.has_hung.clone(),
+            ..*self
+        }
+    }
+
+    /// Makes this runner explain the first hang, and cancel all tests after it. Its executable must be the
+    /// unoptimised one.
+    pub(super) fn find_hangs(&mut self) {
+        self.unoptimised = Some(self.program.clone());
+    }
+
+    pub(super) fn has_hung(&self) -> bool {
+        self.has_hung.load(Ordering::Relaxed)
     }
 
     fn cancelled(&self) -> bool {
-        self.options.cancelled.load(Ordering::Relaxed)
+        self.options.cancelled.load(Ordering::Relaxed) || self.has_hung()
     }
 
     /// Asks the test executable for the list of tests in `part`.
@@ -248,29 +277,12 @@ impl<'a> Runner<'a> {
             }
             limits.wall = limits.wall.min(left);
         }
-        let mut said = WorkerReport::default();
-        let outcome = permit.run(program, job, limits, stop, |record| match record {
-            Record::Passed { cost } => said.verdict = Some(Verdict::Passed(cost)),
-            Record::Failed(failure) => said.verdict = Some(Verdict::Failed(failure)),
-            Record::NotImplemented(label) => said.verdict = Some(Verdict::NotImplemented(label)),
-            Record::TraceHash { hash, .. } => said.hash = Some(hash),
-            Record::Trace(trace) => said.trace = Some(trace),
-            Record::Evidence(evidence) => said.evidence = Some(evidence),
-            Record::CutShort => said.is_cut_short = true,
-            Record::Progress(done) => passed(done),
-            Record::Seed(_) | Record::Tests(_) | Record::End => {}
-        })?;
-        match outcome.ending {
-            Ending::Done if said.verdict.is_none() => {
-                bail!("the test {} ended without reporting a result", info.name)
-            }
-            Ending::Done => {}
-            Ending::Died(how) => said.verdict = Some(Verdict::Died(how)),
-            Ending::Cancelled => said.verdict = Some(Verdict::Cancelled),
+        let mut start =
+            |program: &Program, limits| supervise(&permit, program, info, job, limits, stop, &mut passed);
+        match &self.unoptimised {
+            Some(unoptimised) => self.run_watched((program, unoptimised), info, job, limits, start),
+            None => start(program, limits),
         }
-        said.in_flight = outcome.in_flight;
-        said.printed = outcome.printed;
-        Ok(said)
     }
 
     fn judge(&self, info: &TestInfo, said: WorkerReport, result: &mut TestResult) {
@@ -292,10 +304,10 @@ impl<'a> Runner<'a> {
                 result.missing = Some(super::Missing { path: path.into(), handout });
             }
             Some(Verdict::Died(how)) => {
-                (result.status, result.died) = (Status::Crashed, Some(how));
+                (result.status, result.died, result.failure) = (Status::Crashed, Some(how), said.hang);
                 result.seed = said.in_flight.filter(|_| info.seeds > 0);
             }
-            Some(Verdict::Cancelled) | None => result.died = Some("was stopped".into()),
+            Some(Verdict::Cancelled) | None => result.died = Some(STOPPED.into()),
         }
         self.options.untouched.correct(result);
     }
@@ -307,7 +319,7 @@ impl<'a> Runner<'a> {
 
     /// Loads the failing run that an earlier grading saved for this test. A file that cannot be parsed is
     /// assumed to come from an older version, and is ignored.
-    fn saved(&self, info: &TestInfo) -> Result<Option<(PathBuf, Plan)>> {
+    pub(super) fn saved(&self, info: &TestInfo) -> Result<Option<(PathBuf, Plan)>> {
         let file = self.plan_file(info);
         if !self.options.save || info.seeds == 0 || !file.exists() {
             return Ok(None);
@@ -317,12 +329,52 @@ impl<'a> Runner<'a> {
     }
 }
 
+/// Runs `job` in one test process, and collects what it reports.
+fn supervise(
+    permit: &Permit<'_>,
+    program: &Program,
+    info: &TestInfo,
+    job: &Job,
+    limits: Limits,
+    stop: &dyn Fn() -> bool,
+    passed: &mut dyn FnMut(u64),
+) -> Result<WorkerReport> {
+    let mut said = WorkerReport::default();
+    let outcome = permit.run(program, job, limits, stop, |record| match record {
+        Record::Passed { cost } => said.verdict = Some(Verdict::Passed(cost)),
+        Record::Failed(failure) => said.verdict = Some(Verdict::Failed(failure)),
+        Record::NotImplemented(label) => said.verdict = Some(Verdict::NotImplemented(label)),
+        Record::TraceHash { hash, .. } => said.hash = Some(hash),
+        Record::Trace(trace) => said.trace = Some(trace),
+        Record::Evidence(evidence) => said.evidence = Some(evidence),
+        Record::CutShort => said.is_cut_short = true,
+        Record::Progress(done) => passed(done),
+        Record::Seed(_) | Record::Tests(_) | Record::End => {}
+    })?;
+    match outcome.ending {
+        Ending::Done if said.verdict.is_none() => {
+            bail!("the test {} ended without reporting a result", info.name)
+        }
+        Ending::Done => {}
+        Ending::Died(how) => said.verdict = Some(Verdict::Died(how)),
+        Ending::Cancelled => said.verdict = Some(Verdict::Cancelled),
+    }
+    // A replayed plan has no seed.
+    said.in_flight = outcome.in_flight.filter(|_| !matches!(job, Job::Run(Run { plan: Some(_), .. })));
+    said.printed = outcome.printed;
+    Ok(said)
+}
+
 /// Converts a test's name to a file name without an extension.
 pub fn file_stem(test: &str) -> String {
     test.replace("::", "-")
 }
 
-fn merge(shards: Vec<WorkerReport>, starts: &[u64], first: u64) -> WorkerReport {
+fn merge(mut shards: Vec<WorkerReport>, starts: &[u64], first: u64) -> WorkerReport {
+    // A hang also cancels the shards before its own.
+    if let Some(hung) = shards.iter().position(|said| said.hang.is_some()) {
+        return shards.swap_remove(hung);
+    }
     let (mut total, mut hash) = (Cost::default(), None);
     for (n, mut said) in shards.into_iter().enumerate() {
         match &mut said.verdict {

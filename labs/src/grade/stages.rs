@@ -70,10 +70,16 @@ pub(super) fn run(
             programs.into_iter().map(|(part, program)| (part, launcher(program, options))).collect();
         let progress = |test: &str, done, of| watch.progress(test, done, of);
         let mut queue = Queue::new(&programs, course, options, watch, &progress)?;
+        if options.starter.is_empty() {
+            queue.find_hangs();
+        }
         queue.announce_next();
         queue.run_unit_tests()?;
         let has_failed = queue.done.iter().any(|result| result.status != Status::Passed);
-        if cancelled() || has_failed && (options.stop_early || simulate == Simulate::IfUnitTestsPass) {
+        if cancelled()
+            || queue.has_hung()
+            || has_failed && (options.stop_early || simulate == Simulate::IfUnitTestsPass)
+        {
             return queue.finish().map(Ok);
         }
         if !queue.done.is_empty() {

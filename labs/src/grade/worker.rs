@@ -220,6 +220,11 @@ fn watch(
     }
 }
 
+/// Returns whether `how`, the way in which a process died, is one of those that a hang causes.
+pub(super) fn is_over_limit(how: &str) -> bool {
+    ["did not finish", "ran out of memory", "printed more than"].iter().any(|start| how.starts_with(start))
+}
+
 fn out_of_memory(limits: Limits) -> String {
     format!("ran out of memory: it used more than {} MiB", limits.memory >> 20)
 }

@@ -176,6 +176,9 @@ fn commands(page: &mut Page, result: &TestResult, options: &Options) {
             },
         );
     }
+    if result.has_hung() {
+        return page.command("debug", &result.replay(options).replacen(&result.target(), "debug", 1));
+    }
     match &result.trace_file {
         Some(file) => page.item("picture", &format!("{} (open it in a browser)", file.display())),
         None if plan.is_some() || seed.is_some() => {

@@ -191,6 +191,15 @@ impl Watch for Scorecard {
         });
     }
 
+    /// Explains the hang at once, because the final report has to wait for a build in the background.
+    fn hung(&self, result: &TestResult, options: &Options) {
+        self.with(|state| {
+            state.running.clear();
+            say(format!("\n{}", explain::failure(result, options)));
+            say(paint(FAINT, "The remaining tests were not run, because they may hang too."));
+        });
+    }
+
     fn building(&self, is_waiting: bool) {
         let mut state = lock(&self.0);
         state.clear();

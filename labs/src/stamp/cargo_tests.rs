@@ -7,35 +7,38 @@ use std::path::Path;
 use anyhow::Result;
 
 use super::tree::{Content, Files};
-use crate::config::CourseConfig;
-use crate::manifest::{Course, Part};
+use crate::config::{CourseConfig, EXTENSION_TESTS};
+use crate::manifest::Part;
 use crate::test_names;
 
 /// The generated file of a student tree that has a `#[test]` function for each graded test.
 pub const CARGO_TESTS: &str = "tests/graded/tests/graded.rs";
 
-/// Adds [`CARGO_TESTS`] to `files`, with the tests of those `parts` that the course grades.
+/// Adds [`CARGO_TESTS`] to `files`, with the tests of `parts` that `config` does not drop. With `is_open_level`,
+/// the tests of the optional exercise are marked as ignored.
 pub fn add(
     root: &Path,
     config: &CourseConfig,
-    course: &Course,
     parts: &[&Part],
+    is_open_level: bool,
     files: &mut Files,
 ) -> Result<()> {
     if !files.contains_key(Path::new("tests/graded/Cargo.toml")) {
         return Ok(());
     }
     let mut text = String::from("//! The graded tests, for `cargo test`. This file is generated.\n");
-    for part in parts.iter().filter(|part| config.is_graded(course, part)) {
-        let mut names = test_names::of_part(root, part)?;
-        names.retain(|name| !config.dropped_tests.contains(&format!("{}::{name}", part.id)));
+    for part in parts {
         write!(text, "\nmod {} {{\n    use graded_tests::run;\n", part.target().replace('-', "_"))?;
-        for name in names {
-            write!(
-                text,
-                "\n    #[test]\n    fn {name}() {{\n        run({:?}, {name:?});\n    }}\n",
-                part.id
-            )?;
+        for name in test_names::of_part(root, part)? {
+            let full_name = format!("{}::{name}", part.id);
+            if config.dropped_tests.contains(&full_name) {
+                continue;
+            }
+            text.push_str("\n    #[test]\n");
+            if is_open_level && EXTENSION_TESTS.contains(&full_name.as_str()) {
+                text.push_str("    #[ignore = \"optional exercise\"]\n");
+            }
+            writeln!(text, "    fn {name}() {{\n        run({:?}, {name:?});\n    }}", part.id)?;
         }
         text.push_str("}\n");
     }

@@ -236,7 +236,9 @@ impl Stamper {
         self.drop_given_tests(&mut files)?;
         self.list_holes(solved.into_iter().chain(&open), &mut files)?;
         self.list_rules(&mut files)?;
-        cargo_tests::add(&self.root, &self.config, &self.course, &parts, &mut files)?;
+        let graded =
+            Vec::from_iter(parts.iter().copied().filter(|part| self.config.is_graded(&self.course, part)));
+        cargo_tests::add(&self.root, &self.config, &graded, self.level.is_some(), &mut files)?;
         for (file, content) in
             files.iter_mut().filter(|(file, _)| file.extension().is_some_and(|e| e == "md"))
         {

@@ -59,7 +59,8 @@ fn neither_make_nor_the_shell_evaluates_a_variable() {
     for (target, variables) in [
         ("project2aa", "SEEDS SEED BASE TEST PLAN JSON"),
         ("watch", "PART"),
-        ("fixcheck", "PLAN"),
+        ("debug", "TEST PLAN SEED BASE DEBUGGER"),
+        ("fixcheck", "PLAN RUNS"),
         ("handin", "PART"),
         ("grade", "PART SUBMISSION JSON COURSE KEY BASE JOBS"),
         ("grade-all", "PART SUBMISSIONS OUT ROSTER"),
@@ -91,6 +92,7 @@ fn a_build_that_fails_says_why() {
 fn a_target_that_needs_a_word_does_not_start_without_it() {
     for (target, needs) in [
         ("watch", "PART="),
+        ("debug", "TEST="),
         ("fixcheck", "PLAN="),
         ("lab", "FROM="),
         ("grade", "PART="),

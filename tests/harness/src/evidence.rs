@@ -97,6 +97,7 @@ pub fn answer<T>(
     read: fn(&mut &[u8]) -> Option<T>,
 ) -> T {
     crate::output::count_call();
+    let _call = crate::calls::Call::begin();
     match MODE.get() {
         Mode::Used => ask(),
         Mode::Written => {

@@ -65,7 +65,7 @@ fn passes(test: &Test) -> bool {
     false
 }
 
-fn tell(failure: &Failure, whole: bool) {
+pub(crate) fn tell(failure: &Failure, whole: bool) {
     let finding = &failure.findings[0];
     println!("{}: {}", finding.rule, finding.seen);
     if whole {

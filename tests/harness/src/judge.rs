@@ -61,6 +61,23 @@ pub fn run(simulation: &dyn Simulation, plan: &Plan, layers: Layers, audit: bool
     judged(simulation, plan, played, told, trace)
 }
 
+/// Runs `simulation` only once, with its events recorded.
+pub(crate) fn run_once(simulation: &dyn Simulation, plan: &Plan, layers: Layers) -> Verdict {
+    let played = simulation.play(plan, layers, true);
+    let Err(wrong) = &played.result else { return Verdict::Passed };
+    let mut failure = explain(plan, wrong, &played);
+    if let Wrong::Panicked(panic, place) = wrong {
+        if let Some(text) = panic.not_implemented() {
+            return Verdict::NotImplemented(text.to_owned());
+        }
+        if panic.is_interruption() {
+            // The report of the hang needs only the call.
+            failure.findings[0].seen = format!("n{}: {}", place.node, place.call);
+        }
+    }
+    Verdict::Failed(Box::new(failure))
+}
+
 fn judged(simulation: &dyn Simulation, plan: &Plan, played: Played, told: Played, trace: bool) -> Outcome {
     let Played { result, hash, cost, .. } = played;
     let (verdict, findings) = match result {

@@ -20,19 +20,24 @@
 //!   rule          the texts of rules; panics: catches panics of the code under test
 //!   output        captures what the code under test prints and logs
 //!   isolation     checks snapshot isolation; timestamps: their format in reports
+//!   watchdog      finds calls that hang; calls: numbers them; backtrace: shows where they hang
+//!   once          runs a test a single time, for a debugger or the watchdog
 //!   bench         measures simulation speed
 //! ```
 
 pub mod answer;
 pub mod audit;
+mod backtrace;
 pub mod bench;
 pub mod budget;
+mod calls;
 pub mod evidence;
 pub mod exact;
 pub mod hunt;
 pub mod isolation;
 pub mod judge;
 pub mod links;
+mod once;
 pub mod output;
 pub mod panics;
 pub mod plan;
@@ -48,4 +53,5 @@ pub mod slab;
 pub mod story;
 pub mod suite;
 pub mod timestamps;
+mod watchdog;
 pub mod worker;

@@ -84,6 +84,11 @@ pub fn install() -> io::Result<()> {
     Ok(())
 }
 
+/// Prints the log records that `RUST_LOG` selects, in a process whose output is not captured.
+pub(crate) fn log_to_stdout() {
+    log::set_max_level(Logger::install(&std::env::var("RUST_LOG").unwrap_or_default()));
+}
+
 /// Counts a call into the code under test, and keeps the file small.
 pub fn count_call() {
     with_sink(|sink| {
@@ -113,6 +118,13 @@ pub fn capture<T>(run: impl FnOnce() -> T) -> T {
 /// Returns the lines that were printed or logged since the last call. Returns none outside of [`capture`].
 pub fn take() -> Vec<String> {
     with_sink(|sink| if sink.is_capturing { sink.take_lines() } else { Vec::new() }).unwrap_or_default()
+}
+
+/// Discards all further output of the process. Any thread may call this.
+pub(crate) fn mute_all_threads() {
+    if let Ok(null) = File::open("/dev/null") {
+        let _ = (dup2_stdout(&null), dup2_stderr(&null));
+    }
 }
 
 fn with_sink<T>(change: impl FnOnce(&mut Sink) -> T) -> Option<T> {

@@ -27,6 +27,11 @@ impl Panic {
         self.message.strip_prefix(UNWRITTEN)
     }
 
+    /// Returns whether the worker raised this panic in place of a call that would not return.
+    pub fn is_interruption(&self) -> bool {
+        self.message == crate::calls::INTERRUPTED
+    }
+
     /// Returns whether the panic happened in the harness rather than in the code under test.
     pub fn is_ours(&self) -> bool {
         ["tests/harness/", "tests/raft/", "tests/cluster/", "tests/client/", "tests/verdict/"]

@@ -8,27 +8,34 @@
 //! therefore cannot fake a pass by printing text or by exiting with a particular status.
 //!
 //! The supervisor detects endless loops, aborts, stack overflows and memory exhaustion. It knows the current
-//! seed from [`Record::Seed`].
+//! seed from [`Record::Seed`]. If it asks for a [`Watchdog`], the worker's main thread also watches each call into
+//! the code under test.
 
 use std::fs::File;
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 use std::process::ExitCode;
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
 
 use lz4_flex::block::{compress_prepend_size, decompress_size_prepended};
 use verdict::channel::Channel;
-use verdict::{Cost, Evidence, Failure, FailureKind, Finding, Job, Layers, Plan, Record, Run, Strength};
+use verdict::{
+    Cost, Evidence, Failure, FailureKind, Finding, Job, Layers, Plan, Record, Run, Strength, Watchdog,
+};
 
+use crate::calls;
 use crate::evidence;
 use crate::exact::{self, Check};
 use crate::hunt;
 use crate::judge::{self, Verdict};
+use crate::once::{self, seed_of};
 use crate::output;
 use crate::panics::{self, Panic};
 use crate::shrink;
 use crate::simulation::Simulation;
 use crate::story;
 use crate::suite::{Body, Search, Suites, Test};
+use crate::watchdog;
 
 /// Default number of seeds per simulation for `--bench`.
 const BENCH_SEEDS: u64 = 100;
@@ -46,6 +53,7 @@ const STORY_LINES: usize = 25;
 /// standard input, and runs it.
 ///
 /// - `--bench [seeds]` measures the speed of the simulations instead.
+/// - `--debug file` runs the [`Run`] in the JSON file once, without limits. `make debug` writes that file.
 /// - `--hunt test [first [count [word...]]]` runs `test` directly, for debugging. A simulation runs with
 ///   `count` seeds, starting at seed `first`. `test` may also name a unit test, or a course part to run all
 ///   its unit tests. The exit status is nonzero if any run fails.
@@ -76,13 +84,36 @@ pub fn main(suites: &'static Suites, bench: fn(u64)) -> ExitCode {
             }
         };
     }
-    match serve(suites) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("test program {}: {error}; do not start it directly, run `lab grade`", suites.program);
-            ExitCode::from(2)
+    let result = match &arguments[..] {
+        [mode, file] if mode == "--debug" => debug(suites, file),
+        _ => serve(suites).map(|()| ExitCode::SUCCESS),
+    };
+    result.unwrap_or_else(|error| {
+        eprintln!("test program {}: {error}; start it with `make debug TEST=name`", suites.program);
+        ExitCode::from(2)
+    })
+}
+
+/// Runs the test that `file` describes, and prints its result.
+fn debug(suites: &'static Suites, file: &str) -> Result<ExitCode, Box<dyn std::error::Error>> {
+    let text = std::fs::read(file).map_err(|error| format!("cannot read {file}: {error}"))?;
+    let run: Run = serde_json::from_slice(&text).map_err(|error| format!("in {file}: {error}"))?;
+    let test = suites.find(&run.test).ok_or_else(|| format!("there is no test called {}", run.test))?;
+    output::log_to_stdout();
+    let thread = test_thread().spawn(move || once::run(test, &run, panicked))?;
+    match thread.join().map_err(|_| "the worker panicked")? {
+        Verdict::Passed => {
+            println!("{} passed", test.full_name());
+            return Ok(ExitCode::SUCCESS);
         }
+        Verdict::Failed(failure) => hunt::tell(&failure, true),
+        Verdict::NotImplemented(text) => println!("not implemented yet: {text}"),
     }
+    Ok(ExitCode::FAILURE)
+}
+
+fn test_thread() -> std::thread::Builder {
+    std::thread::Builder::new().name("test".to_owned()).stack_size(STACK_BYTES)
 }
 
 fn serve(suites: &'static Suites) -> Result<(), Box<dyn std::error::Error>> {
@@ -90,23 +121,42 @@ fn serve(suites: &'static Suites) -> Result<(), Box<dyn std::error::Error>> {
     rustix::stdio::dup2_stdin(File::open("/dev/null")?)?;
     let mut channel = Channel::accept(stream)?;
     let job: Job = channel.receive()?;
-    let worker = Worker { channel, suites };
-    let thread = std::thread::Builder::new().name("test".to_owned()).stack_size(STACK_BYTES);
-    let thread = thread.spawn(move || output::install().map(|()| worker.run(job)))?;
+    let task = Watchdog::from_environment();
+    let mut worker = Worker { channel: Arc::new(Mutex::new(channel)), suites };
+    let (running, finished) = mpsc::channel();
+    let thread = test_thread().spawn({
+        let worker = worker.clone();
+        move || {
+            let _running = running;
+            output::install().map(|()| worker.run(job, task))
+        }
+    })?;
+    if let Some(hang) = task.and_then(|task| watchdog::watch(task, &thread, &finished)) {
+        worker.send(&Record::Failed(Box::new(hang.into_failure())));
+        worker.send(&Record::End);
+        return Ok(());
+    }
     // A panic that reaches this point is a harness bug. The final record is then missing, so the supervisor
     // reports a crash.
     thread.join().map_err(|_| "the worker panicked")??;
     Ok(())
 }
 
+#[derive(Clone)]
 struct Worker {
-    channel: Channel<UnixStream>,
+    channel: Arc<Mutex<Channel<UnixStream>>>,
     suites: &'static Suites,
 }
 
 impl Worker {
-    fn run(mut self, job: Job) {
+    fn run(mut self, job: Job, task: Option<Watchdog>) {
+        match task {
+            Some(Watchdog::InterruptAt(call)) => calls::count(Some(call)),
+            Some(_) => calls::count(None),
+            None => {}
+        }
         match job {
+            Job::Run(run) if task.is_some_and(|task| task != Watchdog::Limit) => self.repeat(&run),
             Job::List { part } => {
                 let tests = self.suites.of_part(&part).map(|test| self.suites.info(test)).collect();
                 self.send(&Record::Tests(tests));
@@ -131,8 +181,17 @@ impl Worker {
 
     /// Sends a message to the supervisor (`lab grade`). If that has closed the channel, the worker exits.
     fn send(&mut self, record: &Record) {
-        if self.channel.send(record).is_err() {
+        if self.channel.lock().unwrap_or_else(PoisonError::into_inner).send(record).is_err() {
             std::process::exit(2);
+        }
+    }
+
+    /// Repeats a run that did not finish, for the watchdog.
+    fn repeat(&mut self, run: &Run) {
+        let verdict =
+            self.suites.find(&run.test).map(|test| output::capture(|| once::run(test, run, panicked)));
+        if let Some(Verdict::Failed(failure)) = verdict {
+            self.send(&Record::Failed(failure));
         }
     }
 
@@ -270,11 +329,6 @@ impl Worker {
             Verdict::Passed => self.send(&Record::Passed { cost: Cost::default() }),
         }
     }
-}
-
-/// Returns the seed of run number `nth`. With the default base seed 1, that is `nth` itself.
-fn seed_of(base_seed: u64, nth: u64) -> u64 {
-    nth.wrapping_add(base_seed.wrapping_sub(1) << 32)
 }
 
 /// Returns the `make` command with which a student can repeat a run of `test`: with `seed` if there is one,

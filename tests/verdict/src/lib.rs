@@ -16,6 +16,7 @@ const _: Option<&str> = option_env!("TINYKV_TREE");
 mod beyond;
 pub mod channel;
 mod failure;
+mod hang;
 mod plan;
 mod regions;
 mod store;
@@ -25,6 +26,7 @@ mod txn;
 
 pub use beyond::{BeyondKnobs, Demand};
 pub use failure::{Failure, FailureKind, Finding, Strength, tame};
+pub use hang::{Hang, Watchdog};
 pub use plan::{Fault, Knobs, Operation, PLAN_VERSION, Plan, Step};
 pub use regions::{RegionAct, RegionChange, RegionKnobs, SplitPlace};
 pub use store::{

@@ -83,7 +83,19 @@ impl Runner<'_> {
             .context("cannot create the folder in which failing runs are saved")?;
         std::fs::write(&file, serde_json::to_vec_pretty(plan)?).context("cannot save the failing run")?;
         result.plan_file = Some(file);
+        self.keep_worker(plan);
         Ok(())
+    }
+
+    /// Keeps the worker that fails `plan`, in place of the one that was kept for the same test. Errors are
+    /// ignored, because `make fixcheck` also works without it.
+    fn keep_worker(&self, plan: &Plan) {
+        let kept = failing_worker(&self.program.path, plan);
+        if let Some(folder) = kept.parent().filter(|_| self.options.starter.is_empty()) {
+            let _ = std::fs::remove_dir_all(folder);
+            let _ =
+                std::fs::create_dir_all(folder).and_then(|()| std::fs::hard_link(&self.program.path, &kept));
+        }
     }
 
     /// Returns whether to write an HTML diagram of the run in `result`. If diagrams were requested, one is
@@ -111,6 +123,13 @@ impl Runner<'_> {
             .context("cannot write the HTML diagram of the run")?;
         Ok(Some(file))
     }
+}
+
+/// Returns the path at which the worker that first failed `plan` is kept. `worker` is any worker of the same build
+/// profile.
+pub(in crate::grade) fn failing_worker(worker: &Path, plan: &Plan) -> PathBuf {
+    let name = |text: &str| blake3::hash(text.as_bytes()).to_hex()[..16].to_owned();
+    worker.with_file_name("failing").join(name(&plan.test)).join(name(&format!("{plan:?}")))
 }
 
 fn plan_of(result: &TestResult) -> Option<&Plan> {

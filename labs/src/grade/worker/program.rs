@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use verdict::Watchdog;
+
 /// The program that runs tests.
 #[derive(Clone, Debug)]
 pub struct Program {
@@ -19,6 +21,13 @@ impl Program {
     pub fn capturing_output(mut self) -> Program {
         self.env.push(("RUST_LOG".into(), std::env::var("RUST_LOG").unwrap_or_else(|_| "error".into())));
         self
+    }
+
+    /// Returns a copy of this command whose worker has a watchdog with the given `task`.
+    pub(crate) fn with_watchdog(&self, task: Watchdog) -> Program {
+        let mut program = self.clone();
+        program.env.push((Watchdog::VARIABLE.into(), task.encode()));
+        program
     }
 
     /// Returns this command with the prefix `starter` in front. The prefix is a launcher, such as a sandbox,

@@ -283,6 +283,15 @@ fn fail(test: &SearchTest, wrong: Wrong, mut run: Run, layers: Layers, cost: &Co
     if let Some(text) = wrong.not_implemented() {
         return Verdict::NotImplemented(text.to_owned());
     }
+    if matches!(&wrong, Wrong::Panicked { panic, .. } if panic.is_interruption()) {
+        // The last step hangs, so only those before it can be replayed.
+        run.steps.pop();
+        let story = report::tell(test.face, &run.scope, run.start, run.tuning, &run.steps, layers).lines;
+        let (findings, kind) = report::findings(&wrong, Vec::new());
+        let events = run.steps.len() as u64;
+        let failure = Failure { kind, findings, story, seed: None, plan: None, events, passed_before: 0 };
+        return Verdict::Failed(Box::new(failure));
+    }
     let Some((again, _)) = replay(test, &run, &run.steps, layers) else {
         return Verdict::Failed(Box::new(report::not_deterministic(&wrong, run.seed, cost)));
     };

@@ -1,0 +1,177 @@
+//! Explains a run that did not finish, in a student's own grading: finds the call into the student's code that
+//! hangs, its backtrace, and the events before it.
+//!
+//! Runs are deterministic, so the run is repeated twice in the unoptimised worker, whose functions are not
+//! inlined. The first repetition locates the call, and the second is interrupted just before it.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use anyhow::Result;
+use verdict::{Failure, FailureKind, Hang, Job, Record, Run, TestInfo, TestKind, Watchdog};
+
+use super::{Runner, Verdict, WorkerReport};
+use crate::grade::worker::{self, Limits, Program};
+
+/// The factor by which the limit on wall-clock time grows. The watchdog finds blocked workers, so that limit would
+/// only stop correct ones on a loaded machine.
+const WALL_FACTOR: u32 = 20;
+/// The number of attempts to get a backtrace. An attempt fails if it interrupts the memory allocator.
+const ATTEMPTS: usize = 3;
+/// Maximum number of the student's functions in a backtrace. The innermost are shown.
+const FRAMES_MAX: usize = 12;
+/// Maximum number of lines in the event log that the hanging call has printed.
+const PRINTED_LINES: usize = 5;
+
+impl Runner<'_> {
+    /// Runs `job` by calling `start` with a worker that has a watchdog. The first hang that is found is explained in
+    /// the report, and cancels all other tests, because most of them would hang too.
+    pub(super) fn run_watched(
+        &self,
+        (program, unoptimised): (&Program, &Program),
+        info: &TestInfo,
+        job: &Job,
+        limits: Limits,
+        mut start: impl FnMut(&Program, Limits) -> Result<WorkerReport>,
+    ) -> Result<WorkerReport> {
+        let patient = Limits { wall: limits.wall * WALL_FACTOR, ..limits };
+        let mut said = start(&program.with_watchdog(Watchdog::Limit), patient)?;
+        let hang = match &said.verdict {
+            Some(Verdict::Failed(failure)) => Hang::from_failure(failure),
+            _ => None,
+        };
+        if let Some(hang) = &hang {
+            let what = if hang.is_blocked { "is blocked" } else { "kept running for seconds" };
+            said.verdict = Some(Verdict::Died(format!("did not finish: a call into your code {what}")));
+        }
+        let (Job::Run(run), Some(Verdict::Died(how))) = (job, &said.verdict) else { return Ok(said) };
+        if !worker::is_over_limit(how) {
+            return Ok(said);
+        }
+        let first = said.in_flight.filter(|_| info.kind == TestKind::Simulation).unwrap_or(run.first);
+        match self.explain(unoptimised, info, Run { first, count: 1, ..run.clone() }, how)? {
+            Some(failure) => said.hang = Some(Failure { passed_before: first - run.first, ..failure }),
+            None if self.cancelled() => said.verdict = Some(Verdict::Cancelled),
+            // The watchdog alone fails no test: the hang must recur in the student's code.
+            None if hang.is_some() => return start(program, limits),
+            None => {}
+        }
+        Ok(said)
+    }
+
+    /// Returns the report of the hang in `run`, whose process has died as `how` says. Returns `None` if the
+    /// student's code does not hang in it, or if another test has reported a hang first.
+    fn explain(&self, program: &Program, info: &TestInfo, run: Run, how: &str) -> Result<Option<Failure>> {
+        let job = Job::Run(run);
+        let Some((hang, printed)) = self.locate(program, info, &job)? else { return Ok(None) };
+        let backtrace = backtrace(&hang, &self.course.student_crates());
+        let is_elsewhere = backtrace.is_empty() && !hang.frames.is_empty();
+        if is_elsewhere || self.has_hung.swap(true, Ordering::Relaxed) {
+            return Ok(None);
+        }
+        let (before, _) = repeat(program, info, &job, Watchdog::InterruptAt(hang.call), &|| false)?;
+        let before = before.filter(|before| Hang::from_failure(before).is_none());
+        let mut seen = format!("The test's process {how}.");
+        if let Some(before) = before.as_ref().filter(|before| before.plan.is_some()) {
+            seen.extend(before.findings.first().map(|call| format!("\nThe last call, at {}", call.seen)));
+        }
+        match backtrace.is_empty() {
+            true => seen += "\nNo backtrace could be taken. Use `make debug`, and press Ctrl-C.",
+            false => seen += &format!("\nBacktrace, innermost function first:\n  {}", backtrace.join("\n  ")),
+        }
+        let mut story = before.map(|before| before.story).unwrap_or_default();
+        let printed: Vec<&str> = printed.lines().collect();
+        let printed = &printed[printed.len().saturating_sub(PRINTED_LINES)..];
+        story.extend(printed.iter().map(|line| format!("│ {line:.160}")));
+        Ok(Some(Failure { story, ..Failure::new(FailureKind::Broken, hang.finding(seen)) }))
+    }
+
+    /// Repeats `job`, and returns its first slow call with the last lines that were printed.
+    fn locate(&self, program: &Program, info: &TestInfo, job: &Job) -> Result<Option<(Hang, String)>> {
+        let mut located = None;
+        for _ in 0..ATTEMPTS {
+            let (failure, printed) = repeat(program, info, job, Watchdog::Locate, &|| self.cancelled())?;
+            located = failure.as_ref().and_then(Hang::from_failure).map(|hang| (hang, printed));
+            if located.as_ref().is_none_or(|(hang, _)| !hang.frames.is_empty()) {
+                break;
+            }
+        }
+        Ok(located)
+    }
+}
+
+/// Runs `job` with the watchdog's `task`. Returns the failure that the worker reports, and its last output.
+fn repeat(
+    program: &Program,
+    info: &TestInfo,
+    job: &Job,
+    task: Watchdog,
+    cancelled: &dyn Fn() -> bool,
+) -> Result<(Option<Failure>, String)> {
+    let limits = Limits::lasting(Duration::from_millis(info.limit_ms));
+    let (mut failure, limits) = (None, Limits { wall: limits.wall * WALL_FACTOR, ..limits });
+    let outcome = worker::run(&program.with_watchdog(task), job, limits, cancelled, |record| {
+        if let Record::Failed(reported) = record {
+            failure = Some(*reported);
+        }
+    })?;
+    Ok((failure, outcome.printed))
+}
+
+/// Returns the frames of `hang` that are in the students' `crates`. For a blocked call, the function that they
+/// wait in comes first.
+fn backtrace(hang: &Hang, crates: &BTreeSet<&str>) -> Vec<String> {
+    let is_students = |frame: &String| {
+        frame.trim_start_matches('<').split_once("::").is_some_and(|(name, _)| crates.contains(name))
+    };
+    let Some(innermost) = hang.frames.iter().position(is_students) else { return Vec::new() };
+    let waiting = hang.frames[..innermost].last().filter(|_| hang.is_blocked);
+    let frames = waiting.into_iter().chain(hang.frames.iter().filter(|frame| is_students(frame)));
+    let mut frames: Vec<String> = frames.map(|frame| item_path(frame)).collect();
+    frames.dedup();
+    frames.truncate(FRAMES_MAX);
+    frames
+}
+
+/// Converts a symbol such as `raft::election::<impl raft::raft::Raft>::campaign::{{closure}}` to the path by
+/// which the course names the function: `raft::election::Raft::campaign`.
+fn item_path(symbol: &str) -> String {
+    let symbol = symbol.trim_end_matches("::{{closure}}");
+    let method = symbol.split_once("<impl ").and_then(|(module, rest)| {
+        let (owner, function) = rest.rsplit_once(">::")?;
+        let owner = owner.rsplit(" for ").next()?.split('<').next()?.rsplit("::").next()?;
+        Some(format!("{module}{owner}::{function}"))
+    });
+    method.unwrap_or_else(|| symbol.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backtrace_shows_the_students_functions_and_what_they_wait_in() {
+        let mut hang = Hang::default();
+        hang.frames = [
+            "std::sys::sync::mutex::futex::Mutex::lock_contended",
+            "std::sync::poison::mutex::Mutex<T>::lock",
+            "raft::follower::<impl raft::raft::Raft<S>>::handle_append::{{closure}}",
+            "core::option::Option<T>::map",
+            "raft::follower::<impl raft::raft::Raft<S>>::handle_append",
+            "<raft::raft::Raft<S> as core::clone::Clone>::clone",
+            "raft_tests::core::Core::step",
+        ]
+        .map(String::from)
+        .into();
+        let own =
+            ["raft::follower::Raft::handle_append", "<raft::raft::Raft<S> as core::clone::Clone>::clone"];
+        assert_eq!(backtrace(&hang, &["raft"].into()), own);
+        hang.is_blocked = true;
+        assert_eq!(
+            backtrace(&hang, &["raft"].into()),
+            ["std::sync::poison::mutex::Mutex<T>::lock", own[0], own[1]]
+        );
+        assert_eq!(backtrace(&hang, &["kv"].into()), Vec::<String>::new());
+    }
+}
