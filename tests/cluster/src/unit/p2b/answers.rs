@@ -7,6 +7,7 @@ use proto::errorpb;
 use proto::metapb::Region;
 use proto::raft_cmdpb::{CmdType, Request};
 
+use super::apply::OVERWRITTEN;
 use crate::check::words::describe_region;
 use crate::unit::fixture::applying::Applying;
 use crate::unit::fixture::ask::{Answer, Ask};
@@ -64,6 +65,9 @@ fn cases() -> Vec<Case> {
         case(8, vec![get("z")], Outside("z")),
         case(9, vec![get("d"), get("a")], Done(&["1", "2"])),
         case(9, vec![delete_cf("", "a"), put("e", "1")], Done(&[])),
+        case(9, vec![get("e")], Outcome::OtherEpoch),
+        case(9, vec![delete_cf("", "d")], Outcome::OtherEpoch),
+        case(9, vec![delete_cf("", "d"), delete_cf("", "z")], Outside("z")),
     ]
 }
 
@@ -127,9 +131,9 @@ pub(in crate::unit) const TERM: Promise = Promise::new(
 );
 
 /// Tests that each client gets the response for its own log entry, with every field correct. The test applies
-/// twelve entries for which clients are waiting: all at once, three at a time, and one at a time.
+/// fifteen entries for which clients are waiting: all at once, three at a time, and one at a time.
 pub fn answers_match_their_entries() -> Check {
-    for together in [12, 3, 1] {
+    for together in [15, 3, 1] {
         let mut side = Applying::of(bounded())?;
         let cases = cases();
         let asks: Vec<Ask> = (6..).zip(&cases).map(|(index, case)| side.waits(index, case.term)).collect();
@@ -145,6 +149,36 @@ pub fn answers_match_their_entries() -> Check {
             found == pairs(&[("d", "1"), ("e", "1")]) && data(&image, Cf::Lock).is_empty() && applied == last,
             "with {together} entries applied at a time, the valid commands should leave only the keys d and \
              e; the data is {found:?}, and the applied index is {applied} (expected: {last})"
+        );
+    }
+    any_entry_reveals_stale_commands()
+}
+
+/// Checks that an overwritten command gets `StaleCommand`, whichever kind of entry has replaced its own.
+fn any_entry_reveals_stale_commands() -> Check {
+    let replacements = [
+        ("an empty entry", Entry { index: 6, term: NOW, ..Entry::default() }),
+        ("a read", entry(6, NOW, &command(&[get("a")]))),
+        ("a put with another epoch", entry_of(6, &case(NOW, vec![put("a", "1")], Outcome::OtherEpoch))),
+        ("a put outside the region", entry(6, NOW, &command(&[put("z", "1")]))),
+        ("a malformed put", entry(6, NOW, &command(&[put("", "1")]))),
+    ];
+    for (name, replacement) in replacements {
+        let mut side = Applying::of(bounded())?;
+        let ask = side.waits(6, 6);
+        side.round(NOW, &[replacement]);
+        ensure!(
+            OVERWRITTEN,
+            ask.is_stale(),
+            "{name} has replaced entry 6@6, whose client got {}",
+            ask.describe()
+        );
+        let told =
+            ask.response().and_then(|response| response.header).map_or(0, |header| header.current_term);
+        ensure!(
+            TERM,
+            told == NOW,
+            "the peer is in term {NOW}, but its StaleCommand error carries term {told}"
         );
     }
     Ok(())

@@ -7,6 +7,7 @@ use kv::engine::{Cf, Op};
 use kv::raftstore::msg::{Callback, Proposal};
 use kv::raftstore::proposals::PendingProposals;
 use proto::eraftpb::Entry;
+use proto::metapb::RegionEpoch;
 use proto::raft_cmdpb::Request;
 use raft_tests::unit::msg;
 
@@ -14,7 +15,7 @@ use crate::unit::fixture::ask::Answer;
 use crate::unit::fixture::power::{Db, DiskOp, Tail};
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{
-    INIT, ME, TWO, apply_state, command, data, delete_range_cf, entry, ids, log, pairs, put, put_entry,
+    INIT, ME, TWO, apply_state, command, data, delete_range_cf, entry, ids, pairs, put, put_entry,
 };
 use crate::unit::{Check, Promise, ensure};
 use crate::witness::call;
@@ -255,7 +256,7 @@ pub fn old_values_do_not_come_back() -> Check {
 ///
 /// > Removes and returns the proposal for this entry, and all proposals of earlier terms, which this entry
 /// > proves to be overwritten.
-const OVERWRITTEN: Promise = Promise::new(
+pub(super) const OVERWRITTEN: Promise = Promise::new(
     "kv::raftstore::operation::apply_committed::Apply::apply_entry, \
      kv::raftstore::proposals::PendingProposals::resolve",
     "a command whose entry was overwritten by another leader fails with StaleCommand",
@@ -389,7 +390,7 @@ pub fn pending_commands_by_the_table() -> Check {
         let expected = waiting.len() - stale.len() - usize::from(found.is_some());
         ensure!(PENDING, left == expected, "{name}: {left} commands are still pending, not {expected}");
     }
-    Ok(())
+    super::queue::commands_can_be_taken_out()
 }
 
 /// Queues a proposal for each `(index, term)` in `waiting`, and calls `PendingProposals::resolve` for the
@@ -499,7 +500,7 @@ pub fn damaged_entry_stops_the_store() -> Check {
          {applied}, and the store {}",
         stopped.map_or("keeps running".to_owned(), |why| format!("stops: {why}"))
     );
-    Ok(())
+    super::unreadable::engine_error_is_no_rejection()
 }
 
 /// > A region can change between the proposal and the apply of a command, so the command is validated at both
@@ -512,21 +513,23 @@ const CHECKED_AGAIN: Promise = Promise::new(
     "after a split, a command would write keys that the region no longer owns",
 );
 
-/// Tests that the epoch is checked again when a command is applied. The test applies a command with the wrong
-/// region version, followed by a valid one.
+/// Tests that the epoch is checked again when a command is applied. The test applies commands with a newer and
+/// an older region version, and then a valid one with another `conf_ver`.
 pub fn epoch_is_checked_again() -> Check {
     let mut store = Setup::new(3).follower()?;
-    let mut old = command(&[put("a", "1")]);
-    old.header.get_or_insert_default().region_epoch.get_or_insert_default().version = 9;
-    store.is_sent(6, (INIT, 5), &[entry(6, 6, &old), put_entry(7, 6, "b", "1")], 7);
+    let log = [(6, "a", 9, 1), (7, "b", 0, 1), (8, "c", 1, 9)].map(|(index, key, version, conf_ver)| {
+        let mut request = command(&[put(key, "1")]);
+        request.header.get_or_insert_default().region_epoch = Some(RegionEpoch { version, conf_ver });
+        entry(index, 6, &request)
+    });
+    store.is_sent(6, (INIT, 5), &log, 8);
     store.runs()?;
     let found = data(&store.data(), Cf::Default);
-    let on_disk = ids(&log(&store.disks.raft.image()));
     ensure!(
         CHECKED_AGAIN,
-        found == pairs(&[("b", "1")]),
-        "the log is {on_disk}; entry 6 should have no effect, because it carries epoch version 9 and the \
-         region has version 1; the data is {found:?}"
+        found == pairs(&[("c", "1")]),
+        "the region has version 1. The puts of a and b carry the versions 9 and 0, and should have no effect. \
+         The put of c differs only in its conf_ver, and should succeed. The data is {found:?}"
     );
     Ok(())
 }

@@ -34,6 +34,8 @@ pub fn entries_are_written() -> Check {
 /// > Records the index and term of the new last entry in `ctx`.
 ///
 /// > The Raft state is written if it has changed
+///
+/// > Adds everything in `ready` that must be persisted to the round's writes.
 const LAST_INDEX: Promise = Promise::new(
     "kv::raftstore::peer_storage::entries::PeerStorage::append, \
      kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
@@ -59,6 +61,16 @@ pub fn last_index_is_saved() -> Check {
         last == 7,
         "then entry 7 was replaced and became the last entry; RaftLocalState on disk has last_index {last}"
     );
+    for (new, expected) in [(entries(8, &[7, 7]), 9), (entries(8, &[7]), 8)] {
+        fixture.saves(&ready(None, new))?;
+        let state = raft_state(&fixture.disks.raft.image());
+        ensure!(
+            LAST_INDEX,
+            state.last_index == expected && state.hard_state == Some(hard(7, 0, 5)),
+            "a Ready without a hard state made entry {expected} the last entry; only the last index should \
+             change, but raftdb holds {state:?}"
+        );
+    }
     Ok(())
 }
 
@@ -71,15 +83,21 @@ const TAIL: Promise = Promise::new(
 );
 
 /// Tests that overwriting conflicting entries also deletes the old entries after them. The test overwrites
-/// the first, a middle, and the last entry of the log.
+/// the first, a middle, and the last entry of the log, both at once and after a restart.
 pub fn old_tail_is_deleted() -> Check {
     let old = entries(6, &[6, 6, 6, 6, 6]);
-    for (first, terms) in [(6, vec![7]), (7, vec![7, 7]), (8, vec![7]), (9, vec![7]), (10, vec![7])] {
+    let conflicts = [(6, vec![7]), (7, vec![7, 7]), (8, vec![7]), (9, vec![7]), (10, vec![7])];
+    for ((first, terms), restarts) in
+        conflicts.iter().flat_map(|conflict| [(conflict, false), (conflict, true)])
+    {
         let mut fixture = StorageFixture::new()?;
         fixture.saves(&ready(Some(hard(6, 0, 5)), old.clone()))?;
-        let new = entries(first, &terms);
+        if restarts {
+            fixture = fixture.reopens(Tail::Lost, Tail::Lost)?;
+        }
+        let new = entries(*first, terms);
         fixture.saves(&ready(Some(hard(7, 0, 5)), new.clone()))?;
-        let kept = old.iter().filter(|entry| entry.index < first).cloned();
+        let kept = old.iter().filter(|entry| entry.index < *first).cloned();
         let expected: Vec<Entry> = kept.chain(new.clone()).collect();
         let on_disk = log(&fixture.disks.raft.image());
         ensure!(

@@ -54,9 +54,12 @@ const NOT_LEADER: Promise = Promise::new(
 /// Tests that a follower responds with `NotLeader`, and names the leader if it knows one. A peer that has
 /// just started knows none.
 pub fn follower_names_the_leader() -> Check {
-    let mut setup = Setup::new(3);
-    setup.config.raft_entry_bytes_max = 100;
-    let mut store = setup.follower()?;
+    let setup = || {
+        let mut setup = Setup::new(3);
+        setup.config.raft_entry_bytes_max = 100;
+        setup
+    };
+    let mut store = setup().follower()?;
     let response = refused(&mut store, &NOT_LEADER, command(&[put("a", "1")]))?;
     let told = error_of(&response).and_then(|error| error.not_leader);
     let leader = told.and_then(|told| told.leader).map(|peer| (peer.id, peer.store_id));
@@ -81,7 +84,7 @@ pub fn follower_names_the_leader() -> Check {
         describe(&response)
     );
 
-    let mut store = Setup::new(3).start()?;
+    let mut store = setup().start()?;
     let response = refused(&mut store, &NOT_LEADER, command(&[get("a")]))?;
     let told = error_of(&response).and_then(|error| error.not_leader);
     ensure!(
@@ -92,6 +95,16 @@ pub fn follower_names_the_leader() -> Check {
     );
     let leader = told.and_then(|told| told.leader).map_or(0, |peer| peer.id);
     ensure!(NOT_LEADER, leader == 0, "there is no leader yet, but NotLeader names {leader}");
+
+    // A peer that campaigns is no leader either.
+    store.ticks(20)?;
+    let response = refused(&mut store, &NOT_LEADER, command(&[put("a", &"v".repeat(500))]))?;
+    ensure!(
+        NOT_LEADER,
+        error_of(&response).is_some_and(|error| error.not_leader.is_some()),
+        "the peer is campaigning; a put that is too long got {}",
+        describe(&response)
+    );
     Ok(())
 }
 
@@ -110,10 +123,8 @@ const STALE_TERM: Promise = Promise::new(
 pub fn old_term_is_stale() -> Check {
     let mut store = Setup::new(3).serving()?;
     let term = store.term();
-    for (header_term, fine) in [(1, false), (term - 2, false), (term - 1, true), (term, true), (0, true)] {
-        if header_term == 0 && !fine {
-            continue;
-        }
+    let accepted = [term - 1, term, term + 2, 0].map(|known| (known, true));
+    for (header_term, fine) in [(1, false), (term - 2, false)].into_iter().chain(accepted) {
         let mut request = command(&[put("a", "1")]);
         request.header.get_or_insert_default().term = header_term;
         if fine {

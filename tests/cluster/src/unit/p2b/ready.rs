@@ -2,12 +2,13 @@
 //! applying its committed entries.
 
 use kv::engine::Cf;
+use kv::raftstore::system::Job;
 use proto::eraftpb::{Message, MessageType};
 use raft_tests::unit::msg;
 
 use crate::unit::fixture::halves::Halves;
 use crate::unit::fixture::power::{Db, DiskOp, Tail};
-use crate::unit::fixture::store::{Setup, Store};
+use crate::unit::fixture::store::{Setup, Store, answer_of};
 use crate::unit::fixture::words::{
     INIT, ME, THREE, TWO, apply_state, command, data, entries, hard_state, pairs, put, put_entry, raft_state,
 };
@@ -183,7 +184,7 @@ pub fn nothing_is_applied_before_it_is_durable() -> Check {
 /// and before they are persisted.
 pub fn nothing_leaves_between_the_halves() -> Check {
     let mut peer = Halves::new()?;
-    let mut append = msg::append(TWO, ME, 6, msg::at(INIT, 5), &[], 8);
+    let mut append = msg::append(TWO, ME, 7, msg::at(INIT, 5), &[], 8);
     append.entries = entries(6, &[6, 6, 6]);
     peer.hears(append);
     let writes = peer.collects();
@@ -208,6 +209,36 @@ pub fn nothing_leaves_between_the_halves() -> Check {
         !handed.is_empty(),
         "entries 6 to 8 are written and committed, but the peer sent none to the apply FSM"
     );
+    let wrong = handed.iter().find(|what| !what.ends_with("term 7"));
+    ensure!(CURRENT_TERM, wrong.is_none(), "the peer is in term 7, but {}", wrong.map_or("", |what| what));
+    lone_leader_waits_for_its_write()
+}
+
+/// > Sends committed entries to the apply FSM, together with the current term.
+const CURRENT_TERM: Promise = Promise::new(
+    "kv::raftstore::operation::ready::Peer::apply_committed",
+    "committed entries go to the apply FSM together with the peer's current term",
+    "responses would carry an outdated term",
+);
+
+/// Checks that the only peer of a region, which commits an entry without any response, does not apply it
+/// before it is written.
+fn lone_leader_waits_for_its_write() -> Check {
+    let mut peer = Halves::of(1)?;
+    peer.campaigns();
+    for _ in 0..4 {
+        let writes = peer.collects();
+        let left = peer.left();
+        ensure!(
+            DURABLE,
+            left.is_empty(),
+            "before its writes were durable, the only peer {}",
+            left.join("; ")
+        );
+        peer.finishes(writes);
+        peer.left();
+        peer.is_asked(command(&[put("a", "1")]));
+    }
     Ok(())
 }
 
@@ -277,6 +308,43 @@ pub fn committed_entries_are_handed_on_in_order() -> Check {
         let known = store.applied();
         ensure!(ONCE, known == commit, "entry {commit} is applied, but the peer's applied index is {known}");
     }
+    raft_waits_for_the_apply_fsm()
+}
+
+/// > Do not call `advance_apply` in `post_raft_ready`. The given code calls it when the apply FSM reports its
+/// > progress.
+const REPORTED: Promise = Promise::new(
+    "2b-store.md#ready",
+    "Raft learns that an entry is applied only when the apply FSM reports it",
+    "Raft would treat entries as applied although their effects are not in kvdb yet",
+);
+
+/// Checks that Raft's applied index stands still while the apply FSM is paused, over three commits on a
+/// follower, on a leader, and on the only peer of a region.
+fn raft_waits_for_the_apply_fsm() -> Check {
+    let is_apply = |job: &Job| matches!(job, Job::Apply(_));
+    for (peers, leads) in [(3, false), (3, true), (1, true)] {
+        let mut store = if leads { Setup::new(peers).serving()? } else { Setup::new(peers).follower()? };
+        story::note("the apply FSM is paused".to_owned());
+        for _ in 0..3 {
+            if leads {
+                store.is_asked(command(&[put("a", "1")]));
+            } else {
+                let last = store.last_index();
+                store.is_sent(6, (last, last.min(6)), &entries(last + 1, &[6]), last + 1);
+            }
+            store.runs_but(is_apply)?;
+            store.sends().iter().filter_map(answer_of).for_each(|answer| store.hears(answer));
+            store.runs_but(is_apply)?;
+            let reported = store.status().map_or(0, |status| status.raft.applied);
+            let applied = apply_state(&store.data()).applied_index;
+            ensure!(
+                REPORTED,
+                reported <= applied,
+                "the apply FSM is paused at index {applied}, but Raft's applied index is {reported}"
+            );
+        }
+    }
     Ok(())
 }
 
@@ -326,8 +394,7 @@ pub fn a_round_may_commit_and_propose() -> Check {
     let mut store = Setup::new(3).serving()?;
     let first = store.is_asked(command(&[put("a", "1")]));
     store.runs()?;
-    let answers: Vec<Message> =
-        store.sends().iter().filter_map(crate::unit::fixture::store::answer_of).collect();
+    let answers: Vec<Message> = store.sends().iter().filter_map(answer_of).collect();
     answers.into_iter().for_each(|answer| store.hears(answer));
     let second = store.is_asked(command(&[put("b", "2")]));
     store.replicates()?;

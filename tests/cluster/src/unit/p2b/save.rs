@@ -162,14 +162,24 @@ const ROUND: Promise = Promise::new(
     "peers of one store would lose each other's votes",
 );
 
+/// > `save_ready_state` writes nothing to disk itself, and it does not update the states that `PeerStorage`
+/// > keeps in memory.
+const ONLY_COLLECTS: Promise = Promise::new(
+    "2b-store.md#save",
+    "save_ready_state only collects writes: it changes neither the disks nor the states in memory",
+    "peers would not share an fsync, and Raft would take unwritten state for durable",
+);
+
 /// Tests that saving a `Ready` keeps the writes that other peers have already added to the shared write
-/// batches.
+/// batches, and does nothing but add to them.
 pub fn writes_of_other_peers_stay() -> Check {
     let mut fixture = StorageFixture::new()?;
+    let before = states_in_memory(&fixture);
     let mut round = RoundWrites::default();
     round.raft.put(kv::engine::Cf::Raft, "theirs", "raft");
     round.kv.put(kv::engine::Cf::Raft, "theirs", "kv");
     let ctx = fixture.collects_into(&ready(Some(hard(6, TWO, 5)), entries(6, &[6])), &mut round)?;
+    check_nothing_is_saved(&fixture, &before)?;
     fixture.writes(round);
     fixture.finishes(ctx);
     let found =
@@ -181,5 +191,23 @@ pub fn writes_of_other_peers_stay() -> Check {
         "the shared write batches contained another peer's writes, but they are gone after save_ready_state"
     );
     ensure!(ROUND, ids(&log(&raft)) == "[6@6]", "entry 6@6 was saved; raftdb holds {}", ids(&log(&raft)));
+    Ok(())
+}
+
+/// Describes the Raft state and the apply state that the storage keeps in memory.
+fn states_in_memory(fixture: &StorageFixture) -> String {
+    fixture.storage.call(|storage| format!("{:?}, {:?}", storage.raft_state(), storage.apply_state()))
+}
+
+/// Checks that the storage has not touched its disks, and that its states in memory are as in `before`.
+fn check_nothing_is_saved(fixture: &StorageFixture, before: &str) -> Check {
+    let calls = fixture.disks.power.calls();
+    ensure!(ONLY_COLLECTS, calls == 0, "save_ready_state made {calls} writes and syncs of its own");
+    let now = states_in_memory(fixture);
+    ensure!(
+        ONLY_COLLECTS,
+        now == before,
+        "save_ready_state changed the states in memory from {before} to {now}"
+    );
     Ok(())
 }

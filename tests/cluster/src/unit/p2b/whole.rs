@@ -141,7 +141,27 @@ pub fn new_leaders_are_known() -> Check {
     for event in [changed(term - 1, Role::Leader, ME), changed(term, Role::Follower, THREE)] {
         ensure!(ROLE, events.contains(&event), "the store did not report {event:?}; it reported {events:?}");
     }
+    store.hears(msg::heartbeat(TWO, ME, term + 1, INIT));
+    store.runs()?;
+    check_role_is_reported(&store, "another leader has replaced the follower's leader")?;
+    store.ticks(20)?;
+    check_role_is_reported(&store, "the leader has been silent for 20 ticks")?;
     leaders_look_after_their_regions()
+}
+
+/// Checks that the store's latest `RoleChanged` event has the role and the leader that Raft has now.
+fn check_role_is_reported(store: &Store, when: &str) -> Check {
+    let reported = store.events().into_iter().rev().find_map(|event| match event {
+        StoreEvent::RoleChanged { role, leader_id, .. } => Some((role, leader_id)),
+        _ => None,
+    });
+    let actual = store.status().map(|status| (status.raft.role, status.raft.leader_id));
+    ensure!(
+        ROLE,
+        reported == actual,
+        "{when}; Raft's role and leader are {actual:?}, but `on_role_changed` was last called with {reported:?}"
+    );
+    Ok(())
 }
 
 /// > Calls `on_role_changed` if the leader or the role has changed.
@@ -353,6 +373,16 @@ fn follower_applies_a_burst() -> Check {
         applied == 13,
         "a follower received 7 committed entries of 400 KiB, with a limit of 2 MiB of unapplied entries; its \
          applied index should be 13, but is {applied}"
+    );
+    // As on the leader, Raft may return the short entry alone.
+    store.wakes()?;
+    store.is_sent(6, (13, 6), &[put_entry(14, 6, "k", "1"), put_entry(15, 6, "k", &"v".repeat(3 << 20))], 15);
+    store.runs()?;
+    let applied = apply_state(&store.data()).applied_index;
+    ensure!(
+        GOES_ON,
+        applied == 15,
+        "a follower received a short and a long committed entry; its applied index should be 15, but is {applied}"
     );
     Ok(())
 }

@@ -13,6 +13,7 @@ use kv::raftstore::runner::RaftLogGcRunner;
 use kv::raftstore::task::RaftLogGcTask;
 use kv::worker::Runnable as _;
 use proto::eraftpb::Entry;
+use proto::metapb::RegionEpoch;
 use proto::raft_serverpb::{RaftApplyState, RaftTruncatedState};
 
 use crate::disk::SimEngine;
@@ -130,10 +131,13 @@ fn follower(last: u64, commands: &[(u64, u64)]) -> Check<Store> {
 ///
 /// > Deletes each region's log entries below its index in `ends`, but none after the truncated index stored
 /// > in kvdb.
+///
+/// > if its epoch does not match in the parts that `CommandBody::epoch_parts` names
 const EVERYWHERE: Promise = Promise::new(
     "kv::raftstore::operation::compact_log::Apply::exec_compact_log, \
      kv::raftstore::operation::compact_log::Peer::on_ready_compact_log, \
-     kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
+     kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries, \
+     kv::raftstore::operation::apply_committed::Apply::apply_entry",
     "every peer that applies CompactLog sets its truncated state to the command's index and term; exactly \
      the entries up to that index are then deleted from disk",
     "the log would grow forever, or the next append would be rejected because a term is unknown",
@@ -196,6 +200,24 @@ pub fn compact_log_truncates() -> Check {
         "a CompactLog command for entries that are not applied yet got {}",
         ask.describe()
     );
+    truncated_state_is_the_commands()
+}
+
+/// Checks a compaction of entries from an earlier term, whose command carries an outdated epoch.
+fn truncated_state_is_the_commands() -> Check {
+    let mut store = Setup::new(3).follower()?;
+    let mut request = compact_log(7, 6);
+    request.header.get_or_insert_default().region_epoch = Some(RegionEpoch { version: 9, conf_ver: 9 });
+    let mut log = entries(6, &[6, 6, 7]);
+    log.push(entry(9, 7, &request));
+    store.is_sent(8, (INIT, 5), &log, 9);
+    store.runs()?;
+    let found = truncated(&apply_state(&store.data()));
+    ensure!(
+        EVERYWHERE,
+        found == (7, 6),
+        "entry 9@7 is a CompactLog up to 7@6, which does not depend on the epoch; the truncated state is {found:?}"
+    );
     Ok(())
 }
 
@@ -229,7 +251,7 @@ const FORWARD: Promise = Promise::new(
 /// Tests that the truncated index never decreases and never passes the applied index, even with outdated or
 /// invalid `CompactLog` commands.
 pub fn truncated_index_never_moves_back() -> Check {
-    for late in [(7, 6), (9, 6), (5, 5), (1, 5), (40, 6), (11, 0)] {
+    for late in [(7, 6), (9, 6), (5, 5), (1, 5), (14, 6), (40, 6), (11, 0)] {
         let store = follower(12, &[(9, 6), late])?;
         let state = apply_state(&store.data());
         ensure!(
@@ -277,9 +299,12 @@ const SYNCED: Promise = Promise::new(
     "the log is kvdb's redo log: a power loss would undo the changes, and the entries could not be replayed",
 );
 
-/// Tests that kvdb is synced before compacted log entries are deleted.
+/// Tests that kvdb is synced before compacted log entries are deleted, also if a second compaction
+/// deletes only one entry.
 pub fn kvdb_is_synced_before_entries_go() -> Check {
-    let store = follower(12, &[(9, 6)])?;
+    let mut store = follower(12, &[(9, 6)])?;
+    store.is_sent(6, (13, 6), &[entry(14, 6, &compact_log(10, 6))], 14);
+    store.runs()?;
     let (mut written, mut synced) = (RaftApplyState::default(), RaftApplyState::default());
     let mut deleted = 0;
     for disk_op in store.disks.power.disk_ops() {
@@ -303,7 +328,7 @@ pub fn kvdb_is_synced_before_entries_go() -> Check {
             DiskOp::Synced(Db::Raft) => {}
         }
     }
-    ensure!(EVERYWHERE, deleted >= 4, "the log was compacted up to 9, and {deleted} entries were deleted");
+    ensure!(EVERYWHERE, deleted >= 5, "the log was compacted up to 10, and {deleted} entries were deleted");
     Ok(())
 }
 

@@ -210,8 +210,8 @@ fn region_is_known_as_it_is_now() -> Check {
 const WAITS: Promise = Promise::new(
     "kv::raftstore::operation::ready::Peer::post_raft_ready, \
      kv::raftstore::operation::snapshot::Peer::on_snapshot_applied",
-    "no entry is applied while the data is being replaced; afterwards the peer continues from the \
-     snapshot's index",
+    "the peer applies no entry and sends no acknowledgement while the data is being replaced; afterwards it \
+     continues from the snapshot's index",
     "new entries would be applied to partial data, and then be overwritten by the rest of the snapshot",
 );
 
@@ -219,6 +219,7 @@ const WAITS: Promise = Promise::new(
 /// that follow the snapshot, both before and after the region worker has installed it.
 pub fn peer_waits_for_its_data() -> Check {
     let (mut store, snapshot) = (follower()?, snapshot());
+    store.sends();
     snapshot.arrives(&store, 6);
     let worker = |job: &Job| matches!(job, Job::Region);
     store.runs_but(worker)?;
@@ -236,6 +237,13 @@ pub fn peer_waits_for_its_data() -> Check {
     }
     let early = data_of(&store.data()).contains_key(&("default", "late".to_owned()));
     ensure!(WAITS, !early, "the snapshot's data is not installed yet, but entry 31 is already applied");
+    let sent = store.sends();
+    ensure!(
+        WAITS,
+        sent.iter().all(|sent| sent.reject || sent.index < 30),
+        "the snapshot's data is not installed yet, but the follower already sent {}",
+        msg::describe_all(&sent)
+    );
     store.runs()?;
     // Resend entry 31, which the peer may have dropped during the installation.
     for (prev, entry) in [(30, put_entry(31, 6, "late", "1")), (31, put_entry(32, 6, "later", "1"))] {

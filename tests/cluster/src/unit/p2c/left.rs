@@ -152,9 +152,10 @@ fn deletes(disks: &Disks, ends: &[(u64, u64)]) -> Vec<StoreEvent> {
 /// > Deletes each region's log entries below its index in `ends`, but none after the truncated index stored
 /// > in kvdb.
 ///
-/// > Each batch updates the deleted index together with its deletions.
+/// > The deleted index in raftdb is the last index that has been deleted
 ///
-/// > If a batch is lost, the next task repeats it.
+/// > Each batch updates the deleted index together with its deletions. If a batch is lost, the next task
+/// > repeats it.
 const STOPPED: Promise = Promise::new(
     "kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
     "the log GC worker handles the tasks of all regions. If it is stopped between any two writes, entries \
@@ -235,8 +236,11 @@ pub fn worker_may_be_stopped_anywhere() -> Check {
         largest <= 2_000,
         "the worker had to delete 2500 entries, and put {largest} changes into one batch, which is too many"
     );
-    // A worker that deletes a few entries at a time makes thousands of calls, so sample them.
     let calls = disks.power.calls();
+    story::note("outdated tasks arrive, which end below the deleted index".to_owned());
+    deletes(&disks, &[(6, 7), (REGION, 1)]);
+    check_entries(&disks, true)?;
+    // A worker that deletes a few entries at a time makes thousands of calls, so sample them.
     for cut in (0..=calls).step_by(calls / CUTS_MAX + 1) {
         for tail in Tail::ALL {
             let disks = Disks::new();
@@ -375,7 +379,7 @@ pub fn size_of_the_log_is_known() -> Check {
 /// > snapshot's index.
 ///
 /// > The deleted index in raftdb is the last index that has been deleted, so the deletions start after it.
-const BEGINS: Promise = Promise::new(
+pub(super) const BEGINS: Promise = Promise::new(
     "kv::raftstore::peer_storage::snapshot::PeerStorage::apply_snapshot, \
      kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
     "installing a snapshot records that the log is deleted up to the snapshot's index, and the next deletion \

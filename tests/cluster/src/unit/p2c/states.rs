@@ -8,6 +8,7 @@ use proto::metapb::Region;
 use proto::raft_serverpb::{PeerState, RaftApplyState};
 use raft::Ready;
 
+use super::left::BEGINS;
 use crate::check::words::{describe_region, describe_regions};
 use crate::disk::Image;
 use crate::unit::fixture::peer_storage::StorageFixture;
@@ -66,7 +67,14 @@ pub(super) const STATES: Promise = Promise::new(
 /// on disk and in memory.
 pub fn snapshot_replaces_the_states() -> Check {
     apply_state_stays_without_a_snapshot()?;
+    check_states_are_replaced(peer()?)?;
     let mut fixture = peer()?;
+    fixture.saves(&ready(None, entries(10, &[6; 30])))?;
+    story::note("the log now ends at index 39, after the snapshot".to_owned());
+    check_states_are_replaced(fixture)
+}
+
+fn check_states_are_replaced(mut fixture: StorageFixture) -> Check {
     fixture.saves(&news(&[]))?;
     let (raft, kv) = (fixture.disks.raft.image(), fixture.disks.kv.image());
     let (state, told) = state_of(&kv);
@@ -153,6 +161,8 @@ pub fn new_peer_gets_its_states() -> Check {
     let places =
         (again.first_index()?, again.last_index()?, again.storage.call(|storage| storage.applied_index()));
     ensure!(NO_PEER, places == (31, 30, 30), "first_index(), last_index(), applied_index() are {places:?}");
+    let deleted = states::load_raft_gc_index(&again.disks.raft.image(), REGION).unwrap_or(0);
+    ensure!(BEGINS, deleted == 30, "after a new peer's snapshot at index 30, its deleted index is {deleted}");
     let (state, told) = state_of(&again.disks.kv.image());
     ensure!(
         NO_PEER,
@@ -181,7 +191,10 @@ const TASK: Promise = Promise::new(
 /// installation ends.
 pub fn data_is_asked_for() -> Check {
     let mut fixture = peer()?;
+    fixture.disks.power.forget();
     let (ctx, writes) = fixture.collects(&news(&[]))?;
+    let calls = fixture.disks.power.calls();
+    ensure!(ONLY_PREPARES, calls == 0, "saving a snapshot made {calls} writes and syncs of its own");
     let early = fixture.tasks.installation().is_some();
     ensure!(TASK, !early, "the installation task was scheduled before the states were persisted");
     fixture.writes(writes);
@@ -351,11 +364,13 @@ const WRONG: Promise = Promise::new(
     "the peer would turn into a peer of another region",
 );
 
-/// > This function only prepares the changes to the metadata, and does not touch the region's data.
-const NO_DATA: Promise = Promise::new(
+/// > This function only prepares the changes to the metadata, and does not touch the region's data. It adds
+/// > the changes to `writes`
+const ONLY_PREPARES: Promise = Promise::new(
     "kv::raftstore::peer_storage::snapshot::PeerStorage::apply_snapshot",
-    "saving a snapshot's states writes nothing into the column families of the user data",
-    "clients would read the store's metadata as keys",
+    "saving a snapshot only adds its metadata to the shared write batches: it writes nothing itself, and no \
+     user data",
+    "a power loss could leave half of the changes on disk, or clients would read metadata as keys",
 );
 
 /// Tests that a snapshot of another region, or without a region, is rejected.
@@ -381,7 +396,7 @@ fn data_is_untouched(cf: Cf) -> Check {
     fixture.saves(&news(&[]))?;
     let found = fixture.disks.kv.image().pairs(cf).count();
     ensure!(
-        NO_DATA,
+        ONLY_PREPARES,
         found == 0,
         "the snapshot's states were written into the data of the column family {cf:?}"
     );
