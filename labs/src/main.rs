@@ -189,16 +189,17 @@ fn grade(root: &Path, asked: &Grade) -> Result<u8> {
     };
     let (_, parts) = options.config.target(&course, &asked.target)?;
     let grade = |tree: &Path| {
-        grade::grade(tree, &course, &asked.target, &options, &scorecard::Scorecard::for_student(&options))
+        let card = scorecard::Scorecard::for_student(&options);
+        grade::grade(tree, &course, &asked.target, &options, &card).map(|graded| (graded, card))
     };
-    let mut graded = grade(root)?;
+    let (mut graded, mut card) = grade(root)?;
     let fallback = graded.broken.as_ref().and_then(|errors| home::without_later_parts(root, &parts, errors));
     if let Some((tree, _)) = &fallback {
-        graded = grade(tree)?;
+        (graded, card) = grade(tree)?;
     }
     match &graded.broken {
         Some(errors) => compile_errors(&course, errors),
-        None => say(explain::failures(&graded, &options)),
+        None => say(card.failures(&graded, &options)),
     }
     for result in graded.tests.iter().filter(|result| result.failure.is_none()) {
         if let Some(file) = &result.trace_file {

@@ -3,32 +3,66 @@
 
 use verdict::{FailureKind, Finding, Strength, TestKind};
 
+use super::causes;
 use super::text::{BAD, FAINT, Page, STRONG, count, paint, short, tame, wrap};
 use crate::grade::build::CompileErrors;
 use crate::grade::{Graded, Options, Size, TestResult};
 
-/// Number of failures that are explained in full. Further failures are only listed by name.
+/// Number of reasons for failure that are explained in full. Further failed tests are only listed by name.
 const IN_FULL: usize = 4;
 
-/// Returns the explanations of all failures in `graded`, or an empty string if there are none.
+/// Returns the explanations of all failures in `graded`, or an empty string if there are none. The most basic
+/// failure comes first, and tests that failed for the same reason share one explanation.
 pub fn failures(graded: &Graded, options: &Options) -> String {
-    let failed: Vec<&TestResult> = graded.tests.iter().filter(|test| test.has_failed()).collect();
-    let mut text = String::new();
-    for result in failed.iter().take(IN_FULL) {
-        text.push_str(&format!("\n{}", failure(result, options)));
+    other_failures(graded, options, &[])
+}
+
+/// Returns the name and the explanation of the most basic failure among `tests`.
+pub(super) fn first_failure<'a>(tests: &'a [TestResult], options: &Options) -> Option<(&'a str, String)> {
+    let group = causes::group(tests).into_iter().next()?;
+    let text = format!("\n{}{}", failure(group[0], options), same_cause(&group[1..], options.width));
+    Some((&group[0].info.name, text))
+}
+
+/// Does what [`failures`] does, but only refers to the explanations of the tests in `printed`.
+pub(super) fn other_failures(graded: &Graded, options: &Options, printed: &[String]) -> String {
+    let groups = causes::group(&graded.tests);
+    let (explained, listed) = groups.split_at(groups.len().min(IN_FULL));
+    let mut page = Page::new(options.width);
+    for group in explained {
+        let (first, mut others) = (group[0], group[1..].to_vec());
+        page.line("");
+        if printed.contains(&first.info.name) {
+            let note = paint(FAINT, "its report is above");
+            page.line(&format!("{} {}  {note}", paint(BAD, "✘"), paint(STRONG, &first.info.name)));
+            // That report has named the unit tests.
+            others.retain(|test| test.info.kind != TestKind::Unit);
+        } else {
+            page.text += &failure(first, options);
+        }
+        page.text += &same_cause(&others, options.width);
     }
-    if failed.len() > IN_FULL {
-        let more: Vec<_> = failed[IN_FULL..].iter().map(|result| short(&result.info.name)).collect();
-        let all = format!(
-            "{} failed too; add TEST=name to see the report of one:",
-            count(more.len(), "more test", "more tests")
-        );
-        text.push_str(&format!("\n{all}\n"));
-        let mut names = Page::new(options.width);
-        names.hanging(4, 0, &more.join(", "));
-        text.push_str(&names.text);
+    if !listed.is_empty() {
+        let more = Vec::from_iter(listed.iter().flatten().map(|result| short(&result.info.name)));
+        let tests = count(more.len(), "more test", "more tests");
+        page.line(&format!("\n{tests} failed too; add TEST=name to see the report of one:"));
+        page.hanging(4, 0, &more.join(", "));
     }
-    text
+    page.text
+}
+
+/// Returns one line that counts `tests`, and names as many as fit. Returns an empty string if there are none.
+fn same_cause(tests: &[&TestResult], width: usize) -> String {
+    let names = Vec::from_iter(tests.iter().map(|test| short(&test.info.name)));
+    let line = |shown: usize| {
+        let rest = (shown < names.len()).then_some("…");
+        let listed = Vec::from_iter(names[..shown].iter().copied().chain(rest)).join(", ");
+        let mut page = Page::new(width);
+        page.item("same cause", &format!("{}: {listed}", count(names.len(), "more test", "more tests")));
+        page.text
+    };
+    let fits = (1..=names.len()).rev().map(line).find(|text| text.lines().count() == 1);
+    fits.unwrap_or_else(|| if names.is_empty() { String::new() } else { line(1) })
 }
 
 /// Returns the explanation of one failed test.
@@ -56,9 +90,14 @@ pub fn failure(result: &TestResult, options: &Options) -> String {
             if let Some(cause) = failure.findings.first() {
                 told(&mut page, cause, &result.info.handout);
             }
-            for other in failure.findings.iter().skip(1) {
+            // A unit test may fail in the same way as the basic step that it depends on.
+            let is_new = |other: &&Finding| {
+                result.info.kind != TestKind::Unit || !causes::is_same(other, &failure.findings[0])
+            };
+            for other in failure.findings.iter().skip(1).filter(is_new) {
                 let label = if other.strength == Strength::Should { "perhaps" } else { "also" };
-                page.item(label, &format!("{} ({}): {}", other.title, other.section, other.seen));
+                let section = if other.section.is_empty() { &result.info.handout } else { &other.section };
+                page.item(label, &format!("{} ({section}): {}", other.title, other.seen));
             }
             if !failure.story.is_empty() {
                 page.item("story", "events before the failure, oldest first");

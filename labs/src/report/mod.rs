@@ -1,5 +1,6 @@
 //! The output of a grading run: live progress on the terminal, explanations of failures, and JSON.
 
+mod causes;
 pub mod costs;
 pub mod explain;
 pub mod json;

@@ -50,6 +50,8 @@ struct State {
     /// The failed tests whose results cannot be printed yet, because earlier tests are still running. Each
     /// entry is the test's name and the time at which it finished.
     held: Vec<(String, Instant)>,
+    /// The names of the failed tests whose reports were printed before the run had ended.
+    explained: Vec<String>,
 }
 
 impl Scorecard {
@@ -67,6 +69,7 @@ impl Scorecard {
             said: Instant::now(),
             running: Vec::new(),
             held: Vec::new(),
+            explained: Vec::new(),
         }));
         let weak = Arc::downgrade(&state);
         std::thread::spawn(move || keep_talking(&weak));
@@ -83,6 +86,12 @@ impl Scorecard {
             lock(&scorecard.0).topics = Some(Topics::default());
         }
         scorecard
+    }
+
+    /// Returns the explanations of the failures in `graded`, like [`explain::failures`], but without those
+    /// that this scorecard has already printed.
+    pub fn failures(&self, graded: &Graded, options: &Options) -> String {
+        explain::other_failures(graded, options, &lock(&self.0).explained)
     }
 
     fn with(&self, print: impl FnOnce(&mut State)) {
@@ -182,12 +191,13 @@ impl Watch for Scorecard {
         });
     }
 
-    /// Explains the first failed unit test, so that the student can work on it while the slower tests run.
+    /// Explains the most basic failure, so that the student can work on it while the slower tests run.
     fn unit_tests_done(&self, results: &[TestResult], options: &Options) {
-        let Some(first) = results.iter().find(|result| result.has_failed()) else { return };
-        self.with(|_| {
-            say(format!("\n{}", explain::failure(first, options)));
-            say(paint(FAINT, "This was the first unit test that failed. The slower tests are running now."));
+        let Some((name, report)) = explain::first_failure(results, options) else { return };
+        self.with(|state| {
+            state.explained.push(name.into());
+            say(report);
+            say(paint(FAINT, "Start with this failure. The slower tests are running now."));
         });
     }
 
@@ -195,6 +205,7 @@ impl Watch for Scorecard {
     fn hung(&self, result: &TestResult, options: &Options) {
         self.with(|state| {
             state.running.clear();
+            state.explained.push(result.info.name.clone());
             say(format!("\n{}", explain::failure(result, options)));
             say(paint(FAINT, "The remaining tests were not run, because they may hang too."));
         });

@@ -90,7 +90,7 @@ fn run(root: &Path, course: &Course, name: &str, parts: &[&Part], options: &Opti
         say(explain::compile_errors(errors, student, options.width).trim_end());
         return Ok(());
     }
-    say(explain::failures(&graded, options).trim_end());
+    say(scorecard.failures(&graded, options).trim_end());
     say(total(&graded));
     graded.notes = home::check(root, &Part::suites(parts), true);
     notes::print_at_home(&graded.notes);

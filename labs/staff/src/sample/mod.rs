@@ -11,7 +11,7 @@ use clap::Subcommand;
 use labs::grade::{self, Graded, Options, run_parts};
 use labs::manifest::Course;
 use labs::report::scorecard::{Scorecard, total};
-use labs::report::{explain, text::say};
+use labs::report::text::say;
 use labs::stamp::Level;
 
 use crate::{matrix, shrinking};
@@ -92,13 +92,14 @@ fn course(root: &Path, workers: &Path) -> Result<u8> {
     let (course, options) = (Course::load(root)?, Options::bare());
     let worker = |suite: &str| grade::program(root.join(workers).join(format!("{suite}-worker")));
     let programs: Vec<_> = course.parts.iter().map(|part| (part, worker(&part.suite))).collect();
-    let results = run_parts(&programs, &course, &options, &Scorecard::new())?;
+    let scorecard = Scorecard::new();
+    let results = run_parts(&programs, &course, &options, &scorecard)?;
     let (mut required, mut optional) = (Graded::new("course"), Graded::new("optional parts"));
     for (part, results) in course.parts.iter().zip(results) {
         if part.is_optional() { &mut optional } else { &mut required }.add(results.results);
     }
     for graded in [&required, &optional] {
-        say(explain::failures(graded, &options) + &total(graded));
+        say(scorecard.failures(graded, &options) + &total(graded));
     }
     Ok(required.status().max(optional.status()))
 }

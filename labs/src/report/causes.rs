@@ -1,0 +1,180 @@
+//! Groups the failed tests by their reason, and orders the groups so that the most basic failure comes first.
+
+use verdict::{Finding, TestKind};
+
+use crate::grade::TestResult;
+
+/// The layer of the findings of unit tests.
+const UNIT: &str = "exact";
+
+/// The reason for a failure. Tests with equal reasons share one report.
+#[derive(PartialEq)]
+enum Reason<'a> {
+    /// The id of a simulation's rule.
+    Rule(&'a str),
+    /// The text and the sections of a unit test's promise.
+    Promise(&'a str, &'a str),
+    /// The source location of a panic.
+    Panic(&'a str),
+    /// The way in which the process ended, and its last output.
+    Died(Option<&'a str>, &'a str),
+}
+
+/// Returns the failed tests among `tests`, grouped by their reason. A group is never empty.
+///
+/// Unit tests come before the others, and earlier parts before later ones. Within a part, failures that were
+/// traced back to a basic step come first, unless the student has yet to replace stubs, which may be all that
+/// the step lacks. Otherwise the order of `tests` is kept.
+pub(super) fn group(tests: &[TestResult]) -> Vec<Vec<&TestResult>> {
+    let mut failed = Vec::from_iter(tests.iter().filter(|test| test.has_failed()));
+    failed.sort_by_cached_key(|test| {
+        let part = tests.iter().position(|other| other.target() == test.target());
+        (test.info.kind != TestKind::Unit, part, !is_basic(test) || !test.inert.is_empty())
+    });
+    let mut groups: Vec<Vec<&TestResult>> = Vec::new();
+    for test in failed {
+        match groups.iter_mut().find(|group| reason(group[0]) == reason(test)) {
+            Some(group) => group.push(test),
+            None => groups.push(vec![test]),
+        }
+    }
+    groups
+}
+
+/// Returns whether `test` failed in a basic step (see `harness::basics`). Its own finding is then the second.
+fn is_basic(test: &TestResult) -> bool {
+    test.info.kind == TestKind::Unit && findings(test).len() > 1
+}
+
+fn findings(test: &TestResult) -> &[Finding] {
+    test.failure.as_ref().map_or(&[], |failure| &failure.findings)
+}
+
+fn reason(test: &TestResult) -> Reason<'_> {
+    findings(test).first().map_or(Reason::Died(test.died.as_deref(), &test.printed), reason_of)
+}
+
+/// Returns whether two findings have the same reason.
+pub(super) fn is_same(one: &Finding, other: &Finding) -> bool {
+    reason_of(one) == reason_of(other)
+}
+
+fn reason_of(finding: &Finding) -> Reason<'_> {
+    match finding.layer.as_str() {
+        UNIT => Reason::Promise(&finding.promised, &finding.section),
+        "panic" => Reason::Panic(panic_place(finding)),
+        _ => Reason::Rule(&finding.rule),
+    }
+}
+
+/// Returns the `file.rs:line` in the description of a panic, or the whole description if it has none.
+fn panic_place(finding: &Finding) -> &str {
+    finding.seen.split(' ').find(|word| word.contains(".rs:")).unwrap_or(&finding.seen)
+}
+
+#[cfg(test)]
+mod tests {
+    use verdict::{Failure, FailureKind, Strength, TestInfo};
+
+    use super::*;
+    use crate::grade::{Graded, Options, Status};
+    use crate::report::explain;
+
+    /// Returns a failed test with one finding for each layer and text in `findings`. Tests whose names end
+    /// in `sim` are simulations.
+    fn failed(name: &str, findings: &[(&str, &str)]) -> TestResult {
+        let kind = if name.ends_with("sim") { TestKind::Simulation } else { TestKind::Unit };
+        let (about, handout) = Default::default();
+        let info = TestInfo { name: name.into(), points: 1, about, handout, kind, seeds: 0, limit_ms: 0 };
+        let finding = |(layer, text): &(&str, &str)| Finding {
+            rule: if *layer == UNIT { name } else { text }.into(),
+            title: String::new(),
+            strength: Strength::Contract,
+            layer: (*layer).into(),
+            section: String::new(),
+            promised: (*text).into(),
+            seen: format!("{name} saw {text}"),
+            why: String::new(),
+            node: 0,
+        };
+        let failure = findings.first().map(|first| Failure {
+            findings: findings.iter().map(finding).collect(),
+            ..Failure::new(FailureKind::Broken, finding(first))
+        });
+        TestResult { status: Status::Failed, failure, ..TestResult::new(&info) }
+    }
+
+    fn names(tests: &[TestResult]) -> Vec<String> {
+        let names =
+            |group: Vec<&TestResult>| Vec::from_iter(group.iter().map(|test| &*test.info.name)).join(" ");
+        group(tests).into_iter().map(names).collect()
+    }
+
+    #[test]
+    fn the_most_basic_failure_comes_first() {
+        let tests = [
+            TestResult { status: Status::Passed, ..failed("a::passes", &[]) },
+            failed("a::detail", &[(UNIT, "detail")]),
+            failed("a::epoch", &[(UNIT, "put"), (UNIT, "epoch")]),
+            failed("a::sim", &[("liveness", "SL1"), ("relation", "R2")]),
+            failed("b::size", &[(UNIT, "snapshot"), (UNIT, "size")]),
+        ];
+        assert_eq!(names(&tests), ["a::epoch", "a::detail", "b::size", "a::sim"]);
+        let unfinished = tests.map(|test| TestResult { inert: vec!["stub".into()], ..test });
+        assert_eq!(names(&unfinished), ["a::detail", "a::epoch", "b::size", "a::sim"]);
+    }
+
+    #[test]
+    fn only_equal_reasons_are_folded() {
+        let died = |name, how: &str| TestResult { died: Some(how.into()), ..failed(name, &[]) };
+        let tests = [
+            failed("a::term", &[(UNIT, "put"), (UNIT, "term")]),
+            failed("a::panic", &[("panic", "log.rs:7: index 3")]),
+            failed("a::other_panic", &[("panic", "log.rs:70: index 3")]),
+            failed("a::epoch", &[(UNIT, "put"), (UNIT, "epoch")]),
+            died("a::loop", "did not finish"),
+            died("a::exit", "exited"),
+            died("a::other_loop", "did not finish"),
+            failed("a::panic_sim", &[("panic", "log.rs:7: index 9")]),
+            failed("a::first_sim", &[("liveness", "SL1")]),
+            failed("a::second_sim", &[("liveness", "SL2")]),
+            failed("a::third_sim", &[("liveness", "SL1")]),
+        ];
+        let expected = [
+            "a::term a::epoch",
+            "a::panic a::panic_sim",
+            "a::other_panic",
+            "a::loop a::other_loop",
+            "a::exit",
+            "a::first_sim a::third_sim",
+            "a::second_sim",
+        ];
+        assert_eq!(names(&tests), expected);
+    }
+
+    #[test]
+    fn a_reason_is_explained_once_and_its_other_tests_share_a_line() {
+        let mut graded = Graded::new("a");
+        graded.add(vec![failed("a::detail", &[(UNIT, "detail")])]);
+        graded
+            .add((1..=40).map(|n| failed(&format!("a::put_{n}"), &[(UNIT, "put"), (UNIT, "own")])).collect());
+        let options = Options { width: 80, ..Options::bare() };
+        let plain = |text: String| anstream::adapter::strip_str(&text).to_string();
+        let all = plain(explain::failures(&graded, &options));
+        assert!(all.starts_with("\n✘ a::put_1 "), "{all}");
+        assert!(
+            all.contains(
+                "\n  same cause  39 more tests: put_2, put_3, put_4, put_5, put_6, put_7, put_8, …\n"
+            ),
+            "{all}"
+        );
+        assert_eq!(all.matches('✘').count(), 2, "{all}");
+        let (name, early) = explain::first_failure(&graded.tests, &options).unwrap();
+        assert!(all.starts_with(&plain(early)));
+        let rest = plain(explain::other_failures(&graded, &options, &[name.into()]));
+        assert!(
+            !rest.contains("saw put") && rest.contains("saw detail") && rest.contains("a::put_1"),
+            "{rest}"
+        );
+    }
+}
