@@ -67,6 +67,8 @@ impl Origin {
 struct Txn {
     client: usize,
     seen: Seen,
+    /// The get or scan that returned each of the values in `seen.reads`.
+    sources: Vec<Operation>,
     /// The duration of `begin` in milliseconds. The client knows the age of its start timestamp only to
     /// within this time.
     begin_ms: u64,
@@ -193,8 +195,10 @@ impl Monitor {
                 require!(
                     FRESH_START,
                     is_new && issued.binary_search(start_ts).is_ok(),
-                    "{}, which the scheduler has not issued for this call",
-                    said()
+                    "{}, which the scheduler has not issued for this call: its latest timestamp before the call \
+                     was {}",
+                    said(),
+                    timestamp(origin.issued_before)
                 );
                 let seen = Seen { start_ts: *start_ts, ..Seen::default() };
                 self.txns.insert(
@@ -202,7 +206,9 @@ impl Monitor {
                     Txn { client: origin.client, seen, begin_ms: took.div_ceil(1_000), ..Txn::default() },
                 );
             }
-            (Operation::Get(key), Outcome::Value(found), Some(txn)) => txn.read(key, found.as_ref())?,
+            (Operation::Get(key), Outcome::Value(found), Some(txn)) => {
+                txn.read(operation, key, found.as_ref())?
+            }
             (Operation::Scan { start, end, limit }, Outcome::Pairs(pairs), Some(txn)) => {
                 let in_range = |key: &Bytes| key >= start && (end.is_empty() || key < end);
                 require!(
@@ -225,7 +231,7 @@ impl Monitor {
                 let mut reads: BTreeMap<_, _> =
                     keys.filter(|key| in_range(key) && is_covered(key)).map(|key| (key, None)).collect();
                 reads.extend(pairs.iter().map(|(key, value)| (key.clone(), Some(value))));
-                reads.into_iter().try_for_each(|(key, found)| txn.read(&key, found))?;
+                reads.into_iter().try_for_each(|(key, found)| txn.read(operation, &key, found))?;
             }
             (Operation::Commit, Outcome::Committed(_) | Outcome::Failed(_), Some(txn)) => {
                 txn.check_outcome(outcome)
@@ -234,14 +240,23 @@ impl Monitor {
             (Operation::Write(..), Outcome::Written, _) | (_, Outcome::Failed(Error::Unavailable), _) => {}
             _ => return Err(violation(&OUTCOME, format!("{}, which only `commit` may return", said()))),
         }
-        require!(PERSISTS, !gives_up || took >= RETRY_US_MIN, "{} after only {} ms", said(), took / 1_000);
+        require!(
+            PERSISTS,
+            !gives_up || took >= RETRY_US_MIN,
+            "{} after only {} ms, but must retry for at least {} ms",
+            said(),
+            took / 1_000,
+            RETRY_US_MIN / 1_000
+        );
         Ok(())
     }
 
     /// Checks all reads and commits so far for snapshot isolation.
     pub fn check_history(&self) -> Verdict {
         let history: Vec<Seen> = self.txns.values().map(|txn| txn.seen.clone()).collect();
-        let (rule, seen) = match isolation::check(&history) {
+        let txns = Vec::from_iter(self.txns.values());
+        let source = |txn: usize, read: usize| describe::operation(&txns[txn].sources[read]);
+        let (rule, seen) = match isolation::check_with_sources(&history, &source) {
             Ok(()) => return Ok(()),
             Err(Anomaly::WrongRead(seen)) => (&SNAPSHOT_READ, seen),
             Err(Anomaly::LostUpdate(seen)) => (&FIRST_WINS, seen),
@@ -265,18 +280,20 @@ impl Txn {
         self.ends.get(self.primary.as_ref()?).copied()
     }
 
-    fn read(&mut self, name: &Bytes, found: Option<&Bytes>) -> Verdict {
+    fn read(&mut self, source: &Operation, name: &Bytes, found: Option<&Bytes>) -> Verdict {
         let Some(own) = self.seen.writes.get(name) else {
             self.seen.reads.push((name.clone(), found.cloned()));
+            self.sources.push(source.clone());
             return Ok(());
         };
         let [found_text, own_text] = [found, own.as_ref()].map(describe::value);
         require!(
             SNAPSHOT_READ,
             found == own.as_ref(),
-            "{} read {} as {found_text}, but had itself set it to {own_text}",
+            "{} read {} as {found_text} in {}, but had itself set it to {own_text}",
             self.name(),
-            key(name)
+            key(name),
+            describe::operation(source)
         );
         Ok(())
     }
@@ -309,9 +326,12 @@ impl Txn {
             require!(
                 PREWRITES,
                 is_last_write,
-                "{name} prewrote {} as {}, which is not its last write of that key",
+                "{name} prewrote {} as {}, but {}",
                 key(&mutation.key),
-                describe::value(value.as_ref())
+                describe::value(value.as_ref()),
+                self.seen.writes.get(&mutation.key).map_or("never wrote that key".to_owned(), |last| {
+                    format!("last set it to {}", describe::value(last.as_ref()))
+                })
             );
         }
         let expiry = physical_ms(self.seen.start_ts).saturating_add(prewrite.lock_ttl);
@@ -327,13 +347,13 @@ impl Txn {
         require!(
             LOCK_TTL,
             expiry.saturating_add(tolerance) >= called_ms + LOCK_MS_MIN,
-            "{}, but `commit` was called at {called_ms} ms",
+            "{}, less than {LOCK_MS_MIN} ms after `commit` was called at {called_ms} ms",
             locks()
         );
         require!(
             LOCK_TTL,
             expiry <= now_ms + LOCK_MS_MAX + tolerance,
-            "{}, but it sent the request at {now_ms} ms",
+            "{}, more than {LOCK_MS_MAX} ms after it sent the request at {now_ms} ms",
             locks()
         );
         Ok(())
@@ -362,7 +382,8 @@ impl Txn {
             require!(
                 COMMIT_TIMESTAMP,
                 is_later,
-                "{commit}, a timestamp that was issued before it locked {}",
+                "{commit}, but the scheduler had already issued {} when it locked {}",
+                timestamp(locked.map_or(0, |(issued_before, _)| *issued_before)),
                 key(written)
             );
         }
@@ -443,5 +464,25 @@ impl Txn {
             _ => "its primary key is not committed",
         };
         Err(why.to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrong_read_names_the_call_that_returned_it() {
+        let name = Bytes::from("e");
+        let scan = Operation::Scan { start: "a".into(), end: "z".into(), limit: 5 };
+        let writes = BTreeMap::from([(name.clone(), Some("1".into()))]);
+        let writer =
+            Txn { seen: Seen { start_ts: 1, commit_ts: 2, writes, ..Seen::default() }, ..Txn::default() };
+        let mut reader = Txn { seen: Seen { start_ts: 3, ..Seen::default() }, ..Txn::default() };
+        reader.read(&Operation::Get(name.clone()), &name, Some(&"1".into())).unwrap();
+        reader.read(&scan, &name, None).unwrap();
+        let monitor = Monitor { txns: BTreeMap::from([(1, writer), (3, reader)]) };
+        let seen = monitor.check_history().unwrap_err().seen;
+        assert!(seen.contains("read e as nothing in scan(a..z, limit 5), but"), "{seen}");
     }
 }

@@ -52,17 +52,29 @@ type Version<'a> = (u64, u64, Option<&'a Bytes>);
 /// # Errors
 /// The first anomaly.
 pub fn check(history: &[Seen]) -> Verdict {
+    check_with_sources(history, &|_, _| "a get".to_owned())
+}
+
+/// Does what [`check`] does, for transactions that also read with scans. `source` names the call that
+/// returned a value, given the position of the transaction in `history` and of the value in its `reads`.
+///
+/// # Errors
+/// The first anomaly.
+pub fn check_with_sources(history: &[Seen], source: &dyn Fn(usize, usize) -> String) -> Verdict {
     let versions = versions(history);
     for (key, versions) in &versions {
         check_first_wins(key, versions)?;
     }
-    for seen in history {
-        for (key, found) in &seen.reads {
-            check_read(seen.start_ts, key, found.as_ref(), versions.get(key).map_or(&[], Vec::as_slice))?;
+    for (transaction, seen) in history.iter().enumerate() {
+        for (read, (key, found)) in seen.reads.iter().enumerate() {
+            let versions = versions.get(key).map_or(&[][..], Vec::as_slice);
+            check_read(seen.start_ts, key, found.as_ref(), versions, &|| source(transaction, read))?;
         }
         for (key, (locked_ts, found)) in &seen.locked {
             let versions = versions.get(key).map_or(&[][..], Vec::as_slice);
-            check_read(*locked_ts, key, found.as_ref(), versions)?;
+            check_read(*locked_ts, key, found.as_ref(), versions, &|| {
+                "a pessimistic lock request".to_owned()
+            })?;
             check_stays_locked(seen, key, *locked_ts, versions)?;
         }
     }
@@ -137,7 +149,13 @@ fn check_stays_locked(seen: &Seen, key: &Bytes, locked_ts: u64, versions: &[Vers
     Err(Anomaly::LostUpdate(seen))
 }
 
-fn check_read(start_ts: u64, key: &Bytes, found: Option<&Bytes>, versions: &[Version<'_>]) -> Verdict {
+fn check_read(
+    start_ts: u64,
+    key: &Bytes,
+    found: Option<&Bytes>,
+    versions: &[Version<'_>],
+    source: &dyn Fn() -> String,
+) -> Verdict {
     let visible = versions.iter().rev().find(|(commit_ts, ..)| *commit_ts <= start_ts);
     let expected = visible.and_then(|(.., value)| *value);
     if found == expected {
@@ -153,7 +171,7 @@ fn check_read(start_ts: u64, key: &Bytes, found: Option<&Bytes>, versions: &[Ver
         }
     };
     let found = told(found);
-    let seen = format!("transaction {start_ts} read {} as {found}, but {why}", name(key));
+    let seen = format!("transaction {start_ts} read {} as {found} in {}, but {why}", name(key), source());
     Err(Anomaly::WrongRead(seen))
 }
 

@@ -54,10 +54,12 @@ pub fn check(history: &[Appender]) -> Verdict {
         None => Ok(()),
         Some(cycle) => {
             let names: Vec<String> = cycle.iter().map(u64::to_string).collect();
+            let steps = cycle.iter().zip(cycle.iter().cycle().skip(1));
             broken(format!(
                 "the transactions {} form a dependency cycle: each must precede the next, and the last \
-                 must precede the first",
-                names.join(", ")
+                 must precede the first. {}",
+                names.join(", "),
+                Vec::from_iter(steps.map(|(from, to)| graph.describe_step(*from, *to))).join(". ")
             ))
         }
     }
@@ -138,6 +140,16 @@ impl Graph {
         let further =
             direct.clone().flat_map(|name| self.overtakes.get(&name).into_iter().flatten().copied());
         direct.chain(further).collect()
+    }
+
+    /// Describes why `to` is a successor of `from`.
+    fn describe_step(&self, from: u64, to: u64) -> String {
+        let direct = self.depends.get(&from).cloned().unwrap_or_default();
+        let misses = |name: &&u64| self.overtakes.get(name).is_some_and(|missed| missed.contains(&to));
+        match direct.iter().find(misses).filter(|_| !direct.contains(&to)) {
+            Some(reader) => format!("Transaction {reader} saw a write of {from}, but missed one of {to}"),
+            None => format!("Transaction {to} saw a write of {from}"),
+        }
     }
 
     /// Searches the graph of dependencies between transactions for a cycle that snapshot isolation forbids.

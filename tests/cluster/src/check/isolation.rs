@@ -26,7 +26,7 @@ pub fn check_end(history: &[Seen], found: &BTreeMap<Bytes, Bytes>) -> Verdict {
     isolation::check_end(history, found).map_err(to_violation)
 }
 
-fn to_violation(anomaly: Anomaly) -> Violation {
+pub(crate) fn to_violation(anomaly: Anomaly) -> Violation {
     let (rule, seen) = match anomaly {
         Anomaly::WrongRead(seen) => (&SNAPSHOT_READ, seen),
         Anomaly::LostUpdate(seen) => (&FIRST_WINS, seen),
@@ -46,9 +46,12 @@ pub fn check_sums(history: &[Seen], accounts: usize) -> Verdict {
             seen.reads.iter().map(|(key, value)| (key, balance(value.as_ref()))).collect();
         let sum: i64 = read.values().sum();
         if read.len() == accounts && sum != 0 {
+            let balances = read.iter().filter(|(_, balance)| **balance != 0);
+            let balances = balances.map(|(key, balance)| format!("{} = {balance}", key.escape_ascii()));
             let seen = format!(
-                "transaction {} read all accounts, and their balances sum to {sum} instead of 0",
-                seen.start_ts
+                "transaction {} read all accounts, and their balances sum to {sum} instead of 0: {}",
+                seen.start_ts,
+                Vec::from_iter(balances).join(", ")
             );
             return Err(Violation { rule: &ALL_OR_NOTHING, node: 0, seen });
         }

@@ -10,7 +10,7 @@ use proto::metapb::Region;
 use proto::raft_cmdpb::{AdminCmdType, CmdType, RaftCmdRequest, Request};
 use raft::Index;
 
-use super::history::DataKey;
+use super::history::{DataKey, value_text};
 
 /// A hash of a set of key-value pairs: the sum of the hashes of the pairs. Equal data has equal hashes, in
 /// whatever order it was written.
@@ -45,6 +45,30 @@ impl Model {
         let versions = self.versions.get(key)?;
         let count = versions.partition_point(|&(since, _)| since <= index);
         versions[..count].last()?.1.as_ref()
+    }
+
+    /// Describes the first key at which the pairs in `found`, given by their digests, differ from the data as
+    /// of `index`.
+    pub fn describe_difference(&self, index: Index, found: &BTreeMap<DataKey, Digest>) -> String {
+        let differs = |key: &&DataKey| {
+            self.at(key, index).map(|value| pair_digest(key, value)) != found.get(key).copied()
+        };
+        let Some(key) = self.versions.keys().chain(found.keys()).filter(differs).min() else {
+            return "no single key differs".to_owned();
+        };
+        let expected = match self.at(key, index) {
+            Some(value) => format!("{key} should be {}", value_text(Some(value))),
+            None => format!("{key} should be absent"),
+        };
+        let Some(digest) = found.get(key) else { return format!("{expected}, but is absent") };
+        let versions = self.versions.get(key).into_iter().flatten();
+        let mut values = versions.filter_map(|(since, value)| Some((since, value.as_ref()?)));
+        match values.rfind(|(_, value)| pair_digest(key, value) == *digest) {
+            Some((since, value)) => {
+                format!("{expected}, but is {}, its value as of index {since}", value_text(Some(value)))
+            }
+            None => format!("{expected}, but has a value that no applied entry has given it"),
+        }
     }
 
     /// Applies the command at `index`. Returns whether it takes effect, which requires that its epoch matches

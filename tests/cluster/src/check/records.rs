@@ -102,17 +102,21 @@ impl Records {
 
     fn check_step_from(&self, before: &Records, ends: &mut Ends, one_phase: bool) -> Result<(), String> {
         let (held, holds) = (before.holder(), self.holder());
-        if let Some(start_ts) = holds.filter(|start_ts| self.end_of(*start_ts).is_some()) {
+        if let Some((start_ts, end)) = holds.and_then(|start_ts| Some((start_ts, self.end_of(start_ts)?))) {
             return Err(format!(
-                "transaction {start_ts} holds a lock although it has already ended on this key"
+                "transaction {start_ts} holds a lock although it has already ended on this key, with the \
+                 write record at timestamp {end}"
             ));
         }
         let was_pessimistic = before.lock.as_ref().is_some_and(|lock| lock.for_update_ts().is_some());
         if !was_pessimistic
-            && held.is_some()
-            && self.lock.as_ref().is_some_and(|lock| lock.for_update_ts().is_some())
+            && let Some(held) = held
+            && let Some(lock) = self.lock.as_ref().filter(|lock| lock.for_update_ts().is_some())
         {
-            return Err("a pessimistic lock has replaced a prewritten one".to_owned());
+            return Err(format!(
+                "a pessimistic lock of transaction {} has replaced the prewritten lock of transaction {held}",
+                lock.ts
+            ));
         }
         if let Some(start_ts) = held.filter(|_| holds != held && !(was_pessimistic && holds.is_none())) {
             let Some(end) = self.end_of(start_ts) else {
@@ -138,15 +142,21 @@ impl Records {
             if kind == Kind::Rollback && before.writes.get(ts).is_some_and(is_same) {
                 continue;
             }
-            if before.writes.contains_key(ts) || before.end_of(start_ts).is_some() {
+            let own = || before.end_of(start_ts).map(|end| (end, start_ts));
+            if let Some((old_ts, owner)) = before.writes.get(ts).map(|old| (*ts, old.start_ts)).or_else(own) {
                 return Err(format!(
                     "a write record of transaction {start_ts} is added at timestamp {ts}, but the key \
-                     already has one at that timestamp or of that transaction"
+                     already has one of transaction {owner} at timestamp {old_ts}"
                 ));
             }
             let was_prewritten = held == Some(start_ts) && !was_pessimistic;
             let is_one_phase = one_phase && held.is_none_or(|holder| holder == start_ts);
-            if kind != Kind::Rollback && (!(was_prewritten || is_one_phase) || *ts <= start_ts) {
+            if kind != Kind::Rollback && *ts <= start_ts {
+                return Err(format!(
+                    "transaction {start_ts} is committed at timestamp {ts}, which is not after its start"
+                ));
+            }
+            if kind != Kind::Rollback && !(was_prewritten || is_one_phase) {
                 return Err(format!(
                     "transaction {start_ts} is committed at timestamp {ts} without an earlier lock"
                 ));
@@ -236,8 +246,9 @@ mod tests {
             ("lock b 6, value b 6", "transaction 5 was removed", "lock b 5, value b 5"),
             ("rollback c 8; lock c 8, value c 8", "has already ended", "rollback c 8; lock c 9, value c 9"),
             ("commit c 5 7, value c 5", "without an earlier lock", "commit a 5 7"),
-            ("rollback a 5", "already has one", "rollback a 6; rollback a 6"),
-            ("rollback a 7", "already has one", "rollback a 8"),
+            ("commit b 5 4", "not after its start", committed),
+            ("rollback a 5", "already has one of transaction 5 at timestamp 7", "rollback a 6; rollback a 6"),
+            ("rollback a 7", "already has one of transaction 5 at timestamp 7", "rollback a 8"),
             ("lock c 8; value c 8", "is missing", "lock c 8, value c 8"),
             ("collect a 7", "no lock or write record refers", "collect a 7, unvalue a 5"),
         ] {

@@ -119,4 +119,13 @@ impl Store {
         let stored = self.durable_raft.get(&region_id).and_then(|group| group.term(index));
         index <= truncated || stored.is_some_and(|stored| term.is_none_or(|term| term == stored))
     }
+
+    /// Describes what a power loss would leave at `index` of a region's log.
+    pub fn describe_durable(&self, region_id: u64, index: Index) -> String {
+        let group = self.durable_raft.get(&region_id);
+        match group.and_then(|group| group.term(index)) {
+            Some(term) => format!("the durable log has an entry of term {term} at that index"),
+            None => format!("the durable log ends at index {}", group.map_or(0, Group::last_index)),
+        }
+    }
 }

@@ -1,7 +1,7 @@
 //! Human-readable descriptions of peers and messages.
 
 use proto::eraftpb::{Entry, Message, MessageType};
-use raft::{Role, Status};
+use raft::{Index, LogId, Role, Status, Term};
 
 use crate::disk::snapshot_id;
 
@@ -74,5 +74,20 @@ pub fn describe_entries(entries: &[Entry]) -> String {
     match entries {
         [first, .., last] if entries.len() > ENTRIES_SHOWN => format!("[{} .. {}]", id(first), id(last)),
         _ => format!("[{}]", entries.iter().map(id).collect::<Vec<_>>().join(" ")),
+    }
+}
+
+/// Formats what a log holds at `index`, given the `term` that it returns for that index.
+pub(super) fn describe_entry(index: Index, term: Option<Term>) -> String {
+    term.map_or(format!("no entry at index {index}"), |term| format!("the entry {index}@{term}"))
+}
+
+/// Describes why a snapshot at `id` does not hold the committed entries. `term` is the term of the committed
+/// entry at its index.
+pub(super) fn describe_unsound(id: LogId, term: Term) -> String {
+    if term == id.term {
+        "has data that differs from the result of the committed entries up to its index".to_owned()
+    } else {
+        format!("has the wrong term: the committed entry at its index has term {term}")
     }
 }

@@ -107,6 +107,11 @@ impl Durable {
         self.base + (self.terms.len() as u64).saturating_sub(1)
     }
 
+    /// Returns the term of the durable entry at `index`, if the log has one.
+    pub fn term(&self, index: Index) -> Option<Term> {
+        self.terms.get(index.checked_sub(self.base)? as usize).copied()
+    }
+
     /// Returns whether entry `id` is durable, either in the log or in a snapshot.
     pub fn holds(&self, id: LogId) -> bool {
         match id.index.checked_sub(self.base) {

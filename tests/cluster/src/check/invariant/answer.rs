@@ -1,6 +1,8 @@
 //! Checks commands and their responses: exactly one response (S12), a truthful response (S13), and fresh,
 //! consistent reads (S14, S15).
 
+use std::collections::BTreeMap;
+
 use ::kv::engine::{Cf, Read};
 use ::kv::raftstore::StoreId;
 use ::kv::raftstore::msg::{CmdResult, Dropped, RegionSnapshot};
@@ -15,6 +17,7 @@ use super::super::history::{DataKey, milliseconds, value_text};
 use super::super::model::{Digest, data_key, pair_digest};
 use super::super::observe::CommandId;
 use super::super::rules::{ANSWER_TRUE, ANSWERED_ONCE, READ_FRESH, READ_STATE};
+use super::super::words::describe_region;
 use super::super::world::World;
 use super::super::{Verdict, ensure};
 use super::fail_stop;
@@ -290,10 +293,13 @@ fn get(group: &mut Group, window: &Window, key: &DataKey, value: &Bytes) -> Verd
         Err(Some(index)) => return window.stale(&format!("{key} = {}", value_text(Some(value))), index),
         Err(None) => {
             let seen = format!(
-                "Store {} responds to {} with {key} = {}, but the key never had that value",
+                "Store {} responds to {} with {key} = {}, but the key has not had that value at any index \
+                 up to {}, where it is {}",
                 window.store,
                 window.told,
-                value_text(Some(value))
+                value_text(Some(value)),
+                window.applied,
+                value_text(group.model.at(key, window.applied).map(|value| &value[..]))
             );
             return ensure(false, &READ_STATE, window.store, || seen);
         }
@@ -316,44 +322,53 @@ fn snap(group: &mut Group, window: &Window, snapshot: &RegionSnapshot, is_small:
     }
     ensure(is_of_now, &READ_STATE, *store, || {
         format!(
-            "Store {store} responds to {told} with a snapshot whose range or epoch differs from the region's"
+            "Store {store} responds to {told} with a snapshot of {}, but the log gives {}",
+            describe_region(&snapshot.region),
+            describe_region(group.region_at(window.applied))
         )
     })?;
     if !is_small {
         return Ok(());
     }
-    let digest = match contents(snapshot) {
-        Ok(digest) => digest,
-        Err(what) => {
-            return ensure(false, &READ_STATE, *store, || {
-                format!("Store {store} responds to {told} with an unreadable snapshot: {what}")
-            });
-        }
-    };
+    let mut digest: Digest = 0;
+    if let Err(what) = visit_pairs(snapshot, |_, pair| digest = digest.wrapping_add(pair)) {
+        return ensure(false, &READ_STATE, *store, || {
+            format!("Store {store} responds to {told} with an unreadable snapshot: {what}")
+        });
+    }
     match window.find(group.base, |index| group.digest_at(index) == Some(digest)) {
         Ok(index) => group.shown = group.shown.max(index),
         Err(Some(index)) => return window.stale("a snapshot", index),
         Err(None) => {
             return ensure(false, &READ_STATE, *store, || {
-                format!("Store {store} responds to {told} with a snapshot of a state that never existed")
+                let mut pairs = BTreeMap::new();
+                // The snapshot was readable a moment ago.
+                _ = visit_pairs(snapshot, |key, pair| _ = pairs.insert(key, pair));
+                format!(
+                    "Store {store} responds to {told} with a snapshot of a state that never existed. At its \
+                     applied index {}, {}",
+                    window.applied,
+                    group.model.describe_difference(window.applied, &pairs)
+                )
             });
         }
     }
     Ok(())
 }
 
-/// Returns the digest of the region's key-value pairs in `snapshot`.
-fn contents(snapshot: &RegionSnapshot) -> Result<Digest, String> {
+/// Calls `visit` with the key and the digest of each of the region's key-value pairs in `snapshot`.
+fn visit_pairs(snapshot: &RegionSnapshot, mut visit: impl FnMut(DataKey, Digest)) -> Result<(), String> {
     use std::ops::Bound::{Excluded, Included, Unbounded};
     let region = &snapshot.region;
     let end = if region.end_key.is_empty() { Unbounded } else { Excluded(&region.end_key[..]) };
     let data: &dyn Read = &*snapshot.snapshot;
-    let mut digest: Digest = 0;
     for cf in Cf::DATA {
         for pair in data.range(cf, Included(&region.start_key[..]), end).map_err(|error| error.to_string())? {
             let (key, value) = pair.map_err(|error| error.to_string())?;
-            digest = digest.wrapping_add(pair_digest(&DataKey { cf, key }, &value));
+            let key = DataKey { cf, key };
+            let digest = pair_digest(&key, &value);
+            visit(key, digest);
         }
     }
-    Ok(digest)
+    Ok(())
 }

@@ -101,7 +101,8 @@ fn applied(world: &mut World, store: StoreId, region_id: u64, index: Index) -> V
             node: store,
             seen: format!(
                 "Store {store} applies entry {index} of region {region_id}, but its raftdb holds no such \
-                 entry"
+                 entry: the log there ends at index {}",
+                view.raft.get(&region_id).map_or(0, |group| group.last_index())
             ),
         });
     };
@@ -109,8 +110,9 @@ fn applied(world: &mut World, store: StoreId, region_id: u64, index: Index) -> V
     ensure(view.holds_durably(region_id, index, Some(term)), &RESTARTABLE, store, || {
         format!(
             "Store {store} records entry {index} (term {term}) of region {region_id} as applied before the \
-             entry is durable in raftdb. After a power loss, kvdb could have the applied index while raftdb \
-             lacks the entry"
+             entry is durable in raftdb: {}. After a power loss, kvdb could have the applied index while \
+             raftdb lacks the entry",
+            view.describe_durable(region_id, index)
         )
     })?;
     let Some(committed) = world.ghost.groups[&region_id].committed(index) else {
@@ -234,5 +236,6 @@ fn data(world: &World, case: &Case<'_>) -> Verdict {
     } else {
         (&SAME_DATA, format!("{head}, and the region's data does not match the log at index {to}"))
     };
-    ensure(false, rule, store, || seen)
+    let difference = group.model.describe_difference(to, &world.stores[&store].kv.pairs(region_id));
+    ensure(false, rule, store, || format!("{seen}: {difference}"))
 }

@@ -45,9 +45,10 @@ pub fn on_send(world: &mut World, store: StoreId, sent: &RaftMessage) -> Verdict
     };
     ensure(disk.vote == needed, &VOTE_DURABLE, store, || {
         format!(
-            "Store {store} sends {}, but the vote that the message depends on is not durable. The durable \
-             vote of region {region_id} in its raftdb is for store {} (0 means no vote)",
+            "Store {store} sends {}, which depends on its vote for store {}. But the durable vote of region \
+             {region_id} in its raftdb is for store {} (0 means no vote)",
             words::message(sent),
+            view.states(region_id).store_of(needed),
             view.states(region_id).store_of(disk.vote)
         )
     })?;
@@ -64,11 +65,14 @@ fn entries(view: &Store, store: StoreId, sent: &RaftMessage, message: &Message) 
     let seen = view.raft.get(&region_id).and_then(|group| group.term(message.index));
     let holds = message.index == 0 || view.holds_durably(region_id, message.index, seen);
     ensure(holds, &ENTRIES_DURABLE, store, || {
-        let last = view.durable_raft.get(&region_id).map_or(0, |group| group.last_index());
+        let written = seen.map_or("is not written to raftdb".to_owned(), |term| {
+            format!("is written to raftdb with term {term}, but not synced")
+        });
         format!(
-            "Store {store} sends {}, but that entry is not durable in its raftdb: the durable log of \
-             region {region_id} ends at {last}",
-            words::message(sent)
+            "Store {store} sends {}, but entry {} of region {region_id} {written}: {}",
+            words::message(sent),
+            message.index,
+            view.describe_durable(region_id, message.index)
         )
     })
 }

@@ -35,8 +35,9 @@ pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
     let is_newer = peer_of(new).is_some_and(|peer| peer > gone);
     ensure(!lives || is_newer, &TOMBSTONE, store, || {
         format!(
-            "Store {store} writes to region {region_id} again, although its peer {gone} was removed and \
-             marked as a tombstone"
+            "Store {store} writes to region {region_id} again, as peer {} (0 means none), although its peer \
+             {gone} was removed and marked as a tombstone",
+            peer_of(new).unwrap_or_default()
         )
     })
 }

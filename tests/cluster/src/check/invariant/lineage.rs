@@ -71,7 +71,8 @@ pub fn on_birth(world: &World, case: &Case<'_>) -> Verdict {
     ensure(found == expected, &SAME_DATA, store, || {
         format!(
             "Store {store} created region {region_id} by a split, but its data differs from the parent \
-             region's data in that range"
+             region's data in that range: {}",
+            group.model.describe_difference(index, &world.stores[&store].kv.pairs(region_id))
         )
     })
 }

@@ -92,7 +92,8 @@ fn reaches(store: StoreId, region_id: u64, group: &Group, states: &States) -> Ve
     ensure(last <= truncated || group.log.contains_key(&last), &RESTARTABLE, store, || {
         format!(
             "Store {store} records that the log of region {region_id} ends at index {last}, but holds no \
-             such entry"
+             such entry: its highest stored entry is {} (0 means none)",
+            group.log.keys().next_back().copied().unwrap_or_default()
         )
     })?;
     let applied = states.applied();

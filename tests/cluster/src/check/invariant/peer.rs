@@ -27,8 +27,8 @@ pub fn on_peer(world: &mut World, store: StoreId, shown: &PeerStatus) -> Verdict
             let grows = status.commit >= last.commit && status.applied >= last.applied;
             ensure(grows, &COMMIT_MONOTONIC, store, || {
                 told(&format!(
-                    "it had previously reached commit index {} and applied index {}",
-                    last.commit, last.applied
+                    "its applied index is {}, but it had previously reached commit index {} and applied index {}",
+                    status.applied, last.commit, last.applied
                 ))
             })?;
         }

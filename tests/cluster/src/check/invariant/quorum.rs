@@ -5,6 +5,7 @@ use proto::eraftpb::{Entry, EntryType};
 use proto::metapb::Region;
 use raft_tests::check::rules::COMMITTED_DURABLE;
 
+use super::super::words::describe_members;
 use super::super::world::World;
 use super::super::{Verdict, ensure};
 
@@ -40,8 +41,8 @@ pub fn on_commit(world: &World, store: StoreId, region_id: u64, entry: &Entry) -
     ensure(is_committed, &COMMITTED_DURABLE, store, || {
         format!(
             "Store {store} applies entry {index} (term {term}) of region {region_id} before a majority holds \
-             it. Of the region's {} stores, only the stores {:?} hold it durably",
-            region.peers.len(),
+             it. The members are {}, and of the voters only those on the stores {:?} hold it durably",
+            describe_members(region),
             holders(region)
         )
     })

@@ -5,6 +5,7 @@ use proto::metapb::Region;
 
 use super::super::history::text;
 use super::super::rules::{DISJOINT, EPOCH};
+use super::super::words::describe_members;
 use super::super::world::World;
 use super::super::{Verdict, ensure};
 use super::Case;
@@ -36,14 +37,14 @@ pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
     ensure(other.is_none(), &EPOCH, store, || {
         let (other, epoch) = (other.unwrap_or_default(), region.region_epoch.unwrap_or_default());
         format!(
-            "Store {store} writes region {region_id} at conf_ver {} and version {} with the range {} and {} \
-             peers. But the same epoch was seen earlier with the range {} and {} peers",
+            "Store {store} writes region {region_id} at conf_ver {} and version {} with the range {} and the \
+             members {}. But the same epoch was seen earlier with the range {} and the members {}",
             epoch.conf_ver,
             epoch.version,
             range(region),
-            region.peers.len(),
+            describe_members(region),
             range(&other),
-            other.peers.len()
+            describe_members(&other)
         )
     })
 }

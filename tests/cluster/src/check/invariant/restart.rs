@@ -61,9 +61,8 @@ fn fits(store: StoreId, region_id: u64, group: &Group, states: &States) -> Verdi
     };
     if states.is_applying() {
         return ensure(states.snapshot.is_some() && states.apply.is_some(), &|| {
-            "a snapshot is half installed, and the records that are needed to finish installing it are \
-             missing"
-                .to_owned()
+            let missing = if states.apply.is_none() { "apply state" } else { "copy of the Raft state" };
+            format!("a snapshot is half installed, but kvdb lacks the {missing} that is needed to finish")
         });
     }
     let (Some(_), true) = (&states.apply, states.is_normal()) else { return Ok(()) };
@@ -106,13 +105,16 @@ fn digests(world: &World, region_id: u64, group: &mut Group, states: &States) {
 }
 
 fn same_data(world: &World, store: StoreId, region_id: u64, kv: &Mirror, states: &States) -> Verdict {
-    let group = world.ghost.groups.get(&region_id).filter(|_| states.is_normal());
-    let expected = group.and_then(|group| group.digest_at(states.applied()));
+    let Some(group) = world.ghost.groups.get(&region_id).filter(|_| states.is_normal()) else {
+        return Ok(());
+    };
+    let expected = group.digest_at(states.applied());
     ensure(expected.is_none_or(|expected| expected == kv.digest(region_id)), &SAME_DATA, store, || {
         format!(
             "On the disk of store {store}, the data of region {region_id} does not match the log at its \
-             applied index {}",
-            states.applied()
+             applied index {}: {}",
+            states.applied(),
+            group.model.describe_difference(states.applied(), &kv.pairs(region_id))
         )
     })
 }

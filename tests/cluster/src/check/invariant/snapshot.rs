@@ -92,15 +92,21 @@ fn begun(world: &mut World, case: &Case<'_>) -> Verdict {
     lineage::on_snapshot(world, case)
 }
 
-fn finished(world: &mut World, case: &Case<'_>) -> Verdict {
+fn finished(world: &World, case: &Case<'_>) -> Verdict {
     let Case { store, region_id, new, .. } = *case;
     let index = new.applied();
-    let expected = world.ghost.groups.get(&region_id).and_then(|group| group.digest_at(index));
-    let found = world.store(store).kv.digest(region_id);
-    ensure(expected.is_none_or(|expected| expected == found), &SNAPSHOT, store, || {
-        format!(
-            "Store {store} has installed a snapshot of region {region_id} at index {index}, but the data \
-             does not match the log at that index: keys are missing, or old keys remain"
-        )
-    })
+    let Some(group) = world.ghost.groups.get(&region_id) else { return Ok(()) };
+    let kv = &world.stores[&store].kv;
+    ensure(
+        group.digest_at(index).is_none_or(|expected| expected == kv.digest(region_id)),
+        &SNAPSHOT,
+        store,
+        || {
+            format!(
+                "Store {store} has installed a snapshot of region {region_id} at index {index}, but the data \
+             does not match the log at that index: {}",
+                group.model.describe_difference(index, &kv.pairs(region_id))
+            )
+        },
+    )
 }

@@ -151,6 +151,12 @@ impl Mirror {
         self.digests.get(&region_id).copied().unwrap_or_default()
     }
 
+    /// Returns the digest of each key-value pair of a region.
+    pub fn pairs(&self, region_id: u64) -> BTreeMap<DataKey, Digest> {
+        let pairs = self.data.iter().filter(|(key, _)| self.region_of(key) == Some(region_id));
+        pairs.map(|(key, digest)| (key.clone(), *digest)).collect()
+    }
+
     /// Applies puts and deletes to this copy of kvdb, and updates the data hashes of the affected regions.
     pub fn write(&mut self, data: &[(DataKey, Option<Bytes>)]) {
         for (key, value) in data {

@@ -237,3 +237,19 @@ fn data_goes_where_a_region_is() {
     fixture.write(1, Db::Kv, batch);
     fixture.broken("S20", 1);
 }
+
+#[test]
+fn wrong_data_is_reported_with_the_first_key_that_differs() {
+    for (key, value, fact) in [
+        ("k", None, "k should be b, but is absent"),
+        ("k", Some("a"), "k should be b, but is a, its value as of index 6"),
+        ("j", Some("a"), "j should be absent, but has a value that no applied entry has given it"),
+    ] {
+        let mut fixture = Fixture::with_entries(vec![put(1, "k", "a"), put(2, "k", "b")]);
+        fixture.apply_spoilt(1, 6, 7, |batch| match value {
+            Some(value) => batch.put(Cf::Default, key, value),
+            None => batch.delete(Cf::Default, key),
+        });
+        fixture.states(fact);
+    }
+}

@@ -212,6 +212,13 @@ impl Fixture {
         }
     }
 
+    /// Asserts that the description of the violation contains `fact`.
+    #[track_caller]
+    pub fn states(&self, fact: &str) {
+        let seen = &self.checker.violation().expect("nothing was noticed").seen;
+        assert!(seen.contains(fact), "{seen}");
+    }
+
     /// Asserts that the checker has found a violation of the rule with id `rule` by `store`.
     #[track_caller]
     pub fn broken(&self, rule: &str, store: u64) {

@@ -198,3 +198,14 @@ fn after_a_failed_write_nothing_is_answered_or_written() {
     fixture.apply(1, 6, 6);
     fixture.broken("S22", 1);
 }
+
+#[test]
+fn an_entry_that_is_not_durable_is_reported_with_both_terms() {
+    let mut fixture = Fixture::new();
+    fixture.append(2, &entries(5, INIT + 1, vec![put(1, "k", "a")]), (6, 11));
+    fixture.sync(2);
+    fixture.append(2, &entries(6, INIT + 1, vec![put(2, "k", "b")]), (6, 11));
+    fixture.send(2, ack(6));
+    fixture.broken("R11", 2);
+    fixture.states("with term 6, but not synced: the durable log has an entry of term 5 at that index");
+}

@@ -1,6 +1,7 @@
 //! The transactions that simulated clients run, and the checks of their results at the end of a run.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -59,6 +60,8 @@ pub enum Told {
 pub struct Memory {
     /// The transaction's timestamps, reads and writes.
     pub seen: Seen,
+    /// The positions in `seen.reads` of the values that the transaction's scan returned or left out.
+    pub scanned: Range<usize>,
     /// The outcome that the client saw.
     pub told: Told,
     /// The transaction's primary key, whose write record decides whether the transaction has committed. It is
@@ -103,7 +106,9 @@ async fn transact(link_slot: &mut SimLink, act: TxnAct, notes: &Notes) -> kv::cl
         let all = keys(u64::MAX).chain(pairs.keys().cloned());
         let reads: Vec<(Bytes, Option<Bytes>)> =
             all.map(|key| (key.clone(), pairs.get(&key).cloned())).collect();
-        note(&|seen| seen.reads.extend(reads.clone()));
+        let mut memory = notes.lock().expect("no panic poisons this lock");
+        memory.scanned = memory.seen.reads.len()..memory.seen.reads.len() + reads.len();
+        memory.seen.reads.extend(reads);
     }
     let locked = lock_keys(&mut txn, act, notes).await?;
     let mut writes = BTreeMap::new();
@@ -223,7 +228,11 @@ impl World<'_> {
         if self.has_transaction(|act| act.appends) {
             cycles::check(&self.appenders())?;
         }
-        isolation::check(&history)?;
+        let source = |transaction: usize, read: usize| {
+            let memory = self.txn_clients.notes[transaction].lock().expect("no panic poisons this lock");
+            if memory.scanned.contains(&read) { "a scan" } else { "a get" }.to_owned()
+        };
+        harness::isolation::check_with_sources(&history, &source).map_err(isolation::to_violation)?;
         if self.has_transaction(|act| act.pays) {
             isolation::check_sums(&history, KEYS as usize)?;
         }

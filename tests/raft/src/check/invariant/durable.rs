@@ -31,7 +31,7 @@ pub fn on_send(judge: &Judge, view: &View, id: u64, message: &Message) -> Verdic
     };
     judge.ensure(disk.vote == needed, &VOTE_DURABLE, id, || {
         format!(
-            "Peer {id} sends {}, but the vote on its disk is {} (0: none)",
+            "Peer {id} sends {}, which depends on its vote for {needed}, but the vote on its disk is {} (0: none)",
             describe_message(message),
             disk.vote
         )
@@ -46,11 +46,13 @@ pub fn on_send(judge: &Judge, view: &View, id: u64, message: &Message) -> Verdic
         return Ok(());
     };
     judge.ensure(view.durable.holds(LogId { term, index: message.index }), &ENTRIES_DURABLE, id, || {
+        let found = match view.durable.term(message.index) {
+            Some(other) => format!("has an entry of term {other} at that index"),
+            None => format!("ends at index {}", view.durable.last_index()),
+        };
         format!(
-            "Peer {id} sends {}, but its disk does not hold that entry of term {term}: the log on disk ends \
-             at index {}",
-            describe_message(message),
-            view.durable.last_index()
+            "Peer {id} sends {}, but its disk does not hold that entry of term {term}: the log on disk {found}",
+            describe_message(message)
         )
     })
 }

@@ -48,13 +48,14 @@ pub fn judge(judge: &Judge, view: &View, ghost: &Ghost, post: &Status, core: &Co
         post.applied == applied,
         format!("Config::applied is {applied}, but Status::applied is {}", post.applied),
     )?;
-    ensure(
-        Group::of(&core.conf_state()) == view.group,
+    let group = Group::of(&core.conf_state());
+    judge.ensure(group == view.group, &RESTART, id, || {
         format!(
-            "The peer did not recover the membership on its disk, whose voters are {}",
-            view.group.voters
-        ),
-    )?;
+            "Peer {id} starts with the voters {} and the learners {}, but its disk holds the voters {} and \
+             the learners {}",
+            group.voters, group.learners, view.group.voters, view.group.learners
+        )
+    })?;
     let spoken = ghost.spoken.get(id);
     judge.ensure(post.term >= spoken, &TERM_MONOTONIC, id, || {
         format!("Peer {id} starts in term {}, but has already sent messages of term {spoken}", post.term)

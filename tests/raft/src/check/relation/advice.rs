@@ -61,7 +61,9 @@ fn append(case: &Case<'_>, append: &Message, findings: &mut Vec<Violation>) {
     let reachable = proved(case).unwrap_or(0).min(append.commit);
     if case.post.commit < reachable {
         advise(findings, &rules::FOLLOW_COMMIT, case.id, || {
-            case.tell("The follower did not adopt the leader's commit index")
+            case.tell(&format!(
+                "The follower did not raise its commit index to {reachable}, as the append allows"
+            ))
         });
     }
 }

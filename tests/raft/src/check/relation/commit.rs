@@ -63,7 +63,8 @@ fn follower(judge: &Judge, case: &Case<'_>) -> Verdict {
                 matched.unwrap_or(0)
             )),
             None => case.tell(&format!(
-                "The commit index rose to {commit}, although no leader's message allowed that"
+                "The commit index rose to {commit}, but this call allows at most {}",
+                bound.max(case.pre.commit)
             )),
         }
     })

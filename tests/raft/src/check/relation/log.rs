@@ -6,6 +6,7 @@ use raft::{Index, LogId, Role};
 
 use super::super::rules;
 use super::{Case, Judge, Verdict, conflict, holds};
+use crate::check::describe::describe_entry;
 use crate::check::observe::Change;
 
 /// Checks that one call to a peer changed its log only in ways that Raft allows.
@@ -49,8 +50,8 @@ fn follower(judge: &Judge, case: &Case<'_>, append: &Message, from: Index) -> Ve
         let dropped = from == prev.index && last + 1 == from && from > case.pre.commit;
         return judge.ensure(dropped, &rules::LOG_OWNED, case.id, || {
             case.tell(&format!(
-                "The log changed, although it lacks the append's previous entry {}@{} (index@term)",
-                prev.index, prev.term
+                "The log changed, although it lacks the append's previous entry {}@{} (index@term): it had {}",
+                prev.index, prev.term, describe_entry(prev.index, case.view.log.term(prev.index))
             ))
         });
     }
@@ -62,7 +63,9 @@ fn follower(judge: &Judge, case: &Case<'_>, append: &Message, from: Index) -> Ve
         });
     };
     judge.ensure(first > case.pre.commit, &rules::STATE_MACHINE_SAFETY, case.id, || {
-        case.tell(&format!("The committed entry {first} was replaced"))
+        let [old, new] =
+            [case.view.log.term(first), case.core.log_term(first)].map(|term| describe_entry(first, term));
+        case.tell(&format!("Index {first} is committed. The log had {old}, and now has {new}"))
     })?;
     judge.ensure(from >= first, &rules::CONFLICT_ONLY, case.id, || {
         case.tell(&format!(
@@ -80,7 +83,8 @@ fn follower(judge: &Judge, case: &Case<'_>, append: &Message, from: Index) -> Ve
     let wrong = append.entries.iter().filter(|entry| (first..=last).contains(&entry.index));
     let wrong = wrong.into_iter().find(|entry| case.core.log_term(entry.index) != Some(entry.term));
     judge.ensure(wrong.is_none(), &rules::LOG_OWNED, case.id, || {
-        let index = wrong.map_or(0, |entry| entry.index);
-        case.tell(&format!("Entry {index} of the log differs from the entry in the append"))
+        let (index, term) = wrong.map_or((0, 0), |entry| (entry.index, entry.term));
+        let found = describe_entry(index, case.core.log_term(index));
+        case.tell(&format!("The append has the entry {index}@{term}, but afterwards the log has {found}"))
     })
 }

@@ -2,10 +2,11 @@
 
 use harness::rule::Rule;
 use proto::eraftpb::{Message, MessageType};
-use raft::{Index, LogId, Ready};
+use raft::{LogId, Ready};
 
 use super::super::{Violation, advise, describe_message, describe_status, rules};
 use super::{Judge, Verdict};
+use crate::check::describe::describe_unsound;
 use crate::check::ghost::Ghost;
 use crate::check::observe::{fingerprint, is_repeatable};
 use crate::check::view::View;
@@ -92,7 +93,7 @@ impl Says<'_> {
         let passed_on = matches!(kind, MsgTransferLeader | MsgReadIndex);
         let addressed = message.to != 0 && message.to != id && (message.from == id || passed_on);
         self.ensure(addressed, &rules::MESSAGE_FORM, || {
-            "Sender or receiver of the message is wrong".to_owned()
+            format!("A message of peer {id} must have `from` = {id}, and another peer's id in `to`")
         })?;
         // Pre-vote requests and grants carry the next term, and a forwarded message may carry no term.
         let other_term = passed_on || matches!(kind, MsgRequestPreVote | MsgRequestPreVoteResponse);
@@ -125,15 +126,15 @@ impl Says<'_> {
         let rule = &rules::APPEND_HONEST;
         let own = message.commit <= view.now.commit;
         self.ensure(own, rule, || "The message's commit index is beyond the sender's own".to_owned())?;
-        let in_order = |(entry, index): (&proto::eraftpb::Entry, Index)| {
-            entry.index == index && entry.term <= message.term
-        };
-        let contiguous = message.entries.iter().zip(message.index + 1..).all(in_order);
-        self.ensure(contiguous, rule, || {
-            "The append's entries must have consecutive indexes that follow its `index` field, and no term \
-             above the message's"
-                .to_owned()
-        })?;
+        for (entry, index) in message.entries.iter().zip(message.index + 1..) {
+            self.ensure(entry.index == index && entry.term <= message.term, rule, || {
+                format!(
+                    "The append has the entry {}@{} (index@term) in the place of index {index}. Its entries must \
+                     follow its `index` field without a gap, and have no term above the message's",
+                    entry.index, entry.term
+                )
+            })?;
+        }
         let prev = LogId { term: message.log_term, index: message.index };
         if self.is_current() {
             let known = view.log.term(prev.index);
@@ -192,8 +193,11 @@ impl Says<'_> {
         let committed = ghost.committed(id.index);
         let sound = committed
             .is_none_or(|entry| entry.term == id.term && snapshot_digest(snapshot) == Some(entry.chain));
-        self.ensure(id.index > 0 && id.index <= view.now.commit && sound, &rules::SNAPSHOT_SOUND, || {
-            "The snapshot does not match the entries that the group has committed up to its index".to_owned()
+        self.ensure((1..=view.now.commit).contains(&id.index), &rules::SNAPSHOT_SOUND, || {
+            format!("The snapshot's index {} is not between 1 and the sender's commit index", id.index)
+        })?;
+        self.ensure(sound, &rules::SNAPSHOT_SOUND, || {
+            format!("The snapshot {}", describe_unsound(id, committed.map_or(0, |entry| entry.term)))
         })
     }
 
@@ -206,8 +210,8 @@ impl Says<'_> {
             let acked = view.lead.acked.get(message.to);
             format!(
                 "Peer {} is sent MsgTimeoutNow, but is not the transfer target or does not have the whole \
-                 log: it has acknowledged index {acked}",
-                message.to
+                 log: it has acknowledged index {acked}, and the target is {} (0: none)",
+                message.to, view.now.transferee
             )
         })
     }

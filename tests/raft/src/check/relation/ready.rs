@@ -109,8 +109,9 @@ pub fn states(
     judge.ensure(ready.must_sync || !needed, &rules::MUST_SYNC, id, || {
         format!(
             "Peer {id}: must_sync is false, although the Ready needs an fsync (term or vote changed: \
-             {vote_changed}; {} entries)",
-            ready.entries.len()
+             {vote_changed}; {} entries; a snapshot: {})",
+            ready.entries.len(),
+            ready.snapshot.is_some()
         )
     })?;
     if ready.must_sync && !needed {
@@ -244,8 +245,12 @@ pub fn committed(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verd
             _ => view.log.term(next).is_none_or(|term| term == at.term),
         };
         ensure(judge, same, id, || {
+            let difference = match view.log.term(next) {
+                Some(term) if term != at.term => format!("which has term {term}"),
+                _ => "which has other data".to_owned(),
+            };
             format!(
-                "the committed entry {}@{} (index@term) in the Ready is not the one in the log",
+                "the committed entry {}@{} (index@term) in the Ready is not the one in the log, {difference}",
                 at.index, at.term
             )
         })?;

@@ -29,7 +29,9 @@ pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
         leader == NONE || case.ghost.leader_of(post.term) == Some(leader)
     };
     judge.ensure(known, &rules::LEADER_KNOWN, case.id, || {
-        case.tell(&format!("leader_id is {leader}, but that peer does not lead term {}", post.term))
+        let actual = if leads { Some(case.id) } else { case.ghost.leader_of(post.term) };
+        let actual = actual.map_or("no peer".to_owned(), |peer| format!("peer {peer}"));
+        case.tell(&format!("leader_id is {leader}, but {actual} has won term {}", post.term))
     })
 }
 

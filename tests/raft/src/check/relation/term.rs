@@ -21,8 +21,10 @@ pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     let ordered = post.applied <= post.commit && post.commit <= post.last.index;
     let monotonic = post.commit >= pre.commit && post.applied >= pre.applied;
     judge.ensure(ordered && monotonic, &rules::COMMIT_MONOTONIC, case.id, || {
+        let rule =
+            if monotonic { "applied <= commit <= last index must hold" } else { "neither may decrease" };
         let tell = format!(
-            "The commit index went from {} to {}, and the applied index from {} to {}",
+            "The commit index went from {} to {}, and the applied index from {} to {}, but {rule}",
             pre.commit, post.commit, pre.applied, post.applied
         );
         case.tell(&tell)
@@ -30,7 +32,11 @@ pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     let first = post.first_index;
     let compacted = first >= pre.first_index && first <= post.commit + 1;
     judge.ensure(compacted, &rules::COMPACTION, case.id, || {
-        case.tell(&format!("The log's first index went from {} to {first}", pre.first_index))
+        let most = post.commit + 1;
+        case.tell(&format!(
+            "The log's first index went from {} to {first}, but must not decrease or exceed {most}",
+            pre.first_index
+        ))
     })?;
     applied(judge, case)
 }
@@ -66,6 +72,11 @@ fn applied(judge: &Judge, case: &Case<'_>) -> Verdict {
         _ => post.applied == pre.applied || matches!(case.change, Change::Restored(_)),
     };
     judge.ensure(right, &rules::APPLIED, case.id, || {
-        case.tell(&format!("Status::applied went from {} to {}", pre.applied, post.applied))
+        let expected =
+            if let Input::AdvanceApply(index) = case.input { pre.applied.max(index) } else { pre.applied };
+        case.tell(&format!(
+            "Status::applied went from {} to {}, but must be {expected}",
+            pre.applied, post.applied
+        ))
     })
 }

@@ -24,7 +24,10 @@ pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     };
     ensure(post.role == Role::Leader, "is in progress on a peer that is not the leader")?;
     ensure(target != case.id, "has the leader itself as its target")?;
-    ensure(case.view.group.voters.has(target), "has a target that is not a voter")?;
+    let voters = case.view.group.voters;
+    judge.ensure(voters.has(target), &rules::TRANSFER, case.id, || {
+        case.tell(&format!("The target {target} of the leader transfer is not among the voters {voters}"))
+    })?;
     let proposed =
         matches!(case.input, Input::Propose(_) | Input::ProposeConfChange(_)) && pre.transferee == target;
     ensure(!proposed || case.refused, "is in progress, but a proposal was accepted")?;
@@ -50,7 +53,7 @@ fn changes(judge: &Judge, case: &Case<'_>) -> Verdict {
         return judge.ensure(after == expected, &rules::TRANSFER, case.id, || {
             case.tell(&format!(
                 "The transfer target was {before} (0: none). After a request to transfer to {wish}, it is \
-                 {after}, which is wrong"
+                 {after} instead of {expected}; the voters are {voters}"
             ))
         });
     }
