@@ -8,5 +8,8 @@ fn main() -> ExitCode {
     let bench = cluster_tests::sim::scenarios::profile::bench;
     #[cfg(not(feature = "simulations"))]
     let bench = |_| eprintln!("this program was built without the feature `simulations`");
+    // The store's errors advise an administrator to replace it. In a test, the student's code is the cause.
+    let cause = "unless the test has damaged the disk, an earlier write was wrong, missing or not synced";
+    harness::rewording::replace(kv::engine::AFTER_DAMAGE, cause);
     harness::worker::main(&cluster_tests::suite::SUITES, bench)
 }

@@ -6,7 +6,9 @@ use crate::audit;
 use crate::output;
 use crate::panics::Panic;
 use crate::record::STORY_LINES;
+use crate::rewording;
 use crate::simulation::{Place, Played, Simulation, Wrong};
+use crate::story;
 
 /// Whether a simulation run passed, failed or reached unimplemented code.
 #[derive(Clone, Debug)]
@@ -48,13 +50,16 @@ pub fn run(simulation: &dyn Simulation, plan: &Plan, layers: Layers, audit: bool
     if !again {
         return Outcome { verdict: Verdict::Passed, hash: played.hash, cost: played.cost, trace: None };
     }
+    // Forget the options of an earlier run that was recorded.
+    story::forget();
     let told = match played.result.is_err() || trace {
         true => output::capture(|| simulation.play(plan, layers, true)),
         false => simulation.play(plan, layers, false),
     };
     let differs = told.hash != played.hash || told.result.is_err() != played.result.is_err();
     if differs && layers.determinism {
-        let failure = Box::new(audit::explain(simulation, plan, layers, &played));
+        let mut failure = Box::new(audit::explain(simulation, plan, layers, &played));
+        failure.story.splice(..0, story::take_options());
         let trace = trace.then(|| Box::new(tell(simulation, told, &failure.findings)));
         return Outcome { verdict: Verdict::Failed(failure), hash: played.hash, cost: played.cost, trace };
     }
@@ -118,6 +123,8 @@ fn explain(plan: &Plan, wrong: &Wrong, told: &Played) -> Failure {
     let events = recorder.map_or(told.cost.events, |recorder| recorder.weight(wrong.node()));
     let mut failure = Failure { story, plan: Some(plan.clone()), events, ..Failure::new(kind, finding) };
     failure.findings.extend(told.should.iter().cloned());
+    failure.story.splice(..0, story::take_options());
+    rewording::apply(&mut failure);
     failure
 }
 

@@ -11,6 +11,7 @@
 //!   worker        receives a job from the supervisor and responds with records
 //!    └── suite    the list of tests and their points; proof: self-tests of that list
 //!         ├── exact, story       unit tests and their event log
+//!         ├── basics             traces a failed unit test back to a basic step
 //!         └── simulation         the interface that a simulated world implements
 //!              ├── judge, audit, shrink, record    verdict, determinism check, shrinking, event log
 //!              ├── plan, rng                       plans and seeded randomness
@@ -19,6 +20,7 @@
 //!   evidence      records return values of the code under test for replay; answer: their encoding
 //!   rule          the texts of rules; panics: catches panics of the code under test
 //!   output        captures what the code under test prints and logs
+//!   rewording     replaces misleading error texts in reports
 //!   isolation     checks snapshot isolation; timestamps: their format in reports
 //!   watchdog      finds calls that hang; calls: numbers them; backtrace: shows where they hang
 //!   once          runs a test a single time, for a debugger or the watchdog
@@ -28,6 +30,7 @@
 pub mod answer;
 pub mod audit;
 mod backtrace;
+pub mod basics;
 pub mod bench;
 pub mod budget;
 mod calls;
@@ -45,6 +48,7 @@ pub mod progress_timeout;
 pub mod proof;
 pub mod queue;
 pub mod record;
+pub mod rewording;
 pub mod rng;
 pub mod rule;
 pub mod shrink;

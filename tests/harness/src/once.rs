@@ -4,19 +4,26 @@
 use verdict::{Failure, Run};
 
 use crate::judge::{self, Verdict};
-use crate::suite::{Body, Test};
-use crate::{exact, panics};
+use crate::suite::{Body, Suites, Test};
+use crate::{basics, exact, panics};
 
 /// Runs `test` with the plan of `run`, or else with its first seed. `explain` describes a unit test's panic.
-pub(crate) fn run(test: &Test, run: &Run, explain: fn(&Test, &panics::Panic) -> Failure) -> Verdict {
+pub(crate) fn run(
+    suites: &Suites,
+    test: &Test,
+    run: &Run,
+    explain: fn(&Test, &panics::Panic) -> Failure,
+) -> Verdict {
+    let failed = |failure| Verdict::Failed(Box::new(basics::trace_back(suites, test, failure, explain)));
     match (&test.body, &run.plan) {
         (Body::Exact(body) | Body::Long(body) | Body::Real(body), _) => {
             match panics::catch(|| exact::run(&test.full_name(), test.about, *body)) {
                 Ok(Ok(_)) => Verdict::Passed,
-                Ok(Err(failure)) => Verdict::Failed(failure),
+                Ok(Err(failure)) => failed(*failure),
                 Err(panic) => match panic.not_implemented() {
                     Some(text) => Verdict::NotImplemented(text.to_owned()),
-                    None => Verdict::Failed(Box::new(explain(test, &panic))),
+                    None if panic.is_interruption() => Verdict::Failed(Box::new(explain(test, &panic))),
+                    None => failed(explain(test, &panic)),
                 },
             }
         }

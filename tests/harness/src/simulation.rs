@@ -15,7 +15,8 @@ pub trait Simulation: Sync {
     /// Generates the plan for `seed`: the parameters, faults and requests of one run.
     fn draw_plan(&self, seed: u64) -> Plan;
     /// Runs the simulation that `plan` describes once, with the checks in `layers`. With `record`, also
-    /// records all events, which does not affect the run.
+    /// records all events, and the options of the code under test ([`crate::story::note_options`]). Neither
+    /// affects the run.
     fn play(&self, plan: &Plan, layers: Layers, record: bool) -> Played;
     /// Returns the simulation's settings, such as timeouts and message loss rates, for a group of `nodes`
     /// peers that runs without any faults.

@@ -59,7 +59,7 @@ fn fields(debug: &str) -> Vec<&str> {
 }
 
 /// Returns one line for each set of options that are not at their defaults, and forgets them.
-fn take_options() -> Vec<String> {
+pub fn take_options() -> Vec<String> {
     let mut owners: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (owner, options) in OPTIONS.take().into_iter().filter(|(_, options)| !options.is_empty()) {
         owners.entry(options).or_default().push(owner);

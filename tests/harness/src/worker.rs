@@ -23,6 +23,7 @@ use verdict::{
     Cost, Evidence, Failure, FailureKind, Finding, Job, Layers, Plan, Record, Run, Strength, Watchdog,
 };
 
+use crate::basics;
 use crate::calls;
 use crate::evidence;
 use crate::exact::{self, Check};
@@ -31,6 +32,7 @@ use crate::judge::{self, Verdict};
 use crate::once::{self, seed_of};
 use crate::output;
 use crate::panics::{self, Panic};
+
 use crate::shrink;
 use crate::simulation::Simulation;
 use crate::story;
@@ -100,7 +102,7 @@ fn debug(suites: &'static Suites, file: &str) -> Result<ExitCode, Box<dyn std::e
     let run: Run = serde_json::from_slice(&text).map_err(|error| format!("in {file}: {error}"))?;
     let test = suites.find(&run.test).ok_or_else(|| format!("there is no test called {}", run.test))?;
     output::log_to_stdout();
-    let thread = test_thread().spawn(move || once::run(test, &run, panicked))?;
+    let thread = test_thread().spawn(move || once::run(suites, test, &run, panicked))?;
     match thread.join().map_err(|_| "the worker panicked")? {
         Verdict::Passed => {
             println!("{} passed", test.full_name());
@@ -188,8 +190,10 @@ impl Worker {
 
     /// Repeats a run that did not finish, for the watchdog.
     fn repeat(&mut self, run: &Run) {
-        let verdict =
-            self.suites.find(&run.test).map(|test| output::capture(|| once::run(test, run, panicked)));
+        let verdict = self
+            .suites
+            .find(&run.test)
+            .map(|test| output::capture(|| once::run(self.suites, test, run, panicked)));
         if let Some(Verdict::Failed(failure)) = verdict {
             self.send(&Record::Failed(failure));
         }
@@ -216,12 +220,14 @@ impl Worker {
 
     fn run_exact(&mut self, test: &Test, body: fn() -> Check) {
         self.send(&Record::Seed(0));
+        let failed =
+            |failure| Record::Failed(Box::new(basics::trace_back(self.suites, test, failure, panicked)));
         let record = match panics::catch(|| exact::run(&test.full_name(), test.about, body)) {
             Ok(Ok(cost)) => Record::Passed { cost },
-            Ok(Err(failure)) => Record::Failed(failure),
+            Ok(Err(failure)) => failed(*failure),
             Err(panic) => match panic.not_implemented() {
                 Some(text) => Record::NotImplemented(text.to_owned()),
-                None => Record::Failed(Box::new(panicked(test, &panic))),
+                None => failed(panicked(test, &panic)),
             },
         };
         self.send(&record);

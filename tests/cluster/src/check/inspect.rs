@@ -34,6 +34,20 @@ impl Checker {
         states.filter_map(|(id, states)| Some((*id, states.applied(), states.region.clone()?))).collect()
     }
 
+    /// Describes whether the committed log has removed the peer `peer_id` from its region.
+    pub(crate) fn describe_removal(&self, region_id: u64, peer_id: u64) -> String {
+        let membership = self.world.ghost.groups.get(&region_id).map(|group| {
+            let is_member =
+                |index: &Index| group.region_at(*index).peers.iter().any(|peer| peer.id == peer_id);
+            ((group.base..=group.commit()).rfind(is_member), group.commit())
+        });
+        match membership {
+            Some((Some(last), commit)) if last < commit => format!("entry {} has removed it", last + 1),
+            Some((Some(_), _)) => "no applied entry has removed it".to_owned(),
+            _ => "no applied entry has made it a member".to_owned(),
+        }
+    }
+
     /// Describes the outcome of the command `id`, or returns `None` if it has none yet.
     pub(crate) fn describe_outcome(&self, id: CommandId) -> Option<String> {
         Some(match self.world.ghost.commands.get(&id)?.end.as_ref()? {

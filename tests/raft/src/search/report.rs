@@ -1,6 +1,6 @@
 //! Builds the failure report for a failing sequence of events that a search has found.
 
-use harness::panics;
+use harness::{panics, story};
 use verdict::{Cost, Failure, FailureKind, Finding, Layers, Strength};
 
 use super::act::{Act, Fuse, Step};
@@ -63,6 +63,8 @@ pub fn tell(
         let change = before.map_or(String::new(), |before| changes(&before, &world.status(place)));
         told.lines.push(format!("{number}. {what}{change}"));
     }
+    story::note_options("all peers", &world.config(1), &raft::Config::new(1));
+    told.lines.splice(..0, story::take_options());
     told.advice = world.checker.findings().to_vec();
     told
 }

@@ -131,7 +131,7 @@ impl World {
         Ok(world)
     }
 
-    fn config(&self, id: u64) -> Config {
+    pub(super) fn config(&self, id: u64) -> Config {
         Config {
             election_ticks: ELECTION_TICKS,
             heartbeat_ticks: HEARTBEAT_TICKS,

@@ -42,6 +42,10 @@ impl World<'_> {
             read_mode: if knobs.lease_reads { ReadMode::Lease } else { ReadMode::Quorum },
             ..Config::new(id)
         };
+        if self.recorder.is_some() {
+            let default = Config { seed: config.seed, ..Config::new(id) };
+            harness::story::note_options("all peers", &config, &default);
+        }
         self.nodes[i].life = life;
         self.took(Step::Start { node: id });
         self.doing(i, "new", None);

@@ -2,6 +2,8 @@
 //! would. After each event, that code persists and fsyncs each `Ready`, sends its messages, applies its
 //! committed entries and calls `advance`.
 
+mod basics;
+
 use bytes::Bytes;
 use harness::panics;
 use prost::Message as _;
@@ -259,7 +261,9 @@ impl Peer {
 
     /// Returns the peer's commit index.
     pub fn commit(&self) -> Index {
-        self.status().commit
+        let status = self.status();
+        Peer::uses_commit_of(status.role);
+        status.commit
     }
 
     /// Returns the index and term of each persisted entry.
@@ -293,6 +297,7 @@ impl Peer {
     pub fn hears(&mut self, message: Message) -> Check {
         let beats = matches!(message.msg_type(), MsgHeartbeat | MsgHeartbeatResponse);
         let before = self.status();
+        Peer::uses_steps_of(&before, &message);
         self.notes(message.from, format!("receives {}", msg::describe(&message)));
         self.answer = self.core.step(message);
         if beats && self.status() == before {
@@ -324,6 +329,7 @@ impl Peer {
     pub fn tick(&mut self, ticks: u32) -> Check {
         for _ in 0..ticks {
             let before = self.status();
+            Peer::uses_timer_of(before.role);
             self.core.tick();
             let after = self.status();
             if (before.term, before.role) != (after.term, after.role) {
@@ -353,6 +359,7 @@ impl Peer {
     /// Makes the peer campaign now. Fails unless it becomes candidate or leader of the next term.
     pub fn campaigns(&mut self) -> Check {
         let before = self.status();
+        Peer::uses_campaign();
         self.notes(0, "is told to campaign".to_owned());
         self.answer = self.core.campaign();
         self.round()?;

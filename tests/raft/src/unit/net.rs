@@ -7,7 +7,7 @@ use proto::eraftpb::{Message, MessageType};
 use raft::{Index, PeerId, Role};
 
 use super::fixture::{Peer, Setup};
-use super::{Check, Promise, ensure};
+use super::{Check, Promise, ensure, msg, story};
 
 /// Maximum number of deliveries while a test waits for the group to become idle. The test fails beyond it,
 /// and no correct group reaches it.
@@ -118,7 +118,18 @@ impl Net {
         let passes = |message: &Message| {
             !self.cut.contains(&(message.from, message.to)) && !self.dropped.contains(&message.msg_type())
         };
-        sent.into_iter().filter(passes).collect()
+        let (passed, dropped): (Vec<Message>, Vec<Message>) = sent.into_iter().partition(passes);
+        for message in dropped {
+            story::note_at(
+                message.to,
+                message.from,
+                format!("the network drops {}", msg::describe(&message)),
+            );
+            if matches!(message.msg_type(), MessageType::MsgHeartbeat | MessageType::MsgHeartbeatResponse) {
+                story::was_idle();
+            }
+        }
+        passed
     }
 
     /// Ticks every peer once, then delivers all messages.

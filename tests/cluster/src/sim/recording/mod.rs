@@ -3,6 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `regions.rs` | events for changes of a region's range, epoch and members, on disk and in memory |
+//! | `membership.rs` | the facts that decide whether a store drops a message or destroys a peer |
 //! | `transactions.rs` | events for the requests of transactions, with the records that they changed |
 //! | `requests.rs`, `records.rs` | the formatting of requests and responses, and of a key's records |
 //! | `region_log.rs`, `transaction_log.rs` | the selection of a failure's event log |
@@ -10,6 +11,7 @@
 //! This code runs only when a failing or traced run is repeated with a recorder. It reads what the stores
 //! have already reported, and never calls the code under test, so it cannot change the run.
 
+mod membership;
 mod records;
 mod region_log;
 mod regions;
@@ -18,13 +20,17 @@ mod transaction_log;
 mod transactions;
 
 use harness::simulation::Wrong;
+use harness::story::note_options;
+use kv::config::RaftStoreConfig;
 use verdict::Strength;
 
+use self::membership::MembershipRecording;
 use self::regions::RegionRecording;
 use self::transactions::TransactionRecording;
 use crate::check::rules::{ALL_OR_NOTHING, FIRST_WINS, RECORDS, SNAPSHOT_READ};
 use crate::check::words::timestamp;
 use crate::sim::World;
+use crate::sim::world::{process, scheduler_core};
 
 /// The state needed to describe the regions and transactions of a recorded run.
 #[derive(Default)]
@@ -32,11 +38,22 @@ pub struct Recording {
     /// The positions of the *admin events*, which change a region's range, members or peers. Each comes with
     /// the ids of the regions that it concerns.
     pub admin_events: Vec<(usize, Vec<u64>)>,
+    membership: MembershipRecording,
     regions: RegionRecording,
     transactions: TransactionRecording,
 }
 
 impl World<'_> {
+    /// Records the options of the stores and of the scheduler, for the report of a failure.
+    pub fn record_options(&self) {
+        let (knobs, default) = (&self.plan.knobs, RaftStoreConfig::default());
+        note_options("all stores", &process::config(knobs, default.seed), &default);
+        if self.scheduler.is_some() {
+            let options = scheduler_core::options(&knobs.store.beyond.regions);
+            note_options("the scheduler", &options, &scheduler::placement::Options::default());
+        }
+    }
+
     /// Records what the last call into store `i` has changed in its regions and in the transactions' records.
     pub fn record_changes(&mut self, i: usize) {
         if self.recorder.is_some() && self.scheduler.is_some() {

@@ -1,9 +1,10 @@
 //! Records each stage of a change to a region: the region state that the apply FSM writes to kvdb, the state
 //! that the peer then holds in memory, and the response to the admin command.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use kv::raftstore::command::{AdminCommand, Split};
 use proto::metapb::{Region, RegionEpoch};
 use proto::raft_serverpb::{PeerState, RegionLocalState};
 use verdict::{EventKind, PeerMetadata};
@@ -11,7 +12,7 @@ use verdict::{EventKind, PeerMetadata};
 use crate::check::observe::CommandId;
 use crate::check::words::{describe_members, describe_membership};
 use crate::sim::World;
-use crate::sim::world::story::{describe_bound, of_region};
+use crate::sim::world::story::{describe_admin, describe_bound, of_region};
 
 /// The state of the regions as the recording last showed it.
 #[derive(Default)]
@@ -22,6 +23,8 @@ pub struct RegionRecording {
     in_memory: BTreeMap<(usize, u64), PeerMetadata>,
     /// The admin commands that have no outcome yet: the store index, the region id and a description.
     commands: BTreeMap<CommandId, (usize, u64, String)>,
+    /// The id and the version of each region that a store has tried to split by itself.
+    automatic_splits: BTreeSet<(u64, u64)>,
 }
 
 impl RegionRecording {
@@ -43,6 +46,21 @@ impl World<'_> {
     /// if it has not changed, because that would be the bug.
     pub fn record_split(&mut self, i: usize, region: u64) {
         self.recording.regions.in_memory.remove(&(i, region));
+    }
+
+    /// Records that store `i` has found `region` too large, and now has the ids for its `split`. Retries are no
+    /// admin events, because they would push the cause of their failure out of the event log.
+    pub fn record_automatic_split(&mut self, i: usize, region: &Region, split: &Split) {
+        if self.recorder.is_none() {
+            return;
+        }
+        let text = format!("starts an automatic {}", describe_admin(&AdminCommand::Split(split.clone())));
+        let at = self.write_down((i, region.id), EventKind::Client, of_region(region.id) + &text, true);
+        let version = region.region_epoch.unwrap_or_default().version;
+        if self.recording.regions.automatic_splits.insert((region.id, version)) {
+            let regions = split.cuts.iter().map(|cut| cut.region_id).chain([region.id]);
+            self.recording.admin_events.extend(at.map(|at| (at, regions.collect())));
+        }
     }
 
     /// Records the changes to the regions of store `i` since the last call.

@@ -27,6 +27,9 @@ impl Simulation for StoreTest {
     fn play(&self, plan: &Plan, layers: Layers, record: bool) -> Played {
         let mut world = World::new(plan, layers);
         world.recorder = record.then(Box::default);
+        if record {
+            world.record_options();
+        }
         simulation::play(world)
     }
 

@@ -102,6 +102,9 @@ impl World<'_> {
         let Some(scheduler) = &mut self.scheduler else { return Ok(()) };
         match scheduler.words.take(slot) {
             SchedulerMsg::SplitIds { to, region, leader, split } => {
+                if self.is_running(to) {
+                    self.record_automatic_split(to.store, &region, &split);
+                }
                 self.at_process(to, "handles the new ids for a split", |running| {
                     let refused = running.router.split_region(
                         &region,
@@ -113,6 +116,9 @@ impl World<'_> {
                 })
             }
             SchedulerMsg::Gone { to, region_id, peer_id, since } => {
+                if self.is_running(to) {
+                    self.record_gone(to.store, (region_id, peer_id), since.conf_ver);
+                }
                 self.at_process(to, "handles the scheduler's notice that a peer was removed", |running| {
                     running.router.report_gone(region_id, peer_id, since);
                 })
@@ -148,13 +154,17 @@ impl World<'_> {
         }
     }
 
+    fn is_running(&self, process: Process) -> bool {
+        self.stores[process.store].life == process.life && self.stores[process.store].is_up()
+    }
+
     fn at_process(
         &mut self,
         to: Process,
         call: &'static str,
         act: impl FnOnce(&mut Running),
     ) -> Result<(), Wrong> {
-        if self.stores[to.store].life != to.life { Ok(()) } else { self.at(to.store, call, act) }
+        if self.is_running(to) { self.at(to.store, call, act) } else { Ok(()) }
     }
 
     /// Sends the periodic heartbeats of store `i`, and schedules the next ones.

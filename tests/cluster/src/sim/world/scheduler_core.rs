@@ -43,6 +43,11 @@ const HASTY: Options = Options {
     warm_up_ms: 300,
 };
 
+/// Returns the scheduler's options in a run with the settings `knobs`.
+pub fn options(knobs: &RegionKnobs) -> Options {
+    Options { is_manual: !knobs.places, ..HASTY }
+}
+
 /// The scheduler's persisted key-value pairs.
 type Saved = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -74,7 +79,7 @@ impl Core {
     pub fn new(stores: u64, knobs: &RegionKnobs) -> Core {
         let mut cluster = Cluster::new(ClusterConfig { cluster_id: 42, replicas: knobs.replicas as usize });
         (1..FIRST_ID).for_each(|_| _ = cluster.alloc_id());
-        let options = Options { is_manual: !knobs.places, ..HASTY };
+        let options = options(knobs);
         cluster.set_options(options);
         let disk = Saved::new();
         let mut core =

@@ -116,9 +116,20 @@ impl World<'_> {
         if self.recorder.is_none() {
             return;
         }
-        let (kind, text, weighty) = in_words(what);
+        let (kind, mut text, mut weighty) = in_words(what);
+        let mut regions = what.admin_regions();
+        if let What::Event(StoreEvent::PeerDestroyed { region_id, peer_id }) = what {
+            text = format!("{text}: {}", self.describe_destruction(*region_id, *peer_id));
+        } else if let What::Receive { message, .. } = what
+            && let Some((comment, is_first)) = self.comment_on(i, message)
+        {
+            text = format!("{text}; the store {comment}");
+            if is_first {
+                (weighty, regions) = (true, Some(vec![message.region_id]));
+            }
+        }
         let at = self.write_down((i, what.region()), kind, text, weighty);
-        self.recording.admin_events.extend(at.zip(what.admin_regions()));
+        self.recording.admin_events.extend(at.zip(regions));
     }
 
     /// Logs what a poller or worker (`duty`) has just changed on store `i`. Compares each peer's current

@@ -378,7 +378,7 @@ impl World<'_> {
         );
         if let Some(not_converged) = self.not_converged() {
             let (rule, node, seen) = not_converged.told();
-            return (rule, node, format!("{seen} {quiet}"));
+            return (rule, node, format!("{seen} {quiet}{}", self.describe_outlier(&not_converged)));
         }
         let leads = self.leader().map_or(0, |i| i as u64 + 1);
         if self.acts.stage == Stage::Tidy {

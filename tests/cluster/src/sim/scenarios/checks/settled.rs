@@ -81,6 +81,28 @@ impl World<'_> {
         unknown.map(|region| NotConverged::Unknown(region.into())).or(lagging)
     }
 
+    /// Returns a sentence with the facts about the peer at fault that [`describe`] leaves out, if they matter.
+    pub(super) fn describe_outlier(&self, not_converged: &NotConverged) -> String {
+        match not_converged {
+            NotConverged::Strays(peer, _) => {
+                format!(
+                    ". The leader that n{} knows is peer {} (0 means none)",
+                    peer.peer.store_id, peer.raft.leader_id
+                )
+            }
+            NotConverged::Lags(peer) => {
+                let leader =
+                    self.leaders().get(&peer.region.id).and_then(|(_, i)| self.status_in(*i, peer.region.id));
+                let leader = leader.filter(|leader| !is_same_region(&peer.region, &leader.region));
+                leader.map_or(String::new(), |leader| {
+                    let [own, other] = [&peer.region, &leader.region].map(|region| describe_region(region));
+                    format!(". The peer has {own}, but its leader has {other}")
+                })
+            }
+            _ => String::new(),
+        }
+    }
+
     /// Checks that replicas with the same applied index hold the same data.
     pub fn check_replicas(&self) -> Result<(), Wrong> {
         let mut seen: BTreeMap<(u64, u64), usize> = BTreeMap::new();
