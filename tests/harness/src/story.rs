@@ -16,6 +16,7 @@ const LONGEST: usize = 400;
 const TAIL: usize = 3;
 
 /// One line of the event log.
+#[derive(Clone)]
 struct Line {
     text: String,
     /// The peer at which the event happened, or 0 if it concerns no single peer.
@@ -102,6 +103,18 @@ pub fn note_start(peer: u64, text: String) {
 /// omits such lines, except near the end of the log.
 pub fn was_idle() {
     LINES.with_borrow_mut(|lines| lines.iter_mut().last().into_iter().for_each(|line| line.idle = true));
+}
+
+/// Runs `check`, which tries one of several continuations of a scenario. If it passes, the event log returns
+/// to its earlier state, so that a failure report shows only the continuation that failed.
+///
+/// # Errors
+/// The error of `check`.
+pub fn branch<E>(check: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
+    let before = LINES.with_borrow(Vec::clone);
+    check()?;
+    LINES.set(before);
+    Ok(())
 }
 
 /// Clears the event log.

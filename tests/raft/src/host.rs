@@ -164,13 +164,22 @@ impl Host {
     /// The rule that the peer violates in this call.
     pub fn advance(&mut self, ready: Ready, checker: &mut Checker) -> Result<(), Violation> {
         let installed = ready.snapshot.as_ref().map(|snapshot| crate::disk::snapshot_id(snapshot).index);
-        self.core.advance(ready);
-        checker.after_call(self.id, Input::Advance, &Ok(()), &self.core)?;
+        self.advance_without_applying(ready, checker)?;
         if let Some(index) = installed {
             self.call(Input::AdvanceApply(index), checker)?
                 .expect("the core never rejects a report of the applied index");
         }
         Ok(())
+    }
+
+    /// Works like [`Host::advance`], but does not report an installed snapshot as applied.
+    pub(crate) fn advance_without_applying(
+        &mut self,
+        ready: Ready,
+        checker: &mut Checker,
+    ) -> Result<(), Violation> {
+        self.core.advance(ready);
+        checker.after_call(self.id, Input::Advance, &Ok(()), &self.core)
     }
 
     /// Compacts the log up to `index`, or up to the applied index if that is lower.

@@ -121,6 +121,12 @@ impl Checker {
         self.ghost.leader_of(term)
     }
 
+    /// Records that `leader`, a peer that the test only imitates, leads `term`.
+    #[cfg(feature = "fixtures")]
+    pub(crate) fn assume_leader(&mut self, term: raft::Term, leader: u64) {
+        self.ghost.note_leader(term, leader);
+    }
+
     /// Checks the rules that can be decided only at the end of a run.
     ///
     /// # Errors

@@ -1,6 +1,6 @@
 //! Part 2c-raft, snapshots in Raft: the unit tests.
 
-use harness::suite::{Test, exact, points};
+use harness::suite::{Test, exact, long, points};
 
 use crate::unit::p2c::{behind, installing, meanwhile, sending};
 
@@ -23,20 +23,20 @@ pub static EXACT: &[Test] = &[
     exact(PART, "snapshot_is_answered", 1, RESTORE, "a follower acknowledges a snapshot and accepts the entries that follow it", installing::snapshot_is_answered),
     exact(PART, "snapshot_brings_the_members", 1, RESTORE, "a follower adopts the membership in a snapshot", installing::snapshot_brings_the_members),
     exact(PART, "snapshot_is_handed_out_once", 1, RESTORE, "a received snapshot appears in exactly one Ready", installing::snapshot_is_handed_out_once),
-    exact(PART, "snapshot_and_entries_come_together", 1, RESTORE, "one Ready can contain both a snapshot and the entries that follow it", installing::snapshot_and_entries_come_together),
+    long(PART, "snapshot_and_entries_come_together", 1, RESTORE, "one Ready can contain both a snapshot and the entries that follow it", installing::snapshot_and_entries_come_together),
     exact(PART, "newer_snapshot_is_not_lost", 1, RESTORE, "a snapshot that arrives while another is being installed is not lost", installing::newer_snapshot_is_not_lost),
-    exact(PART, "snapshot_counts_as_log", 1, RESTORE, "in elections, a snapshot's last index and term count as part of the log", installing::snapshot_counts_as_log),
+    long(PART, "snapshot_counts_as_log", 1, RESTORE, "in elections, a snapshot's last index and term count as part of the log", installing::snapshot_counts_as_log),
     exact(PART, "snapshot_makes_a_follower", 1, RESTORE, "a peer that receives a snapshot follows its sender, as it does for an append", installing::snapshot_makes_a_follower),
     exact(PART, "old_snapshot_is_not_installed", 1, RESTORE, "a stale snapshot gets a response but is not installed", behind::old_snapshot_is_not_installed),
     exact(PART, "matching_entries_behind_a_snapshot_are_kept", 1, RESTORE, "a follower keeps its later entries if its log contains the snapshot's last entry", behind::matching_entries_behind_a_snapshot_are_kept),
     exact(PART, "longer_log_that_differs_gives_way", 1, RESTORE, "a snapshot replaces a longer log that conflicts with it", behind::longer_log_that_differs_gives_way),
     exact(PART, "snapshot_of_an_older_term_changes_nothing", 1, RESTORE, "a snapshot message with an older term does not change the receiver's state", behind::snapshot_of_an_older_term_changes_nothing),
-    exact(PART, "append_below_the_snapshot_is_accepted", 1, COMPACTION, "an append that starts before the follower's snapshot is not rejected", behind::append_below_the_snapshot_is_accepted),
+    long(PART, "append_below_the_snapshot_is_accepted", 1, COMPACTION, "an append that starts before the follower's snapshot is not rejected", behind::append_below_the_snapshot_is_accepted),
     exact(PART, "log_shrinks_when_the_host_compacts", 1, COMPACTION, "compacted entries are no longer part of the log", behind::log_shrinks_when_the_host_compacts),
     exact(PART, "snapshot_on_its_way_silences_nobody", 1, SEND, "while a snapshot is in flight, its receiver gets heartbeats and other followers get entries", meanwhile::snapshot_on_its_way_silences_nobody),
-    exact(PART, "late_answers_bring_no_second_snapshot", 1, SEND, "delayed responses do not trigger a second snapshot", meanwhile::late_answers_bring_no_second_snapshot),
+    long(PART, "late_answers_bring_no_second_snapshot", 1, SEND, "delayed responses do not trigger a second snapshot", meanwhile::late_answers_bring_no_second_snapshot),
     exact(PART, "late_report_changes_nothing", 1, SEND, "a leader ignores a snapshot status report that arrives after the follower's response", meanwhile::late_report_changes_nothing),
-    exact(PART, "snapshots_are_for_members", 1, RESTORE, "learners receive snapshots, and a peer ignores a snapshot whose membership omits it", meanwhile::snapshots_are_for_members),
+    long(PART, "snapshots_are_for_members", 1, RESTORE, "learners receive snapshots, and a peer ignores a snapshot whose membership omits it", meanwhile::snapshots_are_for_members),
     exact(PART, "absent_peer_catches_up_by_snapshot", 1, SEND, "a peer that was unreachable for a long time catches up through a snapshot", behind::absent_peer_catches_up_by_snapshot),
     exact(PART, "one_snapshot_is_enough", 1, SEND, "one snapshot brings a peer up to date", behind::one_snapshot_is_enough),
 ];

@@ -15,6 +15,7 @@
 //! | [`msg`] | helpers that build and format messages |
 //! | [`kinds`] | exhaustive lists of message types |
 //! | [`story`] | the event log of the current test (`harness::story`) |
+//! | `situations` | checks that try late and duplicated messages in many states of one peer |
 //! | `p2aa` .. `p3a` | the tests, by part and topic |
 
 #[cfg(feature = "fixtures")]
@@ -36,6 +37,12 @@ pub mod p2ac;
 pub mod p2c;
 #[cfg(feature = "part-3a")]
 pub mod p3a;
+#[cfg(feature = "fixtures")]
+#[cfg_attr(
+    not(feature = "default"),
+    allow(dead_code, unused_imports, reason = "each part uses some of the checks")
+)]
+mod situations;
 
 pub use harness::ensure;
 pub use harness::exact::{Check, Fail, Promise};

@@ -8,6 +8,7 @@ use proto::eraftpb::{Message, MessageType};
 use raft::{PeerId, Role};
 
 use crate::unit::fixture::{ELECTION, HEARTBEAT, Mode, Setup};
+use crate::unit::situations::{self, Condition};
 use crate::unit::{Check, Promise, ensure, msg};
 
 /// > To campaign, a peer becomes a `PreCandidate`, keeps its term and vote, and sends `MsgRequestPreVote`
@@ -82,7 +83,7 @@ pub fn pre_candidate_follows_the_leader() -> Check {
         "then the peer received a heartbeat from leader 3, and a late pre-vote; state now: {}",
         peer.describe()
     );
-    Ok(())
+    situations::election_messages(&[Condition::PreCandidate])
 }
 
 /// > A new leader has a full `election_ticks` until its first check.
@@ -284,5 +285,5 @@ pub fn learners_follow_and_elect_nobody() -> Check {
         4 * ELECTION,
         learner.describe()
     );
-    Ok(())
+    situations::votes_are_counted()
 }

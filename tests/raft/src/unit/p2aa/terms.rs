@@ -8,7 +8,7 @@ use raft::{NONE, Role};
 
 use crate::unit::fixture::{Peer, Setup};
 use crate::unit::kinds::{self, Since};
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Promise, ensure, msg, situations};
 
 /// Returns peer 1 of a group of three, in term 1 and with the given role.
 fn peer_as(role: Role) -> Check<Peer> {
@@ -64,7 +64,7 @@ pub fn higher_term_makes_a_follower() -> Check {
             ensure!(HIGHER, same, "the peer received {heard}; its disk holds {stored:?}");
         }
     }
-    Ok(())
+    situations::election_messages(situations::FOLLOWERS)
 }
 
 /// > If the message is an append, a heartbeat or a snapshot, its sender is the new leader. Otherwise the

@@ -6,7 +6,7 @@ use proto::eraftpb::MessageType::MsgHeartbeat;
 use raft::Role;
 
 use crate::unit::fixture::{ELECTION, HEARTBEAT, Peer, Setup};
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Promise, ensure, msg, situations};
 
 /// Number of seeds per test. Each draws different timeouts, so that no test passes by luck.
 const SEEDS: u64 = 40;
@@ -97,7 +97,7 @@ pub fn timeout_is_random() -> Check {
         "with election_ticks {}, the timeouts of 20 consecutive elections, in ticks, were {long:?}",
         10 * ELECTION
     );
-    Ok(())
+    situations::timeout_varies()
 }
 
 /// > The election timer restarts on these events, and on no others:
@@ -200,7 +200,7 @@ pub fn given_vote_restarts_the_wait() -> Check {
             peer.describe()
         );
     }
-    Ok(())
+    situations::election_timers(situations::FOLLOWERS)
 }
 
 /// > So only a granted vote restarts the timer.
@@ -263,7 +263,7 @@ pub fn old_messages_do_not_restart_the_wait() -> Check {
             );
         }
     }
-    Ok(())
+    situations::election_timers(situations::CAMPAIGNERS)
 }
 
 /// > A leader sends `MsgHeartbeat` to every other member every `heartbeat_ticks`, and immediately on the
@@ -313,7 +313,7 @@ pub fn leader_sends_heartbeats() -> Check {
             &count[2..]
         );
     }
-    Ok(())
+    situations::campaigns_and_heartbeats()
 }
 
 /// > Only leaders send heartbeats.

@@ -4,7 +4,7 @@ use proto::eraftpb::MessageType::MsgRequestVoteResponse;
 use raft::{NONE, PeerId, Role, Term};
 
 use crate::unit::fixture::{Peer, Setup};
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Promise, ensure, msg, situations};
 
 /// Delivers a vote request from a candidate with an empty log. Returns, for each response, whether it grants
 /// the vote.
@@ -209,7 +209,7 @@ pub fn votes_from_any_role() -> Check {
             peer.describe()
         );
     }
-    Ok(())
+    situations::election_messages(situations::CAMPAIGNERS)
 }
 
 /// > Candidates and leaders have already voted for themselves.

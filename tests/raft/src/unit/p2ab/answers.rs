@@ -6,7 +6,7 @@ use raft::{Index, NONE, PeerId, ProgressState, ProgressStatus};
 use crate::unit::fixture::{Peer, Setup};
 use crate::unit::kinds::{self, Since};
 use crate::unit::msg::at;
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Promise, ensure, msg, situations};
 
 /// Returns the leader of term 2 in a group of `voters`. Its log has entry 1 of term 1, its empty entry at
 /// index 2 and proposals up to index 6.
@@ -309,5 +309,5 @@ pub fn answers_in_any_order() -> Check {
             (before, commit) = (now, peer.commit());
         }
     }
-    Ok(())
+    situations::responses_of_a_voter()
 }

@@ -4,7 +4,7 @@ use raft::{NONE, Role};
 
 use crate::unit::fixture::{ELECTION, Setup};
 use crate::unit::msg::{at, describe_log, ids};
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Promise, ensure, msg, situations};
 
 /// > A candidate in the same term, and any peer in a lower term, becomes a follower of the sender.
 ///
@@ -36,7 +36,7 @@ pub fn candidate_follows_an_append() -> Check {
         "the append carried 2@2 (index@term); the receiver's log is {}",
         describe_log(&peer.log())
     );
-    Ok(())
+    situations::appends(situations::CAMPAIGNERS)
 }
 
 /// > A candidate in the same term, and any peer in a lower term, becomes a follower of the sender.
@@ -191,7 +191,7 @@ pub fn append_restarts_the_wait() -> Check {
             }
         }
     }
-    Ok(())
+    situations::append_timers()
 }
 
 /// > An append from an older term changes nothing, not even the timer.

@@ -6,6 +6,7 @@ use raft::{Index, LogId, NONE, Term};
 
 use crate::unit::fixture::{Peer, Setup};
 use crate::unit::msg::{at, describe_log, ids};
+use crate::unit::situations::{self, Condition};
 use crate::unit::{Check, Promise, ensure, msg, story};
 
 /// A test case: the log before, the append's previous entry, its new entries, and the log afterwards. Entries
@@ -288,7 +289,7 @@ pub fn unwritten_conflicts_are_replaced() -> Check {
             "a follower with the log 1@1 (index@term) received {heard}; after a crash its log is {seen}"
         );
     }
-    Ok(())
+    situations::appends(&[Condition::Unpersisted, Condition::NewLeader])
 }
 
 /// > In particular, a delayed append must not shorten a correct log.
@@ -334,7 +335,7 @@ pub fn late_append_does_not_shorten_the_log() -> Check {
             );
         }
     }
-    Ok(())
+    situations::appends(&[Condition::Follower, Condition::Restarted])
 }
 
 /// > An append carries the leader's commit index, and the follower commits up to that index or to the end of
@@ -375,7 +376,7 @@ pub fn commit_stops_at_the_last_new_entry() -> Check {
         let right = given.iter().copied().eq(1..=expected);
         ensure!(APPLIES, right, "the commit index is {expected}; the state machine applied {given:?}");
     }
-    Ok(())
+    situations::appends(&[Condition::Learner, Condition::Lagging])
 }
 
 /// > A delayed message never lowers the commit index.
@@ -535,5 +536,5 @@ pub fn entries_that_come_during_a_write_are_written() -> Check {
         right,
         "3@5 and 4@5 (index@term) arrived while 2@5 was being written; the disk holds {seen}"
     );
-    Ok(())
+    situations::appends(&[Condition::Writing, Condition::Overtaken])
 }

@@ -7,7 +7,7 @@ use raft::Term;
 use crate::unit::fixture::Setup;
 use crate::unit::model_follower::ModelFollower;
 use crate::unit::msg::{at, ids};
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Promise, ensure, msg, situations};
 
 /// > A new leader immediately appends an empty entry of its own term, and sends it to all other members.
 const EMPTY_ENTRY: Promise = Promise::new(
@@ -202,7 +202,7 @@ pub fn only_a_leader_takes_proposals() -> Check {
             "a {role} was asked to propose, and its log changed from {was} to {is}"
         );
     }
-    Ok(())
+    situations::campaigns_and_proposals()
 }
 
 /// > A peer starts with the log and the commit index on its disk, an empty tail, and `Config::applied` as its

@@ -6,7 +6,7 @@ use raft::Role;
 
 use crate::unit::fixture::{ELECTION, Mode, Setup};
 use crate::unit::model_follower::ModelFollower;
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Promise, ensure, msg, situations};
 
 /// > Every `election_ticks`, a leader becomes a follower unless a majority of the voters, including itself,
 /// > has responded since the previous check.
@@ -47,7 +47,8 @@ pub fn any_answer_keeps_a_leader() -> Check {
             );
         }
     }
-    refusals_keep_a_leader()
+    refusals_keep_a_leader()?;
+    situations::responses_keep_a_leader()
 }
 
 /// Tests that with check-quorum, rejections of appends count as signs of life, so that the leader stays
@@ -222,5 +223,5 @@ pub fn learner_gets_the_log_and_commits_nothing() -> Check {
         same,
         "the append of entry 4 was lost; 4 heartbeat intervals later, the learner 4 holds {held}"
     );
-    Ok(())
+    situations::responses_of_a_learner()
 }

@@ -5,7 +5,7 @@ use raft::{LogId, NONE, Term};
 
 use crate::unit::fixture::Setup;
 use crate::unit::msg::{at, ids};
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Promise, ensure, msg, situations};
 
 /// > A peer votes only for a candidate whose log is at least as up to date as its own.
 ///
@@ -56,7 +56,7 @@ pub fn vote_needs_an_up_to_date_log() -> Check {
             );
         }
     }
-    Ok(())
+    situations::votes_and_heartbeats()
 }
 
 /// > For this comparison, a vote request names the candidate's last entry, whether or not it is committed.

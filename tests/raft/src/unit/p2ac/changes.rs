@@ -9,7 +9,7 @@ use raft::{NONE, PeerId, Ready, Role, SoftState};
 use super::{finish, left_over, next};
 use crate::unit::fixture::{Peer, Setup, is_empty};
 use crate::unit::msg::at;
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Promise, ensure, msg, situations};
 
 /// > `has_ready()` returns true if any field of the next `Ready` would have content, and false otherwise.
 const QUIET: Promise = Promise::new(
@@ -181,7 +181,7 @@ pub fn hard_state_comes_on_change_only() -> Check {
         left.is_none(),
         "nothing has changed since the last Ready, but the next one has the hard state {left:?}"
     );
-    Ok(())
+    situations::readys(situations::FOLLOWERS)
 }
 
 /// > Leader and role, if either changed since the last `Ready`.
@@ -222,7 +222,7 @@ pub fn soft_state_comes_on_change_only() -> Check {
         "the peer became candidate, became leader, proposed, followed 3 and received a heartbeat from 3; \
          the soft states were {told:?}"
     );
-    Ok(())
+    situations::readys(situations::CAMPAIGNERS)
 }
 
 /// Tests that a changed role alone produces a `Ready`. The test lets a majority reject a candidate. The

@@ -9,7 +9,7 @@ use crate::unit::kinds;
 use crate::unit::model_follower::ModelFollower;
 use crate::unit::msg::{at, describe_entries, describe_log, ids};
 use crate::unit::net::Net;
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Promise, ensure, msg, situations};
 
 /// > `advance(ready)` reports that the writes of that `Ready` are durable. Its entries are not returned for
 /// > writing again.
@@ -107,7 +107,7 @@ pub fn entries_replaced_in_between_are_kept() -> Check {
         "the Ready had 1@1 2@1 3@1 (index@term), and 2@2 3@2 arrived before advance(). The next Ready's \
          entries are {seen}, and the disk holds {log}"
     );
-    Ok(())
+    situations::readys(situations::UNPERSISTED)
 }
 
 /// > Each committed entry is returned once, even if the state machine has not applied it yet.
@@ -161,7 +161,7 @@ pub fn committed_entries_are_handed_out_once() -> Check {
             describe_entries(&again)
         );
     }
-    Ok(())
+    situations::readys_of_a_leader()
 }
 
 /// > It is never returned for applying before it has been returned for writing, although both can happen in
@@ -335,7 +335,7 @@ pub fn local_messages_are_refused() -> Check {
         peer.hears(message)?;
         ensure!(IMPOSSIBLE, peer.answer.is_err(), "peer 1 received {heard}, and step() returned Ok");
     }
-    Ok(())
+    situations::local_messages()
 }
 
 /// > `propose` returns an error if nothing was appended.

@@ -6,7 +6,7 @@ use raft::{Index, Ready};
 use super::{finish, left_over, next};
 use crate::unit::fixture::Setup;
 use crate::unit::model_follower::ModelFollower;
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Promise, ensure, msg, situations};
 
 /// > Once a majority of the voters, including the leader, has repeated it, that read and all earlier ones are
 /// > confirmed.
@@ -78,7 +78,7 @@ pub fn confirmed_read_is_handed_out_once() -> Check {
              {again:?}"
         );
     }
-    Ok(())
+    situations::reads()
 }
 
 /// > No more committed entries are returned while those that the caller has not applied yet total

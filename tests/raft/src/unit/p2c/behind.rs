@@ -8,7 +8,7 @@ use verdict::{Cost, Rate};
 use crate::unit::fixture::{Peer, Setup};
 use crate::unit::msg::{at, describe_entries, describe_log};
 use crate::unit::net::Net;
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Promise, ensure, msg, situations};
 
 fn follower(log: &[Term], commit: Index) -> Check<Peer> {
     let mut peer = Setup::raw(1, 3).log(log).hard(4, 0, commit).start()?;
@@ -66,7 +66,7 @@ pub fn old_snapshot_is_not_installed() -> Check {
             describe_log(&peer.log())
         );
     }
-    Ok(())
+    situations::snapshots(situations::FOLLOWERS)
 }
 
 /// > Commit up to that entry, and keep the entries after it (§7).
@@ -151,7 +151,7 @@ pub fn longer_log_that_differs_gives_way() -> Check {
             peer.describe()
         );
     }
-    Ok(())
+    situations::snapshots(situations::UNPERSISTED)
 }
 
 /// > A snapshot message from an older term changes nothing, and its sender gets a rejection with the current
@@ -184,7 +184,7 @@ pub fn snapshot_of_an_older_term_changes_nothing() -> Check {
         "in term 4 a snapshot of term 3 arrived from member 3; it sent {}",
         msg::describe_all(&sent)
     );
-    Ok(())
+    situations::snapshot_timers()
 }
 
 /// > A follower must not reject an append that starts in the compacted part of its log.
@@ -230,7 +230,7 @@ pub fn append_below_the_snapshot_is_accepted() -> Check {
             describe_log(&log)
         );
     }
-    Ok(())
+    situations::appends_after_snapshots(situations::FOLLOWERS)
 }
 
 /// > The caller may compact the log at any time, without telling Raft.

@@ -5,7 +5,7 @@ use raft::{Index, PeerId, Role, Term};
 
 use crate::unit::fixture::{Peer, Setup};
 use crate::unit::msg::{at, describe_entries, describe_log};
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Promise, ensure, msg, situations};
 
 /// Returns peer 1 as a follower of peer 2 in term 4. `log` holds the term of each of its entries, and
 /// `commit` is its commit index.
@@ -285,7 +285,7 @@ pub fn snapshot_and_entries_come_together() -> Check {
          and the log {log}",
         base.index
     );
-    Ok(())
+    situations::appends_after_snapshots(situations::UNPERSISTED)
 }
 
 /// > A newer snapshot can also arrive and replace it. Neither the new entries nor the newer snapshot may be
@@ -376,7 +376,7 @@ pub fn snapshot_counts_as_log() -> Check {
             msg::describe_all(&asked)
         );
     }
-    Ok(())
+    situations::elections_after_snapshots()
 }
 
 /// > A peer that receives a snapshot in its own or a higher term follows the sender.
@@ -407,5 +407,5 @@ pub fn snapshot_makes_a_follower() -> Check {
             peer.describe()
         );
     }
-    Ok(())
+    situations::snapshots(situations::CAMPAIGNERS)
 }

@@ -8,7 +8,7 @@ use super::sending::{beats, leader, until_snapshot};
 use crate::unit::fixture::{ELECTION, HEARTBEAT, Mode, Setup};
 use crate::unit::model_follower::ModelFollower;
 use crate::unit::msg::{at, describe_log};
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Promise, ensure, msg, situations};
 
 /// > In this state, the leader sends the follower only heartbeats, and serves the other followers as before.
 const STILL_LED: Promise = Promise::new(
@@ -122,7 +122,7 @@ pub fn late_answers_bring_no_second_snapshot() -> Check {
              sent that follower {all}"
         );
     }
-    Ok(())
+    situations::snapshots_for_a_voter()
 }
 
 /// > A call of `report_snapshot` that comes after the follower's acknowledgement changes nothing.
@@ -219,5 +219,5 @@ pub fn snapshots_are_for_members() -> Check {
             msg::describe_all(&sent)
         );
     }
-    Ok(())
+    situations::snapshots_for_a_learner()
 }

@@ -1,0 +1,416 @@
+//! The peer under test. Every call passes the checker, and a test decides when each `Ready` is handled.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use proto::eraftpb::MessageType::{MsgAppendResponse, MsgRequestVote, MsgRequestVoteResponse};
+use proto::eraftpb::{Entry, Message, MessageType};
+use raft::{Config, Index, NONE, PeerId, Ready, Role, Status, Term};
+use verdict::Layers;
+
+use crate::check::{self, Checker, Violation, describe_status};
+use crate::core::{Core, CoreApi, Input};
+use crate::disk::Disk;
+use crate::host::{CallResult, Host};
+use crate::unit::fixture::is_empty;
+use crate::unit::{Check, Fail, Promise, ensure, kinds, msg, story};
+
+/// The id of the peer under test.
+pub const ID: PeerId = 1;
+/// The most `Ready`s that one event may cause. No correct peer reaches it with logs as short as these.
+const READYS_MAX: usize = 200;
+
+/// > `has_ready()` returns true if any field of the next `Ready` would have content, and false otherwise.
+const HAS_READY: Promise = Promise::new(
+    "2a-rawnode.md#ready",
+    "has_ready() is true if and only if the next Ready has content",
+    "the caller would miss work, or loop forever",
+);
+/// > Every peer returns each committed entry once, in log order, and at most `max_ready_bytes` at a time,
+/// > even if the state machine has not finished the earlier ones.
+const APPLIES: Promise = Promise::new(
+    "2a-replication.md#commit",
+    "a peer returns every committed entry, at most max_ready_bytes at a time, even while applying lags",
+    "the state machine would stall, or be overloaded",
+);
+/// > When the caller reports them as persisted, they leave the tail. Entries that were appended in the
+/// > meantime stay in it.
+const WRITES_ONCE: Promise = Promise::new(
+    "2a-replication.md#log",
+    "entries leave the in-memory tail when they are reported as persisted, and not before",
+    "an acknowledged entry would never reach the disk, or entries would be written again and again",
+);
+/// > The `applied` index is the one that the caller last passed to `advance_apply`.
+const APPLIED: Promise = Promise::new(
+    "2a-rawnode.md#advance",
+    "advance does not change the applied index",
+    "entries that the state machine has not applied could be compacted",
+);
+/// > It is never returned for applying before it has been returned for writing, although both can happen in
+/// > the same `Ready`.
+const WRITTEN_FIRST: Promise = Promise::new(
+    "2a-rawnode.md#advance",
+    "an entry is returned for writing no later than for applying",
+    "after a crash, the state machine would be ahead of the log",
+);
+/// > The hard state and the soft state have not changed since the start.
+///
+/// > Nothing is returned for writing, because the log is already on disk.
+const STARTS_QUIETLY: Promise = Promise::new(
+    "2a-rawnode.md#restart",
+    "the first Ready after a start contains only committed entries",
+    "the caller would persist and report changes that did not happen",
+);
+/// > It rejects local message types with an error, and changes nothing.
+const LOCAL: Promise = Promise::new(
+    "2a-rawnode.md#step",
+    "RawNode::step rejects local message types in every role, whatever their term",
+    "a remote peer could make this one campaign or send heartbeats",
+);
+
+/// > A peer grants at most one vote per term, first come, first served (§5.2).
+///
+/// > A vote holds for the whole term, even if the candidate gives up.
+const ONE_VOTE: Promise = Promise::new(
+    "2a-election.md#votes",
+    "a peer keeps its vote for the whole term, and grants it to no other candidate",
+    "the term could have two leaders",
+);
+
+/// Converts a violated rule of the checker into the failure of a unit test.
+fn broken(violation: Violation) -> Fail {
+    let Violation { rule, seen, .. } = violation;
+    let promised = format!("{} (rule {})", rule.promised, rule.id);
+    Fail { promised, seen, section: rule.section, why: rule.why.to_owned() }
+}
+
+/// The peer under test, with its host and its checker.
+#[derive(Clone)]
+pub struct Driver {
+    host: Host,
+    checker: Checker,
+    pub api: CoreApi,
+    pub config: Config,
+    /// Whether the state machine has stopped applying entries.
+    lags: bool,
+    /// Whether no call has been made since the peer last had no `Ready`.
+    pub is_settled: bool,
+    /// The `Ready` that was taken, but is not written or advanced yet.
+    taken: Option<Ready>,
+    /// The last index that was returned for applying, or installed from a snapshot.
+    returned: Index,
+    /// The messages that were sent and that the test has not taken yet.
+    pub sent: Vec<Message>,
+    /// The number of confirmed reads that the peer has returned.
+    pub reads: usize,
+    /// The highest index that the peer has acknowledged in each term.
+    pub acknowledged: BTreeMap<Term, Index>,
+    /// The terms in which the peer has requested votes.
+    pub campaigns: BTreeSet<Term>,
+}
+
+impl Driver {
+    /// Starts the peer from `disk`, and with it a new event log.
+    pub fn start(api: CoreApi, config: Config, disk: Disk) -> Check<Driver> {
+        let image = disk.view();
+        let (members, log) =
+            (msg::describe_members(&image.conf_state), msg::describe_entries(&image.entries));
+        story::forget();
+        story::note_start(
+            ID,
+            format!("peer {ID} of {members} starts: term {}, log {log}", image.hard_state.term),
+        );
+        story::note_options("peer 1", &config, &Config::new(ID));
+        let Config { election_ticks, heartbeat_ticks, check_quorum, .. } = config;
+        let voters = image.conf_state.voters.clone();
+        let setup = check::Setup { voters, election_ticks, heartbeat_ticks, check_quorum, face: api };
+        // The invariants need the state of every peer, but only this one is real.
+        let mut checker = Checker::new(setup, Layers { invariants: false, ..Layers::ALL });
+        let host = Host::boot(ID, api, &config, disk, &mut checker).map_err(broken)?;
+        let (sent, reads, acknowledged, campaigns) = Default::default();
+        let (lags, is_settled, taken, returned) = (false, true, None, 0);
+        Ok(Driver {
+            host,
+            checker,
+            api,
+            config,
+            lags,
+            is_settled,
+            taken,
+            returned,
+            sent,
+            reads,
+            acknowledged,
+            campaigns,
+        })
+    }
+
+    /// Runs `check` on a copy of the peer. If it passes, its events are removed from the event log.
+    pub fn branch(&self, check: impl FnOnce(&mut Driver) -> Check) -> Check {
+        story::branch(|| check(&mut self.clone()))
+    }
+
+    pub fn status(&self) -> Status {
+        self.host.status()
+    }
+
+    pub fn core(&self) -> &Core {
+        self.host.core()
+    }
+
+    pub fn disk_mut(&mut self) -> &mut Disk {
+        self.host.disk_mut()
+    }
+
+    pub fn describe(&self) -> String {
+        describe_status(&self.status())
+    }
+
+    /// Returns whether the peer has been the leader of `term`.
+    pub fn has_led(&self, term: Term) -> bool {
+        self.checker.leader_of(term) == Some(ID)
+    }
+
+    /// Takes the messages that the peer has sent since the last call.
+    pub fn sends(&mut self) -> Vec<Message> {
+        std::mem::take(&mut self.sent)
+    }
+
+    /// Makes one call, and logs it as "peer 1 `what`". Handles no `Ready`.
+    pub fn call(&mut self, what: &str, input: Input<'_>) -> Check<CallResult> {
+        story::note_at(ID, 0, format!("peer {ID} {what}"));
+        self.call_unlogged(input)
+    }
+
+    fn call_unlogged(&mut self, input: Input<'_>) -> Check<CallResult> {
+        let before = self.status();
+        self.is_settled = false;
+        let result = self.host.call(input, &mut self.checker).map_err(broken)?;
+        self.check_vote(before.term, before.vote)?;
+        Ok(result)
+    }
+
+    /// Checks that the peer, if it is still in `term`, has kept its `vote`. The checker counts this rule
+    /// among the invariants, which are off.
+    fn check_vote(&self, term: Term, vote: PeerId) -> Check {
+        let now = self.status();
+        let is_kept = vote == NONE || now.term != term || now.vote == vote;
+        ensure!(ONE_VOTE, is_kept, "the vote of term {term} went to {vote}; now {}", self.describe());
+        Ok(())
+    }
+
+    /// Delivers a message. Handles no `Ready`.
+    pub fn step(&mut self, message: &Message) -> Check {
+        if kinds::is_from_leader(message.msg_type()) {
+            self.checker.assume_leader(message.term, message.from);
+        }
+        self.call(&format!("receives {}", msg::describe(message)), Input::Step(message)).map(drop)
+    }
+
+    /// Proposes an entry of three bytes. Handles no `Ready`.
+    pub fn propose(&mut self) -> Check<CallResult> {
+        self.call("is asked to propose an entry", Input::Propose(&Bytes::from_static(b"put")))
+    }
+
+    /// Ticks the peer, and handles its `Ready`s after each tick.
+    pub fn tick(&mut self, ticks: u32) -> Check {
+        story::note_at(
+            ID,
+            0,
+            format!(
+                "peer {ID} ticks {}",
+                if ticks == 1 { "once".to_owned() } else { format!("{ticks} times") }
+            ),
+        );
+        for _ in 0..ticks {
+            drop(self.call_unlogged(Input::Tick)?);
+            self.settle()?;
+        }
+        Ok(())
+    }
+
+    /// Takes the next `Ready`, if there is one. The next [`Driver::settle`] writes and advances it.
+    pub fn take_ready(&mut self) -> Check {
+        story::note_at(ID, 0, format!("peer {ID} returns a Ready, which the caller is slow to write"));
+        self.taken = self.host.take_ready(&mut self.checker).map_err(broken)?;
+        Ok(())
+    }
+
+    /// Handles `Ready`s until the peer has none.
+    pub fn settle(&mut self) -> Check {
+        if let Some(ready) = self.taken.take() {
+            story::note_at(ID, 0, format!("peer {ID} is told that the slow Ready is written"));
+            self.handle(ready)?;
+        }
+        for _ in 0..READYS_MAX {
+            match self.host.take_ready(&mut self.checker).map_err(broken)? {
+                Some(ready) => self.handle(ready)?,
+                None => {
+                    self.is_settled = true;
+                    let (returned, commit) = (self.returned, self.status().commit);
+                    ensure!(
+                        APPLIES,
+                        returned >= commit,
+                        "peer {ID} has committed index {commit}, but returned entries only up to {returned}"
+                    );
+                    return Ok(());
+                }
+            }
+        }
+        Err(HAS_READY.broken(format!("peer {ID} still has a Ready after {READYS_MAX} in a row")))
+    }
+
+    fn handle(&mut self, ready: Ready) -> Check {
+        self.host.write(&ready);
+        self.host.sync();
+        self.check_committed(&ready.committed_entries)?;
+        for message in &ready.messages {
+            if msg::is(message, MsgAppendResponse) && !message.reject {
+                let index = self.acknowledged.entry(message.term).or_default();
+                *index = message.index.max(*index);
+            } else if msg::is(message, MsgRequestVote) {
+                self.campaigns.insert(message.term);
+            } else if msg::is(message, MsgRequestVoteResponse) && !message.reject {
+                self.check_vote(message.term, message.to)?;
+            }
+        }
+        self.reads += ready.read_states.len();
+        self.sent.extend(ready.messages.iter().cloned());
+        let installed = ready.snapshot.as_ref().map(|snapshot| crate::disk::snapshot_id(snapshot).index);
+        let last = ready.committed_entries.last().map(|entry| entry.index);
+        self.returned = last.or(installed).unwrap_or(self.returned);
+        let committed = ready.committed_entries.clone();
+        let written = ready.entries.last().map(|entry| msg::at(entry.index, entry.term));
+        let before = self.status().applied;
+        let advance = if self.lags { Host::advance_without_applying } else { Host::advance };
+        advance(&mut self.host, ready, &mut self.checker).map_err(broken)?;
+        let after = self.status().applied;
+        ensure!(
+            APPLIED,
+            installed.is_some() || after == before,
+            "advance moved the applied index of peer {ID} from {before} to {after}"
+        );
+        if let Some(written) = written.filter(|id| self.core().log_term(id.index) == Some(id.term)) {
+            let tail = self.core().unwritten();
+            let has_left = tail.first().is_none_or(|first| first.index > written.index);
+            ensure!(
+                WRITES_ONCE,
+                has_left,
+                "entries up to index {} are persisted, but the tail of peer {ID} is {}",
+                written.index,
+                msg::describe_log(&tail)
+            );
+        }
+        if !self.lags && !committed.is_empty() {
+            self.host.apply(&committed, &mut self.checker).map_err(broken)?;
+            self.host.sync();
+        }
+        Ok(())
+    }
+
+    /// Checks the committed entries of a `Ready` that has just been written.
+    fn check_committed(&self, entries: &[Entry]) -> Check {
+        let Some(last) = entries.last() else { return Ok(()) };
+        let bytes: u64 = entries.iter().map(|entry| entry.data.len() as u64).sum();
+        ensure!(
+            APPLIES,
+            entries.len() == 1 || bytes <= self.config.max_ready_bytes,
+            "peer {ID} returned {} at once, which have {bytes} bytes",
+            msg::describe_entries(entries)
+        );
+        let is_written = self.host.disk().view().term(last.index) == Some(last.term);
+        ensure!(
+            WRITTEN_FIRST,
+            is_written || self.api == CoreApi::Bare,
+            "peer {ID} returned {} for applying, but not for writing",
+            msg::describe_entries(entries)
+        );
+        Ok(())
+    }
+
+    /// Checks that a settled peer has its whole log on disk, and withholds no work.
+    pub fn check_persisted(&self) -> Check {
+        let (last, disk) = (self.status().last, self.host.disk().view());
+        if last.index == 0 {
+            return Ok(());
+        }
+        let on_disk = msg::at(disk.last_index(), disk.term(disk.last_index()).unwrap_or(0));
+        ensure!(
+            WRITES_ONCE,
+            on_disk == last,
+            "the log of peer {ID} ends with {}, but its disk ends with {}, and it has nothing to persist",
+            msg::describe_log(&[last]),
+            msg::describe_log(&[on_disk])
+        );
+        if self.api == CoreApi::Raw {
+            let ready = self.core().clone().ready();
+            ensure!(
+                HAS_READY,
+                is_empty(&ready),
+                "has_ready() of peer {ID} is false, but ready() returns {ready:?}"
+            );
+        }
+        Ok(())
+    }
+
+    /// Stops the state machine, so that the applied index lags from now on.
+    pub fn stop_applying(&mut self) {
+        story::note(format!("the state machine of peer {ID} stops applying entries"));
+        self.lags = true;
+    }
+
+    /// Compacts the log up to `index`, or up to the applied index if that is lower.
+    pub fn compact(&mut self, index: Index) -> Check {
+        let index = index.min(self.host.disk().view().applied.index);
+        story::note(format!("the log of peer {ID} is compacted up to {index}"));
+        self.host.compact(index, &mut self.checker).map_err(broken)?;
+        self.host.sync();
+        Ok(())
+    }
+
+    /// Crashes the peer, which must be settled, and restarts it from its disk.
+    pub fn restart(&mut self) -> Check {
+        story::note(format!("peer {ID} crashes and restarts from its disk"));
+        let (before, disk) = (self.status(), self.host.clone().crash(0));
+        self.returned = disk.view().applied.index;
+        self.host = Host::boot(ID, self.api, &self.config, disk, &mut self.checker).map_err(broken)?;
+        self.check_vote(before.term, before.vote)?;
+        if self.api == CoreApi::Raw && self.core().has_ready() {
+            let rest = Ready { committed_entries: Vec::new(), ..self.core().clone().ready() };
+            ensure!(STARTS_QUIETLY, is_empty(&rest), "the first Ready of peer {ID} also contains {rest:?}");
+        }
+        self.settle()
+    }
+
+    /// Checks that `RawNode::step` rejects each local message type, with and without a term.
+    pub fn rejects_local_types(&self) -> Check {
+        let before = self.status();
+        let carried =
+            |kind| if kind == MessageType::MsgPropose { vec![Entry::default()] } else { Vec::new() };
+        for kind in kinds::local() {
+            for (from, term) in [(ID, 0), (2, 0), (2, before.term), (2, before.term + 1)] {
+                let message = Message { entries: carried(kind), ..msg::message(kind, from, ID, term) };
+                let mut core = self.core().clone();
+                let result = core.step(message.clone());
+                let is_rejected = result.is_err() && core.status() == before && !core.has_ready();
+                ensure!(
+                    LOCAL,
+                    is_rejected,
+                    "step returned {result:?} for {}; before it, {}",
+                    msg::describe(&message),
+                    self.describe()
+                );
+            }
+        }
+        Ok(())
+    }
+
+    pub fn is_leader(&self) -> bool {
+        self.status().role == Role::Leader
+    }
+
+    /// Returns whether `peer` is a voter according to the peer under test.
+    pub fn is_voter(&self, peer: PeerId) -> bool {
+        self.core().conf_state().voters.contains(&peer)
+    }
+}

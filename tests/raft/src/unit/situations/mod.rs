@@ -1,0 +1,138 @@
+//! Checks that try each requirement in every situation, where the other unit tests try it in one.
+//!
+//! A check brings one peer into many states, and gives a copy of each state every message that a correct peer
+//! could have sent by then, however late, and a second time. Two things check each step. The checker of the
+//! simulations ([`crate::check`]) finds what a peer must not do, and the promises here find what it must do.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `driver` | the peer under test, whose `Ready`s can be left pending; the promises about `Ready` |
+//! | `history` | the other peers of a follower, and all messages that they send |
+//! | `states` | the states in which a peer receives those messages |
+//! | `election` | the promises about terms, votes, timers and campaigns |
+//! | `follower` | the promises about appends, heartbeats and snapshots that a peer receives |
+//! | `leader` | a leader with model followers, and the promises about their responses |
+//! | `scripts` | the scenarios of that leader, in which every response arrives again after every step |
+
+mod driver;
+mod election;
+mod follower;
+mod history;
+mod leader;
+mod scripts;
+mod states;
+
+use proto::eraftpb::Message;
+
+use super::Check;
+use crate::core::CoreApi::{self, Bare, Raw};
+use driver::Driver;
+use states::{Conditions, Logs};
+
+pub(super) use election::{timeout_varies, votes_are_counted};
+pub(super) use scripts::{
+    commits_in_other_groups, readys_of_a_leader, responses_keep_a_leader, responses_of_a_learner,
+    responses_of_a_voter, snapshots_for_a_learner, snapshots_for_a_voter,
+};
+pub(super) use states::{CAMPAIGNERS, Condition, FOLLOWERS, UNPERSISTED};
+
+/// The conditions without pending work.
+const SETTLED: [Conditions; 2] = [FOLLOWERS, CAMPAIGNERS];
+const ALL: [Conditions; 3] = [FOLLOWERS, CAMPAIGNERS, UNPERSISTED];
+
+/// Returns the messages that a peer can receive in its state.
+type Messages = fn(&Driver) -> Vec<Message>;
+
+/// Delivers each of `messages` to each state, and a second time if it has changed the state.
+fn receive(api: CoreApi, logs: Logs, conditions: &[Conditions], messages: Messages) -> Check {
+    states::each(api, logs, conditions, |state| {
+        let before = state.status();
+        messages(state).iter().try_for_each(|message| {
+            state.branch(|peer| {
+                follower::deliver(peer, message)?;
+                if peer.status() == before { Ok(()) } else { follower::deliver(peer, message) }
+            })
+        })
+    })
+}
+
+/// Checks the effect of each of `messages` on the election timer of each state.
+fn time(api: CoreApi, logs: Logs, conditions: &[Conditions], messages: Messages) -> Check {
+    states::each(api, logs, conditions, |state| election::timers(state, &messages(state)))
+}
+
+/// Part 2aa: every message of an election.
+pub(super) fn election_messages(conditions: Conditions) -> Check {
+    receive(Bare, Logs::Empty, &[conditions], history::election_messages)
+}
+
+/// Part 2aa: the election timer after every message of an election.
+pub(super) fn election_timers(conditions: Conditions) -> Check {
+    time(Bare, Logs::Empty, &[conditions], history::election_messages)
+}
+
+/// Part 2aa: ticks and local messages.
+pub(super) fn campaigns_and_heartbeats() -> Check {
+    states::each(Bare, Logs::Empty, &SETTLED, election::acts_on_its_own)
+}
+
+/// Part 2ab: every append.
+pub(super) fn appends(conditions: Conditions) -> Check {
+    receive(Bare, Logs::Entries, &[conditions], history::appends)
+}
+
+/// Part 2ab: the election timer after appends.
+pub(super) fn append_timers() -> Check {
+    time(Bare, Logs::Entries, &SETTLED, history::some_appends)
+}
+
+/// Part 2ab: vote requests and heartbeats for a peer that has entries.
+pub(super) fn votes_and_heartbeats() -> Check {
+    receive(Bare, Logs::Entries, &ALL, history::votes_and_heartbeats)
+}
+
+/// Part 2ab: ticks, local messages and proposals for a peer that has entries.
+pub(super) fn campaigns_and_proposals() -> Check {
+    states::each(Bare, Logs::Entries, &ALL, |state| {
+        state.branch(follower::rejects_proposals)?;
+        election::acts_on_its_own(state)
+    })
+}
+
+/// Part 2ac: the `Ready`s that follow a message.
+pub(super) fn readys(conditions: Conditions) -> Check {
+    receive(Raw, Logs::Empty, &[conditions], history::election_messages)?;
+    receive(Raw, Logs::Entries, &[conditions], history::some_of_each)
+}
+
+/// Part 2ac: a read that is confirmed while other work is pending.
+pub(super) fn reads() -> Check {
+    states::each(Raw, Logs::Entries, &[FOLLOWERS, UNPERSISTED], |state| state.branch(follower::returns_reads))
+}
+
+/// Part 2ac: local message types from the network.
+pub(super) fn local_messages() -> Check {
+    states::each(Raw, Logs::Empty, &SETTLED, Driver::rejects_local_types)
+}
+
+/// Part 2c: every snapshot, as the first one and after another.
+pub(super) fn snapshots(conditions: Conditions) -> Check {
+    receive(Raw, Logs::Entries, &[conditions], history::snapshots)?;
+    receive(Raw, Logs::Snapshots, &[conditions], history::snapshots)
+}
+
+/// Part 2c: the election timer after snapshots.
+pub(super) fn snapshot_timers() -> Check {
+    time(Raw, Logs::Entries, &SETTLED, history::snapshots)
+}
+
+/// Part 2c: every append, after a snapshot or a compaction.
+pub(super) fn appends_after_snapshots(conditions: Conditions) -> Check {
+    receive(Raw, Logs::Snapshots, &[conditions], history::appends)
+}
+
+/// Part 2c: vote requests, heartbeats and campaigns after a snapshot or a compaction.
+pub(super) fn elections_after_snapshots() -> Check {
+    receive(Raw, Logs::Snapshots, &ALL, history::votes_and_heartbeats)?;
+    states::each(Raw, Logs::Snapshots, &SETTLED, election::acts_on_its_own)
+}

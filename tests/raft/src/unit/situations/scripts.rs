@@ -1,0 +1,375 @@
+//! The scenarios of a leader with one slow member. After every step, each response that the slow member has
+//! ever sent arrives late, and then again, at a copy of the leader.
+
+use proto::eraftpb::MessageType::{MsgAppend, MsgAppendResponse, MsgHeartbeatResponse, MsgSnapshot};
+use proto::eraftpb::{ConfState, HardState, Message};
+use raft::{Config, Index, PeerId, SnapshotStatus};
+
+use super::driver::{Driver, ID};
+use super::leader::Group;
+use crate::core::CoreApi;
+use crate::disk::Disk;
+use crate::unit::model_follower::ModelFollower;
+use crate::unit::msg::{self, at};
+use crate::unit::{Check, Promise, ensure, story};
+
+/// The member that responds promptly. It is a voter, unless the leader is the only one.
+const PROMPT: PeerId = 2;
+/// The most heartbeat intervals that a member may need to catch up once nothing is lost.
+const BEATS_MAX: usize = 12;
+/// The most round trips of one exchange. No correct leader reaches it with logs as short as these.
+const ROUNDS_MAX: usize = 200;
+
+/// > Lost appends and lost responses must never stall replication permanently.
+///
+/// > If a message with a new commit index is lost, the next heartbeats, or the appends that their responses
+/// > trigger, deliver it.
+const CATCHES_UP: Promise = Promise::new(
+    "2a-replication.md#flow-control, 2a-replication.md#commit",
+    "whatever was lost, delayed or duplicated, a member that responds soon has the leader's log and commit \
+     index",
+    "the member would stay behind until the next election",
+);
+/// > Any response to an append or a heartbeat counts, even a rejection
+const ALIVE: Promise = Promise::new(
+    "2a-extensions.md#check-quorum",
+    "with check-quorum, a leader stays the leader while a majority responds, even if the responses report \
+     nothing new",
+    "the leader of a healthy but idle group would step down",
+);
+
+/// One step of a scenario. It concerns the slow member, unless it says otherwise.
+#[derive(Clone, Copy)]
+enum Step {
+    /// The peer wins the next term, and the prompt member catches up.
+    Elect,
+    /// The leader learns of a higher term.
+    Depose,
+    Restart,
+    /// This many entries are proposed, and the prompt member acknowledges them.
+    Propose(usize),
+    /// A heartbeat interval passes.
+    Beat,
+    /// The member responds to its messages once.
+    Respond,
+    /// The member handles its messages, but its responses are delayed.
+    Delay,
+    /// The member responds until it gets no more messages, or gets a snapshot.
+    Exchange,
+    Lose,
+    LoseOneAppend,
+    Unreachable,
+    /// The leader compacts all but this many of its entries.
+    Compact(Index),
+    /// The storage starts or stops reporting that its snapshot is not ready.
+    Busy(bool),
+    /// The caller reports the outcome of the snapshot in flight, if there is one.
+    Report(SnapshotStatus),
+    /// The leader's state machine stops applying entries.
+    Lag,
+}
+
+use Step::*;
+
+#[rustfmt::skip]
+const APPENDS: &[Step] = &[
+    // The first probes.
+    Elect, Delay, Beat, Respond, Respond, Respond, Delay, Beat, Exchange,
+    // A gap in a full window, and the probes after it.
+    Propose(4), LoseOneAppend, Respond, Delay, Beat, Exchange,
+    // A probe from the index of an earlier rejection.
+    Propose(1), Lose, Beat, Exchange, Propose(1), Unreachable, Exchange,
+    // Delayed acknowledgements.
+    Propose(3), Delay, Unreachable, Beat, Exchange,
+    // Later terms.
+    Depose, Elect, Exchange, Restart, Elect,
+];
+
+#[rustfmt::skip]
+const SNAPSHOTS: &[Step] = &[
+    // The first entry that the member lacks is the first one in the log.
+    Elect, Exchange, Propose(1), Lose, Compact(1), Beat, Exchange,
+    // The snapshot is ahead of both the compacted entries and the delayed acknowledgements.
+    Propose(2), Delay, Propose(2), Lose, Compact(2), Unreachable, Beat, Exchange,
+    Delay, Report(SnapshotStatus::Finish), Beat, Exchange,
+    // A second snapshot is not ready, then fails, and is then acknowledged.
+    Propose(2), Lose, Compact(0), Busy(true), Beat, Exchange, Busy(false), Beat, Exchange,
+    Lose, Report(SnapshotStatus::Failure), Beat, Exchange, Propose(1), Respond, Exchange,
+    // The log is compacted beyond a snapshot in flight. The next one is in flight when the term ends.
+    Propose(1), Lose, Compact(0), Beat, Exchange, Propose(1), Compact(0), Respond, Depose, Elect,
+    // The snapshot is behind the commit index.
+    Lose, Lag, Propose(2), Compact(0), Beat, Exchange, Respond,
+];
+
+/// A scenario in progress.
+#[derive(Clone)]
+struct Run {
+    group: Group,
+}
+
+impl Run {
+    /// Starts a group of four, of which the first `voters` are voters. The log of member 3 conflicts with the
+    /// leader's, and that of member 4 is short.
+    fn start(api: CoreApi, voters: PeerId, slow: PeerId, config: Config) -> Check<Run> {
+        let log = [1, 1, 1, 3, 3];
+        let members = ConfState { voters: (1..=voters).collect(), learners: (voters + 1..=4).collect() };
+        let mut disk = Disk::with_conf_state(members);
+        disk.append(&msg::entries(1, &log));
+        disk.set_hard_state(HardState { term: 3, ..HardState::default() });
+        disk.sync();
+        let models = [
+            ModelFollower::new(2, &log),
+            ModelFollower::poor(3, &[1, 1, 2, 2, 2, 2]),
+            ModelFollower::new(4, &[1]),
+        ];
+        Ok(Run { group: Group::new(Driver::start(api, config, disk)?, slow, models) })
+    }
+
+    /// Runs `steps`, and calls `check` with all responses so far after each step that affects the leader.
+    fn play(mut self, steps: &[Step], check: fn(&Run, &[Message]) -> Check) -> Check {
+        let mut all: Vec<Message> = Vec::new();
+        for &step in steps {
+            for response in self.step(step)? {
+                if !all.contains(&response) {
+                    all.push(response);
+                }
+            }
+            if !matches!(step, Lose | LoseOneAppend | Lag) {
+                check(&self, &all)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Carries out `step`, and returns the slow member's responses.
+    fn step(&mut self, step: Step) -> Check<Vec<Message>> {
+        let (slow, group) = (self.group.slow, &mut self.group);
+        match step {
+            Elect => group.elect()?,
+            Depose => {
+                group.deliver(&msg::append_reject(PROMPT, ID, group.leader.status().term + 1, 0, at(0, 0)))?
+            }
+            Restart => group.leader.restart()?,
+            Propose(count) => (0..count).try_for_each(|_| group.propose())?,
+            Beat => group.beat()?,
+            Respond => return self.respond(slow),
+            Delay => return self.handle_inbox(slow),
+            Exchange => return self.exchange(slow, true),
+            Lose => self.lose(slow),
+            LoseOneAppend => {
+                story::note(format!("the first append to member {slow} is lost"));
+                let inbox = &mut group.member(slow).inbox;
+                let first =
+                    inbox.iter().position(|sent| msg::is(sent, MsgAppend) && !sent.entries.is_empty());
+                drop(first.map(|first| inbox.remove(first)));
+            }
+            Unreachable => group.report_unreachable(slow)?,
+            Compact(kept) => group.leader.compact(group.leader.status().last.index - kept)?,
+            Busy(is_busy) => {
+                story::note(format!(
+                    "the snapshot of peer {ID} is {}",
+                    if is_busy { "not ready" } else { "ready" }
+                ));
+                group.leader.disk_mut().snapshot_busy = is_busy;
+            }
+            Lag => group.leader.stop_applying(),
+            Report(status) if group.member(slow).link.snapshot.is_some() => {
+                group.report_snapshot(slow, status)?
+            }
+            Report(_) => {}
+        }
+        if !self.group.member(PROMPT).inbox.is_empty() {
+            story::branch(|| self.exchange(PROMPT, false).map(drop))?;
+            story::note(format!(
+                "member {PROMPT} responds to all its messages; now {}",
+                self.group.leader.describe()
+            ));
+        }
+        Ok(Vec::new())
+    }
+
+    fn lose(&mut self, id: PeerId) {
+        story::note(format!("the messages to member {id} are lost"));
+        self.group.member(id).inbox.clear();
+    }
+
+    /// Lets member `id` handle its messages, and returns its responses.
+    fn handle_inbox(&mut self, id: PeerId) -> Check<Vec<Message>> {
+        let member = self.group.member(id);
+        let mut responses = Vec::new();
+        for message in std::mem::take(&mut member.inbox) {
+            responses.extend(member.model.answer(&message)?);
+        }
+        member.model.heard.clear();
+        Ok(responses)
+    }
+
+    fn respond(&mut self, id: PeerId) -> Check<Vec<Message>> {
+        let responses = self.handle_inbox(id)?;
+        responses.iter().try_for_each(|response| self.group.deliver(response))?;
+        Ok(responses)
+    }
+
+    fn exchange(&mut self, id: PeerId, stops_at_snapshot: bool) -> Check<Vec<Message>> {
+        let mut responses = Vec::new();
+        for _ in 0..ROUNDS_MAX {
+            let inbox = &self.group.member(id).inbox;
+            if inbox.is_empty() || (stops_at_snapshot && inbox.iter().any(|sent| msg::is(sent, MsgSnapshot)))
+            {
+                return Ok(responses);
+            }
+            responses.extend(self.respond(id)?);
+        }
+        Err(CATCHES_UP.broken(format!(
+            "peer {ID} and member {id} still exchange messages after {ROUNDS_MAX} round trips"
+        )))
+    }
+
+    fn branch(&self, check: impl FnOnce(&mut Run) -> Check) -> Check {
+        story::branch(|| check(&mut self.clone()))
+    }
+
+    /// Loses all messages to the slow member, and checks that heartbeats alone bring it up to date.
+    fn catch_up(&mut self) -> Check {
+        let slow = self.group.slow;
+        if !self.group.leader.is_leader() {
+            return Ok(());
+        }
+        self.lose(slow);
+        if self.group.leader.core().storage().snapshot_busy {
+            self.step(Busy(false))?;
+        }
+        if self.group.member(slow).link.snapshot.is_some() {
+            self.step(Report(SnapshotStatus::Failure))?;
+        }
+        for _ in 0..BEATS_MAX {
+            self.step(Beat)?;
+            self.exchange(slow, false)?;
+            let last = self.group.leader.status().last;
+            let model = &self.group.member(slow).model;
+            if (model.last(), model.commit) == (last, last.index) {
+                return Ok(());
+            }
+        }
+        let (leader, model) = (self.group.leader.describe(), &self.group.member(slow).model);
+        let (last, commit) = (msg::describe_log(&[model.last()]), model.commit);
+        Err(CATCHES_UP.broken(format!(
+            "after {BEATS_MAX} heartbeats, the log of member {slow} ends with {last}, and its commit index \
+             is {commit}; {leader}"
+        )))
+    }
+}
+
+/// Delivers each of `responses` to a copy of `run`, and each possible report about a snapshot.
+fn deliver_late(run: &Run, responses: &[Message]) -> Check {
+    let (slow, term) = (run.group.slow, run.group.leader.status().term);
+    let before = run.group.progress(slow);
+    run.branch(|run| (0..3).try_for_each(|_| run.group.propose()))?;
+    run.branch(Run::catch_up)?;
+    // The leader drops responses of older terms whatever they contain, so the last few are enough.
+    let older = responses.iter().rev().filter(|response| response.term < term).take(2);
+    for response in responses.iter().filter(|response| response.term >= term).chain(older) {
+        let mut is_new = false;
+        run.branch(|run| {
+            run.group.deliver(response)?;
+            is_new = run.group.progress(slow) != before;
+            if is_new {
+                run.group.deliver(response)?;
+                run.group.propose()?;
+                run.catch_up()?;
+            }
+            Ok(())
+        })?;
+        if is_new && msg::is(response, MsgAppendResponse) && !response.reject {
+            run.branch(|run| {
+                drop(run.group.leader.propose()?);
+                run.group.leader.take_ready()?;
+                run.group.deliver(response)
+            })?;
+        }
+    }
+    let link = &run.group.members[slow as usize - 2].link;
+    if link.snapshot.is_some() || link.has_installed {
+        for status in [SnapshotStatus::Finish, SnapshotStatus::Failure] {
+            run.branch(|run| run.group.report_snapshot(slow, status).and_then(|()| run.catch_up()))?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks that each of `responses`, repeated in every heartbeat interval, keeps a copy of the leader in
+/// office.
+fn repeat_each(run: &Run, responses: &[Message]) -> Check {
+    let leader = &run.group.leader;
+    let (status, Config { election_ticks, heartbeat_ticks, .. }) = (leader.status(), &leader.config);
+    let counts =
+        |response: &&Message| matches!(response.msg_type(), MsgAppendResponse | MsgHeartbeatResponse);
+    for response in
+        responses.iter().filter(counts).filter(|response| response.term == status.term && leader.is_leader())
+    {
+        let mut core = leader.core().clone();
+        for tick in 0..2 * election_ticks {
+            if tick % heartbeat_ticks == 0 {
+                drop(core.step(response.clone()));
+            }
+            core.tick();
+        }
+        let role = core.status().role;
+        ensure!(
+            ALIVE,
+            role == status.role,
+            "peer {ID} then received {} every {heartbeat_ticks} ticks, but became a {role:?}",
+            msg::describe(response)
+        );
+    }
+    Ok(())
+}
+
+/// Returns a configuration in which two entries fit into an append, and two appends into the window.
+fn narrow() -> Config {
+    Config { max_message_bytes: 7, max_inflight_messages: 2, max_ready_bytes: 7, ..Config::new(ID) }
+}
+
+/// Part 2ab: late responses of a voter that every majority needs.
+pub fn responses_of_a_voter() -> Check {
+    Run::start(CoreApi::Bare, 4, 3, narrow())?.play(APPENDS, deliver_late)
+}
+
+/// Part 2ab: late responses of a learner, with a window that is limited in bytes, while applying lags.
+pub fn responses_of_a_learner() -> Check {
+    let config = Config { max_inflight_bytes: 5, lazy_commit: true, ..Config::new(ID) };
+    let mut run = Run::start(CoreApi::Bare, 3, 4, config)?;
+    run.group.leader.stop_applying();
+    run.play(APPENDS, deliver_late)
+}
+
+/// Part 2ab: commits by a sole voter that has learners, and in a group of three voters.
+pub fn commits_in_other_groups() -> Check {
+    [(1, 4), (3, 3)].into_iter().try_for_each(|(voters, slow)| {
+        Run::start(CoreApi::Bare, voters, slow, narrow())?.play(APPENDS, |run, _| run.branch(Run::catch_up))
+    })
+}
+
+/// Part 2ab: every response counts for check-quorum, in every state of its sender's progress.
+pub fn responses_keep_a_leader() -> Check {
+    let config = Config { check_quorum: true, is_new: true, ..narrow() };
+    let first_term = APPENDS.split(|step| matches!(step, Depose)).next().unwrap_or_default();
+    Run::start(CoreApi::Bare, 3, 3, config)?.play(first_term, repeat_each)
+}
+
+/// Part 2ac: the `Ready`s of a leader that gets late responses while applying lags.
+pub fn readys_of_a_leader() -> Check {
+    let mut run = Run::start(CoreApi::Raw, 3, 3, narrow())?;
+    run.group.leader.stop_applying();
+    run.play(APPENDS, deliver_late)
+}
+
+/// Part 2c: late responses and reports while a voter needs snapshots.
+pub fn snapshots_for_a_voter() -> Check {
+    Run::start(CoreApi::Raw, 3, 3, narrow())?.play(SNAPSHOTS, deliver_late)
+}
+
+/// Part 2c: late responses and reports while a learner needs snapshots.
+pub fn snapshots_for_a_learner() -> Check {
+    Run::start(CoreApi::Raw, 3, 4, narrow())?.play(SNAPSHOTS, deliver_late)
+}
