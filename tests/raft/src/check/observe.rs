@@ -208,7 +208,7 @@ pub fn update(
         view.commit_voters = Peers::default();
     }
     if matches!(input, Input::Advance) {
-        view.handed.is_out = false;
+        view.advance(post.last.index);
     }
     view.now = *post;
 }

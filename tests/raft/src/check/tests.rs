@@ -72,7 +72,12 @@ impl Fixture {
 
     /// Takes the peer's next `Ready` unmodified, persists it and calls `advance`. Returns its messages.
     fn settle(&mut self) -> Vec<Message> {
-        let mut ready = self.ready(|_| ()).expect("a legal Ready");
+        let ready = self.ready(|_| ()).expect("a legal Ready");
+        self.finish(ready)
+    }
+
+    /// Persists `ready` and calls `advance`. Returns its messages.
+    fn finish(&mut self, mut ready: Ready) -> Vec<Message> {
         let disk = self.core.storage_mut();
         disk.append(&ready.entries);
         ready.hard_state.into_iter().for_each(|hard_state| disk.set_hard_state(hard_state));
@@ -418,4 +423,16 @@ fn rules_have_names_of_their_own() {
     ids.dedup();
     assert_eq!(ids.len(), rules::RULES.len());
     assert!(rules::RULES.iter().all(|rule| !rule.promised.is_empty() && !rule.why.is_empty()));
+}
+
+#[test]
+fn entries_that_are_replaced_and_restored_during_their_write_need_no_second_write() {
+    let mut fixture = Fixture::follower(1);
+    (2..=4).for_each(|term| _ = fixture.checker.ghost.note_leader(term, 2));
+    fixture.honest(&append(2, (1, 1), 2, 1, 0));
+    let ready = fixture.ready(|_| ()).unwrap();
+    fixture.honest(&append(3, (1, 1), 3, 1, 0));
+    fixture.honest(&append(4, (1, 1), 2, 1, 0));
+    fixture.finish(ready);
+    assert_eq!(fixture.ready(|_| ()).unwrap().entries, []);
 }

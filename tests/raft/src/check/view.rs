@@ -173,10 +173,10 @@ pub struct Handed {
     /// The role and leader id that a `Ready` last reported, or `None` before the first `Ready`.
     pub soft_state: Option<SoftState>,
     /// The allowed range for the index of the first entry in the peer's next `Ready`, as (lowest, highest).
-    /// Both are [`CLEAN`] if the peer has no new entries to persist.
+    /// The highest is [`CLEAN`] if the peer need not persist any entries, and the lowest if it must not.
     pub dirty: (Index, Index),
-    /// The first and last index of the entries in the `Ready` that has been taken but not advanced yet.
-    pub out: Option<(Index, Index)>,
+    /// The first index and the last entry of the `Ready` that has been taken but not advanced yet.
+    pub out: Option<(Index, LogId)>,
     /// Whether a `Ready` has been taken but not advanced yet.
     pub is_out: bool,
     /// Index of the last committed entry that a `Ready` has returned.
@@ -261,12 +261,12 @@ impl View {
         let handed = &mut self.handed;
         let mut low = lowest.min(from);
         if let Some((first, last)) = handed.out.filter(|_| handed.is_out)
-            && from <= last
+            && from <= last.index
         {
             // Entries of the outstanding write were replaced. The core cannot tell how much of that write is
             // valid, so it may repeat all of it.
             low = low.min(first);
-            assert!(first <= last);
+            assert!(first <= last.index);
         }
         handed.dirty = (handed.dirty.0.min(low), handed.dirty.1.min(from));
     }
@@ -279,7 +279,21 @@ impl View {
     /// Records that `ready` has been taken but not advanced yet.
     pub fn set_out(&mut self, ready: &Ready) {
         let ends = ready.entries.first().zip(ready.entries.last());
-        self.handed.out = ends.map(|(first, last)| (first.index, last.index));
+        self.handed.out = ends.map(|(first, last)| (first.index, LogId { term: last.term, index: last.index }));
         self.handed.is_out = true;
+    }
+
+    /// Records that the outstanding `Ready` has been advanced, while the log ends at `last_index`.
+    pub fn advance(&mut self, last_index: Index) {
+        self.handed.is_out = false;
+        // If the written entries were replaced and then restored, the disk has them. The peer may write them
+        // again, but need not, unless a snapshot is about to replace the log on disk.
+        if let Some((_, written)) = self.handed.out
+            && self.handed.dirty.1 <= written.index
+            && self.handed.snapshot.is_none()
+            && self.log.term(written.index) == Some(written.term)
+        {
+            self.handed.dirty.1 = if written.index < last_index { written.index + 1 } else { CLEAN };
+        }
     }
 }

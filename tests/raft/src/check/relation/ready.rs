@@ -169,7 +169,7 @@ pub fn entries(judge: &Judge, view: &mut View, ghost: &mut Ghost, id: u64, ready
         view.handed.is_out = true;
         return Ok(());
     };
-    ensure(judge, highest != CLEAN && first.index >= lowest, id, || {
+    ensure(judge, first.index >= lowest, id, || {
         format!(
             "entry {} is in a Ready again, although it has not changed; the new entries are: {}",
             first.index,
