@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
-use super::selftest::{Checkpoints, Examined, examine};
+use super::selftest::{Checkpoints, Examined, examine, examine_some};
 use labs::stamp::{Open, Stamper, tree};
 
 /// The folder of alternative solutions (*cores*), which show that the tests accept designs other
@@ -26,6 +26,13 @@ pub const REFERENCE: &str = "reference";
 struct Core {
     /// The course parts that this alternative solution solves.
     parts: Vec<String>,
+    /// Whether the solution is a student's tree that ends after `parts`. The later parts are then neither
+    /// solved nor tested.
+    #[serde(default)]
+    stops: bool,
+    /// Whether the solution is for the guided level.
+    #[serde(default)]
+    guided: bool,
 }
 
 /// Checks the starter code of the harder ("open") difficulty level, at which students design the internals.
@@ -47,6 +54,7 @@ pub fn open(root: &Path, wanted: &Checkpoints<'_>) -> Result<u8> {
     }
     let out = root.join("target/stamped/tree");
     let tree = Examined { root, stamper: &stamper, out: &out, name: "with our files", seeds: wanted.seeds };
+    let guided_tree = Stamper::new(root)?.in_one_place("stamped");
     let mut bad = 0;
     for (n, name) in names.into_iter().enumerate() {
         if !wanted.shard.contains(n) || wanted.only.is_some_and(|only| only != name) {
@@ -62,7 +70,7 @@ pub fn open(root: &Path, wanted: &Checkpoints<'_>) -> Result<u8> {
             put_back(root, &guided, &out)?;
             examine(&tree, |_| true)?
         } else {
-            core(&tree, name, &parts)?
+            core(&tree, name, &parts, &guided_tree)?
         };
     }
     println!("open level: {}", if bad == 0 { "passed".into() } else { format!("{bad} problems") });
@@ -103,15 +111,19 @@ pub(crate) fn put_back(root: &Path, guided: &Stamper, out: &Path) -> Result<()> 
 ///
 /// First generates starter code that lacks just the parts which this implementation covers. Then copies the
 /// implementation into the starter code, and grades the result.
-fn core(tree: &Examined<'_>, name: &str, parts: &[String]) -> Result<usize> {
-    let Examined { root, stamper, out, .. } = *tree;
+fn core(tree: &Examined<'_>, name: &str, parts: &[String], guided: &Stamper) -> Result<usize> {
+    let Examined { root, out, .. } = *tree;
     let folder = root.join(CORES).join(name);
     let about: Core = toml::from_str(&labs::read_text(folder.join(ABOUT))?)
         .with_context(|| format!("in {CORES}/{name}/{ABOUT}"))?;
-    let solved = parts.iter().filter(|part| !about.parts.contains(part)).cloned().collect();
+    let stamper = if about.guided { guided } else { tree.stamper };
+    let last = parts.iter().rposition(|part| about.parts.contains(part)).filter(|_| about.stops);
+    let tested = last.map_or(parts, |last| &parts[..=last]);
+    let solved = tested.iter().filter(|part| !about.parts.contains(part)).cloned().collect();
     stamper.stamp(&Open::AllBut(solved), out, true)?;
     lay_over(&folder, out)?;
-    examine(&Examined { name: &format!("core `{name}`"), ..*tree }, |_| true)
+    let tree = Examined { name: &format!("core `{name}`"), stamper, ..*tree };
+    examine_some(&tree, |part| tested.contains(&part.id).then_some(true))
 }
 
 /// Copies the files of the folder `from` into the folder `to`.

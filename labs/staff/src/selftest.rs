@@ -281,6 +281,11 @@ pub struct Examined<'a> {
 /// `solved` says which course parts are solved in that tree. A problem is a compiler warning, a solved part
 /// without full points, or an unsolved part with any result other than *not implemented yet*.
 pub fn examine(tree: &Examined<'_>, solved: impl Fn(&Part) -> bool) -> Result<usize> {
+    examine_some(tree, |part| Some(solved(part)))
+}
+
+/// Works like [`examine`], but skips the parts for which `solved` returns `None`.
+pub(crate) fn examine_some(tree: &Examined<'_>, solved: impl Fn(&Part) -> Option<bool>) -> Result<usize> {
     let Examined { root, stamper, out, name, seeds } = *tree;
     let (workers, warnings) = build_suites(root, stamper, out, Effort::Usual)
         .with_context(|| format!("cannot build the student tree `{name}`"))?;
@@ -295,7 +300,7 @@ pub(crate) fn examine_with(
     program: impl Fn(&Part) -> Program,
     warnings: &[String],
     options: Options,
-    solved: impl Fn(&Part) -> bool,
+    solved: impl Fn(&Part) -> Option<bool>,
 ) -> Result<usize> {
     let Examined { stamper, out, name, .. } = *tree;
     let mut complaints = Vec::new();
@@ -306,6 +311,7 @@ pub(crate) fn examine_with(
     let course = Course::load(out)?;
     let options = Options { untouched: Untouched::find(out, &course, &course.parts), ..options };
     for part in &stamper.course().parts {
+        let Some(is_solved) = solved(part) else { continue };
         let verdict = judge(stamper, part, program(part), &options)?;
         let state = match (&verdict.first, verdict.all_open) {
             (None, _) => "full".into(),
@@ -313,7 +319,7 @@ pub(crate) fn examine_with(
             (Some(_), false) => format!("{} fail", verdict.failed),
         };
         said.push(format!("{} {state}", part.id));
-        match (&verdict.first, solved(part)) {
+        match (&verdict.first, is_solved) {
             (Some(by), true) => complaints.push(format!(
                 "part {} is solved, but fails the test {} ({})",
                 part.id,

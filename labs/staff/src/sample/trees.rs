@@ -89,7 +89,7 @@ pub(super) fn checkpoints(root: &Path) -> Result<usize> {
         let tree =
             Examined { root, stamper: &stamper, out: &out, name: &format!("from {}", first.id), seeds: None };
         let program = |part: &Part| switchable.open_from(first, part);
-        problems += examine_with(&tree, program, &[], one_seed(), |part| part.order < first.order)?;
+        problems += examine_with(&tree, program, &[], one_seed(), |part| Some(part.order < first.order))?;
     }
     Ok(problems)
 }
@@ -109,5 +109,11 @@ pub(super) fn build_one(root: &Path, from: Option<&str>, kind: TreeKind) -> Resu
     let (workers, warnings) = build_suites(root, &stamper, &out, Effort::Quick)?;
     let tree =
         Examined { root, stamper: &stamper, out: &out, name: from.unwrap_or("all solved"), seeds: None };
-    examine_with(&tree, |part| grade::program(workers[&part.suite].clone()), &warnings, one_seed(), is_solved)
+    examine_with(
+        &tree,
+        |part| grade::program(workers[&part.suite].clone()),
+        &warnings,
+        one_seed(),
+        |part| Some(is_solved(part)),
+    )
 }

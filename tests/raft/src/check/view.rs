@@ -279,7 +279,8 @@ impl View {
     /// Records that `ready` has been taken but not advanced yet.
     pub fn set_out(&mut self, ready: &Ready) {
         let ends = ready.entries.first().zip(ready.entries.last());
-        self.handed.out = ends.map(|(first, last)| (first.index, LogId { term: last.term, index: last.index }));
+        self.handed.out =
+            ends.map(|(first, last)| (first.index, LogId { term: last.term, index: last.index }));
         self.handed.is_out = true;
     }
 

@@ -83,20 +83,21 @@ const TAIL: Promise = Promise::new(
 );
 
 /// Tests that overwriting conflicting entries also deletes the old entries after them. The test overwrites
-/// the first, a middle, and the last entry of the log, both at once and after a restart.
+/// the first, a middle, and the last entry of the log, both at once and after a restart. The new entries
+/// can also have a lower term than the old ones.
 pub fn old_tail_is_deleted() -> Check {
-    let old = entries(6, &[6, 6, 6, 6, 6]);
-    let conflicts = [(6, vec![7]), (7, vec![7, 7]), (8, vec![7]), (9, vec![7]), (10, vec![7])];
+    let old = entries(6, &[6, 7, 7, 7, 7]);
+    let conflicts = [(6, vec![8]), (7, vec![8, 8]), (7, vec![6]), (8, vec![8]), (9, vec![8]), (10, vec![8])];
     for ((first, terms), restarts) in
         conflicts.iter().flat_map(|conflict| [(conflict, false), (conflict, true)])
     {
         let mut fixture = StorageFixture::new()?;
-        fixture.saves(&ready(Some(hard(6, 0, 5)), old.clone()))?;
+        fixture.saves(&ready(Some(hard(7, 0, 5)), old.clone()))?;
         if restarts {
             fixture = fixture.reopens(Tail::Lost, Tail::Lost)?;
         }
         let new = entries(*first, terms);
-        fixture.saves(&ready(Some(hard(7, 0, 5)), new.clone()))?;
+        fixture.saves(&ready(Some(hard(8, 0, 5)), new.clone()))?;
         let kept = old.iter().filter(|entry| entry.index < *first).cloned();
         let expected: Vec<Entry> = kept.chain(new.clone()).collect();
         let on_disk = log(&fixture.disks.raft.image());

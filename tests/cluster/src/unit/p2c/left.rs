@@ -178,12 +178,12 @@ const REPORTED: Promise = Promise::new(
 );
 
 /// The initial logs of four test regions. The log GC worker has a few entries to delete in the first, many in
-/// the second, and none in the third. The fourth region has been destroyed.
+/// the second, and none in the third. The fourth region, which has the lowest id, has been destroyed.
 const MANY: [LogSetup; 4] = [
     LogSetup { region_id: 6, deleted: 5, truncated: Some(9), last: 20 },
     LogSetup { region_id: REGION, deleted: 5, truncated: Some(2_500), last: 2_510 },
     LogSetup { region_id: 8, deleted: 9, truncated: Some(9), last: 20 },
-    LogSetup { region_id: 9, deleted: 5, truncated: None, last: 20 },
+    LogSetup { region_id: 5, deleted: 5, truncated: None, last: 20 },
 ];
 
 /// Checks that deleting entries of twenty regions at once needs only a few syncs.
@@ -212,7 +212,7 @@ fn syncs_are_shared() -> Check {
 pub fn worker_may_be_stopped_anywhere() -> Check {
     /// The approximate maximum number of power loss points to try.
     const CUTS_MAX: usize = 100;
-    let ends = [(9, 15), (6, 10), (REGION, 2_501), (8, 10), (6, 7)];
+    let ends = [(5, 15), (6, 10), (REGION, 2_501), (8, 10), (6, 7)];
     let disks = Disks::new();
     MANY.iter().for_each(|held| hold(&disks, held));
     disks.power.forget();

@@ -94,7 +94,7 @@ const FULL_TIME: Promise = Promise::new(
     "leaders would be deposed before their first heartbeat can be answered",
 );
 
-/// > A peer restarts its timers when it becomes the leader and when it steps down.
+/// > A peer restarts its timers when it becomes the leader, and when it stops being the leader.
 const DEPOSED: Promise = Promise::new(
     "§5.2, 2a-election.md#roles",
     "a deposed leader waits a full election timeout before it campaigns",

@@ -161,6 +161,7 @@ pub fn committed_entries_are_handed_out_once() -> Check {
             describe_entries(&again)
         );
     }
+    situations::readys_of_a_new_group()?;
     situations::readys_of_a_leader()
 }
 

@@ -80,6 +80,13 @@ const KEEPS: Promise = Promise::new(
     "a committed entry could be lost",
 );
 
+/// > The membership changes only as those entries are applied.
+const KEEPS_MEMBERS: Promise = Promise::new(
+    "2c-snapshots.md#restore",
+    "a follower that keeps its log does not adopt the snapshot's membership",
+    "earlier membership changes would be applied on top of later ones",
+);
+
 /// Tests that a follower keeps its later entries if its log contains the snapshot's last entry. The test
 /// delivers a snapshot that ends in the middle of a matching log.
 pub fn matching_entries_behind_a_snapshot_are_kept() -> Check {
@@ -115,6 +122,17 @@ pub fn matching_entries_behind_a_snapshot_are_kept() -> Check {
         peer.status().last == at(6, 2),
         "after a restart the log ends at {}",
         peer.status().last.index
+    );
+    let mut peer = follower(&[1, 1, 1, 2, 2, 2], 2)?;
+    // The `Ready` is not handled, so none of the entries is applied.
+    peer.survives(msg::snapshot(2, 1, 4, at(4, 2), &[1, 2, 3, 4]));
+    let members = peer.core.conf_state();
+    ensure!(
+        KEEPS_MEMBERS,
+        !members.voters.contains(&4),
+        "the log has the last entry of a snapshot that adds voter 4; before any entry is applied, the members \
+         are {}",
+        msg::describe_members(&members)
     );
     Ok(())
 }

@@ -155,6 +155,19 @@ pub fn late_report_changes_nothing() -> Check {
             "follower 2 had 9 entries when the application reported its snapshot as {status:?} and proposed \
              entry 10; without any tick, follower 2 has {last} entries"
         );
+        peer.proposes("b")?;
+        peer.core.report_unreachable(2);
+        peer.round()?;
+        let before = peer.progress(2);
+        peer.core.report_snapshot(2, status);
+        peer.round()?;
+        ensure!(
+            LATE_REPORT,
+            peer.progress(2) == before,
+            "follower 2 acknowledged its snapshot and was then reported as unreachable; a report of {status:?} \
+             changed its progress from {before:?} to {:?}",
+            peer.progress(2)
+        );
     }
     Ok(())
 }

@@ -23,10 +23,12 @@ mod scripts;
 mod states;
 
 use proto::eraftpb::Message;
+use raft::Config;
 
 use super::Check;
 use crate::core::CoreApi::{self, Bare, Raw};
-use driver::Driver;
+use crate::disk::Disk;
+use driver::{Driver, ID};
 use states::{Conditions, Logs};
 
 pub(super) use election::{timeout_varies, votes_are_counted};
@@ -103,6 +105,14 @@ pub(super) fn campaigns_and_proposals() -> Check {
 pub(super) fn readys(conditions: Conditions) -> Check {
     receive(Raw, Logs::Empty, &[conditions], history::election_messages)?;
     receive(Raw, Logs::Entries, &[conditions], history::some_of_each)
+}
+
+/// Part 2ac: the `Ready`s of a new group of one, whose first committed entry is empty.
+pub(super) fn readys_of_a_new_group() -> Check {
+    let mut peer = Driver::start(Raw, Config::new(ID), Disk::new(&[ID]))?;
+    election::campaign(&mut peer)?;
+    drop(peer.propose()?);
+    peer.settle()
 }
 
 /// Part 2ac: a read that is confirmed while other work is pending.

@@ -77,8 +77,8 @@ impl Condition {
             PreCandidate | Resigned => logs == Logs::Empty && Config::EXTENSIONS,
             Lagging => logs != Logs::Empty && !messages.is_empty(),
             Unpersisted | Writing => !messages.is_empty(),
-            // The leader of term 4 would bring back the entries that are being written. They need not be
-            // written again, but the checker expects it.
+            // The leader of term 4 would bring back the entries that are being written, and a core may then
+            // either keep them in its tail or not.
             Overtaken => messages.len() > 1 && last_term != Some(THIRD.term),
             Follower | Learner | Restarted | Candidate => true,
         }

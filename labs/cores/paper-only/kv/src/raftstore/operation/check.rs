@@ -1,0 +1,103 @@
+//! Validates a command before it is proposed, so that the client gets an error immediately. The epoch and the
+//! key range can change afterwards, so they are checked again when the command is applied.
+
+use proto::metapb::Region;
+
+use crate::modify::Modify;
+use crate::raftstore::command::{Command, CommandBody, CommandHeader, ReadOp};
+use crate::raftstore::context::StoreContext;
+use crate::raftstore::error::{Error, Result};
+use crate::raftstore::meta::region::{check_end_key_in_region, check_key_in_region, check_region_epoch};
+use crate::raftstore::peer::Peer;
+
+impl Peer {
+    /// Checks that this peer may propose `command`, and that the command's header matches the current state.
+    ///
+    /// # Errors
+    /// Returns the first of these errors that applies:
+    ///
+    /// 1. `StoreNotMatch` if the command is for another store.
+    /// 2. `NotLeader` if this peer is not the leader. The error names the leader if it is known.
+    /// 3. `EpochNotMatch` if the command is for another peer.
+    /// 4. `StaleCommand` if the sender's term is more than one behind this peer's term ([`is_term_stale`]).
+    /// 5. `EpochNotMatch` if the command's epoch does not match the region's, in the parts that
+    ///    [`CommandBody::epoch_parts`] names.
+    /// 6. `KeyNotInRegion` if a key is outside the region ([`check_keys`]).
+    ///
+    /// Each `EpochNotMatch` carries the current region.
+    pub fn pre_propose_raft_command(&self, ctx: &StoreContext, command: &Command) -> Result<()> {
+        let (header, region) = (&command.header, self.region());
+        self.check_store_id(ctx, header)?;
+        if !self.is_leader() {
+            return Err(self.not_leader());
+        }
+        if header.peer.id != self.peer_id() {
+            return Err(Error::EpochNotMatch(vec![Region::clone(region)]));
+        }
+        if is_term_stale(header.term, self.term()) {
+            return Err(Error::StaleCommand);
+        }
+        check_region_epoch(header.epoch, command.body.epoch_parts(), region, true)?;
+        check_keys(&command.body, region)
+    }
+
+    /// Returns a `NotLeader` error, which names the leader if it is known.
+    pub fn not_leader(&self) -> Error {
+        Error::NotLeader { region_id: self.region_id(), leader: self.get_peer_from_cache(self.leader_id()) }
+    }
+
+    /// Checks that the command is for this store.
+    ///
+    /// # Errors
+    /// `StoreNotMatch`.
+    pub fn check_store_id(&self, ctx: &StoreContext, header: &CommandHeader) -> Result<()> {
+        let (request, actual) = (header.peer.store_id, ctx.store_id);
+        if request == actual { Ok(()) } else { Err(Error::StoreNotMatch { request, actual }) }
+    }
+}
+
+/// Returns whether a sender whose term is `known` is more than one term behind `current`. A sender that is
+/// one term behind has only just missed an election, so its command is still accepted. A `known` of 0 means
+/// that the sender gave no term.
+pub fn is_term_stale(known: u64, current: u64) -> bool {
+    // Subtract instead of adding, because the sender's term could overflow.
+    known > 0 && current.saturating_sub(known) > 1
+}
+
+/// Checks that all keys of a command are in `region`. The result depends only on the arguments, so it is the
+/// same on every replica.
+///
+/// # Errors
+/// `KeyNotInRegion`.
+pub fn check_keys(body: &CommandBody, region: &Region) -> Result<()> {
+    match body {
+        CommandBody::Read(reads) => check_reads(reads, region),
+        CommandBody::Write(writes) => writes.iter().try_for_each(|write| check_write(write, region)),
+        CommandBody::Admin(_) | CommandBody::Status(_) => Ok(()),
+    }
+}
+
+/// Checks that all keys to be read are in `region`.
+///
+/// # Errors
+/// `KeyNotInRegion`.
+pub fn check_reads(reads: &[ReadOp], region: &Region) -> Result<()> {
+    reads.iter().try_for_each(|read| match read {
+        ReadOp::Get { key, .. } => check_key_in_region(key, region),
+        ReadOp::Snap => Ok(()),
+    })
+}
+
+/// Checks that the key or range of `write` is in `region`.
+///
+/// # Errors
+/// `KeyNotInRegion`.
+pub fn check_write(write: &Modify, region: &Region) -> Result<()> {
+    match write {
+        Modify::Put { key, .. } | Modify::Delete { key, .. } => check_key_in_region(key, region),
+        Modify::DeleteRange { start, end, .. } => {
+            check_key_in_region(start, region)?;
+            check_end_key_in_region(end, region)
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! Log compaction, which keeps the Raft log from growing forever.
+//!
+//! # Propose
+//! The leader periodically proposes to compact the entries that all peers have
+//! ([`Peer::on_raft_gc_log_tick`]). If the log exceeds a limit, it compacts at least half, and a peer that
+//! still needs those entries gets a snapshot.
+//!
+//! While a snapshot is being generated, sent or installed, the entries after it are kept even beyond that
+//! limit. Otherwise the receiver would need another snapshot as soon as it had installed this one. This
+//! exception ends at `raft_log_bytes_max`, because the receiver may never return.
+//!
+//! # Apply
+//! Every replica advances its truncated state (`Apply::exec_compact_log`), which hides the entries from Raft.
+//!
+//! # After apply
+//! A worker deletes the entries from disk ([`Peer::on_ready_compact_log`]).
+
+use proto::metapb;
+use proto::raft_serverpb::RaftTruncatedState;
+use raft::LogId;
+
+use crate::config::RaftStoreConfig;
+use crate::raftstore::apply::Apply;
+use crate::raftstore::command::AdminCommand;
+use crate::raftstore::context::StoreContext;
+use crate::raftstore::error::{Error, Result};
+use crate::raftstore::msg::ExecResult;
+use crate::raftstore::peer::Peer;
+use crate::raftstore::task::RaftLogGcTask;
+use crate::raftstore::ticker::PeerTick;
+
+/// The facts about the leader's log that decide whether to compact it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogExtent {
+    /// The first entry that is not covered by an applied or proposed compaction.
+    pub first_index: u64,
+    /// The last entry that all peers are known to have, or 0 if one of them has not responded yet.
+    pub replicated_index: u64,
+    /// The last entry that the leader has applied.
+    pub applied_index: u64,
+    /// The highest log index that is free to be compacted. Normally this is the applied index. It is lower
+    /// while a follower is receiving a snapshot, because that follower will need the entries after the
+    /// snapshot.
+    pub last_free_index: u64,
+    /// The approximate size of the applied entries in the log, in bytes.
+    pub bytes: u64,
+}
+
+/// Decides how much of the Raft log to compact. Returns the last index to remove (inclusive), or `None` if
+/// the log should not be compacted now. The indexes and `bytes` below are fields of `log`, and the limits are
+/// options in `config`. A difference of indexes that would be negative counts as 0.
+///
+/// First choose the *target*, the first entry to keep. Use the first case that applies:
+///
+/// 1. The log is too large. That means that `applied_index - first_index` is at least
+///    `raft_log_gc_count_limit`, or that `bytes` is at least `raft_log_gc_bytes_limit`. The older half of the
+///    log is removed, even if a peer still needs it. So the target is the midpoint between `first_index` and
+///    `applied_index`, rounded down. If `replicated_index` is higher, it is the target instead.
+/// 2. Enough entries have reached all peers: `replicated_index - first_index` exceeds
+///    `raft_log_gc_threshold`. The target is `replicated_index`, the last entry that all peers have.
+/// 3. Otherwise there is no target, and the result is `None`.
+///
+/// Entries after `last_free_index` must stay, because they are unapplied or the receiver of a snapshot will
+/// need them. The target is capped at `last_free_index`. The result is one less than the target, so that the
+/// log is never empty. If that is below `first_index`, the result is `None`.
+pub fn compact_index(log: &LogExtent, config: &RaftStoreConfig) -> Option<u64> {
+    let applied = log.applied_index.saturating_sub(log.first_index);
+    let replicated = log.replicated_index.saturating_sub(log.first_index);
+    let target = if applied >= config.raft_log_gc_count_limit || log.bytes >= config.raft_log_gc_bytes_limit {
+        (log.first_index + applied / 2).max(log.replicated_index)
+    } else if replicated > config.raft_log_gc_threshold {
+        log.replicated_index
+    } else {
+        return None;
+    };
+    target.min(log.last_free_index).checked_sub(1).filter(|last| *last >= log.first_index)
+}
+
+impl Peer {
+    /// Handles the periodic log GC tick. Every peer evicts the entries that it no longer needs from its
+    /// cache. The leader also proposes a compaction if one is due, and schedules the next tick.
+    pub fn on_raft_gc_log_tick(&mut self, ctx: &StoreContext) {
+        let log = self.log_extent(ctx);
+        self.catching_up.on_look(log.applied_index);
+        if !self.is_leader() {
+            return self.mut_store().compact_cache_to(log.applied_index + 1);
+        }
+        self.mut_store().compact_cache_to(log.replicated_index.min(log.applied_index) + 1);
+        self.ticker.schedule(PeerTick::RaftLogGc, &ctx.config);
+        if self.handed.asked_compaction(self.term()) > self.get_store().truncated_index() {
+            // A compaction is pending. Its bytes still count, and would wrongly trigger another one.
+            return;
+        }
+        let Some(index) = compact_index(&log, &ctx.config) else { return };
+        let Some(term) = self.raft_group.log_term(index) else { return };
+        let before = self.raft_group.last_index();
+        self.propose_own(ctx, AdminCommand::CompactLog(LogId { term, index }));
+        if self.raft_group.last_index() > before {
+            self.handed.ask_compaction(self.term(), index);
+        }
+    }
+
+    /// Returns whether the next log GC tick will propose a compaction.
+    pub fn has_log_to_compact(&mut self, ctx: &StoreContext) -> bool {
+        ctx.config.raft_log_gc_ticks > 0 && compact_index(&self.log_extent(ctx), &ctx.config).is_some()
+    }
+
+    fn log_extent(&mut self, ctx: &StoreContext) -> LogExtent {
+        let last_free_index = self.last_free_index(ctx);
+        let store = self.get_store();
+        // Treat a compaction proposed in this term as done. Proposing it again would only lengthen the log.
+        let compacting = self.handed.asked_compaction(self.term());
+        let matched = |id: u64| self.raft_group.progress(id).map_or(0, |progress| progress.matched);
+        LogExtent {
+            first_index: store.truncated_index().max(compacting) + 1,
+            replicated_index: self.region().peers.iter().map(|peer| matched(peer.id)).min().unwrap_or(0),
+            applied_index: store.applied_index(),
+            last_free_index,
+            bytes: self.handed.bytes(),
+        }
+    }
+
+    /// Returns the highest index up to which the log may be compacted. It is the applied index, or lower if
+    /// the receiver of a snapshot will need later entries. See [`LogExtent`].
+    fn last_free_index(&mut self, ctx: &StoreContext) -> u64 {
+        let store = self.raft_group.storage();
+        let (truncated, applied) = (store.truncated_index(), store.applied_index());
+        let matched = |id: u64| self.raft_group.progress(id).map(|progress| progress.matched);
+        let sent = self.catching_up.log_floor(self.raft_group.term(), (truncated, applied), matched);
+        // The peer for which a snapshot is being generated may have been removed, or may have caught up.
+        let lags = |peer: &metapb::Peer| matched(peer.id).is_none_or(|matched| matched < truncated);
+        let is_awaited = self.region().peers.iter().any(lags);
+        let made = store.snapshot_floor().filter(|index| *index >= truncated && is_awaited);
+        // Stop keeping entries for a slow peer if they could fill the disk and block writes.
+        if self.handed.bytes() >= ctx.config.raft_log_bytes_max || self.check_room(ctx).is_err() {
+            return applied;
+        }
+        sent.into_iter().chain(made).fold(applied, u64::min)
+    }
+
+    /// Schedules a task that deletes the entries of an applied log compaction from disk. The compaction
+    /// removed the entries from `first_index` to `truncated_index` (inclusive).
+    pub fn on_ready_compact_log(&mut self, ctx: &StoreContext, first_index: u64, truncated_index: u64) {
+        // The worker starts after the last index that it has deleted, so it does not need `first_index`.
+        let task = RaftLogGcTask { region_id: self.region_id(), end_index: truncated_index + 1 };
+        if ctx.schedulers.raftlog_gc.schedule(task).is_err() {
+            log::debug!("{} skips deleting its compacted entries, because the store is stopping", self.tag());
+        }
+    }
+}
+
+impl Apply {
+    /// Sets the truncated state to `last`, the last entry to discard, and reports the compaction to the peer
+    /// FSM (`follow_up`). Does nothing if the log is already compacted that far, because the truncated index
+    /// must never decrease.
+    ///
+    /// # Errors
+    /// `Invalid` if the entry `last` is not applied yet.
+    pub fn exec_compact_log(&mut self, last: LogId) -> Result<()> {
+        let first_index = self.apply_state().truncated_state.unwrap_or_default().index + 1;
+        if last.index < first_index {
+            return Ok(());
+        }
+        if last.index > self.applied_index() {
+            return Err(Error::Invalid(format!("cannot compact entry {last}, which is not applied yet")));
+        }
+        self.set_truncated(RaftTruncatedState { index: last.index, term: last.term });
+        self.follow_up(ExecResult::CompactLog { truncated_index: last.index, first_index });
+        Ok(())
+    }
+}

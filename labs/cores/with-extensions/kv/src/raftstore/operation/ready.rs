@@ -1,0 +1,235 @@
+//! Processes a `Ready`: persists its state, sends its messages and applies its entries, in a crash-safe
+//! order.
+//!
+//! # Before the write
+//! [`Peer::handle_raft_ready_append`] adds the peer's writes to the batches that all peers of the round
+//! share. The poll handler ([`crate::raftstore::fsm::handler`]) then writes those batches. A leader may send
+//! its messages before that ([`Peer::send_ahead`]).
+//!
+//! # After the write
+//! [`Peer::post_raft_ready`] sends the messages, passes the committed entries to the apply FSM, and advances
+//! Raft.
+//!
+//! # With a snapshot
+//! A `Ready` with a snapshot waits until the apply FSM is idle, because no entry may be applied to data that
+//! is being replaced. After the write, its messages and entries wait until the snapshot's data is installed
+//! ([`super::snapshot`]). The peer takes no other `Ready` until then.
+
+use proto::eraftpb::{Entry, Message};
+use proto::raft_serverpb::RaftMessage;
+use raft::{Ready, SnapshotStatus, SoftState};
+
+use crate::raftstore::context::{StoreContext, StoreEvent};
+use crate::raftstore::meta::region::is_initial_msg;
+use crate::raftstore::msg::{ApplyMsg, PeerMsg, SignificantMsg};
+use crate::raftstore::peer::Peer;
+use crate::raftstore::peer_storage::RoundWrites;
+use crate::raftstore::ticker::PeerTick;
+use crate::raftstore::work::{Held, Writing};
+
+impl Peer {
+    /// Takes the next `Ready`, if one can be processed now (`take_ready`), and adds its writes to `writes`.
+    /// Calls `on_role_changed` if the leader or the role has changed.
+    ///
+    /// This function sends no messages and applies no entries. It stores the `Ready` in the field `work`, a
+    /// `ReadyState`, for [`Peer::post_raft_ready`], which runs once `writes` are durable.
+    ///
+    /// Stops the store if the state cannot be saved, for example because the disk cannot be read.
+    pub fn handle_raft_ready_append(&mut self, ctx: &StoreContext, writes: &mut RoundWrites) {
+        let Some(ready) = self.take_ready() else { return };
+        if let Some(soft_state) = ready.soft_state {
+            self.on_role_changed(ctx, soft_state);
+        }
+        match self.mut_store().save_ready_state(&ready, writes) {
+            Ok(invoke) => self.work.begin(Writing { ready, invoke }),
+            Err(error) => ctx.fatal.stop(format!("{} cannot save its Raft state: {error}", self.tag())),
+        }
+    }
+
+    /// Returns the next `Ready`. Returns `None` if there is none, if a snapshot is being installed, or if the
+    /// `Ready` has a snapshot that must wait for the apply FSM.
+    fn take_ready(&mut self) -> Option<Ready> {
+        if self.work.is_installing() {
+            return None;
+        }
+        let next = match self.work.take_postponed() {
+            Some(ready) => ready,
+            None if self.raft_group.has_ready() => self.raft_group.ready(),
+            None => return None,
+        };
+        if next.snapshot.is_some() && !self.is_apply_idle() {
+            // Entries that are still being applied would modify the snapshot's data.
+            self.work.postpone(next);
+            self.handed.want_report();
+            return None;
+        }
+        Some(next)
+    }
+
+    /// Returns whether all of Raft's reads from the log have succeeded, and stops the store if one has
+    /// failed. If the store kept running, a leader with an unreadable log would remain the leader, and its
+    /// followers would wait forever for entries.
+    pub fn can_read_log(&self, ctx: &StoreContext) -> bool {
+        let Some(why) = self.get_store().take_unreadable() else { return true };
+        ctx.fatal.stop(format!("{} cannot read its Raft log: {why}", self.tag()));
+        false
+    }
+
+    /// Sends a leader's messages before the writes of its `Ready`, if they do not depend on those writes. The
+    /// followers then write in parallel with the leader (thesis §10.2.1). In all other cases, the messages
+    /// stay in the `Ready` until after the write.
+    ///
+    /// A leader's messages depend on its term, its vote and its commit index, but not on its own copy of the
+    /// new entries. That copy only contributes to a commit when a follower responds, and responses are
+    /// handled after the write.
+    pub fn send_ahead(&mut self, ctx: &StoreContext) {
+        let (leads, commit) = (self.is_leader(), self.raft_group.commit_index());
+        let durable = self.get_store().raft_state().hard_state.unwrap_or_default();
+        let Some(Writing { ready, .. }) = self.work.writing_mut() else { return };
+        let has_voted =
+            ready.hard_state.is_some_and(|new| (new.term, new.vote) != (durable.term, durable.vote));
+        // A sole voter commits entries that are not on any disk yet.
+        let commits_new = ready.entries.first().is_some_and(|first| first.index <= commit);
+        if leads && !has_voted && !commits_new {
+            let messages = std::mem::take(&mut ready.messages);
+            self.send_messages(ctx, messages);
+        }
+    }
+
+    /// Finishes the `Ready` whose writes have just become durable, if there is one:
+    ///
+    /// - The peer's storage updates its in-memory Raft state and apply state, in `PeerStorage::post_ready`.
+    /// - The messages that had to wait for the writes are sent, each once ([`Peer::send_messages`]), and the
+    ///   committed entries go to the apply FSM.
+    /// - Raft is advanced, and the confirmed reads are served ([`Peer::on_read_states`]).
+    /// - The peer is woken up if Raft already has another `Ready`.
+    ///
+    /// A `Ready` with a snapshot is different. This function calls [`Peer::on_snapshot_accepted`] for it. Its
+    /// messages and committed entries must wait until the snapshot is installed. They are stored in
+    /// `self.work`, which tracks the `Ready` in progress.
+    pub fn post_raft_ready(&mut self, ctx: &StoreContext) {
+        let Some(Writing { mut ready, invoke }) = self.work.finish() else { return };
+        let messages = std::mem::take(&mut ready.messages);
+        let committed = std::mem::take(&mut ready.committed_entries);
+        let read_states = std::mem::take(&mut ready.read_states);
+        if let Some(installing) = self.mut_store().post_ready(invoke) {
+            self.on_snapshot_accepted(ctx, installing);
+            self.work.hold(Held { messages, committed });
+        } else {
+            self.send_messages(ctx, messages);
+            self.apply_committed(ctx, committed);
+        }
+        self.raft_group.advance(ready);
+        self.on_read_states(ctx, read_states);
+        // A peer that installs a snapshot is woken when the installation ends.
+        if !self.work.is_installing() && self.raft_group.has_ready() {
+            self.wake(ctx);
+        }
+    }
+
+    /// Ensures that this peer is polled again.
+    pub fn wake(&self, ctx: &StoreContext) {
+        if ctx.mailboxes.force_send_peer(self.region_id(), PeerMsg::Noop).is_err() {
+            log::debug!("{} cannot schedule itself to run again: it was destroyed", self.tag());
+        }
+    }
+
+    /// Sends Raft messages to other peers. If one carries a snapshot, records its receiver, so that log
+    /// compaction keeps the entries that follow the snapshot.
+    ///
+    /// Every outgoing message passes through this function. Some messages, such as `MsgTimeoutNow`, let
+    /// another peer become the leader at once. So if Raft no longer holds the leader's lease, this function
+    /// first stops other threads from serving reads under that lease.
+    pub fn send_messages(&mut self, ctx: &StoreContext, messages: Vec<Message>) {
+        self.lease.revoke_unless_promised(ctx, self.region_id(), self.raft_group.lease_age());
+        if !self.life.speaks() {
+            return;
+        }
+        for message in messages {
+            let (to_peer_id, is_snapshot) = (message.to, message.snapshot.is_some());
+            if let Some(meta) = message.snapshot.as_ref().and_then(|snapshot| snapshot.metadata.as_ref()) {
+                self.catching_up.sent(self.raft_group.term(), to_peer_id, meta.index);
+            }
+            match self.raft_message(ctx, message) {
+                Some(message) => ctx.transport.send(message),
+                None if is_snapshot => self.report_lost_snapshot(ctx, to_peer_id),
+                None => {}
+            }
+        }
+    }
+
+    /// Tells Raft that a snapshot has failed, because it could not be passed to the transport. Raft sends
+    /// that peer no appends until it learns the snapshot's outcome.
+    fn report_lost_snapshot(&self, ctx: &StoreContext, to_peer_id: u64) {
+        let lost = SignificantMsg::SnapshotStatus { to_peer_id, status: SnapshotStatus::Failure };
+        if ctx.mailboxes.force_send_peer(self.region_id(), PeerMsg::SignificantMsg(lost)).is_err() {
+            log::debug!("{} cannot report a lost snapshot to Raft: the peer was destroyed", self.tag());
+        }
+    }
+
+    /// Wraps a Raft message for the transport. Returns `None` if the receiver's store is not known.
+    fn raft_message(&self, ctx: &StoreContext, message: Message) -> Option<RaftMessage> {
+        let region = self.region();
+        let Some(to_peer) = self.get_peer_from_cache(message.to) else {
+            log::debug!(
+                "{} drops a message for peer {}, because it does not know which store that peer is on",
+                self.tag(),
+                message.to
+            );
+            return None;
+        };
+        let mut envelope = RaftMessage {
+            region_id: self.region_id(),
+            from_peer: Some(self.peer()),
+            to_peer: Some(to_peer),
+            // An uninitialized peer has no epoch yet.
+            region_epoch: Some(region.region_epoch.unwrap_or_default()),
+            disk_usage: ctx.disk.usage().into(),
+            ..RaftMessage::default()
+        };
+        if self.get_store().is_initialized() && is_initial_msg(&message) {
+            // A store that does not have the peer yet needs the range to decide whether it may create it.
+            envelope.start_key = region.start_key.clone();
+            envelope.end_key = region.end_key.clone();
+        }
+        envelope.message = Some(message);
+        Some(envelope)
+    }
+
+    /// Sends committed entries to the apply FSM, together with the current term. Each entry is sent once, in
+    /// order and without gaps. Does nothing if `entries` is empty.
+    ///
+    /// Also records the entries in `self.handed`, the peer's record of what it has sent to the apply FSM.
+    pub fn apply_committed(&mut self, ctx: &StoreContext, entries: Vec<Entry>) {
+        if entries.is_empty() {
+            return;
+        }
+        self.handed.push(&entries);
+        let message = ApplyMsg::Apply { term: self.term(), entries };
+        if ctx.mailboxes.force_send_apply(self.region_id(), message).is_err() {
+            log::debug!("{} drops committed entries: its apply FSM has stopped", self.tag());
+        }
+    }
+
+    /// Handles a change of the region's leader or of this peer's Raft role. Revokes this peer's read lease,
+    /// and records the new leader in the store's shared metadata. If this peer is now the leader, starts its
+    /// timers for log compaction, split checks and consistency checks.
+    fn on_role_changed(&mut self, ctx: &StoreContext, soft_state: SoftState) {
+        self.lease.revoke(ctx, self.region_id());
+        ctx.lock_meta().set_leader(self.region_id(), soft_state.leader_id);
+        if self.is_leader() {
+            self.ticker.schedule(PeerTick::RaftLogGc, &ctx.config);
+            self.ticker.schedule(PeerTick::SplitCheck, &ctx.config);
+            if ctx.config.consistency_check_ticks > 0 {
+                self.ticker.schedule(PeerTick::ConsistencyCheck, &ctx.config);
+            }
+        }
+        ctx.observer.on_event(StoreEvent::RoleChanged {
+            region_id: self.region_id(),
+            peer_id: self.peer_id(),
+            term: self.term(),
+            role: soft_state.role,
+            leader_id: soft_state.leader_id,
+        });
+    }
+}
