@@ -330,7 +330,11 @@ impl Group {
         let (status, Message { from, index, .. }) = (self.leader.status(), response);
         let is_quiet = status.commit > commit || sent.iter().all(|sent| sent.to == *from);
         ensure!(QUIET, is_quiet, "peer {ID} sent {}", msg::describe_all(sent));
+        // A late acknowledgement below the place that is being probed need not end the probe's pause.
+        let is_below_probe =
+            |now: ProgressStatus| now.state == ProgressState::Probe && now.paused && *index + 1 < now.next;
         match old.snapshot {
+            None if self.progress(*from).is_some_and(is_below_probe) => Ok(()),
             Some(snapshot) if snapshot <= *index && *index + 1 >= status.first_index => {
                 self.check_continues(*from, snapshot)
             }
