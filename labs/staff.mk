@@ -167,7 +167,13 @@ soak:
 soak-store:
 	@$(STAFF) soak cluster --runs "$${RUNS:-50000}" $(if $(TEST),--test "$$TEST")
 
-.PHONY: dist install-check
+.PHONY: dist install-check check-macos
+
+# The servers are left out, because their dependencies compile C code, which needs Apple's SDK.
+check-macos:
+	rustup target add aarch64-apple-darwin
+	$(RUN_CARGO) check --profile quick --target aarch64-apple-darwin \
+		-p labs -p grader -p graded-tests -p raft-tests -p cluster-tests -p client-tests
 
 dist:
 	rm -rf target/dist

@@ -1,5 +1,6 @@
 //! The layout and the format version of a store's directory, and its disk space.
 
+use std::ffi::OsStr;
 use std::fs::{self, DirEntry, File};
 use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
@@ -57,6 +58,13 @@ pub fn replace_file(dir: &Path, name: &str, temporary: &str, contents: impl AsRe
 pub fn capacity(path: &Path) -> io::Result<(u64, u64)> {
     let stat = rustix::fs::statvfs(path)?;
     Ok((stat.f_blocks.saturating_mul(stat.f_frsize), stat.f_bavail.saturating_mul(stat.f_frsize)))
+}
+
+/// Returns whether a directory entry called `name` is hidden or belongs to the system, as `.DS_Store` and
+/// `lost+found` do. A directory with only such entries counts as empty.
+pub fn is_system_entry(name: &OsStr) -> bool {
+    name.as_encoded_bytes().starts_with(b".")
+        || ["lost+found", "Thumbs.db", "desktop.ini"].iter().any(|known| name == *known)
 }
 
 /// Returns the disk space used by the files under `dir`, in bytes. Skips files that are unreadable or get

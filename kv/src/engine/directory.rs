@@ -115,10 +115,15 @@ pub(super) fn at(path: &Path, error: io::Error) -> Error {
     }
 }
 
+/// Refuses to create an engine among unrelated files. Hidden files, such as `.DS_Store`, do not count.
 fn check_entries(path: &Path) -> Result<()> {
+    if path.join(DATA).join(FORMAT_FILE).exists() {
+        return Ok(());
+    }
     for entry in fs::read_dir(path).map_err(|error| at(path, error))? {
         let name = entry.map_err(|error| at(path, error))?.file_name();
-        if ![LOCK, DATA, MAKING].iter().any(|ours| name == *ours) {
+        let is_hidden = name.as_encoded_bytes().starts_with(b".");
+        if !is_hidden && ![LOCK, DATA, MAKING, "lost+found"].iter().any(|known| name == *known) {
             let what = format!("it holds {}", name.display());
             return Err(Error::Foreign { path: path.to_owned(), what });
         }

@@ -159,6 +159,7 @@ fn open_database(
     options: &FjallOptions,
 ) -> Result<(Database, Keyspaces)> {
     let corrupt = |what: String| Error::Corrupt { place: path.display().to_string(), what };
+    remove_journal_attributes(db).map_err(|error| from_io(path, error))?;
     // A database always has a journal. If it is missing, fjall would silently continue with only the flushed
     // data.
     if !has_journal(db).map_err(|error| from_io(path, error))? {
@@ -175,6 +176,18 @@ fn open_database(
     }
     let keyspaces = open_keyspaces(path, &database, cfs, options)?;
     Ok((database, keyspaces))
+}
+
+/// Deletes the files such as `._0.jnl`, in which macOS keeps a journal's attributes in archives and on foreign file
+/// systems. fjall would take them for damaged journals.
+fn remove_journal_attributes(db: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(db)? {
+        let entry = entry?;
+        if entry.file_name().to_str().is_some_and(|name| name.starts_with("._") && name.ends_with(".jnl")) {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
 }
 
 fn has_journal(db: &Path) -> io::Result<bool> {

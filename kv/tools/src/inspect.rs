@@ -19,7 +19,7 @@ use proto::eraftpb::{ConfChange, Entry, EntryType};
 use proto::metapb::Region;
 use proto::raft_cmdpb::{AdminCmdType, CmdType, RaftCmdRequest, Request};
 use proto::raft_serverpb::RegionLocalState;
-use runtime::disk::{KV_DIR, RAFT_DIR, SNAP_DIR, check_format};
+use runtime::disk::{KV_DIR, RAFT_DIR, SNAP_DIR, check_format, is_system_entry};
 use runtime::text::readable;
 
 /// The marker printed for a Raft log with a missing or corrupt entry.
@@ -256,8 +256,8 @@ fn write_data(text: &mut String, kv: &dyn Read, region: &Region) -> Result<()> {
 
 fn write_snapshots(text: &mut String, path: &Path) -> Result<()> {
     writeln!(text)?;
-    let files =
-        fs::read_dir(path).map(|files| files.filter_map(Result::ok).collect::<Vec<_>>()).unwrap_or_default();
+    let files = fs::read_dir(path).into_iter().flatten().flatten();
+    let files = Vec::from_iter(files.filter(|file| !is_system_entry(&file.file_name())));
     if files.is_empty() {
         writeln!(text, "snapshots  none")?;
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
-use runtime::disk::replace_file;
+use runtime::disk::{is_system_entry, replace_file};
 use scheduler::Change;
 use scheduler::change::{self, FORMAT_VERSION, Pair};
 
@@ -58,11 +58,12 @@ impl Disk {
         let recorded = recorded_format(path)?;
         check_format(recorded).with_context(cannot)?;
         let making = path.join(MAKING);
-        let is_new = making.exists() || others_in(path)?.is_empty();
+        let is_new = making.exists() || others_in(path).with_context(cannot)?.is_empty();
         if is_new {
             File::create(&making).and_then(|file| file.sync_all()).with_context(cannot)?;
             clear(path).with_context(cannot)?;
         }
+        remove_journal_attributes(path).with_context(cannot)?;
         let database = match Database::builder(path).worker_threads(1).open() {
             Ok(database) => database,
             Err(fjall::Error::Locked) => bail!(in_use(path)),
@@ -115,12 +116,26 @@ fn in_use(path: &Path) -> String {
     format!("{} is in use: stop the other scheduler first, or use another --path", path.display())
 }
 
-/// Returns the entries of the directory `path`, except for the lock file and the file that marks a
-/// half-created database.
+/// Returns the entries of the directory `path`, except for the system's, the lock file and the file that
+/// marks a half-created database.
 fn others_in(path: &Path) -> io::Result<Vec<PathBuf>> {
     let entries = fs::read_dir(path)?.map(|entry| entry.map(|entry| entry.path()));
-    let is_other = |entry: &PathBuf| !entry.ends_with(LOCK) && !entry.ends_with(MAKING);
+    let is_other = |entry: &PathBuf| {
+        !entry.ends_with(LOCK) && !entry.ends_with(MAKING) && !entry.file_name().is_some_and(is_system_entry)
+    };
     Ok(entries.collect::<io::Result<Vec<PathBuf>>>()?.into_iter().filter(is_other).collect())
+}
+
+/// Deletes the files such as `._0.jnl`, in which macOS keeps a journal's attributes in archives and on foreign file
+/// systems. fjall would take them for damaged journals.
+fn remove_journal_attributes(path: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(path)? {
+        let entry = entry?;
+        if entry.file_name().to_str().is_some_and(|name| name.starts_with("._") && name.ends_with(".jnl")) {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
 }
 
 /// Deletes a half-created database, except for its lock file and the marker file that labels it as
@@ -202,6 +217,17 @@ mod tests {
         let rejected = load(&mut disk, CONFIG).err().unwrap();
         assert!(rejected.to_string().contains("has format 3"), "{rejected}");
         assert_eq!(disk.read().unwrap(), before);
+    }
+
+    #[test]
+    fn the_files_that_a_mac_leaves_are_harmless() {
+        let dir = tempfile::tempdir().unwrap();
+        for _ in ["new", "existing"] {
+            for name in [".DS_Store", "._0.jnl"] {
+                fs::write(dir.path().join(name), b"\0\xff").unwrap();
+            }
+            Disk::open(dir.path()).unwrap();
+        }
     }
 
     #[test]

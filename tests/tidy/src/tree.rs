@@ -80,7 +80,7 @@ fn collect(root: &Path, dir: &Path, files: &mut Vec<File>) {
         }
         let is_text = name == "Makefile"
             || path.extension().is_some_and(|extension| EXTENSIONS.iter().any(|known| extension == *known));
-        if let (true, Ok(text)) = (is_text, fs::read_to_string(&path)) {
+        if let (true, Ok(text)) = (is_text && !name.starts_with("._"), fs::read_to_string(&path)) {
             let path =
                 path.strip_prefix(root).expect("every file that was found is below the repository's root");
             let path: Vec<_> = path.components().map(|part| part.as_os_str().to_string_lossy()).collect();

@@ -61,6 +61,27 @@ fn a_directory_of_somebody_else_is_refused_and_left_alone() {
 }
 
 #[test]
+fn the_files_that_a_mac_leaves_in_every_folder_are_harmless() {
+    fn litter(folder: &Path) {
+        for path in Vec::from_iter(fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path())) {
+            fs::write(folder.join(format!("._{}", path.file_name().unwrap().display())), b"\0\xff").unwrap();
+            if path.is_dir() {
+                litter(&path);
+            }
+        }
+        fs::write(folder.join(".DS_Store"), b"\0\xff").unwrap();
+    }
+    let empty = super::directory();
+    litter(empty.path());
+    open(empty.path()).unwrap();
+
+    let (_root, path) = closed_engine(1);
+    litter(&path);
+    fs::write(path.join("notes.txt"), "an engine that exists ignores any other file").unwrap();
+    open(&path).unwrap();
+}
+
+#[test]
 fn the_other_database_of_a_store_is_not_mistaken_for_this_one() {
     let root = super::directory();
     drop(FjallEngine::open(root.path(), &[Cf::Raft]).unwrap());

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use progress::Progress;
-use runtime::disk::replace_file;
+use runtime::disk::{is_system_entry, replace_file};
 
 use super::chunk::{self, Record};
 use super::manifest::{ADVICE, Manifest, chain};
@@ -62,7 +62,11 @@ impl Directory {
             counted.is_some_and(|(number, manifest)| number <= manifest.chunks && file == chunk_name(number))
         };
         for entry in fs::read_dir(path).with_context(|| format!("cannot list {name}"))? {
-            let file = entry?.file_name().to_string_lossy().into_owned();
+            let file = entry.with_context(|| format!("cannot list {name}"))?.file_name();
+            if is_system_entry(&file) {
+                continue;
+            }
+            let file = file.to_string_lossy();
             ensure!(
                 file == MANIFEST || file == NEW_MANIFEST || is_own_chunk(&file),
                 "{name} contains {file:?}, which is not part of an unfinished backup: \

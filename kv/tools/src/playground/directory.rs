@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
-use runtime::disk::replace_file;
+use runtime::disk::{is_system_entry, replace_file};
 use serde::{Deserialize, Serialize};
 
 use super::ports::Ports;
@@ -18,7 +18,7 @@ const NEW_STATE: &str = "playground.json.new";
 /// empty after a clean stop.
 const LOCK: &str = "playground.lock";
 /// Entries that a directory may hold and still count as empty.
-const IGNORED: [&str; 4] = [LOCK, NEW_STATE, "lost+found", ".DS_Store"];
+const IGNORED: [&str; 2] = [LOCK, NEW_STATE];
 /// The version of the format of [`STATE`].
 const FORMAT: u64 = 1;
 
@@ -52,7 +52,9 @@ impl Directory {
         fs::create_dir_all(path).with_context(bad_dir)?;
         let path = fs::canonicalize(path).with_context(bad_dir)?;
         let names = fs::read_dir(&path).with_context(bad_dir)?.flatten().map(|entry| entry.file_name());
-        let other = names.filter(|name| !IGNORED.iter().any(|ignored| name == ignored)).min();
+        let other = names
+            .filter(|name| !is_system_entry(name) && !IGNORED.iter().any(|ignored| name == ignored))
+            .min();
         if let Some(name) = other.filter(|_| !path.join(STATE).exists()) {
             bail!(
                 "{} is not a playground's directory, and holds other files such as {name:?}: give --dir a \

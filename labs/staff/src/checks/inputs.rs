@@ -17,8 +17,17 @@ struct Area {
 /// The steps that build the servers.
 const SERVERS: &[&str] = &["api", "upgrades", "compat", "install-check", "guided", "sealed", "open"];
 /// The steps that run the grader, and `api`.
-const GRADER: &[&str] =
-    &["api", "grader-tests", "submissions", "why", "class", "attacks", "install-check", "guide"];
+const GRADER: &[&str] = &[
+    "api",
+    "check-macos",
+    "grader-tests",
+    "submissions",
+    "why",
+    "class",
+    "attacks",
+    "install-check",
+    "guide",
+];
 /// The steps that use the switchable build, or the list of its changes.
 const SWITCHABLE: &[&str] =
     &["holes", "judges", "bugs", "checkpoints", "variants", "shrinking", "kill-matrix", "why"];

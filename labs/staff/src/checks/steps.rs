@@ -49,7 +49,8 @@ pub fn full(root: &Path) -> Result<Vec<Step>> {
         Step::new(arguments.split(' ').next().unwrap_or_default(), format!("make -s {arguments}"))
     };
     let staff = |name: &str, arguments: &str| Step::new(name, format!("{STAFF} {arguments}"));
-    let mut steps = vec![make("course"), make("api"), staff("features", "sample features")];
+    let mut steps =
+        vec![make("course"), make("api"), make("check-macos"), staff("features", "sample features")];
     steps.extend(["holes", "judges", "bugs"].map(|name| staff(name, &format!("selftest {name}"))));
     steps.extend([
         staff("checkpoints", "sample checkpoints"),

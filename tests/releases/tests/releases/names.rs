@@ -67,7 +67,8 @@ fn make_targets_and_variables() {
 #[test]
 fn rpc_methods() {
     let files = std::fs::read_dir(root().join("proto/proto")).unwrap();
-    let files: Vec<String> = files.map(|file| read(&file.unwrap().path())).collect();
+    let files = files.flatten().filter(|file| !file.file_name().as_encoded_bytes().starts_with(b"."));
+    let files: Vec<String> = files.map(|file| read(&file.path())).collect();
     expect_all("rpc", |name| {
         let [package, service, method] = name.split(['.', '/']).collect::<Vec<_>>()[..] else { return false };
         let files = files.iter().filter(|text| text.contains(&format!("package {package};")));

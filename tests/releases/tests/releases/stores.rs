@@ -79,7 +79,9 @@ fn standalone_stores_open() {
 /// from the file's name.
 pub fn snapshot_of(release: &str) -> (SnapKey, Vec<u8>) {
     let mut files = std::fs::read_dir(fixture(release, "")).unwrap().map(|entry| entry.unwrap().path());
-    let file = files.find(|file| file.extension() == Some("snap".as_ref())).unwrap();
+    let file = files
+        .find(|file| file.extension() == Some("snap".as_ref()) && !file.to_string_lossy().contains("/._"))
+        .unwrap();
     let name = file.file_stem().unwrap().to_str().unwrap();
     let numbers: Vec<u64> = name.split('_').skip(1).map(|number| number.parse().unwrap()).collect();
     (SnapKey { region_id: numbers[0], term: numbers[1], index: numbers[2] }, std::fs::read(&file).unwrap())
