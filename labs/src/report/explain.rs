@@ -216,7 +216,10 @@ fn commands(page: &mut Page, result: &TestResult, options: &Options) {
         );
     }
     if result.has_hung() {
-        return page.command("debug", &result.replay(options).replacen(&result.target(), "debug", 1));
+        // Other parts may have a test of the same name.
+        let debug = result.replay(options).replacen(&result.target(), "debug", 1);
+        let part = result.info.name.split("::").next().unwrap_or_default();
+        return page.command("debug", &debug.replacen("TEST=", &format!("TEST={part}::"), 1));
     }
     match &result.trace_file {
         Some(file) => page.item("picture", &format!("{} (open it in a browser)", file.display())),

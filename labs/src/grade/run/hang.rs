@@ -143,7 +143,11 @@ fn item_path(symbol: &str) -> String {
         let owner = owner.rsplit(" for ").next()?.split('<').next()?.rsplit("::").next()?;
         Some(format!("{module}{owner}::{function}"))
     });
-    method.unwrap_or_else(|| symbol.to_owned())
+    let of_trait = || {
+        let (owner, rest) = symbol.strip_prefix('<')?.split_once(" as ")?;
+        Some(format!("{}::{}", owner.split('<').next()?, rest.rsplit_once(">::")?.1))
+    };
+    method.or_else(of_trait).unwrap_or_else(|| symbol.to_owned())
 }
 
 #[cfg(test)]
@@ -164,8 +168,7 @@ mod tests {
         ]
         .map(String::from)
         .into();
-        let own =
-            ["raft::follower::Raft::handle_append", "<raft::raft::Raft<S> as core::clone::Clone>::clone"];
+        let own = ["raft::follower::Raft::handle_append", "raft::raft::Raft::clone"];
         assert_eq!(backtrace(&hang, &["raft"].into()), own);
         hang.is_blocked = true;
         assert_eq!(
