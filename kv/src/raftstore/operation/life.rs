@@ -100,6 +100,10 @@ impl Peer {
         let patience = PATIENCE * u64::from(ctx.config.raft_election_timeout_ticks);
         if self.is_leader() {
             self.contact.renew(now);
+            // Without check-quorum, a leader that was removed during a partition never steps down.
+            if !raft::Config::EXTENSIONS && now.is_multiple_of(u64::from(ctx.config.leader_missing_ticks)) {
+                ctx.placement.validate_peer(self.region().clone(), self.peer());
+            }
         } else if self.contact.silence(now) == patience {
             self.abandon_proposals(ctx);
         } else {

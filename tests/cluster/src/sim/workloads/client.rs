@@ -445,10 +445,15 @@ impl World<'_> {
             self.clients.unanswered.push(call);
         }
         let open = current.attempt.is_some() && request::writes(&current.call);
-        if let Some(route) =
-            current.attempt.and_then(|attempt| self.clients.attempts[attempt].address.as_ref())
-        {
-            self.clients.all[at].routing.on_timeout(route);
+        if let Some(attempt) = current.attempt.map(|attempt| &self.clients.attempts[attempt]) {
+            let client = &mut self.clients.all[at];
+            if let Some(route) = &attempt.address {
+                client.routing.on_timeout(route);
+            } else if !raft::Config::EXTENSIONS {
+                // Without check-quorum, a partitioned leader never sends its clients away. Skip the next
+                // store as well, which may be on its side and would name it as the leader.
+                client.believes = (attempt.store + self.stores.len() / 2) % self.stores.len();
+            }
         }
         self.end_request(at, if open { Outcome::Unknown } else { Outcome::Failed });
     }
