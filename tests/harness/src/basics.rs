@@ -102,6 +102,7 @@ mod tests {
         Suites { program: "", parts: &[("a", 1), ("b", 1), ("c", 1)], tests: &[], limit_ms: 0 };
 
     static WORKS: Basic = Basic::new("a", "", || Ok(()));
+    #[expect(clippy::todo, reason = "this is how a function that is not written yet fails")]
     static UNWRITTEN: Basic = Basic::new("a", "", || todo!("a: election"));
     // Unwinding without the panic hook has no source location, so it does not count as a harness bug.
     static PANICS: Basic = Basic::new("a", "roles", || std::panic::resume_unwind(Box::new("boom")));
