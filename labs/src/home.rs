@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use crate::grade::build::{self, CompileErrors};
+use crate::grade::build::{self, CompileError, CompileErrors};
 use crate::later_parts;
 use crate::manifest::Part;
 use crate::report::text::say;
 use crate::stamp::MARK;
 use crate::stamp::tree::{self, Files};
 use crate::submission::sources::Sources;
-use crate::submission::{Assembly, Base, Effect, Note, Rules, handout};
+use crate::submission::{Assembly, Base, Effect, Note, Rules, additions, handout};
 
 /// The folder in which the student's code is compiled the way that the grader would compile it.
 const BUILD_FOLDER: &str = "target/submission";
@@ -107,8 +107,9 @@ impl StudentTree {
     }
 
     /// Writes the tree that the grader would build for `parts` after the student's code has failed with
-    /// `errors`, in which the files of later parts are as they were handed out. Returns its folder and the
-    /// grader's notes, or `None` if the grader has no such tree that compiles.
+    /// `errors`, in which the files of later parts are as they were handed out, or the course's code is
+    /// completed for added fields and variants. Returns its folder and the grader's notes, or `None` if the
+    /// grader has no such tree that compiles.
     ///
     /// # Errors
     /// The tree cannot be written, or the compiler cannot be run.
@@ -120,12 +121,24 @@ impl StudentTree {
         let suites = Part::suites(parts);
         let assembly = self.assemble(&suites)?;
         let last = parts.last().filter(|_| !assembly.is_rejected());
-        let Some(assembly) =
-            last.and_then(|last| later_parts::set_aside(&self.rules, &assembly, last, errors))
-        else {
+        let Some(last) = last else { return Ok(None) };
+        let is_in_own_file = |error: &CompileError| {
+            let file = Path::new(error.at.split(':').next().unwrap_or_default());
+            self.rules.is_students(file) && assembly.own.contains_key(file)
+        };
+        let assembly = if let Some(assembly) = later_parts::set_aside(&self.rules, &assembly, last, errors) {
+            say(
+                "The file of a later part does not compile. Compiling a copy of your code without that part.",
+            );
+            assembly
+        } else if assembly.notes.iter().any(additions::is_completion)
+            && !errors.errors.iter().any(is_in_own_file)
+        {
+            say("The course's code lacks a field or variant that you added. Compiling a completed copy.");
+            assembly
+        } else {
             return Ok(None);
         };
-        say("The file of a later part does not compile. Compiling a copy of your code without that part.");
         let folder = self.root.join(BUILD_FOLDER);
         tree::write(&assembly.files, &folder, true)?;
         for suite in suites {

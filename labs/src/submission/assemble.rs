@@ -5,21 +5,18 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, anyhow};
+use anyhow::{Context, Result, anyhow};
 
 use super::merge::{AddedFields, Versions};
 use super::rules::{Base, Rules, manifests};
 use super::scan::{self, MutableTypes};
 use super::sources::Sources;
-use super::{Effect, Note, layout, modules, others};
+use super::{Effect, Note, additions, layout, modules, others};
 use crate::stamp::seal;
 use crate::stamp::tree::{Content, Files};
 
 /// Maximum number of notes about one submission.
 const NOTES_MAX: usize = 50;
-/// Stack size of the thread that parses student code. The parser is recursive, and [`scan::check_text`]
-/// limits how deeply the code may be nested.
-const STACK_BYTES: usize = 1 << 30;
 /// A `compile_error!` that is appended to a file that cannot be scanned for forbidden constructs, so that no
 /// unscanned file ever compiles.
 const UNSCANNED: &str = "\ncompile_error!(\"the submission rules cannot read this file\");\n";
@@ -67,7 +64,8 @@ impl Rules {
             Assembler { rules, base, submitted, is_open_level, added_fields, scanned, assembly }.run(&roots)
         };
         std::thread::scope(|scope| {
-            let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, assemble)?;
+            let thread = scan::parser_thread().spawn_scoped(scope, assemble);
+            let thread = thread.context("cannot start a thread: free some memory, or raise `ulimit -v`")?;
             thread.join().map_err(|_| anyhow!("internal error: checking the submission panicked"))
         })
     }
@@ -123,15 +121,7 @@ struct Assembler<'a> {
 
 impl<'a> Assembler<'a> {
     fn run(mut self, roots: &BTreeSet<&Path>) -> Assembly {
-        // A struct and its constructor may be in different files, so all added fields are needed first.
-        for (file, bytes) in
-            self.submitted.iter().filter(|(file, _)| roots.iter().any(|root| file.starts_with(root)))
-        {
-            let student = self.is_changed_given(file, bytes).then(|| scan::check_text(bytes).ok()).flatten();
-            if let Some(versions) = student.and_then(|student| self.versions(file, student)) {
-                versions.find_added_fields(&mut self.added_fields);
-            }
-        }
+        self.find_added_fields(roots);
         // Each entry is the folder of a module's children, and the files that may hold the module.
         let mut pending: Vec<_> =
             roots.iter().map(|root| (root.to_path_buf(), vec![root.join("lib.rs")])).collect();
@@ -150,7 +140,8 @@ impl<'a> Assembler<'a> {
         }
         self.scan(&texts);
         self.report_removed_files(roots);
-        let notes = &mut self.assembly.notes;
+        let Assembly { files, own, notes, .. } = &mut self.assembly;
+        notes.extend(additions::complete(self.rules, files, own, roots));
         notes.sort();
         notes.dedup();
         if notes.len() > NOTES_MAX {
@@ -161,6 +152,25 @@ impl<'a> Assembler<'a> {
             notes.splice(NOTES_MAX.., [more]);
         }
         self.assembly
+    }
+
+    /// Records the added fields and variants of all files, because a type and the given functions that use it
+    /// may be in different files.
+    fn find_added_fields(&mut self, roots: &BTreeSet<&Path>) {
+        let mut files: Vec<_> = self.submitted.iter().collect();
+        files.retain(|(file, _)| roots.iter().any(|root| file.starts_with(root)));
+        if !files.iter().any(|(file, bytes)| self.is_changed_given(file, bytes)) {
+            return;
+        }
+        for (file, bytes) in files {
+            let has_other_types = |text| !additions::has_same_types(text, &String::from_utf8_lossy(bytes));
+            let is_changed = self.is_changed_given(file, bytes)
+                || self.base.is_exact && self.current(file).is_some_and(has_other_types);
+            let student = is_changed.then(|| scan::check_text(bytes).ok()).flatten();
+            if let Some(versions) = student.and_then(|student| self.versions(file, student)) {
+                versions.find_added_fields(&mut self.added_fields);
+            }
+        }
     }
 
     /// Adds a Rust module to the code that the grader will compile, and returns the module's source. `files`

@@ -10,6 +10,8 @@
 //! | a source file that the graded part does not compile | nothing of the student's |
 //! | any other file | the course's file |
 //!
+//! The course's code is completed where the student's fields or variants would keep it from compiling.
+//!
 //! The files that the course provides complete are listed under `restore` in `labs/parts/*.toml`.
 //!
 //! The student's code is then checked for the few forbidden constructs ([`scan`]). Everything that is
@@ -19,6 +21,7 @@
 //! files come from an archive of the starter code that the student received (the [`handout`]). The
 //! instructor's grader uses the latest version of the course's files instead.
 
+pub(crate) mod additions;
 mod assemble;
 pub mod layout;
 mod merge;

@@ -190,6 +190,10 @@ impl<S, K: Answer<S> + Ord, V: Answer<S>> Answer<S> for BTreeMap<K, V> {
 
 /// Implements [`Answer`] for a test package's types: protobuf `messages` by name, `structs` by their fields,
 /// and `enums` by their numbered variants. A list that omits a field or a variant does not compile.
+///
+/// Students may add members, which the process that replays the values does not have. `+ field` at the end of
+/// a struct's list leaves that field out of the record. `_ => value` at the end of an enum's list records all
+/// other variants as `value`.
 #[macro_export]
 macro_rules! answers {
     ($suite:ty, messages: $($of:ident)*) => {$(
@@ -203,18 +207,21 @@ macro_rules! answers {
             }
         }
     )*};
-    ($suite:ty, structs: $($of:ident { $($field:ident)* })*) => {$(
+    ($suite:ty, structs: $($of:ident { $($field:ident)* $(+ $added:ident)* })*) => {$(
         impl $crate::answer::Answer<$suite> for $of {
             fn write(&self, out: &mut Vec<u8>) {
                 $($crate::answer::Answer::<$suite>::write(&self.$field, out);)*
             }
 
             fn read(from: &mut &[u8]) -> Option<$of> {
-                Some($of { $($field: $crate::answer::Answer::<$suite>::read(from)?,)* })
+                Some($of {
+                    $($field: $crate::answer::Answer::<$suite>::read(from)?,)*
+                    $($added: Default::default(),)*
+                })
             }
         }
     )*};
-    ($suite:ty, enums: $($of:ident { $($number:literal $variant:ident $(($($part:ident)*))? $({ $($field:ident)* })?)* })*) => {$(
+    ($suite:ty, enums: $($of:ident { $($number:literal $variant:ident $(($($part:ident)*))? $({ $($field:ident)* })?)* $(_ => $other:expr)? })*) => {$(
         impl $crate::answer::Answer<$suite> for $of {
             fn write(&self, out: &mut Vec<u8>) {
                 match self {$(
@@ -223,7 +230,13 @@ macro_rules! answers {
                         $($($crate::answer::Answer::<$suite>::write($part, out);)*)?
                         $($($crate::answer::Answer::<$suite>::write($field, out);)*)?
                     }
-                )*}
+                )*$(
+                    #[allow(unreachable_patterns, unreachable_code)]
+                    _ => {
+                        let _other: $of = $other;
+                        $crate::answer::Answer::<$suite>::write(&_other, out);
+                    }
+                )?}
             }
 
             fn read(from: &mut &[u8]) -> Option<$of> {

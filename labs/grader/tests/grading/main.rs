@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods)]
 
+mod additions;
 mod attacks;
 mod blame;
 mod class;

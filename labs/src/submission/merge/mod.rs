@@ -8,8 +8,10 @@
 //! | added an item, import, method, field or variant | it is added |
 //! | changed a visibility or a `derive`, or allowed a lint | the change is kept |
 //! | changed a function that constructs a struct with added fields | the change is kept |
+//! | added `match` arms for added variants | they are kept |
 //! | changed or removed anything else | the current code stays, and the change is reported |
 
+mod arms;
 pub mod outline;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,7 +39,7 @@ pub struct Versions<'a> {
     current: Node,
 }
 
-/// The names of the fields that the student has added, by struct.
+/// The names of the fields and variants that the student has added, by struct or enum.
 pub type AddedFields = BTreeMap<String, BTreeSet<String>>;
 
 /// The result of merging a student's additions into a source file that the course provides.
@@ -62,10 +64,12 @@ impl<'a> Versions<'a> {
         Some(Versions { texts, base: base?, student: student?, current: current? })
     }
 
-    /// Records the fields that the student has added to the structs of this file.
+    /// Records the fields and variants that the student has added to the types of this file.
     pub fn find_added_fields(&self, added: &mut AddedFields) {
         for node in self.student.nodes() {
-            let Some(name) = node.key.strip_prefix("struct ") else { continue };
+            let Some(name) = node.key.strip_prefix("struct ").or(node.key.strip_prefix("enum ")) else {
+                continue;
+            };
             let known =
                 children(&[self.base.nodes(), self.current.nodes()].map(|nodes| named(nodes, node)).concat());
             let is_new =
@@ -141,7 +145,7 @@ impl Merger<'_> {
         let original_visibility = self.visibility(if base.is_empty() { 2 } else { 0 }, original).to_owned();
         self.merge_attributes(original, theirs, ours);
         if is_changed {
-            if self.merge_constructor(original, theirs, ours) {
+            if self.merge_arms(original, theirs, ours) || self.merge_constructor(original, theirs, ours) {
                 return;
             }
             self.drop_change(theirs);
@@ -239,6 +243,35 @@ impl Merger<'_> {
         self.edits.extend(lists.map(|list| Edit { range: list.span().byte_range(), text: String::new() }));
     }
 
+    /// Keeps the student's version of a function if it only adds `match` arms for added variants, and the
+    /// course has not changed the function. Returns whether it was kept.
+    fn merge_arms(&mut self, original: &Node, theirs: &Node, ours: &Node) -> bool {
+        let is_added = |of: &str, variant: &str| match of {
+            // The type that `Self` stands for is not known here, so the name must be new to the whole file.
+            "Self" => {
+                self.added_fields.values().any(|added| added.contains(variant))
+                    && !self.texts[2].split(|c: char| !c.is_alphanumeric()).any(|word| word == variant)
+            }
+            _ => self.added_fields.get(of).is_some_and(|added| added.contains(variant)),
+        };
+        let function = &self.texts[1][theirs.visibility.end..theirs.range.end];
+        let is_kept = !self.added_fields.is_empty()
+            && original.code == ours.code
+            && arms::only_adds_arms(function, &original.code, &is_added);
+        if is_kept {
+            self.replace(theirs, ours);
+        }
+        is_kept
+    }
+
+    /// Replaces the course's item `ours` with the student's version `theirs`, apart from its attributes.
+    fn replace(&mut self, theirs: &Node, ours: &Node) {
+        let range = theirs.visibility.start..theirs.range.end;
+        let text = self.texts[1][range.clone()].to_owned();
+        self.edits.push(Edit { range: ours.visibility.start..ours.range.end, text });
+        self.keep(&range);
+    }
+
     /// Keeps a student's edit to a course-provided function that constructs a struct, if the student added
     /// fields to that struct. Edits to provided functions are normally discarded, but this one must
     /// initialize the new fields.
@@ -248,15 +281,15 @@ impl Merger<'_> {
     /// struct.
     fn merge_constructor(&mut self, original: &Node, theirs: &Node, ours: &Node) -> bool {
         let added_fields = self.added_fields;
-        let is_extended = |literal: &&outline::Literal| added_fields.contains_key(&literal.of);
+        let is_field = |name: &String| !name.starts_with(char::is_uppercase);
+        let is_extended = |literal: &&outline::Literal| {
+            added_fields.get(&literal.of).is_some_and(|added| added.iter().any(is_field))
+        };
         if !ours.literals.iter().any(|literal| is_extended(&literal)) {
             return false;
         }
         if original.code == ours.code {
-            let range = theirs.visibility.start..theirs.range.end;
-            let text = self.texts[1][range.clone()].to_owned();
-            self.edits.push(Edit { range: ours.visibility.start..ours.range.end, text });
-            self.keep(&range);
+            self.replace(theirs, ours);
             return true;
         }
         // The course has changed the function as well, so only the new initializers are carried over.
@@ -380,6 +413,24 @@ impl Peer {
         assert_eq!(merge(&student, &current), (tokens(&expected), vec![]));
         let with_statement = student.replace("{ Self {", "{ let _ = 7; Self {");
         assert_eq!(merge(&with_statement, &current), (tokens(&expected), vec![(7, "`fn new`".to_owned())]));
+    }
+
+    #[test]
+    fn arms_for_added_variants_are_kept_and_other_arms_are_not() {
+        let base = "enum E { A, B }\nimpl E { fn n(&self) -> u8 { match self { E::A => 1, Self::B => 2 } } }";
+        let merge = |old: &str, new: &str| {
+            let student = base.replace("B }", "B, Own }").replace(old, new);
+            let (versions, mut added) = (Versions::parse(base, &student, base).unwrap(), AddedFields::new());
+            versions.find_added_fields(&mut added);
+            tokens(&versions.merge(&added, None).text) == tokens(&student)
+        };
+        for new in ["E::A => 1, E::Own => 3,", "Self::Own => { 3 } E::A => 1,", "E::Own | E::A => 1,"] {
+            assert!(merge("E::A => 1,", new), "{new}");
+        }
+        assert!(merge("=> 2", "=> 2, _ => 3"));
+        for new in ["E::Own | E::A => 7,", "E::Own | E::B => 7, E::A => 1,", "_ => 7, E::A => 1,"] {
+            assert!(!merge("E::A => 1,", new), "{new}");
+        }
     }
 
     #[test]

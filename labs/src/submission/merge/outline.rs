@@ -209,6 +209,24 @@ fn name(tokens: TokenStream) -> Option<String> {
     (name != "_").then(|| format!("{} {name}", words[at]))
 }
 
+/// Returns the last two segments of each path in `pattern`, such as `("Role", "Leader")`.
+pub fn variants(pattern: &syn::Pat) -> Vec<(String, String)> {
+    struct Paths(Vec<(String, String)>);
+    impl Visit<'_> for Paths {
+        fn visit_path(&mut self, path: &syn::Path) {
+            let mut names = path.segments.iter().rev().map(|segment| segment.ident.to_string());
+            let name = names.next().unwrap_or_default();
+            self.0.push((names.next().unwrap_or_default(), name));
+        }
+
+        // A guard is not part of the pattern.
+        fn visit_expr(&mut self, _: &syn::Expr) {}
+    }
+    let mut paths = Paths(Vec::new());
+    paths.visit_pat(pattern);
+    paths.0
+}
+
 /// Returns the tokens of `syntax` without spaces.
 pub fn compact(syntax: &impl ToTokens) -> String {
     syntax.to_token_stream().to_string().replace(' ', "")

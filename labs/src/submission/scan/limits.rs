@@ -1,6 +1,7 @@
 //! Limits that keep a source file from overflowing the stack of a recursive parser.
 
 use proc_macro2::{Delimiter, Spacing, TokenStream, TokenTree};
+use rustix::process::{Resource, getrlimit};
 
 /// Maximum nesting of brackets, and of generic arguments.
 const DEPTH_MAX: usize = 128;
@@ -10,6 +11,17 @@ const TOKENS_MAX: usize = 4_000;
 /// The maximum number of `|` characters in one statement of a submitted source file. Nested closures, as in
 /// `|a| |b| |c| x`, make the grader's Rust parser recurse. Without this limit, they could overflow its stack.
 const BARS_MAX: usize = 1_000;
+
+/// The stack size that the parser needs for the most deeply nested code within these limits.
+const STACK_BYTES: u64 = 1 << 30;
+
+/// Returns the builder of a thread that can parse whatever [`check_text`] accepts. If the address space is
+/// limited, as by `ulimit -v`, the stack takes at most an eighth of it, which suffices for ordinary code.
+pub fn parser_thread() -> std::thread::Builder {
+    let limits = [Resource::As, Resource::Data].map(|resource| getrlimit(resource).current);
+    let bytes = limits.into_iter().flatten().map(|limit| limit / 8).fold(STACK_BYTES, u64::min);
+    std::thread::Builder::new().stack_size(bytes as usize)
+}
 
 /// Checks that a source file is text which can be parsed safely, and returns the text.
 ///

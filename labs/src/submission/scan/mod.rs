@@ -12,7 +12,7 @@ mod statics;
 mod tokens;
 
 pub use forbidden::{Forbidden, Found};
-pub use limits::check_text;
+pub use limits::{check_text, parser_thread};
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 pub use statics::MutableTypes;
 use tokens::Tokens;

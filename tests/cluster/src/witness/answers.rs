@@ -81,18 +81,25 @@ answers! { OfCluster, enums:
         8 LogCompacted { region_id index }
         9 Fatal { reason }
     }
-    LogError { 0 Compacted 1 Unavailable 2 SnapshotTemporarilyUnavailable 3 Failed(why) }
+    LogError {
+        0 Compacted 1 Unavailable 2 SnapshotTemporarilyUnavailable 3 Failed(why)
+        _ => LogError::Failed(String::new())
+    }
     RaftError {
         0 InvalidConfig(why) 1 ProposalDropped 2 ConfChangePending(index) 3 CorruptState(why) 4 TooMuchUncommitted(bytes)
         5 InvalidConfChange(peer) 6 LocalMessage(kind) 7 Malformed(kind why) 8 Storage(error)
+        _ => RaftError::Malformed("", "")
     }
     StoreError {
         0 NotLeader { region_id leader } 1 RegionNotFound(id) 2 KeyNotInRegion { key region } 3 EpochNotMatch(regions) 4 StaleCommand
         5 StoreNotMatch { request actual } 6 ServerIsBusy(why) 7 DiskFull(stores) 8 RaftEntryTooLarge { region_id bytes }
-        9 Invalid(why) 10 Raft(error) 11 Engine(error) 12 Corrupt(why)
+        9 Invalid(why) 10 Raft(error) 11 Engine(error) 12 Corrupt(why) _ => StoreError::Invalid(String::new())
     }
-    StorageError { 0 Region(error) 1 Invalid(why) 2 TooLarge(why) 3 Engine(why) 4 Undetermined(why) }
-    TxnError { 0 Storage(error) 1 Key(error) }
+    StorageError {
+        0 Region(error) 1 Invalid(why) 2 TooLarge(why) 3 Engine(why) 4 Undetermined(why)
+        _ => StorageError::Invalid(String::new())
+    }
+    TxnError { 0 Storage(error) 1 Key(error) _ => TxnError::Storage(StorageError::Invalid(String::new())) }
 }
 
 /// Serializes an engine error as its message, because no test distinguishes the kinds.

@@ -32,8 +32,11 @@ answers! { OfCore, structs:
 
 answers! { OfCore, enums:
     Role { 0 Follower 1 PreCandidate 2 Candidate 3 Leader }
-    ProgressState { 0 Probe 1 Replicate 2 Snapshot }
-    StorageError { 0 Compacted 1 Unavailable 2 SnapshotTemporarilyUnavailable 3 Failed(what) }
+    ProgressState { 0 Probe 1 Replicate 2 Snapshot _ => ProgressState::Probe }
+    StorageError {
+        0 Compacted 1 Unavailable 2 SnapshotTemporarilyUnavailable 3 Failed(what)
+        _ => StorageError::Failed(String::new())
+    }
     Error {
         0 InvalidConfig(what)
         1 ProposalDropped
@@ -44,5 +47,6 @@ answers! { OfCore, enums:
         6 LocalMessage(kind)
         7 Malformed(kind why)
         8 Storage(error)
+        _ => Error::Malformed("", "")
     }
 }

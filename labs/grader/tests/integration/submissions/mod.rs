@@ -2,6 +2,7 @@
 
 #![allow(clippy::disallowed_methods)]
 
+mod additions;
 mod agreement;
 mod archives;
 mod code;

@@ -48,7 +48,12 @@ fn additions_to_every_given_file_stay_in_their_module() {
             *content = Content::new(extended);
         }
         let assembly = GRADER.prepare(on_disk(&files).path(), &["cluster"]).unwrap().assembly;
-        assert_eq!(assembly.notes, [], "list moved code in labs/src/submission/layout.rs");
+        let is_completion = |note: &labs::submission::Note| note.message.contains("was completed for");
+        assert!(
+            assembly.notes.iter().all(is_completion),
+            "list moved code in labs/src/submission/layout.rs: {:?}",
+            assembly.notes
+        );
         assert!(added.contains_key(Path::new("kv/src/raftstore/heirs.rs")));
         for (file, count) in added {
             let found = text(&assembly.files, &file).matches("added_").count();

@@ -128,6 +128,8 @@ impl Describe for Error {
             Error::TooLarge(_) => "TooLarge",
             Error::Engine(_) => "Engine",
             Error::Undetermined(_) => "Undetermined",
+            #[allow(unreachable_patterns, reason = "students may add variants")]
+            _ => return format!("{self:?}"),
         };
         format!("Error::{variant} ({self})")
     }

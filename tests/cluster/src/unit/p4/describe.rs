@@ -49,6 +49,8 @@ impl Describe for Error {
         match self {
             Error::Key(error) => format!("the KeyError {}", error.describe()),
             Error::Storage(error) => error.describe(),
+            #[allow(unreachable_patterns, reason = "students may add variants")]
+            _ => format!("{self:?}"),
         }
     }
 }
