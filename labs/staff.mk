@@ -6,17 +6,19 @@ help-staff:
 	@echo ''
 	@echo 'Teaching:'
 	@echo '  make init-course OUT=dir PART=2aa'
-	@echo '                            a student tree, and the files that grade it on'
-	@echo '                            GitHub, GitLab, Gradescope and Docker; LEVEL=open'
+	@echo '                            a student tree with the built book, and the files'
+	@echo '                            that grade it on GitHub, GitLab, Gradescope and'
+	@echo '                            Docker; LEVEL=open FLAGS=--no-book'
 	@echo '  make publish OUT=dir      commits and pushes the corrected course; PART=2ab'
 	@echo '                            also changes the part that the platforms grade'
 	@echo '  make grade PART=2b SUBMISSION=file.zip JSON=result.json'
 	@echo '                            grades one submission with our tests'
 	@echo '  make grade-all PART=2b SUBMISSIONS=folder OUT=grades ROSTER=roster.csv'
 	@echo '                            grades a folder or a bulk download, and writes the'
-	@echo '                            class page and the gradebook; resumable'
+	@echo '                            class page, the gradebook and feedback; resumable;'
+	@echo '                            COMPARE=dir also looks for copies from that class'
 	@echo '  make gradebook OUT=grades ROSTER=roster.csv'
-	@echo '                            writes the gradebook again, without grading'
+	@echo '                            applies deadlines and overrides, without grading'
 	@echo '  make audit PART=2b SUBMISSIONS=folder OUT=grades SAMPLE=5'
 	@echo '                            verifies the signatures, and grades 5 % again'
 	@echo '  All of them: KEY=course.key BASE=n JOBS=n COURSE=dir'
@@ -69,7 +71,8 @@ grade:
 		$(call need,SUBMISSION,make grade needs SUBMISSION=folder or archive)
 
 grade-all:
-	@$(GRADER) grade-all $(call need,PART,make grade-all needs PART=2b) $(CLASS_FLAGS) $(ROSTER_FLAG) $(GRADER_FLAGS)
+	@$(GRADER) grade-all $(call need,PART,make grade-all needs PART=2b) $(CLASS_FLAGS) $(ROSTER_FLAG) $(GRADER_FLAGS) \
+		$(if $(COMPARE),--compare="$$COMPARE")
 
 gradebook:
 	@$(GRADER) gradebook --out="$${OUT:-grades}" $(ROSTER_FLAG) $(COURSE_FLAG)
@@ -78,10 +81,10 @@ audit:
 	@$(GRADER) audit $(call need,PART,make audit needs PART=2b) $(CLASS_FLAGS) $(if $(SAMPLE),--sample="$$SAMPLE") $(GRADER_FLAGS)
 
 init-course:
-	@$(GRADER) init-course $(COURSE_FLAG) $(if $(PART),--part="$$PART") $(if $(LEVEL),--level="$$LEVEL") -- $(call need,OUT,make init-course needs OUT=dir)
+	@$(GRADER) init-course $(COURSE_FLAG) $(FLAGS) $(if $(PART),--part="$$PART") $(if $(LEVEL),--level="$$LEVEL") -- $(call need,OUT,make init-course needs OUT=dir)
 
 publish:
-	@$(GRADER) publish $(COURSE_FLAG) $(if $(PART),--part="$$PART") -- $(call need,OUT,make publish needs OUT=dir)
+	@$(GRADER) publish $(COURSE_FLAG) $(FLAGS) $(if $(PART),--part="$$PART") -- $(call need,OUT,make publish needs OUT=dir)
 
 # With --workspace, the crates have the same features as in `make test`, and are not built again.
 GRADINGS := $(RUN_CARGO) test --no-run --workspace --test grading

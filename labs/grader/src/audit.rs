@@ -7,6 +7,7 @@ use anyhow::{Result, ensure};
 use labs::grade::Silent;
 use labs::report::text::say;
 
+use crate::class::ledger::Ledger;
 use crate::download::Download;
 use crate::gradebook::{Gradebook, plain};
 use crate::grading::Grader;
@@ -32,6 +33,7 @@ pub fn audit(grader: &mut Grader, submissions: &[PathBuf], out: &Path, percent: 
 /// The grader fails, or `out` has no results for the assignment being graded.
 pub fn audit_download(grader: &mut Grader, download: &Download, out: &Path, percent: u8) -> Result<u8> {
     let (book, target) = (Gradebook::open(out)?, grader.blank()?.target);
+    let download = Ledger::open(out, &book)?.with_stored_names(&target, download);
     let names: BTreeMap<String, &Path> =
         download.with_code().map(|(found, path)| (found.name.clone(), path)).collect();
     let grades: Vec<_> = book.grades().filter(|grade| grade.target == target).collect();

@@ -1,7 +1,7 @@
 //! The course folder, which `make init-course` creates and `make publish` updates.
 //!
 //! ```text
-//!   students/         the student tree, with the files that make GitHub or GitLab grade each push
+//!   students/         the student tree, with the built book and the files for GitHub and GitLab
 //!   grader/           the tree that grades on a server: the course without its solutions, and this program
 //!   gradescope.zip    the same tree for Gradescope
 //!   course.key        the instructor's secret for `--key`
@@ -19,6 +19,7 @@ use labs::stamp::tree::{self, Content, Files};
 use labs::stamp::{Level, MARK, Open};
 use labs::submission::handout::{self, Mark};
 
+use crate::book;
 use crate::key::Key;
 use crate::prepare::{self, OPEN_LEVEL_FILE};
 use crate::publish::Repository;
@@ -31,7 +32,21 @@ const PLATFORMS: &str = "labs/grader/platforms";
 /// # Errors
 /// The tree has no solutions, the part does not exist, or the folder is not empty.
 pub fn init(root: &Path, part: &str, level: Level, out: &Path) -> Result<()> {
-    let (students, grader) = trees(root, part, level)?;
+    create(root, part, level, out, |_, _| {})
+}
+
+/// Does what [`init`] does, and adds the built book to the student tree. This compiles the book's builder.
+///
+/// # Errors
+/// Those of [`init`].
+pub fn init_with_book(root: &Path, part: &str, level: Level, out: &Path) -> Result<()> {
+    create(root, part, level, out, book::add_to)
+}
+
+/// `finish` receives `root` and the student tree before it is written.
+fn create(root: &Path, part: &str, level: Level, out: &Path, finish: fn(&Path, &mut Files)) -> Result<()> {
+    let (mut students, grader) = trees(root, part, level)?;
+    finish(root, &mut students);
     tree::write(&students, &out.join("students"), false)?;
     tree::write(&grader, &out.join("grader"), false)?;
     pack_for_gradescope(out)?;
@@ -48,6 +63,20 @@ pub fn init(root: &Path, part: &str, level: Level, out: &Path) -> Result<()> {
 /// `out` is neither a course folder nor a student tree, one of its repositories has uncommitted changes, or
 /// git fails.
 pub fn publish(root: &Path, part: Option<&str>, out: &Path) -> Result<()> {
+    update(root, part, out, |_, _| {})
+}
+
+/// Does what [`publish`] does, and updates the built book in the student tree. This compiles the book's
+/// builder.
+///
+/// # Errors
+/// Those of [`publish`].
+pub fn publish_with_book(root: &Path, part: Option<&str>, out: &Path) -> Result<()> {
+    update(root, part, out, book::add_to)
+}
+
+/// `finish` receives `root` and the student tree before it is committed.
+fn update(root: &Path, part: Option<&str>, out: &Path, finish: fn(&Path, &mut Files)) -> Result<()> {
     ensure!(
         prepare::has_solutions(root),
         "{} is not the course's own tree: use the instructor's copy, which has the solutions",
@@ -71,11 +100,14 @@ pub fn publish(root: &Path, part: Option<&str>, out: &Path) -> Result<()> {
     );
     let level = if mark.is_open_level() { Level::Open } else { Level::Guided };
     if !is_course_folder {
-        return Repository::open(out)?.publish(&restamp(root, level, &mark, out)?);
+        let (repository, mut files) = (Repository::open(out)?, restamp(root, level, &mark, out)?);
+        finish(root, &mut files);
+        return repository.publish(&files);
     }
     let part = part.map_or_else(|| graded_part(&grader), |part| Ok(part.to_owned()))?;
-    let files = trees(root, &part, level)?;
+    let mut files = trees(root, &part, level)?;
     let repositories = (Repository::open(&students)?, Repository::open(&grader)?);
+    finish(root, &mut files.0);
     // Publish the grader's tree first, because a grader accepts older student trees but not newer ones.
     repositories.1.publish(&files.1)?;
     pack_for_gradescope(out)?;

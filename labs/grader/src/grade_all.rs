@@ -1,12 +1,12 @@
 //! Grades all submissions of a class. An interrupted run continues where it stopped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use labs::report::text::{count, say};
+use labs::submission::scan::check_text;
 
-use crate::class::ledger::Ledger;
 use crate::class::{self, scores::Scores};
 #[doc(hidden)]
 pub use crate::download::by_name as names;
@@ -14,8 +14,10 @@ use crate::download::{Download, Submission};
 use crate::gradebook::{Gradebook, Standing, plain};
 use crate::grading::Grader;
 use crate::progress::Progress;
-use crate::report::similar::{self, Alike};
+use crate::report::Problem;
+use crate::report::similar::{self, Prints};
 use crate::roster::Roster;
+use crate::similarity::Fingerprints;
 
 /// Grades `submissions` into the folder `out`. Returns status 0 if all have a result, and 3 otherwise.
 ///
@@ -36,37 +38,51 @@ pub fn grade_download(
     roster: Option<Roster>,
     out: &Path,
 ) -> Result<u8> {
-    let (mut book, target) = (Gradebook::open(out)?, grader.blank()?.target);
-    let mut ledger = Ledger::open(out, &book)?;
-    ledger.update_roster(roster);
-    ledger.begin(&target, download);
-    ledger.save(out)?;
+    grade_and_compare(grader, download, roster, &[], out)
+}
+
+/// Does what [`grade_download`] does. The similarity check also covers `others`, each of which is the output
+/// folder or the submissions of another class.
+///
+/// # Errors
+/// The folder cannot be read or written, or one of `others` has no submissions.
+pub fn grade_and_compare(
+    grader: &mut Grader,
+    download: &Download,
+    roster: Option<Roster>,
+    others: &[PathBuf],
+    out: &Path,
+) -> Result<u8> {
+    let target = grader.blank()?.target;
+    let mut prints = Fingerprints::open(out, &target)?;
+    for other in others {
+        let found = other_class(grader, other, &target).context("in the class to compare with")?;
+        prints
+            .others
+            .extend(found.into_iter().map(|(name, prints)| (format!("{}: {name}", other.display()), prints)));
+    }
     download.skipped.iter().for_each(|(name, why)| say(format!("skipped {}: {why}", plain(name))));
     let (progress, mut failed) = (Progress::new(download.with_code().count()), 0);
-    for (submission, path) in download.with_code() {
+    let (book, mut ledger) = class::record_run(out, &target, download, roster, |book, submission, path| {
         progress.begin(&submission.name);
-        let outcome =
-            grade(grader, &mut book, submission, path, &progress).map_err(|error| format!("{error:#}"));
+        let outcome = grade(grader, book, submission, path, &progress).map_err(|error| format!("{error:#}"));
         match &outcome {
             Ok(None) => progress.end("already graded", false),
             Ok(Some(points)) => progress.end(points, true),
             Err(error) => progress.end(&format!("not graded: {}", plain(error)), false),
         }
         failed += usize::from(outcome.is_err());
-        let is_new = outcome != Ok(None);
-        ledger.finish(&submission.name, &download.source, outcome.map(|_| is_new));
-        if is_new {
-            ledger.save(out)?;
-        }
-    }
+        let is_accepted =
+            book.grade_for(&submission.name, &target).is_some_and(|grade| grade.status != Standing::Refused);
+        let own = (outcome.is_ok() && is_accepted).then(|| prints_of(grader, path));
+        prints.own.insert(submission.name.clone(), own.unwrap_or_default());
+        outcome.map(|points| points.is_some())
+    })?;
     let (graded, rate) = progress.rate();
     drop(progress);
     let pairs = &mut ledger.targets.entry(target.clone()).or_default().similar;
-    // Keep the similar pairs from earlier downloads, because this run cannot compare those submissions again.
-    pairs
-        .retain(|pair| !pair.names.iter().any(|name| download.with_code().any(|(new, _)| new.name == *name)));
-    pairs.extend(compare(grader, &book, download, &target)?);
-    pairs.sort_by_key(|pair| std::cmp::Reverse(pair.percent));
+    prints.compare(solutions(grader)?, &similar::prints(&grader.build_dir.handed_out()), pairs);
+    prints.save(out, &target)?;
     ledger.save(out)?;
     let scores = class::write(out, &book, &ledger, &grader.course, &grader.config)?;
     let graded = count(graded as usize, "submission", "submissions");
@@ -76,7 +92,7 @@ pub fn grade_download(
 }
 
 /// Prints how many problems of each kind need the instructor's attention, and the paths of the gradebook and
-/// of the HTML report on the class.
+/// of the HTML report on the class. The last line says so if a submission is unmatched.
 pub fn summarize(scores: &Scores, out: &Path) {
     for sheet in scores.targets.iter().filter(|sheet| !sheet.actions.is_empty()) {
         let mut counts = BTreeMap::new();
@@ -92,6 +108,16 @@ pub fn summarize(scores: &Scores, out: &Path) {
         table.display(),
         page.display()
     ));
+    let actions =
+        scores.targets.iter().flat_map(|sheet| sheet.actions.iter().map(|action| (&sheet.target, action)));
+    let unmatched = actions.filter(|(_, action)| action.problem == Problem::Unmatched);
+    let unmatched: BTreeSet<_> = unmatched.map(|(target, action)| (target, &action.who)).collect();
+    if !unmatched.is_empty() {
+        say(format!(
+            "{} unmatched, so students without a match have empty cells: see \"Needs action\" in the report",
+            count(unmatched.len(), "submission is", "submissions are")
+        ));
+    }
 }
 
 /// Grades one submission and returns its points as text, or `None` if its stored result is still current.
@@ -115,29 +141,35 @@ fn grade(
     Ok(Some(format!("{}/{}", graded.points, graded.max)))
 }
 
-/// Finds similar code, as a plagiarism check: compares the submissions of `download` with each other and with
-/// the reference solution.
-fn compare(grader: &Grader, book: &Gradebook, download: &Download, target: &str) -> Result<Vec<Alike>> {
-    let mut written = Vec::new();
+/// Returns the fingerprints of the code that the student wrote in the submission at `path`.
+fn prints_of(grader: &Grader, path: &Path) -> Prints {
+    let mut files = grader.build_dir.written(path).unwrap_or_default();
+    // The part that is graded may not compile a file that is unsafe to parse.
+    files.retain(|file, content| file.to_str().is_some() && check_text(&content.bytes).is_ok());
+    similar::prints(&files)
+}
+
+/// Returns the fingerprints in the output folder `other`, or those of the submissions in it.
+fn other_class(grader: &Grader, other: &Path, target: &str) -> Result<BTreeMap<String, Prints>> {
+    if other.join("grades.csv").is_file() && other.join(class::ledger::FILE).is_file() {
+        return Fingerprints::of_other_class(other, target);
+    }
+    let download = Download::open(other, &[])?;
+    let (all, mut found) = (download.with_code().count() as u64, BTreeMap::new());
+    let progress = progress::Progress::new("reading the other class", all);
     for (submission, path) in download.with_code() {
-        // A rejected submission may be unreadable, or unsafe to parse.
-        let is_accepted =
-            book.grade_for(&submission.name, target).is_some_and(|grade| grade.status != Standing::Refused);
-        if let Some(Ok(files)) = is_accepted.then(|| grader.build_dir.written(path)) {
-            written.push((submission.name.clone(), similar::prints(&files)));
-        }
+        progress.update(found.len() as u64, submission.name.clone());
+        found.insert(submission.name.clone(), prints_of(grader, path));
     }
-    // Also compare with the reference solution: students can decode obfuscated parts, and solutions get
-    // shared.
-    for part in grader.course.target(grader.target())?.1 {
-        let ours = grader.build_dir.solutions().get(&part.id);
-        written.extend(
-            ours.map(|ours| (format!("the reference solution of {}", part.id), similar::prints(ours))),
-        );
-    }
-    let mut pairs = similar::pairs(&written, &similar::prints(&grader.build_dir.handed_out()));
-    pairs.retain(|pair| download.with_code().any(|(submission, _)| pair.names.contains(&submission.name)));
-    Ok(pairs)
+    Ok(found)
+}
+
+/// Returns the fingerprints of the reference solution: students can decode obfuscated parts, and solutions
+/// get shared.
+fn solutions(grader: &Grader) -> Result<Vec<(String, Prints)>> {
+    let parts = grader.course.target(grader.target())?.1.into_iter();
+    let ours = parts.filter_map(|part| Some((&part.id, grader.build_dir.solutions().get(&part.id)?)));
+    Ok(ours.map(|(id, files)| (format!("the reference solution of {id}"), similar::prints(files))).collect())
 }
 
 #[cfg(test)]

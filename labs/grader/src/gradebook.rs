@@ -16,7 +16,7 @@ use crate::key::Seeds;
 
 /// The newest version of the output folder's format that this grader can read. The format includes how
 /// results are signed.
-pub(crate) const VERSION: i64 = 1;
+pub(crate) const VERSION: i64 = 2;
 /// The file in the grader's output folder whose `version` key gives the version of that folder's format. An
 /// output folder without this file has version 1.
 pub(crate) const VERSION_FILE: &str = "class.toml";
@@ -145,7 +145,8 @@ impl Gradebook {
 
     fn grades_of(&self, name: &str) -> impl Iterator<Item = &Grade> {
         let name = plain(name);
-        self.grades().filter(move |grade| grade.submission == name)
+        let from = self.grades.range((name.clone(), String::new())..);
+        from.map(|(_, grade)| grade).take_while(move |grade| grade.submission == name)
     }
 
     /// Returns whether the submission `name` has a stored result with this `digest`, the hash of all grading

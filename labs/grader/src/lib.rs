@@ -26,7 +26,7 @@
 //! | [`grade_all`] | grades a class, with [`progress`] |
 //! | [`download`] | finds the submissions and their submitters in a bulk download |
 //! | [`roster`] | reads the list of students |
-//! | [`class`] | computes one row per student, and writes the gradebook and its exports |
+//! | [`class`] | applies deadlines and overrides, and writes the gradebook, its exports and feedback |
 //! | [`report`] | renders the class page |
 //! | [`audit`] | grades a sample again, and compares |
 //! | [`blame`] | finds the student's function that makes a test fail |
@@ -35,6 +35,7 @@
 
 pub mod audit;
 pub mod blame;
+mod book;
 pub mod build_dir;
 pub mod builtin;
 pub mod class;
@@ -58,6 +59,9 @@ pub mod sandbox;
 #[doc(hidden)]
 pub mod seals;
 pub mod shapes;
+mod similarity;
+mod table;
+mod time;
 
 #[doc(hidden)]
 pub use compat::{rules, scan};

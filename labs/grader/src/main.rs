@@ -63,8 +63,13 @@ enum Command {
         /// A CSV file that lists the students. The output folder remembers it.
         #[arg(long, value_name = "FILE")]
         roster: Option<PathBuf>,
+        /// Also check for code that is similar to that of another class: its output folder, or its
+        /// submissions. May be repeated. The output folder remembers it.
+        #[arg(long, value_name = "FOLDER_OR_ZIP")]
+        compare: Vec<PathBuf>,
     },
-    /// Rewrite the gradebook, the CSV exports and the HTML reports from stored results, without grading.
+    /// Rewrite the gradebook, the import files, the feedback and the HTML reports from stored results,
+    /// without grading. This applies changed deadlines, extensions and overrides.
     Gradebook {
         /// The folder that `grade-all` wrote.
         #[arg(long, value_name = "FOLDER")]
@@ -125,6 +130,9 @@ enum Command {
         /// The level of the student tree, which determines how much code students are given.
         #[arg(long, value_enum, default_value_t = Level::Guided)]
         level: Level,
+        /// Do not build the students' book.
+        #[arg(long)]
+        no_book: bool,
         #[command(flatten)]
         course: CourseFlag,
     },
@@ -136,6 +144,9 @@ enum Command {
         /// The part that the autograders grade from now on. By default it does not change.
         #[arg(long, value_name = "PART")]
         part: Option<String>,
+        /// Do not build the students' book.
+        #[arg(long)]
+        no_book: bool,
         #[command(flatten)]
         course: CourseFlag,
     },
@@ -160,7 +171,7 @@ struct Input {
     #[arg(required_unless_present = "from", conflicts_with = "from")]
     submissions: Vec<PathBuf>,
     /// A folder or zip archive with all submissions, such as a bulk download from Canvas, Moodle, Blackboard,
-    /// Gradescope or GitHub Classroom.
+    /// Brightspace, Gradescope, GitHub Classroom or Classroom 50.
     #[arg(long, value_name = "FOLDER_OR_ZIP")]
     from: Option<PathBuf>,
 }
@@ -246,13 +257,17 @@ fn read(file: &Path) -> Result<String> {
     std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
 }
 
-/// Stack size of the grader's thread. Parsing deeply nested student code needs a large stack; code that is
-/// nested deeper still is rejected.
-const STACK_BYTES: usize = 1 << 30;
-
 fn main() -> ExitCode {
-    let grading = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(grade);
-    grading.ok().and_then(|thread| thread.join().ok()).unwrap_or(ExitCode::from(3))
+    // Parsing deeply nested student code needs a large stack.
+    match labs::submission::scan::parser_thread().spawn(grade) {
+        Ok(thread) => thread.join().unwrap_or(ExitCode::from(3)),
+        Err(error) => {
+            anstream::eprintln!(
+                "grader: cannot start a thread ({error}): free some memory, or raise `ulimit -v`"
+            );
+            ExitCode::from(3)
+        }
+    }
 }
 
 fn grade() -> ExitCode {
@@ -273,14 +288,16 @@ fn run(command: Command) -> Result<u8> {
             deadline.into_iter().for_each(|deadline| grader.set_deadline(deadline));
             grade::grade(&mut grader, &submission, json.as_deref(), &format)
         }
-        Command::GradeAll { how, input, out, roster } => {
+        Command::GradeAll { how, input, out, roster, compare } => {
             // All input is checked first, because creating the grader builds the course.
             let students = roster.as_ref().map(|file| class::read_roster(file, &out)).transpose()?;
-            let download = input.open(&how, &out, roster.as_deref())?;
+            let mut download = input.open(&how, &out, roster.as_deref())?;
+            roster.iter().for_each(|file| download.read_times(file));
             if out.exists() {
                 Ledger::open(&out, &Gradebook::open(&out)?)?;
+                class::check_policy(&out, &Course::load(&how.course.root()?)?)?;
             }
-            grade_all::grade_download(&mut how.grader()?, &download, students, &out)
+            grade_all::grade_and_compare(&mut how.grader()?, &download, students, &compare, &out)
         }
         Command::Gradebook { out, roster, course } => {
             let roster = roster.map(|file| class::read_roster(&file, &out)).transpose()?;
@@ -311,11 +328,13 @@ fn run(command: Command) -> Result<u8> {
             let grader = Grader::new(&root, &report.target, Seeds::Open(report.base), !no_jail)?;
             blame::why(&root, &grader, &submission, &report, test.as_deref())
         }
-        Command::InitCourse { out, part, level, course } => {
-            course::init(&course.root()?, &part, level, &out).map(|()| 0)
+        Command::InitCourse { out, part, level, no_book, course } => {
+            let init = if no_book { course::init } else { course::init_with_book };
+            init(&course.root()?, &part, level, &out).map(|()| 0)
         }
-        Command::Publish { out, part, course } => {
-            course::publish(&course.root()?, part.as_deref(), &out).map(|()| 0)
+        Command::Publish { out, part, no_book, course } => {
+            let publish = if no_book { course::publish } else { course::publish_with_book };
+            publish(&course.root()?, part.as_deref(), &out).map(|()| 0)
         }
         Command::ExportCourse { out } => Builtin::OWN.export(&out).map(|()| 0),
         Command::Jail => sandbox::check().map(|()| 0),

@@ -23,6 +23,9 @@ pub const OPEN_LEVEL_FILE: &str = "labs/grader/releases/open.zip";
 pub const HOW_TO_UPDATE: &str = "Run `make update`. If your tree has no such target, run `git fetch URL && git show \
     FETCH_HEAD:labs/update | sh -s URL` with the address of the course's repository.";
 
+/// The start of the rejection of a submission whose code the grader could not find or unpack.
+pub(crate) const UNREADABLE: &str = "The submission cannot be read";
+
 /// A submission after the submission rules were applied: the source tree to compile, or the reasons for
 /// rejection.
 #[derive(Default)]
@@ -118,10 +121,7 @@ impl Preparer {
             Ok(found) => found,
             Err(error) if intake::is_system_error(&error) => return Err(error),
             Err(error) => {
-                let notes = vec![Note::general(
-                    Effect::Rejected,
-                    format!("The submission cannot be read: {error:#}."),
-                )];
+                let notes = vec![Note::general(Effect::Rejected, format!("{UNREADABLE}: {error:#}."))];
                 return Ok(Prepared {
                     assembly: Assembly { notes, ..Assembly::default() },
                     ..Prepared::default()

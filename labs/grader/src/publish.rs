@@ -34,7 +34,8 @@ impl<'a> Repository<'a> {
             repository.git(&["init", "-q", "--initial-branch=main"])?;
         }
         if repository.git(&["rev-parse", "--verify", "HEAD"]).is_err() {
-            repository.git(&["add", "-A"])?;
+            // macOS leaves these files in folders, and changes them later.
+            repository.git(&["add", "-A", "--", ".", ":!*.DS_Store", ":(exclude,glob)**/._*"])?;
             repository.git(&["commit", "-q", "-m", "Hand out the course"])?;
         }
         let changes = repository.git(&["status", "--porcelain", "--untracked-files=no"])?;

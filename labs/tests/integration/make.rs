@@ -63,7 +63,7 @@ fn neither_make_nor_the_shell_evaluates_a_variable() {
         ("fixcheck", "PLAN RUNS"),
         ("handin", "PART"),
         ("grade", "PART SUBMISSION JSON COURSE KEY BASE JOBS"),
-        ("grade-all", "PART SUBMISSIONS OUT ROSTER"),
+        ("grade-all", "PART SUBMISSIONS OUT ROSTER COMPARE"),
         ("audit", "PART SUBMISSIONS OUT SAMPLE"),
         ("gradebook", "OUT ROSTER COURSE"),
         ("init-course", "OUT PART LEVEL"),

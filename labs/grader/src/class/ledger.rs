@@ -4,16 +4,16 @@
 //! This information is kept out of `grades.csv`, so that the columns and signatures of that file stay
 //! compatible with earlier releases.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 
-use crate::download::names::split_copy;
-use crate::download::{Download, Origin, Platform};
+use crate::download::names::{shorten, split_copy};
+use crate::download::{Details, Download, Origin, Platform, Submission};
 use crate::formats::put;
-use crate::gradebook::{Gradebook, VERSION, VERSION_FILE, check_version};
+use crate::gradebook::{Gradebook, VERSION, VERSION_FILE, check_version, plain};
 use crate::report::similar::Alike;
 use crate::roster::Roster;
 
@@ -28,12 +28,21 @@ pub struct Ledger {
     version: i64,
     /// The number of `grade-all` runs so far.
     pub runs: u32,
+    /// The number of runs in format 1, in which a later run stood for a later submission.
+    ordered_runs: u32,
     /// The assignment that `grade-all` graded last, such as `project2aa`.
     pub latest: String,
     /// The roster that the instructor supplied most recently.
     pub roster: Option<Roster>,
     /// The submission records of each graded assignment, by its name, such as `project2aa`.
     pub targets: BTreeMap<String, Target>,
+    /// The details of the submissions, by assignment and name. Format 1 had none.
+    details: BTreeMap<String, BTreeMap<String, Details>>,
+    /// The roster that an assignment was graded with, if a later roster has other teams.
+    former_teams: BTreeMap<String, Roster>,
+    /// Whether the roster was replaced after the file was read.
+    #[serde(skip)]
+    has_new_roster: bool,
 }
 
 /// The records of all submissions for one assignment, such as `project2aa`.
@@ -61,8 +70,7 @@ pub struct Record {
     pub has_code: bool,
     /// The reason why the last `grade-all` run produced no result for this submission, if it produced none.
     pub error: Option<String>,
-    /// A warning for the instructor about how this submission's files were chosen, for example that a newer
-    /// upload was not used. Usually empty.
+    /// The reason why the graded files may not be all of the student's work. Usually empty.
     pub remark: String,
     /// Who made the submission, and a number that orders it among the other submissions of the same students.
     pub origin: Origin,
@@ -73,7 +81,8 @@ impl Record {
         Record { run, source: source.to_owned(), has_code: true, error: None, remark: String::new(), origin }
     }
 
-    /// Returns whether this submission is known to be later than `other`.
+    /// Returns whether this submission is later than `other` by the rule of format 1, in which the order of
+    /// runs decides unless the platform gives an order. The gradebook applies it only to runs of that format.
     pub fn is_later_than(&self, other: &Record) -> bool {
         let [one, two] = [&self.origin, &other.origin];
         let is_comparable = one.platform == two.platform && one.position.is_some() && two.position.is_some();
@@ -110,8 +119,12 @@ impl Ledger {
                 std::fs::read_to_string(&file).with_context(damaged)?.parse().with_context(damaged)?;
             table.get("version").and_then(toml::Value::as_integer).with_context(damaged)?;
             ledger = table.try_into().with_context(damaged)?;
-            let students = ledger.roster.as_ref().map_or(&[][..], |roster| &roster.students);
-            ensure!(students.iter().flat_map(|s| &s.partners).all(|n| *n < students.len()), damaged());
+            for Roster { students } in ledger.roster.iter().chain(ledger.former_teams.values()) {
+                ensure!(students.iter().flat_map(|s| &s.partners).all(|n| *n < students.len()), damaged());
+            }
+        }
+        if ledger.version < 2 {
+            ledger.ordered_runs = ledger.runs;
         }
         ledger.version = VERSION;
         for grade in book.grades() {
@@ -127,11 +140,78 @@ impl Ledger {
 
     /// Replaces the list of students that is kept in `class.toml` with `roster`. Does nothing if `roster` is
     /// `None`. Students keep the ids that the old list had for them, so that their earlier submissions still
-    /// match.
+    /// match. Each assignment keeps its teams until [`Ledger::begin`] is called for it after this function.
     pub fn update_roster(&mut self, roster: Option<Roster>) {
         let Some(mut roster) = roster else { return };
-        roster.inherit(&self.roster.take().unwrap_or_default());
-        self.roster = Some(roster);
+        let former = self.roster.take().unwrap_or_default();
+        roster.inherit(&former);
+        if roster.with_teams_of(&former) != roster {
+            for target in self.targets.keys() {
+                self.former_teams.entry(target.clone()).or_insert_with(|| former.clone());
+            }
+        }
+        (self.roster, self.has_new_roster) = (Some(roster), true);
+    }
+
+    /// Gives the assignment that was graded last the teams of a roster that has just been supplied.
+    pub(super) fn use_new_teams(&mut self) {
+        if self.has_new_roster {
+            self.former_teams.remove(&self.latest);
+        }
+    }
+
+    pub(super) fn former_teams(&self, target: &str) -> Option<&Roster> {
+        self.former_teams.get(target)
+    }
+
+    pub(super) fn details(&self, target: &str, name: &str) -> Option<&Details> {
+        self.details.get(target)?.get(name)
+    }
+
+    pub(super) fn is_ordered_by_run(&self, record: &Record) -> bool {
+        record.run <= self.ordered_runs
+    }
+
+    /// Returns `download` with the names under which its submissions are stored for `target`. A submission
+    /// gets a suffix if other files from another folder have its name, so that neither result replaces the
+    /// other.
+    pub(crate) fn with_stored_names(&self, target: &str, download: &Download) -> Download {
+        download.renamed(|found, details| self.stored_name(target, &download.source, found, details))
+    }
+
+    fn stored_name(&self, target: &str, source: &str, found: &Submission, new: &Details) -> String {
+        let records = self.targets.get(target).map(|target| &target.submissions);
+        let Some((records, first)) = records.and_then(|all| Some((all, all.get(&found.name)?))) else {
+            return found.name.clone();
+        };
+        let prefix = format!("{}~", found.name);
+        let suffixed = records
+            .range(prefix.clone()..)
+            .map(|(name, _)| name)
+            .take_while(|name| name.starts_with(&prefix));
+        let known = [&found.name]
+            .into_iter()
+            .chain(suffixed)
+            .filter_map(|name| Some((name, self.details(target, name)?)));
+        let known: Vec<_> = known.filter(|(_, old)| old.name == found.name).collect();
+        let is_edited =
+            |old: &Details| old.sources == new.sources && old.time.zip(new.time).is_none_or(|(a, b)| a == b);
+        let same = known.iter().find(|(_, old)| old.content == new.content);
+        if let Some((name, _)) = same.or_else(|| known.iter().find(|(_, old)| is_edited(old))) {
+            return (*name).clone();
+        }
+        // Format 1 knows only the path, and the folder may have been moved since.
+        let (old, now) = (Path::new(&first.source), Path::new(source));
+        let is_same_source = old == now || !old.exists() && old.file_name() == now.file_name();
+        if found.path.is_none()
+            || !first.has_code
+            || self.details(target, &found.name).is_none() && is_same_source
+        {
+            return found.name.clone();
+        }
+        let folder = new.sources.first().and_then(|path| Path::new(path).file_name()).unwrap_or_default();
+        let name = shorten(&plain(&format!("{prefix}{}", folder.to_string_lossy())));
+        if records.contains_key(&name) { shorten(&format!("{name}~{}", new.content)) } else { name }
     }
 
     /// Records the start of a `grade-all` run for the assignment `target`. `download` holds the submissions
@@ -139,6 +219,9 @@ impl Ledger {
     pub fn begin(&mut self, target: &str, download: &Download) {
         self.runs += 1;
         self.latest = target.to_owned();
+        self.use_new_teams();
+        self.withdraw(target, download);
+        download.submissions.iter().for_each(|found| self.update_details(target, found, download));
         let Target { skipped, submissions, .. } = self.targets.entry(target.to_owned()).or_default();
         skipped.clone_from(&download.skipped);
         for found in &download.submissions {
@@ -154,16 +237,60 @@ impl Ledger {
         }
     }
 
+    /// Marks the earlier submissions that `download` shows to be renamed, superseded, or not code at all.
+    fn withdraw(&mut self, target: &str, download: &Download) {
+        let Some(Target { submissions: records, .. }) = self.targets.get(target) else { return };
+        let new = || download.submissions.iter().filter(|found| !records.contains_key(&found.name));
+        let contents: BTreeSet<_> =
+            new().filter_map(|found| Some(&download.details.get(&found.name)?.content)).collect();
+        let attachment = |origin: &Origin| origin.position.filter(|_| origin.platform == Platform::Canvas);
+        let is_anonymous = |origin: &Origin| origin.submitters.iter().all(|by| by.name.is_empty());
+        let named = download.submissions.iter().filter(|found| !is_anonymous(&found.origin));
+        let attachments: BTreeSet<u64> = named.filter_map(|found| attachment(&found.origin)).collect();
+        let skipped: BTreeSet<&String> = download.skipped.iter().map(|(name, _)| name).collect();
+        let details = self.details.entry(target.to_owned()).or_default();
+        for (name, record) in records.iter().filter(|(name, _)| !download.details.contains_key(*name)) {
+            let is_renamed = details.get(name).is_some_and(|old| {
+                old.sources.iter().eq([&download.source])
+                    && record.has_code
+                    && contents.contains(&old.content)
+            });
+            let is_revealed = is_anonymous(&record.origin)
+                && attachment(&record.origin).is_some_and(|id| attachments.contains(&id));
+            if is_renamed || is_revealed || skipped.contains(name) {
+                details.entry(name.clone()).or_default().is_withdrawn = true;
+            }
+        }
+    }
+
+    fn update_details(&mut self, target: &str, found: &Submission, download: &Download) {
+        let mut new = download.details.get(&found.name).cloned().unwrap_or_default();
+        // Moodle's worksheet of another assignment has the same groups, and an old worksheet the same
+        // students.
+        let mut known = self.details.values().filter_map(|all| all.get(&found.name));
+        if found.origin.platform == Platform::Moodle
+            && known.any(|old| old.time == new.time && old.content != new.content)
+        {
+            new.time = None;
+        }
+        let details = self.details.entry(target.to_owned()).or_default();
+        match details.get(&found.name) {
+            Some(old) if old.content == new.content => {
+                new.sources.extend(old.sources.iter().cloned());
+                new.time = old.time.into_iter().chain(new.time).min_by_key(|time| time.seconds());
+            }
+            Some(_) if found.path.is_none() => return,
+            _ => {}
+        }
+        details.insert(found.name.clone(), new);
+    }
+
     /// Records how the current `grade-all` run handled the submission `name`, which came from the bulk
     /// download at the path `source`. `outcome` is `Ok(true)` if it was graded, `Ok(false)` if its stored
     /// result was still current, and otherwise the reason why grading failed.
     pub fn finish(&mut self, name: &str, source: &str, outcome: Result<bool, String>) {
         let target = self.targets.get_mut(&self.latest);
         let Some(record) = target.and_then(|target| target.submissions.get_mut(name)) else { return };
-        // Other contents from another download are a new attempt, even though the name is the same.
-        if outcome != Ok(false) && record.source != source {
-            record.run = self.runs;
-        }
         (record.source, record.error) = (source.to_owned(), outcome.err());
     }
 

@@ -3,16 +3,28 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | [`ledger`] | remembers the roster, the submitters and the order of attempts |
+//! | [`ledger`] | remembers the roster, the submitters and the times of attempts |
+//! | `policy` | reads the instructor's deadlines, extensions, overrides and corrections |
+//! | `attempts` | orders a student's submissions in time |
 //! | `owners` | assigns submissions to students |
-//! | [`scores`] | chooses the submission that counts, and computes the points |
+//! | `choice` | chooses the submission that counts |
+//! | `cells` | computes the raw points, the penalty and the result of each part |
+//! | [`scores`] | combines these steps |
 //! | `export` | formats the CSV files |
+//! | `feedback` | writes a page for each student |
 //! | [`page`] | renders the HTML report for an assignment |
+//!
+//! All of them follow one rule: a cell is either right, or empty with an entry under "Needs action".
 
+mod attempts;
+mod cells;
+mod choice;
 mod export;
+mod feedback;
 pub mod ledger;
 mod owners;
 pub mod page;
+mod policy;
 pub mod scores;
 
 use std::path::Path;
@@ -21,14 +33,16 @@ use anyhow::{Context, Result, ensure};
 use labs::config::CourseConfig;
 use labs::manifest::Course;
 
+use crate::download::{Download, Submission};
 use crate::formats::put;
 use crate::gradebook::Gradebook;
 use crate::roster::Roster;
 use ledger::Ledger;
-use scores::Scores;
+use policy::Policy;
+use scores::{Class, Scores};
 
-/// The CSV files that [`write`] creates.
-const TABLES: [&str; 3] = ["gradebook.csv", "canvas.csv", "moodle.csv"];
+/// The error of a submission that a run has not reached.
+const INTERRUPTED: &str = "this submission is not graded yet: run `grade-all` again";
 
 /// Reads the list of the class's students from the CSV `file`. Also checks that the grader will not overwrite
 /// that file when it writes its own files to the output folder `out`.
@@ -39,11 +53,70 @@ pub fn read_roster(file: &Path, out: &Path) -> Result<Roster> {
     let roster = Roster::read(file)?;
     let path = file.canonicalize()?;
     ensure!(
-        !TABLES.iter().any(|table| out.join(table).canonicalize().is_ok_and(|table| table == path)),
+        !export::FILES.iter().any(|table| out.join(table).canonicalize().is_ok_and(|table| table == path)),
         "the grader would overwrite the roster {}: rename it, or move it out of the output folder",
         file.display()
     );
+    for name in policy::FILES {
+        let beside = path.with_file_name(name);
+        if beside != path
+            && beside.exists()
+            && std::fs::read(&beside).ok() != std::fs::read(out.join(name)).ok()
+        {
+            anstream::eprintln!(
+                "grader: warning: {} is not read: move it into {}",
+                beside.display(),
+                out.display()
+            );
+        }
+    }
     Ok(roster)
+}
+
+/// Checks the deadlines, overrides and other files that the instructor has put into the output folder `out`.
+/// The students in them are checked only when the gradebook is written.
+///
+/// # Errors
+/// A file is invalid.
+pub fn check_policy(out: &Path, course: &Course) -> Result<()> {
+    Policy::read(out, course).map(drop)
+}
+
+/// Records a run of `grade-all` on `download` for the assignment `target` in the folder `out`. If `roster` is
+/// given, it replaces the stored roster.
+///
+/// `grade` is called for each submission with code. It stores the result under the submission's name, and
+/// returns `false` if the stored result was still current. Its error is recorded for that submission alone.
+///
+/// # Errors
+/// The folder cannot be read or written.
+pub fn record_run(
+    out: &Path,
+    target: &str,
+    download: &Download,
+    roster: Option<Roster>,
+    mut grade: impl FnMut(&mut Gradebook, &Submission, &Path) -> Result<bool, String>,
+) -> Result<(Gradebook, Ledger)> {
+    let mut book = Gradebook::open(out)?;
+    let mut ledger = Ledger::open(out, &book)?;
+    let download = ledger.with_stored_names(target, download);
+    ledger.update_roster(roster);
+    ledger.begin(target, &download);
+    // If the run is interrupted, a result for other files of the same name must not count.
+    for (submission, _) in download.with_code() {
+        ledger.finish(&submission.name, &download.source, Err(INTERRUPTED.to_owned()));
+    }
+    ledger.save(out)?;
+    for (submission, path) in download.with_code() {
+        let outcome = grade(&mut book, submission, path);
+        let is_new = outcome != Ok(false);
+        ledger.finish(&submission.name, &download.source, outcome);
+        if is_new {
+            ledger.save(out)?;
+        }
+    }
+    ledger.save(out)?;
+    Ok((book, ledger))
 }
 
 /// Regenerates the gradebook's CSV files and the HTML reports from the results in the folder `out`, without
@@ -60,15 +133,16 @@ pub fn rewrite(out: &Path, roster: Option<Roster>, course: &Course, config: &Cou
     let book = Gradebook::open(out)?;
     let mut ledger = Ledger::open(out, &book)?;
     ledger.update_roster(roster);
+    ledger.use_new_teams();
     ledger.save(out)?;
     write(out, &book, &ledger, course, config)
 }
 
-/// Writes the gradebook's three CSV files, an HTML report for each graded assignment, and `index.html` for
-/// the assignment that was graded last.
+/// Applies the instructor's files in `out`, and writes the gradebook, the import files, the feedback, an HTML
+/// report for each graded assignment, and `index.html` for the assignment that was graded last.
 ///
 /// # Errors
-/// A file cannot be written.
+/// One of the instructor's files is invalid, or a file cannot be written.
 pub fn write(
     out: &Path,
     book: &Gradebook,
@@ -76,17 +150,19 @@ pub fn write(
     course: &Course,
     config: &CourseConfig,
 ) -> Result<Scores> {
-    let scores = Scores::compute(book, ledger, course, config);
-    let tables = [export::gradebook(&scores), export::canvas(&scores), export::moodle(&scores)];
-    for (file, rows) in TABLES.iter().zip(tables) {
-        put(&out.join(file), &export::csv(&rows).with_context(|| format!("cannot format {file}"))?)?;
+    let policy = Policy::read(out, course);
+    let class = policy.and_then(|policy| Class::compute(book, ledger, course, config, &policy));
+    let class = class.context("the gradebook was not updated; correct this, and run `make gradebook`")?;
+    for (file, text) in export::FILES.iter().zip(export::all(&class)?) {
+        put(&out.join(file), &text)?;
     }
-    for sheet in &scores.targets {
-        let page = page::render_class(&scores, sheet);
+    for (n, sheet) in class.scores.targets.iter().enumerate() {
+        let page = page::render_class(&class.scores, sheet);
         put(&out.join(page::page_of(&sheet.target)), &page)?;
         if sheet.target == ledger.latest {
             put(&out.join("index.html"), &page)?;
         }
+        feedback::write(out, &class, n)?;
     }
-    Ok(scores)
+    Ok(class.scores)
 }

@@ -1,124 +1,179 @@
 //! Assigns each submission to its students. The students come from the roster or, without a roster, are
 //! derived from the names of the submissions.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use super::ledger::{Ledger, Record, Target};
+use anyhow::{Context, Result, ensure};
+
+use super::attempts::Attempt;
+use super::policy::{Policy, SETTINGS, SUBMISSIONS};
 use crate::download::{Platform, Submitter, names};
-use crate::roster::{Roster, Student};
+use crate::roster::index::{Index, union};
+use crate::roster::matching::{Match, Matcher, title};
+use crate::roster::{Student, TEAM_MAX};
 
 /// The students who get credit for a submission, and the problems in identifying them.
-#[derive(Default)]
+#[derive(Default, PartialEq)]
 pub struct Owners {
     /// The students who get credit for the submission, as indices into the roster.
     pub students: Vec<usize>,
     /// One message for each submitter who could not be identified.
     pub problems: Vec<String>,
-    /// The roster indices of the possible matches for a submitter who could not be identified uniquely.
+    /// The students whom an ambiguous submitter may stand for.
     pub candidates: Vec<usize>,
+    /// Discrepancies that do not make a match uncertain.
+    pub notes: Vec<String>,
 }
 
-/// The students who get credit for each submission to one assignment, by the submission's name.
-pub type Assignment<'a> = BTreeMap<&'a str, Owners>;
-
-/// Matches submissions to students. Returns all students and, for each graded assignment in `ledger`, a map
-/// from its submissions to their students.
-pub fn assign(ledger: &Ledger) -> (Vec<Student>, Vec<Assignment<'_>>) {
-    match &ledger.roster {
-        Some(roster) => {
-            (roster.students.clone(), ledger.targets.values().map(|t| by_roster(roster, t)).collect())
-        }
-        None => by_submitters(ledger),
-    }
+/// The owners of the submissions for one assignment, and its teams.
+#[derive(PartialEq)]
+pub struct Assignment {
+    /// The owners of each submission.
+    pub owners: Vec<Owners>,
+    /// For each student, the others whose submissions count for that student too.
+    pub partners: Vec<Vec<usize>>,
 }
 
-fn submitters(target: &Target) -> impl Iterator<Item = (&Record, &Submitter)> {
-    target.submissions.values().flat_map(|record| record.origin.submitters.iter().map(move |by| (record, by)))
-}
-
-fn by_roster<'a>(roster: &Roster, target: &'a Target) -> Assignment<'a> {
+/// Matches `attempts` to the `students` of a roster.
+pub fn by_roster(students: &[Student], attempts: &[Attempt<'_>], policy: &Policy) -> Result<Assignment> {
+    let matcher = Matcher::new(students, submitters(attempts));
     // Two accounts that match one student are two people, so a match by name alone is not enough for them.
     let mut accounts = BTreeMap::<_, BTreeSet<_>>::new();
-    for (record, by) in submitters(target) {
-        if let [student] = roster.find(record.origin.platform, by).students[..] {
-            accounts
-                .entry((student, record.origin.platform))
-                .or_default()
-                .insert((&by.id, &by.login, &by.email));
-        }
-    }
-    let owners = |record: &Record| {
-        let (mut owners, platform) = (Owners::default(), record.origin.platform);
-        for by in &record.origin.submitters {
-            let (found, who) = (roster.find(platform, by), student(platform, by));
-            let team = roster.find_team(by);
-            match found.students[..] {
-                [] if !team.is_empty() => owners.students.extend(team),
-                [] => owners.problems.push(format!(
-                    "{} is not in the roster: add the student, or correct the id, login or name",
-                    who.title()
-                )),
-                [one] if !found.by_name || accounts[&(one, platform)].len() == 1 => owners.students.push(one),
-                _ => {
-                    let id = if by.id.is_empty() { String::new() } else { format!(" (id {})", by.id) };
-                    owners.problems.push(format!(
-                        "{}{id} is ambiguous, because several people have this name: add their ids to the \
-                         roster, or name the submission by login",
-                        who.title()
-                    ));
-                    owners.candidates.extend(found.students);
-                }
+    let mut matches: Vec<Vec<Match>> = Vec::new();
+    for attempt in attempts {
+        let (origin, is_assigned) = (&attempt.record.origin, attempt.assigned.is_some());
+        let found: Vec<Match> =
+            origin.submitters.iter().map(|by| matcher.person_or_team(origin.platform, by)).collect();
+        for (found, by) in found.iter().zip(&origin.submitters).filter(|_| !is_assigned) {
+            if let ([student], false) = (&found.students[..], by.name.is_empty()) {
+                accounts
+                    .entry((*student, origin.platform))
+                    .or_default()
+                    .insert((&by.id, &by.login, &by.email));
             }
         }
-        if record.origin.submitters.is_empty() {
+        matches.push(found);
+    }
+    let owners = |(attempt, matches): (&Attempt<'_>, Vec<Match>)| {
+        let (mut owners, origin) = (Owners::default(), &attempt.record.origin);
+        for (mut found, by) in matches.into_iter().zip(&origin.submitters) {
+            let is_shared = |n: &usize| accounts.get(&(*n, origin.platform)).is_some_and(|all| all.len() > 1);
+            if found.by_name && found.students.iter().any(is_shared) {
+                let problem = format!("{} is ambiguous, because several accounts have this name", title(by));
+                found = Match::uncertain(found.students, problem);
+            }
+            owners.students = union(owners.students, found.students);
+            owners.candidates.extend(found.candidates);
+            owners.problems.extend(found.problem);
+            owners.notes.extend(found.note);
+        }
+        if origin.submitters.is_empty() {
             owners.problems.push("the download does not say which student made this submission".to_owned());
         }
+        let advice = format!(". You can also name its students in {SUBMISSIONS}, or write `ignore` there");
+        owners.problems.iter_mut().for_each(|problem| problem.push_str(&advice));
         owners
     };
-    target.submissions.iter().map(|(name, record)| (name.as_str(), owners(record))).collect()
+    finish(students, attempts, attempts.iter().zip(matches).map(owners).collect(), policy)
 }
 
-fn by_submitters(ledger: &Ledger) -> (Vec<Student>, Vec<Assignment<'_>>) {
-    // Moodle numbers its participants separately for each assignment, so only the name links two targets.
-    let mut shared_names = BTreeSet::new();
-    for target in ledger.targets.values() {
-        let mut ids = BTreeMap::new();
-        for (_, by) in submitters(target) {
-            if *ids.entry(&by.name).or_insert(&by.id) != &by.id {
-                shared_names.insert(&by.name);
-            }
+/// Derives the students from the submitters of all assignments `targets`, and matches the submissions to
+/// them.
+pub fn by_submitters(
+    targets: &[Vec<Attempt<'_>>],
+    policy: &Policy,
+) -> Result<(Vec<Student>, Vec<Assignment>)> {
+    // Moodle and Brightspace have other numbers for each assignment, so only the name links two targets.
+    let mut shared_names = HashSet::new();
+    for attempts in targets {
+        let mut ids = HashMap::new();
+        for by in submitters(attempts) {
+            shared_names.extend((*ids.entry(&by.name).or_insert(&by.id) != &by.id).then_some(&by.name));
         }
     }
-    let (mut students, mut assignments) = (Vec::<Student>::new(), Vec::new());
-    for target in ledger.targets.values() {
-        let mut assignment = Assignment::new();
-        for (name, record) in &target.submissions {
-            let owners = assignment.entry(name).or_default();
+    let (mut students, mut known, mut owners) = (Vec::new(), HashMap::new(), Vec::new());
+    for attempts in targets {
+        let of = |attempt: &Attempt<'_>| {
+            let (mut owners, origin) = (Owners::default(), &attempt.record.origin);
             // A loose report may be anything, such as the assignment's text.
-            for by in record.origin.submitters.iter().filter(|_| record.has_code || !names::is_report(name)) {
-                let mut new = student(record.origin.platform, by);
-                if !shared_names.contains(&by.name) {
-                    new.moodle_id.clear();
-                }
-                let known = students.iter().position(|known| *known == new);
-                owners.students.push(known.unwrap_or(students.len()));
-                students.extend(known.is_none().then_some(new));
+            let is_submission = attempt.record.has_code || !names::is_report(attempt.name);
+            for by in origin.submitters.iter().filter(|_| is_submission && attempt.assigned.is_none()) {
+                let new = student(origin.platform, by, shared_names.contains(&by.name));
+                owners.students.push(*known.entry(format!("{new:?}")).or_insert_with(|| {
+                    students.push(new);
+                    students.len() - 1
+                }));
             }
-        }
-        assignments.push(assignment);
+            owners
+        };
+        owners.push(attempts.iter().map(of).collect());
     }
-    (students, assignments)
+    let assignments =
+        targets.iter().zip(owners).map(|(attempts, owners)| finish(&students, attempts, owners, policy));
+    let assignments = assignments.collect::<Result<_>>()?;
+    Ok((students, assignments))
+}
+
+fn submitters<'a>(attempts: &'a [Attempt<'_>]) -> impl Iterator<Item = &'a Submitter> {
+    attempts.iter().flat_map(|attempt| &attempt.record.origin.submitters)
+}
+
+/// Applies the instructor's corrections to `owners`, and forms the teams.
+fn finish(
+    students: &[Student],
+    attempts: &[Attempt<'_>],
+    mut owners: Vec<Owners>,
+    policy: &Policy,
+) -> Result<Assignment> {
+    let index = Index::new(students);
+    for (attempt, owners) in attempts.iter().zip(&mut owners) {
+        if let Some(row) = attempt.assigned {
+            *owners = Owners {
+                students: named(&index, &row.students).context(row.at.clone())?,
+                ..Owners::default()
+            };
+        }
+    }
+    let partners = |(n, student): (usize, &Student)| {
+        let mut partners = match policy.teams {
+            Some(true) => union(student.partners.clone(), index.by_team(&student.team)),
+            Some(false) => Vec::new(),
+            None => student.partners.clone(),
+        };
+        partners.retain(|other| *other != n);
+        ensure!(
+            partners.len() < TEAM_MAX || policy.teams != Some(true),
+            "the team `{}` has {} students, and the limit is {TEAM_MAX}: if the roster lists tutorial \
+             groups, write `teams = false` in {SETTINGS}",
+            student.team,
+            partners.len() + 1
+        );
+        Ok(partners)
+    };
+    Ok(Assignment { owners, partners: students.iter().enumerate().map(partners).collect::<Result<_>>()? })
+}
+
+/// Returns the students whom a cell in one of the instructor's files names: one or more students, or a team.
+pub fn named(index: &Index<'_>, cell: &str) -> Result<Vec<usize>> {
+    // A mistyped student id must not select a team that has a number as its name.
+    let team = if cell.contains(char::is_alphabetic) { index.by_team(cell) } else { Vec::new() };
+    let people =
+        index.people("student", cell).or_else(|error| if team.is_empty() { Err(error) } else { Ok(team) })?;
+    ensure!(!people.is_empty(), "`{cell}` names no student: write an id, a login or a name");
+    Ok(people)
 }
 
 /// Creates a student record from the submitter `by`. `platform` determines which kind of id the submitter
-/// has.
-fn student(platform: Platform, by: &Submitter) -> Student {
+/// has. An id that is valid for only one assignment is kept only if it `is_needed` to tell two students
+/// apart.
+fn student(platform: Platform, by: &Submitter, is_needed: bool) -> Student {
     let Submitter { name, id, login, email, label } = by.clone();
+    let temporary_id = if is_needed { id.clone() } else { String::new() };
     let student = Student { name, login, email, ..Student::default() };
     match platform {
-        Platform::Plain => Student { name: label, ..student },
+        Platform::Plain if student.name.is_empty() => Student { name: label, ..student },
         Platform::Canvas => Student { canvas_id: id, ..student },
-        Platform::Moodle => Student { moodle_id: id, ..student },
+        Platform::Moodle | Platform::Plain => Student { moodle_id: temporary_id, ..student },
         Platform::Blackboard | Platform::Gradescope => Student { id, ..student },
     }
 }

@@ -1,8 +1,11 @@
 //! The instructor's HTML report on a class for one assignment: its submissions, the gradebook, and links to
 //! the reports for other assignments.
 
+use std::collections::HashMap;
+
 use maud::{Markup, html};
 
+use super::export;
 use super::scores::{Scores, Sheet, number};
 use crate::report::actions::actions;
 use crate::report::entry::row_id;
@@ -14,10 +17,9 @@ pub fn render_class(scores: &Scores, sheet: &Sheet) -> String {
     let top = html! {
         (links(scores, sheet)) (actions(&sheet.actions)) (students(scores, sheet))
     };
-    let file = |name: &str| {
-        let at = sheet.entries.iter().position(|entry| entry.name == name);
-        at.map_or(String::new(), |at| sheet.files[at].clone())
-    };
+    let files: HashMap<&str, &String> =
+        sheet.entries.iter().map(|entry| &*entry.name).zip(&sheet.files).collect();
+    let file = |name: &str| files.get(name).map_or(String::new(), |file| (*file).clone());
     page(&sheet.target, &sheet.entries, &sheet.similar, &top, &file)
 }
 
@@ -34,7 +36,7 @@ fn links(scores: &Scores, current: &Sheet) -> Markup {
                 @if sheet.target == current.target { strong { (sheet.target) } }
                 @else { a href=(href(&page_of(&sheet.target))) { (sheet.target) } }
             }
-            @for file in ["gradebook.csv", "canvas.csv", "moodle.csv"] { a href=(file) { (file) } }
+            @for file in export::FILES { a href=(file) { (file) } }
         }
     }
 }

@@ -1,20 +1,22 @@
-//! Chooses which submission determines each student's grade for each assignment, and computes the points of
-//! each part.
+//! Computes the gradebook of a class from its results and the instructor's policy.
 
-use std::collections::BTreeSet;
+use std::collections::HashMap;
 
-use anyhow::Context;
+use anyhow::Result;
 use labs::config::CourseConfig;
 use labs::manifest::Course;
 
-use super::ledger::{Ledger, Record, Target};
-use super::owners::{self, Assignment, Owners};
-use crate::formats::result::Report;
-use crate::gradebook::{Gradebook, Standing};
-use crate::report::actions::{failure, reviews};
+use super::attempts::Attempt;
+use super::cells::{Cell, Column, Exceptions, Term, round};
+use super::choice::{Choice, Submissions};
+use super::ledger::Ledger;
+use super::owners::{self, Assignment};
+use super::policy::{Policy, SETTINGS, SUBMISSIONS};
+use crate::download::names::Site;
+use crate::gradebook::Gradebook;
 #[doc(hidden)]
 pub use crate::report::actions_of;
-use crate::report::similar::Alike;
+use crate::report::similar::{self, Alike};
 use crate::report::{Action, Entry, Problem};
 use crate::roster::Student;
 
@@ -32,8 +34,8 @@ pub struct Scores {
 pub struct Row {
     /// The name and ids of the student whose points this row holds.
     pub student: Student,
-    /// This student's weighted points for each graded part, in the order of [`Scores::parts`]. An element is
-    /// `None` if the points for that part are not known.
+    /// This student's weighted points for each graded part after penalties and overrides, in the order of
+    /// [`Scores::parts`]. An element is `None` if the points for that part are not known.
     pub values: Vec<Option<f64>>,
     /// Notes for the instructor that explain why a grade is zero or missing, or that it comes from a
     /// partner's submission.
@@ -70,17 +72,16 @@ pub struct Sheet {
     pub similar: Vec<Alike>,
 }
 
-/// The result of choosing which submission determines one student's grade for one assignment.
-#[derive(Clone, Copy)]
-enum Choice {
-    /// One of the student's submissions counts for the grade. The first value is its index in the
-    /// assignment's list of submissions. The second says which run of the command `grader grade-all` first
-    /// saw it.
-    Entry(usize, u32),
-    Missing,
-    /// The student has submitted, or may have, but the grader cannot tell which submission should determine
-    /// the grade.
-    Undecided,
+/// The gradebook with the details that only its files need.
+pub(super) struct Class {
+    pub scores: Scores,
+    /// The graded parts, in the order of [`Scores::parts`].
+    pub columns: Vec<Column>,
+    /// The cells of each row.
+    pub cells: Vec<Vec<Cell>>,
+    /// For each assignment and each of its entries, the platform that takes feedback and the path that it
+    /// expects.
+    pub uploads: Vec<Vec<Option<(Site, String)>>>,
 }
 
 /// Formats points with at most two decimals; unknown points are empty.
@@ -89,224 +90,206 @@ pub fn number(value: Option<f64>) -> String {
     value.map_or(String::new(), |value| (round(value) + 0.0).to_string())
 }
 
-fn round(value: f64) -> f64 {
-    (value * 100.0).round() / 100.0
-}
-
 impl Scores {
-    /// Computes each student's weighted points from the per-submission results in `book`.
+    /// Computes each student's weighted points from the per-submission results in `book`, without the
+    /// deadlines and overrides that [`super::write`] applies.
     pub fn compute(book: &Gradebook, ledger: &Ledger, course: &Course, config: &CourseConfig) -> Scores {
-        let (students, assignments) = owners::assign(ledger);
-        let row =
-            |student: &Student| Row { student: student.clone(), values: Vec::new(), remarks: Vec::new() };
-        let mut scores =
-            Scores { parts: Vec::new(), rows: students.iter().map(row).collect(), targets: Vec::new() };
-        let mut outcomes = Vec::new();
-        for ((name, target), assignment) in ledger.targets.iter().zip(&assignments) {
-            let mut sheet = Sheet::load(book, name, target, assignment, &students);
-            let parts = config.target(course, name).map(|(_, parts)| parts).unwrap_or_default();
-            let mut choices = Vec::new();
-            for (n, row) in scores.rows.iter_mut().enumerate() {
-                let (choice, remark) = sheet.choose(n, &students, target, assignment);
-                if !remark.is_empty() && !parts.is_empty() {
-                    row.remarks.push(format!("{}: {remark}", name.trim_start_matches("project")));
+        let class = Class::compute(book, ledger, course, config, &Policy::default());
+        class.expect("only the instructor's files can contain mistakes").scores
+    }
+}
+
+impl Class {
+    /// Computes the gradebook. Fails if `policy` names a student who does not exist, or contradicts itself.
+    pub fn compute(
+        book: &Gradebook,
+        ledger: &Ledger,
+        course: &Course,
+        config: &CourseConfig,
+        policy: &Policy,
+    ) -> Result<Class> {
+        let (students, targets) = assign(book, ledger, policy)?;
+        let (targets, notes): (Vec<Submissions<'_>>, Vec<Vec<Action>>) = targets.into_iter().unzip();
+        let choose = |all: &Submissions<'_>| (0..students.len()).map(|n| all.choose(n, policy)).collect();
+        let choices: Vec<Vec<Choice>> = targets.iter().map(choose).collect();
+        let (columns, exceptions) = (columns(ledger, course, config), Exceptions::new(policy, &students)?);
+        let cells_of = |student| {
+            let targets = targets.iter().zip(choices.iter().map(|choices| &choices[student])).collect();
+            Term { student, policy, exceptions: &exceptions, targets }.cells(&columns)
+        };
+        let cells: Vec<Vec<Cell>> = (0..students.len()).map(cells_of).collect();
+        let row = |(student, cells): (Student, &Vec<Cell>)| Row {
+            student,
+            values: cells.iter().map(|cell| cell.result).collect(),
+            remarks: Vec::new(),
+        };
+        let rows = students.into_iter().zip(&cells).map(row).collect();
+        let parts = columns.iter().map(|column| (column.part.clone(), column.weight)).collect();
+        let mut class = Class {
+            scores: Scores { parts, rows, targets: Vec::new() },
+            columns,
+            cells,
+            uploads: Vec::new(),
+        };
+        for (((name, submissions), choices), notes) in
+            ledger.targets.keys().zip(targets).zip(&choices).zip(notes)
+        {
+            let with_code = submissions.attempts.iter().filter(|attempt| attempt.record.has_code);
+            class.uploads.push(with_code.map(|attempt| attempt.details?.feedback.clone()).collect());
+            let mut sheet = Sheet::new(book, ledger, name, submissions, choices);
+            sheet.actions.extend(notes);
+            class.add_sheet(sheet, choices);
+        }
+        class.explain_cells();
+        Ok(class)
+    }
+
+    /// Adds an assignment, with the remarks and actions that the students' `choices` call for.
+    fn add_sheet(&mut self, mut sheet: Sheet, choices: &[Choice]) {
+        let target = self.scores.targets.len();
+        for ((row, cells), choice) in self.scores.rows.iter_mut().zip(&self.cells).zip(choices) {
+            let mut own =
+                self.columns.iter().zip(cells).filter(|(column, _)| column.targets.contains(&target));
+            // An override settles the matter.
+            if !choice.remark.is_empty() && own.any(|(_, cell)| !cell.is_overridden) {
+                row.remarks.push(format!(
+                    "{}: {}",
+                    sheet.target.trim_start_matches("project"),
+                    choice.remark
+                ));
+                let (who, what) = (row.student.title().to_owned(), choice.remark.clone());
+                sheet.actions.extend(choice.problem.map(|problem| Action { problem, who, what }));
+            }
+        }
+        self.scores.targets.push(sheet);
+    }
+
+    /// Adds the remarks and actions that concern single cells.
+    fn explain_cells(&mut self) {
+        for (row, cells) in self.scores.rows.iter_mut().zip(&self.cells) {
+            for (column, cell) in self.columns.iter().zip(cells) {
+                let adjustment = cell.adjustment.iter().map(|text| (None, text));
+                for (problem, text) in
+                    cell.remarks.iter().map(|(problem, text)| (*problem, text)).chain(adjustment)
+                {
+                    let (who, what) = (row.student.title().to_owned(), format!("{}: {text}", column.part));
+                    row.remarks.push(what.clone());
+                    let sheets = self.scores.targets.iter_mut().enumerate();
+                    let is_concerned =
+                        |n: &usize| cell.target.map_or(column.targets.contains(n), |own| own == *n);
+                    for (_, sheet) in sheets.filter(|(n, _)| is_concerned(n)) {
+                        sheet.actions.extend(problem.map(|problem| Action {
+                            problem,
+                            who: who.clone(),
+                            what: what.clone(),
+                        }));
+                    }
                 }
-                sheet.counted.push(if let Choice::Entry(entry, _) = choice { Some(entry) } else { None });
-                choices.push(choice);
-            }
-            sheet.add_problems(target, assignment);
-            scores.targets.push(sheet);
-            outcomes.push((parts, choices));
-        }
-        for part in config.graded_parts(course) {
-            let covers = |at: &usize| outcomes[*at].0.iter().any(|covered| covered.id == part.id);
-            let covering: Vec<usize> = (0..outcomes.len()).filter(covers).collect();
-            if covering.is_empty() {
-                continue;
-            }
-            scores.parts.push((part.id.clone(), config.weight(part)));
-            for (n, row) in scores.rows.iter_mut().enumerate() {
-                let choices = covering.iter().map(|at| (&scores.targets[*at], outcomes[*at].1[n]));
-                let share = latest_share(choices.collect(), &part.id, &mut row.remarks);
-                row.values.push(share.map(|share| round(share * config.weight(part))));
             }
         }
-        scores
     }
 }
 
-/// Returns the fraction of the points of `part` that a student has earned, or `None` if it is unknown.
-///
-/// Several assignments can include the same part, such as `2a` and `2aa`. `choices` holds the student's
-/// submission for each of them, and the one that arrived last is used. Notes for the instructor are added to
-/// `remarks`.
-fn latest_share(choices: Vec<(&Sheet, Choice)>, part: &str, remarks: &mut Vec<String>) -> Option<f64> {
-    let mut submitted = Vec::new();
-    for (sheet, choice) in choices {
-        match choice {
-            Choice::Entry(entry, run) => submitted.push((run, sheet, &sheet.entries[entry])),
-            Choice::Missing => {}
-            Choice::Undecided => return None,
+/// Returns the graded parts that have submissions.
+fn columns(ledger: &Ledger, course: &Course, config: &CourseConfig) -> Vec<Column> {
+    let parts = |name: &String| config.target(course, name).map(|(_, parts)| parts).unwrap_or_default();
+    let targets: Vec<_> = ledger.targets.keys().map(parts).collect();
+    let columns = config.graded_parts(course).map(|part| Column {
+        part: part.id.clone(),
+        weight: config.weight(part),
+        targets: (0..targets.len()).filter(|n| targets[*n].iter().any(|other| other.id == part.id)).collect(),
+    });
+    columns.filter(|column| !column.targets.is_empty()).collect()
+}
+
+/// The submissions for an assignment, and the notes for the instructor that concern all of them.
+type Matched<'a> = (Submissions<'a>, Vec<Action>);
+
+/// Returns all students, and the submissions of each assignment with their owners.
+fn assign<'a>(
+    book: &Gradebook,
+    ledger: &'a Ledger,
+    policy: &'a Policy,
+) -> Result<(Vec<Student>, Vec<Matched<'a>>)> {
+    let review = |who: &str, what| Action { problem: Problem::Review, who: who.to_owned(), what };
+    let all = ledger.targets.keys().map(|target| Attempt::all(ledger, target, policy));
+    let all = all.map(|(attempts, unused)| {
+        (attempts, unused.into_iter().map(|what| review(SUBMISSIONS, what)).collect())
+    });
+    let (attempts, notes): (Vec<Vec<Attempt<'_>>>, Vec<Vec<Action>>) = all.unzip();
+    let Some(roster) = &ledger.roster else {
+        let (students, assignments) = owners::by_submitters(&attempts, policy)?;
+        let targets = attempts.into_iter().zip(assignments);
+        let targets = targets
+            .map(|(attempts, assignment)| Submissions::new(book, attempts, assignment, students.clone()));
+        let targets = targets.zip(notes).collect();
+        return Ok((students, targets));
+    };
+    let mut targets = Vec::new();
+    for ((target, attempts), mut notes) in ledger.targets.keys().zip(attempts).zip(notes) {
+        let former = ledger.former_teams(target).map(|former| roster.with_teams_of(former).students);
+        let students = former.clone().unwrap_or_else(|| roster.students.clone());
+        let assignment = owners::by_roster(&students, &attempts, policy)?;
+        let is_same = |now: Assignment| now == assignment;
+        if former.is_some() && !owners::by_roster(&roster.students, &attempts, policy).is_ok_and(is_same) {
+            let what = "this assignment keeps the teams of the roster that it was graded with: to change \
+                        them, run `grade-all` for it with the roster";
+            notes.push(review("the roster", what.to_owned()));
         }
+        let has_shared = |student: &Student| !student.team.is_empty() && !student.partners.is_empty();
+        let is_old = |attempt: &Attempt<'_>| attempt.details.is_none();
+        if policy.teams.is_none() && students.iter().any(has_shared) && attempts.iter().any(is_old) {
+            let what = format!(
+                "students with the same team or group share their points: confirm this with `teams = true` \
+                 in {SETTINGS}, or write `teams = false`"
+            );
+            notes.push(review("the roster", what));
+        }
+        targets.push((Submissions::new(book, attempts, assignment, students), notes));
     }
-    let Some((_, sheet, entry)) = submitted.iter().max_by_key(|(run, ..)| *run) else { return Some(0.0) };
-    let counted = share(entry, part);
-    if submitted.iter().any(|(.., other)| share(other, part) != counted) {
-        remarks.push(format!("{part}: the later result from {} is used for the grade", sheet.target));
-    }
-    if counted.is_none() && entry.grade().is_some() {
-        remarks.push(format!("{part}: the submission's result does not include this part; grade it again"));
-    }
-    counted
-}
-
-fn share(entry: &Entry, part: &str) -> Option<f64> {
-    let (grade, report) = entry.grade()?;
-    match report.parts.iter().find(|points| points.part == part) {
-        Some(points) => Some(f64::from(points.points) / f64::from(points.max.max(1))),
-        None => matches!(grade.status, Standing::Broken | Standing::Refused).then_some(0.0),
-    }
-}
-
-/// Returns the id and the points of each part in which a submission earned points, for comparing two
-/// submissions. Returns `None` if the submission has no result.
-fn points(entry: &Entry) -> Option<Vec<(&str, u32)>> {
-    let earned = entry.grade()?.1.parts.iter().filter(|part| part.points > 0);
-    Some(earned.map(|part| (part.part.as_str(), part.points)).collect())
+    Ok((roster.students.clone(), targets))
 }
 
 impl Sheet {
-    fn load(
+    fn new(
         book: &Gradebook,
+        ledger: &Ledger,
         name: &str,
-        target: &Target,
-        owners: &Assignment<'_>,
-        students: &[Student],
+        submissions: Submissions<'_>,
+        choices: &[Choice],
     ) -> Sheet {
-        let (mut entries, mut files) = (Vec::new(), Vec::new());
-        for (submission, record) in target.submissions.iter().filter(|(_, record)| record.has_code) {
-            let grade = book.grade_for(submission, name);
-            let read = || {
-                let grade = grade.context("this submission is not graded yet: run `grade-all` again")?;
-                anyhow::Ok((grade.clone(), Report::read(&book.result(grade)?)?))
-            };
-            let graded =
-                record.error.clone().map_or_else(|| read().map_err(|error| format!("{error:#}")), Err);
-            entries.push(Entry { name: submission.clone(), graded });
-            files.push(grade.map(|grade| book.file(grade)).unwrap_or_default());
-        }
-        let team = |name: &String| -> BTreeSet<usize> {
-            let own = owners.get(name.as_str()).into_iter().flat_map(|owners| &owners.students);
-            own.flat_map(|n| students[*n].partners.iter().chain([n])).copied().collect()
+        let (target, actions) = (&ledger.targets[name], submissions.problems(choices));
+        let has_code = |n: &usize| submissions.attempts[*n].record.has_code;
+        let shown: Vec<usize> = (0..submissions.attempts.len()).filter(has_code).collect();
+        let position = |choice: &Choice| shown.binary_search(choice.counted.as_ref()?.first()?).ok();
+        let file =
+            |n: &usize| book.grade_for(submissions.attempts[*n].name, name).map(|grade| book.file(grade));
+        let teams: HashMap<&str, _> =
+            shown.iter().map(|n| (submissions.attempts[*n].name, submissions.team_of(*n))).collect();
+        let is_relevant = |pair: &&Alike| match pair.names.each_ref().map(|name| teams.get(&**name)) {
+            [Some(one), Some(other)] => one.is_disjoint(other),
+            // The other side is another class or a solution, unless it is a submission that no longer counts.
+            _ => pair
+                .names
+                .iter()
+                .all(|name| teams.contains_key(&**name) || !target.submissions.contains_key(name)),
         };
-        let mut similar = target.similar.clone();
-        similar.retain(|pair| team(&pair.names[0]).is_disjoint(&team(&pair.names[1])));
-        let (target, skipped) = (name.to_owned(), target.skipped.clone());
-        Sheet { target, entries, files, counted: Vec::new(), actions: Vec::new(), skipped, similar }
-    }
-
-    /// Chooses the submission that determines the grade of the student with index `n`, and returns it with a
-    /// remark for the gradebook.
-    fn choose(
-        &mut self,
-        n: usize,
-        students: &[Student],
-        target: &Target,
-        owners: &Assignment<'_>,
-    ) -> (Choice, String) {
-        let student = &students[n];
-        let record = |entry: usize| &target.submissions[&self.entries[entry].name];
-        let owners_of = |entry: usize| &owners[self.entries[entry].name.as_str()];
-        let is_own = |entry: &usize| owners_of(*entry).students.contains(&n);
-        let is_shared =
-            |entry: &usize| student.partners.iter().any(|m| owners_of(*entry).students.contains(m));
-        let team: Vec<usize> =
-            (0..self.entries.len()).filter(|entry| is_own(entry) || is_shared(entry)).collect();
-        let latest = latest(&team, record);
-        let own: Vec<usize> = latest.iter().copied().filter(is_own).collect();
-        let differ =
-            |all: &[usize]| all.iter().any(|e| points(&self.entries[*e]) != points(&self.entries[all[0]]));
-        let names =
-            latest.iter().map(|entry| self.entries[*entry].name.as_str()).collect::<Vec<_>>().join(", ");
-        let conflict =
-            format!("the submissions {names} have different points, and it is unknown which is the latest");
-        let candidates = if own.is_empty() { &latest } else { &own };
-        let has = |is_meant: &dyn Fn(&Owners) -> bool| owners.values().any(is_meant);
-        let is_candidate = |m: &usize| *m == n || student.partners.contains(m);
-        let (choice, problem, remark) = match candidates.first() {
-            None if has(&|owners| owners.candidates.iter().any(is_candidate)) => (
-                Choice::Undecided,
-                None,
-                "a submission with an ambiguous name may belong to this student".to_owned(),
-            ),
-            None if has(&|owners| owners.students.contains(&n)) => (
-                Choice::Missing,
-                Some(Problem::Missing),
-                "the submission contains no code: it is empty or has only documents".to_owned(),
-            ),
-            None => (Choice::Missing, Some(Problem::Missing), "no submission".to_owned()),
-            Some(_) if differ(candidates) => (Choice::Undecided, Some(Problem::Conflict), conflict),
-            Some(entry) => {
-                let remarks = [
-                    failure(&self.entries[*entry]).map(|(problem, _)| problem.title().to_lowercase()),
-                    (!is_own(entry)).then(|| {
-                        format!(
-                            "the partner's submission {} is used for the grade",
-                            self.entries[*entry].name
-                        )
-                    }),
-                    differ(&latest).then_some(conflict),
-                ];
-                let remark = remarks.into_iter().flatten().collect::<Vec<_>>().join(", ");
-                (
-                    Choice::Entry(*entry, record(*entry).run),
-                    differ(&latest).then_some(Problem::Conflict),
-                    remark,
-                )
-            }
-        };
-        let action = |problem| Action { problem, who: student.title().to_owned(), what: remark.clone() };
-        self.actions.extend(problem.map(action));
-        (choice, remark)
-    }
-
-    /// Adds the problems of each submission, such as a compile error or an unknown submitter, to the
-    /// instructor's to-do list. Compile errors, rejections and review notes of superseded attempts are left
-    /// out.
-    fn add_problems(&mut self, target: &Target, owners: &Assignment<'_>) {
-        for (name, record) in &target.submissions {
-            let (owners, at) =
-                (&owners[name.as_str()], self.entries.iter().position(|entry| entry.name == *name));
-            let mut problems: Vec<_> =
-                owners.problems.iter().map(|why| (Problem::Unmatched, why.clone())).collect();
-            if at.is_none() && owners.students.is_empty() {
-                problems = vec![(
-                    Problem::Missing,
-                    "only a document and no code was submitted under this name".to_owned(),
-                )];
-            }
-            let is_superseded = |n: &usize| self.counted[*n].is_some_and(|counted| Some(counted) != at);
-            let matters = owners.students.is_empty() || !owners.students.iter().all(is_superseded);
-            if let Some(entry) = at.map(|at| &self.entries[at]) {
-                problems
-                    .extend(failure(entry).filter(|(problem, _)| matters || *problem == Problem::NotGraded));
-                problems.extend(reviews(entry).filter(|_| matters));
-            }
-            problems.extend((!record.remark.is_empty()).then(|| (Problem::Review, record.remark.clone())));
-            self.actions.extend(problems.into_iter().map(|(problem, what)| Action {
-                problem,
-                who: name.clone(),
-                what,
-            }));
+        let similar = target.similar.iter().filter(is_relevant).take(similar::PAIRS_MAX).cloned().collect();
+        let (files, counted) = (
+            shown.iter().map(|n| file(n).unwrap_or_default()).collect(),
+            choices.iter().map(position).collect(),
+        );
+        let entries = submissions.entries.into_iter().zip(&submissions.attempts);
+        let entries =
+            entries.filter_map(|(entry, attempt)| attempt.record.has_code.then_some(entry)).collect();
+        Sheet {
+            target: name.to_owned(),
+            entries,
+            files,
+            counted,
+            actions,
+            skipped: target.skipped.clone(),
+            similar,
         }
     }
-}
-
-/// Returns the most recent of the submissions `entries`. Their order is only partly known, so there may be
-/// several: each one that is not known to be older than another. If the information about their order is
-/// contradictory, returns all of `entries`.
-fn latest<'a>(entries: &[usize], record: impl Fn(usize) -> &'a Record) -> Vec<usize> {
-    let is_latest = |entry: &usize| !entries.iter().any(|other| record(*other).is_later_than(record(*entry)));
-    let latest: Vec<usize> = entries.iter().copied().filter(is_latest).collect();
-    if latest.is_empty() { entries.to_vec() } else { latest }
 }

@@ -7,13 +7,17 @@ use anyhow::{Context, Result};
 use yaml_rust2::{Yaml, YamlLoader};
 
 use super::{Origin, Platform, Submitter};
+use crate::time::Time;
 
 /// Name of the metadata file.
 pub const FILE: &str = "submission_metadata.yml";
+/// The difference between [`Time::seconds`] and the positions in stored gradebooks, which count from the end
+/// of February of the year 0.
+const EPOCH_SECONDS: i64 = 59 * 24 * 60 * 60;
 
-/// Returns the submitters and the attempt order of each submission in the Gradescope export `folder`, by
+/// Returns the submitters and the time of each submission in the Gradescope export `folder`, by
 /// folder name. The map is empty if the export has no metadata file.
-pub fn read(folder: &Path) -> Result<BTreeMap<String, Origin>> {
+pub fn read(folder: &Path) -> Result<BTreeMap<String, (Origin, Option<Time>)>> {
     let file = folder.join(FILE);
     if !file.is_file() {
         return Ok(BTreeMap::new());
@@ -27,18 +31,20 @@ pub fn read(folder: &Path) -> Result<BTreeMap<String, Origin>> {
     Ok(submissions.iter().map(|(name, about)| (scalar(name), origin(about))).collect())
 }
 
-fn origin(about: &Yaml) -> Origin {
+fn origin(about: &Yaml) -> (Origin, Option<Time>) {
     let submitter = |person: &Yaml| Submitter {
         name: scalar(&person[":name"]),
         id: scalar(&person[":sid"]),
         email: scalar(&person[":email"]),
         ..Submitter::default()
     };
-    Origin {
+    let time = Time::parse(&scalar(&about[":created_at"])).ok();
+    let origin = Origin {
         platform: Platform::Gradescope,
-        position: seconds(&scalar(&about[":created_at"])),
+        position: time.and_then(|time| u64::try_from(time.seconds() - EPOCH_SECONDS).ok()),
         submitters: about[":submitters"].as_vec().into_iter().flatten().map(submitter).collect(),
-    }
+    };
+    (origin, time)
 }
 
 fn scalar(value: &Yaml) -> String {
@@ -49,30 +55,14 @@ fn scalar(value: &Yaml) -> String {
     }
 }
 
-/// Converts a time such as `2026-03-01 23:59:01.123 -08:00` to seconds since an arbitrary fixed day, in UTC.
-/// The result is only used to order submissions by time.
-fn seconds(time: &str) -> Option<u64> {
-    let field = |from: usize, to: usize| time.get(from..to)?.parse::<i64>().ok();
-    let (year, month, day) = (field(0, 4)?, field(5, 7)?, field(8, 10)?);
-    // Years start in March here, so that the leap day is the last day of a year.
-    let (year, month) = if month < 3 { (year - 1, month + 9) } else { (year, month - 3) };
-    let days = year * 365 + year / 4 - year / 100 + year / 400 + (month * 153 + 2) / 5 + day;
-    let rest = time.get(19..)?;
-    let zone = rest.find(['+', '-']).and_then(|at| rest[at..].replace(':', "").parse::<i16>().ok());
-    let zone = i64::from(zone.unwrap_or(0));
-    let minutes = (days * 24 + field(11, 13)? - zone / 100) * 60 + field(14, 16)? - zone % 100;
-    u64::try_from(minutes * 60 + field(17, 19)?).ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn times_are_compared_in_utc() {
-        let utc = seconds("2028-03-01 07:30:00.5 Z").unwrap();
-        assert_eq!(seconds("2028-02-29 23:30:00.123456000 -08:00"), Some(utc));
-        assert_eq!(seconds("2028-03-01T13:00:01+05:30"), Some(utc + 1));
-        assert_eq!(seconds("yesterday"), None);
+    fn positions_are_those_of_stored_gradebooks() {
+        let about = YamlLoader::load_from_str(":created_at: 2028-02-29 23:30:00.123456000 -08:00").unwrap();
+        // The 1st of March 2028 is day 740,713, and the time is 07:30 UTC.
+        assert_eq!(origin(&about[0]).0.position, Some((740_713 * 24 + 7) * 3600 + 1800));
     }
 }

@@ -1,14 +1,16 @@
-//! Turns the files that Canvas, Moodle or Blackboard stored for one student into one submission.
+//! Turns the files that Canvas, Moodle, Blackboard or Brightspace stored for one student into one submission.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read as _;
 use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use super::layout::{Item, has_code};
-use super::names::{self, Parsed};
-use super::{Download, Origin, Platform, Submission, Submitter};
+use super::content::{self, Content};
+use super::layout::Item;
+use super::names::{self, Parsed, Site};
+use super::{Details, Download, Origin, Submission, Submitter};
+use crate::releases::lines;
 
 /// A file or folder in a bulk download, with the fields parsed from the name that the platform gave it.
 pub type Upload = (Parsed, Item);
@@ -18,39 +20,47 @@ impl Download {
     pub(super) fn add_uploads(&mut self, uploads: Vec<Upload>) -> Result<()> {
         let mut students: BTreeMap<_, Vec<Upload>> = BTreeMap::new();
         for (parsed, item) in uploads {
-            let key = (parsed.platform, parsed.who.clone(), parsed.id.clone());
+            // Attempts whose order is unknown are all graded.
+            let is_unordered = parsed.site == Site::Brightspace && parsed.time.is_none();
+            let attempt = is_unordered.then(|| prefix(&parsed, &item).to_owned());
+            let key = (parsed.site, parsed.who.clone(), parsed.id.clone(), attempt);
             students.entry(key).or_default().push((parsed, item));
         }
-        let heads = students.keys().filter(|key| key.0 == Platform::Blackboard).map(|key| key.1.as_str());
+        let heads = students.keys().filter(|key| key.0 == Site::Blackboard).map(|key| key.1.as_str());
         let title_len = title_len(&heads.collect::<Vec<_>>());
-        for ((platform, who, id), mut uploads) in students {
-            uploads.sort_by_key(|(parsed, _)| parsed.position);
-            let submitter = match platform {
-                Platform::Blackboard => blackboard_user(&who, title_len, &uploads),
-                _ => Submitter { name: who, id, ..Submitter::default() },
+        for ((site, who, id, _), mut uploads) in students {
+            uploads.sort_by_key(|(parsed, _)| (parsed.is_late, parsed.position));
+            let submitter = match site {
+                Site::Blackboard => blackboard_user(&who, title_len, &uploads),
+                _ => Submitter { name: who, id, label: uploads[0].0.label.clone(), ..Submitter::default() },
             };
-            self.add_student(platform, submitter, uploads)?;
+            self.add_student(site, submitter, uploads)?;
         }
         Ok(())
     }
 
-    fn add_student(&mut self, platform: Platform, submitter: Submitter, uploads: Vec<Upload>) -> Result<()> {
-        let (mut code, documents): (Vec<_>, Vec<_>) = uploads.into_iter().partition(is_code);
-        documents.iter().for_each(|(_, item)| {
-            self.skip(&item.name, "a document, receipt or text entry, which contains no code")
-        });
-        let newest = code.last().map_or(0, |(parsed, _)| parsed.position);
-        let mut remark = String::new();
-        for (parsed, item) in remove_superseded(platform, &mut code) {
-            self.skip(&item.name, "another upload of this student is graded instead");
-            if parsed.position == newest {
-                remark = format!("{} is newer than the graded archive and was not used", item.name);
+    fn add_student(&mut self, site: Site, submitter: Submitter, uploads: Vec<Upload>) -> Result<()> {
+        let (mut code, mut content, has_choice) = (Vec::new(), Content::NoCode, uploads.len() > 1);
+        let mut details = uploads.last().map(describe).unwrap_or_default();
+        for (parsed, item) in uploads {
+            let found = match self.failure(&item.path) {
+                Some(_) => Content::Code,
+                None => content::examine(&item.path, &parsed.file, has_choice),
+            };
+            content = content.max(found);
+            match found {
+                Content::Code | Content::TooDeep => code.push((parsed, item)),
+                Content::NoCode | Content::Pointer => self.skip(&item.name, "it contains no code"),
             }
         }
+        let (superseded, remark) = remove_superseded(&mut code);
+        superseded.iter().for_each(|(_, item)| self.skip(&item.name, "a later upload is graded instead"));
+        details = code.last().map_or(details, describe);
         let position = code.last().map(|(parsed, _)| parsed.position).filter(|position| *position > 0);
-        let name = match (platform, &code[..], position) {
-            (Platform::Canvas, [(_, item)], _) => item.name.clone(),
-            (Platform::Blackboard, _, time) => format!("{}_attempt_{}", submitter.login, time.unwrap_or(0)),
+        let name = match (site, &code[..], position) {
+            (Site::Canvas, [(_, item)], _) => item.name.clone(),
+            (Site::Brightspace, [.., (parsed, item)], _) => prefix(parsed, item).to_owned(),
+            (Site::Blackboard, _, time) => format!("{}_attempt_{}", submitter.login, time.unwrap_or(0)),
             (_, _, Some(attachment)) => format!("{}_{}_{attachment}", submitter.name, submitter.id),
             (_, _, None) => format!("{}_{}", submitter.name, submitter.id),
         };
@@ -64,34 +74,100 @@ impl Download {
                 Some(folder)
             }
         };
-        let origin = Origin { platform, position, submitters: vec![submitter] };
-        self.add(Submission { name, path, error, remark, origin });
+        let position = position.filter(|_| site != Site::Brightspace);
+        let origin = Origin { platform: site.platform(), position, submitters: vec![submitter] };
+        self.add(Submission { name, path, error, remark, origin }, content, details);
         Ok(())
     }
 }
 
-fn is_code((parsed, item): &Upload) -> bool {
-    match (names::is_document(&parsed.file), item.path.is_dir()) {
-        (true, _) => false,
-        (false, true) => has_code(&item.path),
-        (false, false) => !parsed.file.is_empty(),
+/// Returns the part of an upload's name that the platform has added.
+fn prefix<'a>(parsed: &Parsed, item: &'a Item) -> &'a str {
+    item.name.strip_suffix(&parsed.file).unwrap_or(&item.name).trim_end_matches([' ', '-'])
+}
+
+fn describe((parsed, item): &Upload) -> Details {
+    let (prefix, is_folder) = (prefix(parsed, item), parsed.file.is_empty());
+    let path = match parsed.site {
+        Site::Moodle | Site::Brightspace if is_folder => Some(format!("{prefix}/feedback.html")),
+        Site::Moodle => Some(format!("{}_{}_assignsubmission_file_feedback.html", parsed.who, parsed.id)),
+        Site::Brightspace => Some(format!("{prefix} - feedback.html")),
+        // Canvas shows the feedback under the name of the student's file, so an archive must stay one.
+        Site::Canvas if parsed.file.to_lowercase().ends_with(".zip") => Some(format!("{prefix}feedback.zip")),
+        Site::Canvas => (parsed.position > 0).then(|| format!("{prefix}feedback.html")),
+        Site::Blackboard => None,
+    };
+    let is_late = (parsed.site == Site::Canvas).then_some(parsed.is_late);
+    Details {
+        time: parsed.time,
+        is_late,
+        feedback: path.map(|path| (parsed.site, path)),
+        ..Details::default()
     }
 }
 
-/// Keeps only the student's latest attempt in `code`, and returns the uploads that it removed. `code` lists
-/// one student's uploads that contain code, and must be sorted from oldest to newest.
-fn remove_superseded(platform: Platform, code: &mut Vec<Upload>) -> Vec<Upload> {
-    let mut newest_first = code.iter().rev().map(|(parsed, _)| parsed);
-    // The files of one attempt share a position, except in Canvas, where each file has its own.
-    let latest = newest_first.find(|parsed| platform != Platform::Canvas || !names::is_source(&parsed.file));
-    let Some(latest) = latest.map(|parsed| parsed.position) else { return Vec::new() };
-    code.extract_if(.., |(parsed, _)| parsed.position != latest).collect()
+/// Keeps only the student's latest attempt in `code`, which lists the uploads with code from oldest to
+/// newest. Returns the other uploads, and a remark if the student may have meant one of them to be used too.
+fn remove_superseded(code: &mut Vec<Upload>) -> (Vec<Upload>, String) {
+    // The files of one attempt share a position, except in Canvas, whose download has only one attempt.
+    let attempt = |(parsed, _): &Upload| {
+        (parsed.is_late, Some(parsed.position).filter(|_| parsed.site != Site::Canvas))
+    };
+    let latest = code.last().map(attempt);
+    let mut removed: Vec<Upload> = code.extract_if(.., |upload| Some(attempt(upload)) != latest).collect();
+    let loose = |uploads: &[Upload]| -> Option<BTreeSet<String>> {
+        let files: Option<Vec<_>> = uploads.iter().map(|(parsed, item)| loose_files(parsed, item)).collect();
+        Some(files?.into_iter().flatten().collect())
+    };
+    let is_partial = |new| loose(&removed).is_none_or(|old| !old.is_subset(&new));
+    let mut remark = String::new();
+    if !removed.is_empty() && loose(code).is_some_and(is_partial) {
+        remark =
+            "the latest attempt has only some source files, and earlier attempts were not used".to_owned();
+    }
+    while let Some(old) =
+        (0..code.len()).find(|n| code[n + 1..].iter().any(|new| is_version_of(&code[*n], new)))
+    {
+        remark =
+            format!("{} was not used, because the submission has a later version of it", code[old].1.name);
+        removed.push(code.remove(old));
+    }
+    (removed, remark)
 }
 
-/// Copies `uploads` into `folder` under their original names. A later upload replaces an earlier one.
+/// Returns the names of the source files that an upload consists of, or `None` if it has an archive or a
+/// folder.
+fn loose_files(parsed: &Parsed, item: &Item) -> Option<Vec<String>> {
+    if !item.path.is_dir() {
+        return names::is_rust(&parsed.file).then(|| vec![names::without_upload_number(&parsed.file)]);
+    }
+    let mut items = super::layout::list(&item.path, &[]).ok()?;
+    items.retain(|item| {
+        item.path.is_dir() || content::examine(&item.path, &item.name, false) == Content::Code
+    });
+    items.into_iter().map(|item| names::is_rust(&item.name).then_some(item.name)).collect()
+}
+
+/// Returns whether Canvas has numbered the upload `new` because it is a later version of `old`. Two source
+/// files of one name, such as `mod.rs`, may instead come from different folders.
+fn is_version_of(old: &Upload, new: &Upload) -> bool {
+    let name = |(parsed, _): &Upload| names::without_upload_number(&parsed.file);
+    let is_alike = || {
+        let [old, new] = [old, new].map(|(_, item)| std::fs::read(&item.path).unwrap_or_default());
+        let (old, new) = (lines(&old), lines(&new));
+        old.intersection(&new).count() * 2 >= old.len().min(new.len())
+    };
+    old.0.site == Site::Canvas && name(old) == name(new) && (!names::is_rust(&old.0.file) || is_alike())
+}
+
+/// Copies `uploads` into `folder` under their original names.
 fn gather(uploads: &[Upload], folder: &Path) -> Result<()> {
-    for (parsed, item) in uploads {
-        let file = folder.join(names::without_upload_number(&parsed.file));
+    for (n, (parsed, item)) in uploads.iter().enumerate() {
+        let mut file = folder.join(names::without_upload_number(&parsed.file));
+        if file.exists() {
+            std::fs::create_dir(folder.join(n.to_string()))?;
+            file = folder.join(n.to_string()).join(names::without_upload_number(&parsed.file));
+        }
         std::fs::copy(&item.path, file).with_context(|| format!("cannot copy {}", item.name))?;
     }
     Ok(())

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use super::{Platform, gradescope, names};
+use super::gradescope;
+use super::names::{self, Site};
 
 /// An entry of a folder.
 pub struct Item {
@@ -52,7 +53,7 @@ pub fn is_generated(folder: &Path, items: &[Item]) -> bool {
 pub fn only_resembles_canvas(items: &[Item]) -> bool {
     let mut files = BTreeMap::new();
     let parsed = items.iter().filter(|item| item.is_candidate()).filter_map(|item| names::parse(&item.name));
-    parsed.filter(|parsed| parsed.platform == Platform::Canvas).any(|parsed| {
+    parsed.filter(|parsed| parsed.site == Site::Canvas).any(|parsed| {
         let stem = names::stem(&parsed.file).to_owned();
         *files.entry((parsed.who, parsed.id, parsed.position)).or_insert(stem.clone()) != stem
     })
@@ -82,12 +83,4 @@ pub fn is_zip(path: &Path) -> bool {
     path.is_file()
         && std::fs::File::open(path).and_then(|mut file| file.read_exact(&mut magic)).is_ok()
         && magic == *b"PK"
-}
-
-/// Returns whether `folder` contains any file other than documents such as PDF reports. An unreadable folder
-/// counts as code, so that grading it reports the error.
-pub fn has_code(folder: &Path) -> bool {
-    let Ok(items) = list(folder, &[]) else { return true };
-    let is_code = |item: &Item| item.path.is_symlink() || !item.path.is_dir() || has_code(&item.path);
-    items.iter().filter(|item| item.is_candidate()).any(is_code)
 }

@@ -1,10 +1,12 @@
 //! Finds the submissions in a folder or in a platform's bulk download, and the students who submitted them.
 
+mod content;
 mod gradescope;
 mod group;
 mod layout;
 pub(crate) mod names;
 mod origin;
+mod tables;
 mod unpack;
 
 use std::collections::BTreeMap;
@@ -15,8 +17,10 @@ use labs::report::text::say;
 use tempfile::TempDir;
 
 use crate::gradebook::plain;
+use content::Content;
 use layout::Item;
 pub use names::Platform;
+pub(crate) use origin::Details;
 pub use origin::{Origin, Submitter};
 
 /// Maximum number of nested folders and archives that are opened to reach the folder with the submissions.
@@ -32,11 +36,16 @@ pub struct Submission {
     /// The reason why this submission's files could not be extracted from the class's archive, if that
     /// failed.
     pub error: Option<String>,
-    /// A warning for the instructor about how this submission's files were chosen, for example that a newer
-    /// upload was not used. Usually empty.
+    /// The reason why the graded files may not be all of the student's work. Usually empty.
     pub remark: String,
     /// The students who made the submission, and its position among their attempts.
     pub origin: Origin,
+}
+
+impl Submission {
+    fn new(origin: Origin, name: String, path: Option<PathBuf>) -> Submission {
+        Submission { name, path, error: None, remark: String::new(), origin }
+    }
 }
 
 /// The submissions to grade. Unpacked files are deleted when this value is dropped.
@@ -50,6 +59,8 @@ pub struct Download {
     /// The canonical path of the folder or archive that contains the submissions. It is empty if the
     /// instructor listed the submissions individually on the command line.
     pub source: String,
+    /// The details of each submission, by its name.
+    pub(crate) details: BTreeMap<String, Details>,
     failed: Vec<(PathBuf, String)>,
     temporary: Vec<TempDir>,
 }
@@ -62,8 +73,10 @@ impl Download {
     pub fn of_paths(paths: &[PathBuf]) -> Result<Download> {
         let mut download = Download::default();
         for (name, path) in by_name(paths)? {
-            let (origin, path) = (Origin::plain(&name), Some(path.to_owned()));
-            download.add(Submission { name, path, error: None, remark: String::new(), origin });
+            let folder = std::path::absolute(path)?.parent().and_then(|folder| folder.canonicalize().ok());
+            let sources = folder.map(|folder| folder.display().to_string()).into_iter().collect();
+            let submission = Submission::new(Origin::plain(&name), name, Some(path.to_owned()));
+            download.add(submission, Content::Code, Details { sources, ..Details::default() });
         }
         Ok(download)
     }
@@ -122,6 +135,20 @@ impl Download {
         self.submissions.iter().filter_map(|submission| Some((submission, submission.path.as_deref()?)))
     }
 
+    /// Returns a copy in which each submission has the name that `rename` returns for it. The unpacked files
+    /// still belong to `self`.
+    pub(crate) fn renamed(&self, rename: impl Fn(&Submission, &Details) -> String) -> Download {
+        let (skipped, source) = (self.skipped.clone(), self.source.clone());
+        let mut copy = Download { skipped, source, ..Download::default() };
+        for submission in &self.submissions {
+            let details = self.details.get(&submission.name).cloned().unwrap_or_default();
+            let name = rename(submission, &details);
+            copy.details.insert(name.clone(), details);
+            copy.submissions.push(Submission { name, ..submission.clone() });
+        }
+        copy
+    }
+
     /// Returns the folder that holds the submissions of the class, or `None` if there is none. Descends
     /// through at most `wrappers` folders or archives that only wrap a single entry.
     fn find_class(&mut self, folder: &Path, ignored: &[PathBuf], wrappers: usize) -> Result<Option<PathBuf>> {
@@ -129,8 +156,12 @@ impl Download {
         if layout::is_tree(folder, &items) {
             return Ok(None);
         }
-        if layout::is_generated(folder, &items) || items.iter().filter(|item| item.is_candidate()).count() > 1
-        {
+        // One student's folder may hold logs and pictures besides the code.
+        let may_be_submission = |item: &&Item| {
+            item.path.is_dir() || content::examine(&item.path, &item.name, true) == Content::Code
+        };
+        let mut submissions = items.iter().filter(|item| item.is_candidate()).filter(may_be_submission);
+        if layout::is_generated(folder, &items) || submissions.nth(1).is_some() {
             return Ok(Some(folder.to_owned()));
         }
         let Some(only) = only_candidate(&items).filter(|_| wrappers > 0) else { return Ok(None) };
@@ -150,24 +181,25 @@ impl Download {
     fn add_items(&mut self, folder: &Path, items: Vec<Item>) -> Result<()> {
         let mut metadata = gradescope::read(folder)?;
         let prefix = layout::classroom_prefix(folder, &items);
-        let (mut uploads, mut reports) = (Vec::new(), Vec::new());
+        let (mut uploads, mut reports, mut tables) = (Vec::new(), Vec::new(), Vec::new());
         let is_plain = prefix.is_some() || layout::only_resembles_canvas(&items);
         for item in items {
-            let parsed = names::parse(&item.name).filter(|_| !is_plain);
             if names::is_hidden(&item.name) {
                 self.skip(&item.name, "a hidden or system file");
-            } else if let Some(parsed) = parsed {
+            } else if let Some(parsed) = names::parse(&item.name).filter(|_| !is_plain) {
                 uploads.push((parsed, item));
-            } else if item.is_candidate() {
+            } else if item.is_candidate() || content::examine(&item.path, &item.name, true) == Content::Code {
                 let login = prefix.as_ref().and_then(|prefix| item.name.strip_prefix(prefix));
-                let origin = metadata.remove(&item.name);
-                let origin = origin.unwrap_or_else(|| Origin::plain(login.unwrap_or(&item.name)));
-                let error = self.failure(&item.path);
-                let has_code = !item.path.is_dir() || error.is_some() || layout::has_code(&item.path);
-                let path = has_code.then_some(item.path);
-                self.add(Submission { name: item.name, path, error, remark: String::new(), origin });
+                let plain = || (Origin::plain(login.unwrap_or(&item.name)), None);
+                let (origin, time) = metadata.remove(&item.name).unwrap_or_else(plain);
+                let (error, content) =
+                    (self.failure(&item.path), content::examine(&item.path, &item.name, false));
+                let path = (content >= Content::TooDeep || error.is_some()).then_some(item.path);
+                let submission = Submission { error, ..Submission::new(origin, item.name, path) };
+                self.add(submission, content, Details { time, ..Details::default() });
             } else {
                 self.skip(&item.name, "a document or metadata");
+                tables.extend(item.name.to_lowercase().ends_with(".csv").then_some(item.path));
                 reports.extend(names::is_report(&item.name).then_some(item.name));
             }
         }
@@ -175,22 +207,40 @@ impl Download {
         // A report may be all that a student submitted, unless its name contains that of a submission.
         reports
             .retain(|report| !self.submissions.iter().any(|found| report.contains(names::stem(&found.name))));
-        let reports = reports.into_iter().map(|name| (Origin::plain(&name), name));
-        for (origin, name) in reports.chain(metadata.into_iter().map(|(name, origin)| (origin, name))) {
-            self.add(Submission { name, path: None, error: None, remark: String::new(), origin });
+        for name in reports {
+            self.add(Submission::new(Origin::plain(&name), name, None), Content::NoCode, Details::default());
         }
+        for (name, (origin, time)) in metadata {
+            let remark = format!("{} lists this submission, but its folder is missing", gradescope::FILE);
+            let submission = Submission { remark, ..Submission::new(origin, name, None) };
+            self.add(submission, Content::NoCode, Details { time, ..Details::default() });
+        }
+        tables.iter().for_each(|file| self.read_times(file));
         Ok(())
     }
 
-    /// Adds `submission` to the list of submissions to grade. Its name is shortened if it is too long for a
-    /// file name. The name gets a suffix if another submission already has it.
-    fn add(&mut self, mut submission: Submission) {
+    /// Adds `submission`, which has `content`, to the list of submissions to grade. Its name is shortened if
+    /// it is too long for a file name. The name gets a suffix if another submission already has it.
+    fn add(&mut self, mut submission: Submission, content: Content, mut details: Details) {
         let mut name = names::shorten(&plain(&submission.name));
-        while self.submissions.iter().any(|other| other.name == name) {
+        while self.details.contains_key(&name) {
             name = names::shorten(&format!("{name}~{}", names::tag(submission.name.as_bytes())));
         }
-        submission.name = name;
-        self.submissions.push(submission);
+        match content {
+            Content::TooDeep => {
+                let depth = content::DEPTH_MAX;
+                submission.error = Some(format!("no code was found in the first {depth} levels of folders"));
+            }
+            Content::Pointer => {
+                submission.remark =
+                    "the submission has no source file, but a text with a link or code".to_owned();
+            }
+            Content::NoCode | Content::Code => {}
+        }
+        details.content = submission.path.as_deref().map(content::hash).unwrap_or_default();
+        details.sources.extend((!self.source.is_empty()).then(|| self.source.clone()));
+        self.details.insert(name.clone(), Details { name: name.clone(), ..details });
+        self.submissions.push(Submission { name, ..submission });
     }
 
     fn skip(&mut self, name: &str, why: &str) {

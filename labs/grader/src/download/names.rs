@@ -1,8 +1,12 @@
-//! Parses the file names in the bulk downloads of Canvas, Moodle and Blackboard, and classifies other names.
+//! Parses the file names in the bulk downloads of Canvas, Moodle, Blackboard and Brightspace, and classifies
+//! other names.
 
 use std::ffi::OsStr;
 
 use serde::{Deserialize, Serialize};
+
+use crate::table::simplified;
+use crate::time::Time;
 
 /// Maximum length of a submission's name, in bytes. It leaves room for the suffixes of result files.
 const NAME_BYTES_MAX: usize = 243;
@@ -21,8 +25,8 @@ const ARCHIVES: [&str; 12] =
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Platform {
-    /// The submission's file or folder name follows no platform's format. Either a person chose the name, or
-    /// the folder is a clone from GitHub Classroom.
+    /// A name that a person chose, a clone from GitHub Classroom or Classroom 50, or a download from
+    /// Brightspace. None of them has an id that a roster could list.
     Plain,
     /// A bulk download from Canvas.
     Canvas,
@@ -34,42 +38,88 @@ pub enum Platform {
     Gradescope,
 }
 
-/// The information that Canvas, Moodle or Blackboard encodes in the name of a downloaded submission file,
-/// such as who submitted it.
+/// A platform that encodes the submitter in file names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Site {
+    Canvas,
+    Moodle,
+    Blackboard,
+    Brightspace,
+}
+
+impl Site {
+    pub fn platform(self) -> Platform {
+        match self {
+            Site::Canvas => Platform::Canvas,
+            Site::Moodle => Platform::Moodle,
+            Site::Blackboard => Platform::Blackboard,
+            Site::Brightspace => Platform::Plain,
+        }
+    }
+}
+
+/// The information that a platform encodes in the name of a downloaded file or folder.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Parsed {
-    pub platform: Platform,
-    /// The student's name. For Blackboard, the assignment's title followed by the username.
+    pub site: Site,
+    /// The name of the student or team. For Blackboard, the assignment's title followed by the username.
     pub who: String,
-    /// The platform's number for the student; empty for Blackboard.
+    /// The platform's number for the student or team; empty for Blackboard.
     pub id: String,
-    /// A number that orders a student's uploads by time: Canvas's attachment id, or the digits of
-    /// Blackboard's timestamp. It is 0 for Moodle.
+    /// The team or student id that Brightspace puts before the name.
+    pub label: String,
+    /// A number that orders a student's uploads: Canvas's attachment id, or a number derived from the time.
+    /// It is 0 if the order is unknown.
     pub position: u64,
-    /// The name under which the student uploaded the file. Empty for Moodle folders and Blackboard receipts.
+    pub time: Option<Time>,
+    /// Whether Canvas has marked the submission as late.
+    pub is_late: bool,
+    /// The name under which the student uploaded the file. Empty for folders and Blackboard receipts.
     pub file: String,
 }
 
-/// Extracts the student and other details from the file name of a downloaded submission. Returns `None`
-/// unless `name` has the format that Moodle, Blackboard or Canvas uses.
-pub fn parse(name: &str) -> Option<Parsed> {
-    moodle(name).or_else(|| blackboard(name)).or_else(|| canvas(name))
+impl Parsed {
+    fn new(site: Site, who: &str, id: &str, file: &str) -> Parsed {
+        let (who, id, label, file) = (who.into(), id.into(), String::new(), file.into());
+        Parsed { site, who, id, label, position: 0, time: None, is_late: false, file }
+    }
 }
 
-/// Parses `Full Name_123_assignsubmission_file[_[name]]`.
+/// Extracts the student and other details from the name of a downloaded file or folder. Returns `None` unless
+/// `name` has the format of a [`Site`].
+pub fn parse(name: &str) -> Option<Parsed> {
+    moodle(name).or_else(|| brightspace(name)).or_else(|| blackboard(name)).or_else(|| canvas(name))
+}
+
+/// Parses `Full Name_123_assignsubmission_file[_[name]]`. A group has its own name and id there. The default
+/// group has no id.
 fn moodle(name: &str) -> Option<Parsed> {
     let (head, tail) = name.split_once("_assignsubmission_")?;
-    let (who, id) = head.rsplit_once('_').filter(|(_, id)| number(id).is_some())?;
+    let (who, id) = head.rsplit_once('_').filter(|(_, id)| number(id).is_some()).unwrap_or((head, ""));
     let file = match tail.split_once('_').unwrap_or((tail, "")) {
         ("file", file) => file,
         _ => "onlinetext.html",
     };
+    Some(Parsed::new(Site::Moodle, who, id, file))
+}
+
+/// Parses `123-456 - [Team - ]Full Name - Oct 5, 2026 1159 PM[ - name]`.
+fn brightspace(name: &str) -> Option<Parsed> {
+    let (id, rest) = name.split_once(" - ")?;
+    id.split_once('-').and_then(|(user, assignment)| number(user).and(number(assignment)))?;
+    // Some versions leave out the space before a hyphen.
+    let parts: Vec<&str> = rest.split("- ").collect();
+    let has_year =
+        |part: &str| part.split(|c: char| !c.is_ascii_digit()).any(|n| n.len() == 4 && n.starts_with("20"));
+    let at = (1..parts.len()).find(|at| Time::parse(parts[*at]).is_ok());
+    let at = at.or_else(|| (1..parts.len()).find(|at| has_year(parts[*at])))?;
+    let time = Time::parse(parts[at]).ok();
     Some(Parsed {
-        platform: Platform::Moodle,
-        who: who.into(),
-        id: id.into(),
-        position: 0,
-        file: file.into(),
+        label: parts[..at - 1].join("- ").trim().to_owned(),
+        position: time.map_or(0, |time| time.seconds().unsigned_abs()),
+        time,
+        ..Parsed::new(Site::Brightspace, parts[at - 1].trim(), id, &parts[at + 1..].join("- "))
     })
 }
 
@@ -79,27 +129,75 @@ fn blackboard(name: &str) -> Option<Parsed> {
         let (time, rest) = name[at + mark.len()..].split_at_checked(19)?;
         let position = number(&time.replace('-', "")).filter(|_| time.matches('-').count() == 5)?;
         let file = if rest == ".txt" { "" } else { rest.strip_prefix('_').unwrap_or(rest) };
-        let (who, id) = (name[..at].into(), String::new());
-        Some(Parsed { platform: Platform::Blackboard, who, id, position, file: file.into() })
+        let time = Time::parse(&time.replace('-', " ")).ok();
+        Some(Parsed { position, time, ..Parsed::new(Site::Blackboard, &name[..at], "", file) })
     })
 }
 
 /// Parses `lastfirst_[LATE_]userid_attachmentid_name`, and `lastfirst_userid_text.html` for text entries.
+/// With anonymous grading, names start with `[LATE_]anon_id`. A team has its own name and the id of one
+/// member.
 fn canvas(name: &str) -> Option<Parsed> {
     let parts: Vec<&str> = name.split('_').collect();
-    let at = (1..parts.len()).find(|at| number(parts[*at]).is_some())?;
+    let anonymous = match parts[..] {
+        ["anon", id, ..] if id.len() == 5 => Some(1),
+        ["LATE", "anon", _, ..] => Some(2),
+        _ => None,
+    };
+    let at = anonymous.or_else(|| (1..parts.len()).find(|at| number(parts[*at]).is_some()))?;
     let (position, file) = match &parts[at + 1..] {
         [entry @ ("text.html" | "link.html")] => (0, (*entry).to_owned()),
         [attachment, file @ ..] if !file.is_empty() => (number(attachment)?, file.join("_")),
         _ => return None,
     };
+    if anonymous.is_some() {
+        let id = format!("anon_{}", parts[at]);
+        return Some(Parsed { position, is_late: at == 2, ..Parsed::new(Site::Canvas, "", &id, &file) });
+    }
     let is_late = at > 1 && parts[at - 1].eq_ignore_ascii_case("late");
     let who = parts[..at - usize::from(is_late)].join("_");
     // A person who writes `lab_2_1001_alice.zip` means the assignment, not a student called `lab`.
     if ["hw", "lab", "part", "project", "assignment", "tinykv"].contains(&&*who.to_lowercase()) {
         return None;
     }
-    Some(Parsed { platform: Platform::Canvas, who, id: parts[at].into(), position, file })
+    Some(Parsed { position, is_late, ..Parsed::new(Site::Canvas, &who, parts[at], &file) })
+}
+
+/// Returns whether the lowercase `word`, without its digits, is usual in the name of an assignment.
+pub fn is_assignment_word(word: &str) -> bool {
+    ["hw", "lab", "part", "project", "assignment", "handin", "submission", "tinykv", "raft", "kv"]
+        .contains(&word.trim_end_matches(|c: char| c.is_ascii_digit()))
+}
+
+/// Returns whether `word` is Moodle's word for an anonymous student in a common language.
+pub fn is_participant_word(word: &str) -> bool {
+    let stems = [
+        "participant",
+        "teilnehme",
+        "partecipant",
+        "deelnemer",
+        "deltag",
+        "deltak",
+        "uczestnik",
+        "uchastnik",
+        "osallistuja",
+    ];
+    let word = simplified(word);
+    stems.iter().any(|stem| {
+        word.strip_prefix(stem)
+            .is_some_and(|end| end.len() < 5 && !end.contains(|c: char| c.is_ascii_digit()))
+    })
+}
+
+/// Returns the number in a cell such as `Participant 123` or `Teilnehmer/in123` of Moodle's grading
+/// worksheet.
+pub fn participant(cell: &str) -> Option<&str> {
+    let word = cell.trim_end_matches(|c: char| c.is_ascii_digit());
+    // A student id such as `s123` starts with a few ASCII letters.
+    let is_word = is_participant_word(word) || !word.is_ascii() || word.ends_with(' ');
+    let is_plain = word.starts_with(char::is_alphabetic)
+        && !word.contains(|c: char| c.is_ascii_digit() || ",;\t".contains(c));
+    Some(&cell[word.len()..]).filter(|digits| is_word && is_plain && number(digits).is_some())
 }
 
 /// Parses a decimal number without a sign or leading zeros.
@@ -121,6 +219,16 @@ pub fn is_report(name: &str) -> bool {
 /// code.
 pub fn is_document(name: &str) -> bool {
     is_report(name) || has_extension(name, &OTHER_DOCUMENTS)
+}
+
+/// Returns whether `name` is that of a Rust source file.
+pub fn is_rust(name: &str) -> bool {
+    has_extension(name, &["rs"])
+}
+
+/// Returns whether `name` has the extension of an archive.
+pub fn is_archive(name: &str) -> bool {
+    has_extension(name, &ARCHIVES) && !is_rust(name)
 }
 
 /// Returns whether `name` looks like a single file from a course tree: Rust source, a TOML or lock file, or
@@ -154,8 +262,9 @@ pub fn split_copy(stem: &str) -> (&str, u64) {
 
 /// Removes the number that Canvas adds to a second upload: `log-1.rs` becomes `log.rs`.
 pub fn without_upload_number(file: &str) -> String {
-    let split = file.strip_suffix(".rs").and_then(|stem| stem.rsplit_once('-'));
-    split.filter(|(_, n)| number(n).is_some()).map_or(file.to_owned(), |(stem, _)| format!("{stem}.rs"))
+    let (name, extension) = file.rsplit_once('.').unwrap_or((file, ""));
+    let split = name.rsplit_once('-').filter(|(_, n)| number(n).is_some());
+    split.map_or(file.to_owned(), |(name, _)| format!("{name}.{extension}"))
 }
 
 /// Converts a file name to a string. A name that is not valid UTF-8 is converted lossily and prefixed with a

@@ -1,9 +1,12 @@
 //! Who submitted a submission, according to the folder or archive that the instructor downloaded from the
 //! course platform.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
-use super::names::{self, Platform};
+use super::names::{self, Platform, Site};
+use crate::time::Time;
 
 /// The identity of a student who made a submission, as reported by a platform such as Canvas or Moodle.
 /// Unknown fields are empty.
@@ -32,6 +35,26 @@ pub struct Origin {
     pub position: Option<u64>,
     /// The students who made this submission. A team's submission has several.
     pub submitters: Vec<Submitter>,
+}
+
+/// The facts about a submission that deadlines, regrades and feedback need.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Details {
+    /// The submission's name in the download. The ledger adds a suffix if another attempt has that name.
+    pub name: String,
+    /// A hash of the submitted files.
+    pub content: String,
+    /// The paths of the folders and downloads in which these files were found.
+    pub sources: BTreeSet<String>,
+    /// The time of submission, if the platform gives it.
+    pub time: Option<Time>,
+    /// Whether the platform says that the submission is late, if it says so instead of giving the time.
+    pub is_late: Option<bool>,
+    /// The platform that accepts feedback in bulk, and the path in the archive that it expects.
+    pub feedback: Option<(Site, String)>,
+    /// Whether the submission no longer counts, because a later run has found it renamed or superseded.
+    pub is_withdrawn: bool,
 }
 
 impl Origin {

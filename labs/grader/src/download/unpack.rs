@@ -9,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 use progress::Progress;
 use zip::ZipArchive;
 
+use super::content::DEPTH_MAX;
 use super::names::{is_document, is_hidden, shorten};
 use crate::gradebook::plain;
 
@@ -40,11 +41,8 @@ fn unpack_within(archive: &Path, into: &Path, student_bytes_max: u64) -> Result<
     let mut losses = Losses::default();
     let mut files = Vec::new();
     for index in 0..zip.len() {
-        let listed = zip.name_for_index(index).unwrap_or_default().to_owned();
-        // Many programs store UTF-8 names without setting the flag for them.
-        let raw = zip.by_index_raw(index).map(|entry| (entry.name_raw().to_vec(), entry.is_symlink()));
-        let (raw, is_link) = raw.unwrap_or_else(|_| (listed.clone().into_bytes(), false));
-        let name = String::from_utf8(raw).unwrap_or(listed);
+        let name = zip.name_for_index(index).and_then(Result::ok).unwrap_or_default().into_owned();
+        let is_link = zip.by_index_raw(index).is_ok_and(|entry| entry.is_symlink());
         match components(&name) {
             None => losses.skipped.push((name, "the entry's path points outside the download".into())),
             Some(path) if name.ends_with(['/', '\\']) || is_unwanted(&path) => {}
@@ -97,7 +95,11 @@ fn copy(entry: impl Read, mut out: File, room: u64) -> Result<u64> {
 /// component is `..`, because the file could then be unpacked outside the destination folder.
 fn components(name: &str) -> Option<Vec<String>> {
     let parts = name.split(['/', '\\']).filter(|part| !matches!(*part, "" | "."));
-    parts.map(|part| (part != "..").then(|| shorten(&part.replace('\0', " ")))).collect()
+    let mut path: Vec<_> =
+        parts.map(|part| (part != "..").then(|| shorten(&part.replace('\0', " ")))).collect();
+    // A few levels more than are ever read show that the folder is too deep.
+    path.drain((2 * DEPTH_MAX).min(path.len().saturating_sub(1))..path.len().saturating_sub(1));
+    path.into_iter().collect()
 }
 
 fn is_unwanted(path: &[String]) -> bool {

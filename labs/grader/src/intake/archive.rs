@@ -58,6 +58,11 @@ fn format(head: &[u8]) -> Option<Format> {
     SIGNATURES.iter().find(matches).map(|(.., format)| *format)
 }
 
+/// Returns whether a file that starts with `head` is an archive.
+pub fn is_archive(head: &[u8]) -> bool {
+    format(head).is_some()
+}
+
 /// Reads enough of the beginning of a file to detect its format.
 pub fn head(content: &mut dyn Read) -> io::Result<Vec<u8>> {
     let mut head = Vec::new();
@@ -116,7 +121,7 @@ impl Listing {
         let mut archive = zip::ZipArchive::new(file).context(DAMAGED)?;
         for index in 0..archive.len() {
             let entry = archive.by_index_raw(index).context(DAMAGED)?;
-            let Some(name) = file_name(prefix, entry.name()) else { continue };
+            let Some(name) = file_name(prefix, &entry.name().context(DAMAGED)?) else { continue };
             ensure!(!entry.encrypted(), "the archive has a password: submit it without one");
             if entry.is_symlink() {
                 self.sources.add_link(&name)?;

@@ -14,6 +14,10 @@ use crate::releases::lines;
 /// counts as the student's version of a course file if it contains at least this percentage of that file's
 /// lines.
 const SIMILAR_PERCENT_MIN: usize = 30;
+/// Maximum number of source files beside the graded tree that are compared with it.
+const UNUSED_FILES_MAX: usize = 50;
+/// The start of the note about a source file that was submitted beside the graded tree.
+pub const UNUSED_CODE: &str = "This file is outside the submitted course tree, and was not graded.";
 
 /// Returns the folders among the submitted files `listed` that may be the root of the student's copy of the
 /// course. Such a folder contains one of the course's source folders, such as `raft/src`.
@@ -70,6 +74,14 @@ pub fn tree(listed: &Sources, rules: &Rules) -> Result<Option<(Sources, Vec<Note
                 describe(inner)
             );
             notes.push(Note::general(Effect::Review, message));
+        }
+    }
+    let beside =
+        listed.iter().filter(|(file, _)| is_rust(file) && !roots.iter().any(|root| file.starts_with(root)));
+    for (file, bytes) in beside.take(UNUSED_FILES_MAX) {
+        if let Some(place) = counterpart(file, bytes, rules).filter(|place| tree.get(place) != Some(bytes)) {
+            let message = format!("{UNUSED_CODE} It differs from {} in that tree.", place.display());
+            notes.push(Note::new(Effect::Review, file, None, message));
         }
     }
     Ok(Some((tree, notes)))

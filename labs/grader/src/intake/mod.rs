@@ -5,15 +5,19 @@
 mod archive;
 mod locate;
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use labs::submission::sources::Sources;
 use labs::submission::{Note, Rules};
+use labs::syntax::is_rust;
 
 #[doc(hidden)]
 pub use crate::compat::intake::{Submission, read};
+pub(crate) use archive::is_archive;
+pub(crate) use locate::UNUSED_CODE;
 
 /// Maximum number of archives inside each other.
 const NESTING_MAX: usize = 4;
@@ -27,7 +31,7 @@ const ARCHIVES_MAX: usize = 200;
 /// The submission is damaged, ambiguous or has no source files, or the operating system cannot read it.
 /// [`is_system_error`] tells the last case from the others.
 pub fn open(path: &Path, rules: &Rules) -> Result<(Sources, Vec<Note>)> {
-    let listing = Listing::read(path, rules)?;
+    let listing = Listing::read(path, &|sources| locate::roots(sources, rules))?;
     match (locate::tree(&listing.sources, rules)?, listing.failure) {
         (Some(found), None) => Ok(found),
         // The unreadable archive may hold the real work, and the readable files only an old copy.
@@ -37,6 +41,17 @@ pub fn open(path: &Path, rules: &Rules) -> Result<(Sources, Vec<Note>)> {
              writes, or the whole tree"
         ),
     }
+}
+
+/// Returns whether the archive at `path`, or an archive in it, has a Rust source file.
+///
+/// # Errors
+/// An archive cannot be read.
+pub(crate) fn has_rust(path: &Path) -> Result<bool> {
+    let has_rust = |sources: &Sources| sources.files.keys().any(|file| is_rust(file));
+    let listing = Listing::read(path, &|sources| has_rust(sources).then(PathBuf::new).into_iter().collect())?;
+    let found = has_rust(&listing.sources);
+    listing.failure.filter(|_| !found).map_or(Ok(found), Err)
 }
 
 /// Returns whether the operating system caused `error`. Such an error is not the student's fault.
@@ -62,7 +77,9 @@ struct Listing {
 }
 
 impl Listing {
-    fn read(path: &Path, rules: &Rules) -> Result<Listing> {
+    /// Lists the submission at `path`. `roots` returns the course trees among the files that are listed so
+    /// far.
+    fn read(path: &Path, roots: &dyn Fn(&Sources) -> BTreeSet<PathBuf>) -> Result<Listing> {
         let mut listing = Listing::default();
         let kind = path.metadata().with_context(|| format!("cannot open {}", path.display()))?.file_type();
         if kind.is_dir() {
@@ -78,7 +95,7 @@ impl Listing {
         }
         for _ in 0..NESTING_MAX {
             // An archive inside a course tree is a backup or an earlier `make handin`.
-            let roots = locate::roots(&listing.sources, rules);
+            let roots = roots(&listing.sources);
             for (name, file) in std::mem::take(&mut listing.archives) {
                 if !roots.iter().any(|root| name.starts_with(root)) {
                     let read = listing.add_archive(&name, file);

@@ -30,7 +30,8 @@ const CSS: &str = include_str!("page.css");
 
 /// The content security policy, with which the browser stops the page from loading resources or running
 /// scripts.
-const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'";
+pub(crate) const POLICY: &str =
+    "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'";
 
 /// Number of bars in the histogram of points.
 const BARS: u32 = 10;

@@ -6,7 +6,6 @@
 //! are ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::path::PathBuf;
 use std::str::FromStr as _;
 
@@ -26,7 +25,7 @@ const PRINTS_MIN: usize = 24;
 /// be reported as similar.
 const PERCENT_MIN: usize = 35;
 /// Maximum number of pairs of similar submissions that are reported.
-const PAIRS_MAX: usize = 40;
+pub(crate) const PAIRS_MAX: usize = 40;
 /// The minimum number of submissions at which the plagiarism check ignores code that many students share. In
 /// a smaller class, it ignores only the code that the course provides.
 const MANY: usize = 12;
@@ -76,6 +75,16 @@ pub fn prints(files: &Files) -> Prints {
 /// Returns the pairs of similar submissions, most similar first. The code that was `given` to all students is
 /// ignored.
 pub fn pairs(submissions: &[(String, Prints)], given: &Prints) -> Vec<Alike> {
+    pairs_with_first(submissions, submissions.len(), given, PAIRS_MAX)
+}
+
+/// Returns at most `most` of the pairs that [`pairs`] finds. Each includes one of the `first` submissions.
+pub(crate) fn pairs_with_first(
+    submissions: &[(String, Prints)],
+    first: usize,
+    given: &Prints,
+    most: usize,
+) -> Vec<Alike> {
     let mut holders: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
     for (n, (_, prints)) in submissions.iter().enumerate() {
         prints
@@ -90,7 +99,8 @@ pub fn pairs(submissions: &[(String, Prints)], given: &Prints) -> Vec<Alike> {
     for who in holders.values() {
         for (at, one) in who.iter().enumerate() {
             own[*one] += 1;
-            who[at + 1..].iter().for_each(|other| *common.entry((*one, *other)).or_insert(0) += 1);
+            let others = who[at + 1..].iter().filter(|_| *one < first);
+            others.for_each(|other| *common.entry((*one, *other)).or_insert(0) += 1);
         }
     }
     let percent = |((one, other), common): ((usize, usize), usize)| {
@@ -100,7 +110,7 @@ pub fn pairs(submissions: &[(String, Prints)], given: &Prints) -> Vec<Alike> {
     };
     let mut found: Vec<(usize, usize, usize)> = common.into_iter().filter_map(percent).collect();
     found.sort_by_key(|(percent, one, other)| (std::cmp::Reverse(*percent), *one, *other));
-    found.truncate(PAIRS_MAX);
+    found.truncate(most);
     let describe = |(percent, one, other): (usize, usize, usize)| {
         let [(name, prints), (other_name, other_prints)] = [&submissions[one], &submissions[other]];
         let places = longest(prints, other_prints, &|print| holders.contains_key(print));
@@ -145,8 +155,11 @@ fn follows((file, line): &Place, (next_file, next_line): &Place) -> bool {
 /// line number. `words` holds the hash and the line number of each token.
 fn winnow(words: &[(u64, usize)]) -> Vec<(u64, usize)> {
     let hashes: Vec<u64> = words.iter().map(|(word, _)| *word).collect();
-    let grams: Vec<(u64, usize)> =
-        hashes.windows(GRAM).zip(words).map(|(gram, (_, line))| (hash(&gram), *line)).collect();
+    let grams: Vec<(u64, usize)> = hashes
+        .windows(GRAM)
+        .zip(words)
+        .map(|(gram, (_, line))| (hash(gram.iter().copied()), *line))
+        .collect();
     let mut prints: Vec<(u64, usize)> = grams
         .windows(WINDOW.min(grams.len()).max(1))
         .filter_map(|window| window.iter().min().copied())
@@ -168,7 +181,7 @@ fn collect(tokens: TokenStream, words: &mut Vec<(u64, usize)>) {
     let mut tokens = tokens.into_iter().peekable();
     while let Some(token) = tokens.next() {
         let line = token.span().start().line;
-        let mut push = |word: &str| words.push((hash(&word), line));
+        let mut push = |word: &str| words.push((hash(word.bytes().map(u64::from)), line));
         match token {
             // Skip attributes, including doc comments, which the tokenizer turns into attributes.
             TokenTree::Punct(sign) if sign.as_char() == '#' => {
@@ -190,17 +203,18 @@ fn collect(tokens: TokenStream, words: &mut Vec<(u64, usize)>) {
                 };
                 push(open);
                 collect(group.stream(), words);
-                words.push((hash(&close), group.span_close().start().line));
+                words.push((hash(close.bytes().map(u64::from)), group.span_close().start().line));
             }
         }
     }
 }
 
-/// Hashes `value`. The result is stable only within one run of the program.
-fn hash(value: &impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
-    hasher.finish()
+/// Hashes `values`. Fingerprints are stored, so the function must never change.
+fn hash(values: impl IntoIterator<Item = u64>) -> u64 {
+    // An odd multiplier derived from the golden ratio spreads each value over all bits.
+    values
+        .into_iter()
+        .fold(1, |hash, value| (hash ^ value).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29))
 }
 
 #[cfg(test)]
@@ -215,7 +229,7 @@ mod tests {
         let line = |n: u64| {
             let words: Vec<String> = (0..12)
                 .map(|word| {
-                    format!("x{word} {}", char::from(signs[hash(&(seed, n, word)) as usize % signs.len()]))
+                    format!("x{word} {}", char::from(signs[hash([seed, n, word, 0]) as usize % signs.len()]))
                 })
                 .collect();
             format!("{{ {} }}\n", words.join(" "))

@@ -1,8 +1,12 @@
-//! Finds the students in a roster that a submitter or a partner's name refers to.
+//! Decides which students of a roster made a submission. If the evidence is contradictory, it does not guess.
 
-use super::{Roster, Student};
-use crate::download::names::split_copy;
+use std::collections::{HashMap, HashSet};
+
+use super::Student;
+use super::index::{Index, Key, looks_like_team, or, union};
+use crate::download::names::{is_assignment_word, is_participant_word, split_copy};
 use crate::download::{Platform, Submitter};
+use crate::table::{simplified, words};
 
 /// The students in the roster that match a submitter.
 #[derive(Default)]
@@ -14,115 +18,260 @@ pub struct Found {
     pub by_name: bool,
 }
 
-impl Roster {
-    /// Returns the students in the roster who match `submitter`. Tries the id, the login, the email address
-    /// and the name, in this order. `platform` determines which kind of id the submitter has.
-    pub fn find(&self, platform: Platform, submitter: &Submitter) -> Found {
-        let Submitter { name, id, login, email, label } = submitter;
-        // A number in the current roster takes precedence over the same number in an earlier one.
-        let by_id = match platform {
-            Platform::Canvas => self.select(|student| same_id(&student.canvas_id, id)),
-            Platform::Moodle => or(self.select(|student| same_id(&student.moodle_id, id)), || {
-                self.select(|student| student.former_moodle_ids.contains(id))
-            }),
-            _ => self.select(|student| same_id(&student.id, id)),
+/// The result of matching one submitter. Students are indices into the roster.
+#[derive(Default)]
+pub(crate) struct Match {
+    /// The students who get the points.
+    pub students: Vec<usize>,
+    /// The students who may be meant, if that is uncertain.
+    pub candidates: Vec<usize>,
+    /// Why some or all of the submitters are unknown.
+    pub problem: Option<String>,
+    /// A discrepancy that does not make the match uncertain.
+    pub note: Option<String>,
+    /// Whether only the name has matched.
+    pub by_name: bool,
+}
+
+impl From<Match> for Found {
+    fn from(found: Match) -> Found {
+        let students = if found.candidates.len() > 1 { found.candidates } else { found.students };
+        Found { students, by_name: found.by_name }
+    }
+}
+
+impl Match {
+    fn of(students: Vec<usize>) -> Match {
+        Match { students, ..Match::default() }
+    }
+
+    pub fn uncertain(candidates: Vec<usize>, problem: String) -> Match {
+        Match { candidates, problem: Some(problem), ..Match::default() }
+    }
+}
+
+/// Matches the submitters of one assignment.
+pub(crate) struct Matcher<'a> {
+    index: Index<'a>,
+    /// The texts that precede the account or name of several students or teams, such as `cs451-raft-`.
+    shared_prefixes: HashSet<&'a str>,
+    /// The names that several accounts have.
+    shared_names: HashSet<&'a str>,
+    /// Whether a submitter's number shows that the platform's numbers are not the roster's student ids.
+    has_other_numbers: bool,
+}
+
+impl<'a> Matcher<'a> {
+    /// Creates a matcher for `submitters`, who are all submitters of one assignment.
+    pub fn new(students: &'a [Student], submitters: impl IntoIterator<Item = &'a Submitter>) -> Matcher<'a> {
+        let index = Index::new(students);
+        let (mut prefixes, mut names) = (HashMap::new(), HashMap::new());
+        let (mut shared_prefixes, mut shared_names) = (HashSet::new(), HashSet::new());
+        let mut has_other_numbers = false;
+        for by in submitters {
+            let (named, numbered) = (index.by_name(&by.name), index.get(Key::Id, &by.id));
+            has_other_numbers |= !named.is_empty() && !numbered.iter().any(|n| named.contains(n));
+            let accounts = splits(&by.label).filter(|(_, rest)| {
+                !index.get(Key::Login, rest).is_empty() || !index.by_team(rest).is_empty()
+            });
+            let people = splits(&by.name).filter(|(_, rest)| !index.by_name(rest).is_empty());
+            for (prefix, rest) in accounts.chain(people) {
+                shared_prefixes.extend((*prefixes.entry(prefix).or_insert(rest) != rest).then_some(prefix));
+            }
+            shared_names.extend((*names.entry(&by.name).or_insert(&by.id) != &by.id).then_some(&*by.name));
+        }
+        Matcher { index, shared_prefixes, shared_names, has_other_numbers }
+    }
+
+    /// Returns the student or the team that `by` stands for.
+    pub fn person_or_team(&self, platform: Platform, by: &Submitter) -> Match {
+        let (person, team) = (self.person(platform, by), self.team(by));
+        if team.is_empty() {
+            return person;
+        }
+        // Canvas and Brightspace also say which member submitted. Moodle's number is that of the group.
+        let (member, namesakes) = match platform {
+            Platform::Canvas => (self.index.get(Key::CanvasId, &by.id), self.index.by_name(&by.name)),
+            Platform::Plain if !by.name.is_empty() => (self.index.by_name(&by.name), Vec::new()),
+            Platform::Moodle => (Vec::new(), self.index.by_name(&by.name)),
+            _ => (Vec::new(), union(person.students.clone(), person.candidates.clone())),
         };
-        let students = or(by_id, || self.by_account(login));
-        let students = or(students, || self.by_account(email));
-        let students = or(students, || self.by_label(label));
-        if !students.is_empty() {
-            return Found { students, by_name: false };
+        let is_in_team = |students: &[usize]| students.iter().any(|n| team.contains(n));
+        if namesakes.is_empty() && (member.is_empty() || is_in_team(&member)) {
+            Match::of(team)
+        } else if is_in_team(&namesakes) {
+            person
+        } else {
+            let others = self.titles(&union(member.clone(), namesakes.clone()));
+            let problem = format!("{} means both a team and {others}, who is not in that team", title(by));
+            Match::uncertain(union(team, union(member, namesakes)), problem)
         }
-        let mut named = self.by_name(name);
-        // Moodle puts the name of the group and a hyphen before the name.
-        for (at, _) in name.match_indices('-').filter(|_| platform == Platform::Moodle) {
-            named = or(named, || self.by_name(&name[at + 1..]));
+    }
+
+    /// Returns the members of the team after which `by` is named.
+    pub fn team(&self, by: &Submitter) -> Vec<usize> {
+        let label = split_copy(&by.label).0;
+        // The number in `handin-2` is not that of a team.
+        let ends = self.without_prefix(label).filter(|end| end.contains(char::is_alphabetic));
+        let texts = [&*by.name, label, &by.login].into_iter().chain(ends);
+        texts.map(|text| self.index.by_team(text)).find(|team| !team.is_empty()).unwrap_or_default()
+    }
+
+    /// Returns the one student that `by` stands for.
+    pub fn person(&self, platform: Platform, by: &Submitter) -> Match {
+        let (named, numbered) = (self.by_name(platform, by), self.by_id(platform, by));
+        let accounts = [self.by_login(platform, by), self.index.by_account(&by.email)];
+        let has_account = accounts.iter().any(|found| !found.is_empty());
+        let evidence: Vec<_> = accounts.into_iter().chain([numbered]).filter(|all| !all.is_empty()).collect();
+        let Some(all) = evidence.iter().cloned().reduce(union) else {
+            return self.by_name_alone(platform, by, named);
+        };
+        let common: Vec<usize> =
+            all.iter().copied().filter(|n| evidence.iter().all(|e| e.contains(n))).collect();
+        let [one] = common[..] else {
+            let problem = format!("{} is ambiguous: it matches {}", title(by), self.titles(&all));
+            return Match::uncertain(all, problem);
+        };
+        let student = &self.index.students[one];
+        let is_anonymous = is_participant_word(&by.name) || self.shared_names.contains(&*by.name);
+        if named.contains(&one)
+            || named.is_empty()
+                && (platform == Platform::Moodle && is_anonymous || may_be(platform, by, student))
+        {
+            return Match::of(vec![one]);
         }
+        let problem = format!("{} has the id or account of {}, but another name", title(by), student.title());
+        match platform {
+            _ if !named.is_empty() => Match::uncertain(union(named, vec![one]), problem),
+            _ if has_account => Match { note: Some(problem), ..Match::of(vec![one]) },
+            // Canvas's id is that of a person even if the name is that of a team.
+            Platform::Canvas => Match { problem: Some(problem + MAY_BE_TEAM), ..Match::of(vec![one]) },
+            _ => Match::uncertain(vec![one], problem + MAY_BE_TEAM),
+        }
+    }
+
+    fn by_name_alone(&self, platform: Platform, by: &Submitter, mut named: Vec<usize>) -> Match {
+        let students = self.index.students;
         // A student with another id in the same system is another person.
-        named.retain(|n| match platform {
-            Platform::Canvas => self.students[*n].canvas_id.is_empty(),
-            _ => true,
-        });
+        named.retain(|n| platform != Platform::Canvas || students[*n].canvas_id.is_empty());
         // The roster's id may be the platform's number, but that is not certain enough to overrule a name.
-        let numbered = self.select(|student| student.canvas_id.is_empty() && same_id(&student.id, id));
-        if numbered.iter().any(|n| named.contains(n)) || (named.is_empty() && platform == Platform::Canvas) {
-            return Found { students: or(numbered, || self.by_account(name)), by_name: false };
+        let mut numbered = self.index.get(Key::Id, &by.id);
+        numbered.retain(|n| {
+            let fits =
+                named.is_empty() && platform == Platform::Canvas && may_be(platform, by, &students[*n]);
+            !self.has_other_numbers && students[*n].canvas_id.is_empty() && (named.contains(n) || fits)
+        });
+        if named.is_empty() && platform == Platform::Canvas {
+            numbered = or(numbered, || self.index.by_account(&by.name));
         }
-        Found { students: named, by_name: true }
+        let by_name = numbered.is_empty();
+        let found = or(numbered, || named);
+        let problem = match found[..] {
+            // Brightspace puts the name of the team before that of the member who submitted.
+            [_] if platform == Platform::Plain && !by.name.is_empty() && !by.label.is_empty() => {
+                let problem = format!("`{}` is not in the roster{MAY_BE_TEAM}", by.label);
+                return Match { problem: Some(problem), by_name, ..Match::of(found) };
+            }
+            [_] => return Match { by_name, ..Match::of(found) },
+            [] if by.id.starts_with("anon_") => {
+                "the submission is anonymous: turn off anonymous grading, and download it again".to_owned()
+            }
+            [] if is_participant_word(&by.name) => {
+                "the submission is anonymous: pass this assignment's grading worksheet as the roster"
+                    .to_owned()
+            }
+            [] => format!("{} is not in the roster: add or correct the student, or the team", title(by)),
+            _ => format!("{} is ambiguous, because several students have this name", title(by)),
+        };
+        Match { by_name, ..Match::uncertain(found, problem) }
     }
 
-    /// Returns the roster indices of a team's members, if `submitter` is named after that team.
-    pub fn find_team(&self, submitter: &Submitter) -> Vec<usize> {
-        let names = [&submitter.name, split_copy(&submitter.label).0].map(|name| words(name).concat());
-        self.select(|student| !student.team.is_empty() && names.contains(&words(&student.team).concat()))
+    fn by_id(&self, platform: Platform, by: &Submitter) -> Vec<usize> {
+        match platform {
+            Platform::Canvas => self.index.get(Key::CanvasId, &by.id),
+            Platform::Moodle => {
+                let [current, former] =
+                    [Key::MoodleId, Key::FormerMoodleId].map(|key| self.index.get(key, &by.id));
+                let named = self.index.by_name(&by.name);
+                let named = |all: &[usize]| all.iter().copied().filter(|n| named.contains(n)).collect();
+                or(or(or(named(&current), || named(&former)), || current.clone()), || former.clone())
+            }
+            _ => self.index.get(Key::Id, &by.id),
+        }
     }
 
-    /// Returns the roster indices of the students who match `text`, which may be an id, a login, an email
-    /// address or a name.
-    pub(super) fn by_text(&self, text: &str) -> Vec<usize> {
-        let found = or(self.by_account(text), || self.select(|student| same_id(&student.canvas_id, text)));
-        or(found, || self.by_name(text))
+    fn by_login(&self, platform: Platform, by: &Submitter) -> Vec<usize> {
+        let label = split_copy(&by.label).0;
+        let first = |texts: Vec<&str>| {
+            texts.iter().map(|text| self.index.get(Key::Login, text)).find(|found| !found.is_empty())
+        };
+        // Without Blackboard's receipt, the username may be longer than the file names suggest.
+        let has_no_receipt = platform == Platform::Blackboard && by.name.is_empty();
+        let longer =
+            splits(label).map(|(_, rest)| rest).filter(|rest| has_no_receipt && rest.ends_with(&by.login));
+        let found = first(longer.chain([&*by.login]).collect()).unwrap_or_default();
+        let found = or(or(found, || self.index.by_account(&by.login)), || self.index.by_text(label));
+        or(found, || first(self.without_prefix(label).collect()).unwrap_or_default())
     }
 
-    fn by_label(&self, label: &str) -> Vec<usize> {
-        let label = split_copy(label).0;
-        let mut found = self.by_text(label);
-        // GitHub Classroom and Blackboard put the assignment before the login.
-        for (at, mark) in label.match_indices(['-', '_']) {
-            let account: fn(&Student) -> &str = if mark == "-" { |s| &s.github } else { |s| &s.login };
-            found = or(found, || self.select(|student| same_text(account(student), &label[at + 1..])));
+    fn by_name(&self, platform: Platform, by: &Submitter) -> Vec<usize> {
+        let mut found = self.index.by_name(&by.name);
+        // Older versions of Moodle put the group and a hyphen before the name. `Mary-Jo Li` is not `Jo Li`.
+        for (prefix, rest) in splits(&by.name).filter(|_| platform == Platform::Moodle) {
+            let is_group = looks_like_team(prefix)
+                || self.shared_prefixes.contains(prefix)
+                || !self.index.by_team(prefix).is_empty();
+            found = or(found, || if is_group { self.index.by_name(rest) } else { Vec::new() });
         }
         found
     }
 
-    fn by_account(&self, text: &str) -> Vec<usize> {
-        let found = self.select(|student| same_id(&student.id, text));
-        let found = or(found, || self.select(|s| same_text(&s.login, text) || same_text(&s.github, text)));
-        let found = or(found, || self.select(|student| same_text(&student.email, text)));
-        let has_user = |address: &str| address.split_once('@').is_some_and(|(user, _)| same_text(user, text));
-        or(found, || self.select(|student| has_user(&student.email) || has_user(&student.login)))
+    /// Returns the rest of `label` after each prefix that names an assignment, longest first. Other prefixes
+    /// may belong to a login: `mary-jo` is not `jo`.
+    fn without_prefix<'b>(&self, label: &'b str) -> impl Iterator<Item = &'b str> {
+        let has_digit = |word: &str| word.contains(|c: char| c.is_ascii_digit());
+        let names_assignment = move |prefix: &str| match &words(prefix)[..] {
+            [classroom, _] if has_digit(classroom) && !is_assignment_word(classroom) => true,
+            words => words.last().is_some_and(|word| has_digit(word) || is_assignment_word(word)),
+        };
+        let known = splits(label)
+            .filter(move |(head, _)| self.shared_prefixes.contains(head) || names_assignment(head));
+        known.map(|(_, rest)| rest)
     }
 
-    fn by_name(&self, name: &str) -> Vec<usize> {
-        let wanted = words(name);
-        self.select(|student| same_name(&wanted, words(&student.name)))
-    }
-
-    fn select(&self, is_match: impl Fn(&Student) -> bool) -> Vec<usize> {
-        (0..self.students.len()).filter(|n| is_match(&self.students[*n])).collect()
+    fn titles(&self, students: &[usize]) -> String {
+        students.iter().take(5).map(|n| self.index.students[*n].title()).collect::<Vec<_>>().join(" and ")
     }
 }
 
-fn or(found: Vec<usize>, next: impl FnOnce() -> Vec<usize>) -> Vec<usize> {
-    if found.is_empty() { next() } else { found }
+/// The end of the message about a name that may be that of a team.
+const MAY_BE_TEAM: &str = ": if that is a team, add a `team` column to the roster";
+
+/// Returns whether the name of `by` may be another spelling of the name of `student`.
+fn may_be(platform: Platform, by: &Submitter, student: &Student) -> bool {
+    let (own, known) = (words(&by.name), words(&student.name));
+    let is_within = |some: &[String], all: &[String]| some.iter().all(|word| all.contains(word));
+    let joined = simplified(&by.name);
+    let is_an_end = |word: &String| word.len() > 1 && (joined.starts_with(word) || joined.ends_with(word));
+    match platform {
+        _ if own.is_empty() => true,
+        _ if looks_like_team(&by.name) => !known.is_empty() && is_within(&known, &own) && own.len() > 2,
+        Platform::Canvas => known.is_empty() || known.iter().any(is_an_end) && !joined.starts_with("team"),
+        Platform::Moodle => is_within(&known, &own) || own.len() > 1 && is_within(&own, &known),
+        _ => known.is_empty() || known.iter().any(|word| own.contains(word)),
+    }
 }
 
-pub(super) fn same_text(one: &str, other: &str) -> bool {
-    !one.is_empty() && one.eq_ignore_ascii_case(other)
+/// Splits `text` after each hyphen or underscore.
+fn splits(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    text.match_indices(['-', '_']).map(|(at, _)| text.split_at(at + 1))
 }
 
-/// Compares ids without their leading zeros, which spreadsheets remove.
-pub(super) fn same_id(one: &str, other: &str) -> bool {
-    same_text(one, other) || same_text(one.trim_start_matches('0'), other.trim_start_matches('0'))
-}
-
-/// Returns whether two names of a person consist of the same words, in any order. `wanted` may lack spaces,
-/// as in Canvas's `doejane`.
-fn same_name(wanted: &[String], mut known: Vec<String>) -> bool {
-    let joined = wanted.concat();
-    let is_rotation = (0..known.len()).any(|at| known[at..].concat() + &known[..at].concat() == joined);
-    let mut wanted = wanted.to_vec();
-    wanted.sort();
-    known.sort();
-    !wanted.is_empty() && (is_rotation || wanted == known)
-}
-
-/// Splits `name` into lowercase ASCII words.
-pub(super) fn words(name: &str) -> Vec<String> {
-    let ascii = deunicode::deunicode(name).to_lowercase().replace('\'', "");
-    ascii
-        .split(|c: char| !c.is_ascii_alphanumeric())
-        .filter(|word| !word.is_empty())
-        .map(Into::into)
-        .collect()
+/// Returns the text by which a message refers to `by`.
+pub(crate) fn title(by: &Submitter) -> String {
+    let known = [&by.name, &by.login, &by.email, &by.label].into_iter().find(|text| !text.is_empty());
+    match known {
+        Some(text) if !by.id.is_empty() => format!("{text} (id {})", by.id),
+        text => text.unwrap_or(&by.id).clone(),
+    }
 }

@@ -27,7 +27,7 @@ pub struct Student {
     pub github: String,
     /// The name of the team.
     pub team: String,
-    /// The roster indices of the other members of the student's team.
+    /// The roster indices of the partners whom the roster names, and of their partners.
     pub partners: Vec<usize>,
 }
 
@@ -39,4 +39,18 @@ impl Student {
             [&self.name, &self.login, &self.email, &self.id, &self.github, &self.canvas_id, &self.moodle_id];
         known.into_iter().find(|text| !text.is_empty()).map_or("", String::as_str)
     }
+
+    /// Returns the texts that no other student may have.
+    pub(super) fn identities(&self) -> Vec<String> {
+        let (id, canvas_id) = (without_zeros(&self.id), without_zeros(&self.canvas_id));
+        let all = [id, canvas_id, &self.login, &self.email, &self.github].into_iter().enumerate();
+        all.filter(|(_, text)| !text.is_empty())
+            .map(|(n, text)| format!("{n} {}", text.to_lowercase()))
+            .collect()
+    }
+}
+
+/// Removes the leading zeros of an id, as spreadsheets do.
+pub(super) fn without_zeros(id: &str) -> &str {
+    Some(id.trim_start_matches('0')).filter(|rest| !rest.is_empty()).unwrap_or(id)
 }

@@ -6,9 +6,11 @@
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::symlink;
+use std::path::Path;
 
 use labs::manifest::Course;
 use labs::stamp::tree;
+use labs::submission::handout;
 use labs::syntax::Crates;
 use staff::planted::hand_written;
 
@@ -18,6 +20,9 @@ use crate::{can_grade, root, write};
 const ROSTER: &str = "\u{feff}Distributed systems;;;\r\n;;;\r\nFirst name;Last name;ID number;Partner\r\n\
                       Alice;Åberg;001;Bob O'Brien\r\nBob;O'Brien;002;\r\nCarol;Chen;003;\r\nDan;Diaz;004;\r\n";
 
+const VARIABLES: &str =
+    "COURSE=$PLACE/instructor KEY=$PLACE/course/course.key OUT=$PLACE/grades ROSTER=$PLACE/roster.csv";
+
 /// Copies the course to the folder `instructor`, where the test can edit it as an instructor would. The copy
 /// shares the original's `target` folder.
 fn copy_course(shell: &Shell) {
@@ -25,22 +30,63 @@ fn copy_course(shell: &Shell) {
     symlink(root().join("target"), shell.path("instructor/target")).unwrap();
 }
 
-/// Packs the submissions `archives` into a bulk download as Moodle does, grades it, and returns the grader's
-/// output.
-fn grade_download(shell: &Shell, part: &str, archives: &[(&str, &str)]) -> String {
-    for (n, (student, archive)) in archives.iter().enumerate() {
-        let folder = shell.path(&format!("moodle-{part}/{student}_1{n}{}_assignsubmission_file", part.len()));
+/// Packs the submissions `archives` into a bulk download as Moodle does, together with a grading worksheet
+/// that has their times. Grades the download, and returns the grader's output.
+fn grade_download(shell: &Shell, part: &str, archives: &[(&str, &str, &str)]) -> String {
+    let mut worksheet = "Identifier,Full name,Last modified (submission),Last modified (grade)\n".to_owned();
+    for (n, (student, archive, time)) in archives.iter().enumerate() {
+        let number = format!("{}{n}", part.as_bytes()[2]);
+        let folder = shell.path(&format!("moodle-{part}/{student}_{number}_assignsubmission_file"));
         std::fs::create_dir_all(&folder).unwrap();
         std::fs::copy(shell.path(archive), folder.join("handin.zip")).unwrap();
+        worksheet += &format!("Participant {number},{student},\"{time}\",-\n");
     }
+    write(&shell.path(&format!("moodle-{part}/Grades.csv")), &worksheet);
     shell.run(&format!("moodle-{part}"), &format!("zip -qr '../DS-{part} (1).zip' ."), "");
-    let variables =
-        "COURSE=$PLACE/instructor KEY=$PLACE/course/course.key OUT=$PLACE/grades ROSTER=$PLACE/roster.csv";
     shell.run(
         ".",
-        &format!("staff grade-all PART={part} SUBMISSIONS=\"$PLACE/DS-{part} (1).zip\" {variables}"),
+        &format!("staff grade-all PART={part} SUBMISSIONS=\"$PLACE/DS-{part} (1).zip\" {VARIABLES}"),
         "",
     )
+}
+
+/// The instructor's files in the output folder.
+const POLICY: [(&str, &str); 4] = [
+    ("policy.toml", "free_late_days = 1"),
+    ("deadlines.csv", "part,due,penalty_per_day\n2aa,2025-10-06 23:59,10%\n2ab,2025-10-20 23:59,10%"),
+    ("extensions.csv", "student,part,due,reason\nAlice Åberg,2ab,2025-10-22,ill"),
+    ("overrides.csv", "student,part,points,reason\n004,2aa,12.5,oral exam"),
+];
+
+/// Checks the gradebook and the feedback at the end of the term.
+fn check_totals(shell: &Shell) {
+    let mut gradebook = csv::Reader::from_path(shell.path("grades/gradebook.csv")).unwrap();
+    let rows = gradebook.deserialize().map(|row: Result<BTreeMap<String, String>, _>| {
+        let row = row.unwrap();
+        ["name", "2aa raw", "2aa penalty", "2aa", "2ab raw", "2ab penalty", "2ab", "total"]
+            .map(|column| row[column].as_str())
+            .join(",")
+    });
+    let expected = [
+        // The team's 2ab is two days late, which Alice's extension covers.
+        "Alice Åberg,30,0,30,50,0,50,80",
+        // Bob has one free day, and the other costs 10% of 50.
+        "Bob O'Brien,30,0,30,50,5,45,75",
+        // Carol's 2aa is three days late. One is free, and two cost 20% of 30.
+        "Carol Chen,30,6,24,0,0,0,24",
+        "Dan Diaz,0,,12.5,0,0,0,12.5",
+    ];
+    assert_eq!(rows.collect::<Vec<_>>(), expected);
+    let feedback =
+        handout::unpack(&std::fs::read(shell.path("grades/feedback/project2aa/moodle.zip")).unwrap())
+            .unwrap();
+    let carol = &feedback[Path::new("Carol Chen_971_assignsubmission_file/feedback.html")];
+    let carol = String::from_utf8_lossy(&carol.bytes);
+    assert!(
+        feedback.len() == 2 && carol.contains("3 days late (1 free)") && carol.contains("2aa::"),
+        "{carol}"
+    );
+    assert!(shell.read("grades/feedback/project2ab/Carol_Chen.html").contains("make project2ab TEST="));
 }
 
 #[test]
@@ -61,6 +107,7 @@ fn a_whole_term_ends_with_the_right_totals() {
 
     copy_course(&shell);
     write(&shell.path("roster.csv"), ROSTER);
+    POLICY.iter().for_each(|(file, text)| write(&shell.path("grades").join(file), text));
     write(
         &shell.path("instructor/course.toml"),
         "parts = ['1', '2a']\ndropped_tests = ['2aa::election_walks']\n[weights]\n2aa = 30\n2ab = 50\n",
@@ -73,11 +120,13 @@ fn a_whole_term_ends_with_the_right_totals() {
     let publish = "staff publish COURSE=$PLACE/instructor OUT=$PLACE/course";
     shell.run(".", publish, "git show FETCH_HEAD:labs/update");
     shell.run("alice", "git init -q; git fetch -q ../course/students; git show FETCH_HEAD:labs/update | sh -s ../course/students", "is updated");
+    // The book shows the students' version of each source file.
+    shell.run("alice/book", "test -f index.html; test ! -e grading.html; grep -rl 'todo!' .", "election.rs");
     let election = shell.read("alice/raft/src/election.rs");
     assert!(election.starts_with("//! Corrected.") && election.contains("// My comment."), "{election}");
 
     shell.run("instructor", "add raft/src/types.rs '// Corrected again.'", "");
-    shell.run(".", publish, "committed 1 changed");
+    shell.run(".", &format!("{publish} FLAGS=--no-book"), "committed 1 changed");
     shell.run("alice", "add NOTES.md 'more notes'; make -s update; cat raft/src/types.rs", "Corrected again");
     assert!(shell.read("alice/NOTES.md").contains("my notes\n\nmore notes"));
     let output = shell.run("alice", "make -s project2aa", "project2aa: 90/90 points");
@@ -85,24 +134,39 @@ fn a_whole_term_ends_with_the_right_totals() {
     shell.run("alice", "make -s progress", "that is 30.00 of 180");
     shell.run("alice", "make -s handin", "Wrote handin.zip");
     shell.run(".", "zip -qr carol.zip carol", "");
-    grade_download(&shell, "2aa", &[("Alice Åberg", "alice/handin.zip"), ("Carol Chen", "carol.zip")]);
+    let first = [
+        ("Alice Åberg", "alice/handin.zip", "Monday, 6 October 2025, 11:59 PM"),
+        ("Carol Chen", "carol.zip", "Thursday, 9 October 2025, 8:00 AM"),
+    ];
+    grade_download(&shell, "2aa", &first);
+    shell.run(".", "cp 'DS-2aa (1).zip' first.zip", "");
 
     // Bob submits 2ab for the team. Carol submits her tree again, in which 2ab is not solved.
-    shell.run(".", &format!("{publish} PART=2ab; cat course/grader/run_autograder"), "PART=2ab");
+    shell.run(
+        ".",
+        &format!("{publish} PART=2ab FLAGS=--no-book; cat course/grader/run_autograder"),
+        "PART=2ab",
+    );
     shell.run(
         "alice",
         "cp ../solved-2ab/raft/src/* raft/src; git checkout raft/src/types.rs; make -s update handin",
         "Wrote handin.zip",
     );
-    grade_download(&shell, "2ab", &[("Bob O'Brien", "alice/handin.zip"), ("Carol Chen", "carol.zip")]);
+    let second = [
+        ("Bob O'Brien", "alice/handin.zip", "Wednesday, 22 October 2025, 9:30 AM"),
+        ("Carol Chen", "carol.zip", "Monday, 20 October 2025, 1:00 PM"),
+    ];
+    grade_download(&shell, "2ab", &second);
+    check_totals(&shell);
 
-    let mut gradebook = csv::Reader::from_path(shell.path("grades/gradebook.csv")).unwrap();
-    let rows = gradebook.deserialize().map(|row: Result<BTreeMap<String, String>, _>| {
-        let row = row.unwrap();
-        ["name", "2aa", "2ab", "total"].map(|column| row[column].as_str()).join(",")
-    });
-    let expected = ["Alice Åberg,30,50,80", "Bob O'Brien,30,50,80", "Carol Chen,30,0,30", "Dan Diaz,0,0,0"];
-    assert_eq!(rows.collect::<Vec<_>>(), expected);
+    // A regrade after a correction, from a copy of the download, changes no grade.
+    shell.run("instructor", "add raft/src/types.rs '// Corrected a third time.'", "");
+    shell.run(
+        ".",
+        &format!("staff grade-all PART=2aa SUBMISSIONS=$PLACE/first.zip {VARIABLES}"),
+        "graded 2 submissions",
+    );
+    check_totals(&shell);
 }
 
 /// Grades the tree in `folder` with the current grader. The output must contain each of `expected`.
@@ -130,7 +194,7 @@ fn a_tree_of_release_e380d085_keeps_its_points_and_can_be_updated() {
     grade(&shell, "2a", "alice", &["project2a: 250/250 points"]);
     grade(&shell, "1", "alice", &["project1: 60/60 points"]);
 
-    shell.run(".", "staff publish OUT=$PLACE/course", "committed");
+    shell.run(".", "staff publish FLAGS=--no-book OUT=$PLACE/course", "committed");
     shell.run("alice", "make -s update UPSTREAM=../course", "is updated");
     shell.run("alice", "cat raft/src/election.rs", "// My comment.");
     shell.run("alice", "make -s project1", "project1: 60/60 points");

@@ -8,7 +8,7 @@ use crate::root;
 use crate::shell::Shell;
 
 const COMMIT: &str = "git add -A; git -c user.name=a -c user.email=a@example.invalid commit -qm work";
-const PUBLISH: &str = "staff publish COURSE=$PLACE/instructor OUT=$PLACE/course";
+const PUBLISH: &str = "staff publish FLAGS=--no-book COURSE=$PLACE/instructor OUT=$PLACE/course";
 const ELECTION: &str = "raft/src/election.rs";
 
 #[test]
@@ -18,7 +18,8 @@ fn a_correction_reaches_every_kind_of_tree_and_no_work_is_lost() {
     shell.run(".", "change instructor/course.toml '# upstream = ' \"upstream = '$PLACE/server' #\"", "");
     shell.run(
         ".",
-        "staff init-course COURSE=$PLACE/instructor OUT=$PLACE/course; git init -q --bare server",
+        "staff init-course FLAGS=--no-book COURSE=$PLACE/instructor OUT=$PLACE/course; \
+         git init -q --bare server",
         "",
     );
     shell.run("course/students", &format!("git init -qb main; {COMMIT}; git push -qu ../../server main"), "");

@@ -38,6 +38,8 @@ fn canvas_gives_the_latest_archive_or_the_loose_files() {
         "roeann_14_9_report.docx",
         "poeed_15_text.html",
     ]);
+    write(&dir.path().join("kimalex_12_5_election.rs"), "fn campaign() {}\n// The first version.");
+    write(&dir.path().join("kimalex_12_7_election-1.rs"), "fn campaign() {}");
     let download = open(dir.path());
     assert_eq!(
         graded(&download),
@@ -45,9 +47,9 @@ fn canvas_gives_the_latest_archive_or_the_loose_files() {
     );
     assert_eq!(without_code(&download), ["poeed_15", "roeann_14"]);
     let loose = download.with_code().nth(1).unwrap().1;
-    assert_eq!(fs::read_to_string(loose.join("election.rs")).unwrap(), "kimalex_12_7_election-1.rs");
+    assert_eq!(fs::read_to_string(loose.join("election.rs")).unwrap(), "fn campaign() {}");
     assert_eq!(fs::read_dir(loose).unwrap().count(), 2);
-    assert_eq!(download.skipped.len(), 4);
+    assert_eq!(download.skipped.len(), 5);
 }
 
 #[test]
@@ -158,7 +160,7 @@ fn a_bad_entry_does_not_stop_the_others() {
 fn the_instructors_mistakes_are_found_before_the_course_is_opened() {
     let dir = folder(&["empty/.DS_Store", "tree/raft/src/lib.rs", "class/a.zip", "roster.csv"]);
     write(&dir.path().join("one.zip"), zipped(&["tinykv/raft/src/lib.rs"]));
-    write(&dir.path().join("newer/class.toml"), "version = 2");
+    write(&dir.path().join("newer/class.toml"), "version = 3");
     for (arguments, expected) in [
         ("--out out --from nowhere", "cannot open nowhere"),
         ("--out out nowhere.zip", "nowhere.zip does not exist"),

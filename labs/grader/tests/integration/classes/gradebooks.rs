@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use grader::class::{self, ledger::Ledger};
+use grader::class;
 use grader::download::Download;
 use grader::gradebook::Gradebook;
 use grader::key::{Key, Seeds};
@@ -11,11 +11,11 @@ use grader::roster::Roster;
 use labs::config::CourseConfig;
 use labs::grade::Graded;
 use labs::grade::build::CompileErrors;
-use labs::manifest::Course;
 use labs::stamp::tree;
 use serde_json::json;
 use tempfile::TempDir;
 
+use crate::classes::stub::COURSE;
 use crate::classes::{folder, root, write};
 
 /// The fake grading outcome that a test stores for a submission.
@@ -42,36 +42,30 @@ impl Out {
     /// Simulates `grade-all` on the folder `from` without running any tests. The submissions in that folder
     /// are sorted by name, and each is recorded with the corresponding element of `outcomes` as its result.
     fn grade(&self, target: &str, from: &TempDir, outcomes: &[Gets]) {
-        let (out, download) = (self.0.path(), Download::open(from.path(), &[]).unwrap());
-        let course = Course::load(&root()).unwrap();
-        let (target, parts) = course.target(target).unwrap();
-        let mut book = Gradebook::open(out).unwrap();
-        let mut ledger = Ledger::open(out, &book).unwrap();
-        ledger.begin(&target, &download);
+        let download = Download::open(from.path(), &[]).unwrap();
+        let (target, parts) = COURSE.target(target).unwrap();
         assert_eq!(download.with_code().count(), outcomes.len());
-        for ((submission, _), outcome) in download.with_code().zip(outcomes) {
+        let mut outcomes = outcomes.iter();
+        let run = class::record_run(self.0.path(), &target, &download, None, |book, submission, _| {
             let mut graded = Graded { max: 90, ..Graded::new(&target) };
             let mut earned = Vec::new();
-            match outcome {
+            match outcomes.next().unwrap() {
                 Points(n) => {
                     earned.extend(parts.iter().map(|p| json!({ "part": p.id, "points": n, "max": 90 })))
                 }
                 Rejected => {
                     graded.broken = Some(CompileErrors { crate_name: "submission".into(), errors: vec![] })
                 }
-                NoVerdict => {
-                    ledger.finish(&submission.name, &download.source, Err("the disk is full".into()));
-                    continue;
-                }
+                NoVerdict => return Err("the disk is full".into()),
             }
             let notes =
                 ["review", "ignored"].map(|e| json!({ "effect": e, "at": "", "message": format!("<{e}>") }));
             let result = json!({ "schema": "tinykv/result/2", "target": target, "points": 0, "max": 90,
                 "status": 1, "whole": true, "base": 1, "tests": [], "parts": earned, "notes": notes });
             book.add(&submission.name, &target, &graded, &result.to_string(), &seeds()).unwrap();
-            ledger.finish(&submission.name, &download.source, Ok(true));
-        }
-        ledger.save(out).unwrap();
+            Ok(true)
+        });
+        run.unwrap();
     }
 
     /// Writes the gradebook for a course that grades only parts 2aa and 2ab, with the weights 10 and 20.
@@ -81,7 +75,7 @@ impl Out {
         let config =
             CourseConfig { parts: Some(vec!["2aa".into(), "2ab".into()]), weights, ..Default::default() };
         let roster = roster.map(|text| Roster::parse(text.as_bytes()).unwrap());
-        class::rewrite(self.0.path(), roster, &Course::load(&root()).unwrap(), &config).unwrap();
+        class::rewrite(self.0.path(), roster, &COURSE, &config).unwrap();
         self.read("gradebook.csv").lines().skip(1).map(Into::into).collect()
     }
 
@@ -95,6 +89,7 @@ fn two_targets_give_one_row_per_student() {
     let out = Out::new();
     let first = folder(&["al.zip", "bo (1).zip", "bo.zip", "cy.zip", "di.pdf", "zed.zip"]);
     out.grade("2aa", &first, &[Points(90), Points(30), Points(90), Rejected, Points(90)]);
+    write(&out.0.path().join("submissions.csv"), "part,submission,student\n2aa,zed.zip,ignore");
     out.rows(Some("name,id,login\nAl A,01,al\nBo B,2,bo\n=Cy,3,cy\nDi D,4,di"));
     out.grade("2ab", &folder(&["al.zip", "bo.zip"]), &[Points(60), NoVerdict]);
     let expected = [
@@ -112,8 +107,7 @@ fn two_targets_give_one_row_per_student() {
     assert!(out.read("canvas.csv").starts_with(canvas));
     assert!(out.read("moodle.csv").contains("\nAl A,01,al,,10,13.33,23.33,\n"));
     let page = out.read("project2aa.html");
-    let order =
-        ["Rejected (1)", "Missing (1)", "zed is not in", "&lt;review", ">Students<", ">Tests<", ">Similar"];
+    let order = ["Rejected (1)", "Missing (1)", "&lt;review", ">Students<", ">Tests<", ">Similar"];
     assert!(order.map(|text| page.find(text).expect(text)).is_sorted());
     assert!(page.contains("./project2ab.html") && !page.contains("&lt;ignored"));
     let index = out.read("index.html");
@@ -125,6 +119,11 @@ fn overlapping_targets_count_once() {
     let out = Out::new();
     out.grade("2aa", &folder(&["al.zip", "bo.zip"]), &[Points(45), Points(45)]);
     out.grade("2a", &folder(&["al.zip"]), &[Points(90)]);
+    assert!(
+        out.rows(None)[0].starts_with("al,,,,,,20,,\"2aa: the submissions for project2a and project2aa have")
+    );
+    let times = "part,submission,submitted\n2aa,al.zip,2026-10-01 12:00\n2a,al.zip,2026-10-20 12:00";
+    write(&out.0.path().join("submissions.csv"), times);
     let expected = [
         "al,,,,,10,20,30,2aa: the later result from project2a is used for the grade",
         "bo,,,,,5,0,5,2a: no submission",
@@ -137,11 +136,11 @@ fn the_latest_attempt_counts_across_downloads() {
     let out = Out::new();
     out.grade("2aa", &folder(&["libo_LATE_7_30_a.zip"]), &[Points(45)]);
     out.grade("2aa", &folder(&["libo_7_20_a.zip", "libo_8_21_a.zip"]), &[Points(90), Points(9)]);
-    assert_eq!(out.rows(None), ["libo,7,,,,5,5,", "libo,8,,,,1,1,"]);
+    let late = "libo,7,,,,5,5,\"2aa: marked as late, but the part has no deadline, so there is no penalty\"";
+    assert_eq!(out.rows(None), [late, "libo,8,,,,1,1,"]);
     let out = Out::new();
     out.grade("2aa", &folder(&["bo (1).zip", "bo.zip", "cy.zip"]), &[Points(9), Points(18), Points(90)]);
-    out.grade("2aa", &folder(&["bo.zip"]), &[Points(45)]);
-    assert_eq!(out.rows(Some("login\nbo\ncy")), ["bo,,bo,,,5,5,", "cy,,cy,,,10,10,"]);
+    assert_eq!(out.rows(Some("login\nbo\ncy")), ["bo,,bo,,,1,1,", "cy,,cy,,,10,10,"]);
 }
 
 #[test]
@@ -152,7 +151,7 @@ fn students_with_the_same_name_are_not_merged() {
     assert_eq!(out.rows(None), ["Al Kim,1,,,,10,10,", "Al Kim,2,,,,5,5,"]);
     assert_eq!(
         out.rows(Some("name\nAl Kim")),
-        ["Al Kim,,,,,,,2aa: a submission with an ambiguous name may belong to this student"]
+        ["Al Kim,,,,,,,\"2aa: no submission was found, but an unmatched one may be this student's\""]
     );
     let worksheet = "Identifier,Full name\nParticipant 2,Al Kim\nParticipant 1,Al Kim";
     assert_eq!(out.rows(Some(worksheet)), ["Al Kim,2,,,,5,5,", "Al Kim,1,,,,10,10,"]);
@@ -216,4 +215,22 @@ fn a_folder_of_release_50af263_opens_and_keeps_its_signatures() {
     for grade in book.grades() {
         assert_eq!(grade.sealed(&seeds(), &book.result(grade).unwrap()), grade.seal);
     }
+}
+
+/// The fixture has late submissions that were ordered by their run, teams from a roster column, and downloads
+/// from Canvas and Gradescope. Its `gradebook.csv` is the one that the release wrote.
+#[test]
+fn a_folder_of_release_e380d085_gives_the_same_gradebook() {
+    let out = Out::new();
+    let golden = root().join("labs/grader/tests/golden/grades-e380d085");
+    tree::write(&tree::files(&golden, &[]).unwrap(), out.0.path(), false).unwrap();
+    let before: Vec<String> = out.read("gradebook.csv").lines().skip(1).map(Into::into).collect();
+    for _ in ["version 1", "version 2"] {
+        assert_eq!(out.rows(None), before);
+    }
+    assert!(
+        out.read("class.toml").starts_with("version = 2") && out.read("index.html").contains("teams = true")
+    );
+    let book = Gradebook::open(out.0.path()).unwrap();
+    assert!(book.grades().all(|grade| grade.sealed(&seeds(), &book.result(grade).unwrap()) == grade.seal));
 }

@@ -1,8 +1,13 @@
 //! Tests for bulk downloads, rosters and gradebooks. None of them runs a compiler.
 
 mod downloads;
+mod generated;
 mod gradebooks;
+mod limits;
+mod platforms;
+mod policies;
 mod rosters;
+mod stub;
 
 use std::fs;
 use std::io::{Cursor, Write as _};

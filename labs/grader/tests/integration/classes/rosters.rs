@@ -40,6 +40,26 @@ fn the_exports_of_platforms_are_understood() {
 }
 
 #[test]
+fn columns_in_other_languages_are_recognized_by_their_values() {
+    let russian = "Идентификатор;Полное имя;Адрес электронной почты;Статус\nУчастник 11;Анна Иванова;a@x.ru;Нет ответа\n\
+                   Участник 12;Борис Петров;b@x.ru;Нет ответа\n";
+    let polish = "Lista studentów\nImię,Nazwisko,Numer albumu\nŁukasz,Wąsik,400123\nMałgorzata,Żółć,400124\n";
+    let chinese = "姓名,学号,电子邮件\n王小明,20260001,w@x.cn\n李华,20260002,l@x.cn\n";
+    for (text, encoding, expected) in [
+        (russian, encoding_rs::WINDOWS_1251, ["Анна Иванова|||a@x.ru", "Борис Петров|||b@x.ru"]),
+        (polish, encoding_rs::WINDOWS_1250, ["Łukasz Wąsik|400123||", "Małgorzata Żółć|400124||"]),
+        (chinese, encoding_rs::GBK, ["王小明|20260001||w@x.cn", "李华|20260002||l@x.cn"]),
+    ] {
+        assert_eq!(read(text), expected);
+        assert_eq!(read(encoding.encode(text).0), expected, "{}", encoding.name());
+    }
+    assert_eq!(Roster::parse(russian.as_bytes()).unwrap().students[1].moodle_id, "12");
+    assert_eq!(read("ID,Name\ns1001,Bo Li\ns1002,Cy Wu"), ["Bo Li|s1001||", "Cy Wu|s1002||"]);
+    let error = Roster::parse(b"name\nZo\xc3\xab\nJos\xe9\n").unwrap_err().to_string();
+    assert!(error.contains("line 3 is not UTF-8"), "{error}");
+}
+
+#[test]
 fn mistakes_name_the_line() {
     for (text, expected) in [
         ("name,id\nA,1\n\nB,01\n", "line 4: B has the same id, login or email address as line 2"),
@@ -47,7 +67,8 @@ fn mistakes_name_the_line() {
         ("name,id\nA,1.2E+11\n", "line 2: the spreadsheet has rounded"),
         ("name,id\n\"A,1\nB,2\n", "line 2: a cell continues"),
         ("name,partner\nA,Z\n", "line 2: the partner `Z` is not in the roster"),
-        ("name,group\na,1\nb,1\nc,1\nd,1\ne,1\nf,1\ng,1\n", "line 2: 7 students would share"),
+        ("name,partner\na,b;c;d\nb,\nc,\nd,e;f;g\ne,\nf,\ng,\n", "line 5: 7 students would share"),
+        ("Ann Ames,ann@x.edu\nBo Li,bo@x.edu\n", "there is no header"),
         ("name,id\n", "lists no students"),
     ] {
         let error = format!("{:#}", Roster::parse(text.as_bytes()).unwrap_err());

@@ -1,0 +1,247 @@
+//! Chooses the submission that counts for each student in one assignment, or finds why that is not possible.
+
+use std::collections::{BTreeSet, HashSet};
+
+use anyhow::Context;
+
+use super::attempts::{Attempt, latest};
+use super::owners::Assignment;
+use super::policy::{OVERRIDES, Policy, SETTINGS, SUBMISSIONS};
+use crate::formats::result::Report;
+use crate::gradebook::{Gradebook, Standing};
+use crate::intake::UNUSED_CODE;
+use crate::prepare::UNREADABLE;
+use crate::report::actions::{failure, reviews};
+use crate::report::{Action, Entry, Problem};
+use crate::roster::Student;
+
+/// The submissions for one assignment with their results and owners. A submission is identified by its index.
+pub struct Submissions<'a> {
+    pub attempts: Vec<Attempt<'a>>,
+    /// The result of each submission.
+    pub entries: Vec<Entry>,
+    pub assignment: Assignment,
+    /// The students with the teams that they had for this assignment.
+    students: Vec<Student>,
+    /// Each student's own submissions.
+    own: Vec<Vec<usize>>,
+    /// For each student, the submissions with code that may be that student's.
+    possible: Vec<Vec<usize>>,
+    /// The teams in the roster of which a member has submitted code, in lowercase.
+    teams_with_code: HashSet<String>,
+    /// Whether a submission that may have code has an unknown submitter.
+    has_unmatched: bool,
+}
+
+/// The submission that counts for one student.
+#[derive(Default)]
+pub struct Choice {
+    /// The latest submission, or several with the same points. `None` if the points are unknown, and empty if
+    /// the student has submitted no code.
+    pub counted: Option<Vec<usize>>,
+    /// The explanation for the gradebook, if one is needed.
+    pub remark: String,
+    /// The kind of problem, if the instructor should look at the remark.
+    pub problem: Option<Problem>,
+}
+
+impl Choice {
+    fn unknown(problem: Problem, remark: impl Into<String>) -> Choice {
+        Choice { counted: None, remark: remark.into(), problem: Some(problem) }
+    }
+}
+
+impl<'a> Submissions<'a> {
+    pub fn new(
+        book: &Gradebook,
+        attempts: Vec<Attempt<'a>>,
+        assignment: Assignment,
+        students: Vec<Student>,
+    ) -> Self {
+        let (mut own, mut teams_with_code, mut has_unmatched) =
+            (vec![Vec::new(); students.len()], HashSet::new(), false);
+        let mut possible = own.clone();
+        for (n, (attempt, owners)) in attempts.iter().zip(&assignment.owners).enumerate() {
+            let is_open = attempt.record.has_code && attempt.details.is_some();
+            owners.candidates.iter().filter(|_| is_open).for_each(|student| possible[*student].push(n));
+            owners.students.iter().for_each(|student| own[*student].push(n));
+            if may_have_code(attempt) {
+                teams_with_code
+                    .extend(owners.students.iter().map(|student| students[*student].team.to_lowercase()));
+                has_unmatched |= !owners.problems.is_empty();
+            }
+        }
+        teams_with_code.remove("");
+        let entries = attempts.iter().map(|attempt| entry(book, attempt)).collect();
+        Submissions { attempts, entries, assignment, students, own, possible, teams_with_code, has_unmatched }
+    }
+
+    /// Returns the students who get credit for the submission `n`, with their partners.
+    pub fn team_of(&self, n: usize) -> BTreeSet<usize> {
+        let owners = self.assignment.owners[n].students.iter();
+        owners
+            .flat_map(|student| self.assignment.partners[*student].iter().chain([student]))
+            .copied()
+            .collect()
+    }
+
+    /// Chooses the submission that determines the grade of `student`.
+    pub fn choose(&self, student: usize, policy: &Policy) -> Choice {
+        let members = self.assignment.partners[student].iter().chain([&student]);
+        let shared: BTreeSet<usize> = members.flat_map(|member| &self.own[*member]).copied().collect();
+        let with_code: Vec<usize> =
+            shared.iter().copied().filter(|n| self.attempts[*n].record.has_code).collect();
+        let latest = latest(&with_code, |n| &self.attempts[n], policy);
+        let own: Vec<usize> = latest.iter().copied().filter(|n| self.own[student].contains(n)).collect();
+        let counted = if own.is_empty() { &latest } else { &own };
+        let Some(first) = counted.first().copied() else {
+            return self.without_code(student, &shared, policy);
+        };
+        let differ =
+            |all: &[usize]| all.iter().any(|n| points(&self.entries[*n]) != points(&self.entries[all[0]]));
+        let names = latest.iter().map(|n| self.attempts[*n].name).collect::<Vec<_>>().join(", ");
+        let conflict =
+            format!("the submissions {names} have different points, and it is unknown which is the latest");
+        if differ(counted) {
+            return Choice::unknown(
+                Problem::Conflict,
+                format!("{conflict}: give their times in {SUBMISSIONS}"),
+            );
+        }
+        if let Some(n) = self.possible[student].iter().find(|n| differ(&[first, **n])) {
+            let remark =
+                format!("the unmatched submission {} may be this student's too", self.attempts[*n].name);
+            return Choice::unknown(Problem::Conflict, remark);
+        }
+        if let Some(doubt) = counted.iter().find_map(|n| self.doubt(*n)) {
+            let advice = format!("grade a corrected copy, or enter the points in {OVERRIDES}");
+            return Choice::unknown(Problem::Review, format!("{doubt}: {advice}"));
+        }
+        let remarks = [
+            failure(&self.entries[first]).map(|(problem, _)| problem.title().to_lowercase()),
+            own.is_empty().then(|| {
+                format!("the partner's submission {} is used for the grade", self.attempts[first].name)
+            }),
+            differ(&latest).then_some(conflict),
+        ];
+        Choice {
+            counted: Some(counted.clone()),
+            remark: remarks.into_iter().flatten().collect::<Vec<_>>().join(", "),
+            problem: differ(&latest).then_some(Problem::Conflict),
+        }
+    }
+
+    /// Decides about a student for whom no code was found. `shared` holds the submissions of the student's
+    /// team.
+    fn without_code(&self, student: usize, shared: &BTreeSet<usize>, policy: &Policy) -> Choice {
+        let team = &self.students[student].team;
+        let remark = if let Some(n) = shared.iter().find(|n| may_have_code(&self.attempts[**n])) {
+            let why = &self.attempts[*n].record.remark;
+            return Choice::unknown(
+                Problem::Missing,
+                format!("{why}: grade the code, or enter the points in {OVERRIDES}"),
+            );
+        } else if self.has_unmatched {
+            return Choice::unknown(
+                Problem::Missing,
+                "no submission was found, but an unmatched one may be this student's",
+            );
+        } else if policy.teams.is_none() && self.teams_with_code.contains(&team.to_lowercase()) {
+            let question = format!(
+                "no submission, but another member of `{team}` has one: write `teams = true` in {SETTINGS} \
+                 if they share it, and `teams = false` if not"
+            );
+            return Choice::unknown(Problem::Missing, question);
+        } else if shared.is_empty() {
+            "no submission"
+        } else {
+            "the submission contains no code: it is empty or has only documents"
+        };
+        Choice { counted: Some(Vec::new()), remark: remark.to_owned(), problem: Some(Problem::Missing) }
+    }
+
+    /// Returns the reason why the submission `n` may deserve more points than its result has.
+    fn doubt(&self, n: usize) -> Option<String> {
+        let (attempt, (_, report)) = (&self.attempts[n], self.entries[n].grade()?);
+        let is_full = !report.parts.is_empty() && report.parts.iter().all(|part| part.points == part.max);
+        // The grades that an earlier release has given stand until the submission is graded again.
+        if is_full || attempt.details.is_none() {
+            return None;
+        }
+        if report.errors.iter().any(|error| error.message.starts_with(UNREADABLE)) {
+            return Some(format!("{} cannot be read", attempt.name));
+        }
+        let unused = report.notes.iter().find(|note| note.message.starts_with(UNUSED_CODE));
+        let unused = unused
+            .map(|note| format!("{} is outside the submitted course tree, and was not graded", note.at));
+        let doubt = unused.or(Some(attempt.record.remark.clone()).filter(|remark| !remark.is_empty()));
+        doubt.filter(|_| attempt.assigned.is_none())
+    }
+
+    /// Returns the problems of each submission, such as a compile error or an unknown submitter. Compile
+    /// errors, rejections and review notes of superseded attempts are left out. `choices` has each student's
+    /// choice.
+    pub fn problems(&self, choices: &[Choice]) -> Vec<Action> {
+        let mut actions = Vec::new();
+        for (n, (attempt, owners)) in self.attempts.iter().zip(&self.assignment.owners).enumerate() {
+            let mut problems: Vec<_> =
+                owners.problems.iter().map(|why| (Problem::Unmatched, why.clone())).collect();
+            if !may_have_code(attempt) && owners.students.is_empty() {
+                problems = vec![(
+                    Problem::Missing,
+                    "only a document and no code was submitted under this name".to_owned(),
+                )];
+            }
+            let is_superseded = |student: &usize| {
+                choices[*student].counted.as_ref().is_some_and(|all| !all.is_empty() && !all.contains(&n))
+            };
+            let matters = owners.students.is_empty() || !owners.students.iter().all(is_superseded);
+            if attempt.record.has_code {
+                let entry = &self.entries[n];
+                problems
+                    .extend(failure(entry).filter(|(problem, _)| matters || *problem == Problem::NotGraded));
+                problems.extend(reviews(entry).filter(|_| matters));
+            }
+            let notes = owners.notes.iter().chain([&attempt.record.remark]).filter(|note| !note.is_empty());
+            problems.extend(notes.map(|note| (Problem::Review, note.clone())));
+            actions.extend(problems.into_iter().map(|(problem, what)| Action {
+                problem,
+                who: attempt.name.to_owned(),
+                what,
+            }));
+        }
+        actions
+    }
+
+    /// Returns the fraction of the points of `part` that the submission `n` has earned, if it is known.
+    pub fn share(&self, n: usize, part: &str) -> Option<f64> {
+        let (grade, report) = self.entries[n].grade()?;
+        match report.parts.iter().find(|points| points.part == part) {
+            Some(points) => Some(f64::from(points.points) / f64::from(points.max.max(1))),
+            None => matches!(grade.status, Standing::Broken | Standing::Refused).then_some(0.0),
+        }
+    }
+}
+
+/// Returns whether the submission has code, or a link to it.
+fn may_have_code(attempt: &Attempt<'_>) -> bool {
+    attempt.record.has_code || !attempt.record.remark.is_empty()
+}
+
+fn entry(book: &Gradebook, attempt: &Attempt<'_>) -> Entry {
+    let read = || {
+        let grade = book.grade_for(attempt.name, attempt.target);
+        let grade = grade.context("this submission is not graded yet: run `grade-all` again")?;
+        anyhow::Ok((grade.clone(), Report::read(&book.result(grade)?)?))
+    };
+    let graded =
+        attempt.record.error.clone().map_or_else(|| read().map_err(|error| format!("{error:#}")), Err);
+    Entry { name: attempt.name.to_owned(), graded }
+}
+
+/// Returns the id and the points of each part in which a submission earned points, for comparing two
+/// submissions. Returns `None` if the submission has no result.
+fn points(entry: &Entry) -> Option<Vec<(&str, u32)>> {
+    let earned = entry.grade()?.1.parts.iter().filter(|part| part.points > 0);
+    Some(earned.map(|part| (part.part.as_str(), part.points)).collect())
+}

@@ -1,0 +1,135 @@
+//! Writes a feedback page for each student, and packs the pages for upload to Moodle, Canvas or Brightspace.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use labs::stamp::tree::{Content, Files};
+use labs::submission::handout;
+use maud::{DOCTYPE, Markup, PreEscaped, html};
+
+use super::scores::{Class, number};
+use crate::download::names::{self, Site};
+use crate::formats::put;
+use crate::formats::result::{Report, Status};
+use crate::report::POLICY;
+
+/// The folder below the output folder that holds the feedback.
+const FOLDER: &str = "feedback";
+
+const CSS: &str = "body { font: 15px/1.45 system-ui, sans-serif; max-width: 60rem; margin: auto; padding: \
+                   1rem } table { border-collapse: collapse } h3 { overflow-wrap: anywhere } \
+                   th, td { text-align: left; padding: .2rem .6rem; border-bottom: 1px solid #ccc } \
+                   pre { white-space: pre-wrap; overflow-wrap: anywhere; background: #f4f4f2; \
+                   padding: .6rem }";
+
+/// Writes the feedback for the assignment with the index `target` below `out`. A student whose points are not
+/// known yet gets none.
+pub fn write(out: &Path, class: &Class, target: usize) -> Result<()> {
+    let (scores, sheet) = (&class.scores, &class.scores.targets[target]);
+    let folder = out.join(FOLDER).join(sheet.target.replace(['/', '.'], "_"));
+    clear(&folder).with_context(|| format!("cannot write to {}", folder.display()))?;
+    let columns: Vec<usize> =
+        (0..class.columns.len()).filter(|n| class.columns[*n].targets.contains(&target)).collect();
+    let (mut used, mut uploads) = (BTreeSet::new(), BTreeMap::<_, Vec<Option<String>>>::new());
+    for (n, (row, counted)) in scores.rows.iter().zip(&sheet.counted).enumerate() {
+        let cells = || columns.iter().map(|column| (&class.columns[*column], &class.cells[n][*column]));
+        let report = counted.and_then(|entry| sheet.entries[entry].grade()).map(|(_, report)| report);
+        let points = html! {
+            table {
+                tr { th { "part" } th { "raw points" } th { "penalty" } th { "result" } th {} }
+                @for (column, cell) in cells() { tr {
+                    td { (column.part) } td { (number(cell.raw)) } td { (number(cell.penalty)) }
+                    td { strong { (number(cell.result)) } " of " (column.weight) }
+                    td { (cell.adjustment.as_deref().unwrap_or_default()) }
+                } }
+            }
+        };
+        let is_final = !columns.is_empty() && cells().all(|(_, cell)| cell.result.is_some());
+        let page =
+            is_final.then(|| page(&format!("{}: {}", sheet.target, row.student.title()), &points, report));
+        if let Some(page) = &page {
+            let name: String =
+                row.student.title().chars().map(|c| if c.is_alphanumeric() { c } else { '_' }).collect();
+            // Some file systems ignore case.
+            let name = if used.insert(name.to_lowercase()) { name } else { format!("{name}-{}", n + 1) };
+            put(&folder.join(format!("{}.html", names::shorten(&name))), page)?;
+        }
+        if let Some(entry) = counted {
+            uploads.entry(*entry).or_default().push(page);
+        }
+    }
+    let mut archives = BTreeMap::<Site, Files>::new();
+    for (entry, mut pages) in uploads {
+        let Some((site, path)) = &class.uploads[target][entry] else { continue };
+        let report = sheet.entries[entry].grade().map(|(_, report)| report);
+        // All members of a team may see its upload, which must not show one member's extension or override.
+        let shared =
+            html! { p { "These are the team's results, without late penalties and individual changes." } };
+        let for_team = || pages.iter().any(Option::is_some).then(|| page(&sheet.target, &shared, report));
+        let Some(page) = (if pages.len() > 1 { for_team() } else { pages.pop().flatten() }) else { continue };
+        let mut content = Content::new(page);
+        if path.ends_with(".zip") {
+            content = Content::new(handout::zip(&Files::from([("feedback.html".into(), content)]))?);
+        }
+        archives.entry(*site).or_default().insert(PathBuf::from(path), content);
+    }
+    archives.iter().try_for_each(|(site, files)| {
+        let file = folder.join(format!("{site:?}.zip").to_lowercase());
+        std::fs::write(&file, handout::zip(files)?)
+            .with_context(|| format!("cannot write {}", file.display()))
+    })
+}
+
+/// Creates `folder`, or deletes the pages and archives in it, which may be outdated.
+fn clear(folder: &Path) -> std::io::Result<()> {
+    std::fs::create_dir_all(folder)?;
+    for entry in std::fs::read_dir(folder)? {
+        let file = entry?.path();
+        if file.extension().is_some_and(|end| end == "html" || end == "zip") {
+            std::fs::remove_file(file)?;
+        }
+    }
+    Ok(())
+}
+
+fn page(title: &str, points: &Markup, report: Option<&Report>) -> String {
+    let page = html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                meta http-equiv="Content-Security-Policy" content=(POLICY);
+                title { (title) }
+                style { (PreEscaped(CSS)) }
+            }
+            body {
+                h1 { (title) }
+                (points)
+                @if let Some(report) = report { (tests(report)) } @else { p { "No submission was graded." } }
+            }
+        }
+    };
+    page.into_string()
+}
+
+fn tests(report: &Report) -> Markup {
+    html! {
+        h2 { "Tests: " (report.points) " of " (report.max) " test points" }
+        @if !report.notes.is_empty() { pre { (report.remarks()) } }
+        @if !report.errors.is_empty() {
+            p { "No tests were run, for this reason:" }
+            pre { (report.refusal()) }
+        }
+        table {
+            @for test in &report.tests { tr {
+                td { code { (test.name) } } td { (test.points) "/" (test.max) } td { (test.about) }
+            } }
+        }
+        @for test in report.tests.iter().filter(|test| test.status != Status::Passed) {
+            h3 { code { (test.name) } }
+            pre { (test.explanation(report.base)) }
+        }
+    }
+}

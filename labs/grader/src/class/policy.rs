@@ -1,0 +1,289 @@
+//! Reads the files in the output folder that the instructor writes and the grader never changes.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `policy.toml` | whether teams share submissions, the free late days, and the time zone |
+//! | `deadlines.csv` | the deadline and the penalty of each part |
+//! | `extensions.csv` | the later deadlines of single students |
+//! | `overrides.csv` | points that replace the computed ones |
+//! | `submissions.csv` | the student and the time of a submission, where the download does not give them |
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use anyhow::{Context, Result, bail, ensure};
+use jiff::tz::TimeZone;
+use labs::manifest::Course;
+use serde::Deserialize;
+
+use crate::gradebook::plain;
+use crate::table::{self, Row, simplified};
+use crate::time::Time;
+
+pub const SETTINGS: &str = "policy.toml";
+pub const DEADLINES: &str = "deadlines.csv";
+pub const EXTENSIONS: &str = "extensions.csv";
+pub const OVERRIDES: &str = "overrides.csv";
+pub const SUBMISSIONS: &str = "submissions.csv";
+/// The names of all of these files.
+pub const FILES: [&str; 5] = [SETTINGS, DEADLINES, EXTENSIONS, OVERRIDES, SUBMISSIONS];
+
+/// The instructor's decisions. The default has none.
+#[derive(Default)]
+pub struct Policy {
+    /// Whether the members of a team share a submission, if the instructor has said so.
+    pub teams: Option<bool>,
+    /// The number of late days in the term for which a student is not penalised.
+    pub free_late_days: u32,
+    pub zone: Option<TimeZone>,
+    pub deadlines: Vec<Deadline>,
+    pub extensions: Vec<Extension>,
+    pub overrides: Vec<Override>,
+    pub corrections: Vec<Correction>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Settings {
+    teams: Option<bool>,
+    free_late_days: u32,
+    time_zone: Option<String>,
+}
+
+/// A part or a group of parts.
+pub struct Scope {
+    /// The full name, such as `project2a`.
+    pub target: String,
+    pub parts: Vec<String>,
+}
+
+impl Scope {
+    pub fn has(&self, part: &str) -> bool {
+        self.parts.iter().any(|id| id == part)
+    }
+}
+
+/// A row of `deadlines.csv`.
+pub struct Deadline {
+    pub scope: Scope,
+    pub due: Time,
+    /// The percentage of the earned points that each started late day costs.
+    pub percent_per_day: f64,
+}
+
+/// A row of `extensions.csv`.
+pub struct Extension {
+    /// The file and the line.
+    pub at: String,
+    pub student: String,
+    pub scope: Scope,
+    pub due: Due,
+}
+
+/// The deadline that an extension sets.
+#[derive(Clone, Copy)]
+pub enum Due {
+    At(Time),
+    DaysLater(u16),
+}
+
+/// A row of `overrides.csv`.
+pub struct Override {
+    /// The file and the line.
+    pub at: String,
+    pub student: String,
+    pub part: String,
+    /// Gradebook points, or a percentage of the part's weight if `is_percent` is set.
+    pub points: f64,
+    pub is_percent: bool,
+    pub reason: String,
+}
+
+/// A row of `submissions.csv`.
+pub struct Correction {
+    /// The file and the line.
+    pub at: String,
+    pub scope: Scope,
+    /// The name of a submission, or of a folder or download whose submissions all get the time.
+    pub submission: String,
+    /// The students who made the submission, or `ignore`. Empty if the download is right.
+    pub students: String,
+    pub time: Option<Time>,
+}
+
+impl Correction {
+    pub fn is_ignored(&self) -> bool {
+        self.students.eq_ignore_ascii_case("ignore")
+    }
+}
+
+impl Policy {
+    /// Reads those of the files that exist in the output folder `out`.
+    pub fn read(out: &Path, course: &Course) -> Result<Policy> {
+        check_names(out)?;
+        let file = out.join(SETTINGS);
+        let settings = || {
+            let text = if file.exists() { table::read(&file)? } else { String::new() };
+            let settings: Settings = toml::from_str(&text)?;
+            let zone = settings.time_zone.as_deref().map(|name| {
+                TimeZone::get(name).ok().with_context(|| {
+                    format!(
+                        "the time zone `{name}` is unknown: write a name such as Europe/Berlin, and check \
+                         that the package tzdata is installed"
+                    )
+                })
+            });
+            anyhow::Ok((settings.teams, settings.free_late_days, zone.transpose()?))
+        };
+        let (teams, free_late_days, zone) = settings().with_context(|| format!("in {}", file.display()))?;
+        let (mut policy, mut targets) =
+            (Policy { teams, free_late_days, zone, ..Policy::default() }, BTreeSet::new());
+        policy.deadlines = read(out, DEADLINES, "part,due,penalty_per_day", 3, |_, [part, due, penalty]| {
+            let scope = scope(course, part)?;
+            ensure!(targets.insert(scope.target.clone()), "{part} has two deadlines: remove one");
+            Ok(Deadline {
+                scope,
+                due: Time::parse_deadline(due)?,
+                percent_per_day: percent_per_day(penalty)?,
+            })
+        })?;
+        policy.extensions =
+            read(out, EXTENSIONS, "student,part,due,days", 2, |at, [student, part, due, days]| {
+                let scope = scope(course, part)?;
+                ensure!(
+                    policy
+                        .deadlines
+                        .iter()
+                        .any(|deadline| scope.parts.iter().any(|part| deadline.scope.has(part))),
+                    "{part} has no deadline to extend: add it to {DEADLINES}"
+                );
+                Ok(Extension { at, student: student.to_owned(), scope, due: extended(due, days)? })
+            })?;
+        policy.overrides =
+            read(out, OVERRIDES, "student,part,points,reason", 4, |at, [student, part, points, reason]| {
+                let parts = scope(course, part)?.parts;
+                let [part] = &parts[..] else {
+                    bail!("{part} has several parts: write one row for each of {}", parts.join(", "))
+                };
+                let (points, is_percent) = amount(points)?;
+                Ok(Override {
+                    at,
+                    student: student.to_owned(),
+                    part: part.clone(),
+                    points,
+                    is_percent,
+                    reason: reason.to_owned(),
+                })
+            })?;
+        let titles = "part,submission,student,submitted";
+        policy.corrections = read(out, SUBMISSIONS, titles, 2, |at, [part, submission, students, time]| {
+            ensure!(!students.is_empty() || !time.is_empty(), "fill in the column `student` or `submitted`");
+            let time = (!time.is_empty()).then(|| Time::parse(time)).transpose()?;
+            let (submission, students) = (submission.trim_end_matches('/').to_owned(), students.to_owned());
+            Ok(Correction { at, scope: scope(course, part)?, submission, students, time })
+        })?;
+        Ok(policy)
+    }
+}
+
+/// Fails if a file in `out` is named almost like one of [`FILES`], which is missing.
+fn check_names(out: &Path) -> Result<()> {
+    for entry in std::fs::read_dir(out).into_iter().flatten().flatten() {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let (stem, extension) = name.split_once('.').unwrap_or((&name, ""));
+        let is_table = ["csv", "csv.txt", "csv.csv", "txt", "tsv", "xls", "xlsx", "ods", "toml", "toml.txt"]
+            .contains(&&*extension.to_lowercase());
+        let is_meant = |file: &&str| {
+            file.split('.')
+                .next()
+                .is_some_and(|own| own.trim_end_matches('s') == stem.to_lowercase().trim_end_matches('s'))
+        };
+        if let Some(file) =
+            FILES.into_iter().find(is_meant).filter(|file| is_table && !out.join(file).exists())
+        {
+            bail!("{} is not read: save it as {file}", entry.path().display());
+        }
+    }
+    Ok(())
+}
+
+/// Converts each row of the table `name` in `out`, if it exists. `convert` receives the row's location and
+/// its cells in the columns `titles`, of which the first `required` must be filled in.
+fn read<const N: usize, T>(
+    out: &Path,
+    name: &str,
+    titles: &str,
+    required: usize,
+    mut convert: impl FnMut(String, [&str; N]) -> Result<T>,
+) -> Result<Vec<T>> {
+    let file = out.join(name);
+    let in_file = || format!("in {}", file.display());
+    let text = if file.exists() { table::read(&file).with_context(in_file)? } else { String::new() };
+    if text.trim().is_empty() {
+        return Ok(Vec::new());
+    }
+    let columns = |header: &Row| -> Vec<Option<usize>> {
+        let position = |title| header.cells.iter().position(|cell| simplified(cell) == simplified(title));
+        titles.split(',').map(position).collect()
+    };
+    let found = table::split(&text, |row, _| columns(row).iter().flatten().count());
+    let found = found.filter(|(header, _)| columns(header)[..required].iter().all(Option::is_some));
+    let (header, rows) = found.with_context(|| format!("{}: the header must be `{titles}`", in_file()))?;
+    let columns = columns(&header);
+    let mut converted = Vec::new();
+    for row in rows.iter().filter(|row| row.cells != header.cells) {
+        let at = format!("{}, line {}", in_file(), row.line);
+        let cells = std::array::from_fn(|n| columns[n].map_or("", |column| row.cell(column)));
+        let mut parse = || {
+            row.check_width(header.cells.len())?;
+            ensure!(
+                !row.cells.iter().any(|cell| cell.contains('\n')),
+                "a cell continues on the next line: close its quotes, or remove the line break"
+            );
+            if let Some((title, _)) =
+                titles.split(',').zip(cells).take(required).find(|(_, cell)| cell.is_empty())
+            {
+                bail!("the column `{title}` is empty: fill it in, or remove the row");
+            }
+            convert(at.clone(), cells)
+        };
+        converted.push(parse().with_context(|| at.clone())?);
+    }
+    Ok(converted)
+}
+
+fn scope(course: &Course, cell: &str) -> Result<Scope> {
+    let (target, parts) = course.target(&plain(&table::id(cell)?).to_lowercase())?;
+    Ok(Scope { target, parts: parts.iter().map(|part| part.id.clone()).collect() })
+}
+
+fn extended(due: &str, days: &str) -> Result<Due> {
+    ensure!(due.is_empty() != days.is_empty(), "fill in either the column `due` or the column `days`");
+    if days.is_empty() {
+        return Time::parse_deadline(due).map(Due::At);
+    }
+    let number = table::id(days)?.parse().ok();
+    number.map(Due::DaysLater).with_context(|| format!("`{}` is not a whole number of days", plain(days)))
+}
+
+/// Parses a number of 0 or more with a decimal point or comma. Also returns whether it is a percentage.
+fn amount(cell: &str) -> Result<(f64, bool)> {
+    let text = cell.trim_end_matches('%').trim_end().replace(',', ".");
+    let decimals = text.split_once('.').map_or(0, |(_, decimals)| decimals.len());
+    let number = text.parse().ok().filter(|number: &f64| number.is_finite() && decimals <= 2);
+    let number = number.filter(|_| !text.starts_with(['+', '-'])).with_context(|| {
+        format!("`{}` is not a number without a sign and with at most two decimals, such as 7.5", plain(cell))
+    })?;
+    Ok((number, cell.ends_with('%')))
+}
+
+fn percent_per_day(cell: &str) -> Result<f64> {
+    let (number, is_percent) = amount(cell)?;
+    ensure!(number <= 100.0, "the penalty {cell} is more than 100%");
+    // A spreadsheet may save 10% as 0.1.
+    ensure!(
+        is_percent || number == 0.0 || number > 1.0,
+        "the penalty {cell} may be a fraction or a percentage: write it with a percent sign, as in 10%"
+    );
+    Ok(number)
+}

@@ -1,0 +1,133 @@
+//! A term whose grading is a stub: a submission earns the points that a comment in its code states.
+//! Everything else is real, including the way in which the grader finds the code in a submission.
+
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+use grader::class::{self, scores::Scores};
+use grader::download::{Download, Submission};
+use grader::gradebook::Gradebook;
+use grader::intake;
+use grader::key::Seeds;
+use grader::releases::Releases;
+use labs::config::CourseConfig;
+use labs::grade::Graded;
+use labs::grade::build::CompileErrors;
+use labs::manifest::Course;
+use labs::stamp::tree::{Content, Files};
+use labs::submission::handout;
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::classes::{root, write};
+
+pub static COURSE: LazyLock<Course> = LazyLock::new(|| Course::load(&root()).unwrap());
+static RELEASES: LazyLock<Releases> = LazyLock::new(|| Releases::load().unwrap());
+
+/// Returns an archive with one file.
+pub fn archive(file: &str, content: impl Into<Vec<u8>>) -> Vec<u8> {
+    handout::zip(&Files::from([(file.into(), Content::new(content))])).unwrap()
+}
+
+/// Returns a source file that earns `percent` of the points.
+pub fn source(percent: u32) -> Vec<u8> {
+    format!("// earns {percent}").into_bytes()
+}
+
+/// Returns a `handin.zip` that earns `percent` of the points.
+pub fn handin(percent: u32) -> Vec<u8> {
+    archive("raft/src/election.rs", source(percent))
+}
+
+/// A folder with downloads, `roster.csv` and the output folder `out`. Each part weighs 100.
+pub struct Term(TempDir);
+
+impl Term {
+    pub fn new(roster: impl AsRef<[u8]>) -> Term {
+        let term = Term(tempfile::tempdir().unwrap());
+        term.put("roster.csv", roster);
+        term
+    }
+
+    pub fn path(&self, relative: &str) -> PathBuf {
+        self.0.path().join(relative)
+    }
+
+    pub fn put(&self, file: &str, content: impl AsRef<[u8]>) -> &Term {
+        write(&self.path(file), content);
+        self
+    }
+
+    pub fn read(&self, file: &str) -> String {
+        std::fs::read_to_string(self.path(file)).expect(file)
+    }
+
+    /// Does what `grade-all` does for the download `from`.
+    pub fn grade(&self, target: &str, from: &str) -> Scores {
+        let (out, file) = (self.path("out"), self.path("roster.csv"));
+        let roster = class::read_roster(&file, &out).unwrap();
+        let mut download = Download::open(&self.path(from), &[]).unwrap();
+        download.read_times(&file);
+        let target = COURSE.target(target).unwrap().0;
+        class::record_run(&out, &target, &download, Some(roster), |book, found, path| {
+            grade(book, &target, found, path)
+        })
+        .unwrap();
+        self.rewrite().unwrap()
+    }
+
+    /// Does what `make gradebook` does.
+    pub fn rewrite(&self) -> anyhow::Result<Scores> {
+        let weights = COURSE.parts.iter().map(|part| (part.id.clone(), 100.0)).collect();
+        class::rewrite(&self.path("out"), None, &COURSE, &CourseConfig { weights, ..CourseConfig::default() })
+    }
+
+    /// Returns the cells of `canvas.csv`, with a comma between students and `?` for an empty cell. Asserts
+    /// that "Needs action" lists each student with an empty cell, or a submission that was not graded.
+    pub fn cells(&self) -> String {
+        let scores = self.rewrite().unwrap();
+        let actions: Vec<_> = scores.targets.iter().flat_map(|sheet| &sheet.actions).collect();
+        for row in scores.rows.iter().filter(|row| row.total().is_none()) {
+            let is_listed = |action: &&grader::report::Action| {
+                action.who == row.student.title() || action.problem == grader::report::Problem::NotGraded
+            };
+            assert!(actions.iter().any(is_listed), "{} needs no action: {actions:?}", row.student.title());
+        }
+        let rows = csv::Reader::from_path(self.path("out/canvas.csv")).unwrap().into_records().skip(1);
+        let row = |row: csv::StringRecord| {
+            Vec::from_iter(row.iter().skip(5).map(|cell| if cell.is_empty() { "?" } else { cell })).join(" ")
+        };
+        Vec::from_iter(rows.map(Result::unwrap).map(row)).join(", ")
+    }
+
+    /// Asserts that the class page of the last assignment says `text`.
+    #[track_caller]
+    pub fn says(&self, text: &str) {
+        let page = self.read("out/index.html");
+        assert!(page.contains(text), "{text} is missing in {}", page.split("</style>").last().unwrap());
+    }
+}
+
+fn grade(book: &mut Gradebook, target: &str, found: &Submission, path: &Path) -> Result<bool, String> {
+    found.error.clone().map_or(Ok(()), Err)?;
+    let mut graded = Graded { max: 100, ..Graded::new(target) };
+    let mut result = json!({ "schema": "tinykv/result/2", "target": target, "points": 0, "max": 100, "status": 1,
+        "whole": true, "base": 1, "tests": [] });
+    match intake::open(path, &RELEASES.first) {
+        Ok((sources, notes)) => {
+            let text = String::from_utf8_lossy(sources.get("raft/src/election.rs").unwrap_or_default());
+            let points: u32 = text.trim_start_matches("// earns ").parse().unwrap_or(0);
+            let parts = COURSE.target(target).unwrap().1.into_iter();
+            result["parts"] =
+                parts.map(|part| json!({ "part": part.id, "points": points, "max": 100 })).collect();
+            result["notes"] = json!(notes);
+        }
+        Err(error) => {
+            graded.broken = Some(CompileErrors { crate_name: "submission".into(), errors: Vec::new() });
+            let message = format!("The submission cannot be read: {error:#}.");
+            result["errors"] = json!([{ "at": "", "message": message, "rendered": message }]);
+        }
+    }
+    book.add(&found.name, target, &graded, &result.to_string(), &Seeds::Open(1)).unwrap();
+    Ok(true)
+}
