@@ -34,7 +34,7 @@ fn part_5_is_handed_out_without_its_design_and_takes_the_students_own() {
     let handed_out = SOLVED_2AA.keys().filter_map(|file| file.strip_prefix(folder).ok()?.to_str());
     assert_eq!(Vec::from_iter(handed_out), ["client.rs", "cluster.rs", "error.rs", "lib.rs", "rpc.rs"]);
     let skeleton = text(&SOLVED_2AA, "kv/percolator/src/client.rs");
-    assert!(!skeleton.contains("mod ") && skeleton.contains("pub struct Transaction {\n}"), "{skeleton}");
+    assert!(!skeleton.contains("mod ") && skeleton.contains("pub struct Transaction {}"), "{skeleton}");
 
     // The student's module has the name of one in the reference solution.
     let tree = on_disk(&SOLVED_2AA);
