@@ -1,5 +1,5 @@
 //! Checks the text that students read against the student tree of each level: it states every requirement of
-//! the unit tests ([`promises`]), and names no code that the tree lacks ([`names`]).
+//! the unit tests (`promises`), and names no code that the tree lacks (`names`).
 
 mod names;
 mod promises;
