@@ -34,6 +34,11 @@ pub(super) fn describe(error: &KeyError) -> String {
                 lock.lock_version
             )
         }
+        KeyError { deadlock: Some(deadlock), .. } => format!(
+            "deadlock: {} is locked by the transaction that started at {}, which is waiting for this one",
+            name(&deadlock.lock_key),
+            deadlock.lock_ts
+        ),
         KeyError { conflict: Some(conflict), .. } => format!(
             "key {} was written by the transaction that started at timestamp {} and committed at timestamp \
              {}",
@@ -42,11 +47,6 @@ pub(super) fn describe(error: &KeyError) -> String {
             conflict.conflict_commit_ts
         ),
         KeyError { already_exist: Some(found), .. } => format!("key {} already exists", name(&found.key)),
-        KeyError { deadlock: Some(deadlock), .. } => format!(
-            "deadlock: {} is locked by the transaction that started at {}, which is waiting for this one",
-            name(&deadlock.lock_key),
-            deadlock.lock_ts
-        ),
         KeyError { retryable, abort, .. } => format!("{retryable}{abort}"),
     }
 }

@@ -34,6 +34,13 @@ pub trait Link: Send {
         true
     }
 
+    /// Returns how long a store may wait for another transaction's lock before it responds to a request for a
+    /// pessimistic lock, in milliseconds. 0 means the store's default. It must be shorter than the timeout of
+    /// [`Link::send`], because only the response lets the client remove an expired lock.
+    fn lock_wait_ms(&self) -> u32 {
+        0
+    }
+
     /// Returns whether transactions try one-phase commit by default.
     fn offers_one_phase_commit(&self) -> bool {
         false

@@ -37,15 +37,23 @@ pub struct Transaction<'a, L> {
     lock_ttl_ms: u64,
     /// The buffered writes: the new value of each key, or `None` for a deletion.
     writes: BTreeMap<Bytes, Option<Bytes>>,
-    /// The keys on which the transaction holds pessimistic locks, each with the value that the key had when
-    /// it was locked.
-    locked: BTreeMap<Bytes, Option<Bytes>>,
+    /// The transaction's pessimistic locks, by key.
+    locked: BTreeMap<Bytes, HeldLock>,
     /// The transaction's primary key, which is the first key that it locked pessimistically. If this is
     /// `None`, the smallest key that the transaction writes becomes the primary key.
     primary: Option<Bytes>,
     /// The timestamp of the latest attempt to take a pessimistic lock, or 0 if there was none.
     for_update_ts: u64,
     tries_one_phase: bool,
+}
+
+/// A pessimistic lock that a transaction holds on a key.
+struct HeldLock {
+    /// The value that the key had when it was locked.
+    value: Option<Bytes>,
+    /// Whether the commit must still check that the key has not been written since the start timestamp. That is
+    /// the case if the transaction's write of the key may be based on the snapshot instead of on `value`.
+    needs_conflict_check: bool,
 }
 
 impl<'a, L: Link> Transaction<'a, L> {
@@ -108,7 +116,9 @@ impl<'a, L: Link> Transaction<'a, L> {
             GetRequest { key: Bytes::copy_from_slice(key), version: self.start_ts, ..GetRequest::default() };
         let errors = |answer: &mut GetResponse| errors_of(&mut answer.error, &mut []);
         let found = send_until_unlocked(self.link, self.start_ts, key, request, errors).await?;
-        Ok((!found.not_found).then_some(found.value))
+        let value = (!found.not_found).then_some(found.value);
+        self.on_snapshot_read(key, value.as_ref());
+        Ok(value)
     }
 
     /// Returns the values of `keys` in the same order, with `None` for each key that does not exist.
@@ -140,6 +150,7 @@ impl<'a, L: Link> Transaction<'a, L> {
                 Err(error) => return Err(error),
             }
         }
+        wanted.iter().for_each(|key| self.on_snapshot_read(key, found.get(key)));
         let value = |key| self.writes.get(key).cloned().unwrap_or_else(|| found.get(key).cloned());
         Ok(keys.iter().map(value).collect())
     }
@@ -195,7 +206,20 @@ impl<'a, L: Link> Transaction<'a, L> {
                 None => found.remove(&key),
             };
         }
+        // The result says nothing about the first pair that it omits, and about later keys.
+        let end = found.keys().nth(limit).map_or(end, |omitted| &omitted[..]);
+        let is_read = |key: &&Bytes| key[..] >= *start && (end.is_empty() || key[..] < *end);
+        let locked: Vec<Bytes> = self.locked.keys().filter(is_read).cloned().collect();
+        locked.iter().for_each(|key| self.on_snapshot_read(key, found.get(key)));
         Ok(found.into_iter().take(limit).collect())
+    }
+
+    /// Records that a read of the snapshot has returned `value` for `key`. If the key is locked and has a newer
+    /// value, a write that follows may be based on the outdated one.
+    fn on_snapshot_read(&mut self, key: &[u8], value: Option<&Bytes>) {
+        if let Some(lock) = self.locked.get_mut(key).filter(|_| !self.writes.contains_key(key)) {
+            lock.needs_conflict_check = lock.value.as_ref() != value;
+        }
     }
 
     /// Returns how many leading `keys` can go into one request: they must be in one region, and within the

@@ -7,3 +7,4 @@ mod history;
 mod peer_storage;
 mod raftstore;
 mod snap_files;
+mod transactions;

@@ -106,10 +106,12 @@ impl<L: Link> Transaction<'_, L> {
             Mutation { op: op.into(), key: key.clone(), value }
         };
         let action = |key: &Bytes| {
-            i32::from(if self.locked.contains_key(key) {
-                PessimisticAction::DoPessimisticCheck
-            } else {
-                PessimisticAction::DoConstraintCheck
+            let is_written = self.writes.contains_key(key);
+            i32::from(match self.locked.get(key) {
+                Some(lock) if !(is_written && lock.needs_conflict_check) => {
+                    PessimisticAction::DoPessimisticCheck
+                }
+                _ => PessimisticAction::DoConstraintCheck,
             })
         };
         let pessimistic = if self.for_update_ts == 0 { &[] } else { keys };

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use proto::kvrpcpb::*;
 
-use crate::client::Transaction;
+use super::{HeldLock, Transaction};
 use crate::client::error::{Error, Result};
 use crate::client::link::Link;
 use crate::client::locks::send_once;
@@ -13,8 +13,11 @@ use crate::codec::encode_key;
 
 impl<L: Link> Transaction<'_, L> {
     /// Locks `key` until the transaction ends, and returns its newest value, which may be newer than the
-    /// transaction's snapshot. Waits while another transaction holds a lock on the key. A write of a locked
-    /// key causes no write conflict at the commit, provided that the lock's TTL has not expired by then.
+    /// transaction's snapshot. Waits while another transaction holds a lock on the key.
+    ///
+    /// A later write of the key causes no write conflict at the commit, provided that the lock's TTL has not
+    /// expired by then. A write that may be based on the snapshot is still checked for conflicts: one that was
+    /// buffered before the lock, or after a read that returned an older value than the lock did.
     ///
     /// # Errors
     /// After an error the key is not locked, and the transaction may go on or be rolled back.
@@ -24,8 +27,10 @@ impl<L: Link> Transaction<'_, L> {
     pub async fn get_for_update(&mut self, key: &[u8]) -> Result<Option<Bytes>> {
         let key = Bytes::copy_from_slice(key);
         // Locking the key again would hide that its lock has expired, and that the value read is outdated.
-        if let Some(found) = self.locked.get(&key) {
-            return Ok(self.writes.get(&key).unwrap_or(found).clone());
+        if let Some(lock) = self.locked.get_mut(&key) {
+            let written = self.writes.get(&key);
+            lock.needs_conflict_check &= written.is_some();
+            return Ok(written.unwrap_or(&lock.value).clone());
         }
         let found = self.lock(&key).await;
         if found.is_err() {
@@ -40,7 +45,8 @@ impl<L: Link> Transaction<'_, L> {
         }
         let found = found?;
         self.primary.get_or_insert_with(|| key.clone());
-        self.locked.insert(key.clone(), found.clone());
+        let needs_conflict_check = self.writes.contains_key(&key);
+        self.locked.insert(key.clone(), HeldLock { value: found.clone(), needs_conflict_check });
         Ok(self.writes.get(&key).cloned().unwrap_or(found))
     }
 
@@ -59,6 +65,7 @@ impl<L: Link> Transaction<'_, L> {
                 start_version: self.start_ts,
                 lock_ttl: self.lock_ttl(),
                 for_update_ts: self.for_update_ts,
+                wait_timeout: self.link.lock_wait_ms().into(),
                 return_values: true,
                 ..PessimisticLockRequest::default()
             };

@@ -1,0 +1,4 @@
+//! Tests the client's transactions against a store in the same process.
+
+mod link;
+mod sequences;
