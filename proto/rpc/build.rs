@@ -27,20 +27,25 @@ fn main() -> Result<(), Box<dyn Error>> {
     let files = ["tikvpb.proto", "pdpb.proto", "controlpb.proto", "recoverypb.proto", "etcd.proto"];
     builder().compile_fds(protox::compile(files, &include)?)?;
 
-    // The module `checked` has the store's service again, with the requests of clients wrapped in `Checked`,
-    // and with the full response to a prewrite.
-    let descriptors = protox::compile(["tikvpb.proto"], &include)?;
+    compile_store_service("served", "Decoded", &include)?;
+    compile_store_service("checked", "Checked", &include)
+}
+
+/// Generates the store's service again in `module`, with the requests of clients wrapped in the type
+/// `wrapper`, and with the full response to a prewrite.
+fn compile_store_service(module: &str, wrapper: &str, include: &[String]) -> Result<(), Box<dyn Error>> {
+    let descriptors = protox::compile(["tikvpb.proto"], include)?;
     let services = descriptors.file.iter().flat_map(|file| &file.service);
     let inputs = services.flat_map(|service| &service.method).map(|method| method.input_type());
-    let out_dir = Path::new(&std::env::var("OUT_DIR")?).join("checked");
+    let out_dir = Path::new(&std::env::var("OUT_DIR")?).join(module);
     std::fs::create_dir_all(&out_dir)?;
-    let mut checked = builder().build_client(false).codec_path("crate::codec::ExactCodec").out_dir(out_dir);
+    let mut server = builder().build_client(false).codec_path("crate::codec::ExactCodec").out_dir(out_dir);
     for input in inputs.filter(|input| input.ends_with("Request")) {
         let path = input.replace('.', "::").replace("CAS", "Cas");
-        checked = checked.extern_path(input, format!("crate::fields::Checked<::proto{path}>"));
+        server = server.extern_path(input, format!("crate::fields::{wrapper}<::proto{path}>"));
     }
-    checked = checked.extern_path(".kvrpcpb.PrewriteResponse", "::proto::kvrpcpb::FullPrewriteResponse");
-    Ok(checked.compile_fds(descriptors)?)
+    server = server.extern_path(".kvrpcpb.PrewriteResponse", "::proto::kvrpcpb::FullPrewriteResponse");
+    Ok(server.compile_fds(descriptors)?)
 }
 
 fn builder() -> Builder {

@@ -6,6 +6,7 @@
 //! | `txn.rs` | transactional requests, which run the pure functions in [`crate::txn`] |
 //! | `txn_requests.rs` | the keys and the validation of each transactional write |
 //! | `one_phase.rs`, `committing.rs` | one-phase commit, and the reads that wait for it |
+//! | `lock_hints.rs` | reading past the locks of transactions whose outcome the client knows |
 //! | `garbage.rs` | the GC safe point, and deletion of old versions |
 //! | `check.rs` | validation of request fields |
 //! | `write.rs` | admission checks for writes, and the latches that each write needs |
@@ -30,6 +31,7 @@ mod delete_range;
 mod garbage;
 mod latches;
 mod limits;
+mod lock_hints;
 mod message;
 mod one_phase;
 mod pieces;
@@ -44,6 +46,7 @@ pub use budget::{Budget, Charge};
 pub use caller::Caller;
 pub use latches::{CommandId, Full, Held, LatchLimits, Latches, Wanted};
 pub use limits::ServiceLimits;
+pub use lock_hints::LockHints;
 pub use message::{Request, Response, TxnResponse, settle};
 pub use one_phase::TimestampOracle;
 
@@ -88,6 +91,7 @@ pub struct KvService {
     committing: Committing,
     oracle: Option<Arc<dyn TimestampOracle>>,
     caller: Option<Arc<CallerState>>,
+    lock_hints: Option<Arc<LockHints>>,
 }
 
 /// An alias for [`KvService`], which had this name in the first release.
@@ -105,7 +109,17 @@ impl KvService {
         let latches = Latches::new(limits.writes);
         let answers = Budget::new(limits.answers_bytes_max);
         let (safe_point, committing) = (SafePoint::default(), Committing::default());
-        KvService { storage, limits, latches, answers, safe_point, committing, oracle: None, caller: None }
+        KvService {
+            storage,
+            limits,
+            latches,
+            answers,
+            safe_point,
+            committing,
+            oracle: None,
+            caller: None,
+            lock_hints: None,
+        }
     }
 
     /// Returns a service that shares this one's latches and its memory budget for responses, but accesses the
@@ -140,6 +154,11 @@ impl KvService {
     /// count against the limit only until the response callback returns.
     pub fn for_caller(&self, caller: &Caller) -> KvService {
         KvService { caller: Some(caller.state()), ..self.clone() }
+    }
+
+    /// Returns this service, changed so that its transactional reads pass the locks that `lock_hints` lists.
+    pub fn with_lock_hints(self, lock_hints: Option<Arc<LockHints>>) -> KvService {
+        KvService { lock_hints, ..self }
     }
 
     /// Returns the memory budget that all responses in flight share.

@@ -24,6 +24,7 @@ use super::bounded::detach;
 use super::check::{check_txn_key, check_txn_scan_key};
 use super::committing::TxnRead;
 use super::delete_range::all_versions;
+use super::lock_hints::read_past_lock;
 use super::message::{Request, Response, TxnResponse, settle, settle_txn};
 use super::pieces::{Find, Piece, PieceMax, Pieces};
 use super::txn_requests::{TxnWrite, check_resolve, ended};
@@ -44,9 +45,12 @@ const LOOKS_MAX: usize = 16_384;
 impl KvService {
     /// Reads the value of a key at the timestamp `version`.
     pub fn kv_get(&self, request: GetRequest, answer: Callback<GetResponse>) {
-        self.txn_read(request.version, request, Kept::Pairs, answer, |reader, meter, request| {
+        let (ts, hints) = (request.version, self.lock_hints.clone());
+        self.txn_read(ts, request, Kept::Pairs, answer, move |reader, meter, request| {
             check_txn_key(&request.key)?;
-            let Some(value) = commands::get(reader, &request.key, request.version)? else {
+            let found = get_pair(reader, &request.key, ts);
+            let found = found.and_then(|found| read_past_lock(hints.as_deref(), reader, ts, found));
+            let Some((_, value)) = found.transpose()? else {
                 return Ok(GetResponse { not_found: true, ..GetResponse::default() });
             };
             meter.count(&request.key, &value)?;
@@ -60,13 +64,12 @@ impl KvService {
         if let Err(error) = self.limits.answer.check_keys(request.keys.len()) {
             return answer(Err(error));
         }
-        self.txn_read(request.version, request, Kept::Pairs, answer, |reader, meter, request| {
+        let (ts, hints) = (request.version, self.lock_hints.clone());
+        self.txn_read(ts, request, Kept::Pairs, answer, move |reader, meter, request| {
             request.keys.iter().try_for_each(|key| check_txn_key(key))?;
-            let get = |key: &Bytes| {
-                let found = commands::get(reader, key, request.version).transpose()?;
-                Some(found.map(|value| (key.clone(), value)))
-            };
-            let pairs = collect(request.keys.iter().filter_map(get), meter, Kept::Pairs)?;
+            let found = request.keys.iter().filter_map(|key| get_pair(reader, key, ts));
+            let found = found.filter_map(|found| read_past_lock(hints.as_deref(), reader, ts, found));
+            let pairs = collect(found, meter, Kept::Pairs)?;
             Ok(BatchGetResponse { pairs, ..BatchGetResponse::default() })
         });
     }
@@ -80,7 +83,8 @@ impl KvService {
     /// | `reverse` | `start_key`, exclusive | `end_key`, inclusive | descending |
     pub fn kv_scan(&self, request: ScanRequest, answer: Callback<ScanResponse>) {
         let kept = if request.key_only { Kept::Keys } else { Kept::Pairs };
-        self.txn_read(request.version, request, kept, answer, move |reader, meter, request| {
+        let (ts, hints) = (request.version, self.lock_hints.clone());
+        self.txn_read(ts, request, kept, answer, move |reader, meter, request| {
             let (start, end) = (&request.start_key[..], &request.end_key[..]);
             check_txn_scan_key(start)?;
             check_txn_scan_key(end)?;
@@ -89,8 +93,17 @@ impl KvService {
             } else {
                 ((start, end), Direction::Forward)
             };
-            let found = commands::scan(reader, range, direction, request.version, request.limit as usize);
-            let pairs = collect(found, meter, kept)?;
+            // A key behind a hinted lock may have no value, and must then not count towards the limit.
+            let limit = request.limit as usize;
+            let found = commands::scan(
+                reader,
+                range,
+                direction,
+                ts,
+                if hints.is_some() { usize::MAX } else { limit },
+            );
+            let found = found.filter_map(|found| read_past_lock(hints.as_deref(), reader, ts, found));
+            let pairs = collect(found.take(limit), meter, kept)?;
             Ok(ScanResponse { pairs, ..ScanResponse::default() })
         });
     }
@@ -317,6 +330,11 @@ impl KvService {
             Err(error) => answer(settle(Err(error))),
         }
     }
+}
+
+/// Reads `key` at `ts`, and returns the result in the form of a scan's item, or `None` if the key has no value.
+fn get_pair(reader: MvccReader<'_>, key: &Bytes, ts: u64) -> Option<txn::Result<(Bytes, Bytes)>> {
+    Some(commands::get(reader, key, ts).transpose()?.map(|value| (key.clone(), value)))
 }
 
 /// Runs `command` on a snapshot, and returns its response and the changes to write.

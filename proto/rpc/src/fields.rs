@@ -3,12 +3,14 @@
 //!
 //! A protobuf decoder skips the fields that it does not know. Without this check, a client that sets a TTL in
 //! such a field would be told that its write has succeeded, but the key would never expire. A store therefore
-//! decodes each request as a [`Checked`] message, which also examines the encoded fields. [`REQUESTS`] says
+//! decodes each request as a [`Decoded`] message, which also examines the encoded fields. [`REQUESTS`] says
 //! for each field whether it is supported, ignored or rejected.
 
 mod table;
 
 pub use table::{CONTEXT, Fields, Listed, REQUESTS, Treatment};
+
+use std::collections::BTreeMap;
 
 use prost::bytes::{Buf, BufMut};
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint};
@@ -22,6 +24,51 @@ pub trait Request: Message + Default {
     /// because of one, returns the request's index and the reason. The index is 0 unless the message is a
     /// batch of several requests.
     fn rejections(encoded: &[u8]) -> Vec<(usize, String)>;
+
+    /// Returns the index and the lock hints of each request in `encoded` that has any.
+    fn lock_hints(_encoded: &[u8]) -> Vec<(usize, LockHints)> {
+        Vec::new()
+    }
+}
+
+/// The fields of a request's `Context` in which a client lists transactions whose locks need not block its
+/// read. Transactions are named by their start timestamps.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct LockHints {
+    /// The transactions whose writes the read must not see.
+    #[prost(uint64, repeated, tag = "13")]
+    pub resolved_locks: Vec<u64>,
+    /// The transactions whose writes the read must see.
+    #[prost(uint64, repeated, tag = "22")]
+    pub committed_locks: Vec<u64>,
+}
+
+/// The effect of those fields of one request that TinyKV's `.proto` files leave out.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct ExtraFields {
+    /// The error message, if the request sets an unsupported field.
+    pub rejection: Option<String>,
+    /// The request's lock hints, if it has any.
+    pub lock_hints: Option<LockHints>,
+}
+
+/// A decoded request or batch of requests, with the fields that TinyKV's `.proto` files leave out.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Decoded<T> {
+    /// The request, or the batch.
+    pub message: T,
+    /// The extra fields of each request that has any, by its index. The index is 0 unless `message` is a batch.
+    pub extra_fields: BTreeMap<usize, ExtraFields>,
+}
+
+impl<T> From<Checked<T>> for Decoded<T> {
+    fn from(Checked { message, rejections }: Checked<T>) -> Decoded<T> {
+        let extra = |(index, why)| (index, ExtraFields { rejection: Some(why), lock_hints: None });
+        Decoded { message, extra_fields: rejections.into_iter().map(extra).collect() }
+    }
 }
 
 /// A decoded request, together with the result of checking it for fields that TinyKV does not support.
@@ -34,6 +81,33 @@ pub struct Checked<T> {
     pub rejections: Vec<(usize, String)>,
 }
 
+/// Defines the methods of `Message` that a wrapper passes on to its field `message`.
+macro_rules! forward_to_message {
+    () => {
+        fn merge_field(
+            &mut self,
+            number: u32,
+            wire_type: WireType,
+            buf: &mut impl Buf,
+            context: DecodeContext,
+        ) -> Result<(), DecodeError> {
+            self.message.merge_field(number, wire_type, buf, context)
+        }
+
+        fn encode_raw(&self, buf: &mut impl BufMut) {
+            self.message.encode_raw(buf);
+        }
+
+        fn encoded_len(&self) -> usize {
+            self.message.encoded_len()
+        }
+
+        fn clear(&mut self) {
+            *self = Self::default();
+        }
+    };
+}
+
 impl<T: Request> Message for Checked<T> {
     fn merge(&mut self, mut buf: impl Buf) -> Result<(), DecodeError> {
         let encoded = buf.copy_to_bytes(buf.remaining());
@@ -42,45 +116,63 @@ impl<T: Request> Message for Checked<T> {
         Ok(())
     }
 
-    fn merge_field(
-        &mut self,
-        number: u32,
-        wire_type: WireType,
-        buf: &mut impl Buf,
-        context: DecodeContext,
-    ) -> Result<(), DecodeError> {
-        self.message.merge_field(number, wire_type, buf, context)
+    forward_to_message!();
+}
+
+impl<T: Request> Message for Decoded<T> {
+    fn merge(&mut self, mut buf: impl Buf) -> Result<(), DecodeError> {
+        let encoded = buf.copy_to_bytes(buf.remaining());
+        self.message.merge(encoded.clone())?;
+        for (index, why) in T::rejections(&encoded) {
+            self.extra_fields.entry(index).or_default().rejection = Some(why);
+        }
+        for (index, hints) in T::lock_hints(&encoded) {
+            self.extra_fields.entry(index).or_default().lock_hints = Some(hints);
+        }
+        Ok(())
     }
 
-    fn encode_raw(&self, buf: &mut impl BufMut) {
-        self.message.encode_raw(buf);
-    }
-
-    fn encoded_len(&self) -> usize {
-        self.message.encoded_len()
-    }
-
-    fn clear(&mut self) {
-        *self = Checked::default();
-    }
+    forward_to_message!();
 }
 
 impl<T: Listed + Message + Default> Request for T {
     fn rejections(encoded: &[u8]) -> Vec<(usize, String)> {
         T::FIELDS.rejection(encoded).map(|why| (0, why)).into_iter().collect()
     }
+
+    fn lock_hints(encoded: &[u8]) -> Vec<(usize, LockHints)> {
+        lock_hints(encoded).map(|hints| (0, hints)).into_iter().collect()
+    }
 }
 
 impl Request for BatchCommandsRequest {
     fn rejections(encoded: &[u8]) -> Vec<(usize, String)> {
-        let requests = each_field(encoded).filter(|(number, _)| *number == 1).enumerate();
-        let rejection = |(index, (_, request))| {
-            let (command, request) = each_field(request).last()?;
+        let rejection = |(index, command, request)| {
             let fields = REQUESTS.iter().find(|fields| fields.command == command)?;
             Some((index, fields.rejection(request)?))
         };
-        requests.filter_map(rejection).collect()
+        each_command(encoded).filter_map(rejection).collect()
     }
+
+    fn lock_hints(encoded: &[u8]) -> Vec<(usize, LockHints)> {
+        each_command(encoded).filter_map(|(index, _, request)| Some((index, lock_hints(request)?))).collect()
+    }
+}
+
+/// Returns the lock hints in the context of the encoded `request`, if there are any. A malformed hint counts
+/// as none, which is safe because the store then reports the lock.
+fn lock_hints(request: &[u8]) -> Option<LockHints> {
+    let (_, context) = each_field(request).find(|(number, _)| *number == 1)?;
+    LockHints::decode(context).ok().filter(|hints| *hints != LockHints::default())
+}
+
+/// Returns the index, the field number and the encoding of each request in a `BatchCommands` message.
+fn each_command(batch: &[u8]) -> impl Iterator<Item = (usize, u32, &[u8])> {
+    let requests = each_field(batch).filter(|(number, _)| *number == 1).enumerate();
+    requests.filter_map(|(index, (_, request))| {
+        let (command, request) = each_field(request).last()?;
+        Some((index, command, request))
+    })
 }
 
 impl Fields {

@@ -36,11 +36,14 @@ pub mod tikvpb {
     include!(concat!(env!("OUT_DIR"), "/tikvpb.rs"));
 }
 
-/// Generated server code for the gRPC service `Tikv` that detects request fields which TinyKV does not
-/// support.
-///
-/// Unlike the plain generated server in `tikvpb`, it decodes each request as a [`fields::Checked`]. That type
-/// holds the request, together with an error message if the request sets an unsupported field.
+/// The server side of the service `Tikv`, as a store serves it. Unlike the plain server in [`tikvpb`], it
+/// decodes each request as a [`fields::Decoded`], which includes the fields that the `.proto` files leave out.
+#[allow(missing_docs, clippy::all, clippy::too_many_lines, rust_2018_idioms)]
+pub mod served {
+    include!(concat!(env!("OUT_DIR"), "/served/tikvpb.rs"));
+}
+
+/// Like [`served`], but decodes each request as a [`fields::Checked`], which has no lock hints.
 #[allow(missing_docs, clippy::all, clippy::too_many_lines, rust_2018_idioms)]
 pub mod checked {
     include!(concat!(env!("OUT_DIR"), "/checked/tikvpb.rs"));

@@ -49,7 +49,11 @@ pub(super) async fn answer<R: Admit, A: Answer>(
             // Sending fails only if the request was cancelled or has timed out.
             let _ = sender.send(result);
         };
-        start(&kv.for_caller(&caller), request, Box::new(callback));
+        start(
+            &kv.for_caller(&caller).with_lock_hints(service.lock_hints.clone()),
+            request,
+            Box::new(callback),
+        );
         receiver.await
     };
     let answer = match tokio::time::timeout(timeout, answered).await {

@@ -4,7 +4,6 @@
 //! For most requests, a separate gRPC call costs more than executing them. On a stream, one message carries
 //! all requests that have accumulated, and one message carries all responses that are ready.
 
-use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -18,9 +17,9 @@ use proto::errorpb;
 use proto::tikvpb::batch_commands_request::Request as Command;
 use proto::tikvpb::batch_commands_response::{Response as Answer, response::Cmd};
 use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse, Refusal};
-use rpc::fields::Checked;
+use rpc::fields::{Decoded, ExtraFields};
 use tokio_stream::Stream;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status};
 
 use super::Service;
 use super::chunks::encode_batch;
@@ -40,7 +39,7 @@ const TOGETHER_MAX: usize = 128;
 /// yields their responses in the order in which they complete.
 pub struct Commands {
     service: Service,
-    messages: BoxStream<'static, Result<Checked<BatchCommandsRequest>, Status>>,
+    messages: BoxStream<'static, Result<Decoded<BatchCommandsRequest>, Status>>,
     /// The memory that is reserved for the request message that is being received.
     coming: Option<Arc<Charge>>,
     counting: Option<Counting>,
@@ -71,7 +70,7 @@ impl Commands {
     pub(super) fn new(
         service: Service,
         mut request: Request<
-            impl Stream<Item = Result<Checked<BatchCommandsRequest>, Status>> + Send + 'static,
+            impl Stream<Item = Result<Decoded<BatchCommandsRequest>, Status>> + Send + 'static,
         >,
     ) -> Commands {
         let stopping = service.commands.stopping.clone();
@@ -87,13 +86,6 @@ impl Commands {
             under_way: FuturesUnordered::new(),
             leaving: Vec::new(),
         }
-    }
-
-    /// Creates the response stream like [`Commands::new`], but skips the check that rejects requests which
-    /// set unsupported protobuf fields.
-    pub(super) fn unchecked(service: Service, request: Request<Streaming<BatchCommandsRequest>>) -> Commands {
-        let accept = |message| Checked { message, rejections: Vec::new() };
-        Commands::new(service, request.map(|messages| messages.map(move |message| message.map(accept))))
     }
 
     /// Converts this stream of responses into a stream of encoded chunks. The memory for a batch of responses
@@ -121,8 +113,8 @@ impl Commands {
         Ok(())
     }
 
-    fn begin(&mut self, checked: Checked<BatchCommandsRequest>) -> Result<(), Status> {
-        let (message, mut rejections) = (checked.message, BTreeMap::from_iter(checked.rejections));
+    fn begin(&mut self, batch: Decoded<BatchCommandsRequest>) -> Result<(), Status> {
+        let Decoded { message, mut extra_fields, .. } = batch;
         if let Some(coming) = &self.coming {
             coming.clear();
         }
@@ -139,8 +131,8 @@ impl Commands {
         }
         let open = self.counting.as_ref().map(|counting| Arc::new(counting.begin()));
         for (index, (id, command)) in message.request_ids.into_iter().zip(requests).enumerate() {
-            let (service, rejected) = (self.service.clone(), rejections.remove(&index));
-            self.under_way.push(Box::pin(answer(service, id, command, rejected, open.clone())));
+            let (service, extra) = (self.service.clone(), extra_fields.remove(&index).unwrap_or_default());
+            self.under_way.push(Box::pin(answer(service, id, command, extra, open.clone())));
         }
         Ok(())
     }
@@ -150,11 +142,11 @@ async fn answer(
     service: Service,
     id: u64,
     command: Command,
-    rejected: Option<String>,
+    extra: ExtraFields,
     open: Option<Arc<Open>>,
 ) -> Answered {
     let Outcome { answer: cmd, status, charge } = match command.cmd {
-        Some(command) => service.command(command, rejected).await,
+        Some(command) => service.serve_command(command, extra).await,
         None => {
             Status::unimplemented("this kind of request is not supported on a BatchCommands stream").into()
         }

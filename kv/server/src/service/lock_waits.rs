@@ -7,6 +7,9 @@
 //!
 //! A wait that lasts longer than `REPORT_AFTER` is reported to the deadlock detector. If the wait would close
 //! a cycle of waiting transactions, its request fails with a deadlock error.
+//!
+//! A blocked prewrite does not wait on the store: its client backs off and retries. That wait is reported too,
+//! when a retry meets a lock of the same transaction again.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,7 +18,7 @@ use std::time::Duration;
 use client::pd::Pd;
 use kv::service::Budget;
 use prost::Message as _;
-use proto::kvrpcpb::{Deadlock, KeyError, LockInfo, PessimisticLockRequest, PessimisticLockResponse};
+use proto::kvrpcpb::*;
 use runtime::deadlocks::WaitGraph;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -27,18 +30,25 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 /// How long a request waits for another transaction's lock before the store reports the wait to the deadlock
 /// detector. Most lock waits are shorter, and so do not cost a request to the scheduler.
 const REPORT_AFTER: Duration = Duration::from_millis(25);
+/// How long the response to a blocked prewrite waits for the deadlock detector.
+const REPORT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The memory limit in bytes for all requests that wait for a lock. A request that does not fit reports the
-/// blocking lock at once, and its client backs off and retries.
+/// blocking lock at once, and its client retries.
 const WAITING_BYTES_MAX: u64 = 16 << 20;
 /// The memory that a waiting request needs in addition to its keys, in bytes.
 const REQUEST_BYTES: u64 = 4096;
+/// The maximum number of blocked prewrites that a store remembers.
+const BLOCKED_PREWRITES_MAX: usize = 4096;
 
 /// The requests that wait for locks on this store.
 pub(super) struct LockWaits {
     /// For each transaction whose lock blocks a request, the channel that wakes the blocked requests. The key
     /// is the transaction's start timestamp.
     holders: Mutex<BTreeMap<u64, watch::Sender<()>>>,
+    /// The time at which a prewrite was first blocked, by the start timestamps of its transaction and of the
+    /// lock's transaction.
+    blocked_prewrites: Mutex<BTreeMap<(u64, u64), Instant>>,
     detector: Detector,
     memory: Budget,
 }
@@ -96,7 +106,8 @@ impl LockWaits {
     /// itself if `pd` is `None`.
     pub(super) fn new(pd: Option<Pd>) -> LockWaits {
         let detector = pd.map_or_else(|| Detector::Local(Arc::default()), Detector::Scheduler);
-        LockWaits { holders: Mutex::default(), detector, memory: Budget::new(WAITING_BYTES_MAX) }
+        let memory = Budget::new(WAITING_BYTES_MAX);
+        LockWaits { holders: Mutex::default(), blocked_prewrites: Mutex::default(), detector, memory }
     }
 
     /// Wakes the requests that wait for a lock of the transaction `holder`.
@@ -135,9 +146,37 @@ impl LockWaits {
             };
             drop(response);
             if self.is_deadlock(request.start_version, watch, deadline).await {
-                return Ok(Response::new(deadlock(lock)));
+                let errors = vec![deadlock(&lock)];
+                return Ok(Response::new(PessimisticLockResponse { errors, ..Default::default() }));
             }
         }
+    }
+
+    /// Examines the `errors` of a prewrite of the transaction `waiter`. If they report a lock, and waiting for
+    /// it would be a deadlock, replaces them with a deadlock error.
+    pub(super) async fn check_prewrite(&self, waiter: u64, errors: &mut Vec<KeyError>) {
+        let Some(lock) = errors.first().and_then(|error| error.locked.as_ref()) else { return };
+        let holder = lock.lock_version;
+        if self.blocked_since(waiter, holder).elapsed() < REPORT_AFTER {
+            return;
+        }
+        let report = self.detector.clone().wait(waiter, holder, WAIT_MAX);
+        if timeout_at(Instant::now() + REPORT_TIMEOUT, report).await.unwrap_or(false) {
+            // TiKV's clients expect no deadlock error from a prewrite, but restart after a write conflict.
+            let key = lock.key.clone();
+            let conflict = WriteConflict { start_ts: waiter, conflict_ts: holder, key, ..Default::default() };
+            *errors = vec![KeyError { conflict: Some(conflict), ..deadlock(lock) }];
+        }
+    }
+
+    /// Returns the time at which a lock of `holder` first blocked a prewrite of `waiter`.
+    fn blocked_since(&self, waiter: u64, holder: u64) -> Instant {
+        let mut blocked = self.blocked_prewrites.lock().unwrap_or_else(PoisonError::into_inner);
+        if blocked.len() >= BLOCKED_PREWRITES_MAX {
+            // Most of these waits have ended. The others are reported one retry later.
+            blocked.clear();
+        }
+        *blocked.entry((waiter, holder)).or_insert_with(Instant::now)
     }
 
     fn watch(&self, holder: u64) -> Watch<'_> {
@@ -163,12 +202,9 @@ impl LockWaits {
     }
 }
 
-fn deadlock(lock: LockInfo) -> PessimisticLockResponse {
-    let deadlock = Some(Deadlock { lock_ts: lock.lock_version, lock_key: lock.key });
-    PessimisticLockResponse {
-        errors: vec![KeyError { deadlock, ..Default::default() }],
-        ..Default::default()
-    }
+fn deadlock(lock: &LockInfo) -> KeyError {
+    let deadlock = Deadlock { lock_ts: lock.lock_version, lock_key: lock.key.clone() };
+    KeyError { deadlock: Some(deadlock), ..KeyError::default() }
 }
 
 #[cfg(test)]
@@ -177,7 +213,6 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
     use futures_util::FutureExt;
-    use proto::kvrpcpb::KeyToLock;
 
     use super::*;
 

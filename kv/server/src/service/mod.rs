@@ -11,7 +11,7 @@
 //! | `frames.rs` | intercepts body frames for those two files |
 //! | `chunks.rs` | encodes large responses in chunks |
 //! | `commands.rs` | the `BatchCommands` stream |
-//! | `lock_waits.rs` | waiting for pessimistic locks, and deadlock detection |
+//! | `lock_waits.rs` | waiting for locks, and deadlock detection |
 //! | `oracle.rs` | the timestamps of one-phase commits |
 //! | `ranges.rs` | range deletions that take several steps |
 //! | `streams.rs` | Raft messages and snapshots from other stores |
@@ -19,6 +19,7 @@
 //! | `read_pools.rs` | chooses the threads for each kind of request |
 //! | `gate.rs` | counts requests in flight, and abandons stalled ones |
 //! | `tikv.rs` | the table of RPC methods |
+//! | `adapters.rs` | the service's two other generated interfaces, which delegate to `tikv.rs` |
 //! | `mod.rs` | the state that all requests share |
 //!
 //! An error is returned in the response if kvproto has a field for it. Other errors become a gRPC status:
@@ -28,6 +29,7 @@
 //! - `DeadlineExceeded`: the request timed out. A write may or may not take effect.
 //! - `Unavailable`: the store is shutting down.
 
+mod adapters;
 mod admission;
 mod answer;
 mod bounds;
@@ -68,6 +70,8 @@ pub(crate) use views::View;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kv::service::LockHints;
+
 use self::lock_waits::LockWaits;
 use crate::control::Control;
 use crate::metrics::{Counter, Metrics};
@@ -86,6 +90,8 @@ pub struct Service {
     admission: Option<Arc<Admission>>,
     lock_waits: Arc<LockWaits>,
     one_phase_commits: Arc<Counter>,
+    /// The lock hints of a request. Only the clone that serves that request has them.
+    lock_hints: Option<Arc<LockHints>>,
 }
 
 /// The settings of all `BatchCommands` streams.
@@ -122,6 +128,7 @@ impl Service {
             admission: None,
             lock_waits,
             one_phase_commits: Arc::default(),
+            lock_hints: None,
         }
     }
 

@@ -31,7 +31,7 @@ impl Service {
         request: RawDeleteRangeRequest,
     ) -> Result<Response<RawDeleteRangeResponse>, Status> {
         const NAME: &str = "RawDeleteRange";
-        let way = self.ways.pieces(&request);
+        let way = self.ways.delete_range(&request);
         if let Some(admission) = &self.admission
             && Cf::of_client(&request.cf) == Some(Cf::Default)
             && !matches!(admission.formats.cached(), KeyFormat::Raw | KeyFormat::Mixed)
@@ -70,7 +70,7 @@ impl Service {
         } else if let Some(control) = &self.control {
             delete_in_all_regions(Client::new(control.pd(), Options::default()), request).await?
         } else {
-            let way = self.ways.pieces(&request);
+            let way = self.ways.delete_range(&request);
             let response = answer(self, way, "KvDeleteRange", request, KvService::kv_delete_range).await?;
             let DeleteRangeResponse { region_error, error } = response.into_inner();
             region_error.map_or(error, |error| error.message)

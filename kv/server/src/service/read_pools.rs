@@ -76,14 +76,14 @@ impl ReadPools {
 
     /// Returns the request handlers for small reads. A small read touches only a disk block or two, so these
     /// handlers run it directly on a Tokio worker thread.
-    pub(super) fn few<R>(&self, _: &R) -> &Way {
+    pub(super) fn inline<R>(&self, _: &R) -> &Way {
         &self.few
     }
 
     /// Chooses the threads for a request that looks up a list of keys, and returns that execution path
     /// (`Way`). A short list is read on the async runtime's worker threads, and a long one on blocking
     /// threads.
-    pub(super) fn by_keys<R: Keys>(&self, request: &R) -> &Way {
+    pub(super) fn by_key_count<R: Keys>(&self, request: &R) -> &Way {
         if request.count() <= FEW_KEYS { &self.few } else { &self.many }
     }
 
@@ -106,7 +106,7 @@ impl ReadPools {
 
     /// Returns the request handlers for range deletions. They use blocking threads, because a range deletion
     /// reads and writes in batches, possibly for minutes.
-    pub(super) fn pieces<R>(&self, _: &R) -> &Way {
+    pub(super) fn delete_range<R>(&self, _: &R) -> &Way {
         &self.pieces
     }
 }

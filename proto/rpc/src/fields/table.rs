@@ -47,7 +47,6 @@ const SCHEDULING: Treatment = Ignored("It affects only the order and speed of re
 const STATISTICS: Treatment = Ignored("It affects only statistics and logs.");
 const LEADER_ONLY: Treatment =
     Ignored("A follower responds with `NotLeader`, and the leader serves the read.");
-const LOCK_HINT: Treatment = Ignored("The store reports such a lock again until the client has resolved it.");
 const NO_PUSH: Treatment = Ignored("Readers wait for a lock, and never push its commit timestamp.");
 const NO_ASYNC: Treatment = Ignored("It applies only to async commit, which no lock uses.");
 
@@ -72,7 +71,7 @@ pub const CONTEXT: Fields = fields!("Context", 0, {
     10 record_time_stat = STATISTICS,
     11 record_scan_stat = STATISTICS,
     12 replica_read = LEADER_ONLY,
-    13 resolved_locks = LOCK_HINT,
+    13 resolved_locks,
     14 max_execution_duration_ms = Ignored("The store has its own timeout, and honours gRPC deadlines."),
     15 applied_index = LEADER_ONLY,
     16 task_id = SCHEDULING,
@@ -81,7 +80,7 @@ pub const CONTEXT: Fields = fields!("Context", 0, {
     19 disk_full_opt = Ignored("A nearly full store decides by the content of a write, and says so."),
     20 is_retry_request = Ignored("Every request is checked as if it were a retry."),
     21 api_version = KEYSPACES,
-    22 committed_locks = LOCK_HINT,
+    22 committed_locks,
     23 trace_context = STATISTICS,
     24 request_source = STATISTICS,
     25 txn_source = Ignored("It matters only to change data capture, which is not built."),
