@@ -1,32 +1,34 @@
 //! A client of a cluster: it finds regions and leaders through the scheduler, and retries where that is safe.
 //!
-//! This module does the I/O. The decisions are made by [`RegionCache`] and [`Retry`], which the simulator
-//! runs under faults too.
+//! This module does the I/O. The decisions are made by [`kv::client::RegionCache`] and [`Retry`], which the
+//! simulator runs under faults too.
 //!
 //! | failure | what the client does |
 //! |---|---|
 //! | a region error that names the leader or the new regions | caches them, and retries |
 //! | any other region error, or an unreachable store | evicts the region, and asks the scheduler again |
+//! | a leader that does not respond | looks for a new leader among the other peers, which also wakes them |
 //! | a broken connection or a timeout *after* a write was sent | retries only with [`Options::repeat_unknown`] |
 //!
 //! A region error guarantees that the request had no effect. Only some gRPC errors give the same guarantee,
 //! and `verdict.rs` lists them. A compare-and-swap with an unknown outcome is never retried, because the
 //! retry would see its own write.
 
+mod router;
 mod store;
 mod verdict;
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kv::client::{Call, Failure, Link, Lost, RegionCache, Retry, Route, backoff};
+use kv::client::{Call, Failure, Link, Lost, Retry, backoff};
 use proto::kvrpcpb::*;
 use proto::metapb::Region;
 use runtime::tls::Security;
 
 use crate::pd::{self, Pd};
-use store::Store;
+use router::{ATTEMPT_TIMEOUT_DEFAULT, Router};
 
 /// A client's timeouts and retry policy.
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +46,7 @@ impl Default for Options {
     fn default() -> Options {
         Options {
             timeout: Duration::from_secs(15),
-            attempt_timeout: Duration::from_secs(2),
+            attempt_timeout: ATTEMPT_TIMEOUT_DEFAULT,
             repeat_unknown: true,
         }
     }
@@ -69,7 +71,8 @@ pub enum Error {
     Refused(String),
 }
 
-/// A gRPC client of a cluster. It runs one operation at a time; clone it for concurrent operations.
+/// A gRPC client of a cluster. It runs one operation at a time; clone it for concurrent operations. Clones
+/// are cheap, and share the region cache and the connections.
 #[derive(Clone)]
 pub struct Client {
     pd: Pd,
@@ -78,8 +81,9 @@ pub struct Client {
     /// measured from this time.
     first_attempt: Instant,
     options: Options,
-    regions: RegionCache,
-    stores: BTreeMap<u64, Store>,
+    router: Arc<Router>,
+    /// The region that served the last request. A clone may have replaced it in the shared cache since.
+    last_region: Option<Region>,
 }
 
 impl Client {
@@ -107,12 +111,12 @@ impl Client {
     /// Creates a client that uses the existing scheduler connection `pd`.
     pub fn new(pd: Pd, options: Options) -> Client {
         Client {
+            router: Arc::new(Router::new(pd.clone(), options.timeout, options.attempt_timeout)),
             pd,
             began: Instant::now(),
             first_attempt: Instant::now(),
             options,
-            regions: RegionCache::default(),
-            stores: BTreeMap::new(),
+            last_region: None,
         }
     }
 
@@ -125,7 +129,7 @@ impl Client {
     pub async fn connect_to_stores(&mut self) {
         for store in self.pd.stores().await.unwrap_or_default() {
             // A request that needs this store reports the error.
-            let _ = self.store(store.id).await;
+            let _ = self.router.connection(store.id).await;
         }
     }
 
@@ -207,9 +211,7 @@ impl Client {
             };
             let answer = self.call(&from, request).await?;
             found.extend(answer.kvs.into_iter().map(|pair| (pair.key, pair.value)));
-            // The region that responded is still in the cache.
-            let region_end =
-                self.regions.route(&from, 0).map(|route| route.region.end_key).unwrap_or_default();
+            let region_end = self.last_region.take().unwrap_or_default().end_key;
             let is_last = region_end.is_empty() || (!end.is_empty() && region_end.as_ref() >= end);
             if is_last || found.len() as u32 >= limit {
                 return Ok(found);
@@ -241,51 +243,6 @@ impl Client {
             Lost { why, .. } => Error::Timeout { seconds: start.elapsed().as_secs_f64(), last: why },
         })
     }
-
-    /// Sends `request` once, to the peer that `route` names.
-    async fn attempt<R: Call>(&mut self, route: &Route, mut request: R) -> Result<R::Answer, Failure> {
-        let store_id = route.peer.store_id;
-        request.set_context(route.context());
-        let sent = self.store(store_id).await?.send(request, self.options.attempt_timeout).await;
-        let mut answer = sent.map_err(|failure| {
-            self.stores.remove(&store_id);
-            failure.of_store(store_id)
-        })?;
-        R::take_region_error(&mut answer)
-            .map_or(Ok(answer), |error| Err(Failure::of_region_error(error, store_id)))
-    }
-
-    /// Asks the scheduler for the region that holds `key`, and caches it.
-    async fn look_up(&mut self, key: &[u8]) -> Result<Region, Failure> {
-        let info = self.pd.region_at(key).await.map_err(|error| match error {
-            pd::Error::Refused(why) => Failure::Rejected(why),
-            _ => Failure::NoEffect(error.to_string()),
-        })?;
-        self.regions.insert(info.region.clone(), info.leader);
-        Ok(info.region)
-    }
-
-    /// Returns the route to the leader of the region that holds `key`.
-    async fn route(&mut self, key: &[u8]) -> Result<Route, Failure> {
-        if let Some(route) = self.regions.route(key, 0) {
-            return Ok(route);
-        }
-        let id = self.look_up(key).await?.id;
-        self.regions.route(key, 0).ok_or_else(|| Failure::NoEffect(format!("region {id} has no leader")))
-    }
-
-    /// Returns the cached connection to a store, or opens one. The caller's request has not been sent yet, so
-    /// it has had no effect if this fails.
-    async fn store(&mut self, store_id: u64) -> Result<Store, Failure> {
-        if let Some(known) = self.stores.get(&store_id) {
-            return Ok(known.clone());
-        }
-        let store = self.pd.store(store_id).await.map_err(|error| Failure::NoEffect(error.to_string()))?;
-        let connected = Store::connect(&store.address, self.pd.security()).await;
-        let connected = connected.map_err(|failure| failure.of_store(store_id))?;
-        self.stores.insert(store_id, connected.clone());
-        Ok(connected)
-    }
 }
 
 impl Link for Client {
@@ -294,16 +251,19 @@ impl Link for Client {
     }
 
     async fn region_end(&mut self, key: &[u8]) -> Result<Bytes, Lost> {
-        match self.regions.route(key, 0) {
-            Some(route) => Ok(route.region.end_key),
-            None => Ok(self.look_up(key).await?.end_key),
+        let holds_key =
+            |region: &Region| region.start_key <= key && (region.end_key.is_empty() || region.end_key > key);
+        match self.last_region.take().filter(holds_key) {
+            Some(region) => Ok(region.end_key),
+            None => Ok(self.router.region(key).await?.end_key),
         }
     }
 
     async fn send<C: Call>(&mut self, key: &[u8], call: C) -> Result<C::Answer, Lost> {
-        let route = self.route(key).await?;
-        let result = self.attempt(&route, call).await;
-        Ok(result.inspect_err(|failure| self.regions.on_failure(&route, failure))?)
+        self.last_region = None;
+        let (response, region) = self.router.send(key, call).await?;
+        self.last_region = Some(region);
+        Ok(response)
     }
 
     fn now_ms(&self) -> u64 {
@@ -318,6 +278,11 @@ impl Link for Client {
         // A nested retry loop resets `first_attempt`, so the sum of the backoffs is a second bound.
         let waited: Duration = (0..=attempts).map(backoff).sum();
         waited.max(self.first_attempt.elapsed()) < self.options.timeout
+    }
+
+    fn lock_wait_ms(&self) -> u32 {
+        let timeout = self.options.attempt_timeout.min(self.options.timeout);
+        u32::try_from(timeout.as_millis() / 2).unwrap_or(u32::MAX).max(1)
     }
 
     fn offers_one_phase_commit(&self) -> bool {

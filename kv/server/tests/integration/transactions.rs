@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use client::{Client, Options};
 use kv::client::{Error, Link, Transaction};
 use kv::codec::encode_key;
 use proto::kvrpcpb::PessimisticRollbackRequest;
@@ -125,7 +126,7 @@ async fn money_is_neither_made_nor_lost() {
     cluster.stop().await;
 }
 
-async fn check(client: &mut client::Client) {
+async fn check(client: &mut Client) {
     let balances = BANK.balances(client).await.unwrap();
     assert_eq!(balances.len() as u64, BANK.accounts, "every account is there once");
     assert_eq!(balances.iter().sum::<u64>(), BANK.sum(), "{balances:?}");
@@ -207,7 +208,7 @@ async fn a_deadlock_across_stores_aborts_one_transaction_before_any_lock_expires
         regions.transfer_leader(region.id, region.peers[peer].store_id).await.unwrap();
     }
     let both_locked = tokio::sync::Barrier::new(2);
-    let cross = async |client: &mut client::Client, first: &'static str, second: &'static str| {
+    let cross = async |client: &mut Client, first: &'static str, second: &'static str| {
         let mut txn = Transaction::begin(client).await.unwrap();
         txn.set_lock_ttl(600_000);
         txn.get_for_update(first.as_bytes()).await.unwrap();
@@ -223,6 +224,54 @@ async fn a_deadlock_across_stores_aborts_one_transaction_before_any_lock_expires
         tokio::join!(cross(&mut one, "a", "z"), cross(&mut other, "z", "a")).into();
     outcomes.sort();
     assert!(outcomes[0] == "committed" && outcomes[1].contains("deadlock"), "{outcomes:?}");
+    cluster.stop().await;
+}
+
+/// Each transaction locks one key, and writes the other's key without locking it. So at least one of the waits
+/// is that of a prewrite.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deadlock_with_a_commit_is_detected_before_any_lock_expires() {
+    let cluster = Cluster::start(1).await;
+    let options = Options { timeout: PATIENCE, ..Options::default() };
+    let mut one = Client::connect(&cluster.scheduler_addr(), options).await.unwrap();
+    let (mut other, both_locked) = (one.clone(), tokio::sync::Barrier::new(2));
+    let cross = async |client: &mut Client, own: &'static str, foreign: &'static str, locks_both: bool| {
+        let mut txn = Transaction::begin(client).await?;
+        txn.set_lock_ttl(600_000);
+        txn.get_for_update(own.as_bytes()).await?;
+        both_locked.wait().await;
+        if locks_both && let Err(error) = txn.get_for_update(foreign.as_bytes()).await {
+            txn.rollback().await;
+            return Err(error);
+        }
+        txn.put(foreign, own);
+        txn.commit().await.map(drop)
+    };
+    for locks_both in [false, true] {
+        let outcomes: [_; 2] =
+            tokio::join!(cross(&mut one, "a", "z", false), cross(&mut other, "z", "a", locks_both)).into();
+        let is_victim =
+            |outcome: &_| matches!(outcome, Err(Error::Conflict(why)) if why.contains("deadlock"));
+        assert!(outcomes.iter().any(is_victim), "{outcomes:?}");
+        assert!(
+            outcomes.iter().all(|outcome| matches!(outcome, Ok(()) | Err(Error::Conflict(_)))),
+            "{outcomes:?}"
+        );
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_expired_pessimistic_lock_is_removed_with_a_short_attempt_timeout() {
+    let cluster = Cluster::start(1).await;
+    let mut crashed = cluster.client().await;
+    let mut abandoned = Transaction::begin(&mut crashed).await.unwrap();
+    abandoned.set_lock_ttl(1);
+    abandoned.get_for_update(b"k").await.unwrap();
+    let options =
+        Options { timeout: PATIENCE, attempt_timeout: Duration::from_millis(500), ..Options::default() };
+    let mut client = Client::connect(&cluster.scheduler_addr(), options).await.unwrap();
+    assert_eq!(Transaction::begin(&mut client).await.unwrap().get_for_update(b"k").await, Ok(None));
     cluster.stop().await;
 }
 
