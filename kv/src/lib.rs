@@ -4,7 +4,7 @@
 //! | layer | modules | responsibility |
 //! |---|---|---|
 //! | data on disk | [`engine`], [`codec`] | column families, atomic batches, durability; the encoding of transactional keys |
-//! | execution | [`clock`], [`worker`], [`batch`] | scheduling work: on threads in production, step by step in the simulation |
+//! | execution | [`clock`], [`worker`], [`batch`], [`watchdog`] | scheduling work: on threads in production, step by step in the simulation |
 //! | replication | [`raftstore`], [`snap`] | regions, peers, Raft logs, snapshots |
 //! | storage | [`modify`], [`storage`] | reads and writes, on a single engine or through Raft |
 //! | transactions | [`txn`] | MVCC versions and locks, and the commands of two-phase commit |
@@ -30,4 +30,5 @@ pub mod snap;
 pub mod storage;
 mod sync;
 pub mod txn;
+pub mod watchdog;
 pub mod worker;

@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::io::{self, Write};
 use std::process::ExitCode;
+use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -12,8 +13,10 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 /// The response of a store's `/healthz` once the store serves requests.
 pub const SERVING: &str = "serving";
 
-/// How long a shutdown may take before the server logs what it is waiting for.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a server may take to close its files during a shutdown.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a server that must exit waits for its last message to be written.
+const LAST_MESSAGE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Sets up logging to standard error at `level`. Libraries log only warnings and errors, unless `level` is
 /// trace. At debug and trace, each line also names its module.
@@ -71,25 +74,47 @@ impl Signals {
         }
     }
 
-    /// Waits for the shutdown `closing` to finish. A hanging disk may block it forever, so a second signal
-    /// aborts the wait.
+    /// Waits for the shutdown `closing` to finish. A second signal aborts the wait.
     ///
     /// # Errors
     /// `closing` fails, or a second signal arrives.
     pub async fn close(&mut self, closing: impl Future<Output = Result<()>>) -> Result<()> {
-        let remind = async {
-            tokio::time::sleep(PATIENCE).await;
-            log::warn!("still waiting for the disk: send a second signal to exit immediately");
-            std::future::pending::<()>().await;
-        };
         tokio::select! {
             closed = closing => closed,
-            () = remind => unreachable!("the reminder task never finishes"),
             () = self.stop() => bail!(
                 "exiting on a second stop signal: the next start will recover any unfinished writes"
             ),
         }
     }
+}
+
+/// Ends the process with status 1 if it still runs `grace` and ten more seconds after SIGINT or SIGTERM. The
+/// deadline has a thread of its own, so it holds whichever other threads hang.
+///
+/// # Errors
+/// The operating system rejects the thread or a signal handler.
+pub fn limit_shutdown(grace: Duration) -> io::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+    let mut signals = {
+        let _context = runtime.enter();
+        Signals::new()?
+    };
+    let limit = grace.saturating_add(CLOSE_TIMEOUT);
+    let enforce = move || {
+        runtime.block_on(signals.stop());
+        thread::sleep(limit);
+        // The log may be on the disk that hangs.
+        drop(thread::Builder::new().spawn(move || {
+            log::error!(
+                "exiting, because the shutdown has not finished after {} s. Check the disk. The next start \
+                 will recover any unfinished writes",
+                limit.as_secs()
+            );
+        }));
+        thread::sleep(LAST_MESSAGE_TIMEOUT);
+        std::process::exit(1);
+    };
+    thread::Builder::new().name("shutdown-limit".to_owned()).spawn(enforce).map(drop)
 }
 
 /// Returns exit status 0 for a successful `outcome`. Otherwise, prints the error and returns `status`. The

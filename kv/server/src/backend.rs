@@ -75,6 +75,7 @@ impl Backend {
             let mut database = Database::open(&path, &Cf::ALL, files, board.clone(), times).await?;
             directory::check_standalone(&config.server.path, &*database.engine())?;
             directory::record(&config.server.path, true)?;
+            database.start_disk_probe()?;
             database.start_compaction(false, config, &board)?;
             let (address, status_address) = (addresses.store.clone(), addresses.status.clone());
             let store = Store { address, status_address, ..Store::default() };

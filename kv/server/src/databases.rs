@@ -21,6 +21,8 @@ use crate::status::Board;
 
 /// The interval between health checks of a database.
 const ASK_EVERY: Duration = Duration::from_millis(200);
+/// The interval between the fsyncs that test whether the disk still responds.
+const DISK_PROBE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// An open database and its threads.
 pub struct Database {
@@ -28,6 +30,7 @@ pub struct Database {
     /// A handle to the storage engine that records no latency metrics. Compaction uses it.
     untimed: FjallEngine,
     compaction: Option<CompactionThread>,
+    disk_probe: Option<Periodic>,
     _watch: Periodic,
 }
 
@@ -57,7 +60,7 @@ impl Database {
         let engine: Arc<dyn Engine> = Arc::new(Timed { engine: untimed.clone(), times });
         board.merges.add(&engine);
         let watch = start_watchdog(engine.clone(), path.display().to_string(), board)?;
-        Ok(Database { engine, untimed, compaction: None, _watch: watch })
+        Ok(Database { engine, untimed, compaction: None, disk_probe: None, _watch: watch })
     }
 
     /// Starts the database's compaction thread, which frees the disk space of deleted data. `is_raftdb` says
@@ -65,6 +68,15 @@ impl Database {
     pub(crate) fn start_compaction(&mut self, is_raftdb: bool, config: &Config, board: &Board) -> Result<()> {
         let compactor = Compactor::new(self.untimed.clone());
         self.compaction = Some(CompactionThread::start(compactor, is_raftdb, config, board)?);
+        Ok(())
+    }
+
+    /// Starts a thread that fsyncs the database periodically, so that an idle store notices a hung disk too.
+    pub(crate) fn start_disk_probe(&mut self) -> Result<()> {
+        let engine = self.untimed.clone();
+        // After an error, the health check stops the store.
+        let probe = move || engine.sync().map_or(ControlFlow::Break(()), ControlFlow::Continue);
+        self.disk_probe = Some(Periodic::start("disk-probe", DISK_PROBE_INTERVAL, probe)?);
         Ok(())
     }
 

@@ -166,6 +166,7 @@ impl Sources {
         config: &RaftStoreConfig,
         peers: Vec<PeerStatus>,
     ) -> pd::Result<()> {
+        self.board.stall.wait_for_progress().await;
         let leaders = peers.into_iter().filter(|peer| peer.raft.role == raft::Role::Leader);
         for wish in stream.tell(leaders.map(|leader| heartbeat(leader, config)).collect()).await? {
             self.control.carry_out(wish);
@@ -179,6 +180,7 @@ impl Sources {
         config: &RaftStoreConfig,
         start_time: u32,
     ) -> pd::Result<()> {
+        self.board.stall.wait_for_progress().await;
         let space = capacity(&self.path).ok();
         // A disk whose free space is unknown must not look full.
         let reserve_bytes = space.map_or(0, |_| config.disk_reserve_bytes);

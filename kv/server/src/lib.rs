@@ -12,6 +12,7 @@
 //! | [`reporter`], [`recovery`] | directories restored from old copies; forced recovery after a lost majority |
 //! | [`key_format`] | keeps raw requests and transactions from damaging each other |
 //! | [`space`] | rejects writes when the disk is nearly full |
+//! | `stall` | takes the store out of its cluster while a thread makes no progress |
 //! | `compaction` | returns the disk space of deleted data |
 //! | [`garbage`] | garbage collection of old MVCC versions |
 //! | [`service`] | the service `tikvpb.Tikv`: requests of clients, streams of other stores |
@@ -45,6 +46,7 @@ pub mod resolver;
 pub mod server;
 pub mod service;
 pub mod space;
+mod stall;
 pub mod status;
 pub mod stopping;
 pub mod transport;

@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::Result;
 use clap::Parser;
@@ -134,6 +135,7 @@ fn serve(config: Config, security: Security) -> Result<()> {
 async fn run(config: Config, security: Security) -> Result<()> {
     let scheme = security.scheme();
     let mut signals = Signals::new()?;
+    program::limit_shutdown(Duration::from_millis(config.server.shutdown_grace_ms))?;
     // Handle signals during start-up too, which waits for the other stores of a new cluster.
     let mut running = tokio::select! {
         started = server::server::start_with(config, security) => started?,

@@ -128,7 +128,7 @@ impl Node {
             store: store.clone(),
             engines: engines.clone(),
             snap_files: Arc::new(RealFiles::open(path.join(SNAP_DIR))?),
-            transport: transport.clone(),
+            transport: board.stall.fence(transport.clone()),
             placement: Arc::new(Asking(control.clone())),
             clock: Arc::new(SystemClock::new()),
             observer: reporter.clone(),
@@ -153,8 +153,8 @@ impl Node {
         };
         tokio::spawn(heartbeat::run(sources, raftstore, stopping));
         Ok(Node {
-            storage: Arc::new(RaftStorage::new(Arc::new(store.local_reader()))),
-            streams: Arc::new(streams),
+            storage: Arc::new(RaftStorage::new(board.stall.fence(Arc::new(store.local_reader())))),
+            streams: Arc::new(streams.with_stall(board.stall.clone())),
             control,
             reporter,
             recovery,
@@ -268,6 +268,7 @@ async fn open_databases(
         check_store_ident(&engines).with_context(|| in_path(config))?;
         directory::record(path, false)
     })?;
+    raft.start_disk_probe()?;
     raft.start_compaction(true, config, board)?;
     kv.start_compaction(false, config, board)?;
     Ok((raft, kv))

@@ -11,14 +11,19 @@ pub(crate) struct Periodic(Option<(mpsc::Sender<()>, JoinHandle<()>)>);
 
 impl Periodic {
     /// Starts the thread `name`. It waits for `interval` before each call of `task`, until `task` breaks.
+    /// A call that blocks for long [stalls](crate::stall) the store.
     pub(crate) fn start(
         name: &str,
         interval: Duration,
-        task: impl Fn() -> ControlFlow<()> + Send + 'static,
+        mut task: impl FnMut() -> ControlFlow<()> + Send + 'static,
     ) -> io::Result<Periodic> {
         let (stop, stopped) = mpsc::channel();
         let is_due = move || stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout);
-        let run = move || while is_due() && task().is_continue() {};
+        let mut watched_task = move || {
+            let _watched = kv::watchdog::watch();
+            task()
+        };
+        let run = move || while is_due() && watched_task().is_continue() {};
         Ok(Periodic(Some((stop, thread::Builder::new().name(name.to_owned()).spawn(run)?))))
     }
 }

@@ -10,6 +10,7 @@
 //! A store serves no request until start-up is complete. After a fatal error in any phase, it stops without
 //! sending further responses. Steps 2 and 3 of the shutdown together take at most `shutdown_grace_ms`.
 
+use std::convert::Infallible;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -29,9 +30,12 @@ use runtime::tls::Security;
 use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, JoinSet};
 use tonic::codec::CompressionEncoding;
+use tonic::server::NamedService;
 use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::transport::server::Router;
+use tonic_health::ServingStatus;
+use tonic_health::server::HealthReporter;
 
 use crate::backend::Backend;
 use crate::config::Config;
@@ -39,10 +43,12 @@ use crate::descriptors::Shares;
 use crate::directory;
 use crate::garbage::Collector;
 use crate::metrics::Metrics;
+use crate::periodic::Periodic;
 use crate::service::{
     CommandStreams, Gate, LongReads, OffThread, ReadPools, RequestMemoryLayer, ResponseMemoryLayer,
     SchedulerOracle, Service, Work,
 };
+use crate::stall::Stall;
 use crate::status::{self, Board, Disk, SERVING, Status};
 use crate::stopping::{self, Stop, Stopping};
 
@@ -109,7 +115,8 @@ pub async fn start_with(config: Config, security: Security) -> Result<Running> {
     let status_addr = serve_status(&config, &security, &board, &metrics, closing.clone()).await?;
     let status = status_addr.map(|addr| address::told(addr, &store)).unwrap_or_default();
     let addresses = Addresses { store, status };
-    let parts = Parts { config, security, board: board.clone(), metrics };
+    let watchdog = board.stall.start_watchdog()?;
+    let parts = Parts { config, security, board: board.clone(), metrics, _watchdog: watchdog };
     let backend = parts.open(addresses, closing).await?;
     let ended = tokio::spawn(parts.run(listener, backend, stopping, close));
     Ok(Running { addr, status_addr, board, stop, ended })
@@ -189,6 +196,7 @@ struct Parts {
     security: Security,
     board: Arc<Board>,
     metrics: Arc<Metrics>,
+    _watchdog: Periodic,
 }
 
 impl Parts {
@@ -231,7 +239,10 @@ impl Parts {
         self.collect_garbage(&backend, requests, ended.clone());
         let mut server = tokio::spawn(self.serve(router, listener, ended));
         self.board.set_phase(SERVING);
-        let mut outcome = wait_for_the_end(&mut server, &self.board, stopping).await;
+        let mut outcome = tokio::select! {
+            outcome = wait_for_the_end(&mut server, &self.board, stopping) => outcome,
+            never = report_stalls(&self.board.stall, &health) => match never {},
+        };
         self.board.set_phase("stopping");
         health.set_not_serving::<TikvServer<Service>>().await;
         if outcome.is_ok() {
@@ -342,6 +353,22 @@ fn unsupported_routes() -> Routes {
 
 fn cannot_go_on(reason: &str) -> anyhow::Error {
     anyhow!("the store cannot continue: {reason}")
+}
+
+/// Makes the gRPC health service report *not serving* whenever the store is stalled.
+async fn report_stalls(stall: &Stall, health: &HealthReporter) -> Infallible {
+    let report = async |status| {
+        // The empty name stands for the whole server. TiKV's clients ask for it.
+        for service in ["", <TikvServer<Service> as NamedService>::NAME] {
+            health.set_service_status(service, status).await;
+        }
+    };
+    loop {
+        stall.wait_for_stall().await;
+        report(ServingStatus::NotServing).await;
+        stall.wait_for_progress().await;
+        report(ServingStatus::Serving).await;
+    }
 }
 
 /// Waits for the request to shut down. Returns an error if the store or its gRPC server fails first.

@@ -6,6 +6,7 @@ use super::fsm::Fsm;
 use super::mailbox::BasicMailbox;
 use super::ready::{Arrivals, Ready};
 use super::router::Router;
+use crate::watchdog;
 
 /// The number of consecutive rounds for which an FSM may stay in a poller's batch. It then counts as *hot*,
 /// and may be moved to the end of the queue so that other FSMs get a turn.
@@ -120,6 +121,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
     /// Polls batches of FSMs until the router is shut down.
     pub(crate) fn run(&mut self) {
         while self.fetch() {
+            let _watched = watchdog::watch();
             self.round();
         }
     }

@@ -33,6 +33,7 @@ use super::directory::{Directory, at};
 use super::{
     Cf, Engine, Error, Iter, KEY_BYTES_MAX, Op, Read, Result, Snapshot, WriteBatch, check_key, is_empty_range,
 };
+use crate::watchdog::{Watched, watch};
 
 /// An on-disk engine backed by the LSM-tree library fjall. Clones share the database. It is closed, and its
 /// directory unlocked, when the last clone and the last snapshot are dropped.
@@ -238,6 +239,7 @@ impl Read for FjallEngine {
 
 impl Engine for FjallEngine {
     fn write(&self, batch: WriteBatch) -> Result<()> {
+        let _watched = watch();
         batch.check_keys()?;
         self.0.check_usable()?;
         if batch.is_empty() {
@@ -354,6 +356,7 @@ impl Open {
     /// the next fsync succeeds. fjall checks for earlier failures before it takes the journal's lock, so it
     /// misses an fsync that fails while this call waits for that lock.
     fn sync(&self) -> Result<()> {
+        let _watched = watch();
         let _sync = self.sync_lock.lock().map_err(|_| Error::Poisoned)?;
         self.check_usable()?;
         // SyncData is enough: it also covers a file's new length, and leaves out only its times.
@@ -466,7 +469,7 @@ impl View {
             return Ok(Box::new(iter::empty()));
         }
         let open = self.open.clone();
-        let pairs = self.snapshot.range::<&[u8], _>(keyspace, (lower, upper));
+        let pairs = Watched(self.snapshot.range::<&[u8], _>(keyspace, (lower, upper)));
         Ok(Box::new(pairs.map(move |pair| match pair.into_inner() {
             Ok((key, value)) => Ok((key.into(), value.into())),
             Err(error) => open.poison_if_failed(Err(error)),
@@ -487,6 +490,7 @@ fn prefix_if_too_long(bound: Bound<&[u8]>) -> Option<&[u8]> {
 
 impl Read for View {
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>> {
+        let _watched = watch();
         check_key(key)?;
         self.open.check_usable()?;
         let value = self.snapshot.get(self.open.keyspace(cf)?, key);

@@ -7,6 +7,8 @@ use std::io::{self, Cursor, Read, Write};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use crate::watchdog::watch;
+
 /// A directory of files, each of which is written once and sequentially.
 ///
 /// A power loss may undo:
@@ -75,20 +77,24 @@ impl RealFiles {
 
 impl SnapFiles for RealFiles {
     fn create(&self, name: &str) -> io::Result<Box<dyn SnapFile>> {
+        let _watched = watch();
         Ok(Box::new(File::create(self.dir.join(name))?))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn Read + Send>> {
-        Ok(Box::new(io::BufReader::new(File::open(self.dir.join(name))?)))
+        let _watched = watch();
+        Ok(Box::new(io::BufReader::new(WatchedFile(File::open(self.dir.join(name))?))))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        let _watched = watch();
         fs::rename(self.dir.join(from), self.dir.join(to))?;
         // The rename is durable only after the directory itself has been fsynced.
         File::open(&self.dir)?.sync_all()
     }
 
     fn delete(&self, name: &str) -> io::Result<()> {
+        let _watched = watch();
         match fs::remove_file(self.dir.join(name)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             result => result,
@@ -116,11 +122,23 @@ impl SnapFiles for RealFiles {
 
 impl SnapFile for File {
     fn append(&mut self, data: &[u8]) -> io::Result<()> {
+        let _watched = watch();
         self.write_all(data)
     }
 
     fn sync(&mut self) -> io::Result<()> {
+        let _watched = watch();
         self.sync_all()
+    }
+}
+
+/// A file whose reads the [watchdog](crate::watchdog) sees.
+struct WatchedFile(File);
+
+impl Read for WatchedFile {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let _watched = watch();
+        self.0.read(buffer)
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::queue::Tasks;
 use super::{Runnable, Scheduler};
 use crate::sync::thread;
+use crate::watchdog;
 
 /// A thread that runs tasks in the order in which they were scheduled. Dropping the worker stops the thread.
 pub struct Worker {
@@ -30,6 +31,7 @@ impl Worker {
                 if tasks.is_empty() {
                     return;
                 }
+                let _watched = watchdog::watch();
                 runnable.run(tasks);
             }
         })?;

@@ -1,6 +1,7 @@
 //! `tinyscheduler-server`: the scheduler of a cluster.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::Result;
 use runtime::program::{self, Signals};
@@ -39,8 +40,9 @@ async fn run(options: Options, security: Security, rebuild: Option<String>) -> R
         None => None,
     };
     let mut running = server::start_with(options, security, rebuilt).await?;
-    program::say(&format!("scheduler listens on {}", running.addr));
     let mut signals = Signals::new()?;
+    program::limit_shutdown(Duration::ZERO)?;
+    program::say(&format!("scheduler listens on {}", running.addr));
     tokio::select! {
         () = signals.stop() => signals.close(running.stop()).await,
         failed = running.failed() => failed,

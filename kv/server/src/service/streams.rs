@@ -9,6 +9,7 @@ use rpc::streams::is_first_protocol;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::metrics::Metrics;
+use crate::stall::Stall;
 use crate::stopping::Stopping;
 use crate::transport::{
     ClusterGate, FirstReleaseGate, LeaseGate, RaftInbox, receive_snapshot_if, refusal, sender_of,
@@ -27,6 +28,7 @@ pub struct RaftStreams {
     snapshots: SnapManager,
     metrics: Arc<Metrics>,
     stopping: Stopping,
+    stall: Stall,
 }
 
 impl RaftStreams {
@@ -41,7 +43,8 @@ impl RaftStreams {
     ) -> RaftStreams {
         let StoreIdent { cluster_id, store_id } = ident;
         let (gate, leases) = (ClusterGate::new(cluster_id), LeaseGate::default());
-        RaftStreams { store_id, gate, first_release: None, leases, inbox, snapshots, metrics, stopping }
+        let (first_release, stall) = (None, Stall::default());
+        RaftStreams { store_id, gate, first_release, leases, inbox, snapshots, metrics, stopping, stall }
     }
 
     /// Makes this receiver also accept streams from stores of TinyKV's first release, which send no cluster
@@ -59,6 +62,11 @@ impl RaftStreams {
         RaftStreams { leases: gate, ..self }
     }
 
+    /// Makes this receiver close all streams while the store is stalled.
+    pub(crate) fn with_stall(self, stall: Stall) -> RaftStreams {
+        RaftStreams { stall, ..self }
+    }
+
     /// Receives Raft messages until the sender closes the stream. An invalid or misaddressed message closes
     /// the stream at once, because its sender is not a working store of this cluster or has the wrong
     /// address.
@@ -74,8 +82,9 @@ impl RaftStreams {
         stream: Request<Streaming<RaftMessage>>,
     ) -> Result<Response<Done>, Status> {
         tokio::select! {
+            biased;
+            status = self.closed() => Err(status),
             ended = self.receive_messages(stream) => ended.map(|()| Response::new(Done {})),
-            () = self.stopping.wait() => Err(self.stops()),
         }
     }
 
@@ -137,8 +146,9 @@ impl RaftStreams {
         let chunks = if first_release.is_some() { stream.into_inner() } else { self.gate.admit(stream)? };
         let admit = |sender| first_release.map_or(Ok(()), |gate| gate.admit_snapshot(sender));
         let message = tokio::select! {
+            biased;
+            status = self.closed() => return Err(status),
             message = receive_snapshot_if(&self.snapshots, self.store_id, &self.metrics, chunks, admit) => message?,
-            () = self.stopping.wait() => return Err(self.stops()),
         };
         self.metrics.snapshots_received.add(1);
         self.inbox.deliver(Box::new(message)).map_err(|_| {
@@ -148,7 +158,12 @@ impl RaftStreams {
         Ok(Response::new(Done {}))
     }
 
-    fn stops(&self) -> Status {
-        Status::unavailable(format!("store {} is stopping", self.store_id))
+    /// Waits until the store accepts no more messages, and returns the reason for the sender.
+    async fn closed(&self) -> Status {
+        let state = tokio::select! {
+            () = self.stopping.wait() => "stopping",
+            () = self.stall.wait_for_stall() => "stalled",
+        };
+        Status::unavailable(format!("store {} is {state}", self.store_id))
     }
 }

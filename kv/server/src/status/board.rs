@@ -11,6 +11,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::merge_space::MergeSpace;
 use crate::metrics::{CompactionMetrics, Counter};
+use crate::stall::Stall;
 
 /// The number of recent events that are kept.
 const EVENTS_MAX: usize = 200;
@@ -97,6 +98,7 @@ pub struct Board {
     /// The estimator of the free disk space that the databases need to merge their table files (LSM
     /// compaction).
     pub(crate) merges: Arc<MergeSpace>,
+    pub(crate) stall: Stall,
     fatal: watch::Sender<Option<String>>,
 }
 
@@ -121,9 +123,9 @@ impl Board {
         *lock(&self.identity) = identity;
     }
 
-    /// Returns the phase of the process, such as starting, serving or stopping.
+    /// Returns the phase of the process, such as starting, serving, stalled or stopping.
     pub fn phase(&self) -> String {
-        lock(&self.phase).0.clone()
+        self.stall.reason().unwrap_or_else(|| lock(&self.phase).0.clone())
     }
 
     /// Sets the text that says what the server is doing, such as "serving" or "stopping". If the text has

@@ -15,6 +15,7 @@ const SILENCE: Duration = Duration::from_secs(10);
 /// Returns a sentence for each problem, the worst first, each with its severity.
 pub fn find(status: &Status) -> Vec<(Tone, String)> {
     let (board, mut problems) = (&status.board, Vec::new());
+    problems.extend(board.stall.reason().map(|reason| (Tone::Bad, format!("The store is {reason}."))));
     let (peers, leaderless) = (board.peers(), board.leaderless_regions().len());
     if leaderless > 0 {
         problems.push((

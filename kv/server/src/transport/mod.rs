@@ -39,7 +39,9 @@ pub(crate) use snapshot::receive_if as receive_snapshot_if;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::ops::ControlFlow;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, mpsc};
+use std::time::Duration;
 
 use kv::raftstore::context::Transport;
 use kv::snap::SnapManager;
@@ -48,6 +50,7 @@ use proto::raft_serverpb::RaftMessage;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::metrics::Metrics;
+use crate::periodic::Periodic;
 use crate::resolver::Resolver;
 use reach::Reach;
 use shared::{Attached, Lane, Shared, store_of};
@@ -64,25 +67,39 @@ pub struct ServerTransport {
 ///
 /// A single thread also saves CPU time. In a work-stealing runtime, waking one thread wakes a second one.
 /// With one or two clients, those extra wake-ups took an eighth of a read's CPU time.
-struct LaneThread(Option<Runtime>);
+struct LaneThread {
+    runtime: Option<Runtime>,
+    /// A thread that waits for an empty task on the runtime, so that the store notices if the runtime blocks.
+    _probe: Periodic,
+}
+
+/// The interval between the probes of a [`LaneThread`].
+const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 
 impl LaneThread {
     fn start() -> io::Result<LaneThread> {
-        let thread =
-            Builder::new_multi_thread().worker_threads(1).thread_name("transport").enable_all().build();
-        Ok(LaneThread(Some(thread?)))
+        let runtime =
+            Builder::new_multi_thread().worker_threads(1).thread_name("transport").enable_all().build()?;
+        let handle = runtime.handle().clone();
+        let probe = Periodic::start("transport-probe", PROBE_INTERVAL, move || {
+            let (sender, dropped) = mpsc::channel::<()>();
+            handle.spawn(async move { drop(sender) });
+            _ = dropped.recv();
+            ControlFlow::Continue(())
+        })?;
+        Ok(LaneThread { runtime: Some(runtime), _probe: probe })
     }
 
     fn spawn(&self, lane: impl Future<Output = ()> + Send + 'static) {
-        self.0.as_ref().expect("the runtime exists until the transport is dropped").spawn(lane);
+        self.runtime.as_ref().expect("the runtime exists until the transport is dropped").spawn(lane);
     }
 }
 
 impl Drop for LaneThread {
     fn drop(&mut self) {
-        if let Some(thread) = self.0.take() {
+        if let Some(runtime) = self.runtime.take() {
             // The caller may be an async task, which must not block.
-            thread.shutdown_background();
+            runtime.shutdown_background();
         }
     }
 }
