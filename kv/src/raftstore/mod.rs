@@ -52,17 +52,18 @@
 //!
 //! | file | content |
 //! |---|---|
+//! | `peer_msg_handler.rs` | the dispatch of a peer's messages and commands: start here |
 //! | `command.rs`, `peer_message.rs` | requests and Raft messages, validated once when they enter the store |
 //! | `msg.rs`, `task.rs` | the messages between FSMs, and the tasks of background workers |
 //! | `context.rs`, `router.rs` | the store's dependencies (engines, network, clock, workers), and message routing |
-//! | `operation/` | the behavior of peers, one operation per file: start here |
+//! | `operation/` | the behavior of peers, one operation per file |
 //! | `peer.rs`, `peer/` | the state of a peer, with one file for each of its parts |
 //! | `apply.rs` | the state of an apply FSM |
 //! | `cache_budget.rs` | the memory limit that all entry caches share |
 //! | `disk.rs` | free disk space on this store and on the other stores |
 //! | `proposals.rs` | proposed commands that wait to be applied, each of which gets exactly one response |
 //! | `local_reader.rs` | lease reads, served on the caller's thread |
-//! | `fsm/` | message dispatch of the three FSMs, and the round of a poller |
+//! | `fsm/` | the three FSMs, and the round of a poller |
 //! | `peer_storage/` | one peer's log and states on disk, and the snapshot that it generates or installs |
 //! | `meta/` | region metadata: keys, values, and checks of ranges and epochs |
 //! | `runner/` | background workers for snapshots, range deletion and log garbage collection |
@@ -100,6 +101,7 @@ pub mod msg;
 pub mod operation;
 pub mod peer;
 pub mod peer_message;
+pub mod peer_msg_handler;
 pub mod peer_storage;
 pub mod proposals;
 pub mod restore_guard;

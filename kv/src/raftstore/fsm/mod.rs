@@ -1,5 +1,5 @@
-//! The three kinds of FSMs that the batch systems run. They mostly dispatch messages to the handlers in
-//! [`super::operation`].
+//! The three kinds of FSMs that the batch systems run. The peer FSM's messages are handled in
+//! [`super::peer_msg_handler`].
 //!
 //! | file | content | polled by |
 //! |---|---|---|

@@ -3,8 +3,8 @@
 //!
 //! A leader that has been idle for `hibernate_ticks` asks the other peers to hibernate, and hibernates itself
 //! when all of them have confirmed ([`Peer::maybe_hibernate`]). Almost any message except a tick wakes a peer
-//! up ([`crate::raftstore::fsm::peer`]), for example a command, a Raft message, or the request to transfer
-//! leadership before a shutdown. A follower that wakes up also wakes its leader (`Peer::wake_leader`), whose
+//! up (`Peer::wake_from_hibernation`), for example a command, a Raft message, or the request to transfer
+//! leadership before a shutdown. A follower that wakes up also wakes its leader, whose
 //! silence it would otherwise take for a failure.
 //!
 //! A hibernating peer, even a former leader, that was removed during a network partition is not notified by
@@ -32,8 +32,10 @@ use proto::raft_serverpb::{ExtraMessage, ExtraMessageType, RaftMessage};
 use raft::ProgressState;
 
 use crate::raftstore::context::StoreContext;
+use crate::raftstore::msg::{CasualMsg, PeerMsg};
 use crate::raftstore::peer::Peer;
 use crate::raftstore::peer::hibernation::Hibernation;
+use crate::raftstore::peer_message::PeerContent;
 
 impl Peer {
     /// Advances the hibernation state by one tick. A leader that has been idle for long enough asks the other
@@ -81,9 +83,22 @@ impl Peer {
         }
     }
 
-    /// Sends a wake-up message to the leader, after a message from the peer `sender` has woken this peer.
-    /// `sender` is `raft::NONE` if the cause was local.
-    pub(crate) fn wake_leader(&self, ctx: &StoreContext, sender: u64) {
+    /// Ends this peer's hibernation if `message` needs it awake. A follower then wakes its leader too, unless
+    /// the message is from the leader.
+    pub(crate) fn wake_from_hibernation(&mut self, ctx: &StoreContext, message: &PeerMsg) {
+        let sender = match message {
+            // A tick may have been queued before the peer started to hibernate.
+            PeerMsg::Tick | PeerMsg::CasualMsg(CasualMsg::AskInSleep) => return,
+            PeerMsg::RaftMessage(message) => match message.content {
+                PeerContent::HibernateResponse { .. } => return,
+                _ => message.from.id,
+            },
+            _ => raft::NONE,
+        };
+        if !self.hibernation.wake() {
+            return;
+        }
+        log::debug!("{} wakes up from hibernation", self.tag());
         if !self.is_leader() && self.leader_id() != sender {
             self.say(ctx, self.leader_id(), ExtraMessageType::MsgRegionWakeUp, 0);
         }

@@ -22,8 +22,8 @@
 //! | hibernation of idle regions | [`hibernate`] |
 //! | creating and destroying peers | [`create`], [`destroy`] |
 //!
-//! The files add methods to `Peer` and `Apply`. The FSMs in [`super::fsm`] dispatch their messages to these
-//! methods.
+//! The files add methods to `Peer` and `Apply`. [`super::peer_msg_handler`] and the apply FSM dispatch
+//! their messages to these methods.
 
 pub mod admin;
 pub mod apply_committed;
