@@ -20,6 +20,7 @@ pub mod batch;
 pub mod client;
 pub mod clock;
 pub mod codec;
+mod compat;
 pub mod config;
 pub mod engine;
 pub mod limits;

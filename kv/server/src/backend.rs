@@ -158,12 +158,12 @@ impl Backend {
         }
     }
 
-    /// Transfers leadership of this store's regions before shutdown, and waits at most `patience` for that.
+    /// Transfers leadership of this store's regions before shutdown, and waits at most `timeout` for that.
     /// Returns whether any region has another peer to which clients can be redirected.
-    pub async fn hand_over(&self, patience: Duration) -> bool {
+    pub async fn transfer_leaders(&self, timeout: Duration) -> bool {
         match &self.kind {
             Kind::Standalone(_) => false,
-            Kind::Node(node) => node.hand_over(patience).await,
+            Kind::Node(node) => node.transfer_leaders(timeout).await,
         }
     }
 

@@ -158,7 +158,7 @@ impl Control {
 
     /// Proposes the membership change or leader transfer that the scheduler requests for a region that this
     /// store leads. The scheduler learns the outcome from later heartbeats.
-    pub fn carry_out(&self, wish: RegionHeartbeatResponse) {
+    pub fn execute_operator_step(&self, step: RegionHeartbeatResponse) {
         let RegionHeartbeatResponse {
             region_id,
             region_epoch,
@@ -166,7 +166,7 @@ impl Control {
             change_peer,
             transfer_leader,
             ..
-        } = wish;
+        } = step;
         let header =
             RaftRequestHeader { region_id, peer: target_peer, region_epoch, ..RaftRequestHeader::default() };
         let admin = if let Some(change) = change_peer {
@@ -235,7 +235,7 @@ impl Control {
         self.router.get().ok_or_else(|| Status::unavailable("the store is still starting"))
     }
 
-    async fn ask_whether_gone(&self, region: &Region, peer: Peer) {
+    async fn check_membership(&self, region: &Region, peer: Peer) {
         let Ok(known) = self.pd.clone().region(region.id).await else { return };
         let epoch = known.region.region_epoch.unwrap_or_default();
         // A region with other keys only shares the id, which an outdated scheduler has allocated twice.
@@ -243,16 +243,16 @@ impl Control {
             && known.region.peers.iter().all(|member| member.id != peer.id)
             && let Ok(router) = self.router()
         {
-            router.report_gone(region.id, peer.id, epoch);
+            router.report_peer_removed(region.id, peer.id, epoch);
         }
     }
 }
 
 /// Runs the raftstore's requests to the scheduler as background tasks, so that they block no raftstore
 /// thread.
-pub struct Asking(pub Arc<Control>);
+pub struct PlacementClient(pub Arc<Control>);
 
-impl Placement for Asking {
+impl Placement for PlacementClient {
     fn ask_split(&self, region: Arc<Region>, leader: Peer, split_keys: Vec<Bytes>) {
         let control = self.0.clone();
         self.0.runtime.spawn(async move {
@@ -269,7 +269,7 @@ impl Placement for Asking {
 
     fn validate_peer(&self, region: Arc<Region>, peer: Peer) {
         let control = self.0.clone();
-        self.0.runtime.spawn(async move { control.ask_whether_gone(&region, peer).await });
+        self.0.runtime.spawn(async move { control.check_membership(&region, peer).await });
     }
 }
 
@@ -325,3 +325,6 @@ fn unavailable(error: pd::Error) -> Status {
         _ => Status::unavailable(error.to_string()),
     }
 }
+
+#[doc(hidden)]
+pub use self::PlacementClient as Asking;

@@ -20,7 +20,7 @@ use crate::periodic::Periodic;
 use crate::status::Board;
 
 /// The interval between health checks of a database.
-const ASK_EVERY: Duration = Duration::from_millis(200);
+const HEALTH_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The interval between the fsyncs that test whether the disk still responds.
 const DISK_PROBE_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -142,5 +142,5 @@ fn start_watchdog(engine: Arc<dyn Engine>, place: String, board: Arc<Board>) -> 
         board.fail(format!("the database in {place} has failed: {error}"));
         ControlFlow::Break(())
     };
-    Ok(Periodic::start("database-health", ASK_EVERY, check)?)
+    Ok(Periodic::start("database-health", HEALTH_CHECK_INTERVAL, check)?)
 }

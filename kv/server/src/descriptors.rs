@@ -5,7 +5,7 @@
 
 /// Descriptors reserved for everything but incoming connections and engine files: listeners, journals, locks,
 /// the scheduler, streams to other stores, snapshot files and the status page.
-const OTHERS: usize = 96;
+const RESERVED_FILES: usize = 96;
 /// The extra file descriptors that are reserved for each engine, for table files that are being written and
 /// write-ahead logs (journals) that are being replayed.
 const ENGINE_SLACK: usize = 16;
@@ -33,7 +33,7 @@ impl Shares {
     }
 
     fn of(limit: usize, connections_max: usize) -> Shares {
-        let rest = limit.saturating_sub(OTHERS);
+        let rest = limit.saturating_sub(RESERVED_FILES);
         let engine_files = (rest / 4).clamp(1, ENGINE_FILES);
         let connections = rest.saturating_sub(ENGINES * (engine_files + ENGINE_SLACK));
         Shares { connections: connections.max(CONNECTIONS_MIN).min(connections_max), engine_files }
@@ -49,7 +49,7 @@ mod tests {
         for limit in [256, 1024, 4096, 20_000, 1 << 20] {
             let shares = Shares::of(limit, 10_000);
             let engines = ENGINES * (shares.engine_files + ENGINE_SLACK);
-            assert!(shares.connections + engines + OTHERS <= limit, "{limit}: {shares:?}");
+            assert!(shares.connections + engines + RESERVED_FILES <= limit, "{limit}: {shares:?}");
         }
         assert_eq!(Shares::of(256, 10_000), Shares { connections: 48, engine_files: 40 });
         assert_eq!(Shares::of(1 << 20, 10_000), Shares { connections: 10_000, engine_files: 400 });

@@ -37,10 +37,10 @@ use crate::status::Board;
 use crate::stopping::Stopping;
 
 /// The initial backoff before reconnecting to the scheduler. It doubles after each failure.
-const WAIT_MIN: Duration = Duration::from_millis(50);
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// The maximum backoff before reconnecting to the scheduler. A restarted scheduler waits only a limited time
 /// to hear from all stores. The backoff is shorter than that, so that this store reconnects in time.
-const WAIT_MAX: Duration = Duration::from_millis(500);
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
 /// Everything that a store needs to send heartbeats: the scheduler client, and handles to the parts of the
 /// store whose state the heartbeats report.
@@ -63,23 +63,25 @@ pub struct Sources {
 /// The backoff and the rate-limited log for reconnecting to the scheduler.
 struct Retry {
     wait: Duration,
-    trouble: ThrottledLog,
+    failure_log: ThrottledLog,
 }
 
 impl Retry {
-    async fn after(&mut self, why: &str) {
-        if let Some(told) =
-            self.trouble.on_failure(Instant::now().into_std(), "cannot send heartbeats to the scheduler", why)
-        {
-            log::warn!("{told}");
+    async fn back_off(&mut self, why: &str) {
+        if let Some(line) = self.failure_log.on_failure(
+            Instant::now().into_std(),
+            "cannot send heartbeats to the scheduler",
+            why,
+        ) {
+            log::warn!("{line}");
         }
         tokio::time::sleep(self.wait).await;
-        self.wait = (self.wait * 2).min(WAIT_MAX);
+        self.wait = (self.wait * 2).min(BACKOFF_MAX);
     }
 
-    fn on_told(&mut self) {
-        self.wait = WAIT_MIN;
-        if let Some(time) = self.trouble.on_success(Instant::now().into_std()) {
+    fn on_success(&mut self) {
+        self.wait = BACKOFF_MIN;
+        if let Some(time) = self.failure_log.on_success(Instant::now().into_std()) {
             log::info!("heartbeats reach the scheduler again after an outage of {time}");
         }
     }
@@ -89,25 +91,25 @@ impl Retry {
 pub async fn run(mut sources: Sources, config: RaftStoreConfig, stopping: Stopping) {
     tokio::select! {
         () = stopping.wait() => {}
-        () = sources.keep_telling(&config) => {}
+        () = sources.send_forever(&config) => {}
     }
 }
 
 impl Sources {
     /// Sends heartbeats forever, and reconnects to the scheduler whenever the stream fails.
-    async fn keep_telling(&mut self, config: &RaftStoreConfig) {
+    async fn send_forever(&mut self, config: &RaftStoreConfig) {
         let start_time =
             SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() as u32);
-        let mut retry = Retry { wait: WAIT_MIN, trouble: ThrottledLog::default() };
+        let mut retry = Retry { wait: BACKOFF_MIN, failure_log: ThrottledLog::default() };
         loop {
-            let told = async {
+            let outcome = async {
                 self.report().await?;
                 let mut stream = self.pd.open_heartbeats().await?;
-                self.tell_over(&mut stream, config, start_time, &mut retry).await
+                self.send_on_stream(&mut stream, config, start_time, &mut retry).await
             };
-            let told = told.await;
-            let why = told.map_or_else(|error| error.to_string(), |never| match never {});
-            retry.after(&why).await;
+            let outcome = outcome.await;
+            let why = outcome.map_or_else(|error| error.to_string(), |never| match never {});
+            retry.back_off(&why).await;
         }
     }
 
@@ -126,18 +128,18 @@ impl Sources {
     /// Sends heartbeats to the scheduler over `stream` until it fails: one for this store, and one for each
     /// region that the store leads. They are sent at once and then periodically. A change to a region, or the
     /// start of the store's shutdown, causes an extra heartbeat.
-    async fn tell_over(
+    async fn send_on_stream(
         &mut self,
         stream: &mut Heartbeats,
         config: &RaftStoreConfig,
         start_time: u32,
         retry: &mut Retry,
     ) -> pd::Result<Infallible> {
-        self.tell_of(stream, config, self.board.leaders()).await?;
-        self.tell_store(stream, config, start_time).await?;
-        retry.on_told();
+        self.send_region_heartbeats(stream, config, self.board.leaders()).await?;
+        self.send_store_heartbeat(stream, config, start_time).await?;
+        retry.on_success();
         let every = |ticks: u32| {
-            let length = length_of(ticks, config);
+            let length = ticks_to_duration(ticks, config);
             let mut interval = interval_at(Instant::now() + length, length);
             interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
             interval
@@ -147,20 +149,20 @@ impl Sources {
         loop {
             tokio::select! {
                 error = stream.ended() => return Err(error),
-                () = self.board.store_heartbeat_requested() => self.tell_store(stream, config, start_time).await?,
+                () = self.board.store_heartbeat_requested() => self.send_store_heartbeat(stream, config, start_time).await?,
                 _ = of_store.tick() => {
                     self.report().await?;
-                    self.tell_store(stream, config, start_time).await?;
+                    self.send_store_heartbeat(stream, config, start_time).await?;
                 }
-                _ = of_regions.tick() => self.tell_of(stream, config, self.board.leaders()).await?,
-                leaders = self.board.new_leaders() => self.tell_of(stream, config, leaders).await?,
+                _ = of_regions.tick() => self.send_region_heartbeats(stream, config, self.board.leaders()).await?,
+                leaders = self.board.new_leaders() => self.send_region_heartbeats(stream, config, leaders).await?,
             }
         }
     }
 
     /// Sends a region heartbeat for each leader among `peers`, and executes the membership changes and leader
     /// transfers that the scheduler requests in its responses.
-    async fn tell_of(
+    async fn send_region_heartbeats(
         &self,
         stream: &mut Heartbeats,
         config: &RaftStoreConfig,
@@ -168,13 +170,13 @@ impl Sources {
     ) -> pd::Result<()> {
         self.board.stall.wait_for_progress().await;
         let leaders = peers.into_iter().filter(|peer| peer.raft.role == raft::Role::Leader);
-        for wish in stream.tell(leaders.map(|leader| heartbeat(leader, config)).collect()).await? {
-            self.control.carry_out(wish);
+        for step in stream.tell(leaders.map(|leader| heartbeat(leader, config)).collect()).await? {
+            self.control.execute_operator_step(step);
         }
         Ok(())
     }
 
-    async fn tell_store(
+    async fn send_store_heartbeat(
         &mut self,
         stream: &mut Heartbeats,
         config: &RaftStoreConfig,
@@ -204,7 +206,7 @@ impl Sources {
         };
         let wanted = self.pd.store_heartbeat(stats).await?;
         let wanted = wanted.into_iter().filter_map(|region_id| self.board.peer(region_id)).collect();
-        self.tell_of(stream, config, wanted).await?;
+        self.send_region_heartbeats(stream, config, wanted).await?;
         let stores = self.pd.stores().await?;
         self.check_identity(&stores);
         self.board.set_stores(stores);
@@ -229,20 +231,20 @@ impl Sources {
 }
 
 /// Converts a number of Raft ticks, each `raft_base_tick_ms` long, to a duration.
-fn length_of(ticks: u32, config: &RaftStoreConfig) -> Duration {
+fn ticks_to_duration(ticks: u32, config: &RaftStoreConfig) -> Duration {
     Duration::from_millis(config.raft_base_tick_ms.saturating_mul(ticks.into()))
 }
 
 /// Builds the region heartbeat of the leader `peer`.
 fn heartbeat(peer: PeerStatus, config: &RaftStoreConfig) -> RegionHeartbeatRequest {
-    let down_seconds = length_of(config.peer_down_ticks, config).as_secs();
+    let down_seconds = ticks_to_duration(config.peer_down_ticks, config).as_secs();
     let is_pending = |member: &&Peer| peer.pending.contains(&member.id);
     let down = peer.region.peers.iter().filter(|member| peer.down.contains(&member.id));
     RegionHeartbeatRequest {
         region: Some(Region::clone(&peer.region)),
         leader: Some(peer.peer),
         term: peer.raft.term,
-        interval_ms: length_of(config.region_heartbeat_ticks, config).as_millis() as u64,
+        interval_ms: ticks_to_duration(config.region_heartbeat_ticks, config).as_millis() as u64,
         down_peers: down.map(|member| PeerStats { peer: Some(*member), down_seconds }).collect(),
         pending_peers: peer.region.peers.iter().filter(is_pending).copied().collect(),
         approximate_size: peer.approximate_bytes,

@@ -27,6 +27,7 @@
 pub mod backend;
 pub mod clock;
 mod compaction;
+mod compat;
 pub mod config;
 pub mod control;
 pub mod databases;

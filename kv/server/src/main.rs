@@ -19,7 +19,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const NAME: &str = "tinykv-server";
 /// The exit status for invalid flags or options, after which a restart does not help.
-const MISUSED: u8 = 2;
+const USAGE_ERROR: u8 = 2;
 
 /// Runs one store of a cluster. Flags override the configuration file.
 ///
@@ -107,7 +107,7 @@ fn main() -> ExitCode {
     let flags = cli::parse::<Flags>();
     let print_config = flags.print_config;
     match flags.config().and_then(|(config, tls)| Ok((tls.load()?, config, tls))) {
-        Err(error) => program::end(NAME, Err(error), MISUSED),
+        Err(error) => program::end(NAME, Err(error), USAGE_ERROR),
         Ok((_, config, tls)) if print_config => program::end(NAME, print(&ConfigFile::new(config, tls)), 1),
         Ok((security, config, _)) => program::end(NAME, serve(config, security), 1),
     }

@@ -39,7 +39,7 @@ use runtime::tls::Security;
 
 use crate::clock::SystemClock;
 use crate::config::{Addresses, Config};
-use crate::control::{Asking, Control};
+use crate::control::{Control, PlacementClient};
 use crate::databases::Database;
 use crate::directory;
 use crate::heartbeat;
@@ -58,10 +58,10 @@ use crate::transport::{FirstReleaseGate, LeaseGate, RaftInbox, ServerTransport, 
 pub use runtime::disk::{RAFT_DIR, SNAP_DIR};
 
 /// The retry interval while the scheduler is unavailable or has no region yet.
-const ASK_AGAIN: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The interval at which a store that is shutting down checks whether it still leads any regions that it must
 /// transfer to other stores.
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A running store of a cluster.
 pub struct Node {
@@ -108,10 +108,12 @@ impl Node {
         let (raft, kv) = open_databases(config, open_files, &board, &metrics).await?;
         let engines = Engines { raft: raft.engine(), kv: kv.engine() };
         // Connecting is retried forever, because stores and scheduler may be started in any order.
-        let pd = patiently(&board, || Pd::connect_with(&config.server.scheduler, security.clone())).await?;
+        let pd =
+            retry_until_available(&board, || Pd::connect_with(&config.server.scheduler, security.clone()))
+                .await?;
         let (store, reporter, safe_point) = join(&engines, addresses, &pd, &board, times.raft.clone())
             .await
-            .with_context(|| in_path(config))?;
+            .with_context(|| directory_error_context(config))?;
         let store_id = store.id;
         create_first_region(&engines, store_id, &pd, &board).await?;
 
@@ -129,12 +131,12 @@ impl Node {
             engines: engines.clone(),
             snap_files: Arc::new(RealFiles::open(path.join(SNAP_DIR))?),
             transport: board.stall.fence(transport.clone()),
-            placement: Arc::new(Asking(control.clone())),
+            placement: Arc::new(PlacementClient(control.clone())),
             clock: Arc::new(SystemClock::new()),
             observer: reporter.clone(),
         };
-        let store =
-            tokio::task::block_in_place(|| builder.start_threads()).with_context(|| in_path(config))?;
+        let store = tokio::task::block_in_place(|| builder.start_threads())
+            .with_context(|| directory_error_context(config))?;
         let (router, snapshots) = (store.router(), store.snap_manager().clone());
         control.attach(router.clone());
         let inbox: Arc<dyn RaftInbox> = Arc::new(Inbox(router.clone(), reporter.clone()));
@@ -199,17 +201,17 @@ impl Node {
     }
 
     /// Transfers leadership of this store's regions to other peers before shutdown, and waits at most
-    /// `patience` for that. The store declines leader transfers from now on.
+    /// `timeout` for that. The store declines leader transfers from now on.
     ///
     /// Returns whether any of its regions has a peer on another store, to which clients can be redirected.
     /// The result does not say whether the transfers succeeded.
-    pub async fn hand_over(&self, patience: Duration) -> bool {
+    pub async fn transfer_leaders(&self, timeout: Duration) -> bool {
         self.store.stats().set_stopping();
         self.board.request_store_heartbeat();
         let began = Instant::now();
-        while self.board.leads_others() && began.elapsed() < patience {
-            self.store.router().hand_over();
-            tokio::time::sleep(LOOK_AGAIN).await;
+        while self.board.leads_replicated_region() && began.elapsed() < timeout {
+            self.store.router().transfer_leaders_for_shutdown();
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         self.board.peers().iter().any(|peer| peer.region.peers.len() > 1)
     }
@@ -265,7 +267,7 @@ async fn open_databases(
     let mut kv = Database::open(&kv, &Cf::ALL, open_files, board.clone(), times.kv.clone()).await?;
     let engines = Engines { raft: raft.engine(), kv: kv.engine() };
     tokio::task::block_in_place(|| {
-        check_store_ident(&engines).with_context(|| in_path(config))?;
+        check_store_ident(&engines).with_context(|| directory_error_context(config))?;
         directory::record(path, false)
     })?;
     raft.start_disk_probe()?;
@@ -285,7 +287,7 @@ async fn first_release_gate(
     board: &Board,
     stopping: &Stopping,
 ) -> Result<Option<FirstReleaseGate>> {
-    if !patiently(board, || async { pd.clone().is_first_release().await }).await? {
+    if !retry_until_available(board, || async { pd.clone().is_first_release().await }).await? {
         return Ok(None);
     }
     let (close, closed) = stopping::channel();
@@ -293,13 +295,13 @@ async fn first_release_gate(
     Ok(Some(FirstReleaseGate::new(ident, Resolver::new(pd.clone()), closed)))
 }
 
-fn in_path(config: &Config) -> String {
+fn directory_error_context(config: &Config) -> String {
     format!("cannot use the directory {}", config.server.path.display())
 }
 
 /// Returns this store's id. A new store allocates one and persists it before registering, so a crash in
 /// between only wastes an id.
-async fn identify(engines: &Engines, pd: &Pd, board: &Board) -> Result<u64> {
+async fn load_or_allocate_store_id(engines: &Engines, pd: &Pd, board: &Board) -> Result<u64> {
     let cluster_id = pd.cluster_id();
     let known = tokio::task::block_in_place(|| check_store_ident(engines))?;
     if let Some(ident) = known.as_ref().filter(|ident| ident.cluster_id != cluster_id) {
@@ -312,7 +314,7 @@ async fn identify(engines: &Engines, pd: &Pd, board: &Board) -> Result<u64> {
     }
     let store_id = match known {
         Some(ident) => ident.store_id,
-        None => patiently(board, || async { pd.clone().alloc_id().await }).await?,
+        None => retry_until_available(board, || async { pd.clone().alloc_id().await }).await?,
     };
     tokio::task::block_in_place(|| bootstrap_store(engines, cluster_id, store_id))?;
     Ok(store_id)
@@ -332,7 +334,7 @@ async fn join(
     raftdb: Arc<DatabaseTimes>,
 ) -> Result<(Store, Arc<Reporter>, u64)> {
     let store = Store {
-        id: identify(engines, pd, board).await?,
+        id: load_or_allocate_store_id(engines, pd, board).await?,
         address: addresses.store.clone(),
         status_address: addresses.status.clone(),
         ..Store::default()
@@ -350,14 +352,14 @@ async fn join(
         reports.report(&mut pd, true).await?;
         pd.gc_safe_point().await
     };
-    let safe_point = patiently(board, || register(pd.clone())).await?;
+    let safe_point = retry_until_available(board, || register(pd.clone())).await?;
     Ok((store, reporter, safe_point))
 }
 
 /// Calls `ask`, which sends one request to the scheduler, and retries while the scheduler is unavailable or
 /// not ready, for example during a failover. Meanwhile, `board` shows the reason for the wait as the store's
 /// status.
-async fn patiently<T, A>(board: &Board, ask: impl Fn() -> A) -> Result<T>
+async fn retry_until_available<T, A>(board: &Board, ask: impl Fn() -> A) -> Result<T>
 where
     A: Future<Output = pd::Result<T>>,
 {
@@ -368,7 +370,7 @@ where
             }
             answer => return Ok(answer?),
         }
-        tokio::time::sleep(ASK_AGAIN).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
@@ -378,8 +380,8 @@ async fn create_first_region(engines: &Engines, store_id: u64, pd: &Pd, board: &
     let prepared = states::load_prepare_bootstrap(&*engines.kv)?;
     let has_regions = !states::load_region_states(&*engines.kv)?.is_empty();
     if prepared.is_none() && !has_regions {
-        let region = patiently(board, || async { pd.clone().region_at(b"").await }).await?.region;
-        if is_untouched(&region) && region.peers.iter().any(|peer| peer.store_id == store_id) {
+        let region = retry_until_available(board, || async { pd.clone().region_at(b"").await }).await?.region;
+        if has_initial_epoch(&region) && region.peers.iter().any(|peer| peer.store_id == store_id) {
             tokio::task::block_in_place(|| prepare_bootstrap(engines, &region))?;
         }
     }
@@ -392,7 +394,7 @@ async fn create_first_region(engines: &Engines, store_id: u64, pd: &Pd, board: &
 ///
 /// A starting store creates its replica of the cluster's first region by itself only in that case. Otherwise
 /// the initial state is outdated, and the store waits for Raft messages from the region's other peers.
-fn is_untouched(region: &Region) -> bool {
+fn has_initial_epoch(region: &Region) -> bool {
     region.region_epoch == Some(RegionEpoch { conf_ver: INIT_EPOCH_CONF_VER, version: INIT_EPOCH_VERSION })
 }
 

@@ -83,7 +83,7 @@ impl StoreRecovery for RecoveryService {
             Action::Destroy(_) => replicas.destroy(&replica),
             Action::Create(_) => replicas.create(region),
         })?;
-        self.board.tell(format!("region {region_id}: forced recovery {what}"));
+        self.board.log_event(format!("region {region_id}: forced recovery {what}"));
         Ok(Response::new(ForceResponse {}))
     }
 }

@@ -13,20 +13,20 @@ use runtime::tls::Security;
 use client::pd::{self, Pd};
 
 /// The timeout of a lookup when there is a cached address to fall back on.
-const ASK_MAX: Duration = Duration::from_millis(500);
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Finds the address of a store.
 pub struct Resolver {
     pd: Pd,
-    cache: Mutex<BTreeMap<u64, Known>>,
+    cache: Mutex<BTreeMap<u64, CachedAddress>>,
 }
 
 /// A cached address of a store.
 #[derive(Clone)]
-struct Known {
+struct CachedAddress {
     address: Arc<str>,
     /// Whether a connection to this address has failed since it was looked up.
-    is_doubtful: bool,
+    is_stale: bool,
 }
 
 /// An error from resolving a store's address.
@@ -61,36 +61,38 @@ impl Resolver {
         let mut pd = self.pd.clone();
         let store = match known {
             None => pd.store(store_id).await?,
-            Some(Known { address, is_doubtful: false }) => return Ok(address),
-            Some(Known { address, .. }) => match tokio::time::timeout(ASK_MAX, pd.store(store_id)).await {
-                Err(_) | Ok(Err(pd::Error::Unavailable { .. })) => return Ok(address),
-                Ok(answer) => answer?,
-            },
+            Some(CachedAddress { address, is_stale: false }) => return Ok(address),
+            Some(CachedAddress { address, .. }) => {
+                match tokio::time::timeout(LOOKUP_TIMEOUT, pd.store(store_id)).await {
+                    Err(_) | Ok(Err(pd::Error::Unavailable { .. })) => return Ok(address),
+                    Ok(answer) => answer?,
+                }
+            }
         };
         if store.state() == StoreState::Tombstone {
             return Err(Error::Tombstone(store_id));
         }
         let address: Arc<str> = store.address.into();
-        self.cache().insert(store_id, Known { address: address.clone(), is_doubtful: false });
+        self.cache().insert(store_id, CachedAddress { address: address.clone(), is_stale: false });
         Ok(address)
     }
 
     /// Marks the cached address of a store as suspect after a failed connection. The store may have moved, so
     /// the next lookup queries the scheduler.
-    pub fn doubt(&self, store_id: u64) {
+    pub fn mark_stale(&self, store_id: u64) {
         if let Some(known) = self.cache().get_mut(&store_id) {
-            known.is_doubtful = true;
+            known.is_stale = true;
         }
     }
 
     /// Marks the cached address of a store as suspect, so that the next lookup queries the scheduler. This is
-    /// an alias of [`Resolver::doubt`], kept for code that uses the old name.
+    /// an alias of [`Resolver::mark_stale`], kept for code that uses the old name.
     #[doc(hidden)]
     pub fn forget(&self, store_id: u64) {
-        self.doubt(store_id);
+        self.mark_stale(store_id);
     }
 
-    fn cache(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Known>> {
+    fn cache(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, CachedAddress>> {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -67,11 +67,11 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of connections to the status page.
 const STATUS_CONNECTIONS_MAX: usize = 16;
 /// During shutdown, the time without requests after which clients are assumed to have moved to other stores.
-const QUIET: Duration = Duration::from_millis(250);
+const IDLE_TIME: Duration = Duration::from_millis(250);
 /// The maximum time that a shutdown waits for clients to move to other stores.
-const QUIET_MAX: Duration = Duration::from_millis(2000);
+const IDLE_WAIT_MAX: Duration = Duration::from_millis(2000);
 /// The interval between checks for requests in flight during shutdown.
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a store that has had a fatal error waits for its threads to finish. The wait is limited because
 /// they may be blocked forever.
 const FAILED_CLOSE_MAX: Duration = Duration::from_secs(2);
@@ -240,15 +240,15 @@ impl Parts {
         let mut server = tokio::spawn(self.serve(router, listener, ended));
         self.board.set_phase(SERVING);
         let mut outcome = tokio::select! {
-            outcome = wait_for_the_end(&mut server, &self.board, stopping) => outcome,
+            outcome = wait_for_shutdown(&mut server, &self.board, stopping) => outcome,
             never = report_stalls(&self.board.stall, &health) => match never {},
         };
         self.board.set_phase("stopping");
         health.set_not_serving::<TikvServer<Service>>().await;
         if outcome.is_ok() {
             let grace = Duration::from_millis(self.config.server.shutdown_grace_ms);
-            let winding_down = wind_down(&backend, &work, &end, &close, &mut server, grace);
-            outcome = self.unless_it_fails(winding_down).await;
+            let shutdown = shut_down_gracefully(&backend, &work, &end, &close, &mut server, grace);
+            outcome = self.unless_it_fails(shutdown).await;
         }
         end.stop();
         close.stop();
@@ -269,7 +269,7 @@ impl Parts {
     async fn unless_it_fails<T>(&self, step: impl Future<Output = T>) -> Result<T> {
         tokio::select! {
             biased;
-            reason = self.board.failed() => Err(cannot_go_on(&reason)),
+            reason = self.board.failed() => Err(fatal_error(&reason)),
             done = step => Ok(done),
         }
     }
@@ -351,7 +351,7 @@ fn unsupported_routes() -> Routes {
     axum::Router::new().fallback(respond).into()
 }
 
-fn cannot_go_on(reason: &str) -> anyhow::Error {
+fn fatal_error(reason: &str) -> anyhow::Error {
     anyhow!("the store cannot continue: {reason}")
 }
 
@@ -372,14 +372,14 @@ async fn report_stalls(stall: &Stall, health: &HealthReporter) -> Infallible {
 }
 
 /// Waits for the request to shut down. Returns an error if the store or its gRPC server fails first.
-async fn wait_for_the_end(
+async fn wait_for_shutdown(
     server: &mut JoinHandle<Result<(), tonic::transport::Error>>,
     board: &Board,
     stopping: Stopping,
 ) -> Result<()> {
     tokio::select! {
         () = stopping.wait() => Ok(()),
-        reason = board.failed() => Err(cannot_go_on(&reason)),
+        reason = board.failed() => Err(fatal_error(&reason)),
         served = server => {
             let cause = match served {
                 Ok(Ok(())) => anyhow!("the server task exited without an error or a shutdown request"),
@@ -401,7 +401,7 @@ async fn wait_for_the_end(
 ///
 /// The Raft streams stay open until step 4 because pending writes need them. This store can respond to a
 /// write only after the new leader has told it that the write is committed.
-async fn wind_down(
+async fn shut_down_gracefully(
     backend: &Backend,
     work: &Work,
     end: &Stop,
@@ -410,16 +410,16 @@ async fn wind_down(
     grace: Duration,
 ) {
     let deadline = Instant::now() + grace;
-    if backend.hand_over(grace / 2).await {
+    if backend.transfer_leaders(grace / 2).await {
         // Keep serving for a while. A client that gets `NotLeader` moves to the new leader, but one whose
         // connection is closed does not know the outcome of its request.
-        quiet(work, deadline.min(Instant::now() + QUIET_MAX)).await;
+        wait_until_idle(work, deadline.min(Instant::now() + IDLE_WAIT_MAX)).await;
         // A transfer that was already in flight, or an election, may have made this store a leader again.
-        backend.hand_over(deadline.saturating_duration_since(Instant::now()) / 2).await;
+        backend.transfer_leaders(deadline.saturating_duration_since(Instant::now()) / 2).await;
     }
     end.stop();
     while work.is_open() && Instant::now() < deadline {
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     close.stop();
     let rest = deadline.saturating_duration_since(Instant::now());
@@ -428,11 +428,11 @@ async fn wind_down(
     }
 }
 
-/// Waits until the store has had no request in flight for `QUIET`, or until `deadline`.
-async fn quiet(work: &Work, deadline: Instant) {
+/// Waits until the store has had no request in flight for `IDLE_TIME`, or until `deadline`.
+async fn wait_until_idle(work: &Work, deadline: Instant) {
     let (mut begun, mut since) = (work.begun(), Instant::now());
-    while Instant::now() < deadline && since.elapsed() < QUIET {
-        tokio::time::sleep(LOOK_AGAIN).await;
+    while Instant::now() < deadline && since.elapsed() < IDLE_TIME {
+        tokio::time::sleep(POLL_INTERVAL).await;
         if work.is_open() || work.begun() != begun {
             (begun, since) = (work.begun(), Instant::now());
         }

@@ -61,7 +61,7 @@ pub fn watch(config: &ServerConfig, board: Arc<Board>, stopping: Stopping) -> (A
     );
     let is_low = Arc::new(AtomicBool::new(is_below(&path, board.merges.reserve(reserve))));
     if is_low.load(Ordering::Relaxed) {
-        board.tell(reason.clone());
+        board.log_event(reason.clone());
     }
     tokio::spawn(look(path, reserve, is_low.clone(), board, stopping, reason.clone()));
     (is_low, reason)
@@ -78,9 +78,9 @@ async fn look(
     while tokio::time::timeout(INTERVAL, stopping.wait()).await.is_err() {
         let is_below = is_below(&path, board.merges.reserve(reserve));
         match (is_low.swap(is_below, Ordering::Relaxed), is_below) {
-            (false, true) => board.tell(reason.clone()),
+            (false, true) => board.log_event(reason.clone()),
             (true, false) => {
-                board.tell("the disk has enough free space again: the store accepts writes".to_owned())
+                board.log_event("the disk has enough free space again: the store accepts writes".to_owned())
             }
             _ => {}
         }

@@ -128,7 +128,7 @@ impl<F: Fsm> BasicMailbox<F> {
     }
 
     /// Returns whether the FSM is idle and hibernating ([`Fsm::is_asleep`]).
-    pub(crate) fn holds_sleeper(&self) -> bool {
+    pub(crate) fn is_hibernating(&self) -> bool {
         matches!(&lock(&self.contents).fsm, FsmState::Idle(fsm) if fsm.is_asleep())
     }
 
@@ -139,7 +139,7 @@ impl<F: Fsm> BasicMailbox<F> {
 
     /// Adds a message even if the mailbox is full, without waking the FSM. An idle FSM receives the message
     /// when a later message wakes it.
-    pub(crate) fn leave(&self, message: F::Message) -> Result<(), SendError<F::Message>> {
+    pub(crate) fn push_without_waking(&self, message: F::Message) -> Result<(), SendError<F::Message>> {
         let bytes = F::bytes_of(&message);
         let mut contents = lock(&self.contents);
         if !contents.open {

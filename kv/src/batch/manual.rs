@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use super::fsm::{Address, Fsm};
 use super::poller::{PollHandler, Polled, Poller};
-use super::ready::{Arrivals, Ready};
+use super::ready::{Ready, ReadyFsms};
 use super::{BatchSystem, Router};
 
 /// A batch system without threads, in which the caller chooses the ready FSMs to poll next. It is
@@ -113,7 +113,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> ManualPoller<N, C, H> {
             .position(|one| one.open.is_none())
             .expect("a new batch needs a free poller: finish the batch of one poller first");
         let one = &mut self.pollers[poller];
-        one.open = Some(one.poller.begin_once(Arrivals { control, normals }));
+        one.open = Some(one.poller.begin_once(ReadyFsms { control, normals }));
         poller
     }
 
@@ -145,7 +145,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> ManualPoller<N, C, H> {
         }
     }
 
-    fn add(&mut self, Arrivals { control, normals }: Arrivals<N, C>) {
+    fn add(&mut self, ReadyFsms { control, normals }: ReadyFsms<N, C>) {
         if control.is_some() {
             self.control = control;
         }

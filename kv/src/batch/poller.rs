@@ -4,7 +4,7 @@
 use super::BatchConfig;
 use super::fsm::Fsm;
 use super::mailbox::BasicMailbox;
-use super::ready::{Arrivals, Ready};
+use super::ready::{Ready, ReadyFsms};
 use super::router::Router;
 use crate::watchdog;
 
@@ -129,7 +129,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
     /// Starts one polling round in which the caller picks the FSMs: those in `chosen` form the batch and
     /// handle their messages. They stay in this poller's batch until the caller ends the round with
     /// [`Poller::finish_once`].
-    pub(crate) fn begin_once(&mut self, chosen: Arrivals<N, C>) -> Polled {
+    pub(crate) fn begin_once(&mut self, chosen: ReadyFsms<N, C>) -> Polled {
         self.batch.extend(chosen);
         self.begin_round()
     }
@@ -137,11 +137,11 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
     /// Ends the polling round that [`Poller::begin_once`] started, whose result is `polled`. The handler
     /// writes its changes, and FSMs without further work return to their mailboxes. Returns the FSMs that
     /// still have work.
-    pub(crate) fn finish_once(&mut self, polled: Polled) -> Arrivals<N, C> {
+    pub(crate) fn finish_once(&mut self, polled: Polled) -> ReadyFsms<N, C> {
         self.end_round(polled);
         let normals = self.batch.normals.drain(..).zip(self.batch.slots.drain(..));
         let normals = normals.map(|(fsm, slot)| Ready { fsm, mailbox: slot.mailbox }).collect();
-        Arrivals { control: self.batch.control.take(), normals }
+        ReadyFsms { control: self.batch.control.take(), normals }
     }
 
     /// Calls `PollHandler::pause`, to tell the code that handles the FSMs' messages that no FSM has work.
@@ -160,7 +160,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
     /// This runs after every pass over the batch, not only when it is empty. Otherwise the waiting FSMs would
     /// starve behind FSMs that always have more work.
     fn fetch(&mut self) -> bool {
-        if !self.top_up() {
+        if !self.refill() {
             return false;
         }
         if self.batch.len() > 0 {
@@ -178,7 +178,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
 
     /// Fills the batch with FSMs that wait to be polled, without blocking. Returns `false` once the router is
     /// shut down.
-    pub(crate) fn top_up(&mut self) -> bool {
+    pub(crate) fn refill(&mut self) -> bool {
         let room = self.config.batch_size_max.saturating_sub(self.batch.normals.len());
         match self.router.ready().take(room) {
             Some(ready) => {
@@ -220,8 +220,8 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
             self.config.bytes_per_round,
             &mut self.control_messages,
         );
-        let wish = self.handler.handle_control(fsm, &mut self.control_messages);
-        Some(outcome(&**fsm, mailbox, wish, &mut self.control_messages))
+        let next_poll = self.handler.handle_control(fsm, &mut self.control_messages);
+        Some(outcome(&**fsm, mailbox, next_poll, &mut self.control_messages))
     }
 
     /// Lets each FSM except the control FSM handle its messages, and returns what to do with each afterwards.
@@ -241,8 +241,8 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
                 self.config.bytes_per_round,
                 &mut self.normal_messages,
             );
-            let wish = self.handler.handle_normal(fsm, &mut self.normal_messages);
-            let mut outcome = outcome(&**fsm, &slot.mailbox, wish, &mut self.normal_messages);
+            let next_poll = self.handler.handle_normal(fsm, &mut self.normal_messages);
+            let mut outcome = outcome(&**fsm, &slot.mailbox, next_poll, &mut self.normal_messages);
             slot.rounds += 1;
             if slot.rounds > HOT_ROUNDS && outcome != Outcome::Retire {
                 hot += 1;
@@ -290,7 +290,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
 
 /// Decides what the poller does next with `fsm`, which has just handled its messages.
 ///
-/// A stopped FSM is dropped. For any other FSM, the handler's return value `wish` decides:
+/// A stopped FSM is dropped. For any other FSM, the handler's return value `next_poll` decides:
 /// - `Some(n)`: the FSM idles until more than `n` messages are queued.
 /// - `None`: the FSM stays in the batch and is polled again, unless its mailbox is closed.
 ///
@@ -299,7 +299,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
 fn outcome<F: Fsm>(
     fsm: &F,
     mailbox: &BasicMailbox<F>,
-    wish: Option<usize>,
+    next_poll: Option<usize>,
     left: &mut Vec<F::Message>,
 ) -> Outcome {
     if fsm.is_stopped() {
@@ -307,7 +307,7 @@ fn outcome<F: Fsm>(
         return Outcome::Retire;
     }
     mailbox.put_back(left);
-    match wish {
+    match next_poll {
         Some(seen) => Outcome::Release(seen),
         // The mailbox is closed and can receive no more messages, so the FSM need not continue.
         None if !mailbox.is_open() => Outcome::Release(0),
@@ -320,7 +320,7 @@ impl<N: Fsm, C: Fsm> Batch<N, C> {
         self.normals.len() + usize::from(self.control.is_some())
     }
 
-    fn extend(&mut self, Arrivals { control, normals }: Arrivals<N, C>) {
+    fn extend(&mut self, ReadyFsms { control, normals }: ReadyFsms<N, C>) {
         if control.is_some() {
             assert!(
                 self.control.is_none(),

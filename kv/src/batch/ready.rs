@@ -21,7 +21,7 @@ impl<F: Fsm> Ready<F> {
 
 /// A group of FSMs that have work to do: possibly the control FSM, and any number of others. A poller
 /// receives FSMs in such groups, and also uses one to give back those that still have work.
-pub(crate) struct Arrivals<N: Fsm, C: Fsm> {
+pub(crate) struct ReadyFsms<N: Fsm, C: Fsm> {
     pub(crate) control: Option<Ready<C>>,
     pub(crate) normals: Vec<Ready<N>>,
 }
@@ -37,14 +37,14 @@ struct Waiting<N: Fsm, C: Fsm> {
     normals: VecDeque<Ready<N>>,
     /// Number of pollers that are blocked until an FSM becomes ready. If it is 0, adding an FSM skips the
     /// system call that would wake one.
-    sleepers: usize,
+    blocked_pollers: usize,
     open: bool,
 }
 
 impl<N: Fsm, C: Fsm> ReadyList<N, C> {
     /// Creates an empty ready list.
     pub(crate) fn new() -> ReadyList<N, C> {
-        let waiting = Waiting { control: None, normals: VecDeque::new(), sleepers: 0, open: true };
+        let waiting = Waiting { control: None, normals: VecDeque::new(), blocked_pollers: 0, open: true };
         ReadyList { waiting: Mutex::new(waiting), arrived: Condvar::new() }
     }
 
@@ -76,7 +76,7 @@ impl<N: Fsm, C: Fsm> ReadyList<N, C> {
     }
 
     fn wake_one(&self, waiting: MutexGuard<'_, Waiting<N, C>>) {
-        let sleeps = waiting.sleepers > 0;
+        let sleeps = waiting.blocked_pollers > 0;
         drop(waiting);
         if sleeps {
             self.arrived.notify_one();
@@ -91,17 +91,17 @@ impl<N: Fsm, C: Fsm> ReadyList<N, C> {
 
     /// Removes FSMs from the queue of FSMs that are ready to be polled, without blocking: the control FSM, if
     /// it is queued, and up to `max` others. Returns `None` once the queue has been closed for shutdown.
-    pub(crate) fn take(&self, max: usize) -> Option<Arrivals<N, C>> {
+    pub(crate) fn take(&self, max: usize) -> Option<ReadyFsms<N, C>> {
         lock(&self.waiting).take(max)
     }
 
     /// Takes FSMs like [`ReadyList::take`], but blocks until an FSM is ready or the list is closed.
-    pub(crate) fn wait(&self, max: usize) -> Option<Arrivals<N, C>> {
+    pub(crate) fn wait(&self, max: usize) -> Option<ReadyFsms<N, C>> {
         let mut waiting = lock(&self.waiting);
         while waiting.open && waiting.control.is_none() && waiting.normals.is_empty() {
-            waiting.sleepers += 1;
+            waiting.blocked_pollers += 1;
             waiting = self.arrived.wait(waiting).expect("the lock is not poisoned");
-            waiting.sleepers -= 1;
+            waiting.blocked_pollers -= 1;
         }
         waiting.take(max)
     }
@@ -121,9 +121,9 @@ impl<N: Fsm, C: Fsm> ReadyList<N, C> {
 }
 
 impl<N: Fsm, C: Fsm> Waiting<N, C> {
-    fn take(&mut self, max: usize) -> Option<Arrivals<N, C>> {
+    fn take(&mut self, max: usize) -> Option<ReadyFsms<N, C>> {
         let count = max.min(self.normals.len());
-        self.open.then(|| Arrivals {
+        self.open.then(|| ReadyFsms {
             control: self.control.take(),
             normals: self.normals.drain(..count).collect(),
         })

@@ -111,9 +111,13 @@ impl<N: Fsm, C: Fsm> Router<N, C> {
     ///
     /// # Errors
     /// Gives the message back if there is no such FSM.
-    pub fn leave(&self, address: u64, message: N::Message) -> Result<(), SendError<N::Message>> {
+    pub fn send_without_waking(
+        &self,
+        address: u64,
+        message: N::Message,
+    ) -> Result<(), SendError<N::Message>> {
         match self.mailbox(address) {
-            Some(mailbox) => mailbox.leave(message),
+            Some(mailbox) => mailbox.push_without_waking(message),
             None => Err(SendError::Disconnected(message)),
         }
     }
@@ -173,7 +177,7 @@ impl<N: Fsm, C: Fsm> Router<N, C> {
         // in the set.
         let mut awake = std::mem::take(&mut *lock(&self.0.awake));
         awake.retain(|&address| {
-            let Some(mailbox) = self.mailbox(address).filter(|mailbox| !mailbox.holds_sleeper()) else {
+            let Some(mailbox) = self.mailbox(address).filter(|mailbox| !mailbox.is_hibernating()) else {
                 return false;
             };
             is_skipped(&mailbox)

@@ -208,14 +208,14 @@ impl Apply {
 
     /// Queues the `result` of the admin command that is being applied, such as a split. The next progress
     /// report carries it to the peer FSM, and wakes that FSM up.
-    pub fn follow_up(&mut self, result: ExecResult) {
+    pub fn push_exec_result(&mut self, result: ExecResult) {
         self.results.push(result);
         self.is_urgent = true;
     }
 
     /// Marks the apply FSM's next report of its applied index as urgent, because the peer FSM is waiting for
     /// it. An urgent report wakes the peer FSM. An ordinary one may wait in the peer's mailbox.
-    pub fn hurry(&mut self) {
+    pub fn mark_report_urgent(&mut self) {
         self.is_urgent = true;
     }
 

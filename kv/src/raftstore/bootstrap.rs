@@ -39,17 +39,17 @@ pub fn check_store_ident(engines: &Engines) -> Result<Option<StoreIdent>> {
     match (in_raftdb, in_kvdb) {
         (Some(raft), Some(kv)) if raft != kv => Err(Error::Corrupt(format!(
             "the two databases belong to different stores: raftdb to {}, and kvdb to {}",
-            named(&raft),
-            named(&kv)
+            describe_ident(&raft),
+            describe_ident(&kv)
         ))),
         // The identity is written to raftdb first, so this store has since lost its votes and its log.
         (None, Some(kv)) => Err(Error::Corrupt(format!(
             "kvdb (the data) belongs to {}, but raftdb is empty, so the Raft logs are lost; {AFTER_DAMAGE}",
-            named(&kv)
+            describe_ident(&kv)
         ))),
         (Some(raft), None) if has_more_than_ident(&*engines.raft)? => Err(Error::Corrupt(format!(
             "raftdb (the Raft logs) belongs to {}, but kvdb is empty, so the data is lost; {AFTER_DAMAGE}",
-            named(&raft)
+            describe_ident(&raft)
         ))),
         // If only raftdb has the identity, the bootstrap was interrupted between its two writes.
         (raft, _) => Ok(raft),
@@ -72,8 +72,8 @@ pub fn bootstrap_store(engines: &Engines, cluster_id: u64, store_id: StoreId) ->
     {
         return Err(Error::Corrupt(format!(
             "the data directory belongs to {}, but was opened as {}",
-            named(&found),
-            named(&ident)
+            describe_ident(&found),
+            describe_ident(&ident)
         )));
     }
     for db in [&engines.raft, &engines.kv] {
@@ -186,7 +186,7 @@ fn is_empty(db: &dyn Read, cfs: &[Cf]) -> engine::Result<bool> {
     Ok(true)
 }
 
-fn named(ident: &StoreIdent) -> String {
+fn describe_ident(ident: &StoreIdent) -> String {
     format!("store {} in cluster {}", ident.store_id, ident.cluster_id)
 }
 

@@ -32,12 +32,12 @@ impl CacheBudget {
 
     /// Registers one more Raft entry cache among those that share the store's memory limit for cached
     /// entries.
-    pub(super) fn join(&self) {
+    pub(super) fn register(&self) {
         self.0.caches.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Unregisters an entry cache that no longer shares the budget. It must have released all its bytes.
-    pub(super) fn leave(&self) {
+    pub(super) fn unregister(&self) {
         self.0.caches.fetch_sub(1, Ordering::Relaxed);
     }
 

@@ -229,7 +229,7 @@ fn check_body(body: &CommandBody) -> Result<()> {
 
 /// Checks that `cf` holds user data. Commands must not access the column family that stores region states.
 fn check_cf(cf: Cf) -> Result<()> {
-    if Cf::DATA.contains(&cf) { Ok(()) } else { Err(no_family(cf.name())) }
+    if Cf::DATA.contains(&cf) { Ok(()) } else { Err(unknown_cf(cf.name())) }
 }
 
 fn parse_requests(requests: Vec<Request>) -> Result<CommandBody> {
@@ -284,10 +284,10 @@ fn parse_status(status: &StatusRequest) -> Result<StatusQuestion> {
 }
 
 fn family(name: &str) -> Result<Cf> {
-    Cf::of_client(name).ok_or_else(|| no_family(name))
+    Cf::of_client(name).ok_or_else(|| unknown_cf(name))
 }
 
-fn no_family(name: &str) -> Error {
+fn unknown_cf(name: &str) -> Error {
     invalid(&format!("there is no column family {name:?}"))
 }
 

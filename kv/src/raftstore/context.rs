@@ -63,7 +63,7 @@ pub trait Placement: Send + Sync {
     fn ask_split(&self, region: Arc<metapb::Region>, leader: metapb::Peer, split_keys: Vec<Bytes>);
     /// Asks the scheduler whether `peer`, which has not heard from a leader for a long time, is still a
     /// member of `region`. If it is not, the response arrives through
-    /// [`super::router::RaftRouter::report_gone`].
+    /// [`super::router::RaftRouter::report_peer_removed`].
     fn validate_peer(&self, region: Arc<metapb::Region>, peer: metapb::Peer);
 }
 

@@ -19,7 +19,7 @@
 //! An engine's next merge may need more space than that. The upper threshold is then raised to cover it (see
 //! [`reserve_with_merges`]). The lower threshold stays, so that data can still be deleted.
 //!
-//! A leader accepts writes only while a majority has free space ([`super::peer::Peer`] checks [`MateDisks`]).
+//! A leader accepts writes only while a majority has free space ([`super::peer::Peer`] checks [`PeerDiskUsages`]).
 //! So full disks on a minority do not block the region: those peers lag, and catch up when they have space
 //! again. If a majority has full disks, writes are rejected with an error, and everything else keeps working.
 
@@ -32,9 +32,9 @@ use proto::disk_usage::DiskUsage;
 use crate::engine::Engines;
 use crate::snap::SnapFiles;
 
-/// How often the free disk space is measured: once for every `disk_reserve_bytes / LOOKS_PER_RESERVE` bytes
+/// How often the free disk space is measured: once for every `disk_reserve_bytes / CHECKS_PER_RESERVE` bytes
 /// that the store writes.
-const LOOKS_PER_RESERVE: u64 = 32;
+const CHECKS_PER_RESERVE: u64 = 32;
 
 /// Classifies a disk with `free_bytes` left as `Normal`, `AlmostFull` or `AlreadyFull`. `reserve_bytes` is
 /// the space that the store tries to keep free.
@@ -77,7 +77,7 @@ pub struct Disk {
     reserve_bytes: u64,
     usage: AtomicI32,
     /// Bytes written since the free space was last measured.
-    unseen: AtomicU64,
+    bytes_since_check: AtomicU64,
 }
 
 impl Default for Disk {
@@ -88,7 +88,7 @@ impl Default for Disk {
             engines: None,
             reserve_bytes: 0,
             usage: AtomicI32::new(DiskUsage::Normal.into()),
-            unseen: AtomicU64::new(0),
+            bytes_since_check: AtomicU64::new(0),
         }
     }
 }
@@ -98,7 +98,7 @@ impl Disk {
     /// `reserve_bytes` are free. A reserve of 0 disables the monitor.
     pub fn new(files: Arc<dyn SnapFiles>, reserve_bytes: u64) -> Disk {
         let disk = Disk { files: Some(files), reserve_bytes, ..Disk::default() };
-        disk.look();
+        disk.refresh_usage();
         disk
     }
 
@@ -107,7 +107,7 @@ impl Disk {
     #[must_use]
     pub fn with_engines(self, engines: Engines) -> Disk {
         let disk = Disk { engines: Some(engines), ..self };
-        disk.look();
+        disk.refresh_usage();
         disk
     }
 
@@ -135,17 +135,18 @@ impl Disk {
     /// written since the last measurement. With periodic measurements alone, a fast writer could fill the
     /// disk between two of them.
     pub fn on_written(&self, bytes: u64) {
-        let unseen = self.unseen.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes);
-        if unseen >= self.reserve_bytes / LOOKS_PER_RESERVE {
-            self.look();
+        let bytes_since_check =
+            self.bytes_since_check.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes);
+        if bytes_since_check >= self.reserve_bytes / CHECKS_PER_RESERVE {
+            self.refresh_usage();
         }
     }
 
     /// Asks the file system for its free space, and records whether the disk is `Normal`, `AlmostFull` or
     /// `AlreadyFull`. If the file system returns an error, the disk counts as `Normal`.
-    pub fn look(&self) {
+    pub fn refresh_usage(&self) {
         let Some(files) = self.files.as_ref().filter(|_| self.reserve_bytes > 0) else { return };
-        self.unseen.store(0, Ordering::Relaxed);
+        self.bytes_since_check.store(0, Ordering::Relaxed);
         let merge_bytes =
             self.engines.as_ref().map_or(0, |engines| engines.raft.merge_bytes() + engines.kv.merge_bytes());
         let usage_of = |free| usage_with_merges(free, self.reserve_bytes, merge_bytes);
@@ -160,31 +161,31 @@ impl Disk {
 
 /// The disk usage that the other peers of a region have reported in their messages. Not persisted.
 #[derive(Debug, Default)]
-pub struct MateDisks(BTreeMap<u64, Word>);
+pub struct PeerDiskUsages(BTreeMap<u64, UsageReport>);
 
 /// The latest disk usage that one peer has reported.
 #[derive(Clone, Copy, Debug)]
-struct Word {
+struct UsageReport {
     usage: DiskUsage,
     /// The time at which the other peer's report of its disk usage arrived, in ticks of the local peer's
     /// clock.
     at: u64,
 }
 
-impl MateDisks {
+impl PeerDiskUsages {
     /// Records the disk usage that `peer_id` reported in a Raft message. `now` is the time of arrival, in
     /// ticks of the local peer's clock.
-    pub fn hear(&mut self, peer_id: u64, usage: DiskUsage, now: u64) {
-        self.0.insert(peer_id, Word { usage, at: now });
+    pub fn record_usage(&mut self, peer_id: u64, usage: DiskUsage, now: u64) {
+        self.0.insert(peer_id, UsageReport { usage, at: now });
     }
 
     /// Returns whether any of `peers` last reported that its disk is almost full or full.
-    pub fn is_any_short(&self, peers: &[u64]) -> bool {
-        peers.iter().any(|id| self.is_short(*id))
+    pub fn is_any_almost_full(&self, peers: &[u64]) -> bool {
+        peers.iter().any(|id| self.is_almost_full(*id))
     }
 
     /// Returns whether `peer_id` last reported that its disk is almost full or full.
-    pub fn is_short(&self, peer_id: u64) -> bool {
+    pub fn is_almost_full(&self, peer_id: u64) -> bool {
         self.0.get(&peer_id).is_some_and(|word| word.usage != DiskUsage::Normal)
     }
 
@@ -213,6 +214,9 @@ impl MateDisks {
     }
 }
 
+#[doc(hidden)]
+pub use self::PeerDiskUsages as MateDisks;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -232,7 +236,7 @@ mod tests {
         ];
         for (free, usage) in usages {
             files.set_free_bytes(Some(free));
-            disk.look();
+            disk.refresh_usage();
             assert_eq!(disk.usage(), usage, "{free} bytes are free");
         }
         let never = Disk::new(files.clone(), 0);
@@ -274,14 +278,14 @@ mod tests {
 
     #[test]
     fn a_mate_has_room_while_it_says_so() {
-        let mut mates = MateDisks::default();
-        assert!(!mates.has_room(2, 0, 10) && !mates.is_short(2), "it has not spoken");
-        mates.hear(2, DiskUsage::Normal, 5);
-        mates.hear(3, DiskUsage::AlmostFull, 5);
+        let mut mates = PeerDiskUsages::default();
+        assert!(!mates.has_room(2, 0, 10) && !mates.is_almost_full(2), "it has not spoken");
+        mates.record_usage(2, DiskUsage::Normal, 5);
+        mates.record_usage(3, DiskUsage::AlmostFull, 5);
         assert!(mates.has_room(2, 14, 10) && !mates.has_room(2, 15, 10));
-        assert!(!mates.has_room(3, 5, 10) && mates.is_short(3));
-        assert!(mates.is_any_short(&[2, 3]) && !mates.is_any_short(&[2]));
-        mates.hear(3, DiskUsage::Normal, 20);
-        assert!(mates.has_room(3, 20, 10) && !mates.is_short(3));
+        assert!(!mates.has_room(3, 5, 10) && mates.is_almost_full(3));
+        assert!(mates.is_any_almost_full(&[2, 3]) && !mates.is_any_almost_full(&[2]));
+        mates.record_usage(3, DiskUsage::Normal, 20);
+        assert!(mates.has_room(3, 20, 10) && !mates.is_almost_full(3));
     }
 }

@@ -106,7 +106,7 @@ impl Replicas {
 
     /// Returns the region of `replica`, or `None` if the replica's stored state has changed since
     /// [`Replicas::list`] returned it.
-    fn unchanged<'a>(&self, replica: &'a Replica) -> Result<Option<&'a Region>> {
+    fn region_if_unchanged<'a>(&self, replica: &'a Replica) -> Result<Option<&'a Region>> {
         let Some(region) = &replica.region else { return Ok(None) };
         let stored = states::load_region_state(&*self.engines.kv, region.id)?;
         let now = stored.map(|stored| self.describe(stored)).transpose()?;
@@ -122,7 +122,7 @@ impl Replicas {
     /// [`Error::Invalid`] if the command is not a membership change or a split. Also fails if the storage
     /// engine fails.
     pub fn commit(&self, replica: &Replica, commit: ForceCommit) -> Result<()> {
-        let Some(region) = self.unchanged(replica)? else { return Ok(()) };
+        let Some(region) = self.region_if_unchanged(replica)? else { return Ok(()) };
         let (leader, own) = (commit.leader.unwrap_or_default(), replica.peer.unwrap_or_default());
         let entry = commit.command.map(|request| entry_of(&Command::parse(request)?)).transpose()?;
         let entry = entry.map(|entry| Entry { index: replica.last_index + 1, term: commit.term, ..entry });
@@ -155,8 +155,12 @@ impl Replicas {
     /// # Errors
     /// Fails if the storage engine fails.
     pub fn destroy(&self, replica: &Replica) -> Result<()> {
-        if let (Some(region), Some(peer)) = (self.unchanged(replica)?, replica.peer) {
-            self.store.router.report_gone(region.id, peer.id, RegionEpoch { conf_ver: u64::MAX, version: 0 });
+        if let (Some(region), Some(peer)) = (self.region_if_unchanged(replica)?, replica.peer) {
+            self.store.router.report_peer_removed(
+                region.id,
+                peer.id,
+                RegionEpoch { conf_ver: u64::MAX, version: 0 },
+            );
         }
         Ok(())
     }

@@ -76,7 +76,7 @@ impl LocalReader {
         let kv = self.kv.upgrade().filter(|_| !self.fatal.is_stopped())?;
         // The snapshot must be taken after the lease was checked (see the module documentation).
         let view = kv.snapshot();
-        if !self.is_whole(header.region_id, &delegate) {
+        if !self.is_data_intact(header.region_id, &delegate) {
             return None;
         }
         let snapshot = RegionSnapshot {
@@ -94,14 +94,14 @@ impl LocalReader {
     /// `delegate` is the thread's earlier copy of the lease. A peer always withdraws its lease before its
     /// data is removed. So the data is intact if the store still has a lease for the same peer, term and key
     /// range (epoch version).
-    fn is_whole(&self, region_id: RegionId, delegate: &ReadDelegate) -> bool {
+    fn is_data_intact(&self, region_id: RegionId, delegate: &ReadDelegate) -> bool {
         let meta = self.store_meta.lock().expect("the lock is not poisoned");
         // Compare the version as well: a part of the range may have been split off and then deleted.
         let what = |delegate: &ReadDelegate| {
             let version = delegate.region.region_epoch.map(|epoch| epoch.version);
             (delegate.peer_id, delegate.term, version)
         };
-        meta.any_reader(region_id).is_some_and(|now| what(now) == what(delegate))
+        meta.reader_even_if_expired(region_id).is_some_and(|now| what(now) == what(delegate))
     }
 
     fn delegate(&self, header: &CommandHeader, reads: &[ReadOp]) -> Option<ReadDelegate> {

@@ -48,7 +48,7 @@ use self::ready_state::ReadyState;
 use self::region_size::RegionSize;
 use self::transfer_targets::TransferTargets;
 use super::context::{PeerStatus, StoreContext};
-use super::disk::MateDisks;
+use super::disk::PeerDiskUsages;
 use super::error::{Error, Result};
 use super::meta::region::{find_peer, find_peer_by_id, is_same_region};
 use super::meta::states;
@@ -92,7 +92,7 @@ pub struct Peer {
     /// its responses.
     pub(super) peer_cache: PeerCache,
     /// The disk usage that the other peers have reported.
-    pub(super) mate_disks: MateDisks,
+    pub(super) mate_disks: PeerDiskUsages,
     /// Followers that have been silent for `peer_down_ticks`. Used only while this peer is the leader.
     pub(super) silences: DownPeers,
 
@@ -146,9 +146,9 @@ pub struct Peer {
     pub(super) contact: LeaderContact,
     /// The peers to which this leader has already tried to transfer its leadership during a graceful shutdown
     /// of its store.
-    pub(super) heirs: TransferTargets,
+    pub(super) transfer_targets: TransferTargets,
     /// The status that was last reported to the observer.
-    told: Option<PeerStatus>,
+    reported_status: Option<PeerStatus>,
 }
 
 impl Peer {
@@ -180,7 +180,7 @@ impl Peer {
             tag,
             raft_group,
             peer_cache: PeerCache::default(),
-            mate_disks: MateDisks::default(),
+            mate_disks: PeerDiskUsages::default(),
             silences: DownPeers::default(),
             work: ReadyState::at_start(is_installing),
             incoming_snapshots: IncomingSnapshots::default(),
@@ -199,8 +199,8 @@ impl Peer {
             hibernation: Hibernation::default(),
             life: Lifecycle::at_start(differs),
             contact: LeaderContact::default(),
-            heirs: TransferTargets::default(),
-            told: None,
+            transfer_targets: TransferTargets::default(),
+            reported_status: None,
         })
     }
 
@@ -208,7 +208,7 @@ impl Peer {
     ///
     /// # Errors
     /// [`Error::Corrupt`] if the region has no peer on that store.
-    pub fn find_own(region: &metapb::Region, store_id: StoreId) -> Result<metapb::Peer> {
+    pub fn find_local_peer(region: &metapb::Region, store_id: StoreId) -> Result<metapb::Peer> {
         find_peer(region, store_id).cloned().ok_or_else(|| {
             Error::Corrupt(format!(
                 "region {} is stored on store {store_id}, but its peer list has no peer on that store",
@@ -353,23 +353,23 @@ impl Peer {
 
     /// Returns the peer's status if it has changed since the last call.
     pub fn take_changed_status(&mut self) -> Option<PeerStatus> {
-        if self.told.as_ref().is_some_and(|told| self.looks_like(told)) {
+        if self.reported_status.as_ref().is_some_and(|reported_status| self.has_status(reported_status)) {
             return None;
         }
-        self.told = Some(self.status());
-        self.told.clone()
+        self.reported_status = Some(self.status());
+        self.reported_status.clone()
     }
 
-    /// Returns whether `told`, the status that was last reported to the observer, equals the current
+    /// Returns whether `reported_status`, the status that was last reported to the observer, equals the current
     /// [`Peer::status`]. It usually does, and comparing is cheaper than building a new status.
-    fn looks_like(&self, told: &PeerStatus) -> bool {
-        told.raft == self.raft_status()
-            && told.apply_state == *self.get_store().apply_state()
-            && told.approximate_bytes == self.size.bytes()
-            && told.applying_snapshot == self.is_applying_snapshot()
-            && told.pending.iter().copied().eq(self.pending())
-            && told.down.iter().copied().eq(self.silences.down())
-            && is_same_region(&told.region, self.region())
+    fn has_status(&self, reported_status: &PeerStatus) -> bool {
+        reported_status.raft == self.raft_status()
+            && reported_status.apply_state == *self.get_store().apply_state()
+            && reported_status.approximate_bytes == self.size.bytes()
+            && reported_status.applying_snapshot == self.is_applying_snapshot()
+            && reported_status.pending.iter().copied().eq(self.pending())
+            && reported_status.down.iter().copied().eq(self.silences.down())
+            && is_same_region(&reported_status.region, self.region())
     }
 
     /// Returns the members that need a snapshot, because the entries that they lack were compacted. Empty
@@ -416,20 +416,20 @@ impl Peer {
 }
 
 /// Maps the Raft ids of message senders to their stores, so that a peer can respond to senders that are not
-/// in its member list. The cache holds at most `STRANGERS_MAX` entries, because messages with ever new sender
+/// in its member list. The cache holds at most `PEER_CACHE_CAPACITY` entries, because messages with ever new sender
 /// ids could otherwise make it grow without bound.
 #[derive(Debug, Default)]
 pub struct PeerCache(BTreeMap<u64, metapb::Peer>);
 
 /// Capacity of the [`PeerCache`]. It is far above the number of peers in a region.
-const STRANGERS_MAX: usize = 64;
+const PEER_CACHE_CAPACITY: usize = 64;
 
 impl PeerCache {
     /// Adds `peer`, the sender of a Raft message, to this cache, so that a response can be sent to its store.
     /// If the cache is full, evicts the peer with the lowest id.
     pub fn insert(&mut self, peer: metapb::Peer) {
         self.0.insert(peer.id, peer);
-        if self.0.len() > STRANGERS_MAX {
+        if self.0.len() > PEER_CACHE_CAPACITY {
             // Evict the lowest id. Ids only increase, so newer peers are more likely to still exist.
             self.0.pop_first();
         }
@@ -534,7 +534,7 @@ mod tests {
     fn whoever_claims_to_be_many_peers_is_not_remembered_as_all_of_them() {
         let mut cache = PeerCache::default();
         (1..10_000).for_each(|id| cache.insert(metapb::Peer::voter(id, 2)));
-        assert_eq!(cache.0.len(), STRANGERS_MAX);
+        assert_eq!(cache.0.len(), PEER_CACHE_CAPACITY);
         assert!(cache.get(9_999).is_some());
     }
 }

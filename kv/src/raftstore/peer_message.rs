@@ -14,7 +14,7 @@ pub const ENTRY_OVERHEAD_BYTES: usize = 64;
 /// The size limit for control messages, in bytes of payload. A control message is a Raft message that has no
 /// log entries and is within this limit, such as a heartbeat or a vote. A mailbox accepts control messages
 /// even when it is too full for data.
-const WORD_BYTES_MAX: usize = 4 << 10;
+const CONTROL_MESSAGE_BYTES_MAX: usize = 4 << 10;
 
 /// A message that a peer on this store has received from a peer on another store.
 #[derive(Clone, Debug, PartialEq)]
@@ -71,7 +71,7 @@ pub enum PeerContent {
 
 /// The reason why a store rejects an incoming `RaftMessage`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NoPeerMessage {
+pub enum InvalidPeerMessage {
     /// The message lacks the named required field.
     #[error("the Raft message has no {0}")]
     Incomplete(&'static str),
@@ -90,8 +90,8 @@ impl PeerMessage {
     ///
     /// # Errors
     /// Fails if the message lacks a required field, or is addressed to another store.
-    pub fn parse(message: RaftMessage, store_id: StoreId) -> Result<PeerMessage, NoPeerMessage> {
-        use NoPeerMessage::{Incomplete, OtherStore};
+    pub fn parse(message: RaftMessage, store_id: StoreId) -> Result<PeerMessage, InvalidPeerMessage> {
+        use InvalidPeerMessage::{Incomplete, OtherStore};
         let disk_usage = message.disk_usage();
         let RaftMessage {
             region_id,
@@ -111,10 +111,10 @@ impl PeerMessage {
         let content = match message {
             _ if is_tombstone => PeerContent::Tombstone,
             Some(message) => PeerContent::Raft(message),
-            None => beside_raft(extra_msg).ok_or(Incomplete("content"))?,
+            None => parse_extra_message(extra_msg).ok_or(Incomplete("content"))?,
         };
-        let somebody = |peer: Option<Peer>| peer.filter(|peer| peer.id != 0);
-        let (Some(from), Some(to)) = (somebody(from_peer), somebody(to_peer)) else {
+        let valid = |peer: Option<Peer>| peer.filter(|peer| peer.id != 0);
+        let (Some(from), Some(to)) = (valid(from_peer), valid(to_peer)) else {
             return Err(Incomplete("sender or receiver"));
         };
         if to.store_id != store_id {
@@ -130,7 +130,7 @@ impl PeerMessage {
         let PeerContent::Raft(message) = &self.content else { return 0 };
         let beside =
             message.context.len() + message.snapshot.as_ref().map_or(0, |snapshot| snapshot.data.len());
-        if message.entries.is_empty() && beside <= WORD_BYTES_MAX {
+        if message.entries.is_empty() && beside <= CONTROL_MESSAGE_BYTES_MAX {
             return 0;
         }
         let entries = message.entries.iter().map(|entry| ENTRY_OVERHEAD_BYTES + entry.data.len());
@@ -149,7 +149,7 @@ impl PeerMessage {
     }
 }
 
-fn beside_raft(message: Option<ExtraMessage>) -> Option<PeerContent> {
+fn parse_extra_message(message: Option<ExtraMessage>) -> Option<PeerContent> {
     let message = message?;
     let index = message.index;
     match message.r#type() {
@@ -158,6 +158,9 @@ fn beside_raft(message: Option<ExtraMessage>) -> Option<PeerContent> {
         ExtraMessageType::MsgRegionWakeUp => Some(PeerContent::WakeUp),
     }
 }
+
+#[doc(hidden)]
+pub use self::InvalidPeerMessage as NoPeerMessage;
 
 #[cfg(test)]
 mod tests {
@@ -233,14 +236,14 @@ mod tests {
             (RaftMessage { region_epoch: None, ..whole() }, "epoch"),
         ];
         for (message, part) in lacking {
-            assert_eq!(PeerMessage::parse(message, 1), Err(NoPeerMessage::Incomplete(part)));
+            assert_eq!(PeerMessage::parse(message, 1), Err(InvalidPeerMessage::Incomplete(part)));
         }
     }
 
     #[test]
     fn a_message_for_another_store_is_refused() {
         let refused = PeerMessage::parse(whole(), 3).unwrap_err();
-        assert_eq!(refused, NoPeerMessage::OtherStore { meant: 1, actual: 3 });
+        assert_eq!(refused, InvalidPeerMessage::OtherStore { meant: 1, actual: 3 });
         assert_eq!(refused.to_string(), "the Raft message is addressed to store 1, but this is store 3");
     }
 }

@@ -37,7 +37,7 @@ impl PeerFsm {
             PeerMsg::ApplyRes(res) => on_apply_report(peer, ctx, *res),
             PeerMsg::SignificantMsg(message) => peer.on_significant_msg(message),
             PeerMsg::CasualMsg(message) => on_casual_msg(peer, ctx, message),
-            PeerMsg::Born(region) => peer.on_born(ctx, &region),
+            PeerMsg::Born(region) => peer.initialize_from_split(ctx, &region),
             PeerMsg::Start => peer.on_start(ctx),
             PeerMsg::Noop => {}
         }
@@ -48,7 +48,7 @@ impl PeerFsm {
     pub fn collect_ready(&mut self, ctx: &StoreContext, writes: &mut RoundWrites) {
         let peer = &mut self.peer;
         advance_probes(peer, ctx);
-        if peer.collect_end(ctx, writes) {
+        if peer.collect_destroy_writes(ctx, writes) {
             return;
         }
         advance_reads(peer, ctx);
@@ -64,7 +64,7 @@ impl PeerFsm {
     /// Called once the writes of that `Ready` are durable.
     pub fn post_ready(&mut self, ctx: &StoreContext) {
         let peer = &mut self.peer;
-        if peer.finish_end(ctx) {
+        if peer.finish_destroy(ctx) {
             return;
         }
         let has_written = peer.work.writing_mut().is_some();
@@ -111,10 +111,10 @@ fn on_casual_msg(peer: &mut Peer, ctx: &StoreContext, message: CasualMsg) {
         // Raft requests the snapshot again when the follower responds to the next heartbeat.
         CasualMsg::SnapshotGenerated => {}
         CasualMsg::SnapshotApplied => _ = peer.maybe_finish_snapshot(ctx),
-        CasualMsg::HandOver => peer.admit_hand_over(ctx),
+        CasualMsg::HandOver => peer.on_shutdown_transfer(ctx),
         CasualMsg::Campaign => peer.campaign(),
-        CasualMsg::AskInSleep => peer.ask_in_sleep(ctx),
-        CasualMsg::SizeFound(found) => peer.on_size_found(ctx, found),
+        CasualMsg::AskInSleep => peer.on_hibernation_check(ctx),
+        CasualMsg::SizeFound(found) => peer.on_split_check_result(ctx, found),
         CasualMsg::HashComputed { index, hash } => peer.on_hash_computed(ctx, index, hash),
         CasualMsg::Gone { peer_id, since } => peer.on_gone(ctx, peer_id, since),
     }
@@ -161,7 +161,7 @@ fn schedule_backlog(peer: &mut Peer, ctx: &StoreContext) {
         peer.handed.want_report();
     }
     // These reads were waiting for an earlier read index. A peer with another `Ready` has woken itself.
-    if peer.pending_reads.are_to_be_asked(peer.ticker.now()) && !peer.raft_group.has_ready() {
+    if peer.pending_reads.needs_read_index(peer.ticker.now()) && !peer.raft_group.has_ready() {
         peer.wake(ctx);
     }
 }
@@ -173,10 +173,10 @@ fn finish_round(peer: &mut Peer, ctx: &StoreContext) {
         peer.send_gen_snap_task(ctx);
     }
     peer.ask_for_report(ctx);
-    peer.tell_status(ctx);
+    peer.report_changed_status(ctx);
     ctx.observer.on_raft_membership(peer.region_id(), &|| peer.raft_group.conf_state());
     peer.check();
-    peer.maybe_leave(ctx);
+    peer.destroy_if_removed(ctx);
 }
 
 /// Detects that this peer has lost log entries, and reports that to the store's observer. The commit index in

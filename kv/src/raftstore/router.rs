@@ -106,7 +106,7 @@ impl RaftRouter {
 
     /// Asks all leaders on this store to transfer leadership before a shutdown. The caller should repeat this
     /// until they have. A region that has no other live voter keeps its leader.
-    pub fn hand_over(&self) {
+    pub fn transfer_leaders_for_shutdown(&self) {
         self.peers.broadcast(|| PeerMsg::CasualMsg(CasualMsg::HandOver));
     }
 
@@ -136,7 +136,7 @@ impl RaftRouter {
 
     /// Tells the local peer of a region that, according to the scheduler, the peer `peer_id` is not a member
     /// of that region. `since` is the region epoch as of which this holds.
-    pub fn report_gone(&self, region_id: RegionId, peer_id: u64, since: metapb::RegionEpoch) {
+    pub fn report_peer_removed(&self, region_id: RegionId, peer_id: u64, since: metapb::RegionEpoch) {
         let gone = PeerMsg::CasualMsg(CasualMsg::Gone { peer_id, since });
         if self.peers.send(region_id, gone).is_err() {
             log::debug!(
@@ -196,7 +196,7 @@ impl Mailboxes for RaftRouter {
     }
 
     fn leave_for_peer(&self, region_id: RegionId, message: PeerMsg) -> Result<(), SendError<PeerMsg>> {
-        self.peers.leave(region_id, message)
+        self.peers.send_without_waking(region_id, message)
     }
 
     fn force_send_apply(&self, region_id: RegionId, message: ApplyMsg) -> Result<(), SendError<ApplyMsg>> {

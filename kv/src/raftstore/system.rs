@@ -257,7 +257,7 @@ impl StoreBuilder {
             self.observer.clone(),
             parts.shared.fatal.clone(),
         )
-        .charging(parts.shared.reader.store_meta.clone(), self.clock.clone())
+        .with_check_budget(parts.shared.reader.store_meta.clone(), self.clock.clone())
     }
 
     fn region_runner(&self, parts: &Parts) -> RegionRunner {
@@ -323,7 +323,7 @@ fn supported_by_raft(config: RaftStoreConfig) -> RaftStoreConfig {
 }
 
 fn register_peer(ctx: &StoreContext, router: &RaftRouter, region: metapb::Region) -> Result<()> {
-    let own = Peer::find_own(&region, ctx.store_id)?;
+    let own = Peer::find_local_peer(&region, ctx.store_id)?;
     {
         let mut meta = ctx.lock_meta();
         if let Some(other) = meta.overlapping(&region) {

@@ -14,7 +14,7 @@ pub struct Backoff {
     first: u32,
     max: u32,
     /// The number of the region's requests to generate a snapshot that have been allowed so far.
-    made: u64,
+    attempts: u64,
     /// The current backoff delay between two snapshots, in ticks and without jitter. It is 0 after the
     /// backoff has been reset.
     wait: u32,
@@ -22,7 +22,7 @@ pub struct Backoff {
     left: u32,
     /// The number of ticks for which the region has been free to generate a snapshot, but has not asked to.
     /// When this reaches `wait`, the delay between snapshots is reset to 0.
-    quiet: u32,
+    idle_ticks: u32,
 }
 
 /// 2^64 divided by the golden ratio. Its multiples are evenly distributed modulo 2^64, which gives
@@ -32,24 +32,24 @@ const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 impl Backoff {
     /// Creates the backoff for a region, with delays that grow from `first` to `max` ticks.
     pub fn new(region_id: u64, first: u32, max: u32) -> Backoff {
-        Backoff { region_id, first, max, made: 0, wait: 0, left: 0, quiet: 0 }
+        Backoff { region_id, first, max, attempts: 0, wait: 0, left: 0, idle_ticks: 0 }
     }
 
     /// Returns whether the region may generate a snapshot now. If so, starts a backoff delay during which
     /// further calls return `false`.
-    pub fn maybe_make(&mut self) -> bool {
+    pub fn try_start_attempt(&mut self) -> bool {
         if self.left > 0 {
             return false;
         }
-        self.made += 1;
+        self.attempts += 1;
         self.wait = self.wait.saturating_mul(2).clamp(self.first, self.max);
-        (self.left, self.quiet) = (self.wait - self.share_of(self.wait / 2), 0);
+        (self.left, self.idle_ticks) = (self.wait - self.jitter(self.wait / 2), 0);
         true
     }
 
     /// Returns the jitter: a pseudo-random fraction of `ticks` that differs by region and by attempt.
-    fn share_of(&self, ticks: u32) -> u32 {
-        let fraction = self.region_id.wrapping_mul(self.made).wrapping_mul(GOLDEN) >> 32;
+    fn jitter(&self, ticks: u32) -> u32 {
+        let fraction = self.region_id.wrapping_mul(self.attempts).wrapping_mul(GOLDEN) >> 32;
         u32::try_from((u64::from(ticks) * fraction) >> 32).expect("a fraction of a u32 fits into a u32")
     }
 
@@ -60,8 +60,8 @@ impl Backoff {
             self.left -= 1;
             return;
         }
-        self.quiet = self.quiet.saturating_add(1);
-        if self.quiet >= self.wait {
+        self.idle_ticks = self.idle_ticks.saturating_add(1);
+        if self.idle_ticks >= self.wait {
             self.wait = 0;
         }
     }
@@ -73,29 +73,29 @@ mod tests {
 
     /// Advances `backoff` by `ticks` ticks, and requests a snapshot before each tick. Returns the numbers of
     /// the ticks, counted from 0, at which the request was allowed.
-    fn made(backoff: &mut Backoff, ticks: u32) -> Vec<u32> {
-        let made = (0..ticks).filter(|_| {
-            let made = backoff.maybe_make();
+    fn attempts(backoff: &mut Backoff, ticks: u32) -> Vec<u32> {
+        let attempts = (0..ticks).filter(|_| {
+            let attempts = backoff.try_start_attempt();
             backoff.tick();
-            made
+            attempts
         });
-        made.collect()
+        attempts.collect()
     }
 
     #[test]
     fn waits_grow_while_snapshots_are_asked_for_and_end_when_nobody_asks() {
         // Region 0 has no jitter.
         let mut backoff = Backoff::new(0, 10, 40);
-        assert_eq!(made(&mut backoff, 160), [0, 10, 30, 70, 110, 150]);
+        assert_eq!(attempts(&mut backoff, 160), [0, 10, 30, 70, 110, 150]);
         (0..30 + 40).for_each(|_| backoff.tick());
-        assert_eq!(made(&mut backoff, 11), [0, 10], "as at first");
+        assert_eq!(attempts(&mut backoff, 11), [0, 10], "as at first");
     }
 
     #[test]
     fn regions_that_were_turned_away_together_come_back_one_by_one() {
         let mut meetings = 0;
         for (one, other) in (1..100).map(|id| (4 * id, 4 * id + 4)) {
-            let [one, other] = [one, other].map(|id| made(&mut Backoff::new(id, 20, 320), 2_000));
+            let [one, other] = [one, other].map(|id| attempts(&mut Backoff::new(id, 20, 320), 2_000));
             assert!(one.windows(2).skip(5).all(|pair| (160..=320).contains(&(pair[1] - pair[0]))), "{one:?}");
             meetings += one.iter().skip(1).filter(|at| other.contains(at)).count();
         }

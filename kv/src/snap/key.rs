@@ -46,7 +46,7 @@ pub(super) fn unfinished_name(direction: Direction, key: &SnapKey) -> String {
 
 /// The kind of a file in the snapshot directory, according to its name.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Named {
+pub(super) enum FileKind {
     /// A complete snapshot file.
     Whole(Direction, SnapKey),
     /// A snapshot file that was not written completely.
@@ -56,7 +56,7 @@ pub(super) enum Named {
 }
 
 /// Classifies a file in the snapshot directory by its name.
-pub(super) fn parse_name(name: &str) -> Named {
+pub(super) fn parse_name(name: &str) -> FileKind {
     let whole = |name: &str| {
         let (prefix, rest) = name.strip_suffix(".snap")?.split_once('_')?;
         let direction = match prefix {
@@ -71,11 +71,11 @@ pub(super) fn parse_name(name: &str) -> Named {
         (file_name(direction, &key) == name).then_some((direction, key))
     };
     if let Some((direction, key)) = whole(name) {
-        return Named::Whole(direction, key);
+        return FileKind::Whole(direction, key);
     }
     match name.strip_suffix(UNFINISHED).and_then(whole) {
-        Some(_) => Named::Unfinished,
-        None => Named::Foreign,
+        Some(_) => FileKind::Unfinished,
+        None => FileKind::Foreign,
     }
 }
 
@@ -87,8 +87,8 @@ mod tests {
     fn names_are_read_as_they_are_written() {
         let key = SnapKey { region_id: 1, term: u64::MAX, index: 30 };
         for direction in [Direction::Generated, Direction::Received] {
-            assert_eq!(parse_name(&file_name(direction, &key)), Named::Whole(direction, key));
-            assert_eq!(parse_name(&unfinished_name(direction, &key)), Named::Unfinished);
+            assert_eq!(parse_name(&file_name(direction, &key)), FileKind::Whole(direction, key));
+            assert_eq!(parse_name(&unfinished_name(direction, &key)), FileKind::Unfinished);
         }
         for foreign in [
             "",
@@ -99,7 +99,7 @@ mod tests {
             "gen_01_2_3.snap",
             ".tmp",
         ] {
-            assert_eq!(parse_name(foreign), Named::Foreign, "{foreign}");
+            assert_eq!(parse_name(foreign), FileKind::Foreign, "{foreign}");
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::clock::Micros;
 use crate::engine::{Cf, Read};
 
 /// The number of bytes after which the free disk space is checked again while a snapshot file is written.
-const LOOK_EVERY_BYTES: usize = 1 << 20;
+const SPACE_CHECK_BYTES: usize = 1 << 20;
 
 /// The description of a generated snapshot file, which is sent in the Raft snapshot message.
 #[derive(Clone, Debug, PartialEq)]
@@ -59,7 +59,7 @@ impl SnapManager {
         if let Some(built) = self.built(key, &name) {
             return Ok(built);
         }
-        self.forget_older(key);
+        self.delete_older(key);
         if self.0.check_room(0).is_err() || self.0.check_disk().is_err() {
             self.0.delete_sent();
             self.0.check_room(0)?;
@@ -79,7 +79,7 @@ impl SnapManager {
     /// index is below `truncated`, the index of the last compacted entry, because a follower could then not
     /// continue from the log.
     pub fn reusable(&self, region: &Region, truncated: u64) -> Option<(SnapKey, Built)> {
-        let key = self.0.state().newest_made_of(region).filter(|key| key.index >= truncated)?;
+        let key = self.0.state().newest_generated_for(region).filter(|key| key.index >= truncated)?;
         let built = self.built(&key, &file_name(Direction::Generated, &key))?;
         Some((key, built))
     }
@@ -103,7 +103,7 @@ impl SnapManager {
             for pair in data.range(cf, lower, upper)? {
                 let (key, value) = pair?;
                 unseen += key.len() + value.len();
-                if unseen >= LOOK_EVERY_BYTES {
+                if unseen >= SPACE_CHECK_BYTES {
                     unseen = 0;
                     self.0.check_disk()?;
                 }
@@ -115,7 +115,7 @@ impl SnapManager {
         Ok(Built { meta, file_size })
     }
 
-    fn forget_older(&self, key: &SnapKey) {
+    fn delete_older(&self, key: &SnapKey) {
         let older = |key: &SnapKey, of: &SnapKey| key.region_id == of.region_id && key != of;
         self.0.delete_files(|direction, other, file| {
             direction == Direction::Generated && older(other, key) && file.users == 0
@@ -153,7 +153,7 @@ impl SnapManager {
 
     /// Deletes a region's generated snapshots whose index is below `truncated`, unless they are being sent.
     /// The log was compacted up to `truncated`, so a follower could not catch up from these snapshots.
-    pub fn forget_cut_off(&self, region_id: u64, truncated: u64) {
+    pub fn delete_compacted(&self, region_id: u64, truncated: u64) {
         self.0.delete_files(|direction, key, file| {
             let is_cut_off = key.region_id == region_id && key.index < truncated;
             is_cut_off && direction == Direction::Generated && file.users == 0
@@ -179,7 +179,7 @@ impl SnapManager {
         SnapStats {
             sending: state.sending,
             receiving: state.receiving.len(),
-            files: state.files.values().filter(|file| !file.is_doomed).count(),
+            files: state.files.values().filter(|file| !file.is_being_deleted).count(),
             bytes: state.bytes(),
         }
     }

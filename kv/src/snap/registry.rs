@@ -8,7 +8,7 @@ use proto::metapb::Region;
 
 use super::files::SnapFiles;
 use super::format::SnapReader;
-use super::key::{Direction, Named, file_name, parse_name, unfinished_name};
+use super::key::{Direction, FileKind, file_name, parse_name, unfinished_name};
 use super::{Error, Result, SnapKey};
 use crate::clock::Micros;
 
@@ -62,7 +62,7 @@ pub(super) struct Incoming {
     bytes: u64,
     /// Whether the transfer of a newer snapshot of the same region has started, which makes this one
     /// obsolete.
-    is_overtaken: bool,
+    is_superseded: bool,
 }
 
 /// The bookkeeping for one snapshot file that this store has finished generating or receiving.
@@ -75,9 +75,9 @@ pub(super) struct FileState {
     pub(super) idle_since: Option<Micros>,
     /// Whether the file is being deleted. Lookups no longer find it, but no new file may take its name until
     /// the deletion has finished.
-    pub(super) is_doomed: bool,
+    pub(super) is_being_deleted: bool,
     /// For a generated file, the region's metadata at the time of the snapshot.
-    made_of: Option<Region>,
+    region_at_snapshot: Option<Region>,
     /// Whether an attempt to send this snapshot file to another store has ended, successfully or not. Used
     /// only for files that this store generated.
     was_sent: bool,
@@ -100,11 +100,17 @@ impl Registry {
     }
 
     /// Registers a complete snapshot file of `bytes` bytes that has just been renamed to its final name. For
-    /// a generated file, `made_of` is the region's metadata at the time of the snapshot.
-    pub(super) fn add(&self, direction: Direction, key: SnapKey, bytes: u64, made_of: Option<Region>) {
+    /// a generated file, `region_at_snapshot` is the region's metadata at the time of the snapshot.
+    pub(super) fn add(
+        &self,
+        direction: Direction,
+        key: SnapKey,
+        bytes: u64,
+        region_at_snapshot: Option<Region>,
+    ) {
         let mut state = self.state();
         let file = state.files.entry((direction, key)).or_insert_with(|| FileState::new(bytes));
-        (file.bytes, file.idle_since, file.made_of) = (bytes, None, made_of);
+        (file.bytes, file.idle_since, file.region_at_snapshot) = (bytes, None, region_at_snapshot);
     }
 
     /// Registers a sender of a generated file, and returns the file's length.
@@ -164,7 +170,7 @@ impl Registry {
         // This is a system call, so make it before taking the lock.
         let free = self.files.free_bytes().map_err(Error::io("(all)"))?;
         let state = &mut *self.state();
-        if let Some(other) = state.rival_of(key) {
+        if let Some(other) = state.conflicting_snapshot(key) {
             return Err(Error::InUse(other));
         }
         if state.receiving.len() >= self.limits.receiving_max {
@@ -178,9 +184,9 @@ impl Registry {
             return Err(Error::NoSpace { needed, free });
         }
         for (_, older) in state.receiving.iter_mut().filter(|(other, _)| other.region_id == key.region_id) {
-            older.is_overtaken = true;
+            older.is_superseded = true;
         }
-        state.receiving.insert(*key, Incoming { bytes, is_overtaken: false });
+        state.receiving.insert(*key, Incoming { bytes, is_superseded: false });
         Ok(())
     }
 
@@ -189,8 +195,8 @@ impl Registry {
     /// deleted.
     pub(super) fn check_wanted(&self, key: &SnapKey) -> Result<()> {
         let state = self.state();
-        let is_overtaken = state.receiving.get(key).is_some_and(|incoming| incoming.is_overtaken);
-        if is_overtaken || state.is_taken(key) { Err(Error::InUse(*key)) } else { Ok(()) }
+        let is_superseded = state.receiving.get(key).is_some_and(|incoming| incoming.is_superseded);
+        if is_superseded || state.is_taken(key) { Err(Error::InUse(*key)) } else { Ok(()) }
     }
 
     /// Unregisters an incoming file when its transfer has ended, successfully or not.
@@ -241,7 +247,7 @@ impl Registry {
     /// The mutex that guards the list of files is released during each deletion. Deleting a large file is
     /// slow, and the threads that run Raft need the same mutex.
     pub(super) fn delete_files(&self, which: impl FnMut(Direction, &SnapKey, &mut FileState) -> bool) {
-        let doomed = self.state().doom(which);
+        let doomed = self.state().mark_for_deletion(which);
         for (direction, key) in doomed {
             let name = file_name(direction, &key);
             let deleted = self.files.delete(&name);
@@ -252,7 +258,7 @@ impl Registry {
             };
             log::warn!("cannot delete snapshot file {name}: {error}");
             if let Some(file) = state.files.get_mut(&(direction, key)) {
-                (file.users, file.is_doomed) = (0, false);
+                (file.users, file.is_being_deleted) = (0, false);
             }
         }
     }
@@ -260,7 +266,14 @@ impl Registry {
 
 impl FileState {
     fn new(bytes: u64) -> FileState {
-        FileState { bytes, users: 0, idle_since: None, is_doomed: false, made_of: None, was_sent: false }
+        FileState {
+            bytes,
+            users: 0,
+            idle_since: None,
+            is_being_deleted: false,
+            region_at_snapshot: None,
+            was_sent: false,
+        }
     }
 }
 
@@ -271,12 +284,14 @@ impl State {
         let mut state = State::default();
         for (name, bytes) in files.list().map_err(Error::io("(all)"))? {
             match parse_name(&name) {
-                Named::Whole(Direction::Received, key) if applying.contains(&key) => {
+                FileKind::Whole(Direction::Received, key) if applying.contains(&key) => {
                     let file = FileState { users: 1, ..FileState::new(bytes) };
                     state.files.insert((Direction::Received, key), file);
                 }
-                Named::Whole(..) | Named::Unfinished => files.delete(&name).map_err(Error::io(&name))?,
-                Named::Foreign => log::warn!("ignoring {name}: it is not a snapshot file"),
+                FileKind::Whole(..) | FileKind::Unfinished => {
+                    files.delete(&name).map_err(Error::io(&name))?
+                }
+                FileKind::Foreign => log::warn!("ignoring {name}: it is not a snapshot file"),
             }
         }
         Ok(state)
@@ -286,14 +301,14 @@ impl State {
     /// is being deleted. `direction` says whether to look among the files that this store generated or
     /// received.
     pub(super) fn file(&mut self, direction: Direction, key: &SnapKey) -> Option<&mut FileState> {
-        self.files.get_mut(&(direction, *key)).filter(|file| !file.is_doomed)
+        self.files.get_mut(&(direction, *key)).filter(|file| !file.is_being_deleted)
     }
 
     /// Returns whether this store has already received the snapshot that `key` identifies, and its file is
     /// now in use or being deleted.
     fn is_taken(&self, key: &SnapKey) -> bool {
         let file = self.files.get(&(Direction::Received, *key));
-        file.is_some_and(|file| file.users > 0 || file.is_doomed)
+        file.is_some_and(|file| file.users > 0 || file.is_being_deleted)
     }
 
     /// Looks for a snapshot that conflicts with the incoming snapshot `key`. If there is one, `key` must be
@@ -301,34 +316,34 @@ impl State {
     ///
     /// - It is being installed.
     /// - It is being received, and is not older than `key`.
-    fn rival_of(&self, key: &SnapKey) -> Option<SnapKey> {
+    fn conflicting_snapshot(&self, key: &SnapKey) -> Option<SnapKey> {
         let is_rival = |other: &SnapKey| other.region_id == key.region_id;
         let coming = self.receiving.keys().find(|other| is_rival(other) && *other >= key);
         let in_use = self.files.iter().find(|((direction, other), file)| {
-            *direction == Direction::Received && is_rival(other) && file.users > 0 && !file.is_doomed
+            *direction == Direction::Received && is_rival(other) && file.users > 0 && !file.is_being_deleted
         });
         let taken = self.is_taken(key).then_some(key);
         taken.or(coming).or(in_use.map(|((_, other), _)| other)).copied()
     }
 
-    pub(super) fn newest_made_of(&self, region: &Region) -> Option<SnapKey> {
-        let is_of = |file: &FileState| file.made_of.as_ref() == Some(region);
-        let made = self.files.iter().filter(|(_, file)| !file.is_doomed && is_of(file));
+    pub(super) fn newest_generated_for(&self, region: &Region) -> Option<SnapKey> {
+        let is_of = |file: &FileState| file.region_at_snapshot.as_ref() == Some(region);
+        let made = self.files.iter().filter(|(_, file)| !file.is_being_deleted && is_of(file));
         made.map(|((_, key), _)| *key).max_by_key(|key| key.index)
     }
 
     /// Marks the snapshot files for which `which` returns `true` as being deleted, and returns them. Skips a
     /// received file while the same snapshot is being received again, because the new copy will take its
     /// place.
-    fn doom(
+    fn mark_for_deletion(
         &mut self,
         mut which: impl FnMut(Direction, &SnapKey, &mut FileState) -> bool,
     ) -> Vec<(Direction, SnapKey)> {
         let mut doomed = Vec::new();
         for ((direction, key), file) in &mut self.files {
             let is_replaced = *direction == Direction::Received && self.receiving.contains_key(key);
-            if !file.is_doomed && !is_replaced && which(*direction, key, file) {
-                file.is_doomed = true;
+            if !file.is_being_deleted && !is_replaced && which(*direction, key, file) {
+                file.is_being_deleted = true;
                 doomed.push((*direction, *key));
             }
         }

@@ -548,16 +548,16 @@ fn generated_snapshots_go_when_the_log_begins_behind_them() {
     for region_id in [7, 8] {
         build(&leader, SnapKey { region_id, ..key(30) }, &region("", ""), &small());
     }
-    leader.snaps.forget_cut_off(7, 30);
+    leader.snaps.delete_compacted(7, 30);
     assert_eq!(leader.names().len(), 2, "entry 31 is there, to go on with");
     let sender = leader.snaps.open_for_sending(&key(30)).unwrap();
-    leader.snaps.forget_cut_off(7, 31);
+    leader.snaps.delete_compacted(7, 31);
     assert_eq!(leader.names().len(), 2, "it is being sent");
     drop(sender);
-    leader.snaps.forget_cut_off(7, 31);
+    leader.snaps.delete_compacted(7, 31);
     assert_eq!(leader.names(), ["gen_8_2_30.snap"]);
     let (follower, ..) = follower();
-    follower.snaps.forget_cut_off(7, 31);
+    follower.snaps.delete_compacted(7, 31);
     assert_eq!(follower.names(), ["rev_7_2_30.snap"], "it is about to be installed");
 }
 

@@ -86,7 +86,7 @@ pub struct Board {
     phase: Mutex<Phase>,
     /// The ids of the regions that this store leads and whose status has changed since the store last
     /// reported them to the scheduler.
-    led: Mutex<BTreeSet<u64>>,
+    changed_leaders: Mutex<BTreeSet<u64>>,
     leads: Notify,
     store_heartbeat: Notify,
     leader_changes: Counter,
@@ -135,7 +135,7 @@ impl Board {
         if current.0 != phase {
             phase.clone_into(&mut current.0);
             drop(current);
-            self.tell(phase.to_owned());
+            self.log_event(phase.to_owned());
         }
     }
 
@@ -170,7 +170,7 @@ impl Board {
     }
 
     /// Returns whether this store leads a region that has other peers.
-    pub fn leads_others(&self) -> bool {
+    pub fn leads_replicated_region(&self) -> bool {
         let leads = |peer: &PeerStatus| peer.raft.role == raft::Role::Leader && peer.region.peers.len() > 1;
         lock(&self.peers).values().any(leads)
     }
@@ -208,7 +208,7 @@ impl Board {
     }
 
     /// Logs an event, and keeps it for the status page.
-    pub fn tell(&self, text: String) {
+    pub fn log_event(&self, text: String) {
         log::info!("{text}");
         let mut events = lock(&self.events);
         if events.len() == EVENTS_MAX {
@@ -222,8 +222,8 @@ impl Board {
     /// peers changed.
     pub async fn new_leaders(&self) -> Vec<PeerStatus> {
         self.leads.notified().await;
-        let (led, peers) = (std::mem::take(&mut *lock(&self.led)), lock(&self.peers));
-        led.iter().filter_map(|region_id| peers.get(region_id)).cloned().collect()
+        let (changed_leaders, peers) = (std::mem::take(&mut *lock(&self.changed_leaders)), lock(&self.peers));
+        changed_leaders.iter().filter_map(|region_id| peers.get(region_id)).cloned().collect()
     }
 
     /// Sets or removes the status of a region's peer, and returns the previous one.
@@ -267,7 +267,7 @@ impl Observer for Board {
                     StoreEvent::RoleChanged { leader_id, .. } if leader_id != 0 => self.leader_changes.add(1),
                     _ => {}
                 }
-                self.tell(describe(&event));
+                self.log_event(describe(&event));
             }
         }
     }
@@ -291,7 +291,7 @@ impl Observer for Board {
                 || before.down != current.down
         });
         if is_leader && has_changed {
-            lock(&self.led).insert(current.region.id);
+            lock(&self.changed_leaders).insert(current.region.id);
             self.leads.notify_one();
         }
     }
@@ -361,7 +361,7 @@ mod tests {
     fn the_oldest_events_are_dropped() {
         let board = Board::default();
         for number in 0..EVENTS_MAX + 5 {
-            board.tell(number.to_string());
+            board.log_event(number.to_string());
         }
         let events = board.events();
         assert_eq!((events.len(), events[0].text.as_str()), (EVENTS_MAX, "204"));

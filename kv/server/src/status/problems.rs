@@ -10,7 +10,7 @@ use super::sources::Status;
 
 /// The time without a heartbeat from another store, or without a response from the scheduler, after which the
 /// status page shows a problem. It covers several store heartbeats.
-const SILENCE: Duration = Duration::from_secs(10);
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns a sentence for each problem, the worst first, each with its severity.
 pub fn find(status: &Status) -> Vec<(Tone, String)> {
@@ -37,7 +37,7 @@ pub fn find(status: &Status) -> Vec<(Tone, String)> {
             format!("Regions that this store leads, with a follower that is down: {incomplete}."),
         ));
     }
-    match board.heartbeat_age().filter(|time| *time >= SILENCE) {
+    match board.heartbeat_age().filter(|time| *time >= HEARTBEAT_TIMEOUT) {
         Some(time) => {
             problems.push((Tone::Warn, format!("The scheduler has not responded for {}.", age(time))))
         }
@@ -55,7 +55,7 @@ fn silent_stores(stores: &[Store]) -> impl Iterator<Item = String> + '_ {
     stores.iter().filter_map(move |store| {
         let silence = Duration::from_nanos(latest.abs_diff(store.last_heartbeat));
         let (id, address) = (store.id, &store.address);
-        (silence >= SILENCE).then(|| {
+        (silence >= HEARTBEAT_TIMEOUT).then(|| {
             format!("Store {id} at {address} has sent the scheduler no heartbeat for {}.", age(silence))
         })
     })

@@ -14,7 +14,7 @@ use tonic::{Request, Status};
 
 /// The maximum number of rejected connections that are remembered so that each is logged only once. Beyond
 /// it, a connection's rejection may be logged again.
-const STRANGERS_MAX: usize = 1024;
+const LOGGED_SENDERS_MAX: usize = 1024;
 /// A cluster id that no real cluster has. Every store that checks cluster ids rejects a stream that carries
 /// it.
 pub(super) const NO_CLUSTER: u64 = 0;
@@ -28,13 +28,13 @@ pub struct ClusterGate {
     cluster_id: u64,
     /// The remote addresses whose streams were rejected, remembered so that each address is logged only once.
     /// `None` stands for a connection whose address is unknown.
-    strangers: Mutex<BTreeSet<Option<SocketAddr>>>,
+    logged_senders: Mutex<BTreeSet<Option<SocketAddr>>>,
 }
 
 impl ClusterGate {
     /// Creates the check that rejects incoming streams from clusters other than `cluster_id`.
     pub fn new(cluster_id: u64) -> ClusterGate {
-        ClusterGate { cluster_id, strangers: Mutex::default() }
+        ClusterGate { cluster_id, logged_senders: Mutex::default() }
     }
 
     /// Checks an incoming stream from another store, and returns it if the sender belongs to this cluster and
@@ -73,18 +73,18 @@ impl ClusterGate {
 
     /// Logs why a stream was rejected, unless it has been logged for this connection.
     pub(crate) fn log_rejection(&self, from: Option<SocketAddr>, rejection: &Status) {
-        if self.is_first_of(from) {
+        if self.is_first_rejection(from) {
             let from = from.map_or_else(|| "an unknown address".to_owned(), |from| from.to_string());
             log::warn!("rejected Raft messages from {from}: {}", rejection.message());
         }
     }
 
-    fn is_first_of(&self, from: Option<SocketAddr>) -> bool {
-        let mut strangers = self.strangers.lock().unwrap_or_else(PoisonError::into_inner);
-        if strangers.len() >= STRANGERS_MAX && !strangers.contains(&from) {
-            strangers.clear();
+    fn is_first_rejection(&self, from: Option<SocketAddr>) -> bool {
+        let mut logged_senders = self.logged_senders.lock().unwrap_or_else(PoisonError::into_inner);
+        if logged_senders.len() >= LOGGED_SENDERS_MAX && !logged_senders.contains(&from) {
+            logged_senders.clear();
         }
-        strangers.insert(from)
+        logged_senders.insert(from)
     }
 }
 
@@ -144,13 +144,13 @@ mod tests {
     fn the_log_tells_of_a_connection_once() {
         let gate = ClusterGate::new(7);
         let port = |port: u16| Some(SocketAddr::from(([127, 0, 0, 1], port)));
-        assert!(gate.is_first_of(port(1)));
-        assert!(!gate.is_first_of(port(1)));
-        assert!(gate.is_first_of(port(2)));
-        assert!(!gate.is_first_of(port(1)));
-        for other in 0..2 * STRANGERS_MAX {
-            gate.is_first_of(port(other as u16));
-            assert!(gate.strangers.lock().unwrap().len() <= STRANGERS_MAX);
+        assert!(gate.is_first_rejection(port(1)));
+        assert!(!gate.is_first_rejection(port(1)));
+        assert!(gate.is_first_rejection(port(2)));
+        assert!(!gate.is_first_rejection(port(1)));
+        for other in 0..2 * LOGGED_SENDERS_MAX {
+            gate.is_first_rejection(port(other as u16));
+            assert!(gate.logged_senders.lock().unwrap().len() <= LOGGED_SENDERS_MAX);
         }
     }
 }

@@ -25,7 +25,7 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 const RECONNECT_MIN: Duration = Duration::from_millis(20);
 
 /// Why a connection ended.
-type Broken = String;
+type DisconnectReason = String;
 
 /// Sends the Raft messages in `queue` to the store `store_id` until the transport is dropped. Reconnects with
 /// a backoff whenever the connection fails.
@@ -44,7 +44,7 @@ pub(super) async fn run(shared: Arc<Shared>, store_id: u64, mut queue: Receiver)
                 broken
             }
             Err(broken) => {
-                shared.lose(&first);
+                shared.on_message_dropped(&first);
                 broken
             }
         };
@@ -56,19 +56,19 @@ pub(super) async fn run(shared: Arc<Shared>, store_id: u64, mut queue: Receiver)
         shared.reach.on_broken(store_id, &broken);
         shared.metrics.raft_breaks.add(1);
         // The store may have a new address.
-        shared.resolver.doubt(store_id);
+        shared.resolver.mark_stale(store_id);
         if let Some(store) = shared.store.get() {
             store.inbox.report_store_unreachable(store_id);
         }
         tokio::time::sleep(wait).await;
         wait = (wait * 2).min(shared.config.reconnect_max);
         // Drop the messages that were queued during the backoff, because they are stale.
-        queue.take_all().iter().for_each(|old| shared.lose(old));
+        queue.take_all().iter().for_each(|old| shared.on_message_dropped(old));
     }
 }
 
 /// Resolves the current address of `store_id`, and connects to it.
-pub(super) async fn connect(resolver: &Resolver, store_id: u64) -> Result<Channel, Broken> {
+pub(super) async fn connect(resolver: &Resolver, store_id: u64) -> Result<Channel, DisconnectReason> {
     let address = resolver.resolve(store_id).await;
     let address = address.map_err(|error| format!("cannot resolve the store's address: {error}"))?;
     let endpoint = resolver.security().endpoint(&address).map_err(|error| error.to_string())?;
@@ -88,7 +88,7 @@ async fn stream(
     channel: Channel,
     first: RaftMessage,
     queue: Receiver,
-) -> (Receiver, Broken) {
+) -> (Receiver, DisconnectReason) {
     let source = Arc::new(Mutex::new(Source { first: Some(first), queue: Some(queue) }));
     let mut client = TikvClient::new(channel).max_encoding_message_size(shared.config.message_bytes_max);
     let mut messages = rpc::streams::stream_of(shared.cluster_id, Outgoing(source.clone()));
@@ -105,7 +105,7 @@ async fn stream(
             sending.await
         }
     };
-    let broken = why(ended);
+    let broken = disconnect_reason(ended);
     let queue = lock(&source).queue.take();
     (queue.expect("the message queue is still there, because no other task takes it"), broken)
 }
@@ -139,7 +139,7 @@ fn lock(source: &Mutex<Source>) -> MutexGuard<'_, Source> {
     source.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn why<T>(ended: Result<T, tonic::Status>) -> Broken {
+fn disconnect_reason<T>(ended: Result<T, tonic::Status>) -> DisconnectReason {
     ended
         .err()
         .map_or_else(|| "the other store closed the stream".to_owned(), |status| status.message().to_owned())

@@ -130,7 +130,7 @@ impl FirstReleaseGate {
         // creates and destroys peers.
         let challenge = rpc::streams::stream_of(cluster::NO_CLUSTER, tokio_stream::once(challenge));
         let store_id = sender.store_id;
-        self.resolver.doubt(store_id);
+        self.resolver.mark_stale(store_id);
         let mut store = TikvClient::new(connection::connect(&self.resolver, store_id).await?);
         let sent = store.raft(challenge).await;
         sent.map_err(|_| format!("store {store_id} of this cluster does not accept protocol version 1"))?;

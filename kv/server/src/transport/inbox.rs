@@ -1,6 +1,6 @@
 //! The interface through which the transport delivers messages and reports to the raftstore.
 
-use kv::raftstore::peer_message::{NoPeerMessage, PeerMessage};
+use kv::raftstore::peer_message::{InvalidPeerMessage, PeerMessage};
 use raft::SnapshotStatus;
 use tonic::Status;
 
@@ -18,10 +18,10 @@ pub trait RaftInbox: Send + Sync {
 
 /// Returns the gRPC status for a rejected Raft message: `FailedPrecondition` if it is addressed to another
 /// store, and `InvalidArgument` if it is malformed.
-pub fn refusal(refused: &NoPeerMessage) -> Status {
+pub fn refusal(refused: &InvalidPeerMessage) -> Status {
     let why = refused.to_string();
     match refused {
-        NoPeerMessage::OtherStore { .. } => Status::failed_precondition(why),
-        NoPeerMessage::Incomplete(_) => Status::invalid_argument(why),
+        InvalidPeerMessage::OtherStore { .. } => Status::failed_precondition(why),
+        InvalidPeerMessage::Incomplete(_) => Status::invalid_argument(why),
     }
 }

@@ -52,7 +52,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use crate::metrics::Metrics;
 use crate::periodic::Periodic;
 use crate::resolver::Resolver;
-use reach::Reach;
+use reach::FailureTracker;
 use shared::{Attached, Lane, Shared, store_of};
 
 /// The gRPC transport to all other stores.
@@ -120,7 +120,7 @@ impl ServerTransport {
         metrics: Arc<Metrics>,
     ) -> io::Result<ServerTransport> {
         let runtime = Handle::current();
-        let (reach, store, vote_delay_ms) = (Reach::default(), OnceLock::new(), OnceLock::new());
+        let (reach, store, vote_delay_ms) = (FailureTracker::default(), OnceLock::new(), OnceLock::new());
         let shared = Shared { cluster_id, config, resolver, metrics, reach, store, vote_delay_ms, runtime };
         Ok(ServerTransport {
             shared: Arc::new(shared),
@@ -169,7 +169,7 @@ impl Transport for ServerTransport {
         }
         match self.queue_to(store_of(&message), Lane::of(&message)).send(message) {
             Ok(()) => metrics.raft_sent.add(1),
-            Err(lost) => self.shared.lose(&lost),
+            Err(lost) => self.shared.on_message_dropped(&lost),
         }
     }
 }

@@ -58,20 +58,20 @@ impl Receiver {
     /// Waits for the next message. Returns `None` after all senders have been dropped.
     pub(super) async fn recv(&mut self) -> Option<RaftMessage> {
         let message = self.queue.recv().await;
-        message.inspect(|message| self.took(message))
+        message.inspect(|message| self.on_dequeued(message))
     }
 
     /// Polls for the next message. Yields `None` after all senders have been dropped.
     pub(super) fn poll_recv(&mut self, context: &mut Context<'_>) -> Poll<Option<RaftMessage>> {
         let polled = self.queue.poll_recv(context);
-        polled.map(|message| message.inspect(|message| self.took(message)))
+        polled.map(|message| message.inspect(|message| self.on_dequeued(message)))
     }
 
     /// Removes and returns all queued messages.
     pub(super) fn take_all(&mut self) -> Vec<RaftMessage> {
         let mut all = Vec::new();
         while let Ok(message) = self.queue.try_recv() {
-            self.took(&message);
+            self.on_dequeued(&message);
             all.push(message);
         }
         all
@@ -82,7 +82,7 @@ impl Receiver {
         self.queue.is_closed()
     }
 
-    fn took(&self, message: &RaftMessage) {
+    fn on_dequeued(&self, message: &RaftMessage) {
         self.waiting.fetch_sub(bytes_of(message), Ordering::SeqCst);
     }
 }

@@ -20,37 +20,40 @@ pub(super) type PeerKey = (u64, u64);
 
 /// The recent delivery failures, by store and by peer.
 #[derive(Default)]
-pub(super) struct Reach(Mutex<Known>);
+pub(super) struct FailureTracker(Mutex<Failures>);
 
 #[derive(Default)]
-struct Known {
+struct Failures {
     stores: BTreeMap<u64, ThrottledLog>,
     reported: BTreeMap<PeerKey, Instant>,
     failed_snapshots: BTreeMap<PeerKey, u32>,
 }
 
-impl Reach {
+impl FailureTracker {
     /// Records that a connection to a store broke or could not be opened, and logs that at a limited rate.
     pub(super) fn on_broken(&self, store_id: u64, why: &str) {
         let mut known = self.lock();
-        let trouble = known.stores.entry(store_id).or_default();
+        let failure_log = known.stores.entry(store_id).or_default();
         let what = format!("store {store_id} cannot be reached");
-        if let Some(told) = trouble.on_failure(Instant::now(), &what, why) {
+        if let Some(told) = failure_log.on_failure(Instant::now(), &what, why) {
             log::warn!("{told}");
         }
     }
 
     /// Records that a store accepts messages, and logs the recovery if it was unreachable.
     pub(super) fn on_reached(&self, store_id: u64) {
-        let over =
-            self.lock().stores.get_mut(&store_id).and_then(|trouble| trouble.on_success(Instant::now()));
+        let over = self
+            .lock()
+            .stores
+            .get_mut(&store_id)
+            .and_then(|failure_log| failure_log.on_success(Instant::now()));
         if let Some(time) = over {
             log::info!("store {store_id} is reachable again after an outage of {time}");
         }
     }
 
     /// Returns whether to report `peer` as unreachable now, which is allowed once per `REPORT_EVERY`.
-    pub(super) fn is_to_be_reported(&self, peer: PeerKey, now: Instant) -> bool {
+    pub(super) fn should_report_unreachable(&self, peer: PeerKey, now: Instant) -> bool {
         let mut known = self.lock();
         let is_due = known.reported.get(&peer).is_none_or(|last| now.duration_since(*last) >= REPORT_EVERY);
         if is_due {
@@ -73,7 +76,7 @@ impl Reach {
         self.lock().failed_snapshots.remove(&peer);
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
+    fn lock(&self) -> MutexGuard<'_, Failures> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -84,7 +87,7 @@ mod tests {
 
     #[test]
     fn failed_snapshots_come_ever_more_slowly() {
-        let reach = Reach::default();
+        let reach = FailureTracker::default();
         let waits: Vec<u64> = (0..8).map(|_| reach.on_snapshot_failed((1, 2)).as_millis() as u64).collect();
         assert_eq!(waits, [250, 500, 1000, 2000, 4000, 8000, 8000, 8000]);
         reach.on_snapshot_sent((1, 2));
@@ -94,11 +97,11 @@ mod tests {
 
     #[test]
     fn a_storm_of_losses_is_reported_once() {
-        let reach = Reach::default();
+        let reach = FailureTracker::default();
         let began = Instant::now();
-        assert!(reach.is_to_be_reported((1, 2), began));
-        assert!(reach.is_to_be_reported((1, 3), began));
+        assert!(reach.should_report_unreachable((1, 2), began));
+        assert!(reach.should_report_unreachable((1, 3), began));
         let times = (1..=1000).map(|millis| began + Duration::from_millis(millis));
-        assert_eq!(times.filter(|now| reach.is_to_be_reported((1, 2), *now)).count(), 10);
+        assert_eq!(times.filter(|now| reach.should_report_unreachable((1, 2), *now)).count(), 10);
     }
 }

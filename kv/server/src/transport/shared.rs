@@ -10,7 +10,7 @@ use raft::SnapshotStatus;
 use tokio::runtime::Handle;
 
 use super::inbox::RaftInbox;
-use super::reach::Reach;
+use super::reach::FailureTracker;
 use crate::config::ServerConfig;
 use crate::metrics::Metrics;
 use crate::resolver::Resolver;
@@ -63,7 +63,7 @@ pub(super) struct Shared {
     pub(super) config: TransportConfig,
     pub(super) resolver: Resolver,
     pub(super) metrics: Arc<Metrics>,
-    pub(super) reach: Reach,
+    pub(super) reach: FailureTracker,
     pub(super) store: OnceLock<Attached>,
     /// The time in milliseconds for which this store's peers grant no vote after a message from a leader.
     /// Outgoing Raft streams announce this [vote delay](super::lease_gate).
@@ -84,11 +84,11 @@ impl Shared {
     /// If the message is an append, also tells Raft that the receiver is unreachable. Otherwise the leader
     /// would assume that the appended entries are still in flight. Other messages need no report, because
     /// Raft resends them by itself.
-    pub(super) fn lose(&self, lost: &RaftMessage) {
+    pub(super) fn on_message_dropped(&self, lost: &RaftMessage) {
         self.metrics.raft_dropped.add(1);
         let peer = (lost.region_id, peer_of(lost));
         if Lane::of(lost) == Lane::Bulk
-            && self.reach.is_to_be_reported(peer, Instant::now())
+            && self.reach.should_report_unreachable(peer, Instant::now())
             && let Some(store) = self.store.get()
         {
             store.inbox.report_unreachable(peer.0, peer.1);

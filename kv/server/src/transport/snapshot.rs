@@ -28,10 +28,10 @@ use crate::metrics::Metrics;
 /// reading the file slows down when HTTP/2 flow control blocks the connection.
 const CHUNKS_AHEAD: usize = 2;
 /// The receiver's timeout for the next chunk.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 /// The sender's timeout for the receiver to accept a chunk, and to verify the whole file. The receiver's disk
 /// may hang while its connection stays alive.
-const TAKEN_MAX: Duration = Duration::from_secs(60);
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends a snapshot message with its file, and reports the outcome to the raftstore.
 pub(super) async fn send(shared: Arc<Shared>, message: RaftMessage) {
@@ -65,15 +65,15 @@ async fn try_send(shared: &Shared, message: &RaftMessage) -> Result<(), String> 
     let store_id = store_of(message);
     let channel = connection::connect(&shared.resolver, store_id)
         .await
-        .inspect_err(|_| shared.resolver.doubt(store_id))?;
+        .inspect_err(|_| shared.resolver.mark_stale(store_id))?;
     let (chunks, receiver) = mpsc::channel(CHUNKS_AHEAD);
     let first = SnapshotChunk { message: Some(message.clone()), data: Bytes::new() };
     let reading = tokio::task::spawn_blocking({
         let (chunk_bytes, metrics) = (shared.config.chunk_bytes, shared.metrics.clone());
-        let take = move |chunk| match Handle::current().block_on(chunks.send_timeout(chunk, TAKEN_MAX)) {
+        let take = move |chunk| match Handle::current().block_on(chunks.send_timeout(chunk, ACCEPT_TIMEOUT)) {
             Ok(()) => Ok(true),
             Err(SendTimeoutError::Closed(_)) => Ok(false),
-            Err(SendTimeoutError::Timeout(_)) => Err(does_not_answer()),
+            Err(SendTimeoutError::Timeout(_)) => Err(timeout_error()),
         };
         move || read_chunks(file, first, chunk_bytes, &take, &metrics)
     });
@@ -84,15 +84,15 @@ async fn try_send(shared: &Shared, message: &RaftMessage) -> Result<(), String> 
     let (sent, read) = tokio::select! {
         // If the receiver aborts, the stream is dropped, which also stops the reader.
         sent = &mut sent => (sent, reading.await),
-        read = &mut reading => (tokio::time::timeout(TAKEN_MAX, sent).await.map_err(|_| does_not_answer())?, read),
+        read = &mut reading => (tokio::time::timeout(ACCEPT_TIMEOUT, sent).await.map_err(|_| timeout_error())?, read),
     };
     let read = read.map_err(|error| error.to_string())?;
     sent.map_err(|status| status.message().to_owned())?;
     read
 }
 
-fn does_not_answer() -> String {
-    format!("the other store has not responded for {} s", TAKEN_MAX.as_secs())
+fn timeout_error() -> String {
+    format!("the other store has not responded for {} s", ACCEPT_TIMEOUT.as_secs())
 }
 
 /// Feeds a snapshot to the callback `take`, which sends it chunk by chunk. `take` first receives the header
@@ -165,9 +165,10 @@ pub(crate) async fn receive_if(
 /// Waits for the next chunk of a snapshot. The wait has a timeout, because only a limited number of snapshot
 /// transfers may run at once, and a stalled one would block another.
 async fn next(chunks: &mut Streaming<SnapshotChunk>) -> Result<Option<SnapshotChunk>, Status> {
-    let silent =
-        |_| Status::deadline_exceeded(format!("received no snapshot chunk for {} s", SILENCE_MAX.as_secs()));
-    tokio::time::timeout(SILENCE_MAX, chunks.message()).await.map_err(silent)?
+    let silent = |_| {
+        Status::deadline_exceeded(format!("received no snapshot chunk for {} s", CHUNK_TIMEOUT.as_secs()))
+    };
+    tokio::time::timeout(CHUNK_TIMEOUT, chunks.message()).await.map_err(silent)?
 }
 
 fn snapshot_of(message: &RaftMessage) -> Option<&Snapshot> {

@@ -200,7 +200,7 @@ impl Stepper {
     /// Polls one batch of FSMs. Returns the address of each polled FSM, with the test messages that it
     /// received. Each message is represented by the number that the test gave it.
     pub(super) fn step(&mut self) -> Vec<(Address, Vec<u32>)> {
-        self.0.top_up();
+        self.0.refill();
         self.0.round();
         let polled = self.0.handler().take().into_iter().filter_map(|event| match event {
             Event::Polled(address, numbers) => Some((address, numbers)),

@@ -52,14 +52,14 @@ fn a_message_that_came_meanwhile_keeps_the_fsm_awake() {
 #[test]
 fn a_message_that_is_left_wakes_nobody_and_is_read_in_its_turn() {
     let mailbox = mailbox(1);
-    mailbox.leave(Order::Number(1)).unwrap();
-    mailbox.leave(Order::Number(2)).unwrap();
+    mailbox.push_without_waking(Order::Number(1)).unwrap();
+    mailbox.push_without_waking(Order::Number(2)).unwrap();
     let fsm = mailbox.force_send(Order::Number(3)).unwrap().expect("it still sleeps");
     assert_eq!(numbers(&mailbox, 9), [1, 2, 3]);
-    mailbox.leave(Order::Number(4)).unwrap();
+    mailbox.push_without_waking(Order::Number(4)).unwrap();
     assert!(mailbox.release(fsm, 0).is_some(), "it is awake, and reads what came before it sleeps");
     mailbox.close();
-    assert!(mailbox.leave(Order::Number(5)).is_err());
+    assert!(mailbox.push_without_waking(Order::Number(5)).is_err());
 }
 
 #[test]

@@ -22,7 +22,7 @@ fn a_round_has_its_order_and_control_goes_first() {
     router.send(1, Order::Number(6)).unwrap();
     router.send(2, Order::Number(7)).unwrap();
     router.send_control(Order::Number(8)).unwrap();
-    poller.0.top_up();
+    poller.0.refill();
     poller.0.round();
     let seen = poller.0.handler().take();
     let expected = [

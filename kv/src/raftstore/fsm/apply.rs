@@ -39,7 +39,7 @@ impl ApplyFsm {
                 apply.handle_committed_entries(ctx, term, entries);
                 apply.count_user_bytes(ctx);
             }
-            ApplyMsg::Report => apply.hurry(),
+            ApplyMsg::Report => apply.mark_report_urgent(),
             ApplyMsg::Abandon => apply.abandon_proposals(),
             ApplyMsg::Snapshot(task) => apply.handle_snapshot(ctx, task),
             ApplyMsg::Destroy => apply.handle_destroy(ctx),

@@ -24,12 +24,12 @@ pub struct RoundBudget {
     ///
     /// If it is still `false` at the next write to the Raft log, the peer is removed from the queue. Such a
     /// peer has been destroyed, or has moved to another thread.
-    has_first_come: bool,
+    is_head_active: bool,
     /// Whether the longest-waiting peer has used its exemption from the byte limit.
     ///
     /// Peers share a limit on the bytes that they handle between two writes to the Raft log. So that no peer
     /// starves, the longest-waiting peer may handle one message per write even if the limit is reached.
-    is_turn_over: bool,
+    has_head_used_exemption: bool,
 }
 
 impl RoundBudget {
@@ -39,14 +39,14 @@ impl RoundBudget {
             bytes_max,
             used: 0,
             waiting: VecDeque::new(),
-            has_first_come: false,
-            is_turn_over: false,
+            is_head_active: false,
+            has_head_used_exemption: false,
         }
     }
 
     /// Resets the count of handled bytes when the poller starts a new batch of peers.
     pub fn begin(&mut self) {
-        (self.used, self.has_first_come, self.is_turn_over) = (0, false, false);
+        (self.used, self.is_head_active, self.has_head_used_exemption) = (0, false, false);
     }
 
     /// Returns whether the region's peer may handle a message of `bytes` bytes now, and counts those bytes if
@@ -61,10 +61,10 @@ impl RoundBudget {
         if bytes == 0 {
             return true;
         }
-        let is_first = !self.is_turn_over && self.waiting.front() == Some(&region_id);
-        self.has_first_come |= is_first;
+        let is_first = !self.has_head_used_exemption && self.waiting.front() == Some(&region_id);
+        self.is_head_active |= is_first;
         if self.used < self.bytes_max || is_first {
-            self.is_turn_over |= is_first;
+            self.has_head_used_exemption |= is_first;
             self.waiting.retain(|waiting| *waiting != region_id);
             self.used = self.used.saturating_add(bytes);
             return true;
@@ -72,7 +72,7 @@ impl RoundBudget {
         if !has_taken && !self.waiting.contains(&region_id) {
             self.waiting.push_back(region_id);
         }
-        self.has_first_come |= self.waiting.front() == Some(&region_id);
+        self.is_head_active |= self.waiting.front() == Some(&region_id);
         false
     }
 
@@ -80,7 +80,7 @@ impl RoundBudget {
     /// by a round's byte limit wait in a queue for their turn. If the first of them did not ask again in this
     /// round, it has moved to another poller or was destroyed, so it is removed from the queue.
     pub fn end(&mut self) {
-        if !self.has_first_come {
+        if !self.is_head_active {
             self.waiting.pop_front();
         }
     }

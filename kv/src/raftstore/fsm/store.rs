@@ -13,7 +13,7 @@ use crate::raftstore::command::{AdminCommand, Command, CommandBody};
 use crate::raftstore::context::{SendError, StoreContext};
 use crate::raftstore::meta::region::find_peer;
 use crate::raftstore::msg::{Birth, Callback, CasualMsg, PeerMsg, RaftCommand, SignificantMsg, StoreMsg};
-use crate::raftstore::operation::create::{bring_to_life, create_by_message};
+use crate::raftstore::operation::create::{create_by_message, start_split_peers};
 use crate::raftstore::peer_message::PeerMessage;
 use crate::raftstore::task::SnapshotTask;
 use crate::raftstore::ticker::{StoreTick, Ticker};
@@ -44,7 +44,7 @@ impl StoreFsm {
     pub fn on_msg(&mut self, ctx: &StoreContext, message: StoreMsg) {
         match message {
             StoreMsg::RaftMessage(message) => StoreFsm::on_raft_message(ctx, message),
-            StoreMsg::Births(births) => StoreFsm::on_births(ctx, births),
+            StoreMsg::Births(births) => StoreFsm::on_create_split_peers(ctx, births),
             StoreMsg::Tick => self.on_tick(ctx),
             StoreMsg::StoreUnreachable { store_id } => self.on_store_unreachable(ctx, store_id),
             StoreMsg::Start { store } => {
@@ -67,15 +67,15 @@ impl StoreFsm {
         }
     }
 
-    fn on_births(ctx: &StoreContext, births: Vec<Birth>) {
-        if let Err(error) = bring_to_life(ctx, births) {
+    fn on_create_split_peers(ctx: &StoreContext, births: Vec<Birth>) {
+        if let Err(error) = start_split_peers(ctx, births) {
             ctx.fatal.stop(format!("cannot start the peers that a split created: {error}"));
         }
     }
 
     fn on_tick(&mut self, ctx: &StoreContext) {
         self.ticker.tick_clock();
-        ctx.disk.look();
+        ctx.disk.refresh_usage();
         if self.ticker.is_on_tick(StoreTick::SnapGc) {
             self.ticker.schedule(StoreTick::SnapGc, &ctx.config);
             let (now, keep_ms) = (ctx.clock.now(), ctx.config.snap_keep_ms);
@@ -87,7 +87,7 @@ impl StoreFsm {
         if self.ticker.is_on_tick(StoreTick::Sleepers) {
             self.ticker.schedule(StoreTick::Sleepers, &ctx.config);
             if ctx.config.hibernate_ticks > 0 {
-                StoreFsm::ask_sleepers(ctx);
+                StoreFsm::check_hibernating_peers(ctx);
             }
         }
         if ctx.config.consistency_check_ticks > 0 {
@@ -121,7 +121,7 @@ impl StoreFsm {
         }
     }
 
-    fn ask_sleepers(ctx: &StoreContext) {
+    fn check_hibernating_peers(ctx: &StoreContext) {
         let regions: Vec<u64> = ctx.lock_meta().regions().map(|region| region.id).collect();
         for region_id in regions {
             let message = PeerMsg::CasualMsg(CasualMsg::AskInSleep);
@@ -147,12 +147,13 @@ impl StoreFsm {
             return;
         }
         self.last_unreachable.insert(store_id, now);
-        let mates: Vec<(u64, u64)> = {
+        let remote_peers: Vec<(u64, u64)> = {
             let meta = ctx.lock_meta();
-            let mate = |region: &Arc<Region>| find_peer(region, store_id).map(|peer| (region.id, peer.id));
-            meta.regions().filter_map(mate).collect()
+            let remote_peer =
+                |region: &Arc<Region>| find_peer(region, store_id).map(|peer| (region.id, peer.id));
+            meta.regions().filter_map(remote_peer).collect()
         };
-        for (region_id, to_peer_id) in mates {
+        for (region_id, to_peer_id) in remote_peers {
             let message = PeerMsg::SignificantMsg(SignificantMsg::Unreachable { to_peer_id });
             if ctx.mailboxes.force_send_peer(region_id, message).is_err() {
                 log::debug!(

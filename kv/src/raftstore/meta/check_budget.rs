@@ -56,12 +56,12 @@ pub struct CheckBudget {
     in_progress: usize,
     /// Regions that are due for a consistency check, in the order of their requests.
     queue: VecDeque<RegionId>,
-    regions: BTreeMap<RegionId, Share>,
+    regions: BTreeMap<RegionId, RegionQuota>,
 }
 
 /// The rate limiter's state for one region: when it may be checked next, and whether it is queued.
 #[derive(Debug, Default)]
-struct Share {
+struct RegionQuota {
     /// Earliest time of the region's next consistency check.
     not_before: Micros,
     is_queued: bool,

@@ -15,18 +15,18 @@ use crate::raftstore::peer_message::PeerMessage;
 /// 3. This store catches up from a snapshot taken before the split, and then applies the split.
 ///
 /// The split must then initialize the existing peer, because a fresh one would forget that peer's vote. So
-/// the apply FSM first marks the peer as needed by the split ([`Newcomers::begin_birth`]). A marked peer
-/// cannot be destroyed ([`Newcomers::begin_end`]).
+/// the apply FSM first marks the peer as needed by the split ([`UninitializedPeers::try_begin_split`]). A marked peer
+/// cannot be destroyed ([`UninitializedPeers::begin_end`]).
 #[derive(Debug, Default)]
-pub struct Newcomers {
-    peers: BTreeMap<RegionId, Newcomer>,
+pub struct UninitializedPeers {
+    peers: BTreeMap<RegionId, UninitializedPeer>,
     /// Buffered vote requests, oldest first. The oldest is dropped when the buffer is full, because
     /// candidates retry.
     votes: VecDeque<Box<PeerMessage>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Newcomer {
+struct UninitializedPeer {
     peer_id: u64,
     stage: Stage,
 }
@@ -46,10 +46,10 @@ enum Stage {
 /// Maximum number of buffered vote requests. It is enough for all new regions of several concurrent splits.
 const VOTES_MAX: usize = 256;
 
-impl Newcomers {
+impl UninitializedPeers {
     /// Registers an uninitialized peer that a Raft message is creating.
     pub fn add(&mut self, region_id: RegionId, peer_id: u64) {
-        self.peers.insert(region_id, Newcomer { peer_id, stage: Stage::Waits });
+        self.peers.insert(region_id, UninitializedPeer { peer_id, stage: Stage::Waits });
     }
 
     /// Removes the region's peer from this list of uninitialized peers, because it has been initialized or
@@ -66,7 +66,7 @@ impl Newcomers {
     /// Reserves the uninitialized peer `peer_id` for a region split that is about to create the same peer, so
     /// that it is not destroyed meanwhile. Returns `false` if the split must skip the peer, because a newer
     /// peer of the region exists on this store or the peer is being destroyed.
-    pub fn begin_birth(&mut self, region_id: RegionId, peer_id: u64) -> bool {
+    pub fn try_begin_split(&mut self, region_id: RegionId, peer_id: u64) -> bool {
         match self.peers.get_mut(&region_id) {
             None => true,
             Some(known) if known.peer_id == peer_id && known.stage != Stage::Ends => {
@@ -82,13 +82,13 @@ impl Newcomers {
     /// A Raft message can create an empty peer before this store has applied the split that creates the
     /// region. The split later gives that peer its key range and data. The result can be `true` before the
     /// peer itself has been notified.
-    pub fn is_born(&self, region_id: RegionId) -> bool {
+    pub fn is_initialized_by_split(&self, region_id: RegionId) -> bool {
         self.peers.get(&region_id).is_some_and(|known| known.stage == Stage::IsBorn)
     }
 
     /// Marks the region's uninitialized peer as being destroyed. Returns `false` if the peer must be kept,
     /// because a region split is about to give it its range and data.
-    pub fn begin_end(&mut self, region_id: RegionId) -> bool {
+    pub fn try_begin_destroy(&mut self, region_id: RegionId) -> bool {
         let Some(known) = self.peers.get_mut(&region_id) else { return true };
         if known.stage == Stage::IsBorn {
             return false;
@@ -99,7 +99,7 @@ impl Newcomers {
 
     /// Buffers a vote request for a peer that a split will soon create on this store. If the request were
     /// dropped, the new region might have to wait for another election.
-    pub fn keep_vote(&mut self, message: Box<PeerMessage>) {
+    pub fn buffer_vote(&mut self, message: Box<PeerMessage>) {
         if self.votes.len() == VOTES_MAX {
             self.votes.pop_front();
         }
@@ -115,21 +115,24 @@ impl Newcomers {
     }
 }
 
+#[doc(hidden)]
+pub use self::UninitializedPeers as Newcomers;
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_split_and_an_end_do_not_overtake_each_other() {
-        let mut newcomers = Newcomers::default();
-        assert!(newcomers.begin_birth(2, 20) && newcomers.begin_end(2), "nobody is here");
+        let mut newcomers = UninitializedPeers::default();
+        assert!(newcomers.try_begin_split(2, 20) && newcomers.try_begin_destroy(2), "nobody is here");
         newcomers.add(2, 20);
-        assert!(!newcomers.begin_birth(2, 21), "a later peer is here");
-        assert!(newcomers.begin_birth(2, 20));
-        assert!(newcomers.is_born(2) && !newcomers.begin_end(2));
+        assert!(!newcomers.try_begin_split(2, 21), "a later peer is here");
+        assert!(newcomers.try_begin_split(2, 20));
+        assert!(newcomers.is_initialized_by_split(2) && !newcomers.try_begin_destroy(2));
         newcomers.forget(2);
         newcomers.add(2, 22);
-        assert!(newcomers.begin_end(2) && newcomers.begin_end(2));
-        assert!(!newcomers.begin_birth(2, 22));
+        assert!(newcomers.try_begin_destroy(2) && newcomers.try_begin_destroy(2));
+        assert!(!newcomers.try_begin_split(2, 22));
     }
 }

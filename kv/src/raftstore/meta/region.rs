@@ -125,7 +125,7 @@ pub fn describe_peers(region: &Region) -> String {
 /// applied.
 ///
 /// The store must remember which peer it destroyed. The tombstone stores `ended` in the region's peer list
-/// for that purpose only, and not as a member. [`take_ended`] takes it out again.
+/// for that purpose only, and not as a member. [`take_destroyed_peer`] takes it out again.
 pub fn tombstone(mut region: Region, ended: Peer, applied: Option<RaftTruncatedState>) -> RegionLocalState {
     region.peers.retain(|peer| peer.store_id != ended.store_id);
     region.peers.push(ended);
@@ -138,7 +138,7 @@ pub fn tombstone(mut region: Region, ended: Peer, applied: Option<RaftTruncatedS
 /// A tombstone records the destroyed peer as an extra item in the region's peer list. This function removes
 /// that item, so that only real members remain. Returns the destroyed peer's id, or 0 if there is no such
 /// item.
-pub fn take_ended(region: &mut Region, store_id: StoreId) -> u64 {
+pub fn take_destroyed_peer(region: &mut Region, store_id: StoreId) -> u64 {
     let ended = find_peer(region, store_id).map_or(0, |peer| peer.id);
     region.peers.retain(|peer| peer.store_id != store_id);
     ended
@@ -159,3 +159,6 @@ pub fn is_initial_msg(message: &Message) -> bool {
 pub fn is_vote_msg(message: &Message) -> bool {
     matches!(message.msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestPreVote)
 }
+
+#[doc(hidden)]
+pub use self::take_destroyed_peer as take_ended;

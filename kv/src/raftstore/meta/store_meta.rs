@@ -9,7 +9,7 @@ use bytes::Bytes;
 use proto::metapb::{Peer, Region, RegionEpoch};
 
 use super::check_budget::CheckBudget;
-use super::newcomers::Newcomers;
+use super::newcomers::UninitializedPeers;
 use super::region::{find_peer, find_peer_by_id, ranges_overlap};
 use crate::clock::Micros;
 use crate::raftstore::{Error, RegionId, Result, StoreId};
@@ -46,12 +46,12 @@ pub struct ReadDelegate {
 #[derive(Debug, Default)]
 pub struct StoreMeta {
     /// The initialized regions on this store, by id.
-    regions: BTreeMap<RegionId, Known>,
+    regions: BTreeMap<RegionId, RegionEntry>,
     /// The range index, which maps each region's start key to its id.
     ranges: BTreeMap<Bytes, RegionId>,
     /// The uninitialized peers, which a Raft message has created and which know neither their range nor their
     /// members.
-    pub newcomers: Newcomers,
+    pub newcomers: UninitializedPeers,
     /// The store's rate limiter for consistency checks, with the queue of regions that wait for one.
     pub(crate) checks: CheckBudget,
     /// The key ranges that are reserved for snapshots which were accepted but are not installed yet. Each is
@@ -61,7 +61,7 @@ pub struct StoreMeta {
 }
 
 #[derive(Debug)]
-struct Known {
+struct RegionEntry {
     region: Arc<Region>,
     /// Raft id of the region's leader, as last recorded by this store's peer of the region. `Some(0)` means
     /// that the peer knows no leader, and `None` that it has recorded nothing yet.
@@ -130,7 +130,7 @@ impl StoreMeta {
         assert!(other.is_none(), "the key ranges of regions {other:?} and {} overlap", region.id);
         self.ranges.insert(region.start_key.clone(), region.id);
         let leader_id = self.regions.get(&region.id).and_then(|known| known.leader_id);
-        self.regions.insert(region.id, Known { region, leader_id, reader: None });
+        self.regions.insert(region.id, RegionEntry { region, leader_id, reader: None });
     }
 
     /// Removes a region and all state that is kept for it.
@@ -228,7 +228,7 @@ impl StoreMeta {
     }
 
     /// Returns the leader's published state for lease reads of a region, even if its lease has expired.
-    pub fn any_reader(&self, region_id: RegionId) -> Option<&ReadDelegate> {
+    pub fn reader_even_if_expired(&self, region_id: RegionId) -> Option<&ReadDelegate> {
         self.regions.get(&region_id)?.reader.as_ref()
     }
 
@@ -269,7 +269,8 @@ impl StoreMeta {
         epoch: Option<RegionEpoch>,
         store_id: StoreId,
     ) -> Result<Option<Arc<Region>>> {
-        let Some(Known { region, leader_id: Some(leader_id), .. }) = self.regions.get(&region_id) else {
+        let Some(RegionEntry { region, leader_id: Some(leader_id), .. }) = self.regions.get(&region_id)
+        else {
             return Ok(None);
         };
         if find_peer(region, store_id).is_none_or(|own| own.id != *leader_id) {

@@ -188,7 +188,7 @@ impl Peer {
             // the removed peer.
             self.peer_cache.remove(peer.id);
             if peer.id == self.peer_id() {
-                self.begin_to_leave();
+                self.mark_pending_remove();
             }
         }
     }
@@ -210,7 +210,7 @@ impl Apply {
         // The applied index does not include the current entry yet.
         let index = self.applied_index() + 1;
         let response = ChangePeerResponse { region: Some(Region::clone(&region)) };
-        self.follow_up(ExecResult::ChangePeer { index, change, region });
+        self.push_exec_result(ExecResult::ChangePeer { index, change, region });
         let change_peer = Some(response);
         Ok(AdminResponse { change_peer, ..cmd_resp::empty_admin(AdminCmdType::ChangePeer) })
     }

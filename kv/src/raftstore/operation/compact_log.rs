@@ -85,13 +85,13 @@ impl Peer {
     /// cache. The leader also proposes a compaction if one is due, and schedules the next tick.
     pub fn on_raft_gc_log_tick(&mut self, ctx: &StoreContext) {
         let log = self.log_extent(ctx);
-        self.catching_up.on_look(log.applied_index);
+        self.catching_up.on_log_gc_tick(log.applied_index);
         if !self.is_leader() {
             return self.mut_store().compact_cache_to(log.applied_index + 1);
         }
         self.mut_store().compact_cache_to(log.replicated_index.min(log.applied_index) + 1);
         self.ticker.schedule(PeerTick::RaftLogGc, &ctx.config);
-        if self.handed.asked_compaction(self.term()) > self.get_store().truncated_index() {
+        if self.handed.proposed_compact_index(self.term()) > self.get_store().truncated_index() {
             // A compaction is pending. Its bytes still count, and would wrongly trigger another one.
             return;
         }
@@ -100,7 +100,7 @@ impl Peer {
         let before = self.raft_group.last_index();
         self.propose_own(ctx, AdminCommand::CompactLog(LogId { term, index }));
         if self.raft_group.last_index() > before {
-            self.handed.ask_compaction(self.term(), index);
+            self.handed.on_compaction_proposed(self.term(), index);
         }
     }
 
@@ -113,7 +113,7 @@ impl Peer {
         let last_free_index = self.last_free_index(ctx);
         let store = self.get_store();
         // Treat a compaction proposed in this term as done. Proposing it again would only lengthen the log.
-        let compacting = self.handed.asked_compaction(self.term());
+        let compacting = self.handed.proposed_compact_index(self.term());
         let matched = |id: u64| self.raft_group.progress(id).map_or(0, |progress| progress.matched);
         LogExtent {
             first_index: store.truncated_index().max(compacting) + 1,
@@ -157,7 +157,7 @@ impl Peer {
 
 impl Apply {
     /// Sets the truncated state to `last`, the last entry to discard, and reports the compaction to the peer
-    /// FSM (`follow_up`). Does nothing if the log is already compacted that far, because the truncated index
+    /// FSM (`push_exec_result`). Does nothing if the log is already compacted that far, because the truncated index
     /// must never decrease.
     ///
     /// # Errors
@@ -175,7 +175,7 @@ impl Apply {
             )));
         }
         self.set_truncated(RaftTruncatedState { index: last.index, term: last.term });
-        self.follow_up(ExecResult::CompactLog {
+        self.push_exec_result(ExecResult::CompactLog {
             first_index: truncated.index + 1,
             truncated_index: last.index,
         });

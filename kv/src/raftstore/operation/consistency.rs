@@ -263,7 +263,7 @@ impl Apply {
     /// # Errors
     /// Never fails. It returns a `Result` to match the other admin command handlers.
     pub fn exec_verify_hash(&mut self, index: u64, hash: Bytes) -> Result<AdminResponse> {
-        self.follow_up(ExecResult::VerifyHash { index, hash });
+        self.push_exec_result(ExecResult::VerifyHash { index, hash });
         let verify_hash = Some(VerifyHashResponse {});
         Ok(AdminResponse { verify_hash, ..cmd_resp::empty_admin(AdminCmdType::VerifyHash) })
     }

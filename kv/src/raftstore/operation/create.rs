@@ -32,7 +32,7 @@ use proto::raft_serverpb::{PeerState, RaftMessage, RaftTruncatedState};
 use crate::raftstore::context::{SendError, StoreContext};
 use crate::raftstore::error::Result;
 use crate::raftstore::meta::region::{
-    find_peer_by_id, is_epoch_stale, is_initial_msg, is_vote_msg, take_ended,
+    find_peer_by_id, is_epoch_stale, is_initial_msg, is_vote_msg, take_destroyed_peer,
 };
 use crate::raftstore::meta::states;
 use crate::raftstore::msg::{ApplyMsg, Birth, CasualMsg, PeerMsg};
@@ -51,20 +51,20 @@ pub fn create_by_message(ctx: &StoreContext, message: Box<PeerMessage>) -> Resul
         if state.state() != PeerState::Tombstone {
             // A split has just created the region, and its peer is about to be started.
             if is_vote_msg(content) {
-                ctx.lock_meta().newcomers.keep_vote(message);
+                ctx.lock_meta().newcomers.buffer_vote(message);
             }
             return Ok(());
         }
         let mut region = state.region.unwrap_or_default();
         // Compare peer ids to see whether the message is for the destroyed peer. Epochs cannot show that,
         // because such a message may carry the epoch of the removal.
-        if peer.id <= take_ended(&mut region, ctx.store_id) {
+        if peer.id <= take_destroyed_peer(&mut region, ctx.store_id) {
             let epoch = region.region_epoch.unwrap_or_default();
             log::debug!("region {region_id}: dropped a message for destroyed peer {}", peer.id);
-            if is_vote_msg(content) && is_stranger(&message, &region) {
-                tell_gone(ctx, &message, epoch);
+            if is_vote_msg(content) && is_from_removed_peer(&message, &region) {
+                send_tombstone(ctx, &message, epoch);
             } else if let Some(applied) = state.applied {
-                tell_applied(ctx, &message, epoch, applied);
+                reject_vote_for_destroyed_peer(ctx, &message, epoch, applied);
             }
             return Ok(());
         }
@@ -96,7 +96,7 @@ pub fn create_by_message(ctx: &StoreContext, message: Box<PeerMessage>) -> Resul
             );
             if is_vote_msg(content) {
                 // Most likely, this store has not yet applied the split that separates the two regions.
-                meta.newcomers.keep_vote(message);
+                meta.newcomers.buffer_vote(message);
             }
             return Ok(());
         }
@@ -117,10 +117,10 @@ pub fn create_by_message(ctx: &StoreContext, message: Box<PeerMessage>) -> Resul
 ///
 /// # Errors
 /// The errors of [`Peer::new`].
-pub fn bring_to_life(ctx: &StoreContext, births: Vec<Birth>) -> Result<()> {
+pub fn start_split_peers(ctx: &StoreContext, births: Vec<Birth>) -> Result<()> {
     for Birth { region, campaigns } in births {
         let region_id = region.id;
-        let own = Peer::find_own(&region, ctx.store_id)?;
+        let own = Peer::find_local_peer(&region, ctx.store_id)?;
         // A Raft message may have created the peer already. Reuse it, because it must not forget a vote that
         // it cast.
         if let Err(SendError::Disconnected(_)) =
@@ -145,7 +145,7 @@ pub fn bring_to_life(ctx: &StoreContext, births: Vec<Birth>) -> Result<()> {
 
 /// Returns whether `message` comes from a removed peer: its epoch is stale, and its sender is not a member of
 /// `region`. Returns `false` if the members of `region` are not known yet.
-pub fn is_stranger(message: &PeerMessage, region: &Region) -> bool {
+pub fn is_from_removed_peer(message: &PeerMessage, region: &Region) -> bool {
     !region.peers.is_empty()
         && is_epoch_stale(&message.epoch, &region.region_epoch.unwrap_or_default())
         && find_peer_by_id(region, message.from.id).is_none()
@@ -153,7 +153,7 @@ pub fn is_stranger(message: &PeerMessage, region: &Region) -> bool {
 
 /// Sends a tombstone message to the sender of `message`. It tells the sender that it is not a member of the
 /// region as of `epoch`, so that it destroys itself.
-pub fn tell_gone(ctx: &StoreContext, message: &PeerMessage, epoch: RegionEpoch) {
+pub fn send_tombstone(ctx: &StoreContext, message: &PeerMessage, epoch: RegionEpoch) {
     log::info!("region {}: notifying peer {} that it was removed", message.region_id, message.from.id);
     ctx.transport.send(RaftMessage {
         region_id: message.region_id,
@@ -171,7 +171,12 @@ pub fn tell_gone(ctx: &StoreContext, message: &PeerMessage, epoch: RegionEpoch) 
 /// From that index, the candidate learns that the entry which removed the destroyed peer is committed, and
 /// stops needing that peer's vote. If the region had only two voters, the candidate has no other way to learn
 /// this, and would campaign forever.
-fn tell_applied(ctx: &StoreContext, message: &PeerMessage, epoch: RegionEpoch, applied: RaftTruncatedState) {
+fn reject_vote_for_destroyed_peer(
+    ctx: &StoreContext,
+    message: &PeerMessage,
+    epoch: RegionEpoch,
+    applied: RaftTruncatedState,
+) {
     let PeerContent::Raft(request) = &message.content else { return };
     let (msg_type, term) = match request.msg_type() {
         MessageType::MsgRequestVote => (MessageType::MsgRequestVoteResponse, request.term),
@@ -210,8 +215,9 @@ impl Peer {
     ///
     /// Raft state that has changed since the peer last persisted a `Ready` is discarded. That is safe,
     /// because no message that depends on it has been sent.
-    pub fn on_born(&mut self, ctx: &StoreContext, region: &Region) {
-        let reborn = Peer::find_own(region, ctx.store_id).and_then(|own| Peer::new(ctx, region.clone(), own));
+    pub fn initialize_from_split(&mut self, ctx: &StoreContext, region: &Region) {
+        let reborn =
+            Peer::find_local_peer(region, ctx.store_id).and_then(|own| Peer::new(ctx, region.clone(), own));
         match reborn {
             Ok(peer) => *self = peer,
             Err(error) => {
@@ -229,3 +235,8 @@ impl Peer {
         self.on_start(ctx);
     }
 }
+
+#[doc(hidden)]
+pub use self::{
+    is_from_removed_peer as is_stranger, send_tombstone as tell_gone, start_split_peers as bring_to_life,
+};

@@ -33,19 +33,19 @@ use crate::raftstore::task::RegionTask;
 impl Peer {
     /// Starts the shutdown of a peer that has applied its own removal. The peer sends its remaining messages,
     /// and is then destroyed.
-    pub fn begin_to_leave(&mut self) {
-        self.life.leave();
+    pub fn mark_pending_remove(&mut self) {
+        self.life.mark_removed();
     }
 
     /// Starts the first phase of destroying this peer. The peer stops taking part in Raft, rejects its
     /// pending reads, and asks its apply FSM to stop.
     pub fn begin_destroy(&mut self, ctx: &StoreContext) {
-        if self.life.has_begun_to_end() || !ctx.lock_meta().newcomers.begin_end(self.region_id()) {
+        if self.life.has_begun_destroy() || !ctx.lock_meta().newcomers.try_begin_destroy(self.region_id()) {
             return;
         }
         log::info!("{} is being destroyed, because it was removed from the region", self.tag());
-        self.life.begin_end();
-        self.fall_silent(ctx);
+        self.life.begin_destroy();
+        self.stop_serving(ctx);
         self.mut_store().cancel_applying_snap();
         if ctx.mailboxes.force_send_apply(self.region_id(), ApplyMsg::Destroy).is_err() {
             // The store is stopping, or the apply FSM does not exist.
@@ -56,7 +56,7 @@ impl Peer {
 
     /// Stops this peer from serving requests: revokes its lease and rejects its pending reads. Also passes
     /// the callbacks of newly proposed commands to the apply FSM, which completes them when it stops.
-    pub(super) fn fall_silent(&mut self, ctx: &StoreContext) {
+    pub(super) fn stop_serving(&mut self, ctx: &StoreContext) {
         self.lease.revoke(ctx, self.region_id());
         let gone = Error::RegionNotFound(self.region_id());
         for read in self.pending_reads.take_all() {
@@ -67,8 +67,8 @@ impl Peer {
 
     /// Starts to destroy a peer that has applied its own removal, once Raft has nothing left to send or
     /// persist.
-    pub fn maybe_leave(&mut self, ctx: &StoreContext) {
-        if self.life.is_leaving() && !self.raft_group.has_ready() {
+    pub fn destroy_if_removed(&mut self, ctx: &StoreContext) {
+        if self.life.is_pending_remove() && !self.raft_group.has_ready() {
             self.begin_destroy(ctx);
         }
     }
@@ -76,7 +76,7 @@ impl Peer {
     /// Handles the apply FSM's confirmation that it has stopped.
     pub fn on_apply_destroyed(&mut self, ctx: &StoreContext) {
         log::info!("{} applies no more log entries: it is being destroyed or halted", self.tag());
-        self.life.on_apply_ended();
+        self.life.on_apply_stopped();
         if self.life.is_halted() {
             self.finish_halt(ctx);
         }
@@ -95,15 +95,15 @@ impl Peer {
     /// The tombstone is fsynced to kvdb before the log is deleted from raftdb. If the store crashes in
     /// between, the next start finds the tombstone and deletes the log. That start also deletes the region's
     /// data, which no longer belongs to any region.
-    pub fn collect_end(&mut self, ctx: &StoreContext, writes: &mut RoundWrites) -> bool {
-        if self.life.speaks() {
+    pub fn collect_destroy_writes(&mut self, ctx: &StoreContext, writes: &mut RoundWrites) -> bool {
+        if self.life.handles_ready() {
             return false;
         }
         // The region worker or the apply FSM wakes this peer when it has stopped.
-        if !self.life.may_fade() || !self.mut_store().cancel_applying_snap() {
+        if !self.life.can_write_tombstone() || !self.mut_store().cancel_applying_snap() {
             return true;
         }
-        let applied = match self.forget_states(ctx, writes) {
+        let applied = match self.delete_persisted_states(ctx, writes) {
             Ok(applied) => applied,
             Err(error) => {
                 ctx.fatal.stop(format!("{} cannot delete its persisted state: {error}", self.tag()));
@@ -112,13 +112,13 @@ impl Peer {
         };
         let tombstone = tombstone(Region::clone(self.region()), self.peer(), applied);
         writes.kv.put_msg(Cf::Raft, keys::region_state_key(self.region_id()), &tombstone);
-        self.life.fade();
+        self.life.on_tombstone_queued();
         true
     }
 
     /// Adds the deletion of the peer's log and persisted states to `writes`, but keeps its term and vote.
     /// Returns the index and term of the last applied entry.
-    fn forget_states(
+    fn delete_persisted_states(
         &self,
         ctx: &StoreContext,
         writes: &mut RoundWrites,
@@ -134,13 +134,13 @@ impl Peer {
     ///
     /// Returns whether the peer is out of service, because it is halted or being destroyed. If so, the caller
     /// must not process the peer's `Ready`.
-    pub fn finish_end(&mut self, ctx: &StoreContext) -> bool {
-        if self.life.speaks() {
+    pub fn finish_destroy(&mut self, ctx: &StoreContext) -> bool {
+        if self.life.handles_ready() {
             return false;
         }
         // This must run only once. Another region may take the range while messages still arrive for this
         // peer.
-        if self.life.maybe_finish() {
+        if self.life.maybe_finish_destroy() {
             let (region_id, peer_id) = (self.region_id(), self.peer_id());
             if self.get_store().is_initialized() {
                 let region = self.region();

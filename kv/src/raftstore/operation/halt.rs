@@ -36,7 +36,7 @@ impl Peer {
     pub(super) fn halt(&mut self, ctx: &StoreContext, index: u64) {
         self.life.halt();
         self.unreported_halt = Some(index);
-        self.fall_silent(ctx);
+        self.stop_serving(ctx);
         ctx.lock_meta().set_leader(self.region_id(), raft::NONE);
         if ctx.mailboxes.force_send_apply(self.region_id(), ApplyMsg::Destroy).is_err() {
             log::debug!("{} cannot send to its apply FSM, which has stopped", self.tag());
@@ -53,7 +53,7 @@ impl Peer {
             return ctx.fatal.stop(format!("{} cannot be marked as corrupt: {error}", self.tag()));
         }
         self.log_halted(ctx);
-        self.tell_status(ctx);
+        self.report_changed_status(ctx);
         ctx.observer.on_event(StoreEvent::ReplicaDiffers { region_id, peer_id, index });
     }
 

@@ -20,19 +20,19 @@ impl Peer {
     /// Starts a leader transfer before a shutdown, if this peer is the leader and there is another voter.
     /// Raft gives the target one election timeout to take over. After that, the next call chooses another
     /// target.
-    pub fn on_hand_over(&mut self) {
+    pub fn transfer_leader_for_shutdown(&mut self) {
         let transferee = self.raft_group.transferee();
         if !self.is_leader() || transferee != raft::NONE {
             return;
         }
-        let Some(heir) = self.choose_heir() else { return };
-        self.hand_over_to(heir);
+        let Some(heir) = self.choose_transfer_target() else { return };
+        self.transfer_for_shutdown_to(heir);
     }
 
     /// Starts to transfer the leadership to the voter `target`, because this store is about to shut down.
-    pub(super) fn hand_over_to(&mut self, target: u64) {
+    pub(super) fn transfer_for_shutdown_to(&mut self, target: u64) {
         log::info!("{} transfers leadership to peer {target}, because its store is stopping", self.tag());
-        self.heirs.record(target);
+        self.transfer_targets.record(target);
         self.raft_group.transfer_leader(target);
     }
 
@@ -40,10 +40,10 @@ impl Peer {
     /// already tried are skipped until it has tried them all. Prefers voters that are keeping up (Raft's
     /// `Replicate` state), and among them the one with the longest log. Returns `None` if this peer is the
     /// only voter.
-    fn choose_heir(&mut self) -> Option<u64> {
+    fn choose_transfer_target(&mut self) -> Option<u64> {
         let others: Vec<u64> =
             self.raft_group.conf_state().voters.into_iter().filter(|id| *id != self.peer_id()).collect();
-        self.heirs.ask(&others, |id| {
+        self.transfer_targets.pick_next(&others, |id| {
             let known = self.raft_group.progress(id);
             known.map(|known| (known.state == ProgressState::Replicate, known.matched))
         })
@@ -51,10 +51,10 @@ impl Peer {
 
     /// Returns the target of the leader transfer that is in progress because the store is stopping, if there
     /// is one.
-    pub fn heir(&self) -> Option<metapb::Peer> {
+    pub fn shutdown_transfer_target(&self) -> Option<metapb::Peer> {
         let transferee = self.raft_group.transferee();
-        let is_heir = transferee != raft::NONE && self.heirs.was_asked(transferee);
-        if is_heir { self.get_peer_from_cache(transferee) } else { None }
+        let is_for_shutdown = transferee != raft::NONE && self.transfer_targets.was_tried(transferee);
+        if is_for_shutdown { self.get_peer_from_cache(transferee) } else { None }
     }
 
     /// Checks that this peer is not transferring leadership before a shutdown. Such a leader only redirects
@@ -62,8 +62,8 @@ impl Peer {
     ///
     /// # Errors
     /// `NotLeader`, which names the transfer target as the leader.
-    pub fn check_not_handing_over(&self) -> Result<(), Error> {
-        match self.heir() {
+    pub fn check_no_shutdown_transfer(&self) -> Result<(), Error> {
+        match self.shutdown_transfer_target() {
             None => Ok(()),
             leader => Err(Error::NotLeader { region_id: self.region_id(), leader }),
         }

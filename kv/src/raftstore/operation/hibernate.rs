@@ -9,7 +9,7 @@
 //!
 //! A hibernating peer, even a former leader, that was removed during a network partition is not notified by
 //! any other peer. So hibernating leaders, and followers whose leader is silent, periodically ask the
-//! scheduler whether they are still members, without waking up ([`Peer::ask_in_sleep`]).
+//! scheduler whether they are still members, without waking up ([`Peer::on_hibernation_check`]).
 //!
 //! # Safety
 //! Raft's logical clock stops in a hibernating peer. So the peer starts no election, and the period in which
@@ -45,9 +45,9 @@ impl Peer {
         if ctx.config.hibernate_ticks == 0 {
             return true;
         }
-        let is_quiet = self.is_leader()
-            && self.is_quiet()
-            && self.all_hold_the_log()
+        let is_idle = self.is_leader()
+            && self.is_idle()
+            && self.are_followers_caught_up()
             && !self.has_log_to_compact(ctx)
             && !self.has_idle_log_to_compact(ctx)
             && !self.size.is_being_measured()
@@ -57,8 +57,12 @@ impl Peer {
         // A leader sends no heartbeats while it waits for confirmations. It must stop waiting before a
         // follower that is still awake times out.
         let wait_ticks = (ctx.config.raft_election_timeout_ticks / 3).min(ctx.config.hibernate_ticks);
-        let limit = if self.hibernation.is_asking() { wait_ticks } else { ctx.config.hibernate_ticks };
-        if self.hibernation.on_tick(is_quiet, limit) {
+        let limit = if self.hibernation.is_awaiting_confirmations() {
+            wait_ticks
+        } else {
+            ctx.config.hibernate_ticks
+        };
+        if self.hibernation.on_tick(is_idle, limit) {
             // A hibernating region runs no split check, so it must not leave one undone.
             if self.start_size_check(ctx) {
                 self.hibernation = Hibernation::default();
@@ -67,9 +71,9 @@ impl Peer {
             if self.others().is_empty() {
                 self.hibernation.sleep();
             }
-            self.ask_to_sleep(ctx);
+            self.send_hibernate_requests(ctx);
         }
-        !self.hibernation.is_asking()
+        !self.hibernation.is_awaiting_confirmations()
     }
 
     /// Wakes the region's other peers, which may be hibernating, if this peer is a learner that knows no
@@ -79,7 +83,9 @@ impl Peer {
         let is_time = self.ticker.now().is_multiple_of(u64::from(ctx.config.raft_election_timeout_ticks));
         let is_lost = self.peer().is_learner() && self.leader_id() == raft::NONE;
         if ctx.config.hibernate_ticks > 0 && is_lost && is_time {
-            self.others().into_iter().for_each(|id| self.say(ctx, id, ExtraMessageType::MsgRegionWakeUp, 0));
+            self.others()
+                .into_iter()
+                .for_each(|id| self.send_extra_message(ctx, id, ExtraMessageType::MsgRegionWakeUp, 0));
         }
     }
 
@@ -100,7 +106,7 @@ impl Peer {
         }
         log::debug!("{} wakes up from hibernation", self.tag());
         if !self.is_leader() && self.leader_id() != sender {
-            self.say(ctx, self.leader_id(), ExtraMessageType::MsgRegionWakeUp, 0);
+            self.send_extra_message(ctx, self.leader_id(), ExtraMessageType::MsgRegionWakeUp, 0);
         }
     }
 
@@ -118,7 +124,7 @@ impl Peer {
             ctx.config.hibernate_ticks > 0
                 && !peer.pending_reads.is_empty()
                 && peer.is_alive()
-                && peer.lease.is_overrun(peer.raft_group.lease_age(), ctx.clock.now())
+                && peer.lease.has_expired_by_clock(peer.raft_group.lease_age(), ctx.clock.now())
         };
         if !self.lease.is_renewing && has_expired(self) {
             // A heartbeat renews the lease from the time of the tick before it, so it must follow a new tick.
@@ -138,39 +144,43 @@ impl Peer {
     ///   the followers, which shows them that it is alive.
     /// - A follower that has not received that request since the previous check asks the scheduler whether it
     ///   is still a member. If no such request arrives for several checks, the follower wakes up.
-    pub fn ask_in_sleep(&mut self, ctx: &StoreContext) {
+    pub fn on_hibernation_check(&mut self, ctx: &StoreContext) {
         if !self.hibernation.is_asleep() || !self.is_alive() {
             return;
         }
         if self.is_leader() || self.hibernation.has_missed_leader() {
             ctx.placement.validate_peer(self.region().clone(), self.peer());
         }
-        if self.is_leader() { self.ask_to_sleep(ctx) } else { self.hibernation.on_roll_call() }
+        if self.is_leader() {
+            self.send_hibernate_requests(ctx)
+        } else {
+            self.hibernation.on_liveness_check()
+        }
     }
 
-    fn ask_to_sleep(&self, ctx: &StoreContext) {
+    fn send_hibernate_requests(&self, ctx: &StoreContext) {
         let index = self.raft_group.last_index();
         self.others()
             .into_iter()
-            .for_each(|id| self.say(ctx, id, ExtraMessageType::MsgHibernateRequest, index));
+            .for_each(|id| self.send_extra_message(ctx, id, ExtraMessageType::MsgHibernateRequest, index));
     }
 
     /// Handles the hibernate request of the leader `from`, whose log ends at `index`. This peer hibernates
     /// and confirms if its store allows hibernation, it is idle, and its log ends at the same index.
     pub fn on_hibernate_request(&mut self, ctx: &StoreContext, from: u64, index: u64) {
         let is_allowed = ctx.config.hibernate_ticks > 0 && self.leader_id() == from;
-        if is_allowed && self.is_quiet() && self.raft_group.last_index() == index {
+        if is_allowed && self.is_idle() && self.raft_group.last_index() == index {
             self.hibernation.sleep();
-            self.say(ctx, from, ExtraMessageType::MsgHibernateResponse, index);
+            self.send_extra_message(ctx, from, ExtraMessageType::MsgHibernateResponse, index);
         }
     }
 
     /// Handles the confirmation that peer `from` hibernates with its log ending at `index`. The leader
     /// hibernates once all other peers have confirmed.
     pub fn on_hibernate_response(&mut self, from: u64, index: u64) {
-        if self.is_leader() && self.is_quiet() && self.raft_group.last_index() == index {
+        if self.is_leader() && self.is_idle() && self.raft_group.last_index() == index {
             let others = self.others();
-            if self.hibernation.on_asleep(from, others) {
+            if self.hibernation.on_follower_hibernated(from, others) {
                 log::debug!("{} hibernates", self.tag());
             }
         }
@@ -178,7 +188,7 @@ impl Peer {
 
     /// Returns whether this peer is idle: its whole log is applied, and no request, snapshot or leader
     /// transfer is pending.
-    fn is_quiet(&self) -> bool {
+    fn is_idle(&self) -> bool {
         let (raft, last) = (&self.raft_group, self.raft_group.last_index());
         let is_applied = raft.commit_index() == last && self.get_store().applied_index() == last;
         let nothing_waits = self.apply_proposals.is_empty()
@@ -189,7 +199,7 @@ impl Peer {
         self.is_alive() && !self.has_incoming_snapshot() && is_applied && nothing_waits && stays
     }
 
-    fn all_hold_the_log(&self) -> bool {
+    fn are_followers_caught_up(&self) -> bool {
         let last = self.raft_group.last_index();
         self.others().into_iter().all(|id| {
             let known = self.raft_group.progress(id);
@@ -201,7 +211,7 @@ impl Peer {
         self.region().peers.iter().map(|peer| peer.id).filter(|id| *id != self.peer_id()).collect()
     }
 
-    fn say(&self, ctx: &StoreContext, to: u64, kind: ExtraMessageType, index: u64) {
+    fn send_extra_message(&self, ctx: &StoreContext, to: u64, kind: ExtraMessageType, index: u64) {
         let Some(to_peer) = self.get_peer_from_cache(to) else { return };
         let extra_msg = Some(ExtraMessage { r#type: kind.into(), index });
         ctx.transport.send(RaftMessage { extra_msg, ..self.envelope_to(ctx, to_peer) });

@@ -41,7 +41,7 @@ impl Peer {
         let Some(term) = self.raft_group.log_term(index) else { return };
         self.propose_own(ctx, AdminCommand::CompactLog(LogId { term, index }));
         if self.raft_group.last_index() > index {
-            self.handed.ask_compaction(self.term(), index);
+            self.handed.on_compaction_proposed(self.term(), index);
         }
     }
 

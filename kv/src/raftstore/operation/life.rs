@@ -8,7 +8,7 @@ use crate::raftstore::ticker::PeerTick;
 
 /// Number of election timeouts without a leader after which pending proposals are completed with *outcome
 /// unknown*.
-const PATIENCE: u64 = 3;
+const ABANDON_AFTER_ELECTIONS: u64 = 3;
 
 impl Peer {
     /// Handles a peer's first message: starts its Raft timer, and campaigns at once if it is the region's
@@ -44,7 +44,7 @@ impl Peer {
         if self.life.is_halted() {
             // A halted peer takes no part in Raft, so it learns of its removal only from the scheduler.
             self.ticker.tick_clock();
-            self.ask_if_member(ctx);
+            self.maybe_validate_membership(ctx);
         }
         if !self.is_alive() {
             return;
@@ -64,7 +64,7 @@ impl Peer {
                 self.raft_group.tick();
             }
             self.maybe_wake_leader(ctx);
-            self.leave_full_disk(ctx);
+            self.transfer_leader_if_disk_full(ctx);
         }
         if self.ticker.is_on_tick(PeerTick::RaftLogGc) {
             self.on_raft_gc_log_tick(ctx);
@@ -78,45 +78,45 @@ impl Peer {
         }
         self.advance_consistency_check(ctx);
         self.sample_commit_index(ctx);
-        self.look_for_leader(ctx);
-        self.look_for_followers(ctx);
+        self.check_leader_missing(ctx);
+        self.check_down_followers(ctx);
     }
 
     /// Advances the timers with which a leader detects followers that are down.
-    fn look_for_followers(&mut self, ctx: &StoreContext) {
+    fn check_down_followers(&mut self, ctx: &StoreContext) {
         let (own, leads) = (self.peer_id(), self.is_leader());
         let members = self.raft_group.storage().region().peers.iter().map(|peer| peer.id);
         self.silences.on_tick(members.filter(|id| leads && *id != own), ctx.config.peer_down_ticks);
     }
 
-    /// Checks for how long this peer has not heard from a leader. After `PATIENCE` election timeouts, it
+    /// Checks for how long this peer has not heard from a leader. After `ABANDON_AFTER_ELECTIONS` election timeouts, it
     /// gives up on its pending proposals. After `leader_missing_ticks`, it asks the scheduler whether it is
     /// still a member.
     ///
     /// Raft's leader id cannot show that the leader is missing, because a learner has no election timeout and
     /// so never forgets its leader.
-    fn look_for_leader(&mut self, ctx: &StoreContext) {
+    fn check_leader_missing(&mut self, ctx: &StoreContext) {
         let now = self.ticker.now();
-        let patience = PATIENCE * u64::from(ctx.config.raft_election_timeout_ticks);
+        let abandon_ticks = ABANDON_AFTER_ELECTIONS * u64::from(ctx.config.raft_election_timeout_ticks);
         if self.is_leader() {
             self.contact.renew(now);
             // Without check-quorum, a leader that was removed during a partition never steps down.
             if !raft::Config::EXTENSIONS && now.is_multiple_of(u64::from(ctx.config.leader_missing_ticks)) {
                 ctx.placement.validate_peer(self.region().clone(), self.peer());
             }
-        } else if self.contact.silence(now) == patience {
+        } else if self.contact.ticks_without_leader(now) == abandon_ticks {
             self.abandon_proposals(ctx);
         } else {
-            self.ask_if_member(ctx);
+            self.maybe_validate_membership(ctx);
         }
     }
 
     /// Asks the scheduler whether this peer is still a member of its region, if it has had no leader for
     /// `leader_missing_ticks`. The peer may have been removed while it was offline. If all peers that it
     /// knows have been removed too, only the scheduler can tell it so.
-    fn ask_if_member(&mut self, ctx: &StoreContext) {
+    fn maybe_validate_membership(&mut self, ctx: &StoreContext) {
         let now = self.ticker.now();
-        if self.contact.silence(now) >= u64::from(ctx.config.leader_missing_ticks) {
+        if self.contact.ticks_without_leader(now) >= u64::from(ctx.config.leader_missing_ticks) {
             self.contact.renew(now);
             log::info!(
                 "replica {} has not heard from a leader, and asks the scheduler whether it has been removed \
@@ -138,7 +138,7 @@ impl Peer {
     }
 
     /// Reports this peer's status to the observer, if it has changed.
-    pub fn tell_status(&mut self, ctx: &StoreContext) {
+    pub fn report_changed_status(&mut self, ctx: &StoreContext) {
         if let Some(status) = self.take_changed_status() {
             ctx.observer.on_peer(status);
         }

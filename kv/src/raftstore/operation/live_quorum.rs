@@ -38,7 +38,7 @@ use crate::raftstore::quorum_probe::{QuorumProbe, is_probe_context, probe_contex
 /// The reason why a voter failed the leader's health check before a membership change. The leader proposes
 /// the change only if a majority of the future voters passes that check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Unfit {
+enum ProbeFailure {
     /// The voter has not responded to the heartbeat that the leader sent to check that it is alive.
     Silent,
     /// The voter lacks committed entries, or is busy with a snapshot.
@@ -138,8 +138,8 @@ impl Peer {
         if self.term() != probe.term {
             return self.refuse(probe.command.callback, &Error::StaleCommand);
         }
-        let unfit = |voter: &metapb::Peer| Some((*voter, self.unfitness(&probe, voter.id)?));
-        let mut unfit: Vec<(metapb::Peer, Unfit)> = probe.voters.iter().filter_map(unfit).collect();
+        let unfit = |voter: &metapb::Peer| Some((*voter, self.probe_failure(&probe, voter.id)?));
+        let mut unfit: Vec<(metapb::Peer, ProbeFailure)> = probe.voters.iter().filter_map(unfit).collect();
         let (voter_count, live) = (probe.voters.len(), probe.voters.len() - unfit.len());
         if is_majority(live, voter_count) {
             return self.propose_admitted_change(ctx, probe.command);
@@ -164,16 +164,18 @@ impl Peer {
     /// Checks whether `peer_id`, which would be a voter after a pending membership change, is alive and ready
     /// to vote. `probe` holds the responses to the heartbeats that the leader sent to find that out. Returns
     /// `None` if the peer counts towards the new quorum, and otherwise the reason why it does not count yet.
-    fn unfitness(&self, probe: &QuorumProbe, peer_id: u64) -> Option<Unfit> {
+    fn probe_failure(&self, probe: &QuorumProbe, peer_id: u64) -> Option<ProbeFailure> {
         let is_member = find_peer_by_id(self.region(), peer_id).is_some();
         let matched = self.raft_group.progress(peer_id).map_or(0, |progress| progress.matched);
         match probe.responses.get(&peer_id) {
             _ if peer_id == self.peer_id() => None,
-            Some(_) if is_member => (matched < probe.commit).then_some(Unfit::Lagging),
-            Some(disk) => (*disk != DiskUsage::Normal).then_some(Unfit::DiskFull),
+            Some(_) if is_member => (matched < probe.commit).then_some(ProbeFailure::Lagging),
+            Some(disk) => (*disk != DiskUsage::Normal).then_some(ProbeFailure::DiskFull),
             // A peer sends nothing while it installs a snapshot.
-            None if self.catching_up.awaits_snapshot(probe.term, peer_id, matched) => Some(Unfit::Lagging),
-            None => Some(Unfit::Silent),
+            None if self.catching_up.awaits_snapshot(probe.term, peer_id, matched) => {
+                Some(ProbeFailure::Lagging)
+            }
+            None => Some(ProbeFailure::Silent),
         }
     }
 
@@ -222,7 +224,12 @@ fn is_majority(count: usize, voter_count: usize) -> bool {
 /// quorum. Only `live` of the `voter_count` future voters are responding and up to date. `unfit` lists the
 /// others, each with the reason. The error is retryable if there will be a quorum once the lagging voters
 /// have caught up.
-fn rejection(region_id: u64, voter_count: usize, live: usize, unfit: &[(metapb::Peer, Unfit)]) -> Error {
+fn rejection(
+    region_id: u64,
+    voter_count: usize,
+    live: usize,
+    unfit: &[(metapb::Peer, ProbeFailure)],
+) -> Error {
     let needed = voter_count / 2 + 1;
     let mut message = format!(
         "the change would leave region {region_id} without a live quorum ({live} of {voter_count} voters are \
@@ -230,14 +237,18 @@ fn rejection(region_id: u64, voter_count: usize, live: usize, unfit: &[(metapb::
     );
     for (metapb::Peer { id, store_id, .. }, why) in unfit {
         message += &match why {
-            Unfit::Silent => format!(
+            ProbeFailure::Silent => format!(
                 "; store {store_id} does not respond for peer {id}: start that store. If its replica is \
                  lost, remove that replica first with `tinykv-ctl region remove-peer {region_id} {store_id}`"
             ),
-            Unfit::Lagging => format!("; peer {id} on store {store_id} is still catching up: wait for it"),
-            Unfit::DiskFull => format!("; the disk of store {store_id} is almost full: choose another store"),
+            ProbeFailure::Lagging => {
+                format!("; peer {id} on store {store_id} is still catching up: wait for it")
+            }
+            ProbeFailure::DiskFull => {
+                format!("; the disk of store {store_id} is almost full: choose another store")
+            }
         };
     }
-    let lagging = unfit.iter().filter(|(_, why)| *why == Unfit::Lagging).count();
+    let lagging = unfit.iter().filter(|(_, why)| *why == ProbeFailure::Lagging).count();
     if live + lagging >= needed { Error::ServerIsBusy(message) } else { Error::Invalid(message) }
 }

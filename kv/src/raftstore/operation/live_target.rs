@@ -54,9 +54,9 @@ impl Peer {
     }
 
     /// Handles the request to give up the leadership because this store is stopping.
-    pub(crate) fn admit_hand_over(&mut self, ctx: &StoreContext) {
+    pub(crate) fn on_shutdown_transfer(&mut self, ctx: &StoreContext) {
         if !self.probes_targets(ctx) {
-            return self.on_hand_over();
+            return self.transfer_leader_for_shutdown();
         }
         let is_probing = self.quorum_probes.transfer.as_ref().is_some_and(|probe| probe.command.is_none());
         if is_probing || self.raft_group.transferee() != raft::NONE {
@@ -112,7 +112,7 @@ impl Peer {
         if let Some(target) = probe.targets.iter().find(qualifies) {
             return match probe.command {
                 Some(command) => self.propose_raft_command(ctx, command),
-                None => self.hand_over_to(target.id),
+                None => self.transfer_for_shutdown_to(target.id),
             };
         }
         let (now, voters) = (self.ticker.now(), self.other_voters());
@@ -135,7 +135,7 @@ impl Peer {
     }
 
     fn give_up_transfer(&mut self, probe: TransferProbe) {
-        let Some(command) = probe.command else { return self.on_hand_over() };
+        let Some(command) = probe.command else { return self.transfer_leader_for_shutdown() };
         let error = probe.targets.iter().find_map(|target| self.check_target(&probe.attempt, target).err());
         self.refuse(command.callback, &error.unwrap_or(Error::StaleCommand));
     }

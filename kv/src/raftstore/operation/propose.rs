@@ -47,7 +47,7 @@ impl Peer {
             CommandBody::Read(_) | CommandBody::Write(_) | CommandBody::Admin(_) => {
                 self.propose_normal(&ctx.config, &command, callback);
             }
-            CommandBody::Status(question) => callback.respond(self.answer_status(question)),
+            CommandBody::Status(question) => callback.respond(self.status_response(question)),
         }
     }
 
@@ -62,12 +62,12 @@ impl Peer {
             return Err(Error::RegionNotFound(self.region_id()));
         }
         self.pre_propose_raft_command(ctx, command)?;
-        self.check_not_handing_over()?;
+        self.check_no_shutdown_transfer()?;
         if guard_term != 0 && guard_term != self.term() {
             return Err(Error::StaleCommand);
         }
         if let CommandBody::Write(modifies) = &command.body {
-            self.check_room_for(ctx, modifies)?;
+            self.check_disk_space_for(ctx, modifies)?;
         }
         Ok(())
     }

@@ -89,10 +89,10 @@ impl Peer {
             // The reads belong to a leadership that has ended. Raft has dropped them, and would not confirm
             // new ones.
             self.fail_reads();
-        } else if self.lease.is_overrun(self.raft_group.lease_age(), ctx.clock.now()) {
+        } else if self.lease.has_expired_by_clock(self.raft_group.lease_age(), ctx.clock.now()) {
             // Ticks were late, so Raft would confirm the reads with a lease that has really expired.
             self.read_through_log(ctx);
-        } else if let Some(number) = self.pending_reads.ask(self.ticker.now()) {
+        } else if let Some(number) = self.pending_reads.start_request(self.ticker.now()) {
             self.raft_group.read_index(number.to_be_bytes().to_vec());
         }
     }
@@ -102,7 +102,7 @@ impl Peer {
     /// request is confirmed, or at its next tick.
     pub fn gathers_reads(&self, command: &RaftCommand) -> bool {
         matches!(command.command.body, CommandBody::Read(_))
-            && self.pending_reads.expect_answer(self.ticker.now())
+            && self.pending_reads.has_recent_request(self.ticker.now())
     }
 
     /// Returns whether this peer has applied an entry of the current term. A leader that has done so knows
@@ -113,7 +113,7 @@ impl Peer {
 
     /// Proposes the queued reads as log entries, instead of serving them through a read index.
     fn read_through_log(&mut self, ctx: &StoreContext) {
-        for PendingRead { header, reads, callback } in self.pending_reads.take_gathered() {
+        for PendingRead { header, reads, callback } in self.pending_reads.take_queued() {
             let command = Command { header, body: CommandBody::Read(reads) };
             self.propose_normal(&ctx.config, &command, callback);
         }

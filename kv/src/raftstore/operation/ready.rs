@@ -70,7 +70,7 @@ impl Peer {
     /// failed. If the store kept running, a leader with an unreadable log would remain the leader, and its
     /// followers would wait forever for entries.
     pub fn can_read_log(&self, ctx: &StoreContext) -> bool {
-        let Some(why) = self.get_store().take_unreadable() else { return true };
+        let Some(why) = self.get_store().take_read_error() else { return true };
         ctx.fatal.stop(format!("{} cannot read its Raft log: {why}", self.tag()));
         false
     }
@@ -141,8 +141,8 @@ impl Peer {
     /// another peer become the leader at once. So if Raft no longer holds the leader's lease, this function
     /// first stops other threads from serving reads under that lease.
     pub fn send_messages(&mut self, ctx: &StoreContext, messages: Vec<Message>) {
-        self.lease.revoke_unless_promised(ctx, self.region_id(), self.raft_group.lease_age());
-        if !self.life.speaks() {
+        self.lease.revoke_if_invalid(ctx, self.region_id(), self.raft_group.lease_age());
+        if !self.life.handles_ready() {
             return;
         }
         for message in messages {

@@ -3,11 +3,11 @@
 //! # Rejecting writes
 //! A store tries to keep `disk_reserve_bytes` of its disk free. The leader rejects writes while too few
 //! voters have that much free space ([`Peer::check_room`]). Deletions are the way out of that state, so they
-//! are accepted down to half of that amount ([`Peer::check_room_for`]). Reads and admin commands work even on
+//! are accepted down to half of that amount ([`Peer::check_disk_space_for`]). Reads and admin commands work even on
 //! a full disk, because a region must be able to compact its log and to move to another store.
 //!
 //! A leader whose disk is almost full transfers leadership to a peer with free space, if there is one
-//! ([`Peer::leave_full_disk`]).
+//! ([`Peer::transfer_leader_if_disk_full`]).
 //!
 //! A follower whose disk is full rejects snapshots, so the leader generates none for it. The leader may have
 //! generated one for another peer, such as the learner that will replace this follower. It then makes sure
@@ -27,7 +27,7 @@ use crate::raftstore::peer_message::{PeerContent, PeerMessage};
 
 /// Returns whether `entry` holds no user data: it is a new leader's empty entry, a membership change, or
 /// another admin command.
-fn is_of_administration(entry: &Entry) -> bool {
+fn is_admin_entry(entry: &Entry) -> bool {
     entry.data.is_empty()
         || entry.entry_type() == EntryType::EntryConfChange
         || RaftCmdRequest::decode(entry.data.clone()).is_ok_and(|request| request.admin_request.is_some())
@@ -42,18 +42,18 @@ impl Peer {
     pub fn check_room(&self, ctx: &StoreContext) -> Result<()> {
         let voters = self.region().peers.iter().filter(|peer| !peer.is_learner());
         let peers: Vec<&metapb::Peer> = voters.collect();
-        if ctx.disk.has_room() && !peers.iter().any(|peer| self.mate_disks.is_short(peer.id)) {
+        if ctx.disk.has_room() && !peers.iter().any(|peer| self.mate_disks.is_almost_full(peer.id)) {
             return Ok(());
         }
         let with_room = peers.iter().filter(|peer| self.has_room(ctx, peer.id)).count();
         if ctx.disk.has_room() && with_room > peers.len() / 2 {
             return Ok(());
         }
-        if self.heir_with_room(ctx).is_some() {
+        if self.target_with_free_space(ctx).is_some() {
             return Err(Error::NotLeader { region_id: self.region_id(), leader: None });
         }
         let is_short =
-            |id| if id == self.peer_id() { !ctx.disk.has_room() } else { self.mate_disks.is_short(id) };
+            |id| if id == self.peer_id() { !ctx.disk.has_room() } else { self.mate_disks.is_almost_full(id) };
         let short = peers.iter().filter(|peer| is_short(peer.id));
         Err(Error::DiskFull(short.map(|peer| peer.store_id).collect()))
     }
@@ -64,7 +64,7 @@ impl Peer {
     ///
     /// # Errors
     /// The same as [`Peer::check_room`].
-    pub fn check_room_for(&self, ctx: &StoreContext, modifies: &[Modify]) -> Result<()> {
+    pub fn check_disk_space_for(&self, ctx: &StoreContext, modifies: &[Modify]) -> Result<()> {
         let checked = self.check_room(ctx);
         if !matches!(checked, Err(Error::DiskFull(_))) || ctx.disk.is_full() || !Modify::add_no_data(modifies)
         {
@@ -87,7 +87,7 @@ impl Peer {
     /// Chooses the transfer target for a leader whose disk is almost full: the voter with the longest log
     /// among those with free space. Voters that need a snapshot are skipped, because this store would have to
     /// generate it. Returns `None` if this store has free space itself, or if no voter qualifies.
-    fn heir_with_room(&self, ctx: &StoreContext) -> Option<u64> {
+    fn target_with_free_space(&self, ctx: &StoreContext) -> Option<u64> {
         if ctx.disk.has_room() {
             return None;
         }
@@ -100,11 +100,11 @@ impl Peer {
     }
 
     /// Transfers leadership if this store's disk is almost full and another voter has free space.
-    pub fn leave_full_disk(&mut self, ctx: &StoreContext) {
+    pub fn transfer_leader_if_disk_full(&mut self, ctx: &StoreContext) {
         if ctx.disk.has_room() || !self.is_leader() || self.raft_group.transferee() != raft::NONE {
             return;
         }
-        let Some(heir) = self.heir_with_room(ctx) else { return };
+        let Some(heir) = self.target_with_free_space(ctx) else { return };
         log::warn!("{} transfers leadership to peer {heir}, because its disk is almost full", self.tag());
         self.raft_group.transfer_leader(heir);
     }
@@ -138,9 +138,9 @@ impl Peer {
     }
 
     /// Returns whether `message` must be dropped, because it appends user data and this store's disk is full.
-    pub fn has_no_room_for(&self, ctx: &StoreContext, message: &Message) -> bool {
+    pub fn lacks_disk_space_for(&self, ctx: &StoreContext, message: &Message) -> bool {
         ctx.disk.is_full()
             && message.msg_type() == MessageType::MsgAppend
-            && !message.entries.iter().all(is_of_administration)
+            && !message.entries.iter().all(is_admin_entry)
     }
 }

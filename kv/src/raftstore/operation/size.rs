@@ -42,7 +42,7 @@ impl Peer {
         if self.size.may_have_shrunk() && self.get_store().applied_index() == self.raft_group.last_index() {
             threshold = 0;
         }
-        if !self.size.begin_look(threshold) {
+        if !self.size.maybe_begin_scan(threshold) {
             return false;
         }
         let (region, snapshot) = (self.region().clone(), ctx.engines.kv.snapshot());
@@ -55,9 +55,9 @@ impl Peer {
 
     /// Records the result of a split check, and requests a split if the region is too large. `found` is
     /// `None` if the scan failed.
-    pub fn on_size_found(&mut self, ctx: &StoreContext, found: Option<SizeFound>) {
+    pub fn on_split_check_result(&mut self, ctx: &StoreContext, found: Option<SizeFound>) {
         let version = self.region().region_epoch.unwrap_or_default().version;
-        self.size.end_look(found.filter(|found| found.version == version));
+        self.size.finish_scan(found.filter(|found| found.version == version));
         self.ask_for_split(ctx);
     }
 

@@ -34,7 +34,10 @@ impl Peer {
     /// Sends a pending snapshot request to the apply FSM, which knows the applied index of the data. The
     /// request is delayed if the region has just generated a snapshot, or while the disk is almost full.
     pub fn send_gen_snap_task(&mut self, ctx: &StoreContext) {
-        if !self.get_store().wants_snapshot() || !ctx.disk.has_room() || !self.snap_backoff.maybe_make() {
+        if !self.get_store().wants_snapshot()
+            || !ctx.disk.has_room()
+            || !self.snap_backoff.try_start_attempt()
+        {
             return;
         }
         if let Some(task) = self.mut_store().take_gen_snap_task()
@@ -116,7 +119,7 @@ impl Peer {
         let claim = RangeClaim::new(&ctx.store_meta, region)
             .map_err(|other| format!("the snapshot's key range overlaps region {other}"))?;
         // Check this only after the claim, which keeps a concurrent split from initializing the peer later.
-        if ctx.lock_meta().newcomers.is_born(region_id) {
+        if ctx.lock_meta().newcomers.is_initialized_by_split(region_id) {
             return Err("a region split has just given this peer its key range and data".to_owned());
         }
         Ok(claim)

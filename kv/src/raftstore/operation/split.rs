@@ -211,7 +211,7 @@ impl Apply {
         if let Some(own) = shared.iter().find(|part| part.id == self.region_id()) {
             self.set_region(ctx, Arc::clone(own));
         }
-        self.follow_up(ExecResult::Split { parts: shared, born });
+        self.push_exec_result(ExecResult::Split { parts: shared, born });
         let splits = Some(BatchSplitResponse { regions: parts });
         Ok(AdminResponse { splits, ..cmd_resp::empty_admin(AdminCmdType::BatchSplit) })
     }
@@ -228,7 +228,7 @@ impl Apply {
         let Some(own) = find_peer(region, store.store_id) else { return Ok(false) };
         // The order of these two checks matters: a peer that is being destroyed writes its tombstone before
         // it is removed from `newcomers`.
-        let may = store.lock_meta().newcomers.begin_birth(region.id, own.id);
+        let may = store.lock_meta().newcomers.try_begin_split(region.id, own.id);
         let stored = states::load_region_state(&*store.engines.kv, region.id)?;
         if let Some(other) = stored.as_ref().and_then(|stored| stored.region.as_ref()) {
             check_same_region(region, other)?;

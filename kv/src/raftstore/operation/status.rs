@@ -12,7 +12,7 @@ use crate::raftstore::peer::Peer;
 
 impl Peer {
     /// Builds the response to a status query from this peer's local state.
-    pub fn answer_status(&self, question: StatusQuestion) -> RaftCmdResponse {
+    pub fn status_response(&self, question: StatusQuestion) -> RaftCmdResponse {
         let leader = self.get_peer_from_cache(self.leader_id());
         let mut answer =
             StatusResponse { cmd_type: StatusCmdType::from(question).into(), ..StatusResponse::default() };

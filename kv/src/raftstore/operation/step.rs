@@ -3,7 +3,7 @@
 use proto::eraftpb::MessageType;
 use proto::metapb::RegionEpoch;
 
-use super::create::{is_stranger, tell_gone};
+use super::create::{is_from_removed_peer, send_tombstone};
 use crate::raftstore::context::StoreContext;
 use crate::raftstore::meta::region::{find_peer_by_id, is_vote_msg};
 use crate::raftstore::peer::Peer;
@@ -21,7 +21,7 @@ impl Peer {
         let (raft, last) = (&self.raft_group, self.raft_group.last_index());
         let is_awaited = match answer.msg_type() {
             MessageType::MsgAppendResponse => false,
-            MessageType::MsgHeartbeatResponse => self.pending_reads.await_answer(),
+            MessageType::MsgHeartbeatResponse => self.pending_reads.has_request_in_flight(),
             _ => true,
         };
         let is_settled = raft.commit_index() == last && raft.transferee() == raft::NONE;
@@ -36,13 +36,13 @@ impl Peer {
     /// cannot be installed here, or if there is no disk space for its entries. A message can also reveal that
     /// this peer or the sender has been removed; [`super::create`] lists the cases.
     pub fn on_raft_message(&mut self, ctx: &StoreContext, message: PeerMessage) {
-        if !self.life.hears_of_its_end() || !self.concerns_me(ctx, &message) || !self.is_alive() {
+        if !self.life.accepts_removal_notice() || !self.concerns_me(ctx, &message) || !self.is_alive() {
             return;
         }
         let PeerMessage { from, epoch, disk_usage, content, .. } = message;
-        self.silences.on_heard(from.id);
+        self.silences.on_message_from(from.id);
         if !self.get_store().is_initialized() {
-            self.contact.on_counted(epoch.conf_ver);
+            self.contact.record_member_conf_ver(epoch.conf_ver);
         }
         let message = match content {
             PeerContent::Raft(message) => message,
@@ -54,9 +54,9 @@ impl Peer {
             self.contact.renew(self.ticker.now());
         }
         if find_peer_by_id(self.region(), from.id).is_some() {
-            self.mate_disks.hear(from.id, disk_usage, self.ticker.now());
+            self.mate_disks.record_usage(from.id, disk_usage, self.ticker.now());
         }
-        if self.has_no_room_for(ctx, &message) {
+        if self.lacks_disk_space_for(ctx, &message) {
             return log::debug!(
                 "replica {} drops an append message: the disk is too full to store more log entries",
                 self.tag()
@@ -111,9 +111,9 @@ impl Peer {
                 }
                 false
             }
-            PeerContent::Raft(content) if is_stranger(message, self.region()) => {
+            PeerContent::Raft(content) if is_from_removed_peer(message, self.region()) => {
                 if is_vote_msg(content) {
-                    tell_gone(ctx, message, own_epoch);
+                    send_tombstone(ctx, message, own_epoch);
                 }
                 false
             }
@@ -134,7 +134,7 @@ impl Peer {
     ///   uninitialized peer has no epoch of its own, and these messages show when it was a member.
     fn may_be_gone(&self, since: RegionEpoch) -> bool {
         let own_epoch = self.region().region_epoch.unwrap_or_default();
-        since.conf_ver > own_epoch.conf_ver.max(self.contact.counted_at())
+        since.conf_ver > own_epoch.conf_ver.max(self.contact.member_conf_ver())
     }
 
     /// Handles the scheduler's report that `peer_id` is not a member of the region at the epoch `since`.

@@ -155,13 +155,13 @@ impl ApplyProgress {
     }
 
     /// Records that this peer, as the leader of `term`, has proposed to compact the log up to `index`.
-    pub fn ask_compaction(&mut self, term: u64, index: u64) {
+    pub fn on_compaction_proposed(&mut self, term: u64, index: u64) {
         self.compacting = LogId { term, index };
     }
 
     /// Returns the index of the latest log compaction that this peer proposed in `term`, or 0 if there is
     /// none.
-    pub fn asked_compaction(&self, term: u64) -> u64 {
+    pub fn proposed_compact_index(&self, term: u64) -> u64 {
         if self.compacting.term == term { self.compacting.index } else { 0 }
     }
 }
@@ -198,11 +198,11 @@ mod tests {
     #[test]
     fn what_was_asked_counts_in_its_term_only_and_survives_a_snapshot() {
         let mut log = ApplyProgress::new(5, 70);
-        assert_eq!(log.asked_compaction(6), 0);
-        log.ask_compaction(6, 20);
-        assert_eq!((log.asked_compaction(6), log.asked_compaction(7)), (20, 0));
+        assert_eq!(log.proposed_compact_index(6), 0);
+        log.on_compaction_proposed(6, 20);
+        assert_eq!((log.proposed_compact_index(6), log.proposed_compact_index(7)), (20, 0));
         log.restart(30);
-        assert_eq!((log.last_index(), log.bytes(), log.asked_compaction(6)), (30, 0, 20));
+        assert_eq!((log.last_index(), log.bytes(), log.proposed_compact_index(6)), (30, 0, 20));
     }
 
     #[test]

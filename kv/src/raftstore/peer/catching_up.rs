@@ -11,7 +11,7 @@ pub struct CatchingUp {
     /// The index of the latest snapshot that was sent to each follower, by Raft id.
     snapshots: BTreeMap<u64, u64>,
     /// This peer's applied index at its latest periodic log compaction check, in any term.
-    applied_at_look: u64,
+    applied_at_last_gc_tick: u64,
 }
 
 impl CatchingUp {
@@ -61,8 +61,8 @@ impl CatchingUp {
 
     /// Saves this peer's applied index as the mark that followers must reach in order not to count as far
     /// behind. Called each time the peer's periodic timer checks whether to compact the log.
-    pub fn on_look(&mut self, applied_index: u64) {
-        self.applied_at_look = applied_index;
+    pub fn on_log_gc_tick(&mut self, applied_index: u64) {
+        self.applied_at_last_gc_tick = applied_index;
     }
 
     /// Returns whether a follower lags far behind this leader. `matched` is the last log index that the
@@ -71,7 +71,7 @@ impl CatchingUp {
     /// The leader saves its applied index each time it checks whether to compact its log. A follower is far
     /// behind if it has not reached that saved index.
     pub fn is_far_behind(&self, matched: u64) -> bool {
-        matched < self.applied_at_look
+        matched < self.applied_at_last_gc_tick
     }
 
     fn enter(&mut self, term: u64) {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 pub struct DownPeers {
     /// For each follower's Raft id, how many more ticks the follower may stay silent before the leader
     /// considers it down.
-    patience: BTreeMap<u64, u32>,
+    ticks_until_down: BTreeMap<u64, u32>,
 }
 
 impl DownPeers {
@@ -16,22 +16,22 @@ impl DownPeers {
     /// considered down after `down_ticks` ticks without a message. `followers` is empty if this peer is not
     /// the leader.
     pub fn on_tick(&mut self, followers: impl Iterator<Item = u64> + Clone, down_ticks: u32) {
-        self.patience.retain(|id, _| followers.clone().any(|follower| follower == *id));
+        self.ticks_until_down.retain(|id, _| followers.clone().any(|follower| follower == *id));
         for id in followers {
-            let left = self.patience.entry(id).or_insert(down_ticks);
+            let left = self.ticks_until_down.entry(id).or_insert(down_ticks);
             *left = left.saturating_sub(1);
         }
     }
 
     /// Records that a message has arrived from the follower `peer_id`. This restarts the countdown after
     /// which the leader reports a silent follower as down.
-    pub fn on_heard(&mut self, peer_id: u64) {
-        self.patience.remove(&peer_id);
+    pub fn on_message_from(&mut self, peer_id: u64) {
+        self.ticks_until_down.remove(&peer_id);
     }
 
     /// Returns the Raft ids of the followers that are down.
     pub fn down(&self) -> impl Iterator<Item = u64> + '_ {
-        self.patience.iter().filter(|(_, left)| **left == 0).map(|(id, _)| *id)
+        self.ticks_until_down.iter().filter(|(_, left)| **left == 0).map(|(id, _)| *id)
     }
 }
 

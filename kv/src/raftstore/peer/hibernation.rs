@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 /// Every store runs a periodic liveness check, in which each hibernating leader sends its followers one
 /// message. The stores' timers are not synchronized, and a message can be late. So a follower can see two
 /// checks without a message although its leader is healthy.
-const SILENT_ROLL_CALLS_MAX: u32 = 2;
+const MISSED_CHECKS_MAX: u32 = 2;
 
 /// Whether a peer is awake or hibernating. A hibernating peer receives no ticks. Not persisted: peers start
 /// awake.
@@ -75,7 +75,7 @@ impl Hibernation {
     /// Records on the leader that the follower `peer_id` has confirmed that it is hibernating. `others` lists
     /// all peers of the region except the leader. Once all of them have confirmed, the leader hibernates too,
     /// and this function returns `true`.
-    pub fn on_asleep(&mut self, peer_id: u64, others: impl IntoIterator<Item = u64>) -> bool {
+    pub fn on_follower_hibernated(&mut self, peer_id: u64, others: impl IntoIterator<Item = u64>) -> bool {
         let Hibernation::Asking { asleep, .. } = self else { return false };
         asleep.insert(peer_id);
         if !others.into_iter().all(|other| asleep.contains(&other)) {
@@ -93,9 +93,9 @@ impl Hibernation {
 
     /// Counts one of the periodic checks in which a hibernating follower looks for a sign that its leader is
     /// alive. Wakes the follower if too many checks in a row have found no message from the leader.
-    pub fn on_roll_call(&mut self) {
+    pub fn on_liveness_check(&mut self) {
         match self {
-            Hibernation::Asleep { roll_calls } if *roll_calls < SILENT_ROLL_CALLS_MAX => *roll_calls += 1,
+            Hibernation::Asleep { roll_calls } if *roll_calls < MISSED_CHECKS_MAX => *roll_calls += 1,
             _ => _ = self.wake(),
         }
     }
@@ -127,7 +127,7 @@ impl Hibernation {
     }
 
     /// Returns whether this leader is waiting for the other peers to confirm that they hibernate.
-    pub fn is_asking(&self) -> bool {
+    pub fn is_awaiting_confirmations(&self) -> bool {
         matches!(self, Hibernation::Asking { .. })
     }
 }
@@ -141,18 +141,18 @@ mod tests {
         let mut state = Hibernation::default();
         assert!(!state.on_tick(true, 2) && !state.on_tick(false, 2));
         assert!(!state.on_tick(true, 2) && !state.on_tick(true, 2));
-        assert!(state.on_tick(true, 2) && state.is_asking());
-        assert!(!state.on_asleep(2, [2, 3]) && !state.on_asleep(2, [2, 3]));
-        assert!(state.on_asleep(3, [2, 3]) && state.is_asleep());
+        assert!(state.on_tick(true, 2) && state.is_awaiting_confirmations());
+        assert!(!state.on_follower_hibernated(2, [2, 3]) && !state.on_follower_hibernated(2, [2, 3]));
+        assert!(state.on_follower_hibernated(3, [2, 3]) && state.is_asleep());
         assert!(state.wake() && !state.wake());
-        assert!(!state.on_asleep(3, [3]), "nobody has asked");
+        assert!(!state.on_follower_hibernated(3, [3]), "nobody has asked");
     }
 
     #[test]
     fn nobody_waits_for_one_that_does_not_answer() {
         let mut state = Hibernation::default();
         assert!((0..3).filter(|_| state.on_tick(true, 2)).count() == 1);
-        assert!(!state.on_tick(true, 2) && !state.on_tick(true, 2) && state.is_asking());
-        assert!(!state.on_tick(true, 2) && !state.is_asking());
+        assert!(!state.on_tick(true, 2) && !state.on_tick(true, 2) && state.is_awaiting_confirmations());
+        assert!(!state.on_tick(true, 2) && !state.is_awaiting_confirmations());
     }
 }

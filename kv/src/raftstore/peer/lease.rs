@@ -90,7 +90,7 @@ impl Lease {
     ///
     /// Raft measures time only in ticks, so it misses time that passes without them, as in a paused process.
     /// If the result is `true`, the peer must not serve a read on the strength of the lease.
-    pub fn is_overrun(&self, age: Option<Ticks>, now: Micros) -> bool {
+    pub fn has_expired_by_clock(&self, age: Option<Ticks>, now: Micros) -> bool {
         self.until(age).is_some_and(|until| until <= now)
     }
 
@@ -105,7 +105,7 @@ impl Lease {
     ///
     /// Must be called before the peer sends messages, because a message such as `MsgTimeoutNow` lets another
     /// peer become the leader at once.
-    pub fn revoke_unless_promised(&mut self, ctx: &StoreContext, region_id: RegionId, age: Option<Ticks>) {
+    pub fn revoke_if_invalid(&mut self, ctx: &StoreContext, region_id: RegionId, age: Option<Ticks>) {
         if self.until(age).is_none() {
             self.revoke(ctx, region_id);
         }
@@ -172,15 +172,15 @@ mod tests {
     fn ticks_that_come_late_or_together_do_not_make_a_lease_longer() {
         let mut lease = lease(10, at(0));
         (1..=20).for_each(|tick| lease.on_tick(at(tick * 100)));
-        assert!(!lease.is_overrun(Some(Ticks(0)), at(2809)));
-        assert!(lease.is_overrun(Some(Ticks(0)), at(2810)), "the process stood still");
+        assert!(!lease.has_expired_by_clock(Some(Ticks(0)), at(2809)));
+        assert!(lease.has_expired_by_clock(Some(Ticks(0)), at(2810)), "the process stood still");
         for age in 1..8 {
             lease.on_tick(at(5000));
             assert_eq!(until(&lease, age), Some(at(2810)), "the promise is from before the pause");
-            assert!(lease.is_overrun(Some(Ticks(age)), at(5000)));
+            assert!(lease.has_expired_by_clock(Some(Ticks(age)), at(5000)));
         }
-        assert!(!lease.is_overrun(Some(Ticks(8)), at(5000)), "Raft does not trust it either");
-        assert!(!lease.is_overrun(Some(Ticks(0)), at(5000)), "a promise from after the pause");
+        assert!(!lease.has_expired_by_clock(Some(Ticks(8)), at(5000)), "Raft does not trust it either");
+        assert!(!lease.has_expired_by_clock(Some(Ticks(0)), at(5000)), "a promise from after the pause");
     }
 
     #[derive(Debug, Clone)]

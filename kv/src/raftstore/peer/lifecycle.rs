@@ -43,7 +43,7 @@ impl Lifecycle {
     }
 
     /// Records that the peer has applied its own removal.
-    pub fn leave(&mut self) {
+    pub fn mark_removed(&mut self) {
         self.advance(Stage::Alive, Stage::Leaving);
     }
 
@@ -53,21 +53,21 @@ impl Lifecycle {
     }
 
     /// Records that the peer's destruction has begun, and that it is waiting for its apply FSM to stop.
-    pub fn begin_end(&mut self) {
-        if !self.has_begun_to_end() {
+    pub fn begin_destroy(&mut self) {
+        if !self.has_begun_destroy() {
             self.0 = Stage::Ending;
         }
     }
 
     /// Records that the apply FSM has stopped. Has no effect unless the peer's destruction was waiting for
     /// that.
-    pub fn on_apply_ended(&mut self) {
+    pub fn on_apply_stopped(&mut self) {
         self.advance(Stage::Ending, Stage::Ended);
     }
 
     /// Records that the deletion of the peer's persisted state has been added to a write batch, which is not
     /// durable yet.
-    pub fn fade(&mut self) {
+    pub fn on_tombstone_queued(&mut self) {
         self.advance(Stage::Ended, Stage::Fading);
     }
 
@@ -75,7 +75,7 @@ impl Lifecycle {
     /// durable. Call this after the pending writes have been fsynced.
     ///
     /// Returns `true` if this call completed the destruction, which happens at most once.
-    pub fn maybe_finish(&mut self) -> bool {
+    pub fn maybe_finish_destroy(&mut self) -> bool {
         self.advance(Stage::Fading, Stage::Destroyed)
     }
 
@@ -86,7 +86,7 @@ impl Lifecycle {
     }
 
     /// Returns whether the peer has applied its own removal and is sending its last messages.
-    pub fn is_leaving(self) -> bool {
+    pub fn is_pending_remove(self) -> bool {
         self.0 == Stage::Leaving
     }
 
@@ -97,23 +97,23 @@ impl Lifecycle {
 
     /// Returns whether the peer still processes `Ready`s, that is, persists Raft's state and sends its
     /// messages.
-    pub fn speaks(self) -> bool {
+    pub fn handles_ready(self) -> bool {
         matches!(self.0, Stage::Alive | Stage::Leaving)
     }
 
     /// Returns whether the peer must act on a notice of its removal. A peer that is already leaving or being
     /// destroyed ignores it.
-    pub fn hears_of_its_end(self) -> bool {
+    pub fn accepts_removal_notice(self) -> bool {
         matches!(self.0, Stage::Alive | Stage::Halted)
     }
 
     /// Returns whether the peer is being destroyed or has been destroyed.
-    pub fn has_begun_to_end(self) -> bool {
-        !self.speaks() && !self.is_halted()
+    pub fn has_begun_destroy(self) -> bool {
+        !self.handles_ready() && !self.is_halted()
     }
 
     /// Returns whether the apply FSM has stopped and the peer's persisted state may be deleted now.
-    pub fn may_fade(self) -> bool {
+    pub fn can_write_tombstone(self) -> bool {
         self.0 == Stage::Ended
     }
 
@@ -148,7 +148,7 @@ pub struct LeaderContact {
     ///
     /// Other peers send messages only to members, so this peer was a member at that version. It therefore
     /// ignores a removal notice unless the notice has a higher version.
-    counted_at: u64,
+    member_conf_ver: u64,
 }
 
 impl LeaderContact {
@@ -160,22 +160,22 @@ impl LeaderContact {
 
     /// Returns the number of ticks for which this peer has had no contact with a leader. `now` is the current
     /// tick. The count starts again from 0 whenever the method `renew` is called.
-    pub fn silence(&self, now: u64) -> u64 {
+    pub fn ticks_without_leader(&self, now: u64) -> u64 {
         now - self.at
     }
 
     /// Records the membership version `conf_ver` of a message that this uninitialized peer has received. The
     /// message shows that the peer was a member of the region at that version. Only the highest version is
     /// kept.
-    pub fn on_counted(&mut self, conf_ver: u64) {
-        self.counted_at = self.counted_at.max(conf_ver);
+    pub fn record_member_conf_ver(&mut self, conf_ver: u64) {
+        self.member_conf_ver = self.member_conf_ver.max(conf_ver);
     }
 
     /// Returns the highest membership version (`conf_ver`) in the messages that this peer received while it
     /// was uninitialized, or 0 if there were none. The peer is known to have been a member of the region at
     /// that version.
-    pub fn counted_at(&self) -> u64 {
-        self.counted_at
+    pub fn member_conf_ver(&self) -> u64 {
+        self.member_conf_ver
     }
 }
 
@@ -204,8 +204,8 @@ mod tests {
         assert_eq!(ways(Lifecycle::leave), [(Alive, Leaving)]);
         assert_eq!(ways(Lifecycle::halt), [(Alive, Halted)]);
         assert_eq!(ways(Lifecycle::begin_end), [(Alive, Ending), (Leaving, Ending), (Halted, Ending)]);
-        assert_eq!(ways(Lifecycle::on_apply_ended), [(Ending, Ended)]);
+        assert_eq!(ways(Lifecycle::on_apply_stopped), [(Ending, Ended)]);
         assert_eq!(ways(Lifecycle::fade), [(Ended, Fading)]);
-        assert_eq!(ways(|life| _ = life.maybe_finish()), [(Fading, Destroyed)]);
+        assert_eq!(ways(|life| _ = life.maybe_finish_destroy()), [(Fading, Destroyed)]);
     }
 }

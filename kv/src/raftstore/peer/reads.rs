@@ -29,10 +29,10 @@ pub struct PendingRead {
 /// store is, the fewer requests each read needs.
 #[derive(Debug, Default)]
 pub struct PendingReads {
-    gathered: Vec<PendingRead>,
+    queued: Vec<PendingRead>,
     /// The batches of reads whose `ReadIndex` request is in flight, in ascending order of the requests'
     /// sequence numbers.
-    asked: VecDeque<Asked>,
+    in_flight: VecDeque<ReadBatch>,
     /// The batches of reads for which a quorum has confirmed the leadership. Each has the read index that
     /// must be applied before it is served, and they are in ascending order of that index.
     confirmed: VecDeque<(u64, Vec<PendingRead>)>,
@@ -41,7 +41,7 @@ pub struct PendingReads {
 
 /// A batch of reads that share one `ReadIndex` request.
 #[derive(Debug)]
-struct Asked {
+struct ReadBatch {
     /// The sequence number that identifies the request.
     number: u64,
     /// The time at which the peer made this `ReadIndex` request, in ticks of its clock.
@@ -52,56 +52,56 @@ struct Asked {
 impl PendingReads {
     /// Queues a read for the next `ReadIndex` request.
     pub fn push(&mut self, read: PendingRead) {
-        self.gathered.push(read);
+        self.queued.push(read);
     }
 
     /// Returns whether a `ReadIndex` request that was made during the current tick, `now`, is still in
     /// flight. New reads wait for such a request to complete, and then share the next one. They do not wait
     /// for a request from an earlier tick, because it may have been lost.
-    pub fn expect_answer(&self, now: u64) -> bool {
-        self.asked.back().is_some_and(|last| last.at == now)
+    pub fn has_recent_request(&self, now: u64) -> bool {
+        self.in_flight.back().is_some_and(|last| last.at == now)
     }
 
     /// Returns whether any `ReadIndex` request is in flight, however old it is. Its response can still
     /// confirm reads.
-    pub fn await_answer(&self) -> bool {
-        !self.asked.is_empty()
+    pub fn has_request_in_flight(&self) -> bool {
+        !self.in_flight.is_empty()
     }
 
     /// Returns whether the peer should make a `ReadIndex` request now. It should if reads are queued, unless
     /// it has already made one during the current tick, `now`, that is still in flight.
-    pub fn are_to_be_asked(&self, now: u64) -> bool {
-        !self.gathered.is_empty() && !self.expect_answer(now)
+    pub fn needs_read_index(&self, now: u64) -> bool {
+        !self.queued.is_empty() && !self.has_recent_request(now)
     }
 
     /// Groups the queued reads into one batch that shares a `ReadIndex` request. Returns the sequence number
     /// that identifies this request, or `None` if no request should be made now.
-    pub fn ask(&mut self, now: u64) -> Option<u64> {
-        if !self.are_to_be_asked(now) {
+    pub fn start_request(&mut self, now: u64) -> Option<u64> {
+        if !self.needs_read_index(now) {
             return None;
         }
         self.last_number += 1;
-        let (number, reads) = (self.last_number, std::mem::take(&mut self.gathered));
-        self.asked.push_back(Asked { number, at: now, reads });
+        let (number, reads) = (self.last_number, std::mem::take(&mut self.queued));
+        self.in_flight.push_back(ReadBatch { number, at: now, reads });
         Some(number)
     }
 
     /// Records that Raft has confirmed the leadership for the `ReadIndex` request with the sequence number
     /// `number`. Its reads may be served once `index` is applied. This also confirms all earlier requests.
     pub fn confirm(&mut self, number: u64, index: u64) {
-        while let Some(asked) = self.asked.pop_front_if(|asked| asked.number <= number) {
-            self.confirmed.push_back((index, asked.reads));
+        while let Some(in_flight) = self.in_flight.pop_front_if(|in_flight| in_flight.number <= number) {
+            self.confirmed.push_back((index, in_flight.reads));
         }
     }
 
     /// Removes and returns the reads for which no `ReadIndex` request has been made yet.
-    pub fn take_gathered(&mut self) -> Vec<PendingRead> {
-        std::mem::take(&mut self.gathered)
+    pub fn take_queued(&mut self) -> Vec<PendingRead> {
+        std::mem::take(&mut self.queued)
     }
 
     /// Returns whether there are no pending reads.
     pub fn is_empty(&self) -> bool {
-        self.gathered.is_empty() && self.asked.is_empty() && self.confirmed.is_empty()
+        self.queued.is_empty() && self.in_flight.is_empty() && self.confirmed.is_empty()
     }
 
     /// Returns whether any confirmed read is waiting for the applied index to reach its read index.
@@ -120,10 +120,10 @@ impl PendingReads {
 
     /// Removes and returns all pending reads.
     pub fn take_all(&mut self) -> Vec<PendingRead> {
-        let asked = self.asked.drain(..).flat_map(|asked| asked.reads);
-        let mut all: Vec<PendingRead> = asked.collect();
+        let in_flight = self.in_flight.drain(..).flat_map(|in_flight| in_flight.reads);
+        let mut all: Vec<PendingRead> = in_flight.collect();
         all.extend(self.confirmed.drain(..).flat_map(|(_, reads)| reads));
-        all.append(&mut self.gathered);
+        all.append(&mut self.queued);
         all
     }
 }
@@ -141,7 +141,7 @@ mod tests {
             callback: Callback::none(),
         };
         (0..count).for_each(|_| reads.push(read()));
-        reads.ask(now)
+        reads.start_request(now)
     }
 
     #[test]
@@ -152,12 +152,12 @@ mod tests {
         assert_eq!(ask_after(&mut reads, 2, 1), None);
         assert_eq!(ask_after(&mut reads, 1, 1), None);
         reads.confirm(1, 7);
-        assert!(reads.are_to_be_asked(1));
+        assert!(reads.needs_read_index(1));
         assert_eq!(reads.take_ready(7).len(), 1, "the answer is for the first alone");
         assert_eq!(ask_after(&mut reads, 0, 1), Some(2));
         reads.confirm(2, 7);
         assert_eq!(reads.take_ready(7).len(), 3);
-        assert!(!reads.are_to_be_asked(1));
+        assert!(!reads.needs_read_index(1));
     }
 
     #[test]
@@ -165,10 +165,10 @@ mod tests {
         let mut reads = PendingReads::default();
         assert_eq!(ask_after(&mut reads, 1, 1), Some(1));
         assert_eq!(ask_after(&mut reads, 1, 1), None);
-        assert!(!reads.expect_answer(2) && reads.await_answer(), "a late answer is an answer");
+        assert!(!reads.has_recent_request(2) && reads.has_request_in_flight(), "a late answer is an answer");
         assert_eq!(ask_after(&mut reads, 0, 2), Some(2));
         reads.confirm(2, 7);
-        assert!(!reads.await_answer());
+        assert!(!reads.has_request_in_flight());
         assert_eq!(reads.take_ready(7).len(), 2, "the later answer counts for both");
     }
 }

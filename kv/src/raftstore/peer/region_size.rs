@@ -77,7 +77,7 @@ impl RegionSize {
     /// Returns whether a scan of the region's size should start now, and records its start if so. A scan is
     /// due if the size is unknown, or if at least `threshold` bytes were written since the last one. Only one
     /// scan runs at a time.
-    pub fn begin_look(&mut self, threshold: u64) -> bool {
+    pub fn maybe_begin_scan(&mut self, threshold: u64) -> bool {
         let is_due = self.measured.is_none() || self.written >= threshold;
         if !is_due || self.is_being_measured {
             return false;
@@ -88,7 +88,7 @@ impl RegionSize {
 
     /// Records the result of a scan of the region's size. `None` means that the scan failed, and keeps the
     /// previous result.
-    pub fn end_look(&mut self, found: Option<SizeFound>) {
+    pub fn finish_scan(&mut self, found: Option<SizeFound>) {
         self.is_being_measured = false;
         self.measured = found.or(self.measured.take());
     }
@@ -130,16 +130,16 @@ mod tests {
     #[test]
     fn a_look_is_due_at_first_and_when_enough_was_written_since() {
         let mut size = RegionSize::default();
-        assert!(size.begin_look(100) && !size.begin_look(100), "one at a time");
+        assert!(size.maybe_begin_scan(100) && !size.maybe_begin_scan(100), "one at a time");
         size.on_written(60);
-        size.end_look(Some(SizeFound { version: 1, bytes: 1000, split_keys: Vec::new() }));
+        size.finish_scan(Some(SizeFound { version: 1, bytes: 1000, split_keys: Vec::new() }));
         assert_eq!(size.bytes(), 1060);
-        assert!(!size.begin_look(100));
+        assert!(!size.maybe_begin_scan(100));
         size.on_written(40);
-        assert!(size.begin_look(100));
-        size.end_look(None);
+        assert!(size.maybe_begin_scan(100));
+        size.finish_scan(None);
         assert_eq!(size.bytes(), 1000, "what was known before");
         size.forget();
-        assert!(size.bytes() == 0 && size.begin_look(100));
+        assert!(size.bytes() == 0 && size.maybe_begin_scan(100));
     }
 }

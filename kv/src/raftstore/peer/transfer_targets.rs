@@ -9,25 +9,25 @@ pub struct TransferTargets(Vec<u64>);
 impl TransferTargets {
     /// Picks and records the next target of a leader transfer: the voter with the highest `rank` among those
     /// that have not been tried. Starts over once all have been tried.
-    pub fn ask<R: Ord>(&mut self, voters: &[u64], rank: impl Fn(u64) -> R) -> Option<u64> {
-        if voters.iter().all(|id| self.was_asked(*id)) {
+    pub fn pick_next<R: Ord>(&mut self, voters: &[u64], rank: impl Fn(u64) -> R) -> Option<u64> {
+        if voters.iter().all(|id| self.was_tried(*id)) {
             self.0.clear();
         }
-        let heir = voters.iter().copied().filter(|id| !self.was_asked(*id)).max_by_key(|id| rank(*id))?;
+        let heir = voters.iter().copied().filter(|id| !self.was_tried(*id)).max_by_key(|id| rank(*id))?;
         self.record(heir);
         Some(heir)
     }
 
     /// Records that `peer_id` has been chosen as the target of a leader transfer.
     pub fn record(&mut self, peer_id: u64) {
-        if !self.was_asked(peer_id) {
+        if !self.was_tried(peer_id) {
             self.0.push(peer_id);
         }
     }
 
     /// Returns whether `peer_id` has been tried as the target of a leader transfer. The record is cleared
     /// once all voters have been tried.
-    pub fn was_asked(&self, peer_id: u64) -> bool {
+    pub fn was_tried(&self, peer_id: u64) -> bool {
         self.0.contains(&peer_id)
     }
 }

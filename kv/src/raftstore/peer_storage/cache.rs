@@ -24,7 +24,7 @@ impl EntryCache {
     /// Creates an empty entry cache. `budget` is the memory limit that it shares with the caches of other
     /// peers.
     pub(super) fn new(budget: CacheBudget) -> EntryCache {
-        budget.join();
+        budget.register();
         EntryCache { entries: VecDeque::new(), bytes: 0, budget }
     }
 
@@ -44,7 +44,7 @@ impl EntryCache {
     pub(super) fn append(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
         while self.entries.back().is_some_and(|last| last.index >= first.index) {
-            self.forget_last();
+            self.evict_last();
         }
         // The new entries leave a gap, so the cached ones are no longer the tail of the log.
         if self.entries.back().is_some_and(|last| last.index + 1 < first.index) {
@@ -55,14 +55,14 @@ impl EntryCache {
             self.entries.push_back(entry.clone());
         }
         while self.bytes > 0 && self.budget.is_exceeded_by(self.bytes) {
-            self.forget_first();
+            self.evict_first();
         }
     }
 
     /// Drops the entries below `index`.
     pub(super) fn compact_to(&mut self, index: u64) {
         while self.first_index().is_some_and(|first| first < index) {
-            self.forget_first();
+            self.evict_first();
         }
     }
 
@@ -82,13 +82,13 @@ impl EntryCache {
         self.budget.release(bytes);
     }
 
-    fn forget_first(&mut self) {
+    fn evict_first(&mut self) {
         if let Some(entry) = self.entries.pop_front() {
             self.release(cost(&entry));
         }
     }
 
-    fn forget_last(&mut self) {
+    fn evict_last(&mut self) {
         if let Some(entry) = self.entries.pop_back() {
             self.release(cost(&entry));
         }
@@ -98,7 +98,7 @@ impl EntryCache {
 impl Drop for EntryCache {
     fn drop(&mut self) {
         self.clear();
-        self.budget.leave();
+        self.budget.unregister();
     }
 }
 

@@ -40,7 +40,8 @@ impl PeerStorage {
         tag: String,
         cache_bytes_max: u64,
     ) -> Result<PeerStorage> {
-        let found = Found::load(&engines, &region).map_err(|error| name_corruption(&tag, error))?;
+        let found =
+            LoadedStates::load(&engines, &region).map_err(|error| add_corruption_context(&tag, error))?;
         let mut storage = PeerStorage {
             engines,
             region_scheduler,
@@ -65,7 +66,7 @@ impl PeerStorage {
 }
 
 /// A peer's Raft state and apply state as loaded from disk, after crash recovery and validation.
-struct Found {
+struct LoadedStates {
     applying: bool,
     raft_state: RaftLocalState,
     apply_state: RaftApplyState,
@@ -83,8 +84,8 @@ struct LogTerms {
     applied_bytes: u64,
 }
 
-impl Found {
-    fn load(engines: &Engines, region: &Region) -> Result<Found> {
+impl LoadedStates {
+    fn load(engines: &Engines, region: &Region) -> Result<LoadedStates> {
         let state = states::load_region_state(&*engines.kv, region.id)?;
         let applying = state.is_some_and(|state| state.state() == PeerState::Applying);
         if applying {
@@ -94,7 +95,7 @@ impl Found {
         let apply_state = init_apply_state(&*engines.kv, region)?;
         check_states(region, &raft_state, &apply_state)?;
         let terms = init_terms(&*engines.raft, region.id, &raft_state, &apply_state)?;
-        Ok(Found { applying, raft_state, apply_state, terms })
+        Ok(LoadedStates { applying, raft_state, apply_state, terms })
     }
 }
 
@@ -284,7 +285,7 @@ fn commit_of(state: &RaftLocalState) -> u64 {
 
 /// Adds `tag`, which names the region and the peer, and recovery advice to the message of a corruption error.
 /// Returns other errors unchanged.
-fn name_corruption(tag: &str, error: Error) -> Error {
+fn add_corruption_context(tag: &str, error: Error) -> Error {
     match error {
         Error::Corrupt(what) => Error::Corrupt(format!("{tag}: {what}; {AFTER_DAMAGE}")),
         Error::Engine(engine::Error::Corrupt { place, what }) => {

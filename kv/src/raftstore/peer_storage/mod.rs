@@ -98,7 +98,7 @@ pub struct PeerStorage {
     /// The applied index at the time when this peer last asked its apply FSM to generate a snapshot.
     snapshot_wanted_at: u64,
     cache: EntryCache,
-    /// The latest error from reading the log, which is kept until the peer fetches it with `take_unreadable`.
+    /// The latest error from reading the log, which is kept until the peer fetches it with `take_read_error`.
     /// It is in a `RefCell`, because Raft reads through `&self`.
     unreadable: RefCell<Option<String>>,
     /// The state of snapshot generation or installation. It is in a `RefCell`, because Raft requests a
@@ -212,13 +212,13 @@ impl PeerStorage {
     /// Returns and clears the latest error that occurred while Raft was reading the log, if there is one.
     /// Raft itself ignores such an error, and just does not send the unreadable entries. So the peer must
     /// call this function, and stop the store if there was an error.
-    pub fn take_unreadable(&self) -> Option<String> {
+    pub fn take_read_error(&self) -> Option<String> {
         self.unreadable.take()
     }
 
     /// Returns `read`, the result of reading the log, unchanged. If it is a storage failure, also records the
     /// error, so that the peer can find it and stop the store.
-    fn noted<T>(&self, read: raft::Result<T>) -> raft::Result<T> {
+    fn record_read_error<T>(&self, read: raft::Result<T>) -> raft::Result<T> {
         read.inspect_err(|error| {
             if let raft::Error::Storage(StorageError::Failed(why)) = error {
                 self.unreadable.replace(Some(why.clone()));
@@ -271,11 +271,11 @@ impl raft::Storage for PeerStorage {
     }
 
     fn entries(&self, low: u64, high: u64, max_bytes: u64) -> raft::Result<Vec<Entry>> {
-        self.noted(self.load_entries(low, high, max_bytes))
+        self.record_read_error(self.load_entries(low, high, max_bytes))
     }
 
     fn term(&self, index: u64) -> raft::Result<u64> {
-        self.noted(self.load_term(index))
+        self.record_read_error(self.load_term(index))
     }
 
     fn first_index(&self) -> raft::Result<u64> {

@@ -12,7 +12,7 @@ use crate::raftstore::meta::region::end_bound;
 const KEYS_PER_BATCH: usize = 1024;
 
 /// Deletes the keys from `start` (inclusive) to `end` (exclusive) in all data column families, in batches and
-/// without an fsync. An empty `end` means no upper bound. Calls `go_on` before each batch, and stops if it
+/// without an fsync. An empty `end` means no upper bound. Calls `should_continue` before each batch, and stops if it
 /// returns `false`. Returns whether the whole range was deleted.
 ///
 /// # Crash
@@ -22,14 +22,14 @@ pub(super) fn delete_range(
     kvdb: &dyn Engine,
     start: &Bytes,
     end: &Bytes,
-    go_on: impl Fn() -> bool,
+    should_continue: impl Fn() -> bool,
 ) -> Result<bool> {
     for cf in Cf::DATA {
         // Continue after the last deleted key. Otherwise each scan would skip over all earlier deletions
         // again.
         let mut lower = Bound::Included(start.clone());
         loop {
-            if !go_on() {
+            if !should_continue() {
                 return Ok(false);
             }
             let bounds = (lower.as_ref().map(|key| &key[..]), end_bound(end));

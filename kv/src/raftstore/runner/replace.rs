@@ -27,7 +27,7 @@ pub(super) struct Replacement<'a, G: Fn() -> bool> {
     region: &'a Region,
     /// Returns whether to continue overwriting the region's data with the snapshot. It is called before each
     /// batch is written, and `false` cancels the installation.
-    go_on: G,
+    should_continue: G,
     /// The index in `Cf::DATA` of the column family whose data is being replaced.
     family: usize,
     /// The position that the snapshot installation has reached in the current column family. The region's
@@ -38,11 +38,11 @@ pub(super) struct Replacement<'a, G: Fn() -> bool> {
 
 impl<'a, G: Fn() -> bool> Replacement<'a, G> {
     /// Prepares to replace the data of `region` in `kvdb` with the data of a snapshot, starting at the
-    /// region's first key. The callback `go_on` is called before each batch is written, and cancels the work
+    /// region's first key. The callback `should_continue` is called before each batch is written, and cancels the work
     /// by returning `false`.
-    pub(super) fn new(kvdb: &'a dyn Engine, region: &'a Region, go_on: G) -> Replacement<'a, G> {
+    pub(super) fn new(kvdb: &'a dyn Engine, region: &'a Region, should_continue: G) -> Replacement<'a, G> {
         let lower = Bound::Included(region.start_key.clone());
-        Replacement { kvdb, region, go_on, family: 0, lower, batch: WriteBatch::new() }
+        Replacement { kvdb, region, should_continue, family: 0, lower, batch: WriteBatch::new() }
     }
 
     /// Makes the region's data match the snapshot file up to the last key of `block`, which is the file's
@@ -54,7 +54,7 @@ impl<'a, G: Fn() -> bool> Replacement<'a, G> {
     pub(super) fn take(&mut self, block: Block) -> Result<bool> {
         let family = Cf::DATA.iter().position(|cf| *cf == block.cf).unwrap_or(0);
         while self.family < family {
-            if !self.finish_family()? {
+            if !self.finish_cf()? {
                 return Ok(false);
             }
         }
@@ -62,7 +62,7 @@ impl<'a, G: Fn() -> bool> Replacement<'a, G> {
         let Some((last, _)) = block.pairs.last() else { return Ok(true) };
         let last = last.clone();
         let lower = std::mem::replace(&mut self.lower, Bound::Excluded(last.clone()));
-        self.walk((as_slice(&lower), Bound::Included(&last)), block.pairs)
+        self.replace_range((as_slice(&lower), Bound::Included(&last)), block.pairs)
     }
 
     /// Deletes the region's remaining keys after the file's last block. Returns `false` if the replacement
@@ -72,7 +72,7 @@ impl<'a, G: Fn() -> bool> Replacement<'a, G> {
     /// Fails if the storage engine fails.
     pub(super) fn finish(mut self) -> Result<bool> {
         while self.family < Cf::DATA.len() {
-            if !self.finish_family()? {
+            if !self.finish_cf()? {
                 return Ok(false);
             }
         }
@@ -82,10 +82,10 @@ impl<'a, G: Fn() -> bool> Replacement<'a, G> {
     /// Finishes installing the snapshot's data in the current column family, and moves on to the next one.
     /// The region may still have old keys beyond the snapshot's last key in this column family. This function
     /// deletes them. Returns `false` if the installation was cancelled.
-    fn finish_family(&mut self) -> Result<bool> {
+    fn finish_cf(&mut self) -> Result<bool> {
         let start = Bound::Included(self.region.start_key.clone());
         let (lower, region) = (std::mem::replace(&mut self.lower, start), self.region);
-        let goes_on = self.walk((as_slice(&lower), end_bound(&region.end_key)), Vec::new())?;
+        let goes_on = self.replace_range((as_slice(&lower), end_bound(&region.end_key)), Vec::new())?;
         self.family += 1;
         Ok(goes_on)
     }
@@ -93,7 +93,7 @@ impl<'a, G: Fn() -> bool> Replacement<'a, G> {
     /// Installs one part of a snapshot in the current column family. Writes and deletes keys until the range
     /// from `lower` to `upper` holds exactly the pairs in `wanted`. Returns `false` if the snapshot
     /// installation was cancelled.
-    fn walk(
+    fn replace_range(
         &mut self,
         (lower, upper): (Bound<&[u8]>, Bound<&[u8]>),
         wanted: Vec<(Bytes, Bytes)>,
@@ -138,7 +138,7 @@ impl<'a, G: Fn() -> bool> Replacement<'a, G> {
     }
 
     fn write(&mut self) -> Result<bool> {
-        if !(self.go_on)() {
+        if !(self.should_continue)() {
             return Ok(false);
         }
         if !self.batch.is_empty() {
@@ -304,8 +304,8 @@ mod tests {
             let mut old = WriteBatch::new();
             (0..KEYS).for_each(|n| old.put(Cf::Default, format!("c{n:09}"), "1"));
             engine.engine.write(old).unwrap();
-            let go_on = || engine.batches.lock().unwrap().len() < batches_max;
-            let done = Replacement::new(&engine, &region, go_on).finish().unwrap();
+            let should_continue = || engine.batches.lock().unwrap().len() < batches_max;
+            let done = Replacement::new(&engine, &region, should_continue).finish().unwrap();
             assert_eq!(done, batches_max == usize::MAX);
             let batches = engine.batches.lock().unwrap();
             assert!(batches.iter().all(|batch| batch.bytes() < BATCH_BYTES + 100));

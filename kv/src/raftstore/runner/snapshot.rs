@@ -47,7 +47,11 @@ impl SnapshotRunner {
 
     /// Makes the runner count each checksum computation against the rate limit for consistency checks in
     /// `store_meta`. `clock` measures the duration of the computation.
-    pub(crate) fn charging(self, store_meta: Arc<Mutex<StoreMeta>>, clock: Arc<dyn Clock>) -> SnapshotRunner {
+    pub(crate) fn with_check_budget(
+        self,
+        store_meta: Arc<Mutex<StoreMeta>>,
+        clock: Arc<dyn Clock>,
+    ) -> SnapshotRunner {
         SnapshotRunner { store_meta, clock, ..self }
     }
 
@@ -87,7 +91,7 @@ impl SnapshotRunner {
     /// On success, sends the snapshot's description to the waiting peer through `notifier`. On failure,
     /// closes `notifier` without sending, and the peer retries when Raft next asks for a snapshot. Wakes the
     /// peer in both cases.
-    fn generate(&self, order: &Order, data: engine::Snapshot, notifier: SyncSender<Snapshot>) {
+    fn generate(&self, order: &SnapshotRequest, data: engine::Snapshot, notifier: SyncSender<Snapshot>) {
         if let Some((key, built)) = self.snaps.reusable(&order.region, order.truncated) {
             // The previous transfer failed, or another follower also needs a snapshot.
             drop(data);
@@ -128,7 +132,7 @@ impl Runnable for SnapshotRunner {
                 SnapshotTask::Generate { region, apply_state, applied_term, snapshot, notifier } => {
                     let truncated = apply_state.truncated_state.map_or(0, |state| state.index);
                     let index = apply_state.applied_index;
-                    let order = Order { region, index, term: applied_term, truncated };
+                    let order = SnapshotRequest { region, index, term: applied_term, truncated };
                     self.generate(&order, snapshot, notifier);
                 }
                 SnapshotTask::ComputeHash { region, index, snapshot } => {
@@ -138,7 +142,7 @@ impl Runnable for SnapshotRunner {
                     self.measure(&region, &*snapshot, bytes_max, split_bytes);
                 }
                 SnapshotTask::DeleteCutOff { region_id, truncated_index } => {
-                    self.snaps.forget_cut_off(region_id, truncated_index);
+                    self.snaps.delete_compacted(region_id, truncated_index);
                 }
                 SnapshotTask::DeleteStale { now, keep_ms } => self.snaps.delete_stale(now, keep_ms),
             }
@@ -147,7 +151,7 @@ impl Runnable for SnapshotRunner {
 }
 
 /// The region and the applied index and term for which a snapshot is requested.
-struct Order {
+struct SnapshotRequest {
     region: Arc<Region>,
     index: u64,
     term: u64,
@@ -155,7 +159,7 @@ struct Order {
     truncated: u64,
 }
 
-impl Order {
+impl SnapshotRequest {
     fn key(&self) -> SnapKey {
         SnapKey { region_id: self.region.id, term: self.term, index: self.index }
     }

@@ -68,7 +68,7 @@ pub(super) fn measure(
     for_each_pair(data, region, |key, value| {
         let key_and_value = (key.len() + value.len()) as u64;
         if part >= split_bytes {
-            let cut = whole_key(&key);
+            let cut = strip_timestamp(&key);
             if cut > region.start_key {
                 cuts.push((cut, bytes));
             }
@@ -91,7 +91,7 @@ pub(super) fn measure(
 
 /// Strips the MVCC timestamp from `key`, so that a split never separates the versions of one key. Returns
 /// `key` unchanged if it does not look like an encoded key with a timestamp.
-fn whole_key(key: &Bytes) -> Bytes {
+fn strip_timestamp(key: &Bytes) -> Bytes {
     match encoded_len(key) {
         Some(end) if key.len() == end + VERSION_BYTES => key.slice(..end),
         _ => key.clone(),
@@ -163,11 +163,11 @@ mod tests {
         for key in [&b""[..], b"a", b"12345678", b"123456789012345", b"\xff\xff"] {
             let encoded = encode_key(key);
             let with_version = Bytes::from([&encoded[..], &42u64.to_be_bytes()].concat());
-            assert_eq!(whole_key(&with_version), encoded, "{key:?}");
-            assert_eq!(whole_key(&Bytes::from(encoded.clone())), encoded, "a lock has no version");
+            assert_eq!(strip_timestamp(&with_version), encoded, "{key:?}");
+            assert_eq!(strip_timestamp(&Bytes::from(encoded.clone())), encoded, "a lock has no version");
         }
         for plain in [&b""[..], b"k", b"a key that nobody has encoded, which is long enough"] {
-            assert_eq!(whole_key(&Bytes::copy_from_slice(plain)), plain);
+            assert_eq!(strip_timestamp(&Bytes::copy_from_slice(plain)), plain);
         }
     }
 }

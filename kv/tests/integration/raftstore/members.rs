@@ -269,7 +269,7 @@ fn a_new_peer_does_not_believe_who_has_not_heard_of_it_yet() {
     let mut cluster = four();
     with_newcomer(&mut cluster, 40);
     let before = RegionEpoch { conf_ver: 1, version: 1 };
-    cluster.nodes[&4].store.as_ref().unwrap().router().report_gone(REGION, 40, before);
+    cluster.nodes[&4].store.as_ref().unwrap().router().report_peer_removed(REGION, 40, before);
     cluster.ticks(20);
     assert!(!is_gone(&cluster, 4));
     cluster.makes_no_snapshots.clear();

@@ -131,7 +131,7 @@ fn a_peer_that_was_removed_in_its_sleep_asks_and_goes() {
     cluster.until("it asks", |_| scheduler.0.lock().unwrap().contains(&peer));
     assert!(cluster.status(away).is_some());
     let since = cluster.region(REGION).region_epoch.unwrap();
-    cluster.nodes[&away].store.as_ref().unwrap().router().report_gone(REGION, peer.id, since);
+    cluster.nodes[&away].store.as_ref().unwrap().router().report_peer_removed(REGION, peer.id, since);
     cluster.until("it goes", |cluster| cluster.status(away).is_none());
 }
 

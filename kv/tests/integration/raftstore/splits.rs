@@ -239,7 +239,7 @@ fn a_replica_with_other_data_than_its_leader_stops() {
     cluster.must_change(REGION, RemoveNode, Peer::voter(wrong * 10, wrong));
     cluster.until("it asks", |_| !asked.0.lock().unwrap().is_empty());
     let epoch = cluster.region(REGION).region_epoch.unwrap();
-    cluster.nodes[&wrong].store.as_ref().unwrap().router().report_gone(REGION, wrong * 10, epoch);
+    cluster.nodes[&wrong].store.as_ref().unwrap().router().report_peer_removed(REGION, wrong * 10, epoch);
     cluster.until("it is gone", |cluster| cluster.on_disk(wrong, "a").is_none());
 }
 

@@ -180,7 +180,7 @@ impl World {
         let Some(age) = self.sick_since.map(|since| self.now - since) else { return };
         match (self.case.condition, &self.cluster.nodes[&self.case.sick].store) {
             (Condition::Stopping, _) if age == SHUTDOWN_TICKS => self.cluster.stop(self.case.sick),
-            (Condition::Stopping, Some(store)) => store.router().hand_over(),
+            (Condition::Stopping, Some(store)) => store.router().transfer_leaders_for_shutdown(),
             (Condition::CatchingUp, _) if age == CATCH_UP_TICKS => self.cluster.lazy.clear(),
             _ => {}
         }

@@ -120,7 +120,7 @@ impl World<'_> {
                     self.record_gone(to.store, (region_id, peer_id), since.conf_ver);
                 }
                 self.at_process(to, "handles the scheduler's notice that a peer was removed", |running| {
-                    running.router.report_gone(region_id, peer_id, since);
+                    running.router.report_peer_removed(region_id, peer_id, since);
                 })
             }
             SchedulerMsg::CommitTs { to, request, ts } => {
