@@ -1,6 +1,6 @@
 # Targets for instructors and maintainers. Student trees do not have this file.
 
-.PHONY: help-staff test-full grader-tests init-course publish gradebook grade grade-all audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-kv bench-txn limits proof kill9 failover placement compat
+.PHONY: help-staff test-full grader-tests init-course publish gradebook grade grade-all audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-kv bench-txn limits faults proof kill9 failover placement compat
 
 help-staff:
 	@echo ''
@@ -41,6 +41,8 @@ help-staff:
 	@echo '  make bench-regions        the cost of 10,000 regions; QUICK=1: 1,000'
 	@echo '  make limits               tests memory limits, full disks and outages;'
 	@echo '                            ONLY=scan,sigterm SCALE=0.1 DATA=dir REGIONS=30'
+	@echo '  make faults               crosses five faults of a store with five features;'
+	@echo '                            ONLY=hung,frozen/backup'
 	@echo '  make kill9                kills stores a hundred times under load;'
 	@echo '                            KILLS=n TXN=1; GONE=1 kills one permanently'
 	@echo '  make failover             kills the leader of three schedulers thirty'
@@ -212,6 +214,12 @@ limits:
 	$(RUN_CARGO) build --release -p tinykv-server -p tinyscheduler-server -p limits
 	cargo run -q --release -p limits -- $(if $(ONLY),--only "$$ONLY") $(if $(SCALE),--scale "$$SCALE") $(if $(DATA),--data "$$DATA") \
 		$(if $(REGIONS),--regions "$$REGIONS")
+
+# Crosses faults with features on real processes, and prints the table. ONLY=hung,frozen/backup chooses cells.
+faults:
+	$(RUN_CARGO) build -p tinykv-server -p tinyscheduler-server --bins
+	$(RUN_CARGO) test --no-run -p tinykv-server --test integration
+	CELLS="$${ONLY:-all}" cargo test -q -p tinykv-server --test integration -- --nocapture faults::
 
 # Model checks the threads and locks of the store, under the interleavings that shuttle explores.
 PROOF := $(RUN_CARGO) test -p tinykv-kv --lib --features shuttle proof -- -q

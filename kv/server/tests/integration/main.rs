@@ -13,6 +13,7 @@ mod consistency;
 mod demo;
 mod disk_space;
 mod failing;
+mod faults;
 mod formats;
 mod go_client;
 mod health;

@@ -15,7 +15,8 @@ struct Area {
 }
 
 /// The steps that build the servers.
-const SERVERS: &[&str] = &["api", "upgrades", "compat", "install-check", "guided", "sealed", "open"];
+const SERVERS: &[&str] =
+    &["api", "upgrades", "compat", "faults", "install-check", "guided", "sealed", "open"];
 /// The steps that run the grader, and `api`.
 const GRADER: &[&str] = &[
     "api",
@@ -40,12 +41,12 @@ const AREAS: &[Area] = &[
     Area { paths: &[matrix::FILE], readers: &["shrinking"] },
     Area { paths: &["docs/builder"], readers: &["guided", "sealed", "open"] },
     Area { paths: &["docs", mutants::table::FILE, ".ci"], readers: &[] },
+    Area { paths: &["kv/server/tests/integration"], readers: &["upgrades", "faults"] },
     // `make test` runs these tests. The rolling upgrade borrows one of their fixtures.
     Area {
         paths: &[
             "raft/tests",
             "kv/tests",
-            "kv/server/tests/integration",
             "scheduler/tests",
             "scheduler/server/tests",
             "labs/tests",

@@ -69,7 +69,8 @@ pub fn full(root: &Path) -> Result<Vec<Step>> {
     // The other tests of the grader have steps of their own.
     steps.push(make("grader-tests FLAGS='debugging:: term:: update::'"));
     steps.extend(
-        ["proof", "upgrades", "compat", "submissions", "why BLAMED=8", "class CLASS=20 ALONE=20"].map(make),
+        ["proof", "upgrades", "compat", "faults", "submissions", "why BLAMED=8", "class CLASS=20 ALONE=20"]
+            .map(make),
     );
     // Landlock 1 confines the compiler by another mechanism than the later versions do.
     steps.extend([
@@ -91,7 +92,7 @@ pub(super) fn exhaustive(root: &Path) -> Result<Vec<Step>> {
     let make = |target: &str| Step::new(target, format!("make -s {target}"));
     let selftest = |name: String, arguments: &str| Step::new(name, format!("{STAFF} selftest {arguments}"));
     let mut steps = Vec::from(["holes", "judges", "bugs"].map(|name| selftest(name.into(), name)));
-    steps.extend(["proof", "api", "upgrades", "grader-tests", "install-check", "compat"].map(make));
+    steps.extend(["proof", "api", "upgrades", "grader-tests", "install-check", "compat", "faults"].map(make));
     for part in &parts {
         steps.push(selftest(format!("variants-{part}"), &format!("variants --part {part}")));
         steps.push(selftest(format!("shrinking-{part}"), &format!("shrinking --part {part}")));

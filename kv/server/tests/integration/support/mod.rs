@@ -2,7 +2,9 @@
 
 #![allow(dead_code)]
 
+pub mod certificates;
 pub mod cluster;
+pub mod faulty_disk;
 pub mod killing;
 pub mod one_store;
 pub mod processes;

@@ -85,12 +85,17 @@ impl Site {
         for n in 1..=stores {
             site.spawn_store(n);
             // One after the other, so that each gets its number as its id.
-            until("the store registers", || {
-                let known = site.json("stores")?.len();
-                if known == n as usize { Ok(()) } else { Err(format!("{known} stores")) }
-            });
+            site.expect_stores(n.into());
         }
         site
+    }
+
+    /// Waits until `count` stores have registered.
+    pub fn expect_stores(&self, count: usize) {
+        until("the store registers", || {
+            let known = self.json("stores")?.len();
+            if known == count { Ok(()) } else { Err(format!("{known} stores")) }
+        });
     }
 
     /// Returns the path of `name` in the cluster's temporary directory.
@@ -160,11 +165,18 @@ impl Site {
 
     /// Starts store `n`, and does not wait for it.
     pub fn spawn_store(&mut self, n: u16) {
+        self.spawn_store_with(n, "", "");
+    }
+
+    /// Like [`Site::spawn_store`], with the shell's assignments `variables` and further `flags`.
+    pub fn spawn_store_with(&mut self, n: u16, variables: &str, flags: &str) {
         let addresses =
             format!("--addr 127.0.0.1:2016{n} --status-addr 127.0.0.1:2018{n} --scheduler 127.0.0.1:2379");
         self.spawn(
             &format!("store{n}"),
-            &format!("tinykv-server --config store.toml --path data/store{n} {addresses}"),
+            &format!(
+                "{variables} tinykv-server --config store.toml --path data/store{n} {addresses} {flags}"
+            ),
         );
     }
 
@@ -190,6 +202,11 @@ impl Site {
     /// Sends a signal to a process.
     pub fn signal(&self, name: &str, signal: Signal) {
         self.running[name].signal(signal).unwrap();
+    }
+
+    /// Returns whether the process `name` has exited by itself.
+    pub fn has_exited(&mut self, name: &str) -> bool {
+        self.running.get_mut(name).unwrap().child.try_wait().unwrap().is_some()
     }
 
     /// Kills a process with SIGKILL.
@@ -261,6 +278,12 @@ impl Site {
     pub fn json(&self, args: &str) -> Result<Vec<Value>, String> {
         let output = self.run(&format!("tinykv-ctl --json {args}"))?;
         Ok(output.lines().map(|line| serde_json::from_str(line).unwrap()).collect())
+    }
+
+    /// Returns the output of `tinykv-ctl --json status`, whatever the state of the cluster is.
+    pub fn status(&self) -> Value {
+        let (Ok(output) | Err(output)) = self.run("tinykv-ctl --json status");
+        serde_json::from_str(&output).unwrap_or_else(|_| panic!("status printed {output}"))
     }
 
     /// Runs the shell commands in the section `heading` of the book page `page`, as an administrator would.

@@ -6,8 +6,8 @@ use launcher::Etcd;
 use proto::pdpb::GetMembersRequest;
 use rpc::pdpb::pd_client::PdClient;
 
+use crate::support::certificates::{SERVER, one_store, security, site_with_tls};
 use crate::support::site::{Site, until};
-use crate::tls::certificates::{SERVER, one_store, security, site_with_tls};
 
 #[test]
 fn a_region_splits_and_moves_to_a_new_store() {

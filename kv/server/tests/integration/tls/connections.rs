@@ -4,20 +4,16 @@
 use std::fs;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
-use std::sync::Arc;
 use std::time::Duration;
 
 use proto::kvrpcpb::RawGetRequest;
 use rpc::tikvpb::tikv_client::TikvClient;
 use runtime::connections::Seats;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use tokio_stream::StreamExt;
 
-use crate::support::site::{Site, until};
-use crate::tls::certificates::{PLAIN, flags, one_store, security, site_with_tls};
+use crate::support::certificates::{PLAIN, connect, flags, one_store, security, site_with_tls};
+use crate::support::site::until;
 
 /// The ports of the scheduler, of the store, and of the store's status page.
 const PORTS: [u16; 3] = [2379, 20161, 20181];
@@ -25,32 +21,6 @@ const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const HEALTH_CHECK: &[u8] = b"GET /healthz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
 /// A generous timeout that only a hanging test reaches.
 const TIMEOUT: Duration = Duration::from_secs(120);
-
-type Tls = StreamOwned<ClientConnection, TcpStream>;
-
-/// Connects to `port` with the certificate `name`, or without one. Like a browser, it offers HTTP/2 and
-/// HTTP/1.1.
-fn connect(site: &Site, port: u16, name: Option<&str>) -> Tls {
-    let certificate = |name: &str| CertificateDer::from_pem_file(site.path(&format!("{name}.pem"))).unwrap();
-    let mut roots = RootCertStore::empty();
-    roots.add(certificate("ca")).unwrap();
-    #[expect(deprecated, reason = "the provider is ring, as in the servers")]
-    let config = ClientConfig::builder().with_root_certificates(roots);
-    let mut config = match name {
-        None => config.with_no_client_auth(),
-        Some(name) => {
-            let key = PrivateKeyDer::from_pem_file(site.path(&format!("{name}-key.pem"))).unwrap();
-            config.with_client_auth_cert(vec![certificate(name)], key).unwrap()
-        }
-    };
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    let socket = TcpStream::connect(site.address(port)).unwrap();
-    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
-    StreamOwned::new(
-        ClientConnection::new(Arc::new(config), "127.0.0.1".try_into().unwrap()).unwrap(),
-        socket,
-    )
-}
 
 /// Sends `request`, and returns the start of the response.
 fn exchange(stream: &mut (impl Read + Write), request: &[u8]) -> io::Result<String> {

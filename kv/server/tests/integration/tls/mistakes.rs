@@ -1,7 +1,7 @@
 //! Tests that each mistake in the TLS settings produces an error message that says how to fix it.
 
+use crate::support::certificates::{PLAIN, SERVER, flags, one_store, site_with_tls};
 use crate::support::site::{Site, until};
-use crate::tls::certificates::{PLAIN, SERVER, flags, one_store, site_with_tls};
 
 const STORE: &str = "tinykv-server --standalone --path data/store1 --addr 127.0.0.1:20161 --status-addr ''";
 const SCHEDULER: &str = "tinyscheduler-server --addr 127.0.0.1:2379";

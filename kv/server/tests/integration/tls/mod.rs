@@ -1,6 +1,5 @@
 //! Mutual TLS between real processes, with certificates that each test generates.
 
-mod certificates;
 mod cluster;
 mod connections;
 mod mistakes;
