@@ -22,6 +22,12 @@ pub trait Fsm: Send + 'static {
         false
     }
 
+    /// Lets the idle FSM decline a tick of [`super::Router::tick_bounded`] by returning `true`, so that it is
+    /// not woken. `awake_fsms` is the number of FSMs that are not hibernating.
+    fn try_skip_tick(&mut self, _awake_fsms: usize) -> bool {
+        false
+    }
+
     /// Returns whether the FSM has stopped permanently. It still receives its queued messages, and is then
     /// dropped.
     fn is_stopped(&self) -> bool;

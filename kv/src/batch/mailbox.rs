@@ -132,6 +132,14 @@ impl<F: Fsm> BasicMailbox<F> {
         matches!(&lock(&self.contents).fsm, FsmState::Idle(fsm) if fsm.is_asleep())
     }
 
+    /// Returns whether the FSM is idle and declines a tick ([`Fsm::try_skip_tick`]).
+    pub(crate) fn try_skip_tick(&self, awake_fsms: usize) -> bool {
+        match &mut lock(&self.contents).fsm {
+            FsmState::Idle(fsm) => fsm.try_skip_tick(awake_fsms),
+            FsmState::Notified | FsmState::Dropped => false,
+        }
+    }
+
     /// Returns how many queued messages satisfy `is_counted`.
     pub(crate) fn count(&self, is_counted: impl Fn(&F::Message) -> bool) -> usize {
         lock(&self.contents).queue.iter().filter(|message| is_counted(message)).count()

@@ -157,15 +157,20 @@ impl<N: Fsm, C: Fsm> Router<N, C> {
         self.tick_unless(|_| false, make_message);
     }
 
-    /// Sends each awake FSM a tick from `make_message`, like [`Router::tick`], but skips an FSM whose mailbox
-    /// already holds `queued_max` ticks. `is_tick` says which of the queued messages are ticks.
+    /// Sends each awake FSM a tick from `make_message`, like [`Router::tick`], but skips an FSM that
+    /// declines it ([`Fsm::try_skip_tick`]), or whose mailbox already holds `queued_max` ticks. `is_tick`
+    /// says which of the queued messages are ticks.
     pub fn tick_bounded(
         &self,
         queued_max: usize,
         is_tick: impl Fn(&N::Message) -> bool,
         make_message: impl FnMut() -> N::Message,
     ) {
-        self.tick_unless(|mailbox| mailbox.count(&is_tick) >= queued_max, make_message);
+        let awake_fsms = lock(&self.0.awake).len();
+        let is_skipped = |mailbox: &BasicMailbox<N>| {
+            mailbox.try_skip_tick(awake_fsms) || mailbox.count(&is_tick) >= queued_max
+        };
+        self.tick_unless(is_skipped, make_message);
     }
 
     fn tick_unless(

@@ -12,7 +12,7 @@
 //! | [`down_peers`] | followers that have stopped responding |
 //! | [`transfer_targets`] | followers that were asked to take over the leadership |
 //! | [`quorum_probe`] | the membership change and the leader transfer that wait for proof that peers are alive |
-//! | [`hibernation`] | whether the region is idle |
+//! | [`hibernation`], `tick_rate` | whether the region is idle, and which ticks it skips |
 //! | [`region_size`], [`checksums`] | the region's size, and whether its replicas are equal |
 
 pub mod apply_progress;
@@ -26,6 +26,7 @@ pub mod quorum_probe;
 pub mod reads;
 pub mod ready_state;
 pub mod region_size;
+mod tick_rate;
 pub mod transfer_targets;
 
 use std::collections::BTreeMap;
@@ -46,6 +47,7 @@ use self::quorum_probe::QuorumProbes;
 use self::reads::PendingReads;
 use self::ready_state::ReadyState;
 use self::region_size::RegionSize;
+use self::tick_rate::TickRate;
 use self::transfer_targets::TransferTargets;
 use super::context::{PeerStatus, StoreContext};
 use super::disk::PeerDiskUsages;
@@ -136,6 +138,8 @@ pub struct Peer {
     // ---- time ----
     /// The timers of the peer's periodic jobs.
     pub(super) ticker: Ticker<PeerTick>,
+    /// The ticks that the peer skips while its store has many regions awake.
+    pub(super) tick_rate: TickRate,
     /// Whether the peer is awake or hibernating.
     pub(super) hibernation: Hibernation,
 
@@ -196,6 +200,7 @@ impl Peer {
             check_round: None,
             unreported_halt: None,
             ticker: Ticker::default(),
+            tick_rate: TickRate::new(&ctx.config),
             hibernation: Hibernation::default(),
             life: Lifecycle::at_start(differs),
             contact: LeaderContact::default(),

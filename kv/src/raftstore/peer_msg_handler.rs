@@ -29,6 +29,7 @@ impl PeerFsm {
     /// Dispatches one message from the peer's mailbox to its handler.
     pub fn on_msg(&mut self, ctx: &StoreContext, message: PeerMsg) {
         let peer = &mut self.peer;
+        peer.count_skipped_ticks(ctx);
         peer.wake_from_hibernation(ctx, &message);
         match message {
             PeerMsg::RaftCommand(command) => on_command(peer, ctx, *command),
@@ -133,6 +134,8 @@ fn on_apply_report(peer: &mut Peer, ctx: &StoreContext, report: ApplyRes) {
     }
     if version(peer) != old_version {
         peer.size.forget();
+        // The new regions can elect leaders only after a heartbeat has let the followers apply the split.
+        peer.tick_rate.require(ctx.config.raft_heartbeat_ticks);
     }
 }
 

@@ -93,6 +93,8 @@ impl RaftRouter {
     ///
     /// A good bound is `raft_heartbeat_ticks`. A delayed leader then still gets enough ticks to send
     /// heartbeats each time it is polled.
+    ///
+    /// While many peers are awake, this also skips some ticks of those that wait for nothing.
     pub fn tick_bounded(&self, queued_max: usize) {
         self.peers.tick_bounded(queued_max, |message| matches!(message, PeerMsg::Tick), || PeerMsg::Tick);
         self.tick_store();

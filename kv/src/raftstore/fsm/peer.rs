@@ -35,6 +35,10 @@ impl Fsm for PeerFsm {
         self.peer.hibernation.is_asleep()
     }
 
+    fn try_skip_tick(&mut self, awake_fsms: usize) -> bool {
+        self.peer.try_skip_tick(awake_fsms)
+    }
+
     fn is_stopped(&self) -> bool {
         self.peer.is_destroyed()
     }

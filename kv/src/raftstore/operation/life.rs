@@ -41,6 +41,12 @@ impl Peer {
     /// No job runs while a snapshot is being installed. During that time, the peer's Raft state already
     /// reflects the snapshot but its data does not, so the peer must not start an election.
     pub fn on_base_tick(&mut self, ctx: &StoreContext) {
+        self.tick_rate.on_tick();
+        self.advance_timers(ctx, true);
+    }
+
+    /// Advances the peer's timers by one tick, including Raft's if `ticks_raft` is set.
+    pub(super) fn advance_timers(&mut self, ctx: &StoreContext, ticks_raft: bool) {
         if self.life.is_halted() {
             // A halted peer takes no part in Raft, so it learns of its removal only from the scheduler.
             self.ticker.tick_clock();
@@ -55,7 +61,7 @@ impl Peer {
         }
         self.ticker.tick_clock();
         self.snap_backoff.tick();
-        if self.ticker.is_on_tick(PeerTick::Raft) {
+        if ticks_raft && self.ticker.is_on_tick(PeerTick::Raft) {
             self.ticker.schedule(PeerTick::Raft, &ctx.config);
             if self.maybe_hibernate(ctx) {
                 // The lease and Raft must be ticked together. Raft reports the lease's age in ticks, and the

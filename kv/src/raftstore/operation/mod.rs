@@ -19,7 +19,7 @@
 //! | region splits and split checks | [`split`], [`size`] |
 //! | consistency checks | [`consistency`], [`halt`] |
 //! | starting a peer, and its base ticks | [`life`] |
-//! | hibernation of idle regions | [`hibernate`] |
+//! | hibernation of idle regions, and fewer ticks for lightly used ones | [`hibernate`], `slow_ticks` |
 //! | creating and destroying peers | [`create`], [`destroy`] |
 //!
 //! The files add methods to `Peer` and `Apply`. [`super::peer_msg_handler`] and the apply FSM dispatch
@@ -45,6 +45,7 @@ pub mod read;
 pub mod ready;
 pub mod room;
 pub mod size;
+mod slow_ticks;
 pub mod snapshot;
 pub mod split;
 pub mod status;

@@ -17,6 +17,7 @@ mod recovery;
 mod sick_stores;
 mod sizes;
 mod sleep;
+mod slow_ticks;
 mod snapshot_path;
 mod splits;
 mod store_fsm;

@@ -116,6 +116,8 @@ pub struct Cluster {
     pub snapshots_delivered: usize,
     /// The stores that do not apply committed entries, because the test does not run their apply pollers.
     pub lazy: BTreeSet<u64>,
+    /// The stores that get their ticks from `RaftRouter::tick_bounded`, as in a server.
+    pub bounded_ticks: BTreeSet<u64>,
     /// The stores that are paused completely.
     pub asleep: BTreeSet<u64>,
     /// The stores whose snapshot workers do not run.
@@ -192,6 +194,7 @@ impl Cluster {
             cut_silently: false,
             snapshots_delivered: 0,
             lazy: BTreeSet::new(),
+            bounded_ticks: BTreeSet::new(),
             asleep: BTreeSet::new(),
             makes_no_snapshots: BTreeSet::new(),
             placement: Arc::new(NoPlacement),
@@ -352,9 +355,11 @@ impl Cluster {
     pub fn tick_only(&mut self) {
         self.now += self.config.raft_base_tick_ms * 1000;
         self.clock.set(Micros(self.now));
-        for node in self.nodes.values() {
-            if let Some(store) = &node.store {
-                store.router().tick();
+        for (id, node) in &self.nodes {
+            match &node.store {
+                Some(store) if self.bounded_ticks.contains(id) => store.router().tick_bounded(2),
+                Some(store) => store.router().tick(),
+                None => {}
             }
         }
     }
