@@ -191,8 +191,9 @@ fn check_stale_senders(receiver: Receiver) -> Check {
     Ok(())
 }
 
-/// > A sender counts as stale only if both conditions hold: its epoch is older than ours, and it is missing
-/// > from our list of peers. Messages from all other senders are accepted.
+/// > A sender is a stale peer if its epoch is older than ours and it is not in our list of peers.
+///
+/// > Messages from all other senders are accepted.
 ///
 /// > Look the sender up by its peer id, because its store may hold an earlier or a later peer of the region
 /// > than the one in our list.

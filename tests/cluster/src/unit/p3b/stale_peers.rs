@@ -269,8 +269,9 @@ pub fn later_peer_takes_the_place() -> Check {
     Ok(())
 }
 
-/// > A sender counts as stale only if both conditions hold: its epoch is older than ours, and it is missing
-/// > from our list of peers. Messages from all other senders are accepted.
+/// > A sender is a stale peer if its epoch is older than ours and it is not in our list of peers.
+///
+/// > Messages from all other senders are accepted.
 ///
 /// > An unknown sender whose epoch is not older than ours may have been added by an entry that we have not
 /// > applied yet.
