@@ -172,13 +172,20 @@ impl Worker {
         if is_forced || free / 2 < self.merges.reserve(reserve) {
             policy.garbage_percent = policy.garbage_percent.min(URGENT_GARBAGE_PERCENT);
         }
-        // A store below its reserve may use most of it, because compacting is its way out.
-        policy.free_bytes_min = if free < reserve { reserve / 8 } else { reserve / 2 };
+        policy.free_bytes_min = free_bytes_min(free, reserve);
         if self.is_raftdb {
             policy.step_bytes_max = RAFT_STEP_BYTES_MAX;
         }
         policy
     }
+}
+
+/// Returns the disk space that a compaction must leave free, in bytes.
+///
+/// Deletions are accepted while half of the reserve is free, so a compaction leaves somewhat more than that. A
+/// store that already rejects deletions may use most of the rest, because compacting is its only way out.
+fn free_bytes_min(free_bytes: u64, reserve_bytes: u64) -> u64 {
+    if free_bytes < reserve_bytes / 2 { reserve_bytes / 8 } else { reserve_bytes / 2 + reserve_bytes / 16 }
 }
 
 /// The service `controlpb.Maintenance` of one store.

@@ -4,11 +4,12 @@
 //! rules:
 //!
 //! - No fjall snapshot is taken during a commit: see `Open::commit`.
-//! - No memtable is flushed before the journal is synced up to its last batch: see `Open::make_room`.
+//! - No memtable is flushed before the journal is synced up to its last batch: see `Open::seal`.
 //!
 //! fjall also frees disk space only as a side effect of later writes. The [`Compactor`] frees it without
-//! them.
+//! them. Both use fjall's hidden API; the module `backpressure` lists the duties that come with it.
 
+mod backpressure;
 mod compactor;
 mod files;
 mod garbage;
@@ -23,12 +24,11 @@ use std::ops::Bound;
 use std::panic;
 use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
-use std::thread;
-use std::time::Duration;
 
 use bytes::Bytes;
-use fjall::{AbstractTree as _, Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable};
+use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable, SeqNo};
 
+use self::backpressure::ENTRY_OVERHEAD_BYTES;
 use super::directory::{Directory, at};
 use super::{
     Cf, Engine, Error, Iter, KEY_BYTES_MAX, Op, Read, Result, Snapshot, WriteBatch, check_key, is_empty_range,
@@ -80,7 +80,7 @@ struct Open {
     /// The size at which a memtable is sealed, from [`FjallOptions`].
     memtable_bytes: u64,
     /// One lock per column family, taken in the order of [`Cf::ALL`]. A writer holds the locks of its batch's
-    /// column families from its backpressure check (`make_room`) to the end of the commit.
+    /// column families from its backpressure check (`throttle`) to the end of the commit.
     cf_locks: [Mutex<()>; Cf::ALL.len()],
     /// A lock that allows only one commit at a time, as fjall's own journal lock does.
     ///
@@ -112,25 +112,46 @@ impl FjallEngine {
         let path = path.as_ref();
         let make = |db: &Path| make_database(path, db, cfs, options);
         let (directory, made) = Directory::take(path, cfs, make)?;
-        let (db, keyspaces) = match made {
-            Some(made) => made,
-            None => open_database(path, &directory.db(), cfs, options)?,
+        if let Some(database) = made {
+            return Ok(FjallEngine(Arc::new(Open::new(directory, database, options))));
+        }
+        let open = |directory: Directory, threads: usize| -> Result<Open> {
+            let database = open_database(path, &directory.db(), cfs, options, threads)?;
+            Ok(Open::new(directory, database, options))
         };
+        // fjall's thread starts merging as soon as the database is open, whether or not there is space.
+        let directory = if files::may_lack_merge_space(&directory.db()) {
+            let idle = open(directory, 0)?;
+            idle.prepare_start()?;
+            idle.close()
+        } else {
+            directory
+        };
+        Ok(FjallEngine(Arc::new(open(directory, options.worker_threads.max(1))?)))
+    }
+}
+
+impl Open {
+    fn new(directory: Directory, (db, keyspaces): (Database, Keyspaces), options: &FjallOptions) -> Open {
         // An empty database reopens at sequence number 0. While a snapshot with that number is open, fjall
         // miscalculates the oldest open snapshot and discards versions that other snapshots need.
         db.supervisor.snapshot_tracker.publish(db.supervisor.seqno.next());
-        let memtable_bytes = options.memtable_bytes;
-        Ok(FjallEngine(Arc::new(Open {
+        Open {
             keyspaces,
             before_commit: RwLock::default(),
             db,
             failure: OnceLock::new(),
-            memtable_bytes,
+            memtable_bytes: options.memtable_bytes,
             cf_locks: Default::default(),
             commit_lock: Mutex::default(),
             sync_lock: Mutex::default(),
             directory,
-        })))
+        }
+    }
+
+    /// Closes the database, and keeps its directory locked.
+    fn close(self) -> Directory {
+        self.directory
     }
 }
 
@@ -147,17 +168,20 @@ fn make_database(
     cfs: &[Cf],
     options: &FjallOptions,
 ) -> Result<(Database, Keyspaces)> {
-    let database = builder(db, options).open().map_err(|error| convert(path, error))?;
+    let opened = builder(db, options, options.worker_threads.max(1)).open();
+    let database = opened.map_err(|error| convert(path, error))?;
     let keyspaces = open_keyspaces(path, &database, cfs, options)?;
     Ok((database, keyspaces))
 }
 
-/// Opens the existing database at `db`. `path` is the engine's directory, for error messages.
+/// Opens the existing database at `db` with `threads` background threads. `path` is the engine's directory,
+/// for error messages.
 fn open_database(
     path: &Path,
     db: &Path,
     cfs: &[Cf],
     options: &FjallOptions,
+    threads: usize,
 ) -> Result<(Database, Keyspaces)> {
     let corrupt = |what: String| Error::Corrupt { place: path.display().to_string(), what };
     remove_journal_attributes(db).map_err(|error| from_io(path, error))?;
@@ -167,7 +191,7 @@ fn open_database(
         return Err(corrupt("the database's journal is missing".to_owned()));
     }
     // fjall reports most corruption as an error, but panics on some.
-    let opened = panic::catch_unwind(|| builder(db, options).open());
+    let opened = panic::catch_unwind(|| builder(db, options, threads).open());
     let opened = opened
         .map_err(|_| corrupt("the database's journal or one of its files cannot be read".to_owned()))?;
     let database = opened.map_err(|error| convert(path, error))?;
@@ -205,9 +229,9 @@ fn has_journal(db: &Path) -> io::Result<bool> {
 /// retain 512 MiB of journals, which take disk space and are replayed at every start.
 const JOURNALS_BYTES: u64 = 128 << 20;
 
-fn builder(db: &Path, options: &FjallOptions) -> fjall::DatabaseBuilder<Database> {
+fn builder(db: &Path, options: &FjallOptions, threads: usize) -> fjall::DatabaseBuilder<Database> {
     Database::builder(db)
-        .worker_threads(options.worker_threads.max(1))
+        .worker_threads_unchecked(threads)
         .cache_size(options.cache_bytes)
         .max_journaling_size(JOURNALS_BYTES)
         .max_cached_files(Some(options.open_files.max(1)))
@@ -246,21 +270,28 @@ impl Engine for FjallEngine {
             return Ok(());
         }
         let mut written = self.0.db.batch().durability(Some(PersistMode::Buffer));
+        let mut cf_bytes = [0; Cf::ALL.len()];
         // Copy the keys and values. A `Bytes` may be a slice of a larger buffer, such as the block that a key
         // was read from, and would keep that buffer in memory until the memtable is flushed.
         for op in batch.ops() {
-            match op {
-                Op::Put { cf, key, value } => written.insert(self.0.keyspace(*cf)?, &key[..], &value[..]),
-                Op::Delete { cf, key } => written.remove(self.0.keyspace(*cf)?, &key[..]),
-            }
+            let bytes = match op {
+                Op::Put { cf, key, value } => {
+                    written.insert(self.0.keyspace(*cf)?, &key[..], &value[..]);
+                    key.len() + value.len()
+                }
+                Op::Delete { cf, key } => {
+                    written.remove(self.0.keyspace(*cf)?, &key[..]);
+                    key.len()
+                }
+            };
+            cf_bytes[op.cf() as usize] += bytes as u64 + ENTRY_OVERHEAD_BYTES;
         }
-        let touched = Cf::ALL.map(|cf| batch.ops().iter().any(|op| op.cf() == cf));
         // The copies replace the batch, which must not occupy memory while this writer waits.
         drop(batch);
         let mut cf_guards = [const { None }; Cf::ALL.len()];
-        for cf in Cf::ALL.into_iter().filter(|cf| touched[*cf as usize]) {
+        for cf in Cf::ALL.into_iter().filter(|cf| cf_bytes[*cf as usize] > 0) {
             cf_guards[cf as usize] = Some(self.0.cf_locks[cf as usize].lock().map_err(|_| Error::Poisoned)?);
-            self.0.make_room(self.0.keyspace(cf)?)?;
+            self.0.throttle(self.0.keyspace(cf)?, cf_bytes[cf as usize])?;
         }
         self.0.commit(written)
     }
@@ -315,20 +346,6 @@ impl FjallEngine {
     }
 }
 
-/// Maximum number of sealed memtables per column family that wait to be flushed. It is below fjall's own
-/// limit of 4, at which fjall stalls without checking that its flush thread is still alive.
-const WAITING_MAX: usize = 2;
-/// Maximum number of level-0 runs that may wait for compaction before this engine makes writers wait. It is
-/// below fjall's own limit of 20 runs. At that limit, fjall itself would block writers, and would block them
-/// forever if its compaction thread had died.
-const UNMERGED_MAX: usize = 16;
-/// The memory that each memtable entry takes beyond the size that fjall reports for it, in bytes: skip list
-/// links, the reference counts of key and value, and allocator rounding. With this overhead, a deletion takes
-/// twice its reported size.
-const UNCOUNTED_BYTES: u64 = 128;
-/// The interval at which a stalled writer checks whether a flush or compaction has finished.
-const WAIT: Duration = Duration::from_millis(5);
-
 impl Open {
     /// Commits `batch`, and hides it from readers until all of it is in the memtables.
     ///
@@ -365,59 +382,9 @@ impl Open {
         self.poison_if_failed(self.db.persist(PersistMode::Buffer))
     }
 
-    /// Slows a writer down if the disk cannot keep up. Called before each write to the column family
-    /// `keyspace`.
-    ///
-    /// If the memtable is full, this function *seals* it: the memtable becomes read-only and is queued for
-    /// flushing. If too many memtables are queued already, it first waits for their flushes. fjall would seal
-    /// on its background thread. But while that thread is busy compacting, the memtable would grow without
-    /// bound.
-    ///
-    /// The journal, fjall's write-ahead log, is fsynced before a memtable is sealed or flushed. The reason is
-    /// that a batch can span several column families. A power loss must not keep the flushed part of a batch
-    /// and lose the rest.
-    ///
-    /// The background thread's own fsync is not enough, because that thread also flushes memtables that were
-    /// sealed after the fsync. The caller holds the column family's lock, so no write arrives between this
-    /// function's fsync and the sealing.
-    fn make_room(&self, keyspace: &Keyspace) -> Result<()> {
-        let is_full = || {
-            let memtable = keyspace.tree.active_memtable();
-            memtable.size() + memtable.len() as u64 * UNCOUNTED_BYTES >= self.memtable_bytes
-        };
-        while is_full() {
-            let unmerged = keyspace.tree.l0_run_count();
-            // Allowing only one sealed memtable uses less memory and shortens stalls, but creates twice as
-            // many files.
-            let waiting_max = if unmerged < UNMERGED_MAX / 2 { 1 } else { WAITING_MAX };
-            if keyspace.sealed_memtable_count() < waiting_max {
-                self.sync()?;
-                self.poison_if_failed(keyspace.rotate_memtable())?;
-            } else if unmerged < UNMERGED_MAX {
-                self.flush(keyspace)?;
-            } else {
-                #[expect(
-                    clippy::disallowed_methods,
-                    reason = "fjall does not signal that a flush has finished"
-                )]
-                thread::sleep(WAIT);
-            }
-            // Check that the background threads have not failed. This `persist` mode writes nothing new.
-            self.check_usable()?;
-            self.poison_if_failed(self.db.persist(PersistMode::Buffer))?;
-        }
-        Ok(())
-    }
-
-    /// Flushes the sealed memtables on the calling thread. fjall's thread would do so after its current
-    /// compaction, but that can take seconds, and a leader whose log stalls that long loses its leadership. A
-    /// second fjall thread does not help, because it spins while the first one compacts.
-    fn flush(&self, keyspace: &Keyspace) -> Result<()> {
-        let one_at_a_time = keyspace.tree.get_flush_lock();
-        self.sync()?;
-        let unseen_below = self.db.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
-        self.poison_if_failed(keyspace.tree.flush(&one_at_a_time, unseen_below).map_err(fjall::Error::from))?;
-        Ok(())
+    /// Returns the sequence number below which no snapshot reads a replaced entry or table.
+    fn gc_watermark(&self) -> SeqNo {
+        self.db.supervisor.snapshot_tracker.get_seqno_safe_to_gc()
     }
 
     fn check_usable(&self) -> Result<()> {

@@ -13,11 +13,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use fjall::{AbstractTree as _, Keyspace, SeqNo};
-use lsm_tree::compaction::Choice;
 use lsm_tree::{Table, TableId};
 
+use super::backpressure::is_merging;
 use super::files::{JOURNAL_BYTES, Journals, PADDING_BYTES};
 use super::garbage::{Overlap, Samples, tables_of};
+use super::merges::{self, LEVEL_0_TABLES, TABLE_BYTES};
 use super::{FjallEngine, Open};
 use crate::engine::{Cf, Result};
 
@@ -189,12 +190,17 @@ impl Pass<'_> {
         (self.report.is_pending, self.is_unfinished) = (true, true);
     }
 
+    /// Returns how many bytes of disk space are missing to write `bytes`, and still keep the policy's minimum.
+    fn shortage(&self, bytes: u64) -> Result<u64> {
+        let needed = if bytes == 0 { 0 } else { bytes.saturating_add(self.policy.free_bytes_min) };
+        Ok(needed.saturating_sub(self.open.free_bytes()?))
+    }
+
     /// Returns whether `bytes` more bytes can be written without going below the policy's minimum of free
     /// disk space. If not, records the shortage in the compaction report.
     fn fits(&mut self, bytes: u64) -> Result<bool> {
-        let missing =
-            bytes.saturating_add(self.policy.free_bytes_min).saturating_sub(self.open.free_bytes()?);
-        if bytes == 0 || missing == 0 {
+        let missing = self.shortage(bytes)?;
+        if missing == 0 {
             return Ok(true);
         }
         let least = &mut self.report.missing_bytes;
@@ -215,17 +221,20 @@ impl Pass<'_> {
         }
         self.is_unfinished = false;
         let chosen = self.choose(keyspace, family)?;
-        if !chosen.is_empty() {
+        if chosen.is_empty() {
+            // fjall runs one merge per flush, so some may still be due when the writes have ended.
+            self.is_unfinished |= !self.run_due_merges(keyspace)?;
+        } else {
             self.postpone();
             // Only an entry in a table makes an older one garbage, so recent deletions must be flushed.
-            self.open.flush_now(cf)?;
-        }
-        for id in chosen {
-            if !self.run_due_merges(keyspace, family)? {
-                break;
+            let is_flushed = self.flush(cf)?;
+            for id in chosen {
+                if !is_flushed || !self.run_due_merges(keyspace)? {
+                    break;
+                }
+                self.step(cf, family, id)?;
+                self.open.delete_obsolete_tables()?;
             }
-            self.step(cf, family, id)?;
-            self.open.delete_obsolete_tables()?;
         }
         family.finished_at = (!self.is_unfinished).then_some(state);
         Ok(())
@@ -329,7 +338,8 @@ impl Pass<'_> {
     /// files within it. Does nothing if the range turns out to hold too small a share of deleted or
     /// overwritten data.
     fn step(&mut self, cf: Cf, family: &mut Family, id: TableId) -> Result<()> {
-        let tables = tables_of(&self.open.keyspace(cf)?.tree);
+        let keyspace = self.open.keyspace(cf)?;
+        let tables = tables_of(&keyspace.tree);
         let Some(table) = tables.iter().find(|table| table.id() == id) else { return Ok(()) };
         let Some((overlap, _)) = self.worth_compacting(table, &tables, family)? else { return Ok(()) };
         let percent = self.policy.garbage_percent;
@@ -344,7 +354,7 @@ impl Pass<'_> {
         };
         let ids: Vec<TableId> = overlap.inside.iter().map(Table::id).collect();
         let (deleted_bytes, rewritten_bytes) = (overlap.bytes(), kept.bytes);
-        if !self.fits(2 * rewritten_bytes)? || !self.open.delete_tables(cf, overlap, kept)? {
+        if !self.can_rewrite(keyspace, rewritten_bytes)? || !self.open.delete_tables(cf, overlap, kept)? {
             return Ok(());
         }
         family.tables.retain(|id, _| !ids.contains(id));
@@ -352,32 +362,57 @@ impl Pass<'_> {
         self.report.deleted_bytes += deleted_bytes;
         self.report.rewritten_bytes += rewritten_bytes;
         // The next step needs the memtables to have room, and none of them to be sealed.
-        if rewritten_bytes > 0 { self.open.flush_now(cf) } else { Ok(()) }
+        if rewritten_bytes > 0 {
+            self.flush(cf)?;
+        }
+        Ok(())
     }
 
-    /// Runs the pending merges of table files now, instead of leaving them to fjall's background thread. The
-    /// compactor may delete table files only when no merge is pending, because a merge could change the set
-    /// of files during the deletion. Returns `false` if the background thread is merging, or if the disk has
-    /// no space for a merge.
-    fn run_due_merges(&mut self, keyspace: &Keyspace, family: &Family) -> Result<bool> {
-        while (self.go_on)() && self.open.db.active_compactions() == 0 {
-            let bytes = match Open::due_merge(keyspace) {
-                Choice::DoNothing => return Ok(true),
-                Choice::Move(_) | Choice::Drop(_) => 0,
-                Choice::Merge(input) => {
-                    let mut merged = tables_of(&keyspace.tree);
-                    merged.retain(|table| input.table_ids.contains(&table.id()));
-                    let bytes: u64 = merged.iter().map(|table| table.metadata.file_size).sum();
-                    // Only a merge of level 0 includes the newest entries, and so removes the known garbage.
-                    let garbage = if input.canonical_level == 1 { family.garbage_in(&merged) } else { 0 };
-                    bytes - garbage + garbage / 8
-                }
-            };
-            if !self.fits(bytes)? {
+    /// Returns whether the disk has space to write `bytes` of live entries again, and to merge them later.
+    fn can_rewrite(&mut self, keyspace: &Keyspace, bytes: u64) -> Result<bool> {
+        if bytes == 0 {
+            return Ok(true);
+        }
+        // A large level 0 cannot be merged within itself, so its merge into the next level has to fit.
+        let is_large = merges::level_0_bytes(keyspace) + bytes > (LEVEL_0_TABLES - 2) * TABLE_BYTES;
+        let merge_bytes = if is_large { merges::level_0_merge_bytes(keyspace) } else { 0 };
+        Ok(self.fits(bytes + bytes.max(merge_bytes))? && self.prepare_flush(keyspace, bytes)?)
+    }
+
+    /// Flushes the memtables of `cf`, which adds a table to level 0. Returns `false`, and flushes nothing, if
+    /// a merge is running or remains due, or if the flush would make a merge due that does not fit.
+    fn flush(&mut self, cf: Cf) -> Result<bool> {
+        let keyspace = self.open.keyspace(cf)?;
+        if keyspace.tree.get_highest_memtable_seqno().is_none() {
+            return Ok(true);
+        }
+        let may_flush = self.run_due_merges(keyspace)? && self.prepare_flush(keyspace, 0)?;
+        if may_flush {
+            self.open.flush_now(cf)?;
+        }
+        Ok(may_flush)
+    }
+
+    /// Calls [`Open::prepare_flush`] with the policy's minimum of free space, and records a shortage.
+    fn prepare_flush(&mut self, keyspace: &Keyspace, batch_bytes: u64) -> Result<bool> {
+        let is_prepared = self.open.prepare_flush(keyspace, batch_bytes, self.policy.free_bytes_min)?;
+        if !is_prepared {
+            self.fits(merges::bytes_after_flush(keyspace, batch_bytes, self.open.memtable_bytes))?;
+        }
+        Ok(is_prepared)
+    }
+
+    /// Runs the merges that are due in `keyspace`. Returns whether none is left, which the compactor needs
+    /// before it adds or deletes a table. Returns `false` if another thread is merging, if the disk has no
+    /// space for a merge, or if the pass is cancelled.
+    fn run_due_merges(&mut self, keyspace: &Keyspace) -> Result<bool> {
+        while (self.go_on)() && self.open.db.active_compactions() == 0 && !is_merging(keyspace) {
+            let Some(bytes) = merges::due_bytes(keyspace) else { return Ok(true) };
+            if self.shortage(bytes)? == 0 {
+                self.open.run_due_merge(keyspace)?;
+            } else if !self.open.shrink_level_0(keyspace, LEVEL_0_TABLES - 1)? && !self.fits(bytes)? {
                 break;
             }
-            self.open.merge(keyspace)?;
-            self.open.delete_obsolete_tables()?;
         }
         Ok(false)
     }
@@ -386,9 +421,9 @@ impl Pass<'_> {
     /// families. `before` holds the journals' sizes when the compactor last ran, and `now` their current
     /// sizes.
     ///
-    /// Returns `false`, and does nothing, in these cases:
+    /// Returns `false` in these cases:
     /// - The journals are too small to matter.
-    /// - The disk lacks the space for the flush.
+    /// - The disk lacks the space, or a column family cannot be flushed now.
     /// - The database is still being written to. This case does not apply if the compaction was explicitly
     ///   requested (`is_forced`).
     fn delete_journals(&mut self, before: Journals, now: Journals) -> Result<bool> {
@@ -411,18 +446,29 @@ impl Pass<'_> {
         // fjall replaces only a full journal, so the rest of it is padded. Its thread may start a merge after
         // a flush, so the smallest column family is used for that.
         let is_replaced = now.active_bytes >= JOURNAL_BYTES_MIN / 2;
-        let padding = if is_replaced { JOURNAL_BYTES.saturating_sub(now.active_bytes) } else { 0 };
+        let mut padding = if is_replaced { JOURNAL_BYTES.saturating_sub(now.active_bytes) } else { 0 };
         let unflushed =
             |cf: &Cf| self.open.keyspace(*cf).map_or(0, |keyspace| keyspace.tree.active_memtable().size());
-        if !self.fits(padding + bytes_of(smallest) + families.iter().map(unflushed).sum::<u64>())? {
+        let unflushed_bytes = families.iter().map(unflushed).sum::<u64>();
+        if padding > 0 && !self.fits(padding + bytes_of(smallest) + unflushed_bytes)? {
+            // Older journals need no padding.
+            padding = 0;
+            if now.bytes == now.active_bytes {
+                return Ok(false);
+            }
+        }
+        // The flushes free a larger journal, so they may go below the policy's minimum of free space.
+        if 2 * unflushed_bytes > free_bytes {
             return Ok(false);
         }
-        self.postpone();
         for cf in others {
-            self.run_due_merges(self.open.keyspace(*cf)?, &Family::default())?;
             self.open.write_marker(*cf, 0)?;
-            self.open.flush_now(*cf)?;
+            if !self.flush(*cf)? {
+                self.report.is_pending |= self.report.missing_bytes == 0;
+                return Ok(false);
+            }
         }
+        self.postpone();
         for _ in (0..padding.div_ceil(PADDING_BYTES)).take_while(|_| (self.go_on)()) {
             self.open.write_marker(*smallest, PADDING_BYTES)?;
         }

@@ -2,15 +2,17 @@
 //! read returns, and a crash at any point loses nothing.
 
 use std::fs;
+use std::io;
 use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 use std::sync::MutexGuard;
 
 use fjall::{AbstractTree as _, Keyspace, OwnedWriteBatch, PersistMode, SeqNo, Slice};
 use lsm_tree::Table;
-use lsm_tree::compaction::Choice;
 
+use super::backpressure::{LEVEL_0_RUNS_MAX, is_merging};
 use super::garbage::{Kept, Overlap, tables_of};
-use super::{Open, from_io};
+use super::{Open, from_io, merges};
 use crate::engine::{Cf, Error, KEY_BYTES_MAX, Result};
 
 /// fjall starts a new journal at the first flush after the current one has about this size, in bytes.
@@ -25,6 +27,9 @@ pub(super) const PADDING_BYTES: u64 = 1 << 20;
 /// snapshot only each time this many snapshots have been closed.
 const SNAPSHOTS_PER_SEARCH: usize = 10_000;
 
+/// More bytes than any one merge writes: fjall limits its input to about 50 tables.
+const MERGE_BYTES_MAX: u64 = 4 << 30;
+
 /// The disk space that a database's journals use.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Journals {
@@ -33,6 +38,24 @@ pub(super) struct Journals {
     pub(super) active_bytes: u64,
     /// The size of all journals, in bytes.
     pub(super) bytes: u64,
+}
+
+/// Returns whether the disk may be too full to flush the journals of the closed database at `db`, and then to
+/// merge its tables.
+pub(super) fn may_lack_merge_space(db: &Path) -> bool {
+    free_bytes(db).is_ok_and(|free| free < MERGE_BYTES_MAX && free / 2 < used_bytes(db))
+}
+
+fn free_bytes(path: &Path) -> io::Result<u64> {
+    let stat = rustix::fs::statvfs(path)?;
+    Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+}
+
+/// Returns the disk space that the file or directory `path` takes, in bytes.
+fn used_bytes(path: &Path) -> u64 {
+    let entries = fs::read_dir(path).into_iter().flatten().flatten();
+    let own = fs::metadata(path).map_or(0, |file| file.blocks() * 512);
+    own + entries.map(|entry| used_bytes(&entry.path())).sum::<u64>()
 }
 
 impl Open {
@@ -49,8 +72,7 @@ impl Open {
     /// Returns the free space of the database's file system, in bytes.
     pub(super) fn free_bytes(&self) -> Result<u64> {
         let path = self.directory.path();
-        let stat = rustix::fs::statvfs(path).map_err(|error| from_io(path, error.into()))?;
-        Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+        free_bytes(path).map_err(|error| from_io(path, error))
     }
 
     /// Measures the journals. It counts allocated blocks, because a new journal is a sparse file.
@@ -85,19 +107,15 @@ impl Open {
         supervisor.snapshot_tracker.publish(supervisor.seqno.next());
         drop(commit);
         (0..SNAPSHOTS_PER_SEARCH).for_each(|_| drop(self.db.snapshot()));
-        let unseen_below = supervisor.snapshot_tracker.get_seqno_safe_to_gc();
         for keyspace in keyspaces() {
-            self.checked(
-                keyspace.tree.get_version_history_lock().maintenance(keyspace.path(), unseen_below),
-            )?;
+            let mut versions = keyspace.tree.get_version_history_lock();
+            self.checked(versions.maintenance(keyspace.path(), self.gc_watermark()))?;
         }
         Ok(())
     }
 
-    /// Flushes the memtables of the column family `cf` to a table file, on the calling thread.
-    ///
-    /// fjall's background thread may follow a flush with a merge of table files. This function starts no
-    /// merge, because the disk may be too full for one.
+    /// Flushes the memtables of the column family `cf` to a table file, on the calling thread. No merge
+    /// follows, so the caller must keep level 0 small.
     pub(super) fn flush_now(&self, cf: Cf) -> Result<()> {
         let keyspace = self.keyspace(cf)?;
         let writers = self.lock(cf)?;
@@ -107,19 +125,12 @@ impl Open {
         self.flush(keyspace)
     }
 
-    /// Returns the LSM compaction that fjall's background thread would start next in `keyspace`: a merge of
-    /// table files, a move of files to another level, or nothing.
-    pub(super) fn due_merge(keyspace: &Keyspace) -> Choice {
-        let (tree, strategy) = (&keyspace.tree, &keyspace.config.compaction_strategy);
-        #[expect(clippy::default_trait_access, reason = "lsm-tree does not export the type")]
-        strategy.choose(&tree.current_version(), tree.tree_config(), &Default::default())
-    }
-
-    /// Runs the LSM compaction that is due for `keyspace` ([`Open::due_merge`]), on the calling thread. The
-    /// compaction either merges table files, or moves them to another level of the LSM tree.
-    pub(super) fn merge(&self, keyspace: &Keyspace) -> Result<()> {
-        let unseen_below = self.db.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
-        self.checked(keyspace.tree.compact(keyspace.config.compaction_strategy.clone(), unseen_below))
+    /// Runs the merge or move of tables that is due in `keyspace`, on the calling thread.
+    pub(super) fn run_due_merge(&self, keyspace: &Keyspace) -> Result<()> {
+        self.checked(
+            keyspace.tree.compact(keyspace.config.compaction_strategy.clone(), self.gc_watermark()),
+        )?;
+        self.delete_obsolete_tables()
     }
 
     /// Frees disk space by deleting the table files that lie entirely within the key range of `overlap`.
@@ -149,10 +160,12 @@ impl Open {
         let _writers = self.lock(cf)?;
         let _flushes = tree.get_flush_lock();
         let memtable = tree.active_memtable();
-        // With more sealed memtables, fjall could make the commit wait for a flush.
+        // With more sealed memtables or runs, fjall could stall the commit.
         if tree.sealed_memtable_count() > 1
+            || tree.l0_run_count() >= LEVEL_0_RUNS_MAX
             || self.db.active_compactions() > 0
-            || Open::due_merge(keyspace) != Choice::DoNothing
+            || is_merging(keyspace)
+            || merges::due_bytes(keyspace).is_some()
         {
             return Ok(false);
         }
@@ -181,7 +194,7 @@ impl Open {
     pub(super) fn write_marker(&self, cf: Cf, padding_bytes: u64) -> Result<()> {
         let keyspace = self.keyspace(cf)?;
         let writers = self.lock(cf)?;
-        self.make_room(keyspace)?;
+        self.throttle(keyspace, padding_bytes)?;
         self.commit(self.marker(keyspace, padding_bytes)?)?;
         drop(writers);
         self.sync()
@@ -195,10 +208,9 @@ impl Open {
     pub(super) fn flush_in_background(&self, cf: Cf) -> Result<()> {
         let keyspace = self.keyspace(cf)?;
         let _writers = self.lock(cf)?;
-        self.make_room(keyspace)?;
+        self.throttle(keyspace, 0)?;
         self.commit(self.marker(keyspace, 0)?)?;
-        self.sync()?;
-        self.poison_if_failed(keyspace.rotate_memtable()).map(drop)
+        self.seal(keyspace)
     }
 
     /// Returns a *marker*: a write batch that sets one key to its current state, and so changes no data.

@@ -9,10 +9,13 @@
 //! merges one of its tables into the next level.
 
 use fjall::{AbstractTree as _, Keyspace};
+use lsm_tree::compaction::Choice;
 use lsm_tree::{KeyRange, Table};
 
 /// The number of tables in level 0 at which fjall merges them.
-const LEVEL_0_TABLES: u64 = 4;
+pub(super) const LEVEL_0_TABLES: u64 = 4;
+/// The number of bytes that certainly fit into one table of a merge's output.
+pub(super) const TABLE_BYTES: u64 = 60_000_000;
 /// The target size of the first level below level 0, in bytes.
 const FIRST_LEVEL_BYTES: u64 = 256 << 20;
 /// The factor between the target sizes of two adjacent levels.
@@ -21,16 +24,64 @@ const LEVEL_RATIO: u64 = 10;
 /// The key range and the size in bytes of each table in one level.
 type Level = Vec<(KeyRange, u64)>;
 
+/// Returns the input size in bytes of the merge that fjall would start now in `keyspace`, or `None` if none is
+/// due. Moving tables to another level counts as a merge of 0 bytes.
+pub(super) fn due_bytes(keyspace: &Keyspace) -> Option<u64> {
+    let (version, strategy) = (keyspace.tree.current_version(), &keyspace.config.compaction_strategy);
+    #[expect(clippy::default_trait_access, reason = "lsm-tree does not export the type")]
+    let choice = strategy.choose(&version, keyspace.tree.tree_config(), &Default::default());
+    match choice {
+        Choice::DoNothing => None,
+        Choice::Move(_) | Choice::Drop(_) => Some(0),
+        Choice::Merge(input) => {
+            let merged = version.iter_tables().filter(|table| input.table_ids.contains(&table.id()));
+            Some(merged.map(|table| table.metadata.file_size).sum())
+        }
+    }
+}
+
+/// Returns the total size of the tables in level 0, in bytes.
+pub(super) fn level_0_bytes(keyspace: &Keyspace) -> u64 {
+    bytes_of(&levels_of(keyspace)[0])
+}
+
+/// Returns an upper bound in bytes for a merge of level 0 into the level below, not counting the memtables.
+pub(super) fn level_0_merge_bytes(keyspace: &Keyspace) -> u64 {
+    let levels = levels_of(keyspace);
+    let lower: Vec<u64> = levels[1..].iter().map(bytes_of).filter(|bytes| *bytes > 0).collect();
+    let target = match lower[..] {
+        // fjall starts a new level above a last level that exceeds its target size.
+        [last] if last > FIRST_LEVEL_BYTES && levels.last().is_some_and(|level| !level.is_empty()) => 0,
+        _ => lower.first().copied().unwrap_or(0),
+    };
+    bytes_of(&levels[0]) + target
+}
+
+/// Returns an upper bound in bytes for the merge that fjall starts once it has flushed the memtables of
+/// `keyspace`, with `batch_bytes` added to them. A sealed memtable counts with `memtable_bytes`.
+pub(super) fn bytes_after_flush(keyspace: &Keyspace, batch_bytes: u64, memtable_bytes: u64) -> u64 {
+    let sealed = keyspace.sealed_memtable_count() as u64;
+    let due = due_bytes(keyspace).unwrap_or(0);
+    if keyspace.l0_table_count() as u64 + sealed + 1 < LEVEL_0_TABLES {
+        return due;
+    }
+    let unflushed = sealed * memtable_bytes + keyspace.tree.active_memtable().size() + batch_bytes;
+    due.max(level_0_merge_bytes(keyspace) + unflushed)
+}
+
 /// Estimates the size in bytes of the largest merge of table files (LSM compaction) that further writes to
 /// `keyspace` may soon start. `memtable_bytes` is the size at which a memtable is flushed.
 pub(super) fn largest_merge_bytes(keyspace: &Keyspace, memtable_bytes: u64) -> u64 {
+    estimate(&levels_of(keyspace), memtable_bytes)
+}
+
+fn levels_of(keyspace: &Keyspace) -> Vec<Level> {
     let describe = |table: &Table| (table.metadata.key_range.clone(), table.metadata.file_size);
     let version = keyspace.tree.current_version();
-    let levels: Vec<Level> = version
+    version
         .iter_levels()
         .map(|level| level.iter().flat_map(|run| run.iter()).map(describe).collect())
-        .collect();
-    estimate(&levels, memtable_bytes)
+        .collect()
 }
 
 fn estimate(levels: &[Level], memtable_bytes: u64) -> u64 {

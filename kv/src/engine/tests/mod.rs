@@ -6,6 +6,7 @@ mod conform;
 mod crash;
 mod directory;
 mod health;
+mod low_space;
 mod mirror;
 mod resources;
 mod room;

@@ -10,14 +10,14 @@ use super::super::{Cf, Engine, Error, FjallEngine, Read, WriteBatch};
 const CHILD: &str = "TINYKV_ENGINE_TEST_DIRECTORY";
 
 /// Returns the directory that the child process works in, or `None` in the parent process.
-fn child_directory() -> Option<PathBuf> {
+pub(super) fn child_directory() -> Option<PathBuf> {
     std::env::var_os(CHILD).map(PathBuf::from)
 }
 
 /// Returns a shell command that runs this test program with only the test `name`.
 fn this_test(name: &str) -> String {
     let program = std::env::current_exe().unwrap();
-    format!("'{}' --exact engine::tests::resources::{name} --nocapture", program.display())
+    format!("'{}' --exact engine::tests::{name} --nocapture", program.display())
 }
 
 fn shell(script: &str, directory: &std::path::Path) -> Output {
@@ -79,15 +79,13 @@ fn after_a_failed_write_fjall_stops_and_keeps_what_was_synced() {
     drop(FjallEngine::open(&path, &Cf::ALL).unwrap());
     // Limit every file to 1 MiB, and ignore `SIGXFSZ`, so that exceeding the limit returns an error.
     let limited = "trap '' XFSZ; ulimit -f 2048 && exec ";
-    let test = this_test("after_a_failed_write_fjall_stops_and_keeps_what_was_synced");
+    let test = this_test("resources::after_a_failed_write_fjall_stops_and_keeps_what_was_synced");
     check_child(&shell(&format!("{limited}{test}"), &path));
     let written: usize = std::fs::read_to_string(path.with_extension("written")).unwrap().parse().unwrap();
     assert!(written > 0);
     check_kept(&FjallEngine::open(&path, &Cf::ALL).unwrap(), written);
 }
 
-/// Fills a 4 MiB file system that only the child process sees. Linux lets any user mount one in a private
-/// namespace. On a machine that forbids this, the test checks nothing.
 #[test]
 fn a_full_disk_is_named_and_loses_nothing() {
     if let Some(path) = child_directory() {
@@ -113,11 +111,18 @@ fn a_full_disk_is_named_and_loses_nothing() {
         assert!(FjallEngine::open(&late, &Cf::ALL).is_ok());
         return;
     }
+    run_on_small_disk("resources::a_full_disk_is_named_and_loses_nothing", 4);
+}
+
+/// Runs the test `name` in a child process, on a file system of `mib` MiB that only the child sees. A file
+/// named `ballast` takes 1 MiB of it. Linux lets any user mount a file system in a private namespace. On a
+/// machine that forbids this, the test checks nothing.
+pub(super) fn run_on_small_disk(name: &str, mib: u64) {
     let root = super::directory();
-    let small = format!("mount -t tmpfs -o size=4m none '{}' && ", root.path().display());
+    let small = format!("mount -t tmpfs -o size={mib}m none '{}' && ", root.path().display());
     let ballast =
         format!("dd if=/dev/zero of='{}/ballast' bs=1024 count=1024 2>/dev/null && ", root.path().display());
-    let test = this_test("a_full_disk_is_named_and_loses_nothing");
+    let test = this_test(name);
     for unshare in ["unshare --map-root-user --mount", "unshare --mount"] {
         if !shell(&format!("{unshare} sh -c \"{small}true\""), root.path()).status.success() {
             continue;

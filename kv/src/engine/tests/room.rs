@@ -41,8 +41,10 @@ fn write_while_the_disk_stands_still(engine: &FjallEngine, meanwhile: impl FnOnc
     let stands_still = keyspace.tree.get_flush_lock();
     thread::scope(|scope| {
         let writer = scope.spawn(|| write_much(engine));
-        let waits =
-            || keyspace.sealed_memtable_count() >= 1 && keyspace.tree.active_memtable().size() >= MEMTABLE;
+        let waits = || {
+            keyspace.sealed_memtable_count() >= 1
+                && keyspace.tree.active_memtable().size() >= MEMTABLE * 7 / 8
+        };
         while !writer.is_finished() && !waits() {
             #[expect(clippy::disallowed_methods, reason = "the writer is in fjall, and tells nobody where")]
             thread::sleep(Duration::from_millis(1));
