@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use client::Client;
 use kv::client::Transaction;
+use launcher::SmallDisk;
 use proto::kvrpcpb::{RawDeleteRequest, RawPutRequest};
 use rpc::tikvpb::tikv_client::TikvClient;
 use runtime::disk::{capacity, used};
@@ -146,4 +147,50 @@ async fn a_standalone_store_below_its_reserve_deletes_and_compacts_on_request() 
     until_small(dir.path()).await;
     drop(tikv);
     store.stop().await.unwrap();
+}
+
+/// The store has 120 MB of data, and another file leaves too little space to merge it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_on_a_nearly_full_disk_keeps_deleting_and_restarts() {
+    const KEYS: u64 = 1200;
+    const RESERVE_BYTES: u64 = 128 << 20;
+    let dir = tempfile::tempdir().unwrap();
+    let (path, config) = (dir.path().join("store1"), dir.path().join("store.toml"));
+    let disk = SmallDisk::mount(&path, 1024).map_err(|error| launcher::skip(format!("{error:#}")));
+    let Ok(disk) = disk else { return };
+    let free_bytes = || capacity(&path).unwrap().1;
+    let leave_free = |mib: u64| disk.resize((used(&path) >> 20) + mib).unwrap();
+    let raftstore = "compaction_check_ms = 100\nraft_log_gc_ticks = 2\nraft_log_idle_ticks = 4";
+    std::fs::write(&config, format!("[server]\nreserve_bytes = {RESERVE_BYTES}\n[raftstore]\n{raftstore}\n"))
+        .unwrap();
+    let scheduler = scheduler_server::server::start(support::scheduler_options(dir.path(), 1)).await.unwrap();
+    let flags = ["--config", config.to_str().unwrap()];
+    let mut cluster = support::start_stores(scheduler.addr, dir.path(), 1, &flags);
+    let mut client = Client::connect(&cluster.scheduler, Default::default()).await.unwrap();
+    let key = |number: u64| format!("k{number:04}").into_bytes();
+    for number in 0..KEYS {
+        client.put("", &key(number), &vec![7; 100_000]).await.unwrap();
+    }
+    until("the Raft log is deleted", async || used(&path) < 150 << 20).await;
+
+    leave_free(100);
+    // 15 % of the keys go at once, half of them in one range. Then two more go between passes.
+    let is_early = |number: &u64| *number < KEYS * 3 / 40 || number.is_multiple_of(13);
+    let (early, late): (Vec<u64>, Vec<u64>) = (0..KEYS).partition(is_early);
+    for number in early {
+        client.delete("", &key(number)).await.unwrap();
+    }
+    for pair in late.iter().zip(late.iter().rev()).take(60) {
+        client.delete("", &key(*pair.0)).await.unwrap();
+        client.delete("", &key(*pair.1)).await.unwrap();
+        assert!(free_bytes() >= RESERVE_BYTES / 2, "the compactor has spent the space for deletions");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    assert!(tokio::task::block_in_place(|| cluster.stop_store(0)).unwrap().success());
+
+    leave_free(80);
+    tokio::task::block_in_place(|| cluster.start_store(0)).unwrap();
+    client.delete("", &key(late[60])).await.unwrap();
+    assert_eq!(client.get("", &key(late[61])).await.unwrap().unwrap().len(), 100_000);
+    assert!(tokio::task::block_in_place(|| cluster.stop_store(0)).unwrap().success());
 }
