@@ -69,7 +69,7 @@ pub fn parse(source: &str) -> Result<Vec<Rule>> {
     let mut found = Vec::new();
     for item in syn::parse_file(source)?.items {
         if let syn::Item::Macro(item) = item
-            && item.mac.path.is_ident("rules")
+            && item.mac.path.segments.last().is_some_and(|name| name.ident == "rules")
         {
             found.extend(item.mac.parse_body_with(parse_entries)?);
         }

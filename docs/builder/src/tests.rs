@@ -119,7 +119,9 @@ fn rules_are_read_where_they_are_declared() {
 fn every_rule_names_its_topic() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     for path in rules::RULES {
-        for rule in rules::parse(&fs::read_to_string(root.join(path)).unwrap()).unwrap() {
+        let found = rules::parse(&fs::read_to_string(root.join(path)).unwrap()).unwrap();
+        assert!(!found.is_empty(), "{path} declares no rules");
+        for rule in found {
             let topic = rule.section.split(", ").find_map(|place| place.split_once(".md#"));
             let is_one = topic.is_some_and(|(_, topic)| !["simulation", "search"].contains(&topic));
             assert!(is_one, "{path}: {} names `{}`, and no topic of the book", rule.id, rule.section);
