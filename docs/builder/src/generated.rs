@@ -32,9 +32,17 @@ fn generate(root: &Path, what: &str) -> Result<String> {
     match what.split_once(' ') {
         Some(("holes", part)) => holes::table(root, &Crates::find(root)?, Course::load(root)?.part(part)?),
         Some(("file", path)) => Ok(file(root, path)),
+        Some(("summary", path)) => Ok(summary(&file(root, path)).to_owned()),
         None if what == "rules" => rules::sections(root),
-        _ => bail!("unknown mark `<!-- generated: {what} -->`: use `holes PART`, `rules` or `file PATH`"),
+        _ => bail!(
+            "unknown mark `<!-- generated: {what} -->`: use `holes PART`, `rules`, `file PATH` or `summary PATH`"
+        ),
     }
+}
+
+/// Returns the Markdown `report` without its last block, which is the table of its details.
+fn summary(report: &str) -> &str {
+    report.trim_end().rsplit_once("\n\n").map_or(report, |(summary, _)| summary)
 }
 
 /// Returns the contents of a generated file, such as the one that `make bugs` writes. If the file cannot be

@@ -1,16 +1,17 @@
 //! Builds the course book into `target/book`. Fails if a link is broken, or if the book is unreadable on a
 //! phone or in a dark theme. Needs no network.
 //!
-//! The sources are ordinary Markdown that reads well on a code host and in an editor. They are copied to
-//! `target/book-src` and preprocessed there, to add the features that mdBook lacks:
+//! The Markdown sources are copied to `target/book-src` and preprocessed there, to add the features that
+//! mdBook lacks:
 //!
 //! - A link to a source file outside `docs/src`, such as `../../raft/src/election.rs#campaign`, becomes a
 //!   link to a page with that source, at the line that defines `campaign`.
 //! - A link that is followed by `<!-- excerpt -->` gets the source of its item below it. See [`excerpts`].
 //! - An image `![text](img/name.svg)` is inlined, so that it uses the colours of the theme.
 //! - `<!-- generated: ... -->` is replaced with the functions of a part (`holes 2aa`), the checkers' rules
-//!   (`rules`), or a file that another command wrote (`file target/bugs.md`). See [`generated`].
+//!   (`rules`), or a file that another command wrote (`file PATH`, `summary PATH`). See [`generated`].
 //! - A block marked `text,report` wraps to the width of the screen. See [`report`].
+//! - The search omits hints and answers. See [`search`].
 //!
 //! Students may restructure their code, so in a student tree a link to an item that no longer exists is not
 //! an error. The stamper has already removed the links to files that it leaves out.
@@ -23,6 +24,7 @@ mod links;
 mod pages;
 mod phone;
 mod report;
+mod search;
 #[cfg(test)]
 mod tests;
 
@@ -32,7 +34,6 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
 use labs::stamp::tree;
-use mdbook_driver::MDBook;
 
 fn main() -> ExitCode {
     let is_thorough = std::env::args().any(|argument| argument == "--phone");
@@ -71,7 +72,7 @@ fn build(is_thorough: bool) -> Result<()> {
         let changed = pages::prepare(&root, &copy.join("src"), &page, &text, &mut sources, &mut complaints)?;
         fs::write(&page, changed)?;
     }
-    MDBook::load(&copy)?.build().context("mdBook failed")?;
+    search::render_book(&copy)?;
     sources.write(&out)?;
 
     complaints.extend(check::check(&out)?);

@@ -13,6 +13,8 @@ use crate::{excerpts, generated, links, report};
 
 /// Number of columns of a code block that are visible without scrolling.
 const BLOCK_COLUMNS: usize = 86;
+/// The one page that may name commits. The others describe only the current version.
+const RELEASES_PAGE: &str = "upgrading.md";
 
 /// Source files that the book links to; each gets a page of its own.
 pub struct Sources {
@@ -46,7 +48,8 @@ impl Sources {
 
 /// Returns the path in the book of the page that shows `file`.
 fn page_of(file: &Path) -> PathBuf {
-    PathBuf::from(format!("code/{}.html", file.display()))
+    // mdBook would take a link that contains `.md` for a link to a chapter, and rewrite it.
+    PathBuf::from(format!("code/{}.html", file.display()).replace(".md", "-md"))
 }
 
 /// Renders a source file as an HTML page in the book's colours, with an anchor at each line number.
@@ -89,8 +92,8 @@ fn source_page(file: &Path, text: &str) -> String {
 /// and SVG images, and rewrites links to source files. `page` is the page's path inside `src`, the working
 /// copy of `docs/src`.
 ///
-/// The linked source files are added to `sources`. Broken links to them, and code blocks that are too wide,
-/// are reported in `complaints`.
+/// The linked source files are added to `sources`. Broken links to them, code blocks that are too wide and
+/// commit hashes are reported in `complaints`.
 pub fn prepare(
     root: &Path,
     src: &Path,
@@ -101,6 +104,10 @@ pub fn prepare(
 ) -> Result<String> {
     let name =
         page.strip_prefix(src).context("cannot add a Markdown file to the book: it is not in docs/src")?;
+    if !sources.is_stamped && name != Path::new(RELEASES_PAGE) {
+        complaints
+            .extend(commit_hashes(text).map(|complaint| format!("docs/src/{}:{complaint}", name.display())));
+    }
     // The repository's own book is that of the guided level. A student tree has no marks left.
     let text = generated::expand(root, &passages::select(text, false)?)?;
     complaints.extend(wide_blocks(&text).map(|complaint| format!("docs/src/{}:{complaint}", name.display())));
@@ -132,6 +139,20 @@ pub fn prepare(
     }
     done.push_str(&text[copied..]);
     Ok(report::unwrap(&done))
+}
+
+/// Returns a message for each word of `text` that looks like an abbreviated commit hash.
+fn commit_hashes(text: &str) -> impl Iterator<Item = String> {
+    let is_hash = |word: &&str| {
+        let letters = word.matches(|c| matches!(c, 'a'..='f')).count();
+        let digits = word.matches(|c: char| c.is_ascii_digit()).count();
+        (7..=12).contains(&word.len()) && letters > 0 && digits > 0 && letters + digits == word.len()
+    };
+    (1..).zip(text.lines()).flat_map(move |(number, line)| {
+        line.split(|c: char| !c.is_alphanumeric() && c != '#').filter(is_hash).map(move |hash| {
+            format!("{number}: {hash} looks like a commit hash: name the release as {RELEASES_PAGE} does")
+        })
+    })
 }
 
 /// Returns a message for each line of a code block that is too wide for the page. Blocks marked `report`,
@@ -202,5 +223,12 @@ fn picture(file: &Path, caption: &str) -> Result<String> {
     );
     let svg: Vec<&str> = svg.lines().filter(|line| !line.trim().is_empty()).collect();
     let svg = PreEscaped(svg.join("\n"));
-    Ok(html! { figure.picture { "\n" (svg) "\n" figcaption { (caption) } "\n" } }.into_string())
+    let figure = html! {
+        figure.picture {
+            // On a phone, a tap checks the box, and book.css then shows the picture at its full size.
+            label { input type="checkbox" aria-label="Enlarge the figure"; "\n" (svg) "\n" }
+            figcaption { (caption) }
+        }
+    };
+    Ok(figure.into_string())
 }

@@ -1,5 +1,5 @@
 //! Opens the built book in a browser with the width of a phone, and checks that nothing overflows on the
-//! right.
+//! right, and that no figure is cut off.
 
 use std::fs;
 use std::path::Path;

@@ -137,3 +137,18 @@ fn a_line_that_a_page_cuts_off_is_told() {
     assert_eq!(complaints.len(), 1, "{complaints:?}");
     assert!(complaints[0].contains("page.md:4: a line in a code block has 87 columns"), "{complaints:?}");
 }
+
+#[test]
+fn a_commit_hash_is_reported() {
+    let (_, complaints) =
+        prepared("defaced 1048576 #2a7de133 e9f562f6a00e9393\n[a](a.md) [b](b.md) [c](c.md) (`50af263`)\n");
+    assert_eq!(complaints.len(), 1, "{complaints:?}");
+    assert!(complaints[0].contains("page.md:2: 50af263 looks like a commit hash"), "{complaints:?}");
+}
+
+#[test]
+fn the_summary_of_the_kill_matrix_omits_its_rows() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let summary = generated::expand(&root, "<!-- generated: summary labs/bugs/matrix.md -->").unwrap();
+    assert!(summary.contains("| unit tests |") && !summary.contains("| bug |"), "{summary}");
+}

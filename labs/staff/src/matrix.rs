@@ -20,7 +20,7 @@ use labs::parallel::{self, lock};
 use labs::report::scorecard::short;
 use labs::stamp::Stamper;
 
-/// The Markdown file with the table of which tests catch each planted bug. The book includes it.
+/// The Markdown file with the table of which tests catch each planted bug. The book shows its summary.
 pub const FILE: &str = "labs/bugs/matrix.md";
 
 /// How reliably the simulations must catch a planted bug that no unit test catches. The buggy code is graded
