@@ -253,6 +253,10 @@ impl Control {
 pub struct PlacementClient(pub Arc<Control>);
 
 impl Placement for PlacementClient {
+    fn shows_sizes(&self) -> bool {
+        true
+    }
+
     fn ask_split(&self, region: Arc<Region>, leader: Peer, split_keys: Vec<Bytes>) {
         let control = self.0.clone();
         self.0.runtime.spawn(async move {

@@ -65,6 +65,11 @@ pub trait Placement: Send + Sync {
     /// member of `region`. If it is not, the response arrives through
     /// [`super::router::RaftRouter::report_peer_removed`].
     fn validate_peer(&self, region: Arc<metapb::Region>, peer: metapb::Peer);
+    /// Returns whether the scheduler shows region sizes to administrators. Leaders then also measure deletions
+    /// that are too small to matter for balancing.
+    fn shows_sizes(&self) -> bool {
+        false
+    }
 }
 
 /// A [`Placement`] that ignores all requests, for stores that run without a scheduler.

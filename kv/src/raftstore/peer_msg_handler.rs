@@ -82,7 +82,7 @@ impl PeerFsm {
 fn on_command(peer: &mut Peer, ctx: &StoreContext, command: RaftCommand) {
     peer.hibernation.on_command();
     if let CommandBody::Write(writes) = command.command.body() {
-        peer.size.on_proposed(writes);
+        peer.size.on_proposed(writes, command.guard_term != 0);
     }
     match *command.command.body() {
         CommandBody::Admin(AdminCommand::TransferLeader { to }) => peer.admit_transfer(ctx, command, to),

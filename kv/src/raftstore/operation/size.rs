@@ -39,7 +39,9 @@ impl Peer {
             limit => (limit, ctx.config.region_split_bytes, limit / 16),
         };
         // Deletions are counted when they are proposed, and a scan sees them only after they are applied.
-        if self.size.may_have_shrunk() && self.get_store().applied_index() == self.raft_group.last_index() {
+        let (applied, last) = (self.get_store().applied_index(), self.raft_group.last_index());
+        let is_rescan_due = ctx.placement.shows_sizes() && self.size.take_rescan(self.term(), applied, last);
+        if is_rescan_due || (self.size.may_have_shrunk() && applied == last) {
             threshold = 0;
         }
         if !self.size.maybe_begin_scan(threshold) {

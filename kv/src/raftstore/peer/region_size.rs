@@ -6,8 +6,7 @@ use crate::engine::Cf;
 use crate::modify::Modify;
 use crate::raftstore::msg::SizeFound;
 
-/// The region size in bytes below which deletions do not trigger a new measurement of the size. The scheduler
-/// treats all such small regions alike.
+/// The region size in bytes below which a scan is cheap, and the balancer treats all regions alike.
 const SMALL_BYTES: u64 = 1 << 20;
 /// The size in bytes that a deletion is assumed to free, as long as this peer has seen no put from which to
 /// estimate the size of a pair.
@@ -34,6 +33,12 @@ pub struct RegionSize {
     /// used to estimate how much a delete shrinks the region, because a delete does not carry the size of the
     /// deleted value.
     puts: (u64, u64),
+    /// Whether a deletion was proposed whose effect must be measured, whatever the estimate in `deleted` says.
+    needs_rescan: bool,
+    /// The log index that must be applied before the rescan begins, so that it sees the deletion.
+    rescan_at: Option<u64>,
+    /// The term in which this peer, as the leader, last checked whether a rescan is due.
+    term: u64,
     is_being_measured: bool,
     /// Log index of the latest split that this peer proposed as the leader, or 0 if there is none.
     split_proposed_at: u64,
@@ -48,7 +53,12 @@ impl RegionSize {
     /// Updates the estimate of the region's deleted bytes with the proposed `writes`. Deleting a key is
     /// assumed to free as many bytes as the average put writes. Deleting a range is assumed to free a quarter
     /// of the region. Locks are ignored, because they are short-lived.
-    pub(crate) fn on_proposed(&mut self, writes: &[Modify]) {
+    ///
+    /// A command that only deletes, and that `follows_read`, is a batch of a range deletion or of garbage
+    /// collection. Its values may have any size, so it asks for a rescan. So does any deletion in a small
+    /// region.
+    pub(crate) fn on_proposed(&mut self, writes: &[Modify], follows_read: bool) {
+        let is_bulk = follows_read && !writes.iter().any(|write| matches!(write, Modify::Put { .. }));
         for write in writes {
             let deleted = match write {
                 Modify::Put { cf: Cf::Lock, .. } | Modify::Delete { cf: Cf::Lock, .. } => 0,
@@ -60,7 +70,19 @@ impl RegionSize {
                 Modify::DeleteRange { .. } => self.bytes().div_ceil(4),
             };
             self.deleted = self.deleted.saturating_add(deleted);
+            self.needs_rescan |= deleted > 0 && (is_bulk || self.bytes() < SMALL_BYTES);
         }
+    }
+
+    /// Returns `true`, once, when the region must be scanned again because of a deletion that has been applied
+    /// by now. A new leader also rescans a region that has changed, because only the leader sees deletions.
+    pub(crate) fn take_rescan(&mut self, term: u64, applied_index: u64, last_index: u64) -> bool {
+        self.needs_rescan |= std::mem::replace(&mut self.term, term) != term && self.written > 0;
+        if self.rescan_at.is_none() && std::mem::take(&mut self.needs_rescan) {
+            self.rescan_at = Some(last_index);
+        }
+        !self.is_being_measured
+            && self.rescan_at.take_if(|index| last_index.min(*index) <= applied_index).is_some()
     }
 
     /// Returns whether about a quarter of the region may have been deleted since the last scan began.

@@ -1,10 +1,15 @@
 //! Tests that a leader reports the correct size of its region, even if the region receives no further writes.
 
+use std::sync::Arc;
+
 use kv::config::{RaftStoreConfig, ReadMode};
 use kv::engine::Cf;
+use kv::raftstore::command::AdminCommand;
+use kv::service::KvService;
 use kv::storage::Modify;
+use proto::kvrpcpb::RawDeleteRangeRequest;
 
-use crate::raftstore::common::{Cluster, config, delete};
+use crate::raftstore::common::{Asked, Cluster, config, delete, slot};
 
 const KEYS: u64 = 40;
 const VALUE_BYTES: u64 = 50_000;
@@ -24,6 +29,8 @@ fn configs() -> [RaftStoreConfig; 3] {
 /// cluster and the leader's store.
 fn filled(config: RaftStoreConfig) -> (Cluster, u64) {
     let mut cluster = Cluster::new(3, config);
+    cluster.placement = Arc::new(Asked::default());
+    (1..=3).for_each(|id| cluster.restart(id));
     let leader = cluster.elect();
     let value = "v".repeat(VALUE_BYTES as usize);
     (0..KEYS).for_each(|n| cluster.must_put(leader, &format!("k{n}"), &value));
@@ -46,6 +53,47 @@ fn the_size_of_an_idle_region_falls_after_deletions() {
             cluster.until("the region is reported as empty", |cluster| size(cluster, leader) == 1);
         }
     }
+}
+
+/// Deletes `start..end` through the store's service, which deletes the keys that a scan finds.
+fn delete_range(cluster: &mut Cluster, leader: u64, start: &'static str, end: &'static str) {
+    let request = RawDeleteRangeRequest {
+        context: Some(cluster.context(leader)),
+        start_key: start.into(),
+        end_key: end.into(),
+        ..RawDeleteRangeRequest::default()
+    };
+    let (response, callback) = slot();
+    KvService::new(Arc::new(cluster.storage(leader))).raw_delete_range(request, Box::new(callback));
+    assert_eq!(cluster.wait_for("the range is deleted", &response).unwrap(), Default::default());
+}
+
+#[test]
+fn the_size_follows_small_deletions() {
+    for config in configs() {
+        let (mut cluster, leader) = filled(config);
+        for (start, end, left) in [("k1", "k2", 29), ("k5", "k6", 28), ("k2", "k4", 6)] {
+            delete_range(&mut cluster, leader, start, end);
+            cluster.until("the size falls", |cluster| size(cluster, leader) / VALUE_BYTES == left);
+        }
+        cluster.write(leader, vec![delete("k0")]);
+        cluster.until("a small region's size falls", |cluster| size(cluster, leader) / VALUE_BYTES == 5);
+    }
+}
+
+#[test]
+fn a_former_leader_measures_what_another_one_has_deleted() {
+    let (mut cluster, first) = filled(config(ReadMode::Index));
+    let second = first % 3 + 1;
+    let transfer = |cluster: &mut Cluster, store_id: u64| {
+        let status = cluster.status(store_id).unwrap();
+        cluster.admin(status.region.id, AdminCommand::TransferLeader { to: status.peer }).unwrap();
+        cluster.until("the leader changes", |cluster| cluster.leader() == Some(store_id));
+    };
+    transfer(&mut cluster, second);
+    delete_range(&mut cluster, second, "k", "l");
+    transfer(&mut cluster, first);
+    cluster.until("the region is reported as empty", |cluster| size(cluster, first) == 1);
 }
 
 #[test]

@@ -86,6 +86,10 @@ impl Placement for Asked {
     fn validate_peer(&self, _: Arc<Region>, peer: Peer) {
         self.0.lock().unwrap().push(peer);
     }
+
+    fn shows_sizes(&self) -> bool {
+        true
+    }
 }
 
 pub struct Node {
@@ -383,7 +387,7 @@ impl Cluster {
 
     /// Ticks the cluster until `slot` is filled, and takes its value. Panics with `what` if that takes too
     /// long.
-    fn wait_for<T>(&mut self, what: &str, slot: &Slot<T>) -> T {
+    pub fn wait_for<T>(&mut self, what: &str, slot: &Slot<T>) -> T {
         self.until(what, |_| slot.lock().unwrap().is_some());
         take(slot)
     }
