@@ -44,6 +44,19 @@ groups:
         annotations:
           summary: "The scheduler is still waiting for stores to register or report."
 
+      - alert: TinyKVSchedulerRejectsStores
+        expr: tinykv_scheduler_foreign_stores > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "The scheduler rejects stores of another cluster: {{ $value }}. If it has lost its state, restart it with --rebuild. Run tinykv-ctl status."
+
+      - alert: TinyKVRebuildWaiting
+        expr: tinykv_scheduler_rebuilding == 1
+        for: 15s
+        labels: { severity: critical }
+        annotations:
+          summary: "The scheduler's rebuild waits for stores. Start them, or confirm that they are missing. Run tinykv-ctl status."
+
       - alert: TinyKVGarbageCollectionHeldBack
         expr: tinykv_scheduler_gc_oldest_hold_age_seconds > 6 * 3600
         labels: { severity: warning }

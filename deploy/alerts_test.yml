@@ -49,6 +49,26 @@ tests:
         expr: ALERTS
         exp_samples: []
 
+  - name: a scheduler loses its state, and its rebuild then waits for a store
+    interval: 1m
+    input_series:
+      - series: 'tinykv_scheduler_foreign_stores{job="tinykv-scheduler", instance="a"}'
+        values: 0 3 0x3
+      - series: 'tinykv_scheduler_rebuilding{job="tinykv-scheduler", instance="a"}'
+        values: 0 0 1 1 0
+    promql_expr_test:
+      - eval_time: 1m
+        expr: count by (alertname) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="TinyKVSchedulerRejectsStores"}', value: 1 }
+      - eval_time: 3m
+        expr: count by (alertname) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="TinyKVRebuildWaiting"}', value: 1 }
+      - eval_time: 4m
+        expr: ALERTS
+        exp_samples: []
+
   - name: one store dies, and then another
     interval: 1m
     input_series:

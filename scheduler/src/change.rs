@@ -12,7 +12,7 @@
 //! | `region/…` | `metapb::Region` | a region's epoch changes |
 //! | `hold/…` | a timestamp and an expiry time | a program, such as a backup, asks that garbage collection not pass that timestamp |
 //! | `generation/…` | a store's generation: a counter on its disk, by which a store restored from an old copy is detected | the store reports a higher value |
-//! | `bootstrapped` | 1 | the cluster has regions that the scheduler may not know |
+//! | `bootstrapped` | 1, or the revision with which a rebuild ends | the cluster has regions that the scheduler may not know; a rebuild starts or ends |
 //! | `key-format` | `recoverypb::KeyFormat` | it is decided |
 //! | `updates` | the revision of the decisions that stores keep a copy of | one of them changes |
 
@@ -43,7 +43,8 @@ pub const FORMAT: &[u8] = b"format";
 /// write is split into several batches, the number is persisted after the state that it describes.
 pub(crate) const REVISION: &[u8] = b"updates";
 /// The key that is present if the cluster already has regions, so that the first region must not be created
-/// again.
+/// again. A value above 1 that also exceeds the stored [`REVISION`] marks an unfinished rebuild. A rebuild
+/// therefore ends only when the revision is written, and so after everything that the rebuild has found.
 pub(crate) const BOOTSTRAPPED: &[u8] = b"bootstrapped";
 /// The key of the setting that says whether the cluster allows raw requests, transactions or both (its key
 /// format).

@@ -3,6 +3,7 @@
 mod leaving;
 mod lookup;
 mod lost;
+mod rebuild;
 mod reports;
 mod status;
 mod stored;
@@ -29,6 +30,7 @@ use crate::placement::{Placement, View};
 use crate::regions::{RegionInfo, Regions};
 use crate::tso::Tso;
 
+use self::rebuild::Rebuild;
 use self::reports::Reports;
 pub use self::reports::Uninformed;
 use self::time::Hold;
@@ -90,6 +92,8 @@ pub struct Cluster {
     was_bootstrapped: bool,
     key_format: KeyFormat,
     reports: Reports,
+    /// The rebuild that is in progress, if any.
+    rebuild: Option<Rebuild>,
     options: Options,
     /// The options from the scheduler's flags, before an administrator's changes.
     defaults: Options,
@@ -134,6 +138,7 @@ impl Cluster {
             was_bootstrapped: false,
             key_format: KeyFormat::Undecided,
             reports: Reports::default(),
+            rebuild: None,
             options: Options::default(),
             defaults: Options::default(),
             tuned: BTreeMap::new(),
@@ -215,7 +220,7 @@ impl Cluster {
                 store.id
             ));
         }
-        if self.stores.get(&store.id).is_some_and(is_tombstone) {
+        if self.is_tombstone(store.id) {
             return Err(Error::StoreTombstone(store.id));
         }
         let is_moving = self.stores.get(&store.id).is_some_and(|known| known.address != store.address);
@@ -352,6 +357,11 @@ impl Cluster {
         Ok((store, self.stats.get(&id)))
     }
 
+    /// Returns whether the store has been decommissioned or declared lost.
+    pub fn is_tombstone(&self, store_id: u64) -> bool {
+        self.stores.get(&store_id).is_some_and(is_tombstone)
+    }
+
     /// Returns the stores in the order of their ids.
     pub fn stores(&self, with_tombstones: bool) -> impl Iterator<Item = &Store> {
         self.stores.values().filter(move |store| with_tombstones || !is_tombstone(store))
@@ -398,9 +408,10 @@ impl Cluster {
     ///
     /// # Errors
     /// [`Error::Stale`] if the scheduler has newer information, [`Error::Invalid`] for a malformed region,
-    /// [`Error::StoreNotFound`] if the leader's store is not registered, and [`Error::NotBootstrapped`].
+    /// [`Error::StoreNotFound`] if the leader's store is not registered, [`Error::StoreTombstone`] if it was
+    /// removed, [`Error::RegionNotFound`] during a rebuild, and [`Error::NotBootstrapped`].
     pub fn region_heartbeat(&mut self, mut info: RegionInfo) -> Result<()> {
-        self.check_bootstrapped()?;
+        self.check_routable()?;
         let version = |region: &Region| region.region_epoch.unwrap_or_default().version;
         if let Some(known) = self.regions.get(info.region.id)
             && info.bytes == 0
@@ -410,7 +421,10 @@ impl Cluster {
         }
         let (region, leader) = (&info.region, info.leader.unwrap_or_default());
         check_region(region, &leader, info.term)?;
-        self.store(leader.store_id)?;
+        // A store that was declared lost may still lead regions, with higher epochs than the recovered ones.
+        if is_tombstone(self.store(leader.store_id)?.0) {
+            return Err(Error::StoreTombstone(leader.store_id));
+        }
         let id = region.id;
         let is_changed = self.regions.get(id).is_none_or(|known| known.region != *region);
         let encoded = is_changed.then(|| region.encode_to_vec());
@@ -476,7 +490,11 @@ impl Cluster {
         if begun { Ok(()) } else { Err(Error::Busy(region_id)) }
     }
 
-    fn check_bootstrapped(&self) -> Result<()> {
+    /// Checks that the scheduler has a region map that it can trust.
+    fn check_routable(&self) -> Result<()> {
+        if let Some(status) = self.rebuild_status() {
+            return Err(Error::RegionNotFound(status.to_string()));
+        }
         if self.is_bootstrapped() {
             return Ok(());
         }

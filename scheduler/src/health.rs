@@ -21,9 +21,12 @@
 mod assess;
 mod evidence;
 mod report;
+mod staleness;
 mod state;
 
 pub(crate) use assess::Assessor;
 pub(crate) use evidence::Evidence;
-pub use report::{GcHold, GcStatus, Health, RegionHealth, StoreHealth};
+pub use report::{GcHold, GcStatus, Health, RebuildStatus, RegionHealth, StoreHealth};
+pub use staleness::Staleness;
+pub(crate) use staleness::assess as assess_staleness;
 pub use state::{ClusterState, Fault, RegionState, StoreCondition};

@@ -33,6 +33,7 @@ use kv::storage::Storage;
 use kv::storage::raft::RaftStorage;
 use proto::metapb::{Region, RegionEpoch, Store};
 use proto::raft_serverpb::StoreIdent;
+use proto::recoverypb::ReportRequest;
 use raft::SnapshotStatus;
 use runtime::disk::KV_DIR;
 use runtime::tls::Security;
@@ -305,6 +306,10 @@ async fn load_or_allocate_store_id(engines: &Engines, pd: &Pd, board: &Board) ->
     let cluster_id = pd.cluster_id();
     let known = tokio::task::block_in_place(|| check_store_ident(engines))?;
     if let Some(ident) = known.as_ref().filter(|ident| ident.cluster_id != cluster_id) {
+        // The scheduler rejects this report, and shows the store among the cluster's problems.
+        let store = Some(Store { id: ident.store_id, ..Store::default() });
+        let report = ReportRequest { cluster_id: ident.cluster_id, store, ..ReportRequest::default() };
+        _ = pd.clone().report(report).await;
         bail!(
             "the data directory belongs to cluster {0}, and the scheduler serves cluster {cluster_id}: \
              check --scheduler and --path. If the scheduler's state was lost, start the scheduler with \

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use client::pd::Pd;
+use client::pd::{self, Pd};
 use kv::raftstore::forced::Replicas;
 use proto::recoverypb::force_request::Action;
 use proto::recoverypb::*;
@@ -58,8 +58,11 @@ impl StoreRecovery for RecoveryService {
         _: Request<ListReplicasRequest>,
     ) -> Result<Response<ListReplicasResponse>, Status> {
         // The report brings the newest tombstones, so that lost stores cannot change what is listed.
-        let reported = self.reporter.report(&mut self.pd.clone(), false).await;
-        reported.map_err(|error| Status::unavailable(error.to_string()))?;
+        // A scheduler that is being rebuilt does not respond before the administrator has seen the plan.
+        match self.reporter.report(&mut self.pd.clone(), false).await {
+            Ok(()) | Err(pd::Error::NotYet(_)) => {}
+            Err(error) => return Err(Status::unavailable(error.to_string())),
+        }
         let (identity, replicas) = (self.board.identity(), self.with(Replicas::list)?);
         let (cluster_id, store_id) = (identity.cluster_id, identity.store.id);
         Ok(Response::new(ListReplicasResponse { cluster_id, store_id, replicas }))

@@ -1,6 +1,6 @@
 //! `tinykv-ctl recover`: forced recovery after regions have lost a majority of their replicas.
 //!
-//! 1. Every store that is not lost lists its replicas, and the command shows what it would do.
+//! 1. Every store that is not lost lists its replicas, and the module `preview` shows what would be lost.
 //! 2. The scheduler makes the lost stores tombstones. They cannot start again, and the others ignore them.
 //! 3. Each region without a quorum continues from its most advanced surviving replica, one step per round.
 //!    The module `plan` chooses the steps, and [`kv::raftstore::forced`] takes them on the store.
@@ -9,8 +9,10 @@
 //! again.
 
 mod plan;
+mod preview;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::io::{BufRead, Write};
 use std::time::{Duration, Instant};
 
@@ -23,7 +25,6 @@ use proto::recoverypb::force_request::Action;
 use proto::recoverypb::{ForceCommit, ForceRequest, IdentifyRequest, ListReplicasRequest, Replica};
 use rpc::recoverypb::store_recovery_client::StoreRecoveryClient;
 use runtime::tls::is_tls_error;
-use serde_json::json;
 use tonic::transport::Channel;
 
 use self::plan::{Gap, Repair, Step, Survey};
@@ -34,6 +35,8 @@ use crate::show::Printer;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest wait for a store's response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// The longest wait for the surviving stores to start after a rebuild of the scheduler has ended.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause between two rounds of the recovery. Each round lists the surviving replicas, and takes one
 /// repair step for each region without a quorum.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -65,10 +68,10 @@ pub async fn run<W: Write>(
     input: &mut impl BufRead,
     printer: &mut Printer<W>,
 ) -> Result<()> {
-    let mut recovery = Recovery::connect(pd, &args.lost).await?;
+    let mut recovery = Recovery::connect_after_rebuild(pd, args).await?;
     let survey = recovery.survey().await?;
     let lost: BTreeSet<u64> = args.lost.iter().copied().chain(survey.missing_stores()).collect();
-    print_plan(&survey, &lost, printer)?;
+    preview::print(&survey, &lost, &mut recovery.pd, printer).await?;
     if args.dry_run {
         return Ok(());
     }
@@ -87,41 +90,19 @@ pub async fn run<W: Write>(
         .done("every region has a leader: start new stores, and the scheduler adds the missing replicas")?)
 }
 
-fn print_plan<W: Write>(survey: &Survey, lost: &BTreeSet<u64>, printer: &mut Printer<W>) -> Result<()> {
-    let ids: Vec<String> = lost.iter().map(u64::to_string).collect();
-    let line = format!("these stores will be declared lost, and can never start again: {}", ids.join(", "));
-    printer.print(line, json!({ "lost_stores": lost }))?;
-    let (repairs, gaps) = (survey.repairs(), survey.gaps());
-    for Repair { replica, .. } in &repairs {
-        let (region, store) = (plan::region_of(replica), replica.peer.unwrap_or_default().store_id);
-        let (start, end) = plan::readable_range(region);
-        let line = format!(
-            "region {} [{start:?}, {end:?}) continues from store {store}, whose log ends at entry {} of term {}",
-            region.id, replica.last_index, replica.last_term
-        );
-        let (last_index, last_term) = (replica.last_index, replica.last_term);
-        let object = json!({
-            "region": region.id, "start": start, "end": end, "store": store,
-            "last_index": last_index, "last_term": last_term,
-        });
-        printer.print(line, object)?;
+/// The error that lists the stores that neither respond nor were declared lost.
+#[derive(Debug)]
+struct Silent(Vec<u64>);
+
+impl fmt::Display for Silent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "stores {:?} do not respond, and may hold the newest data. Start them, or add them to --lost if they \
+             are permanently lost. If they run, `tinykv-ctl status` says what they wait for",
+            self.0
+        )
     }
-    for gap in &gaps {
-        let (start, end) = plan::readable_range(&gap.range);
-        let line =
-            format!("ALL DATA in [{start:?}, {end:?}) IS LOST: no replica is left, so it starts empty");
-        printer.print(line, json!({ "all_data_lost": true, "start": start, "end": end }))?;
-    }
-    let summary = match repairs.len() + gaps.len() {
-        0 => "every region still has a quorum, so no write is lost".to_owned(),
-        _ => format!(
-            "{} regions have no quorum. Acknowledged writes after the log entries listed above are lost. \
-             Writes that were never acknowledged may take effect, and a transaction may be left incomplete",
-            repairs.len()
-        ),
-    };
-    Ok(printer
-        .print(summary, json!({ "regions_without_quorum": repairs.len(), "ranges_lost": gaps.len() }))?)
 }
 
 /// Connections to the scheduler and to the surviving stores.
@@ -131,6 +112,21 @@ struct Recovery {
 }
 
 impl Recovery {
+    /// Connects to all surviving stores. A survivor that was restarted does not respond while a rebuilt
+    /// scheduler waits for the lost stores. With `--yes`, this ends that wait, and lets the survivors start.
+    async fn connect_after_rebuild(mut pd: Pd, args: &Args) -> Result<Recovery> {
+        let mut connected = Recovery::connect(pd.clone(), &args.lost).await;
+        let is_silent = |result: &Result<Recovery>| result.as_ref().is_err_and(|error| error.is::<Silent>());
+        if args.yes && is_silent(&connected) && pd.confirm_missing(args.lost.clone()).await?.was_rebuilding {
+            let deadline = Instant::now() + START_TIMEOUT;
+            while is_silent(&connected) && Instant::now() < deadline {
+                tokio::time::sleep(PAUSE).await;
+                connected = Recovery::connect(pd.clone(), &args.lost).await;
+            }
+        }
+        connected
+    }
+
     /// Connects to all surviving stores. Fails if a store in `lost` responds, or if any other store does not.
     async fn connect(mut pd: Pd, lost: &[u64]) -> Result<Recovery> {
         let (mut survivors, mut silent) = (BTreeMap::new(), Vec::new());
@@ -155,10 +151,7 @@ impl Recovery {
             )?;
         }
         if !silent.is_empty() {
-            bail!(
-                "stores {silent:?} do not respond, and may hold the newest data. Start them, or add them to --lost if \
-                 they are permanently lost"
-            );
+            bail!(Silent(silent));
         }
         if survivors.is_empty() {
             bail!("cannot recover, because no store has survived: restore a backup into a new cluster");

@@ -81,7 +81,7 @@ impl Candidate {
     /// The scheduler state in etcd was written by a newer release. This scheduler cannot use that state, so
     /// it stays out of the election.
     pub(crate) async fn run_with(self, mut stopped: watch::Receiver<bool>, rebuilds: bool) -> Result<()> {
-        let mut failures = ThrottledLog::default();
+        let (mut failures, mut has_led) = (ThrottledLog::default(), false);
         loop {
             let session = match self.etcd.format().await {
                 Ok(format) => {
@@ -94,7 +94,7 @@ impl Candidate {
                 Ok(session) => {
                     let why = tokio::select! {
                         _ = stopped.wait_for(|stopped| *stopped) => None,
-                        why = self.take_part(&session, rebuilds) => Some(why),
+                        why = self.take_part(&session, rebuilds, &mut has_led) => Some(why),
                         never = log_recovery(&mut failures) => match never {},
                     };
                     self.service.follow(Members::default(), "the scheduler has lost its etcd lease").await;
@@ -120,14 +120,14 @@ impl Candidate {
 
     /// Follows the leading scheduler, or leads if elected, for as long as the etcd lease of `session` lasts.
     /// Returns the error that ended the session. `rebuilds` is whether the scheduler was started with
-    /// `--rebuild`.
-    async fn take_part(&self, session: &Session, rebuilds: bool) -> anyhow::Error {
+    /// `--rebuild`. Once this process `has_led`, a re-election does not rebuild the state again.
+    async fn take_part(&self, session: &Session, rebuilds: bool, has_led: &mut bool) -> anyhow::Error {
         let follow = async {
             loop {
                 let members = self.etcd.members().await?;
                 if members.leader.is_none() {
                     match self.etcd.campaign(&self.address, session.id).await? {
-                        Some(revision) => return self.lead(session, revision, rebuilds).await,
+                        Some(revision) => return self.lead(session, revision, rebuilds, has_led).await,
                         None => continue,
                     }
                 }
@@ -148,17 +148,18 @@ impl Candidate {
         }
     }
 
-    async fn lead(&self, session: &Session, revision: i64, rebuilds: bool) -> Result<()> {
+    async fn lead(&self, session: &Session, revision: i64, rebuilds: bool, has_led: &mut bool) -> Result<()> {
         let (etcd, lease, runtime) = (self.etcd.clone(), session.lease.clone(), Handle::current());
         let mut storage = LeaderStorage { etcd, revision, writes: 0, lease: lease.clone(), runtime };
-        let config = self.config;
+        let (config, may_be_outdated) = (self.config, !*has_led);
         let loaded = tokio::task::spawn_blocking(move || {
             if rebuilds {
-                rebuild::prepare(&mut storage, config)?;
+                rebuild::prepare(&mut storage, config, may_be_outdated)?;
             }
             load(&mut storage, config).map(|cluster| (cluster, storage))
         });
         let (mut cluster, storage) = loaded.await?.context("cannot load the scheduler's state from etcd")?;
+        *has_led = true;
         cluster.set_options(self.placement);
         log::info!("cluster {}: this scheduler is now the leader", cluster.config().cluster_id);
         let leadership = Leadership::new(cluster, Box::new(storage), lease);

@@ -11,6 +11,25 @@ const LISTED_MAX: usize = 10;
 
 /// Returns one sentence for each problem, the worst first.
 pub(crate) fn problems(health: &Health) -> Vec<String> {
+    let foreign = health.foreign_stores.iter().map(|(cluster_id, store_ids)| {
+        format!(
+            "The scheduler rejects the stores {store_ids:?}, which belong to cluster {cluster_id}. If the \
+             scheduler has lost its state, restart it with `--rebuild {cluster_id}`. Otherwise, correct \
+             `--scheduler` on those stores."
+        )
+    });
+    let foreign = shortened(foreign.collect(), "clusters have stores that the scheduler rejects");
+    if !health.is_bootstrapped && !foreign.is_empty() {
+        return foreign;
+    }
+    [own_problems(health), foreign].concat()
+}
+
+/// Returns one sentence for each problem of the scheduler's own cluster, the worst first.
+fn own_problems(health: &Health) -> Vec<String> {
+    if let Some(rebuild) = &health.rebuild {
+        return vec![format!("No requests are served: {rebuild}.")];
+    }
     if !health.is_bootstrapped {
         let (registered, needed) = (health.stores.len(), health.replicas);
         return vec![format!("The cluster is waiting for stores: {registered} of {needed} have registered.")];

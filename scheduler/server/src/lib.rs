@@ -5,7 +5,7 @@
 //! | [`leadership`] | serializes requests to the core, and holds back responses until their state is durable |
 //! | [`durable`], [`disk`] | the storage interface, and its implementation on a fjall database |
 //! | [`etcd`], [`election`] | the same state in etcd, and leader election among several schedulers |
-//! | [`service`] | the services `pdpb.PD`, `controlpb.Placement`, `controlpb.Monitoring` and `recoverypb.SchedulerRecovery` |
+//! | [`service`] | the services `pdpb.PD`, those of `controlpb`, and `recoverypb.SchedulerRecovery` |
 //! | [`control`] | operators, instructions and stores as protocol messages |
 //! | [`rebuild`] | starting again after the state was lost |
 //! | [`status`] | the status page, metrics and health check, on the gRPC port |

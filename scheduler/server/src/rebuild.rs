@@ -52,21 +52,28 @@ pub async fn cluster_id_with(source: &str, security: &Security) -> Result<u64> {
 /// Prepares `storage` for `--rebuild` by writing an empty scheduler state for the cluster in `config`. If
 /// `storage` already holds a state, that state is treated as follows:
 ///
-/// - If it belongs to the same cluster, it is kept. The stores' reports will update it.
+/// - If it belongs to the same cluster, it is kept. With `may_be_outdated`, the scheduler still waits for all
+///   stores, as if it had no state.
 /// - If it belongs to another cluster and lists no stores, it is replaced. A scheduler creates such a state
 ///   when it is restarted on an empty directory.
 ///
 /// # Errors
 /// `storage` fails, or holds the state of another cluster that has stores.
-pub(crate) fn prepare(storage: &mut dyn Durable, config: ClusterConfig) -> Result<()> {
-    let (wanted, found) = (config.cluster_id, read_cluster(storage)?);
-    match found.map(|found| (found.config().cluster_id, found.stores(true).count())) {
-        Some((cluster_id, _)) if cluster_id == wanted => return Ok(()),
-        Some((cluster_id, stores @ 1..)) => bail!(
+pub(crate) fn prepare(storage: &mut dyn Durable, config: ClusterConfig, may_be_outdated: bool) -> Result<()> {
+    let (wanted, mut found) = (config.cluster_id, read_cluster(storage)?);
+    if let Some(own) = found.as_mut().filter(|found| found.config().cluster_id == wanted) {
+        if may_be_outdated {
+            own.start_rebuild();
+        }
+        let changes = own.take_changes();
+        return if changes.is_empty() { Ok(()) } else { storage.write(changes) };
+    }
+    let other = found.map(|found| (found.config().cluster_id, found.stores(true).count()));
+    if let Some((cluster_id, stores @ 1..)) = other {
+        bail!(
             "the scheduler's existing state belongs to cluster {cluster_id} with {stores} stores, and not \
              to cluster {wanted}: rebuild into an empty directory or etcd"
-        ),
-        _ => {}
+        );
     }
     log::info!("rebuilding the state of cluster {wanted} from the reports of its stores");
     let changes: Vec<Change> = Cluster::rebuilt(config).take_changes();

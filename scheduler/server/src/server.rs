@@ -10,6 +10,7 @@ use anyhow::{Context, Result, anyhow};
 use rpc::controlpb::deadlocks_server::DeadlocksServer;
 use rpc::controlpb::monitoring_server::MonitoringServer;
 use rpc::controlpb::placement_server::PlacementServer;
+use rpc::controlpb::recovery_server::RecoveryServer;
 use rpc::etcdserverpb::cluster_server::ClusterServer;
 use rpc::etcdserverpb::kv_server::KvServer;
 use rpc::pdpb::pd_server::PdServer;
@@ -135,7 +136,7 @@ pub async fn start_with(options: Options, security: Security, rebuilt: Option<u6
         State::Directory(path) => {
             let mut disk = Disk::open(&path)?;
             if rebuilt.is_some() {
-                rebuild::prepare(&mut disk, config).with_context(|| path.display().to_string())?;
+                rebuild::prepare(&mut disk, config, true).with_context(|| path.display().to_string())?;
             }
             let mut cluster = load(&mut disk, config).with_context(|| path.display().to_string())?;
             cluster.set_options(placement);
@@ -204,6 +205,7 @@ async fn serve(
         .add_service(InterceptedService::new(pd, take_seat))
         .add_service(InterceptedService::new(PlacementServer::new(service.clone()), take_seat))
         .add_service(InterceptedService::new(MonitoringServer::new(service.clone()), take_seat))
+        .add_service(InterceptedService::new(RecoveryServer::new(service.clone()), take_seat))
         .add_service(InterceptedService::new(DeadlocksServer::new(service.clone()), take_seat))
         .add_service(InterceptedService::new(KvServer::new(service.clone()), take_seat))
         .add_service(InterceptedService::new(ClusterServer::new(service.clone()), take_seat))

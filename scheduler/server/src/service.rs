@@ -206,17 +206,15 @@ impl Service {
     ) -> Result<T, Status> {
         self.wait_for_reports().await?;
         let answer =
-            self.ask_now(|cluster, now| cluster.check_informed(now).map(|()| question(cluster, now)));
-        answer.await?.map_err(|why| Status::unavailable(why.to_string()))
+            self.ask_now(|cluster, now| check_informed(cluster, now).map(|()| question(cluster, now)));
+        answer.await?
     }
 
     async fn wait_for_reports(&self) -> Result<(), Status> {
         let deadline = Instant::now() + WAIT_FOR_REPORTS;
-        while let Err(why) =
-            self.decide(RestsOn::Time, Cluster::check_informed)?.settle().await.map_err(stops)?
-        {
+        while let Err(why) = self.decide(RestsOn::Time, check_informed)?.settle().await.map_err(stops)? {
             if Instant::now() >= deadline {
-                return Err(Status::unavailable(why.to_string()));
+                return Err(why);
             }
             tokio::time::sleep(CHECK_AGAIN).await;
         }
@@ -279,6 +277,15 @@ impl Service {
     pub(crate) fn header(&self) -> Option<ResponseHeader> {
         Some(ResponseHeader { cluster_id: self.cluster_id(), error: None })
     }
+}
+
+/// Like [`Cluster::check_informed`], with the gRPC status that says what the scheduler waits for.
+pub(crate) fn check_informed(cluster: &mut Cluster, now_ms: u64) -> Result<(), Status> {
+    cluster.check_informed(now_ms).map_err(|why| match cluster.rebuild_status() {
+        // Clients retry after `ABORTED`, and do not conclude that the scheduler is down.
+        Some(rebuild) => Status::aborted(rebuild.to_string()),
+        None => Status::unavailable(why.to_string()),
+    })
 }
 
 /// Returns the status for requests that arrive after a leadership has ended.

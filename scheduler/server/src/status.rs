@@ -24,11 +24,10 @@ use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::get;
 use runtime::metrics::CONTENT_TYPE;
-use scheduler::Cluster;
 use tonic::Status;
 use tonic::service::Routes;
 
-use crate::service::Service;
+use crate::service::{Service, check_informed};
 use overview::Snapshot;
 
 /// Returns the HTTP routes.
@@ -60,11 +59,7 @@ async fn show_health(State(service): State<Service>) -> Response {
     if let Some(leader) = leader.filter(|leader| leader != service.address()) {
         return format!("{leader} leads\n").into_response();
     }
-    let informed = service.ask_now(Cluster::check_informed).await;
-    answer(informed.and_then(|informed| match informed {
-        Ok(()) => Ok("serving\n"),
-        Err(why) => Err(Status::unavailable(why.to_string())),
-    }))
+    answer(service.ask_now(check_informed).await.and_then(|informed| informed).map(|()| "serving\n"))
 }
 
 fn answer(answer: Result<impl IntoResponse, Status>) -> Response {

@@ -10,7 +10,7 @@ impl Cluster {
     /// # Errors
     /// [`Error::NotBootstrapped`], [`Error::RegionNotFound`].
     pub fn region_at(&self, key: &[u8]) -> Result<&RegionInfo> {
-        self.check_bootstrapped()?;
+        self.check_routable()?;
         self.regions.at(key).ok_or_else(|| not_found("contains", key))
     }
 
@@ -19,7 +19,7 @@ impl Cluster {
     /// # Errors
     /// [`Error::NotBootstrapped`], [`Error::RegionNotFound`].
     pub fn region_before(&self, key: &[u8]) -> Result<&RegionInfo> {
-        self.check_bootstrapped()?;
+        self.check_routable()?;
         self.regions.before(key).ok_or_else(|| not_found("comes before", key))
     }
 
@@ -28,7 +28,7 @@ impl Cluster {
     /// # Errors
     /// [`Error::NotBootstrapped`], [`Error::RegionNotFound`].
     pub fn region(&self, id: u64) -> Result<&RegionInfo> {
-        self.check_bootstrapped()?;
+        self.check_routable()?;
         self.regions.get(id).ok_or_else(|| Error::RegionNotFound(format!("no region has the id {id}")))
     }
 
@@ -38,7 +38,7 @@ impl Cluster {
     /// # Errors
     /// [`Error::NotBootstrapped`].
     pub fn scan_regions(&self, start: &[u8], end: &[u8], limit: usize) -> Result<Vec<&RegionInfo>> {
-        self.check_bootstrapped()?;
+        self.check_routable()?;
         Ok(self.regions.scan(start, end, limit).collect())
     }
 
@@ -54,7 +54,7 @@ impl Cluster {
         limit: usize,
         must_be_whole: bool,
     ) -> Result<Vec<&'a RegionInfo>> {
-        self.check_bootstrapped()?;
+        self.check_routable()?;
         let mut found: Vec<&RegionInfo> = Vec::new();
         for (start, end) in ranges {
             let mut covered = Some(*start);

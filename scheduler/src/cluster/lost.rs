@@ -32,6 +32,17 @@ impl Cluster {
         Ok(())
     }
 
+    /// Forgets the regions that have a peer on one of `store_ids`. These stores have turned out to be
+    /// tombstones, so the records may be from a history that a forced recovery has abandoned.
+    pub(super) fn forget_regions_on(&mut self, store_ids: &[u64]) {
+        let regions = self.regions.scan(b"", b"", usize::MAX);
+        let regions = regions.filter(|info| store_ids.iter().any(|id| info.has_peer_on(*id)));
+        let regions: Vec<Region> = regions.map(|info| info.region.clone()).collect();
+        if !regions.is_empty() {
+            self.forget_regions(&regions);
+        }
+    }
+
     /// Forgets the known regions that overlap one of the forcibly `recovered` regions, or share its id. A
     /// surviving replica may have an older epoch than the lost leader had, so its heartbeats would otherwise
     /// be rejected as stale.

@@ -6,10 +6,15 @@
 //! | in the store's backup | what the scheduler does with it |
 //! |---|---|
 //! | [`Limits`]: upper bounds on allocated ids and timestamps, and the GC safe point | It raises its own values to at least these. |
-//! | [`Decisions`]: the list of stores, their tombstones, and the options | It adopts them if their revision is higher than its own. |
+//! | [`Decisions`]: the list of stores, their tombstones, and the options | It adopts every tombstone, and the rest if the copy is newer than its own state. |
+//!
+//! Revisions alone cannot say which copy is newer. A forced recovery may continue from a survivor whose copy
+//! is old, so the stores that were declared lost can hold higher revisions of an abandoned history. Tombstones
+//! are never revoked, so copies are ordered by their tombstones first, and only then by their revisions.
 //!
 //! After a start, the scheduler allocates and decides nothing until enough stores have reported
-//! ([`Cluster::check_informed`]). Regions need no backup, because their leaders send heartbeats.
+//! ([`Cluster::check_informed`]). If its state turns out to be outdated, it waits for all of them, as in a
+//! rebuild. Regions need no backup, because their leaders send heartbeats.
 //!
 //! The reports also reveal outdated stores. Each store has a *generation*, a counter on its disk that only
 //! increases, and the scheduler remembers the highest value. A store that reports a lower one was restored
@@ -21,7 +26,7 @@ use prost::Message;
 use proto::metapb::Store;
 use proto::recoverypb::{Decisions, KeyFormat, Limits, ReportRequest, ReportResponse, StoredPair};
 
-use super::{Cluster, ClusterConfig, is_tombstone};
+use super::{Cluster, is_tombstone};
 use crate::change::{self, Change};
 use crate::error::{Error, Result};
 use crate::ids::BLOCK;
@@ -49,6 +54,9 @@ pub(super) struct Reports {
     /// the list of stores and the options. The scheduler increases this number whenever the contents of the
     /// backup change, and persists it.
     pub(super) revision: u64,
+    /// The highest revision of any copy that this process has seen. A store keeps its copy unless it is sent a
+    /// higher revision, so the scheduler continues above this one.
+    highest_revision: u64,
     /// The highest generation that each store has reported, by store id. The map is persisted.
     ///
     /// A generation is a counter on the store's disk that only increases. A store that reports less than the
@@ -58,7 +66,7 @@ pub(super) struct Reports {
     /// The ids of the stores from which this scheduler process has received a report. Each report names the
     /// highest ids and timestamps that its store has seen, so that the scheduler does not allocate them
     /// again.
-    heard: BTreeSet<u64>,
+    pub(super) heard: BTreeSet<u64>,
     /// Whether enough stores have told the scheduler, since its start, how high the ids and timestamps
     /// allocated earlier can be. While this is false, the scheduler's state may be outdated. It therefore
     /// allocates no ids or timestamps, and does not change stores or options.
@@ -82,14 +90,6 @@ pub struct Uninformed {
 }
 
 impl Cluster {
-    /// Creates an empty state for an existing cluster whose scheduler state was lost. The stores' reports
-    /// then fill it.
-    pub fn rebuilt(config: ClusterConfig) -> Cluster {
-        let mut cluster = Cluster::new(config);
-        cluster.mark_bootstrapped();
-        cluster
-    }
-
     pub(super) fn mark_bootstrapped(&mut self) {
         if !std::mem::replace(&mut self.was_bootstrapped, true) {
             self.changes.push(Change::put_number(change::BOOTSTRAPPED, 1));
@@ -106,27 +106,42 @@ impl Cluster {
         if self.reports.are_enough || !self.is_bootstrapped() {
             return Ok(());
         }
+        match self.rebuild_status() {
+            None => self.check_reports_after_restart(now_ms)?,
+            Some(_) if self.can_finish_rebuild(now_ms) => {}
+            Some(status) => return Err(Uninformed { heard: status.reported.len(), missing: status.awaited }),
+        }
+        self.reports.are_enough = true;
+        if self.rebuild.take().is_some() {
+            // The revision must exceed 1, because that value of `BOOTSTRAPPED` has its own meaning.
+            self.reports.highest_revision = self.reports.highest_revision.max(1);
+            self.changes.push(Change::put_number(change::BOOTSTRAPPED, self.next_revision()));
+            self.raise_revision();
+            log::info!("the scheduler has rebuilt its state, and serves again");
+        } else if !self.reports.generations.is_empty() {
+            // A copy of the state from before this start is then recognised as outdated.
+            self.raise_revision();
+        }
+        Ok(())
+    }
+
+    /// Checks that enough stores have reported to a scheduler that has no reason to doubt its state.
+    fn check_reports_after_restart(&self, now_ms: u64) -> std::result::Result<(), Uninformed> {
         let expected = self.stores(false).map(|store| store.id);
         let expected = expected.filter(|id| self.reports.generations.contains_key(id));
         let (heard, missing): (Vec<u64>, Vec<u64>) = expected.partition(|id| self.reports.heard.contains(id));
         let has_all = missing.is_empty() && !self.stores.is_empty();
         let has_majority = heard.len() > missing.len() && now_ms >= WAIT_FOR_ALL_MS;
-        let has_one = !self.reports.heard.is_empty() && now_ms >= WAIT_FOR_MAJORITY_MS;
-        if !(has_all || has_majority || has_one) {
+        if has_all || has_majority {
+            return Ok(());
+        }
+        if now_ms < WAIT_FOR_MAJORITY_MS || self.reports.heard.iter().all(|id| self.is_tombstone(*id)) {
             return Err(Uninformed { heard: heard.len(), missing });
         }
-        if !(has_all || has_majority) {
-            log::warn!(
-                "the scheduler continues although stores {missing:?} have not reported which ids are in use. \
-                 If the scheduler was restored from an old backup, it may allocate ids that those stores \
-                 already use"
-            );
-        }
-        self.reports.are_enough = true;
-        // A copy of the state from before this start is then recognised as outdated.
-        if !self.reports.generations.is_empty() {
-            self.raise_revision();
-        }
+        log::warn!(
+            "the scheduler continues although stores {missing:?} have not reported which ids are in use. If the \
+             scheduler was restored from an old backup, it may allocate ids that those stores already use"
+        );
         Ok(())
     }
 
@@ -134,7 +149,7 @@ impl Cluster {
     /// for each store to report which ids and timestamps are in use. A store of an older release never sends
     /// that report, so this call counts such a store as having reported.
     pub fn on_contact(&mut self, store_id: u64) {
-        if self.reports.generations.get(&store_id) == Some(&0) {
+        if self.rebuild.is_none() && self.reports.generations.get(&store_id) == Some(&0) {
             self.reports.heard.insert(store_id);
         }
     }
@@ -143,22 +158,27 @@ impl Cluster {
     /// most important state, so a report can repair a scheduler that is outdated. The caller then builds the
     /// response with [`Cluster::respond_to`].
     ///
-    /// A report may carry only the revision number of the backup, without its contents. If that revision is
-    /// newer than the scheduler's, this function changes nothing and returns `false`. The store must then
-    /// send the report again, with the contents. `now_ms` is the scheduler's monotonic time in milliseconds.
+    /// A report may carry only the revision number of the backup, without its contents. If the scheduler has
+    /// not seen that copy, this function changes nothing and returns `false`. The store must then send the
+    /// report again, with the contents. `now_ms` is the scheduler's monotonic time in milliseconds.
     ///
     /// # Errors
     /// [`Error::Invalid`] for a report of another cluster, or with impossible contents.
     pub fn learn_from(&mut self, report: &ReportRequest, now_ms: u64) -> Result<bool> {
-        let store_id = self.check_report(report)?;
+        let store_id = self.check_report(report, now_ms)?;
+        // A copy with a low revision may still hold a tombstone, and a store may restart on another directory.
+        let is_first = report.is_starting || !self.reports.heard.contains(&store_id);
         match &report.decisions {
-            // The cluster has given up this store's history, including its copy of the decisions.
-            _ if self.stores.get(&store_id).is_some_and(is_tombstone) => {}
-            Some(decisions) if decisions.revision > self.reports.revision => {
-                self.adopt(decisions, store_id)?
+            Some(decisions) if decisions.revision > 0 => self.merge(decisions, store_id)?,
+            None if report.revision > self.reports.revision || (is_first && report.revision > 0) => {
+                return Ok(false);
             }
-            None if report.revision > self.reports.revision => return Ok(false),
             _ => {}
+        }
+        if let Some(rebuild) = &mut self.rebuild {
+            rebuild.running_stores.extend((!report.is_starting).then_some(store_id));
+            // A store sends no heartbeats until its report is accepted.
+            self.evidence.on_store_heartbeat(store_id, now_ms);
         }
         self.ids.skip_to(report.highest_id.max(store_id) + 1, &mut self.changes);
         // The limits in later reports come from this scheduler, and following them would chase its own
@@ -174,10 +194,11 @@ impl Cluster {
 
     /// Checks that a report is from this cluster and that its values are in range. Returns the id of the
     /// reporting store.
-    fn check_report(&self, report: &ReportRequest) -> Result<u64> {
+    fn check_report(&mut self, report: &ReportRequest, now_ms: u64) -> Result<u64> {
         let (own, theirs) = (self.config.cluster_id, report.cluster_id);
         let store_id = report.store.as_ref().map_or(0, |store| store.id);
         if own != theirs {
+            self.evidence.on_foreign_report(theirs, store_id, now_ms);
             return Err(Error::Invalid(format!(
                 "store {store_id} belongs to cluster {theirs}, and this scheduler serves cluster {own}. If the \
                  scheduler's state was lost, start the scheduler with --rebuild {theirs}"
@@ -198,48 +219,86 @@ impl Cluster {
         Ok(store_id)
     }
 
-    /// Replaces the scheduler's list of stores, options and key format with the newer backup that the store
-    /// `store_id` has sent. Two things are never rolled back: a store that is a tombstone stays one, and no
-    /// store's generation decreases. A generation is the counter that detects a store restored from an old
-    /// copy.
-    fn adopt(&mut self, decisions: &Decisions, store_id: u64) -> Result<()> {
+    /// Merges the copy of the scheduler's state that the store `store_id` has sent. Two things are never rolled
+    /// back: a store that is a tombstone stays one, and no store's generation decreases.
+    fn merge(&mut self, decisions: &Decisions, store_id: u64) -> Result<()> {
         let pairs = decisions.pairs.iter().map(|pair| (pair.key.to_vec(), pair.value.to_vec()));
-        let newer = Cluster::load(pairs).ok().flatten().filter(|newer| newer.config.replicas > 0);
-        let newer = newer.filter(|newer| newer.config.cluster_id == self.config.cluster_id);
-        let newer = newer.ok_or_else(|| {
+        let copy = Cluster::load(pairs).ok().flatten().filter(|copy| copy.config.replicas > 0);
+        let copy = copy.filter(|copy| copy.config.cluster_id == self.config.cluster_id);
+        let copy = copy.ok_or_else(|| {
             Error::Invalid(format!("the copy of the scheduler's state on store {store_id} cannot be read"))
         })?;
-        log::warn!(
-            "the scheduler's state is outdated or was lost: store {store_id} has a copy of it at revision \
-             {}, and the scheduler had only revision {}. The scheduler continues from the store's copy \
-             (every store keeps a backup of the scheduler's state, and a higher revision is newer)",
-            decisions.revision,
-            self.reports.revision
-        );
-        self.config = newer.config;
-        self.save_config();
-        for store in newer.stores.into_values() {
+        let (own, theirs) = (self.tombstones(), copy.tombstones());
+        let new_tombstones: Vec<u64> = theirs.difference(&own).copied().collect();
+        let is_newer = match (theirs.is_superset(&own), new_tombstones.is_empty()) {
+            (true, true) => decisions.revision > self.reports.revision,
+            (true, false) => true,
+            (false, true) => false,
+            // Each history has tombstones that the other lacks.
+            (false, false) => !own.contains(&store_id),
+        };
+        let is_outdated = is_newer || !new_tombstones.is_empty();
+        let is_stale_at_high_revision =
+            !theirs.is_superset(&own) && decisions.revision >= self.reports.revision;
+        self.reports.highest_revision =
+            self.reports.highest_revision.max(self.reports.revision).max(decisions.revision);
+        if is_outdated {
+            log::warn!(
+                "the scheduler's state is outdated or was lost: store {store_id} has a copy of it at revision {} \
+                 with the tombstones {theirs:?}, and the scheduler had revision {} with the tombstones {own:?}",
+                decisions.revision,
+                self.reports.revision
+            );
+            if copy.was_bootstrapped {
+                self.mark_bootstrapped();
+            }
+            self.start_rebuild();
+        }
+        if is_outdated || self.rebuild.is_some() {
+            self.merge_stores(&copy, is_newer);
+            self.forget_regions_on(&new_tombstones);
+        }
+        if is_newer {
+            self.adopt_settings(copy);
+        }
+        if self.reports.are_enough && (is_outdated || is_stale_at_high_revision) {
+            self.raise_revision();
+        } else if is_newer {
+            // The next copy may be newer still, and is compared with this one.
+            self.set_revision(decisions.revision);
+        }
+        Ok(())
+    }
+
+    fn tombstones(&self) -> BTreeSet<u64> {
+        self.stores.values().filter(|store| is_tombstone(store)).map(|store| store.id).collect()
+    }
+
+    /// Adds the stores, tombstones and generations of `copy`. If it `is_newer`, its addresses and states also
+    /// replace those of known stores.
+    fn merge_stores(&mut self, copy: &Cluster, is_newer: bool) {
+        for store in copy.stores.values() {
             self.ids.skip_to(store.id.min(COUNTER_MAX) + 1, &mut self.changes);
-            if !self.stores.get(&store.id).is_some_and(is_tombstone) {
-                self.save_store(store);
+            let replaces = is_newer || is_tombstone(store) || !self.stores.contains_key(&store.id);
+            if replaces && !self.is_tombstone(store.id) {
+                self.save_store(store.clone());
             }
         }
-        for (store_id, generation) in newer.reports.generations {
-            self.raise_generation(store_id, generation);
+        for (store_id, generation) in &copy.reports.generations {
+            self.raise_generation(*store_id, *generation);
         }
-        let unset = self.tuned.keys().filter(|name| !newer.tuned.contains_key(*name));
+    }
+
+    /// Replaces the number of replicas, the options and the key format with those of `copy`.
+    fn adopt_settings(&mut self, copy: Cluster) {
+        self.config = copy.config;
+        self.save_config();
+        let unset = self.tuned.keys().filter(|name| !copy.tuned.contains_key(*name));
         self.changes.extend(unset.map(|name| Change::delete(change::named(change::OPTION, name))));
-        self.tuned = newer.tuned;
+        self.tuned = copy.tuned;
         self.changes.extend(self.tuned_changes());
         self.set_options(self.defaults);
-        self.claim_key_format(newer.key_format, true);
-        if newer.was_bootstrapped {
-            self.mark_bootstrapped();
-        }
-        // The revision does not rise while more stores are awaited, because the next copy may be newer still.
-        self.reports.revision = decisions.revision + u64::from(self.reports.are_enough);
-        self.changes.push(Change::put_number(change::REVISION, self.reports.revision));
-        Ok(())
+        self.claim_key_format(copy.key_format, true);
     }
 
     /// Builds the response to a store's periodic report. Each store keeps a backup of the scheduler's state,
@@ -290,17 +349,26 @@ impl Cluster {
 
     /// Increments the version number of the scheduler's backup if the contents of the backup have changed
     /// since the last increment. The backup is kept on the stores, and includes the list of stores and the
-    /// options. Does nothing if no store keeps a backup.
+    /// options. Does nothing if no store keeps a backup, or during a rebuild, which makes no decisions.
     pub(super) fn revise_if_decided(&mut self) {
         let mut since = self.changes.iter().rev().take_while(|change| change.key != change::REVISION);
-        if !self.reports.generations.is_empty() && since.any(Change::is_copied_to_stores) {
+        let is_copied = self.rebuild.is_none() && !self.reports.generations.is_empty();
+        if is_copied && since.any(Change::is_copied_to_stores) {
             self.raise_revision();
         }
     }
 
     fn raise_revision(&mut self) {
-        self.reports.revision += 1;
-        self.changes.push(Change::put_number(change::REVISION, self.reports.revision));
+        self.set_revision(self.next_revision());
+    }
+
+    fn next_revision(&self) -> u64 {
+        self.reports.revision.max(self.reports.highest_revision) + 1
+    }
+
+    fn set_revision(&mut self, revision: u64) {
+        self.reports.revision = revision;
+        self.changes.push(Change::put_number(change::REVISION, revision));
     }
 
     /// Returns the part of the scheduler's state that stores keep a backup of, such as the list of stores and
@@ -321,11 +389,10 @@ impl Cluster {
             key: change.key.into(),
             value: change.value.unwrap_or_default().into(),
         };
-        let tombstones = self.stores.values().filter(|store| is_tombstone(store));
         Decisions {
             revision: self.reports.revision,
             pairs: all.into_iter().map(pair).collect(),
-            tombstone_stores: tombstones.map(|store| store.id).collect(),
+            tombstone_stores: self.tombstones().into_iter().collect(),
         }
     }
 

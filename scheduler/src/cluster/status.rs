@@ -1,7 +1,9 @@
 //! The cluster's health and the progress of garbage collection, for monitoring. See [`crate::health`].
 
+use proto::recoverypb::Replica;
+
 use super::Cluster;
-use crate::health::{Assessor, GcHold, GcStatus, Health, StoreHealth};
+use crate::health::{Assessor, GcHold, GcStatus, Health, Staleness, StoreHealth, assess_staleness};
 use crate::tso::LOGICAL_MAX;
 use crate::view::View;
 
@@ -26,6 +28,11 @@ impl Cluster {
         self.assessor(now_ms, timeout_ms).stores()
     }
 
+    /// Estimates how stale a surviving `replica` is, after its region has lost the stores `lost`.
+    pub fn staleness(&self, replica: &Replica, lost: &[u64]) -> Staleness {
+        assess_staleness(&self.regions, &self.evidence, replica, lost)
+    }
+
     /// Returns the GC safe point, and the requests (holds) that keep it from advancing. `time_ms` comes from
     /// [`Cluster::time_ms`].
     pub fn gc_status(&self, time_ms: u64) -> GcStatus {
@@ -45,6 +52,7 @@ impl Cluster {
     fn assessor(&self, now_ms: u64, timeout_ms: u64) -> Assessor<'_> {
         let Cluster { config, stores, stats, liveness, regions, options, evidence, .. } = self;
         let view = View { stores, stats, liveness, regions, replicas: config.replicas, options, now_ms };
-        Assessor { view, evidence, is_bootstrapped: self.is_bootstrapped(), timeout_ms }
+        let (is_bootstrapped, rebuild) = (self.is_bootstrapped(), self.rebuild_status());
+        Assessor { view, evidence, is_bootstrapped, rebuild, timeout_ms }
     }
 }

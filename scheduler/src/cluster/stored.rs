@@ -7,6 +7,7 @@ use prost::Message;
 use proto::metapb::{Region, Store};
 use proto::recoverypb::KeyFormat;
 
+use super::rebuild::Rebuild;
 use super::time::Hold;
 use super::{Cluster, ClusterConfig};
 use crate::change::{self, Change, FORMAT_VERSION};
@@ -30,6 +31,11 @@ impl Cluster {
         let mut cluster = Cluster::empty(ClusterConfig { cluster_id, replicas: replicas as usize });
         for (key, value) in &pairs {
             cluster.load_pair(key, value)?;
+        }
+        if let Some(value) = pairs.get(change::BOOTSTRAPPED) {
+            let complete_at = change::number(change::BOOTSTRAPPED, value)?;
+            let is_rebuilding = complete_at > cluster.reports.revision.max(1) || cluster.stores.is_empty();
+            cluster.rebuild = is_rebuilding.then(Rebuild::default);
         }
         cluster.set_options(Options::default());
         cluster.clock.advance(cluster.tso.physical(), 0);

@@ -7,7 +7,7 @@ use proto::disk_usage::DiskUsage;
 use proto::metapb::{Peer, Store, StoreState};
 
 use super::evidence::Evidence;
-use super::report::{Health, RegionHealth, StoreHealth};
+use super::report::{Health, RebuildStatus, RegionHealth, StoreHealth};
 use super::state::{ClusterState, Fault, RegionState, StoreCondition};
 use crate::regions::RegionInfo;
 use crate::view::View;
@@ -17,6 +17,7 @@ pub(crate) struct Assessor<'a> {
     pub(crate) view: View<'a>,
     pub(crate) evidence: &'a Evidence,
     pub(crate) is_bootstrapped: bool,
+    pub(crate) rebuild: Option<RebuildStatus>,
     /// The milliseconds after which a missing heartbeat counts as a failure.
     pub(crate) timeout_ms: u64,
 }
@@ -50,9 +51,23 @@ impl Assessor<'_> {
             leaders,
             unhealthy,
             gaps,
+            rebuild: self.rebuild.clone(),
+            foreign_stores: self.foreign_stores(),
         };
         health.state = overall(&health, has_unreported_range);
         health
+    }
+
+    /// Returns the stores of other clusters that have reported recently, by cluster id. A starting store exits
+    /// after one rejection, so a scheduler without a cluster of its own does not forget any.
+    fn foreign_stores(&self) -> BTreeMap<u64, Vec<u64>> {
+        let mut by_cluster: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
+        for (&(cluster_id, store_id), at_ms) in &self.evidence.foreign_stores {
+            if !self.is_bootstrapped || !self.has_timed_out(*at_ms) {
+                by_cluster.entry(cluster_id).or_default().push(store_id);
+            }
+        }
+        by_cluster
     }
 
     /// Assesses all stores except tombstones.
@@ -180,14 +195,18 @@ impl Assessor<'_> {
 /// still available.
 fn overall(health: &Health, has_unreported_range: bool) -> ClusterState {
     let conditions = || health.stores.iter().map(|store| store.condition);
-    if health.unavailable_regions() > 0 {
+    let has_lost_state = !health.is_bootstrapped && !health.foreign_stores.is_empty();
+    if health.unavailable_regions() > 0 || has_lost_state || health.rebuild.is_some() {
         ClusterState::Unavailable
     } else if has_unreported_range
         || health.count_regions(|state| state == RegionState::Unknown) > 0
         || conditions().any(|condition| condition == StoreCondition::Unknown)
     {
         ClusterState::Unknown
-    } else if !health.unhealthy.is_empty() || conditions().any(|condition| condition != StoreCondition::Up) {
+    } else if !health.unhealthy.is_empty()
+        || !health.foreign_stores.is_empty()
+        || conditions().any(|condition| condition != StoreCondition::Up)
+    {
         ClusterState::Degraded
     } else {
         ClusterState::Healthy

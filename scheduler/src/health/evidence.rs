@@ -4,12 +4,19 @@
 //! is expensive, so that module shifts the recorded times to give a silent store the benefit of the doubt. A
 //! health report must show what really happened, so this module keeps the times unchanged.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 use crate::regions::RegionInfo;
 
 /// The interval between region heartbeats of a store that does not report its interval, in milliseconds.
 const DEFAULT_INTERVAL_MS: u64 = 10_000;
+/// The default interval between store heartbeats, in milliseconds.
+pub(super) const STORE_INTERVAL_MS: u64 = 2000;
+/// The maximum number of outages that are remembered for each store.
+const OUTAGES_MAX: usize = 32;
+/// The maximum number of stores of other clusters that are remembered.
+const FOREIGN_STORES_MAX: usize = 100;
 
 /// The times of the latest heartbeats of stores and regions, on the scheduler's monotonic clock. They are
 /// used to assess health, and are not persisted.
@@ -19,7 +26,11 @@ pub(crate) struct Evidence {
     pub(super) since_ms: u64,
     /// The time of each store's last heartbeat.
     pub(super) stores: BTreeMap<u64, u64>,
+    /// The latest periods in which each store was restarted or missed heartbeats, the oldest first.
+    pub(super) outages: BTreeMap<u64, VecDeque<Range<u64>>>,
     pub(super) regions: BTreeMap<u64, RegionEvidence>,
+    /// The time of the last report of each store of another cluster, by cluster id and store id.
+    pub(super) foreign_stores: BTreeMap<(u64, u64), u64>,
 }
 
 /// The timing of one region's heartbeats: when the next is due, when the region last split, and since when
@@ -42,6 +53,10 @@ impl Evidence {
     /// Records the registration of a store. Only its first registration counts as a heartbeat, so that a
     /// store that keeps crashing during start-up and registering again counts as down.
     pub(crate) fn on_registration(&mut self, store_id: u64, is_bootstrapped: bool, now_ms: u64) {
+        // A store registers each time that it starts.
+        if is_bootstrapped {
+            self.record_outage(store_id, now_ms);
+        }
         self.stores.entry(store_id).or_insert(now_ms);
         // Stores send no heartbeats while they wait for the first region.
         if !is_bootstrapped {
@@ -51,7 +66,30 @@ impl Evidence {
 
     /// Records a store heartbeat.
     pub(crate) fn on_store_heartbeat(&mut self, store_id: u64, now_ms: u64) {
+        if now_ms > self.stores.get(&store_id).unwrap_or(&0) + 2 * STORE_INTERVAL_MS {
+            self.record_outage(store_id, now_ms);
+        }
         self.stores.insert(store_id, now_ms);
+    }
+
+    /// Records that the store was out of service from its last heartbeat until `now_ms`.
+    fn record_outage(&mut self, store_id: u64, now_ms: u64) {
+        let start = self.stores.get(&store_id).copied().unwrap_or_default();
+        let outages = self.outages.entry(store_id).or_default();
+        outages.retain(|outage| outage.start != start);
+        outages.push_back(start..now_ms);
+        if outages.len() > OUTAGES_MAX {
+            outages.pop_front();
+        }
+    }
+
+    /// Records that a report was rejected because its store belongs to the cluster `cluster_id`.
+    pub(crate) fn on_foreign_report(&mut self, cluster_id: u64, store_id: u64, now_ms: u64) {
+        self.foreign_stores.insert((cluster_id, store_id), now_ms);
+        if self.foreign_stores.len() > FOREIGN_STORES_MAX {
+            let oldest = self.foreign_stores.iter().min_by_key(|(_, at_ms)| **at_ms).map(|(ids, _)| *ids);
+            self.foreign_stores.retain(|ids, _| Some(*ids) != oldest);
+        }
     }
 
     /// Records an accepted region heartbeat. The next one is due in `interval_ms` milliseconds.

@@ -1,6 +1,7 @@
 //! The result of a health assessment.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use bytes::Bytes;
 use proto::metapb::Peer;
@@ -28,6 +29,44 @@ pub struct Health {
     pub unhealthy: Vec<RegionHealth>,
     /// The key ranges that no known region covers. An empty end key means no upper bound.
     pub gaps: Vec<(Bytes, Bytes)>,
+    /// What the scheduler waits for, if it is rebuilding its state.
+    pub rebuild: Option<RebuildStatus>,
+    /// The ids of the stores that the scheduler rejects because they belong to another cluster, by the id of
+    /// that cluster. A scheduler that has lost its state rejects all stores in this way.
+    pub foreign_stores: BTreeMap<u64, Vec<u64>>,
+}
+
+/// What an unfinished rebuild waits for. Its `Display` tells the administrator what to do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RebuildStatus {
+    /// The ids of the stores that have reported, except tombstones.
+    pub reported: Vec<u64>,
+    /// The ids of the stores that must still report, or be confirmed as missing.
+    pub awaited: Vec<u64>,
+}
+
+impl fmt::Display for RebuildStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let RebuildStatus { reported, awaited } = self;
+        write!(f, "the scheduler is rebuilding its state, and ")?;
+        if reported.is_empty() {
+            return write!(f, "no store has reported yet. Start the stores");
+        }
+        if awaited.is_empty() {
+            return write!(
+                f,
+                "waits for other stores than {reported:?}. If there are none, run `tinykv-ctl confirm-missing`"
+            );
+        }
+        let ids: Vec<String> = awaited.iter().map(u64::to_string).collect();
+        write!(
+            f,
+            "waits for the stores {awaited:?}. Start them. If you cannot, make sure that none of the stores \
+             {reported:?} was ever declared lost, and run `tinykv-ctl confirm-missing {}`",
+            ids.join(",")
+        )
+    }
 }
 
 /// The health of one store.

@@ -4,9 +4,10 @@
 use proto::disk_usage::DiskUsage;
 use proto::metapb::{Peer, Region, RegionEpoch, Store};
 use proto::pdpb::StoreStats;
+use proto::recoverypb::{Replica, ReportRequest};
 use scheduler::Cluster;
 use scheduler::cluster::ClusterConfig;
-use scheduler::health::{ClusterState, Health, RegionState, StoreCondition};
+use scheduler::health::{ClusterState, Health, RegionState, Staleness, StoreCondition};
 use scheduler::regions::RegionInfo;
 
 /// The time without a heartbeat, in milliseconds, after which the health check counts a store or region as
@@ -210,4 +211,49 @@ fn holds_on_the_safe_point_are_listed_oldest_first_until_they_expire() {
         Vec::from_iter(gc.holds.iter().map(|hold| (hold.name.as_str(), hold.age_ms, hold.expires_in_ms)));
     assert_eq!((gc.age_ms, holds), (5000, vec![("b", 4000, 1000), ("a", 3000, 8000)]));
     assert_eq!(cluster.gc_status(7000).holds.len(), 1);
+}
+
+#[test]
+fn stores_of_another_cluster_are_a_problem() {
+    let store = Some(Store { id: 1, ..Store::default() });
+    let foreign = ReportRequest { cluster_id: 8, store, ..ReportRequest::default() };
+    let mut empty = Cluster::new(ClusterConfig { cluster_id: 7, replicas: 3 });
+    assert!(empty.learn_from(&foreign, 0).is_err());
+    let health = empty.health(100 * TIMEOUT_MS, TIMEOUT_MS);
+    assert_eq!((health.state, health.foreign_stores), (ClusterState::Unavailable, [(8, vec![1])].into()));
+
+    let mut fixture = Fixture::new();
+    assert!(fixture.cluster.learn_from(&foreign, fixture.now_ms).is_err());
+    assert_eq!(fixture.after(1).state, ClusterState::Degraded);
+    assert_eq!(fixture.after(10).state, ClusterState::Healthy);
+}
+
+#[test]
+fn a_survivor_is_stale_if_a_quorum_of_lost_stores_ran_without_it() {
+    use Staleness::{Complete, Current, Stale, Unknown};
+    let survivor = |info: &RegionInfo| {
+        let (region, peer) = (Some(info.region.clone()), Some(info.region.peers[0]));
+        Replica { region, peer, last_term: 6, ..Replica::default() }
+    };
+    // The stores stop in this order, 30 s apart, and then store 1 runs again.
+    for (stops, expected) in
+        [(&[2, 3][..], Current), (&[3, 1, 2], Current), (&[1, 2, 3], Stale { missed_ms: Some(32_000) })]
+    {
+        let mut fixture = Fixture::new();
+        for id in stops {
+            fixture.stores.retain(|stats| stats.store_id != *id);
+            fixture.after(30);
+        }
+        fixture.stores = vec![stats(1)];
+        fixture.after(30);
+        let staleness = |replica: &Replica, lost: &[u64]| fixture.cluster.staleness(replica, lost);
+        let (leader, follower) = (survivor(&fixture.regions[0]), survivor(&fixture.regions[1]));
+        assert_eq!(staleness(&follower, &[2, 3]), expected, "{stops:?}");
+        assert_eq!(staleness(&leader, &[2, 3]), Complete);
+        assert_eq!(staleness(&follower, &[2]), Complete);
+        assert!(matches!(staleness(&Replica { last_term: 5, ..follower }, &[2, 3]), Stale { .. }));
+        assert!(matches!(staleness(&survivor(&region(100, "", "", 1, 1)), &[2, 3]), Stale { .. }));
+        let rebuilt = Cluster::rebuilt(fixture.cluster.config());
+        assert_eq!(rebuilt.staleness(&leader, &[2, 3]), Unknown);
+    }
 }

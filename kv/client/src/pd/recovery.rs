@@ -1,10 +1,12 @@
 //! The scheduler client's methods for recovering from data loss, such as declaring stores permanently lost.
-//! They call the scheduler's gRPC service `recoverypb.SchedulerRecovery`.
+//! They call the scheduler's gRPC services `recoverypb.SchedulerRecovery` and `controlpb.Recovery`.
 
 use std::time::Duration;
 
 use proto::metapb::Region;
 use proto::recoverypb::*;
+use rpc::controlpb::recovery_client::RecoveryClient;
+use rpc::controlpb::{ConfirmMissingRequest, ConfirmMissingResponse, GetStalenessRequest, Staleness};
 use rpc::recoverypb::scheduler_recovery_client::SchedulerRecoveryClient;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
@@ -46,6 +48,36 @@ impl Pd {
     /// See [`Error`].
     pub async fn declare_lost(&mut self, store_ids: Vec<u64>) -> Result<()> {
         self.response(self.recovery().await.declare_lost(DeclareLostRequest { store_ids }).await).map(drop)
+    }
+
+    /// Lets a scheduler that is rebuilding its state continue without the reports of the stores `store_ids`.
+    /// Does nothing if no rebuild is in progress.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn confirm_missing(&mut self, store_ids: Vec<u64>) -> Result<ConfirmMissingResponse> {
+        let mut client = RecoveryClient::new(self.leader.channel().await);
+        match client.confirm_missing(ConfirmMissingRequest { store_ids }).await {
+            // An older scheduler needs no confirmation.
+            Err(status) if status.code() == Code::Unimplemented => Ok(ConfirmMissingResponse::default()),
+            response => self.response(response),
+        }
+    }
+
+    /// Estimates how stale each of the surviving `replicas` is, after the loss of the stores `lost_store_ids`.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn staleness(
+        &mut self,
+        replicas: Vec<Replica>,
+        lost_store_ids: Vec<u64>,
+    ) -> Result<Vec<Staleness>> {
+        let (mut client, count) = (RecoveryClient::new(self.leader.channel().await), replicas.len());
+        match client.get_staleness(GetStalenessRequest { replicas, lost_store_ids }).await {
+            Err(status) if status.code() == Code::Unimplemented => Ok(vec![Staleness::default(); count]),
+            response => self.response(response).map(|response| response.replicas),
+        }
     }
 
     /// Makes the scheduler forget every known region that has the same id as one of `regions`, or whose key

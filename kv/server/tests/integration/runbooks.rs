@@ -5,6 +5,7 @@ use client::pd::Pd;
 use launcher::Etcd;
 use rustix::process::Signal;
 
+use crate::support::http;
 use crate::support::site::{Site, until};
 
 /// Starts a cluster of three stores, with 26 keys in three regions.
@@ -33,6 +34,26 @@ fn expect_continuation(site: &Site, before: (u64, u64), split_key: &str) -> (u64
     site.ctl(&format!("region split --raw {split_key}"));
     site.expect_letters("1");
     allocate(site)
+}
+
+/// Waits until `tinykv-ctl status` finds the cluster unavailable because of `problem`. Checks that the
+/// scheduler's page shows the same problem, and that its metrics have the line `metric`.
+fn expect_problem(site: &Site, problem: &str, metric: &str) {
+    until(problem, || {
+        let status = site.run("tinykv-ctl status").unwrap_or_else(|output| output);
+        if status.contains("cluster: unavailable") && status.contains(problem) { Ok(()) } else { Err(status) }
+    });
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    for (path, expected) in [("/", problem), ("/metrics", metric)] {
+        let (_, text) = runtime.block_on(http(site.address(2379).parse().unwrap(), path));
+        assert!(text.contains(expected), "{text}");
+    }
+}
+
+/// Returns the cluster's id, from the directory of store 1, which must be stopped.
+fn cluster_id(site: &Site) -> String {
+    let inspected = site.ctl("inspect data/store1");
+    inspected.split("cluster ").nth(1).unwrap().chars().take_while(char::is_ascii_digit).collect()
 }
 
 /// Waits until store 3 has no replicas, and the scheduler no longer lists it.
@@ -79,6 +100,7 @@ fn a_lost_scheduler_is_rebuilt() {
     // A service manager restarts the scheduler, which creates a new cluster.
     site.start_scheduler("");
     site.expect_log("store1", "--rebuild");
+    expect_problem(&site, "rejects the stores [1, 2, 3]", "tinykv_scheduler_foreign_stores 3");
     site.kill("scheduler");
     site.follow("recover-scheduler.md", "Rebuild into a directory");
     let before = expect_continuation(&site, before, "l");
@@ -87,9 +109,13 @@ fn a_lost_scheduler_is_rebuilt() {
     site.kill_scripts();
     (1..=3).for_each(|n| site.kill(&format!("store{n}")));
     site.run("rm -r data/scheduler").unwrap();
-    let inspected = site.ctl("inspect data/store1");
-    let cluster_id =
-        inspected.split("cluster ").nth(1).unwrap().split(|c: char| !c.is_ascii_digit()).next().unwrap();
+    let cluster_id = cluster_id(&site);
+    // A starting store exits when it finds the scheduler of another cluster, which still shows the store.
+    site.start_scheduler("");
+    site.spawn_store(1);
+    site.expect_failure("store1", "--rebuild");
+    expect_problem(&site, &format!("--rebuild {cluster_id}"), "tinykv_scheduler_foreign_stores 1");
+    site.kill("scheduler");
     (1..=3).for_each(|n| site.spawn_store(n));
     site.start_scheduler(&format!("--rebuild {cluster_id}"));
     expect_continuation(&site, before, "t");
@@ -142,6 +168,94 @@ fn a_lost_majority_is_recovered_and_cannot_come_back() {
     site.expect_failure("lost2", "store 2 was removed from the cluster");
     site.kill("store1");
     site.expect_letters("3");
+}
+
+#[test]
+fn a_plan_says_how_stale_the_survivor_is_and_shows_keys_as_written() {
+    for is_stale in [false, true] {
+        let mut site = Site::start(3, "--manual");
+        site.ctl("region split --txn m");
+        for region in site.json("region list").unwrap() {
+            site.ctl(&format!("region transfer {} 1", region["region"]));
+        }
+        if is_stale {
+            site.kill("store1");
+            site.ctl("region split --txn t");
+        }
+        ["store2", "store3"].into_iter().for_each(|name| site.kill(name));
+        if is_stale {
+            site.start_store(1);
+        }
+        let plan = site.ctl("recover --lost 2,3 --dry-run");
+        assert!(plan.contains("[\"\", txn \"m\")"), "{plan}");
+        assert_eq!(plan.contains("STALE: it lacks the writes of up to"), is_stale, "{plan}");
+        assert_eq!(plan.contains("No acknowledged write is lost"), !is_stale, "{plan}");
+    }
+}
+
+#[test]
+fn a_rebuild_continues_without_a_store_that_is_confirmed_missing() {
+    let mut site = filled();
+    site.kill("store3");
+    site.kill("scheduler");
+    site.run("rm -r data/scheduler").unwrap();
+    site.start_scheduler("--rebuild 127.0.0.1:20161");
+    expect_problem(&site, "tinykv-ctl confirm-missing 3`", "tinykv_scheduler_rebuilding 1");
+    assert!(site.run("tinykv-ctl confirm-missing").unwrap_err().contains("waits for the stores [3]"));
+    assert!(site.run("tinykv-ctl confirm-missing 33").unwrap_err().contains("no store 33"));
+    assert!(site.ctl("recover --lost 3 --dry-run").contains("no write is lost"));
+    site.follow("recover-scheduler.md", "Stores that are missing");
+    site.put_letters("2");
+    site.start_store(3);
+    site.kill("store1");
+    site.expect_letters("2");
+}
+
+/// The stores 2 and 3 are lost together with the scheduler, and hold higher revisions and epochs than the
+/// survivor. During a later rebuild, they report first, and form a majority of their own list of stores.
+#[test]
+fn lost_stores_cannot_come_back_during_a_rebuild() {
+    let mut site = Site::start(3, "");
+    site.put_letters("1");
+    site.kill("store1");
+    let rebuild = format!("--rebuild {}", cluster_id(&site));
+    (1..=20).for_each(|moves| _ = site.ctl(&format!("config moves-max {moves}")));
+    site.ctl("region split --raw h q");
+    site.spread_decisions();
+    ["store2", "store3", "scheduler"].into_iter().for_each(|name| site.kill(name));
+    site.run("rm -r data/scheduler").unwrap();
+    site.spawn_store(1);
+    site.start_scheduler(&rebuild);
+    site.ctl("recover --lost 2,3 --yes");
+    (4..=5).for_each(|n| site.start_store(n));
+    site.expect_replicas(3, &[2, 3]);
+    site.put_letters("2");
+
+    site.kill("scheduler");
+    site.run("rm -r data/scheduler").unwrap();
+    let real = ["store1", "store4", "store5"];
+    real.into_iter().for_each(|name| site.signal(name, Signal::STOP));
+    (2..=3).for_each(|n| site.spawn_store(n));
+    site.start_scheduler(&rebuild);
+    for restarts in [false, true] {
+        if restarts {
+            site.kill("scheduler");
+            site.start_scheduler("");
+        }
+        until("the lost stores have reported", || {
+            site.json("stores").ok().filter(|stores| stores.len() == 3).ok_or_else(String::new)
+        });
+        let read = site.run("tinykv-ctl --timeout 5 get a");
+        assert!(read.is_err(), "{read:?}");
+        expect_problem(&site, "waits for the stores [1]", "tinykv_scheduler_rebuilding 1");
+    }
+    real.into_iter().for_each(|name| site.signal(name, Signal::CONT));
+    for name in ["store2", "store3"] {
+        assert!(!site.wait_for_exit(name).0.success());
+    }
+    site.expect_letters("2");
+    site.put_letters("3");
+    assert_ne!(site.json("config moves-max").unwrap()[0]["value"], 20);
 }
 
 #[test]

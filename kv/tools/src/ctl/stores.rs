@@ -31,6 +31,15 @@ pub(super) enum Command {
         /// The store's id
         store: u64,
     },
+    /// Let a scheduler that is rebuilding its state serve without the stores that it waits for
+    ///
+    /// A missing store may be the only one that knows that other stores were declared lost. First make sure
+    /// that no store that was ever declared lost is running. The missing stores may return later.
+    ConfirmMissing {
+        /// Ids of the stores that cannot be started
+        #[arg(value_delimiter = ',', value_name = "ID,ID")]
+        stores: Vec<u64>,
+    },
     /// Print the scheduler's running and recently ended operators, which move peers and leaders
     #[command(visible_alias = "operator")]
     Operators {
@@ -74,6 +83,15 @@ pub(super) async fn run<W: Write>(command: Command, pd: &mut Pd, printer: &mut P
         | Command::Store { command: Some(StoreCommand::CancelDelete { store }), .. } => {
             pd.set_leaving(store, false).await?;
             printer.done(&format!("store {store} stays in the cluster"))?;
+        }
+        Command::ConfirmMissing { stores } => {
+            let response = pd.confirm_missing(stores).await?;
+            ensure!(response.waits_for.is_empty(), "{}", response.waits_for);
+            printer.done(if response.was_rebuilding {
+                "the rebuild has ended, and the scheduler serves again"
+            } else {
+                "the scheduler is not rebuilding its state, so there is nothing to confirm"
+            })?;
         }
         Command::Operators { .. } => {
             let operators = pd.operators().await?;

@@ -19,7 +19,6 @@ use kv::raftstore::meta::region::ranges_overlap;
 use proto::eraftpb::ConfChangeType;
 use proto::metapb::{Peer, Region};
 use proto::recoverypb::{Replica, ReplicaState};
-use runtime::text::readable;
 
 /// The input from which a forced recovery is planned: the ids of the surviving stores, and their replicas by
 /// region.
@@ -194,11 +193,6 @@ pub(super) fn region_of(replica: &Replica) -> &Region {
     replica.region.as_ref().unwrap_or(&NONE)
 }
 
-/// Returns the start and end key as text.
-pub(super) fn readable_range(region: &Region) -> (String, String) {
-    (readable(&region.start_key), readable(&region.end_key))
-}
-
 /// Returns whether every key of `inner` is in `outer`.
 pub(super) fn contains(outer: &Region, inner: &Region) -> bool {
     let ends_within =
@@ -292,7 +286,8 @@ mod tests {
     fn ranges_without_a_replica_are_gaps() {
         let replicas = vec![replica(1, ("b", "f"), &[1], 1), replica(2, ("m", "p"), &[1], 1)];
         let gaps = Survey::new([1].into(), replicas).gaps();
-        let ranges: Vec<_> = gaps.iter().map(|gap| readable_range(&gap.range)).collect();
+        let ranges: Vec<_> =
+            gaps.iter().map(|gap| (gap.range.start_key.clone(), gap.range.end_key.clone())).collect();
         assert_eq!(ranges, [("", "b"), ("f", "m"), ("p", "")].map(|(start, end)| (start.into(), end.into())));
     }
 }

@@ -9,7 +9,7 @@ use scheduler::{Cluster, Error};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::streams::Answers;
-use super::{Reply, Service, log_change};
+use super::{Reply, Service, check_informed, log_change};
 use crate::leadership::{Decided, RestsOn};
 use crate::{control, etcd};
 
@@ -92,7 +92,7 @@ impl Service {
         self.check(request.header.as_ref())?;
         let (count, header) = (request.count, self.header());
         self.decide(RestsOn::Time, |cluster, now| {
-            cluster.check_informed(now).map_err(|why| Status::unavailable(why.to_string()))?;
+            check_informed(cluster, now)?;
             let time_ms = self.time_ms(cluster, now);
             let given = cluster.client_timestamp(count, time_ms);
             let timestamp = given.map_err(|error| Status::invalid_argument(error.to_string()))?;

@@ -1,7 +1,13 @@
-//! The service `recoverypb.SchedulerRecovery`, one method for each request.
+//! The services `recoverypb.SchedulerRecovery` and `controlpb.Recovery`, one method for each request.
 
 use proto::recoverypb::*;
+use rpc::controlpb::recovery_server::Recovery;
+use rpc::controlpb::staleness::Kind;
+use rpc::controlpb::{
+    ConfirmMissingRequest, ConfirmMissingResponse, GetStalenessRequest, GetStalenessResponse, Staleness,
+};
 use rpc::recoverypb::scheduler_recovery_server::SchedulerRecovery;
+use scheduler::health;
 use tonic::{Request, Response};
 
 use super::{Reply, Service, log_change, rejected};
@@ -10,8 +16,21 @@ use super::{Reply, Service, log_change, rejected};
 impl SchedulerRecovery for Service {
     async fn report(&self, request: Request<ReportRequest>) -> Reply<ReportResponse> {
         let report = request.into_inner();
-        if !self.ask_now(|cluster, now| cluster.learn_from(&report, now)).await?.map_err(rejected)? {
-            return Ok(Response::new(ReportResponse { needs_decisions: true, ..ReportResponse::default() }));
+        let store_id = report.store.as_ref().map_or(0, |store| store.id);
+        let early = self.ask_now(|cluster, now| {
+            let needs_decisions = !cluster.learn_from(&report, now)?;
+            // A store that was declared lost must stop, however long a rebuild waits for other stores.
+            let is_tombstone =
+                !needs_decisions && cluster.rebuild_status().is_some() && cluster.is_tombstone(store_id);
+            scheduler::Result::Ok(ReportResponse {
+                needs_decisions,
+                is_tombstone,
+                ..ReportResponse::default()
+            })
+        });
+        let early = early.await?.map_err(rejected)?;
+        if early.needs_decisions || early.is_tombstone {
+            return Ok(Response::new(early));
         }
         let response = self.ask_informed(|cluster, now| {
             // Another leadership may have begun during the wait, and must learn from the report too.
@@ -35,6 +54,12 @@ impl SchedulerRecovery for Service {
 
     async fn declare_lost(&self, request: Request<DeclareLostRequest>) -> Reply<DeclareLostResponse> {
         let ids = &request.get_ref().store_ids;
+        // A rebuild would wait for the lost stores forever.
+        let confirmed = self.ask(|cluster| {
+            let known: Vec<u64> = ids.iter().copied().filter(|id| cluster.store(*id).is_ok()).collect();
+            cluster.confirm_missing(&known)
+        });
+        confirmed.await?.map_err(rejected)?;
         self.ask_informed(|cluster, _| cluster.declare_lost(ids)).await?.map_err(rejected)?;
         log_change(&request, format_args!("stores {ids:?} are declared lost"));
         Ok(Response::new(DeclareLostResponse {}))
@@ -90,5 +115,46 @@ impl SchedulerRecovery for Service {
             log_change(&request, format_args!("the key format is {}", current.as_str_name()));
         }
         Ok(Response::new(ClaimKeyFormatResponse { current: current.into() }))
+    }
+}
+
+#[tonic::async_trait]
+impl Recovery for Service {
+    async fn get_staleness(&self, request: Request<GetStalenessRequest>) -> Reply<GetStalenessResponse> {
+        let GetStalenessRequest { replicas, lost_store_ids } = request.get_ref();
+        let replicas = self.ask(|cluster| {
+            let staleness = |replica| {
+                let (kind, missed_ms) = match cluster.staleness(replica, lost_store_ids) {
+                    health::Staleness::Complete => (Kind::Complete, None),
+                    health::Staleness::Current => (Kind::Current, None),
+                    health::Staleness::Stale { missed_ms } => (Kind::Stale, missed_ms),
+                    _ => (Kind::Unknown, None),
+                };
+                Staleness { kind: kind.into(), missed_ms }
+            };
+            replicas.iter().map(staleness).collect()
+        });
+        Ok(Response::new(GetStalenessResponse { replicas: replicas.await? }))
+    }
+
+    async fn confirm_missing(
+        &self,
+        request: Request<ConfirmMissingRequest>,
+    ) -> Reply<ConfirmMissingResponse> {
+        let ids = &request.get_ref().store_ids;
+        let response = self.ask_now(|cluster, now| {
+            let was_rebuilding = cluster.rebuild_status().is_some();
+            if was_rebuilding {
+                cluster.confirm_missing(ids)?;
+            }
+            let status = cluster.check_informed(now).err().and_then(|_| cluster.rebuild_status());
+            let waits_for = status.map(|status| status.to_string()).unwrap_or_default();
+            scheduler::Result::Ok(ConfirmMissingResponse { was_rebuilding, waits_for })
+        });
+        let response = response.await?.map_err(rejected)?;
+        if response.was_rebuilding {
+            log_change(&request, format_args!("the rebuild does not wait for the stores {ids:?}"));
+        }
+        Ok(Response::new(response))
     }
 }

@@ -42,6 +42,16 @@ fn add_health(scrape: &mut Scrape, health: &Health) {
         ),
         ("peers_down", "Voters of unhealthy regions that do not run or do not respond.", health.down_peers()),
         ("peers_lagging", "Voters of unhealthy regions that wait for a snapshot.", health.lagging_peers()),
+        (
+            "rebuilding",
+            "1 while the scheduler rebuilds its state and waits for stores.",
+            usize::from(health.rebuild.is_some()),
+        ),
+        (
+            "foreign_stores",
+            "Stores that are rejected because they belong to another cluster.",
+            health.foreign_stores.values().map(Vec::len).sum(),
+        ),
     ] {
         scrape.gauge(&format!("tinykv_scheduler_{name}"), help, &[], value as f64);
     }

@@ -27,6 +27,9 @@ use super::scheduler_msg::SchedulerMsg;
 const FIRST_ID: u64 = 1_000;
 /// The disk capacity that each store reports to the scheduler, in bytes.
 const DISK: u64 = 1 << 30;
+/// The milliseconds after which the simulated administrator confirms the stores that a rebuild waits for, if
+/// they are a minority. That is safe because these runs never declare a store lost.
+const CONFIRM_AFTER_MS: u64 = 1_000;
 /// Scheduler options with very short timeouts, so that it acts within a simulated run.
 const HASTY: Options = Options {
     is_manual: false,
@@ -253,7 +256,13 @@ impl Core {
     /// Returns whether a scheduler that was restored from a backup or an empty disk has heard from enough
     /// stores to allocate ids and timestamps and to make decisions. Always true if it was never restored.
     pub fn is_informed(&mut self, now_ms: u64) -> bool {
-        self.restored_ms.is_none_or(|since_ms| self.cluster.check_informed(now_ms - since_ms).is_ok())
+        let Some(age_ms) = self.restored_ms.map(|since_ms| now_ms - since_ms) else { return true };
+        if let Some(status) = self.cluster.rebuild_status().filter(|_| age_ms >= CONFIRM_AFTER_MS)
+            && status.reported.len() > status.awaited.len()
+        {
+            self.cluster.confirm_missing(&status.awaited).expect("the scheduler knows the awaited stores");
+        }
+        self.cluster.check_informed(age_ms).is_ok()
     }
 
     /// Returns the time that the scheduler puts into new timestamps, in milliseconds. Normally, this is the
