@@ -7,12 +7,15 @@
 //! | `workloads` | clients and administrators | `world` |
 //! | `recording` | regions and transactions in traces and event logs | `world`, `workloads` |
 //! | [`scenarios`] | plans from seeds, and the checks of a whole run | `world`, `workloads` |
+//! | `rebuilds` | a separate simulation of a forced recovery and a rebuilt scheduler | `world` |
 //!
 //! This file has the state of a run and its event loop. Each of the modules adds the methods that handle its
 //! events. The entry point is [`scenarios::profile::StoreTest`], which is a
 //! [`Simulation`](harness::simulation::Simulation).
 
 pub mod faults;
+#[cfg(test)]
+mod rebuilds;
 mod recording;
 pub mod scenarios;
 mod workloads;
