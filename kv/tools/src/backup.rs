@@ -7,6 +7,9 @@
 //! | `import.rs` | the restore, which keeps its progress in the target cluster |
 //! | `snapshot.rs` | the snapshot timestamp, and the hold that keeps garbage collection (GC) below it |
 //! | `mvcc.rs` | recognizing the records of transactions, and resolving their locks |
+//! | `locked.rs` | reading past locks that full disks keep from being resolved |
+//! | `raw_filter.rs` | separating raw pairs from the values of transactions |
+//! | `settings.rs` | the cluster's options and key format |
 //! | `cluster.rs` | requests with retries, scans in pages of bounded size, the rate limit |
 //! | `directory.rs` | locking, writing and verifying a backup directory |
 //! | `manifest.rs`, `chunk.rs` | the two file formats |
@@ -16,8 +19,11 @@ mod cluster;
 mod directory;
 mod export;
 mod import;
+mod locked;
 mod manifest;
 mod mvcc;
+mod raw_filter;
+mod settings;
 mod snapshot;
 
 use std::num::NonZeroU64;

@@ -1,6 +1,8 @@
 //! `tinykv-ctl backup`, `restore` and `verify-backup` as processes, against stores that are processes too.
 
+mod full_disks;
 mod processes;
+mod settings;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -308,8 +310,8 @@ async fn every_kind_of_damage_is_rejected_before_anything_is_written() {
     fs::write(chunk(dir, 1), third).unwrap();
     rejected(&chunk(dir, 2), Some(&second), "00000001.chunk");
     fs::write(chunk(dir, 1), second).unwrap();
-    let newer = fs::read_to_string(dir.join(MANIFEST)).unwrap().replace("tinykv-backup 1", "tinykv-backup 2");
-    rejected(&dir.join(MANIFEST), Some(newer.as_bytes()), "format 2, and this program reads formats up to 1");
+    let newer = fs::read_to_string(dir.join(MANIFEST)).unwrap().replace("tinykv-backup 2", "tinykv-backup 3");
+    rejected(&dir.join(MANIFEST), Some(newer.as_bytes()), "format 3, and this program reads formats up to 2");
 
     for cf in FAMILIES {
         assert_eq!(target.raw_pairs(cf, b"", b"").await, []);

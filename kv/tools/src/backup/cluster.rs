@@ -28,6 +28,8 @@ const BACKOFF_MAX: Duration = Duration::from_millis(200);
 const PAGE_BYTES: usize = 2 << 20;
 const PAGE_PAIRS_FIRST: usize = 128;
 const PAGE_PAIRS_MAX: usize = 4096;
+/// A part of the message of [`kv::raftstore::Error::DiskFull`]. The client reports only the message.
+const DISK_FULL_TEXT: &str = "are almost full";
 
 /// A connection to a cluster. Clones share the rate limit.
 #[derive(Clone)]
@@ -35,6 +37,8 @@ pub(super) struct Cluster {
     pub client: Client,
     /// The time for which a failing request is retried.
     pub timeout: Duration,
+    /// Whether a write that full disks reject is retried. If not, it fails with [`DiskFull`].
+    pub waits_for_space: bool,
     /// The maximum transfer rate in bytes per second, or `None` for no limit.
     rate_limit: Option<NonZeroU64>,
     /// The earliest time at which the rate limit allows the next request. Each transfer moves it later, in
@@ -52,7 +56,8 @@ impl Cluster {
         let options =
             Options { timeout, attempt_timeout: timeout.min(ATTEMPT_TIMEOUT), repeat_unknown: true };
         let client = Client::connect_with(scheduler, options, security).await?;
-        Ok(Cluster { client, timeout, rate_limit, allowed_at: Arc::new(Mutex::new(Instant::now())) })
+        let allowed_at = Arc::new(Mutex::new(Instant::now()));
+        Ok(Cluster { client, timeout, waits_for_space: true, rate_limit, allowed_at })
     }
 
     /// Waits until the rate limit allows `bytes` more bytes. Unused time is not saved up for a later burst.
@@ -128,6 +133,9 @@ impl Cluster {
                 Ok((response, region_end)) => return Ok((count, response, region_end)),
                 Err(Lost { is_refused: true, .. }) if count > 1 => count_max = count / 2,
                 Err(Lost { is_refused: true, why, .. }) => return Err(Rejected(why).into()),
+                Err(Lost { why, .. }) if !self.waits_for_space && why.contains(DISK_FULL_TEXT) => {
+                    return Err(DiskFull(why).into());
+                }
                 Err(Lost { why, .. }) => backoff.wait(why).await?,
             }
         }
@@ -138,6 +146,16 @@ impl Cluster {
 #[derive(Debug, thiserror::Error)]
 #[error("the cluster rejects a request: {0}")]
 pub(super) struct Rejected(pub String);
+
+/// The error for a write that the stores reject because their disks are full.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct DiskFull(String);
+
+/// Converts a [`DiskFull`] error to `None`.
+pub(super) fn unless_full<T>(result: Result<T>) -> Result<Option<T>> {
+    result.map(Some).or_else(|error| if error.is::<DiskFull>() { Ok(None) } else { Err(error) })
+}
 
 /// Exponential backoff that gives up `timeout` after the first failure.
 pub(super) struct Backoff {

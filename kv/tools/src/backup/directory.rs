@@ -18,9 +18,8 @@ use super::manifest::{ADVICE, Manifest, chain};
 
 const MANIFEST: &str = "backup.manifest";
 const NEW_MANIFEST: &str = "backup.manifest.tmp";
-/// The maximum size in bytes of a backup's manifest, the file that describes the backup. It is enough even if
-/// the manifest records a key of the maximum length as the position at which to resume.
-const MANIFEST_BYTES_MAX: u64 = 1 << 20;
+/// The maximum size of a manifest, in bytes. That of an unfinished backup holds keys.
+const MANIFEST_BYTES_MAX: u64 = 64 << 20;
 
 /// A locked backup directory. The lock is on the directory itself, so a reader needs no write permission.
 pub(super) struct Directory {

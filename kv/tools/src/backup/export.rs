@@ -14,12 +14,15 @@
 //! 2. The first pass resolves any of those locks that remain. Each key then has a write record.
 //! 3. The second pass finds those write records.
 //!
+//! If full disks keep a lock from being resolved, the second pass reads its key with [`locked::read`].
+//!
 //! A one-phase commit leaves no locks to find. Instead, a store delays the first pass until the one-phase
 //! commits in progress have ended.
 //!
 //! A transactional scan would not work in every cluster. It fails if `lock` or `write` contains raw pairs, or
 //! if a region boundary is a raw key. Such clusters need backups too.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -33,11 +36,12 @@ use proto::kvrpcpb::{BatchGetRequest, KeyError, KvPair};
 use proto::recoverypb::KeyFormat;
 
 use super::chunk::{Kind, Record};
-use super::cluster::{Cluster, PageSize, RESTORE_MARKER, Rejected, Scan};
+use super::cluster::{Cluster, PageSize, RESTORE_MARKER, Rejected, Scan, unless_full};
 use super::directory::Directory;
 use super::manifest::{Manifest, Pass, Position};
-use super::mvcc;
+use super::raw_filter::RawFilter;
 use super::snapshot::Snapshot;
+use super::{locked, mvcc, settings};
 
 /// The number of scanned pages of keys after which the backup saves the position from which it can resume,
 /// even if those pages have not filled a data file (chunk).
@@ -52,6 +56,7 @@ pub(super) async fn run(
     chunk_bytes: usize,
     hold_ttl: Duration,
 ) -> Result<Manifest> {
+    cluster.waits_for_space = false;
     let (directory, unfinished) = Directory::open_for_backup(path)?;
     let manifest = match unfinished {
         Some(manifest) => check_resumable(&mut cluster, &directory, manifest)?,
@@ -71,6 +76,7 @@ pub(super) async fn run(
         pages_since_checkpoint: 0,
         reads: PageSize::new(),
         region_starts: Vec::new(),
+        unresolved: BTreeSet::new(),
     };
     if needs_snapshot {
         snapshot.renew(&mut export.cluster).await?;
@@ -96,12 +102,12 @@ pub(super) async fn run(
 async fn begin(cluster: &mut Cluster, directory: &Directory, hold_ttl: Duration) -> Result<Manifest> {
     let marker = cluster.client.get(Cf::Default.name(), RESTORE_MARKER.as_bytes()).await?;
     check_no_restore(marker.is_some())?;
-    let format =
-        cluster.ask_scheduler(async |pd| pd.claim_key_format(KeyFormat::Undecided, false).await).await?;
+    let settings = settings::read(cluster).await?;
     let mut manifest = Manifest {
         cluster_id: cluster.client.pd().cluster_id(),
         snapshot_ts: Snapshot::take(cluster, hold_ttl).await?.ts,
-        raw_only: format == KeyFormat::Raw,
+        raw_only: settings.key_format == KeyFormat::Raw.as_str_name(),
+        settings,
         unfinished: Some(Position::default()),
         ..Manifest::default()
     };
@@ -151,6 +157,9 @@ struct Export {
     /// The start keys of the regions when this backup was started or resumed. They only serve to estimate the
     /// progress.
     region_starts: Vec<Bytes>,
+    /// The user keys whose locks could not be resolved, and which the second pass has not reached. They may
+    /// have no write record.
+    unresolved: BTreeSet<Bytes>,
 }
 
 impl Export {
@@ -160,6 +169,13 @@ impl Export {
         self.directory.verify(&self.manifest).await?;
         let regions = self.cluster.client.pd().all_regions().await.unwrap_or_default();
         self.region_starts = regions.into_iter().map(|info| info.region.start_key).collect();
+        if self.position.pass == Pass::Write && !self.manifest.raw_only {
+            // The interrupted run knew the unresolved locks only in memory.
+            let mut locks = Scan::range(Cf::Lock, &self.position.last_key, b"");
+            while let Some(page) = locks.next(&mut self.cluster).await? {
+                self.resolve_locks(&page).await?;
+            }
+        }
         for (pass, next) in [(Pass::Lock, Pass::Write), (Pass::Write, Pass::Default)] {
             if self.position.pass == pass {
                 self.copy(pass).await?;
@@ -180,7 +196,7 @@ impl Export {
         };
         let progress = Progress::new("backing up", PASSES * self.regions());
         self.report(&progress);
-        let mut scan = Scan::after(cf, &self.position.last_key);
+        let (mut scan, mut filter) = (Scan::after(cf, &self.position.last_key), RawFilter::default());
         while let Some(mut page) = scan.next(&mut self.cluster).await? {
             let last_key = page.last().map(|pair| pair.key.to_vec()).unwrap_or_default();
             match pass {
@@ -188,7 +204,7 @@ impl Export {
                 Pass::Lock => self.copy_locks(page).await?,
                 Pass::Write => self.copy_writes(&page, &progress).await?,
                 Pass::Default => {
-                    mvcc::retain_raw(&mut self.cluster, &mut page).await?;
+                    filter.retain_raw(&mut self.cluster, &mut page).await?;
                     self.push_raw(cf, &page)?;
                 }
             }
@@ -199,13 +215,29 @@ impl Export {
             }
             self.report(&progress);
         }
+        if pass == Pass::Write {
+            let mut keys = Vec::new();
+            self.take_unresolved(None, &mut keys);
+            self.copy_values(&keys, &progress).await?;
+            locked::check_omitted(&mut self.cluster, &self.position.omitted, self.manifest.snapshot_ts)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Resolves the locks in `page` that would block a read of the snapshot.
+    async fn resolve_locks(&mut self, page: &[KvPair]) -> Result<()> {
+        let locks = page.iter().filter_map(mvcc::as_lock);
+        let blocking = locks.filter(|(_, lock)| lock.blocks(self.manifest.snapshot_ts));
+        let infos = blocking.clone().map(|(key, lock)| lock.info(&key));
+        if unless_full(mvcc::resolve(&mut self.cluster, infos).await)?.is_none() {
+            self.unresolved.extend(blocking.map(|(key, _)| key));
+        }
         Ok(())
     }
 
     async fn copy_locks(&mut self, mut page: Vec<KvPair>) -> Result<()> {
-        let locks = page.iter().filter_map(mvcc::as_lock);
-        let blocking = locks.filter(|(_, lock)| lock.blocks(self.manifest.snapshot_ts));
-        mvcc::resolve(&mut self.cluster, blocking.map(|(key, lock)| lock.info(&key))).await?;
+        self.resolve_locks(&page).await?;
         page.retain(|pair| mvcc::as_lock(pair).is_none());
         self.push_raw(Cf::Lock, &page)
     }
@@ -213,16 +245,11 @@ impl Export {
     /// Copies one scanned page of the column family `write`, in key order. Raw pairs are copied as they are.
     /// For each transactional key, its value in the snapshot is copied.
     async fn copy_writes(&mut self, page: &[KvPair], progress: &Progress) -> Result<()> {
-        // The versions of one key can span pages. The key is copied with the first of them.
-        let mut previous = Bytes::from(self.position.last_txn_key.clone());
         let mut keys = Vec::new();
         for pair in page {
+            self.take_unresolved(Some(&pair.key), &mut keys);
             match mvcc::as_write(pair) {
-                Some((key, _)) if previous == key => {}
-                Some((key, _)) => {
-                    previous = key.clone();
-                    keys.push((key, pair.key.clone()));
-                }
+                Some((key, _)) => self.add_once(key, pair.key.clone(), &mut keys),
                 None => {
                     self.copy_values(&std::mem::take(&mut keys), progress).await?;
                     self.push_raw(Cf::Write, std::slice::from_ref(pair))?;
@@ -230,6 +257,25 @@ impl Export {
             }
         }
         self.copy_values(&keys, progress).await
+    }
+
+    /// Moves the unresolved keys that are stored before `end`, or all of them, to `keys`.
+    fn take_unresolved(&mut self, end: Option<&Bytes>, keys: &mut Vec<(Bytes, Bytes)>) {
+        while let Some(key) = self.unresolved.first().cloned() {
+            let stored = Bytes::from(encode_key(&key));
+            if end.is_some_and(|end| stored >= *end) {
+                return;
+            }
+            self.unresolved.remove(&key);
+            self.add_once(key, stored, keys);
+        }
+    }
+
+    /// Adds the user key `key` to the keys to read, unless one of its newer versions has done so.
+    fn add_once(&self, key: Bytes, stored: Bytes, keys: &mut Vec<(Bytes, Bytes)>) {
+        if keys.last().map_or(&self.position.last_txn_key[..], |(previous, _)| previous) != key {
+            keys.push((key, stored));
+        }
     }
 
     /// Reads `keys` at the backup's snapshot timestamp, and adds their values to the backup. Each element
@@ -241,8 +287,16 @@ impl Export {
             let keys = keys.iter().map(|(key, _)| key.clone()).collect();
             BatchGetRequest { keys, version, ..Default::default() }
         };
-        while !keys.is_empty() {
-            let wanted = &keys[..keys.len().min(self.reads.0)];
+        let mut blocked = BTreeSet::new();
+        while let Some((key, stored)) = keys.first() {
+            if blocked.contains(key) {
+                let value = locked::read(&mut self.cluster, key, version, &mut self.position.omitted).await?;
+                self.push_txn(key, value, stored)?;
+                keys = &keys[1..];
+                continue;
+            }
+            let wanted = keys.iter().take(self.reads.0).take_while(|(key, _)| !blocked.contains(key));
+            let wanted = &keys[..wanted.count()];
             let (count, response) =
                 self.cluster.send_prefix(wanted, |(key, _)| encode_key(key), request).await?;
             let of_pairs = response.pairs.iter().filter_map(|pair| pair.error.as_deref().cloned());
@@ -251,18 +305,17 @@ impl Export {
                 return Err(Rejected(format!("{}{}", error.abort, error.retryable)).into());
             }
             if !errors.is_empty() {
-                mvcc::resolve(&mut self.cluster, errors.into_iter().filter_map(|error| error.locked)).await?;
+                let locks = errors.into_iter().filter_map(|error| error.locked);
+                if unless_full(mvcc::resolve(&mut self.cluster, locks.clone()).await)?.is_none() {
+                    blocked.extend(locks.map(|lock| lock.key));
+                }
                 continue;
             }
             self.cluster.throttle(self.reads.adapt(count, &response.pairs)).await;
             // The response keeps the order of the request, and omits keys without a value.
             let mut pairs = response.pairs.into_iter().peekable();
             for (key, stored) in &keys[..count] {
-                self.position.last_txn_key = key.to_vec();
-                if let Some(KvPair { key, value, .. }) = pairs.next_if(|pair| pair.key == key) {
-                    self.manifest.txn_keys += 1;
-                    self.push(&Record { kind: Kind::Txn, key, value }, stored)?;
-                }
+                self.push_txn(key, pairs.next_if(|pair| pair.key == key).map(|pair| pair.value), stored)?;
             }
             ensure!(
                 pairs.next().is_none(),
@@ -272,6 +325,14 @@ impl Export {
             self.report(progress);
         }
         Ok(())
+    }
+
+    /// Records that the user key `key` has been read, and buffers its value if it has one.
+    fn push_txn(&mut self, key: &Bytes, value: Option<Bytes>, stored: &[u8]) -> Result<()> {
+        self.position.last_txn_key = key.to_vec();
+        let Some(value) = value else { return Ok(()) };
+        self.manifest.txn_keys += 1;
+        self.push(&Record { kind: Kind::Txn, key: key.clone(), value }, stored)
     }
 
     fn push_raw(&mut self, cf: Cf, pairs: &[KvPair]) -> Result<()> {

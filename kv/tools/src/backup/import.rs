@@ -15,14 +15,13 @@ use kv::client::Transaction;
 use kv::engine::Cf;
 use progress::{Progress, note};
 use proto::kvrpcpb::{KvPair, RawBatchPutRequest};
-use proto::recoverypb::KeyFormat;
 use serde::{Deserialize, Serialize};
 
 use super::chunk::{Kind, Record};
 use super::cluster::{Backoff, Cluster, RESTORE_MARKER, Rejected, Scan};
 use super::directory::Directory;
 use super::manifest::Manifest;
-use super::mvcc;
+use super::{mvcc, settings};
 
 /// The number of batches of records that a restore writes concurrently.
 const WORKERS: usize = 4;
@@ -51,7 +50,7 @@ pub(super) async fn run(mut cluster: Cluster, directory: &Directory, manifest: &
     check_target(&mut cluster, manifest).await?;
     directory.verify(manifest).await?;
     let found = check_target(&mut cluster, manifest).await?;
-    claim_key_format(&mut cluster, manifest).await?;
+    settings::restore_key_format(&mut cluster, manifest).await?;
     let mut marker = Marker {
         cluster_id: manifest.cluster_id,
         snapshot_ts: manifest.snapshot_ts,
@@ -77,6 +76,7 @@ pub(super) async fn run(mut cluster: Cluster, directory: &Directory, manifest: &
         // Secondary keys are committed on a best-effort basis.
         mvcc::resolve_range(&mut cluster, b"", b"").await?;
     }
+    settings::restore_options(&mut cluster, &manifest.settings).await?;
     let deleted = cluster.client.delete(Cf::Default.name(), RESTORE_MARKER.as_bytes()).await;
     deleted.with_context(|| {
         format!(
@@ -111,23 +111,6 @@ async fn check_target(cluster: &mut Cluster, backup: &Manifest) -> Result<Option
         }
     }
     Ok(None)
-}
-
-/// Sets the cluster's key format to raw, transactional or mixed, as the records of the backup require. Fails
-/// if the cluster already has a format that does not allow them.
-async fn claim_key_format(cluster: &mut Cluster, backup: &Manifest) -> Result<()> {
-    let needed = match (backup.txn_keys > 0, backup.raw_overlaps_txn) {
-        (false, false) => return Ok(()),
-        (false, true) => KeyFormat::Raw,
-        (true, false) => KeyFormat::Transactional,
-        (true, true) => KeyFormat::Mixed,
-    };
-    let format = cluster.ask_scheduler(async |pd| pd.claim_key_format(needed, false).await).await?;
-    ensure!(
-        format == needed || format == KeyFormat::Mixed,
-        "the backup needs the key format {needed:?}, but the cluster has {format:?}: use a new cluster"
-    );
-    Ok(())
 }
 
 /// Stores `marker`, the restore's progress record, in the cluster with a compare-and-swap, and returns its

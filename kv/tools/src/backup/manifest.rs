@@ -3,11 +3,13 @@
 //! The file has three lines: `tinykv-backup` and the format version, a JSON object, and the BLAKE3 hash of
 //! the first two lines. Its size does not depend on the size of the backup.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
 /// The format version that this program writes, and the highest that it reads.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 const MAGIC: &str = "tinykv-backup ";
 /// The end of every error message about a damaged backup.
 pub(super) const ADVICE: &str = "use another copy of the backup, or take a new one";
@@ -22,6 +24,9 @@ pub(super) struct Manifest {
     pub snapshot_ts: u64,
     /// Whether the cluster allowed only raw requests and no transactions, so that every pair is raw data.
     pub raw_only: bool,
+    /// The cluster's settings when the backup began. They are empty in format 1.
+    #[serde(default)]
+    pub settings: Settings,
     pub txn_keys: u64,
     pub raw_keys: u64,
     /// Whether the backup contains a raw key-value pair that could be mistaken for transactional data. There
@@ -57,6 +62,27 @@ pub(super) struct Position {
     /// The user key whose transactional value the backup has read most recently. A key can have many MVCC
     /// versions, so the scan may encounter this key again, and need not read it a second time.
     pub last_txn_key: Vec<u8>,
+    /// The expired transactions that could not be rolled back, because the disks were full.
+    #[serde(default)]
+    pub omitted: Vec<OmittedTxn>,
+}
+
+/// A transaction whose outcome was undecided when the backup read its keys.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct OmittedTxn {
+    pub start_ts: u64,
+    pub primary: Vec<u8>,
+}
+
+/// The settings that an administrator has given the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Settings {
+    /// The options that were set, by their names in `tinykv-ctl config`.
+    pub options: BTreeMap<String, u64>,
+    /// The name of the key format, as in `recoverypb.KeyFormat`.
+    pub key_format: String,
 }
 
 /// The passes of a backup in their order, each named after the column family that it scans.
@@ -115,7 +141,8 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_and_every_other_length_is_rejected() {
-        let unfinished = Some(Position { pass: Pass::Write, last_key: vec![0, 255], last_txn_key: vec![0] });
+        let (last_key, last_txn_key) = (vec![0, 255], vec![0]);
+        let unfinished = Some(Position { pass: Pass::Write, last_key, last_txn_key, omitted: Vec::new() });
         let manifest = Manifest { cluster_id: u64::MAX, unfinished, ..Manifest::default() };
         let bytes = manifest.encode().unwrap();
         assert_eq!(Manifest::decode(&bytes).unwrap(), manifest);

@@ -8,7 +8,7 @@
 //! | `write` | its key is an MVCC-encoded key plus a timestamp, and its value decodes as a write record |
 //! | `default` | a lock or a write record refers to it |
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -22,7 +22,7 @@ use proto::kvrpcpb::{
     CheckTxnStatusRequest, KvPair, LockInfo, Op, PessimisticRollbackRequest, ResolveLockRequest,
 };
 
-use super::cluster::{Backoff, Cluster, Rejected, Scan, successor};
+use super::cluster::{Backoff, Cluster, Rejected, Scan};
 
 /// The lower bound on how long a backup or restore waits for a transaction's lock before it gives up. It
 /// applies even if the command's timeout is shorter, so that the locks of a dead client have time to expire.
@@ -33,7 +33,7 @@ fn client_key(encoded: &[u8]) -> Option<Bytes> {
 }
 
 /// Returns the user key if `stored` has the form of an MVCC version: an encoded key followed by a timestamp.
-fn key_of_version(stored: &[u8]) -> Option<Bytes> {
+pub(super) fn key_of_version(stored: &[u8]) -> Option<Bytes> {
     client_key(split_version(stored)?.0)
 }
 
@@ -46,41 +46,6 @@ pub(super) fn as_lock(pair: &KvPair) -> Option<(Bytes, Lock)> {
 /// pair.
 pub(super) fn as_write(pair: &KvPair) -> Option<(Bytes, Write)> {
     Some((key_of_version(&pair.key)?, Write::decode(pair.value.clone()).ok()?))
-}
-
-/// Filters a scanned page of the column family `default`: keeps the raw pairs, and drops the values of
-/// transactions.
-pub(super) async fn retain_raw(cluster: &mut Cluster, page: &mut Vec<KvPair>) -> Result<()> {
-    let versions = page.iter().filter(|pair| key_of_version(&pair.key).is_some());
-    let mut unreferenced: BTreeSet<Bytes> = versions.map(|pair| pair.key.clone()).collect();
-    let first = unreferenced.first().and_then(|version| key_of_version(version));
-    let last = unreferenced.last().and_then(|version| key_of_version(version));
-    let Some((first, last)) = first.zip(last) else { return Ok(()) };
-    let (start, end) = encoded_range(&first, &last);
-    // The order of the three scans matters. A commit replaces a lock with a write record, so the first two
-    // find any reference that lasts. A rollback or GC removes reference and value together, which the third
-    // notices.
-    let mut locks = Scan::range(Cf::Lock, &start, &end);
-    while let Some(locks) = locks.next(cluster).await? {
-        for (key, lock) in locks.iter().filter_map(as_lock) {
-            unreferenced.remove(&encode_version(&key, lock.ts)[..]);
-        }
-    }
-    let mut writes = Scan::range(Cf::Write, &start, &end);
-    while let Some(writes) = writes.next(cluster).await? {
-        for (key, write) in writes.iter().filter_map(as_write) {
-            unreferenced.remove(&encode_version(&key, write.start_ts)[..]);
-        }
-    }
-    let mut raw = BTreeSet::new();
-    if let Some((first, last)) = unreferenced.first().zip(unreferenced.last()) {
-        let mut values = Scan::range(Cf::Default, first, &successor(last).unwrap_or_default());
-        while let Some(values) = values.next(cluster).await? {
-            raw.extend(values.iter().filter_map(|pair| unreferenced.get(&pair.key)));
-        }
-    }
-    page.retain(|pair| raw.contains(&pair.key) || key_of_version(&pair.key).is_none());
-    Ok(())
 }
 
 /// Returns the range of stored keys that holds the locks and versions of the user keys `first..=last`.
@@ -145,7 +110,7 @@ async fn release(cluster: &mut Cluster, lock: &LockInfo) -> Result<()> {
 }
 
 /// Returns the commit timestamp of the transaction of `lock`, or 0 if it was rolled back.
-async fn wait_for_outcome(cluster: &mut Cluster, lock: &LockInfo) -> Result<u64> {
+pub(super) async fn wait_for_outcome(cluster: &mut Cluster, lock: &LockInfo) -> Result<u64> {
     let mut backoff = Backoff::new(cluster.timeout.max(LOCK_TIMEOUT_MIN));
     let expires_ms = physical_ms(lock.lock_version).saturating_add(lock.lock_ttl);
     loop {

@@ -48,6 +48,15 @@ impl Cluster {
         Cluster { stores, scheduler: Some(scheduler), client, dir }
     }
 
+    /// Restarts all stores with `config` as the table `[server]` of their configuration file.
+    pub fn reconfigure(&mut self, config: &str) {
+        fs::write(self.dir.path().join("store.toml"), format!("[server]\n{config}\n")).unwrap();
+        for index in 0..self.stores.stores().len() {
+            self.stores.kill_store(index).unwrap();
+            block_in_place(|| self.stores.start_store(index)).unwrap();
+        }
+    }
+
     pub async fn restart_scheduler(&mut self) {
         self.scheduler.take().unwrap().stop().await.unwrap();
         let (address, count) = (self.stores.scheduler.clone(), self.stores.stores().len());
