@@ -57,6 +57,12 @@ groups:
         annotations:
           summary: "The scheduler's rebuild waits for stores. Start them, or confirm that they are missing. Run tinykv-ctl status."
 
+      - alert: TinyKVRestoreUnfinished
+        expr: tinykv_scheduler_restore_unfinished == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "The cluster holds only part of a backup. If tinykv-ctl restore has stopped, run it again."
+
       - alert: TinyKVGarbageCollectionHeldBack
         expr: tinykv_scheduler_gc_oldest_hold_age_seconds > 6 * 3600
         labels: { severity: warning }
@@ -79,6 +85,19 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The store {{ $labels.instance }} runs but does not serve. Its status page says why."
+
+      - alert: TinyKVCertificateExpiresSoon
+        expr: tinykv_certificate_expiry_timestamp_seconds - time() < 30 * 86400 >= 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A certificate ({{ $labels.certificate }}) of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}. Renew it, and replace its file."
+
+      # Prometheus may be unable to scrape such a server, so the rule uses the last value that it has seen.
+      - alert: TinyKVCertificateExpired
+        expr: last_over_time(tinykv_certificate_expiry_timestamp_seconds[1d]) < time()
+        labels: { severity: critical }
+        annotations:
+          summary: "A certificate ({{ $labels.certificate }}) of {{ $labels.instance }} has expired, so new clients cannot connect. Renew it, and replace its file."
 
       - alert: TinyKVDiskNearlyFull
         expr: >-

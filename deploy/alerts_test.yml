@@ -219,3 +219,26 @@ tests:
         expr: count by (alertname, instance, store) (ALERTS{alertstate="firing"})
         exp_samples:
           - { labels: '{alertname="TinyKVGarbageCollectionHeldBack", instance="a"}', value: 1 }
+
+  - name: a certificate expires during an interrupted restore, scrapes then fail, and both are repaired
+    interval: 1m
+    input_series:
+      - series: 'tinykv_certificate_expiry_timestamp_seconds{job="tinykv-store", instance="s1", certificate="own"}'
+        values: 150x2 stale _x9 31536000x2
+      - series: 'tinykv_certificate_expiry_timestamp_seconds{job="tinykv-store", instance="s1", certificate="ca"}'
+        values: Inf Inf Inf stale
+      - series: 'tinykv_scheduler_restore_unfinished{job="tinykv-scheduler", instance="a"}'
+        values: 1 1 0x13
+    promql_expr_test:
+      - eval_time: 1m
+        expr: count by (alertname, certificate) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="TinyKVCertificateExpiresSoon", certificate="own"}', value: 1 }
+          - { labels: '{alertname="TinyKVRestoreUnfinished"}', value: 1 }
+      - eval_time: 12m
+        expr: count by (alertname, certificate) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="TinyKVCertificateExpired", certificate="own"}', value: 1 }
+      - eval_time: 14m
+        expr: ALERTS
+        exp_samples: []

@@ -9,6 +9,7 @@
 //! | `credentials` | reads and checks the three PEM files, and reloads them when they change |
 //! | `connect` | opens gRPC channels |
 //! | `accept` | accepts connections within a listener's connection limit |
+//! | `expiry`, `monitor` | report certificates that expire |
 //! | `explain` | turns handshake errors into messages that say what to do |
 //!
 //! tonic gets streams whose handshake is complete. Its built-in TLS support can neither reload certificates
@@ -17,7 +18,9 @@
 mod accept;
 mod connect;
 mod credentials;
+mod expiry;
 mod explain;
+mod monitor;
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -28,6 +31,7 @@ use anyhow::{Result, bail};
 
 pub use accept::Accepted;
 use credentials::{Credentials, Files, Role};
+pub use expiry::{CertificateKind, Expiry};
 pub use explain::is_tls_error;
 
 /// The certificates of a program, or their absence. The default is plain text. Cheap to clone.

@@ -190,8 +190,7 @@ impl Control {
             let error = result.ok().and_then(|result| result.response.header?.error);
             if let Some(error) = error {
                 log::info!(
-                    "region {region_id} rejected the membership change or leader transfer that \
-                     the scheduler requested: {}",
+                    "region {region_id} rejected a membership change or leader transfer: {}",
                     error.message
                 );
             }

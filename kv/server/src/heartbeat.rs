@@ -28,6 +28,7 @@ use kv::raftstore::disk::{reserve_with_merges, usage_with_merges};
 use kv::snap::SnapManager;
 use proto::metapb::{Peer, Region, Store};
 use proto::pdpb::{PeerStats, RegionHeartbeatRequest, StoreStats};
+use rpc::controlpb::ReportConditionsRequest;
 use runtime::disk::capacity;
 use runtime::throttled_log::ThrottledLog;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
@@ -198,12 +199,20 @@ impl Sources {
             receiving_snap_count: snap.receiving as u32,
             applying_snap_count: peers.applying_snapshots as u32,
             start_time,
-            is_busy: self.stats.take_busy(),
+            // The scheduler sends a busy store no leaders or replicas.
+            is_busy: self.stats.take_busy() || self.stats.declines_leaders(),
             used_size: all.saturating_sub(available),
             is_stopping: self.stats.is_stopping(),
             disk_usage: usage_with_merges(available, reserve_bytes, merge_bytes).into(),
             reserve_bytes: reserve_with_merges(reserve_bytes, merge_bytes),
         };
+        let conditions = ReportConditionsRequest {
+            store_id: stats.store_id,
+            certificates: rpc::conditions::certificates(&self.board.security),
+            has_restore_marker: self.board.has_restore_marker(),
+            ..ReportConditionsRequest::default()
+        };
+        self.pd.report_conditions(conditions).await?;
         let wanted = self.pd.store_heartbeat(stats).await?;
         let wanted = wanted.into_iter().filter_map(|region_id| self.board.peer(region_id)).collect();
         self.send_region_heartbeats(stream, config, wanted).await?;

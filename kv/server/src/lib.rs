@@ -13,6 +13,7 @@
 //! | [`key_format`] | keeps raw requests and transactions from damaging each other |
 //! | [`space`] | rejects writes when the disk is nearly full |
 //! | `stall` | takes the store out of its cluster while a thread makes no progress |
+//! | `conditions` | watches for an expired certificate and an unfinished restore |
 //! | `compaction` | returns the disk space of deleted data |
 //! | [`garbage`] | garbage collection of old MVCC versions |
 //! | [`service`] | the service `tikvpb.Tikv`: requests of clients, streams of other stores |
@@ -28,6 +29,7 @@ pub mod backend;
 pub mod clock;
 mod compaction;
 mod compat;
+mod conditions;
 pub mod config;
 pub mod control;
 pub mod databases;

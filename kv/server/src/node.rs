@@ -39,6 +39,7 @@ use runtime::disk::KV_DIR;
 use runtime::tls::Security;
 
 use crate::clock::SystemClock;
+use crate::conditions::Monitor;
 use crate::config::{Addresses, Config};
 use crate::control::{Control, PlacementClient};
 use crate::databases::Database;
@@ -144,6 +145,10 @@ impl Node {
         transport.attach(inbox.clone(), snapshots.clone());
         let streams = RaftStreams::new(ident, inbox, snapshots, metrics, stopping.clone());
         let streams = streams.with_first_release(first_release).with_lease_gate(LeaseGate::new(&raftstore));
+        let (stats, kvdb) = (store.stats().clone(), Arc::downgrade(&engines.kv));
+        tokio::spawn(
+            Monitor { board: board.clone(), control: control.clone(), stats, kvdb }.run(stopping.clone()),
+        );
         let replicas = Replicas::new(engines, store.local_reader());
         let recovery = Arc::new(RecoveryService::new(replicas, board.clone(), pd.clone(), reporter.clone()));
         let sources = heartbeat::Sources {

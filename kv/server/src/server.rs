@@ -110,8 +110,9 @@ pub async fn start_with(config: Config, security: Security) -> Result<Running> {
     let store = config.server.advertise_addr.clone().unwrap_or_else(|| addr.to_string());
     let security = security.for_server(&store)?;
     directory::claim(&config.server.path, config.server.standalone)?;
-    let (board, metrics) = (Arc::new(Board::default()), Arc::new(Metrics::default()));
+    let (board, metrics) = (Arc::new(Board::with_security(security.clone())), Arc::new(Metrics::default()));
     let ((stop, stopping), (close, closing)) = (stopping::channel(), stopping::channel());
+    tokio::spawn(monitor_certificates(security.clone(), closing.clone()));
     let status_addr = serve_status(&config, &security, &board, &metrics, closing.clone()).await?;
     let status = status_addr.map(|addr| address::told(addr, &store)).unwrap_or_default();
     let addresses = Addresses { store, status };
@@ -138,6 +139,13 @@ impl Running {
     /// The fatal error that stopped the store.
     pub async fn failed(&mut self) -> Result<()> {
         (&mut self.ended).await?
+    }
+}
+
+async fn monitor_certificates(security: Security, closing: Stopping) {
+    tokio::select! {
+        () = closing.wait() => {}
+        never = security.monitor_expiry() => match never {},
     }
 }
 

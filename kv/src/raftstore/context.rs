@@ -276,6 +276,7 @@ pub struct StoreStats {
     slow_rounds: AtomicU64,
     is_busy: AtomicBool,
     is_stopping: AtomicBool,
+    declines_leaders: AtomicBool,
     unresolved_mismatches: AtomicU64,
 }
 
@@ -316,6 +317,16 @@ impl StoreStats {
     /// take over the leadership in a leader transfer.
     pub fn set_stopping(&self) {
         self.is_stopping.store(true, Ordering::Relaxed);
+    }
+
+    /// Makes the store's peers decline or accept leader transfers, for a store that clients cannot reach.
+    pub fn set_declines_leaders(&self, declines: bool) {
+        self.declines_leaders.store(declines, Ordering::Relaxed);
+    }
+
+    /// Returns the value of [`StoreStats::set_declines_leaders`].
+    pub fn declines_leaders(&self) -> bool {
+        self.declines_leaders.load(Ordering::Relaxed)
     }
 
     /// Returns whether a graceful shutdown has begun.

@@ -33,12 +33,12 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Subcommand;
 use indicatif::HumanBytes;
+pub use rpc::conditions::RESTORE_MARKER;
 use runtime::tls::Security;
 use runtime::units::Unit;
 use serde_json::json;
 
 use cluster::Cluster;
-pub use cluster::RESTORE_MARKER;
 use directory::Directory;
 use manifest::Manifest;
 

@@ -17,6 +17,7 @@ use anyhow::{Result, bail};
 use clap::{Parser, Subcommand};
 use client::pd::Pd;
 use client::{Client, Options};
+use runtime::tls::Expiry;
 use runtime::units::Unit;
 
 use crate::inspect::{clear_corruption_mark, inspect};
@@ -176,7 +177,11 @@ async fn run(flags: Flags) -> Result<ExitCode> {
             compact::run(args, &flags.scheduler, security()?, timeout, &mut printer).await?
         }
         Command::Status(args) => {
-            let pd = Pd::connect_with(&flags.scheduler, security()?).await.map_err(anyhow::Error::from);
+            let security = security()?;
+            for problem in security.expiries().iter().filter_map(Expiry::problem) {
+                eprintln!("tinykv-ctl: warning about this client: {problem}");
+            }
+            let pd = Pd::connect_with(&flags.scheduler, security).await.map_err(anyhow::Error::from);
             return status::run(&args, pd, &mut printer).await;
         }
         Command::Key(command) => {

@@ -7,6 +7,7 @@
 //! | [`controlpb`] | `Control`: admin commands from `tinykv-ctl` to a region's peer | every store |
 //! | [`controlpb`] | `Placement`: decommissioning, operators and scheduling options | the scheduler |
 //! | [`controlpb`] | `Monitoring`: the health of the cluster | the scheduler |
+//! | [`controlpb`] | `Conditions`: certificates that expire, and an unfinished restore; see [`conditions`] | the scheduler |
 //! | [`controlpb`] | `Deadlocks`: the transactions that wait for locks | the scheduler |
 //! | [`recoverypb`] | `SchedulerRecovery`: reports of stores, lost stores, holds on the GC safe point | the scheduler |
 //! | [`recoverypb`] | `StoreRecovery`: forced recovery of replicas | every store |
@@ -20,6 +21,7 @@
 //! `schedulerpb`, which the handouts use, are aliases.
 
 mod codec;
+pub mod conditions;
 pub mod fields;
 mod released;
 pub mod streams;

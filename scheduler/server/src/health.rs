@@ -78,7 +78,7 @@ pub(crate) fn store_problem(store: &StoreHealth) -> Option<String> {
 
 /// Shortens a list of problems to [`LISTED_MAX`] sentences, and adds one that counts the rest. `what`
 /// completes that sentence, as in "Another 3 *stores have problems*."
-fn shortened(mut sentences: Vec<String>, what: &str) -> Vec<String> {
+pub(crate) fn shortened(mut sentences: Vec<String>, what: &str) -> Vec<String> {
     if sentences.len() > LISTED_MAX {
         let more = sentences.split_off(LISTED_MAX).len();
         sentences.push(format!("Another {more} {what}."));

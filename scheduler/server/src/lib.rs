@@ -10,6 +10,7 @@
 //! | [`rebuild`] | starting again after the state was lost |
 //! | [`status`] | the status page, metrics and health check, on the gRPC port |
 //! | `health`, `events` | the cluster's problems in sentences; the log of changes to stores, and of ended operators |
+//! | `conditions` | certificates that expire, and an unfinished restore |
 //! | [`flags`] | the command line |
 //! | [`server`] | start-up, connection limits and graceful shutdown |
 //!
@@ -21,6 +22,7 @@
 //! store can join, no transaction gets a timestamp, and clients that need to look up a region wait.
 
 mod clock;
+mod conditions;
 pub mod control;
 pub mod disk;
 pub mod durable;

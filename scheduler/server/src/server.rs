@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
+use rpc::controlpb::conditions_server::ConditionsServer;
 use rpc::controlpb::deadlocks_server::DeadlocksServer;
 use rpc::controlpb::monitoring_server::MonitoringServer;
 use rpc::controlpb::placement_server::PlacementServer;
@@ -129,7 +130,7 @@ pub async fn start_with(options: Options, security: Security, rebuilt: Option<u6
     security.exposure_warning(addr).inspect(|warning| log::warn!("{warning}"));
     let security = security.for_server(&address)?;
     let hosts = AllowedHosts::new(&[&options.addr, &address]);
-    let service = Service::with_scheme(security.scheme(), address.clone(), options.store_dead_after);
+    let service = Service::with_security(security.clone(), address.clone(), options.store_dead_after);
     let (stop, stopped) = watch::channel(false);
     let placement = options.placement;
     let working = match options.state {
@@ -206,6 +207,7 @@ async fn serve(
         .add_service(InterceptedService::new(PlacementServer::new(service.clone()), take_seat))
         .add_service(InterceptedService::new(MonitoringServer::new(service.clone()), take_seat))
         .add_service(InterceptedService::new(RecoveryServer::new(service.clone()), take_seat))
+        .add_service(InterceptedService::new(ConditionsServer::new(service.clone()), take_seat))
         .add_service(InterceptedService::new(DeadlocksServer::new(service.clone()), take_seat))
         .add_service(InterceptedService::new(KvServer::new(service.clone()), take_seat))
         .add_service(InterceptedService::new(ClusterServer::new(service.clone()), take_seat))
@@ -228,6 +230,8 @@ async fn serve(
         _ = stopped.wait_for(|stopped| *stopped) => None,
         ended = &mut working => Some(ended?),
         served = &mut server => return Ok(served??),
+        never = security.monitor_expiry() => match never {},
+        never = service.report_as_standby(), if security.is_tls() => match never {},
     };
     log::info!("stopping");
     health.set_not_serving::<PdServer<Service>>().await;

@@ -18,11 +18,13 @@ use std::time::{Duration, Instant};
 use proto::pdpb::*;
 use runtime::connections::Seat;
 use runtime::deadlocks::WaitGraph;
+use runtime::tls::Security;
 use scheduler::Cluster;
 use tonic::{Request, Response, Status};
 
 pub use self::streams::take_seat;
 use crate::clock::now_ms;
+use crate::conditions::Reports;
 use crate::durable::Durable;
 use crate::etcd::{self, Members};
 use crate::leadership::{Decided, Leadership, Lease, RestsOn};
@@ -55,8 +57,8 @@ struct Inner {
     role: RwLock<Role>,
     /// The address that clients should use.
     address: String,
-    /// The scheme in the URLs of all schedulers: `https` with TLS, and `http` without.
-    scheme: &'static str,
+    security: Security,
+    reports: Mutex<Reports>,
     /// The milliseconds without a heartbeat after which a store counts as dead.
     store_dead_after_ms: u64,
     /// Whether the system clock lagged behind the scheduler's timestamps at the last check. It is remembered
@@ -80,11 +82,11 @@ impl Service {
     /// at a new address only after `store_dead_after` without a heartbeat from the old one, so that two
     /// copies of a store never run at once.
     pub fn new(address: String, store_dead_after: Duration) -> Service {
-        Service::with_scheme("http", address, store_dead_after)
+        Service::with_security(Security::default(), address, store_dead_after)
     }
 
-    /// Like [`Service::new`], for schedulers whose URLs have `scheme`.
-    pub(crate) fn with_scheme(scheme: &'static str, address: String, store_dead_after: Duration) -> Service {
+    /// Like [`Service::new`], for a scheduler with the certificates `security`.
+    pub(crate) fn with_security(security: Security, address: String, store_dead_after: Duration) -> Service {
         let role = Role { why: "this scheduler has just been started".to_owned(), ..Role::default() };
         let store_dead_after_ms = store_dead_after.as_millis() as u64;
         let (role, is_clock_behind) = (RwLock::new(role), AtomicBool::new(false));
@@ -92,7 +94,8 @@ impl Service {
             inner: Arc::new(Inner {
                 role,
                 address,
-                scheme,
+                security,
+                reports: Mutex::default(),
                 store_dead_after_ms,
                 is_clock_behind,
                 waits: Mutex::default(),
@@ -155,9 +158,14 @@ impl Service {
         })
     }
 
+    /// Returns this scheduler's TLS settings.
+    pub(crate) fn security(&self) -> &Security {
+        &self.inner.security
+    }
+
     /// Returns the URL of the scheduler at `address`.
     pub(crate) fn url_of(&self, address: &str) -> String {
-        format!("{}://{address}", self.inner.scheme)
+        format!("{}://{address}", self.inner.security.scheme())
     }
 
     /// Returns the schedulers and the leader that this scheduler knows.

@@ -8,7 +8,6 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("proto", &[]),
     ("kv/cli", &[]),
     ("kv/runtime", &[]),
-    // Needs `runtime` only to re-export the modules that earlier releases had here.
     ("proto/rpc", &["proto", "runtime"]),
     // The macro that decodes obfuscated functions in student trees.
     ("labs/sealed", &[]),

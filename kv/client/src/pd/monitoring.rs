@@ -1,7 +1,8 @@
-//! Requests to the scheduler's service `controlpb.Monitoring`.
+//! Requests to the scheduler's services `controlpb.Monitoring` and `controlpb.Conditions`.
 
+use rpc::controlpb::conditions_client::ConditionsClient;
 use rpc::controlpb::monitoring_client::MonitoringClient;
-use rpc::controlpb::{GetHealthRequest, GetHealthResponse};
+use rpc::controlpb::{GetHealthRequest, GetHealthResponse, ReportConditionsRequest};
 use tonic::Code;
 
 use super::{Pd, Result};
@@ -10,6 +11,17 @@ use super::{Pd, Result};
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 impl Pd {
+    /// Reports the problems that only this store can see. An older scheduler ignores them.
+    ///
+    /// # Errors
+    /// See [`Error`](super::Error).
+    pub async fn report_conditions(&mut self, report: ReportConditionsRequest) -> Result<()> {
+        match ConditionsClient::new(self.leader.channel().await).report_conditions(report).await {
+            Err(status) if status.code() == Code::Unimplemented => Ok(()),
+            response => self.received(response).map(drop),
+        }
+    }
+
     /// Returns the cluster's health, with at most `regions_max` of its unhealthy regions. Returns `None` if
     /// the scheduler's version does not assess health.
     ///

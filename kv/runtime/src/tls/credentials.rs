@@ -1,7 +1,7 @@
 //! Reads a program's certificates and key, checks them as its peers would, and reloads them when they change.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -9,19 +9,19 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, ensure};
 use tokio_rustls::rustls::client::danger::ServerCertVerifier;
 use tokio_rustls::rustls::client::{Resumption, WebPkiServerVerifier};
-use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use tokio_rustls::rustls::{CertificateError, ClientConfig, Error, RootCertStore, ServerConfig};
 
+use super::expiry::{CertificateKind, Expiry};
 use super::explain;
-use crate::page::age;
 
 /// The minimum interval between two checks of whether the TLS certificate and key files have changed on disk.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
-/// A server warns if it loads a certificate that expires within this time.
-const EXPIRY_WARNING: Duration = Duration::from_secs(30 * 86_400);
+pub(super) const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+/// A time after the year 9999, at which every certificate has expired.
+const END_OF_TIME: Duration = Duration::from_secs(1 << 38);
 /// The maximum size of a PEM file, in bytes.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
@@ -77,6 +77,7 @@ pub(super) struct Credentials {
 struct Loaded {
     contents: Contents,
     configs: Configs,
+    expiries: Vec<Expiry>,
     checked: Instant,
     /// The error of the last attempt to reload the certificate files. It is kept so that a repeated error is
     /// logged only once.
@@ -94,13 +95,17 @@ struct Contents {
 impl Credentials {
     pub(super) fn load(files: Files, role: Role) -> Result<Arc<Credentials>> {
         let contents = files.read()?;
-        let configs = files.parse(&contents, &role)?;
-        let loaded = Mutex::new(Loaded { contents, configs, checked: Instant::now(), error: None });
+        let (configs, expiries) = files.parse(&contents, &role)?;
+        let loaded = Mutex::new(Loaded { contents, configs, expiries, checked: Instant::now(), error: None });
         Ok(Arc::new(Credentials { files, role, loaded }))
     }
 
     pub(super) fn files(&self) -> &Files {
         &self.files
+    }
+
+    pub(super) fn expiries(&self) -> Vec<Expiry> {
+        self.lock().expiries.clone()
     }
 
     /// Returns the TLS settings for a new connection. First reloads the certificate files if they were last
@@ -131,9 +136,9 @@ impl Credentials {
     fn reload(&self) {
         let reloaded = self.files.read().and_then(|contents| {
             if contents != self.lock().contents {
-                let configs = self.files.parse(&contents, &self.role)?;
+                let (configs, expiries) = self.files.parse(&contents, &self.role)?;
                 let mut loaded = self.lock();
-                (loaded.contents, loaded.configs) = (contents, configs);
+                (loaded.contents, loaded.configs, loaded.expiries) = (contents, configs, expiries);
                 log::info!("reloaded the TLS certificates");
             }
             Ok(())
@@ -159,10 +164,10 @@ impl Files {
         })
     }
 
-    fn parse(&self, contents: &Contents, role: &Role) -> Result<Configs> {
-        let mut roots = RootCertStore::empty();
-        for ca in certificates(&self.ca, &contents.ca)? {
-            let added = roots.add(ca);
+    fn parse(&self, contents: &Contents, role: &Role) -> Result<(Configs, Vec<Expiry>)> {
+        let (authorities, mut roots) = (certificates(&self.ca, &contents.ca)?, RootCertStore::empty());
+        for ca in &authorities {
+            let added = roots.add(ca.clone());
             added.with_context(|| format!("{} has a damaged certificate: replace it", self.ca.display()))?;
         }
         #[expect(
@@ -191,6 +196,7 @@ impl Files {
             }
         };
         self.check(verify, role)?;
+        let expiries = self.expiries(&chain, &authorities, &provider);
 
         let client =
             ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions()?;
@@ -206,29 +212,62 @@ impl Files {
         // A resumed session would skip the check whether a certificate has expired.
         client.resumption = Resumption::disabled();
         (server.session_storage, server.send_tls13_tickets) = (Arc::new(NoServerSessionStorage {}), 0);
-        Ok(Configs { client: Arc::new(client), server: Arc::new(server) })
+        Ok((Configs { client: Arc::new(client), server: Arc::new(server) }, expiries))
     }
 
-    /// Checks that the program's own certificate is valid now, and logs a warning if a server's certificate
-    /// expires soon. `verify` validates the certificate as of a given time, and `role` says whether the
-    /// program is a server or only a client.
+    /// Checks that the program's own certificate is valid now. `verify` validates it as of a given time.
     fn check(&self, verify: impl Fn(UnixTime) -> Result<(), Error>, role: &Role) -> Result<()> {
-        let (cert, now) = (self.cert.display(), UnixTime::now());
-        match (verify(now), role) {
-            (Ok(()), _) => {}
+        let Err(error) = verify(UnixTime::now()) else { return Ok(()) };
+        let message = format!("the certificate {} {}", self.cert.display(), explain::defect(&error));
+        match (error, role) {
             // A client's CA file only has to contain the CA of the servers.
-            (Err(Error::InvalidCertificate(error)), Role::Client) if explain::is_untrusted(&error) => {}
-            (Err(error), _) => return Err(anyhow!("the certificate {cert} {}", explain::defect(&error))),
+            (Error::InvalidCertificate(error), Role::Client) if explain::is_untrusted(&error) => Ok(()),
+            // Time cures this error, so it must not count as permanent.
+            (Error::InvalidCertificate(CertificateError::NotValidYetContext { .. }), _) => {
+                Err(io::Error::new(io::ErrorKind::WouldBlock, message).into())
+            }
+            _ => Err(anyhow!(message)),
         }
-        let soon = UnixTime::since_unix_epoch(Duration::from_secs(now.as_secs()) + EXPIRY_WARNING);
-        if let Role::Server(_) = role
-            && let Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) =
-                verify(soon)
-        {
-            let left = Duration::from_secs(not_after.as_secs().saturating_sub(now.as_secs()));
-            log::warn!("the certificate {cert} expires in {}: renew it", age(left));
-        }
-        Ok(())
+    }
+
+    /// Returns the expiries of the certificates that lead from the first of `chain` to one of `authorities`.
+    /// Unused certificates in either file are ignored.
+    ///
+    /// rustls reveals a certificate's dates only in an error, so this validates at later times.
+    fn expiries(
+        &self,
+        chain: &[CertificateDer<'static>],
+        authorities: &[CertificateDer<'static>],
+        provider: &Arc<CryptoProvider>,
+    ) -> Vec<Expiry> {
+        let verify = |chain: &[CertificateDer<'static>], roots: &[CertificateDer<'static>], time| {
+            let mut store = RootCertStore::empty();
+            store.add_parsable_certificates(roots.iter().cloned());
+            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(store), provider.clone());
+            Some(verifier.build().ok()?.verify_client_cert(&chain[0], &chain[1..], time))
+        };
+        let expired_at = |chain: &[CertificateDer<'static>], time| match verify(chain, authorities, time)? {
+            Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
+                Some(not_after)
+            }
+            _ => None,
+        };
+        let end_of_time = UnixTime::since_unix_epoch(END_OF_TIME);
+        let own = expired_at(chain, end_of_time);
+        let intermediate = std::iter::successors(own, |time| expired_at(chain, *time)).skip(1).last();
+        // A renewed CA certificate has the key of the old one, and the file may hold both.
+        let issuers =
+            authorities.chunks(1).filter(|ca| matches!(verify(chain, ca, UnixTime::now()), Some(Ok(_))));
+        let ca = issuers.filter_map(|ca| expired_at(ca, end_of_time)).max();
+        let found = [
+            (CertificateKind::Own, &self.cert, own),
+            (CertificateKind::Intermediate, &self.cert, intermediate),
+            (CertificateKind::Ca, &self.ca, ca),
+        ];
+        let expiries = found.into_iter().filter_map(|(kind, path, time)| {
+            Some(Expiry { kind, path: path.display().to_string(), not_after: time?.as_secs() })
+        });
+        expiries.collect()
     }
 
     fn key_error(&self, error: &Error) -> anyhow::Error {

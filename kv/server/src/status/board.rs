@@ -1,12 +1,14 @@
 //! The store's current state, as shown on the status page and sent in heartbeats.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use kv::raftstore::context::{Observer, PeerStatus, StoreEvent};
 use kv::raftstore::restore_guard::ID_MAX;
 use proto::metapb::{Region, Store};
+use runtime::tls::Security;
 use tokio::sync::{Notify, watch};
 
 use crate::merge_space::MergeSpace;
@@ -99,6 +101,9 @@ pub struct Board {
     /// compaction).
     pub(crate) merges: Arc<MergeSpace>,
     pub(crate) stall: Stall,
+    /// The store's certificates.
+    pub(crate) security: Security,
+    has_restore_marker: AtomicBool,
     fatal: watch::Sender<Option<String>>,
 }
 
@@ -113,6 +118,23 @@ impl Default for Phase {
 }
 
 impl Board {
+    /// Creates the board of a store with the certificates `security`.
+    pub(crate) fn with_security(security: Security) -> Board {
+        Board { security, ..Board::default() }
+    }
+
+    /// Returns whether the store's data contains the key that marks a restore as unfinished.
+    pub(crate) fn has_restore_marker(&self) -> bool {
+        self.has_restore_marker.load(Ordering::Relaxed)
+    }
+
+    /// Sets the value of [`Board::has_restore_marker`], and reports a change to the scheduler at once.
+    pub(crate) fn set_has_restore_marker(&self, has_marker: bool) {
+        if self.has_restore_marker.swap(has_marker, Ordering::Relaxed) != has_marker {
+            self.request_store_heartbeat();
+        }
+    }
+
     /// Returns the store's identity.
     pub fn identity(&self) -> Identity {
         lock(&self.identity).clone()
@@ -123,9 +145,10 @@ impl Board {
         *lock(&self.identity) = identity;
     }
 
-    /// Returns the phase of the process, such as starting, serving, stalled or stopping.
+    /// Returns the phase of the process, such as starting, serving or stopping, or why it cannot serve.
     pub fn phase(&self) -> String {
-        self.stall.reason().unwrap_or_else(|| lock(&self.phase).0.clone())
+        let problem = self.stall.reason().or_else(|| self.security.blocking_expiry());
+        problem.unwrap_or_else(|| lock(&self.phase).0.clone())
     }
 
     /// Sets the text that says what the server is doing, such as "serving" or "stopping". If the text has

@@ -25,6 +25,7 @@ pub fn render(status: &Status) -> String {
     add_disk(&mut scrape, &status.disk, &status.board);
     status.board.raft_compactions.add_to(&mut scrape, "raft");
     status.board.kv_compactions.add_to(&mut scrape, "kv");
+    status.board.security.add_metrics(&mut scrape);
     scrape.process(status.started.elapsed());
     scrape.encode()
 }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `/` | the status page, which refreshes itself: problems, roles, terms, log positions, requests, events |
 //! | `/metrics` | all metrics in Prometheus' text format |
-//! | `/healthz` | 200 while the store serves, 503 while it starts, stops or is stalled |
+//! | `/healthz` | 200 while the store serves, 503 while it starts, stops, is stalled or has an expired certificate |
 //!
 //! `/healthz` describes the process and not its regions. Restarting a store does not bring back a lost
 //! quorum.

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
+use kv::raftstore::context::PeerStatus;
+use kv::raftstore::meta::region::check_key_in_region;
 use proto::metapb::Store;
+use rpc::conditions::{RESTORE_MARKER, unfinished_restore};
 use runtime::disk::capacity;
 use runtime::page::{Tone, age, size};
 
@@ -30,6 +33,16 @@ pub fn find(status: &Status) -> Vec<(Tone, String)> {
         problems
             .push((Tone::Bad, format!("The disk is full: {free} are free, and the store needs {reserve}.")));
     }
+    // A follower may not have applied the end of the restore yet.
+    let leads_marker = |peer: &PeerStatus| {
+        peer.raft.role == raft::Role::Leader
+            && check_key_in_region(RESTORE_MARKER.as_bytes(), &peer.region).is_ok()
+    };
+    if board.has_restore_marker() && peers.iter().any(leads_marker) {
+        problems.push((Tone::Warn, unfinished_restore()));
+    }
+    problems
+        .extend(board.security.expiries().iter().filter_map(|expiry| Some((Tone::Warn, expiry.problem()?))));
     let incomplete = peers.iter().filter(|peer| !peer.down.is_empty()).count();
     if incomplete > 0 {
         problems.push((

@@ -12,6 +12,7 @@ use tokio::task::block_in_place;
 
 use crate::support;
 use crate::support::cluster::Cluster;
+use crate::support::site::{self, Site};
 use crate::support::wait::{TIMEOUT, until};
 
 /// Runs `tinykv-ctl` with the words of `args`, and returns its exit status and all of its output.
@@ -178,4 +179,30 @@ async fn status_names_the_transaction_that_holds_the_safe_point_back() {
     cluster.start_store_with(0, |config| config.server.version_life_ms = 1000).await;
     wait_for(&cluster.scheduler_addr(), "status", 0, &[&format!("held back by \"transaction {start_ts}\"")]);
     cluster.stop().await;
+}
+
+#[test]
+fn an_interrupted_restore_is_shown_until_it_is_completed() {
+    let mut site = Site::start(1, "");
+    let backup = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/backup-1");
+    site.spawn("restore", &format!("tinykv-ctl --timeout 60 restore '{backup}' --rate-limit 1"));
+    site.ctl(&format!("get {}", tools::backup::RESTORE_MARKER));
+    site.kill("restore");
+    // The scheduler keeps no record of the restore, and learns of it again after a restart.
+    site.kill("scheduler");
+    site.start_scheduler("");
+    let problem = "run the same `tinykv-ctl restore` again";
+    site::until("status shows the restore", || {
+        let status = site.status();
+        let is_shown = status["state"] == "degraded" && status["problems"].to_string().contains(problem);
+        if is_shown { Ok(()) } else { Err(status.to_string()) }
+    });
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let fetch = |port, path| runtime.block_on(support::http(site.address(port).parse().unwrap(), path)).1;
+    for port in [2379, 20181] {
+        support::assert_contains(&fetch(port, "/"), &[problem]);
+    }
+    support::assert_contains(&fetch(2379, "/metrics"), &["tinykv_scheduler_restore_unfinished 1"]);
+    site.ctl(&format!("restore '{backup}'"));
+    site.ctl("status");
 }

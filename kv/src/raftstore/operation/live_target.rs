@@ -164,7 +164,7 @@ impl Peer {
     ///
     /// Before a transfer, the leader sends the target a special heartbeat, and proceeds only if the target
     /// responds. The result is `true` for such a heartbeat in these cases:
-    /// - This peer's store is stopping.
+    /// - This peer's store is stopping, or declines leaders.
     /// - This peer has not applied its own promotion from learner to voter.
     /// - This peer lags in applying committed entries.
     pub(crate) fn declines_transfer(&self, ctx: &StoreContext, message: &PeerMessage) -> bool {
@@ -172,7 +172,7 @@ impl Peer {
         let lags = || self.get_store().applied_index() < self.quorum_probes.commits[0];
         heartbeat.msg_type() == MessageType::MsgHeartbeat
             && is_transfer_context(&heartbeat.context)
-            && (ctx.stats.is_stopping() || self.peer().is_learner() || lags())
+            && (ctx.stats.is_stopping() || ctx.stats.declines_leaders() || self.peer().is_learner() || lags())
     }
 
     /// Records the commit index at regular intervals, so that [`Peer::declines_transfer`] can tell whether

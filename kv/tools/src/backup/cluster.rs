@@ -15,10 +15,6 @@ use kv::engine::{Cf, KEY_BYTES_MAX};
 use proto::kvrpcpb::{KvPair, RawScanRequest};
 use tokio::time::Instant;
 
-/// The raw key that marks a restore as unfinished. It exists in the column family `default` of the target
-/// cluster until the restore is complete.
-pub const RESTORE_MARKER: &str = "tinykv-ctl/unfinished-restore";
-
 /// The timeout for one attempt of a request. It allows for requests and responses of several megabytes.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 const BACKOFF_MIN: Duration = Duration::from_millis(5);

@@ -34,9 +34,10 @@ use kv::engine::Cf;
 use progress::{Progress, note};
 use proto::kvrpcpb::{BatchGetRequest, KeyError, KvPair};
 use proto::recoverypb::KeyFormat;
+use rpc::conditions::RESTORE_MARKER;
 
 use super::chunk::{Kind, Record};
-use super::cluster::{Cluster, PageSize, RESTORE_MARKER, Rejected, Scan, unless_full};
+use super::cluster::{Cluster, PageSize, Rejected, Scan, unless_full};
 use super::directory::Directory;
 use super::manifest::{Manifest, Pass, Position};
 use super::raw_filter::RawFilter;

@@ -6,6 +6,7 @@
 //! harmless.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
@@ -15,10 +16,11 @@ use kv::client::Transaction;
 use kv::engine::Cf;
 use progress::{Progress, note};
 use proto::kvrpcpb::{KvPair, RawBatchPutRequest};
+use rpc::conditions::{RESTORE_MARKER, unfinished_restore};
 use serde::{Deserialize, Serialize};
 
 use super::chunk::{Kind, Record};
-use super::cluster::{Backoff, Cluster, RESTORE_MARKER, Rejected, Scan};
+use super::cluster::{Backoff, Cluster, Rejected, Scan};
 use super::directory::Directory;
 use super::manifest::Manifest;
 use super::{mvcc, settings};
@@ -29,6 +31,7 @@ const WORKERS: usize = 4;
 /// forms a batch of its own.
 const BATCH_BYTES_MAX: usize = 768 << 10;
 const BATCH_RECORDS_MAX: usize = 4096;
+const HEALTH_REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The progress of an unfinished restore, which is stored in the cluster under the key [`RESTORE_MARKER`].
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -83,7 +86,18 @@ pub(super) async fn run(mut cluster: Cluster, directory: &Directory, manifest: &
             "all data is restored, but the key that marks the restore as unfinished could not be deleted: \
              run `tinykv-ctl delete {RESTORE_MARKER}`"
         )
-    })
+    })?;
+    wait_for_health_report(&mut cluster).await;
+    Ok(())
+}
+
+/// Gives the stores a moment to report that the restore has ended, so that `tinykv-ctl status` agrees.
+async fn wait_for_health_report(cluster: &mut Cluster) {
+    let mut backoff = Backoff::new(HEALTH_REPORT_TIMEOUT);
+    while let Ok(Some(health)) = cluster.client.pd().health(0).await
+        && health.problems.contains(&unfinished_restore())
+        && backoff.wait("").await.is_ok()
+    {}
 }
 
 /// Checks that the cluster is empty or holds an unfinished restore of this backup. In the second case,

@@ -1,27 +1,86 @@
-//! The service `controlpb.Monitoring`, behind `tinykv-ctl status`.
+//! The services `controlpb.Monitoring`, behind `tinykv-ctl status`, and `controlpb.Conditions`.
 
+use std::convert::Infallible;
+use std::sync::{MutexGuard, PoisonError};
+use std::time::Duration;
+
+use rpc::controlpb::conditions_client::ConditionsClient;
+use rpc::controlpb::conditions_server::Conditions;
 use rpc::controlpb::monitoring_server::Monitoring;
-use rpc::controlpb::{GcHold, GetHealthRequest, GetHealthResponse, PeerFault, RegionHealth, StoreHealth};
+use rpc::controlpb::{
+    GcHold, GetHealthRequest, GetHealthResponse, PeerFault, RegionHealth, ReportConditionsRequest,
+    ReportConditionsResponse, StoreHealth,
+};
 use scheduler::{Cluster, health};
 use tonic::{Request, Response};
 
 use super::{Reply, Service};
-use crate::health::problems;
+use crate::conditions::{Assessment, Reports};
+
+/// The interval between a standby's reports to the leader, and the timeout of each.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+
+impl Service {
+    /// Assesses the health of `cluster`.
+    pub(crate) fn assess(&self, cluster: &Cluster, now_ms: u64) -> Assessment {
+        let (health, standbys) = (cluster.health(now_ms, self.health_timeout_ms()), self.standbys());
+        self.reports().assess(health, cluster, self.security().expiries(), &standbys)
+    }
+
+    /// Reports this scheduler's certificates to the leader, whenever it is a standby.
+    pub(crate) async fn report_as_standby(&self) -> Infallible {
+        loop {
+            let leader = self.members().leader.filter(|leader| leader.address != self.address());
+            if let Some(endpoint) = leader.and_then(|leader| self.security().endpoint(&leader.address).ok()) {
+                let report = ReportConditionsRequest {
+                    standby: self.address().to_owned(),
+                    certificates: rpc::conditions::certificates(self.security()),
+                    ..ReportConditionsRequest::default()
+                };
+                let channel = self.security().connect_lazy(endpoint.timeout(REPORT_INTERVAL));
+                // The next report makes up for a lost one.
+                _ = ConditionsClient::new(channel).report_conditions(report).await;
+            }
+            tokio::time::sleep(REPORT_INTERVAL).await;
+        }
+    }
+
+    /// Returns the addresses of the other schedulers.
+    fn standbys(&self) -> Vec<String> {
+        let addresses = self.members().all.into_iter().map(|member| member.address);
+        addresses.filter(|address| address != self.address()).collect()
+    }
+
+    fn reports(&self) -> MutexGuard<'_, Reports> {
+        self.inner.reports.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[tonic::async_trait]
+impl Conditions for Service {
+    async fn report_conditions(
+        &self,
+        request: Request<ReportConditionsRequest>,
+    ) -> Reply<ReportConditionsResponse> {
+        let standbys = self.standbys();
+        self.ask(|cluster| self.reports().record(request.into_inner(), cluster, &standbys)).await?;
+        Ok(Response::new(ReportConditionsResponse {}))
+    }
+}
 
 #[tonic::async_trait]
 impl Monitoring for Service {
     async fn get_health(&self, request: Request<GetHealthRequest>) -> Reply<GetHealthResponse> {
         let regions_max = request.get_ref().regions_max as usize;
-        let standbys = self.members().all.into_iter().map(|member| member.address);
-        let standbys = standbys.filter(|address| address != self.address()).collect();
+        let standbys = self.standbys();
         let response = self.ask_now(|cluster, now_ms| {
-            let health = cluster.health(now_ms, self.health_timeout_ms());
+            let Assessment { health, problems, .. } = self.assess(cluster, now_ms);
             let time_ms = self.time_ms(cluster, now_ms);
             let gc = cluster.gc_status(time_ms);
             let unhealthy = health.unhealthy.iter().take(regions_max);
             GetHealthResponse {
                 state: health.state.name().to_owned(),
-                problems: problems(&health),
+                problems,
                 regions: health.regions as u64,
                 unavailable_regions: health.unavailable_regions() as u64,
                 under_replicated_regions: health.under_replicated_regions() as u64,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use runtime::metrics::Scrape;
+use runtime::tls::Security;
 use scheduler::health::{ClusterState, GcStatus, Health, StoreCondition};
 
 use super::overview::Snapshot;
@@ -10,7 +11,7 @@ use super::overview::Snapshot;
 /// Returns the scheduler's metrics in Prometheus' text format. `snapshot` is the current state of the
 /// cluster, or `None` if this scheduler is not the leader. With `None`, the output has no cluster metrics. It
 /// only says that this scheduler does not lead, and gives process metrics such as the uptime.
-pub fn render(snapshot: Option<&Snapshot>, uptime: Duration) -> String {
+pub fn render(snapshot: Option<&Snapshot>, security: &Security, uptime: Duration) -> String {
     let mut scrape = Scrape::default();
     let help = "1 if this scheduler is the leader, and 0 if it is a standby.";
     scrape.gauge("tinykv_scheduler_leader", help, &[], f64::from(snapshot.is_some()));
@@ -18,9 +19,17 @@ pub fn render(snapshot: Option<&Snapshot>, uptime: Duration) -> String {
         add_health(&mut scrape, &snapshot.health);
         let operators = snapshot.running_operators as f64;
         scrape.gauge("tinykv_scheduler_operators", "Operators in progress.", &[], operators);
+        let help = "1 while the cluster holds a restore that is running or was interrupted.";
+        scrape.gauge(
+            "tinykv_scheduler_restore_unfinished",
+            help,
+            &[],
+            f64::from(snapshot.has_unfinished_restore),
+        );
         add_stores(&mut scrape, snapshot);
         add_gc(&mut scrape, &snapshot.gc);
     }
+    security.add_metrics(&mut scrape);
     scrape.process(uptime);
     scrape.encode()
 }

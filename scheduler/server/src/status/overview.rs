@@ -9,6 +9,7 @@ use scheduler::Cluster;
 use scheduler::health::{GcStatus, Health, StoreHealth};
 use scheduler::regions::RegionInfo;
 
+use crate::conditions::Assessment;
 use crate::control;
 use crate::service::Service;
 
@@ -19,6 +20,8 @@ const REGIONS_SHOWN: usize = 100;
 pub(super) struct Snapshot {
     pub overview: Overview,
     pub health: Health,
+    pub problems: Vec<String>,
+    pub has_unfinished_restore: bool,
     pub gc: GcStatus,
     /// The total number of running operators, which are plans that change a region's replicas or leader. The
     /// list of operators in the field `overview` may be cut short, so it cannot be used to count them.
@@ -27,7 +30,7 @@ pub(super) struct Snapshot {
 
 impl Snapshot {
     pub fn take(service: &Service, cluster: &mut Cluster, now_ms: u64) -> Snapshot {
-        let health = cluster.health(now_ms, service.health_timeout_ms());
+        let Assessment { health, problems, has_unfinished_restore } = service.assess(cluster, now_ms);
         let time_ms = service.time_ms(cluster, now_ms);
         let overview = Overview {
             cluster_id: cluster.config().cluster_id,
@@ -44,7 +47,14 @@ impl Snapshot {
             operators: control::tell_all(cluster),
         };
         let running_operators = cluster.placement().operators().count();
-        Snapshot { overview, health, gc: cluster.gc_status(time_ms), running_operators }
+        Snapshot {
+            overview,
+            health,
+            problems,
+            has_unfinished_restore,
+            gc: cluster.gc_status(time_ms),
+            running_operators,
+        }
     }
 
     /// Returns each store with its health.

@@ -8,7 +8,6 @@ use scheduler::health::{ClusterState, GcStatus, RegionHealth, RegionState, Store
 use scheduler::regions::RegionInfo;
 
 use super::overview::Snapshot;
-use crate::health::problems;
 
 /// The maximum number of past operators that the scheduler's status web page lists. An operator is a plan for
 /// changing one region's replicas or leader.
@@ -31,7 +30,7 @@ pub fn render(snapshot: &Snapshot) -> String {
             span.pill.(tone.class()) { (health.state.name()) }
             p { (overview.address) " · cluster " (overview.cluster_id) " · leader for " (age_ms(overview.up_ms)) }
         }
-        (page::summary(tone, headline, &problems(health)))
+        (page::summary(tone, headline, &snapshot.problems))
         (page::tiles(&[
             ("stores running", format!("{running} of {}", health.stores.len())),
             ("regions", count(health.regions)),

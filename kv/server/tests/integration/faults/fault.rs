@@ -101,7 +101,7 @@ impl Fault {
             // The store still serves reads and deletions.
             Fault::FullDisk => is_serving && is_degraded && condition == "full",
             Fault::SlowDisk => is_serving && status["state"] == "healthy",
-            // A store cannot connect to a new scheduler to say why it is down.
+            // The store cannot connect to a rebuilt scheduler, which therefore does not know the cause.
             Fault::ExpiredCertificate => {
                 let names_cause = status["problems"].to_string().contains("has expired");
                 !is_serving && is_degraded && (names_cause || condition == "down")

@@ -2,4 +2,5 @@
 
 mod cluster;
 mod connections;
+mod expiry;
 mod mistakes;

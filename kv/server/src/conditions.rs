@@ -1,0 +1,85 @@
+//! Watches for two problems that heartbeats do not reveal: an expired certificate, and an unfinished restore.
+//!
+//! A store whose certificate has expired keeps its connections, but no new client can reach it. It therefore
+//! transfers its leaderships, and declines new ones. If the certificates of all stores have expired, every
+//! transfer is declined, and the connected clients are not disturbed.
+
+use std::convert::Infallible;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use kv::engine::{Cf, Engine};
+use kv::raftstore::context::{PeerStatus, StoreStats};
+use proto::pdpb::{RegionHeartbeatResponse, TransferLeader};
+use rpc::conditions::RESTORE_MARKER;
+use tokio::time::sleep;
+
+use crate::control::Control;
+use crate::status::Board;
+use crate::stopping::Stopping;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The first pause between two attempts to transfer the leaderships. It doubles while no transfer succeeds.
+const TRANSFER_BACKOFF_MIN: Duration = Duration::from_secs(2);
+const TRANSFER_BACKOFF_MAX: Duration = Duration::from_secs(30);
+
+/// The parts of a store that the checks need.
+pub(crate) struct Monitor {
+    pub(crate) board: Arc<Board>,
+    pub(crate) control: Arc<Control>,
+    pub(crate) stats: Arc<StoreStats>,
+    pub(crate) kvdb: Weak<dyn Engine>,
+}
+
+impl Monitor {
+    /// Runs the checks until `stopping` fires.
+    pub(crate) async fn run(self, stopping: Stopping) {
+        tokio::select! {
+            () = stopping.wait() => {}
+            never = self.check_periodically() => match never {},
+            never = self.transfer_leaders_while_expired() => match never {},
+        }
+    }
+
+    async fn check_periodically(&self) -> Infallible {
+        loop {
+            self.stats.set_declines_leaders(self.board.security.blocking_expiry().is_some());
+            let kvdb = self.kvdb.clone();
+            let read = move || kvdb.upgrade()?.get(Cf::Default, RESTORE_MARKER.as_bytes()).ok();
+            if let Ok(Some(marker)) = tokio::task::spawn_blocking(read).await {
+                self.board.set_has_restore_marker(marker.is_some());
+            }
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    async fn transfer_leaders_while_expired(&self) -> Infallible {
+        let (mut attempt, mut previous_count, mut backoff) = (0, 0, CHECK_INTERVAL);
+        loop {
+            let leaders = if self.stats.declines_leaders() { self.board.leaders() } else { Vec::new() };
+            backoff = match leaders.len() {
+                0 => CHECK_INTERVAL,
+                count if count == previous_count => (2 * backoff).min(TRANSFER_BACKOFF_MAX),
+                _ => TRANSFER_BACKOFF_MIN,
+            };
+            (attempt, previous_count) = (attempt + 1, leaders.len());
+            for step in leaders.iter().zip(attempt..).filter_map(|(leader, turn)| transfer(leader, turn)) {
+                self.control.execute_operator_step(step);
+            }
+            sleep(backoff).await;
+        }
+    }
+}
+
+/// Returns the step that transfers the leadership to another voter. Each `turn` chooses the next one.
+fn transfer(leader: &PeerStatus, turn: usize) -> Option<RegionHeartbeatResponse> {
+    let voters = leader.region.peers.iter().filter(|peer| !peer.is_learner() && peer.id != leader.peer.id);
+    let target = voters.clone().nth(turn.checked_rem(voters.count())?)?;
+    Some(RegionHeartbeatResponse {
+        region_id: leader.region.id,
+        region_epoch: leader.region.region_epoch,
+        target_peer: Some(leader.peer),
+        transfer_leader: Some(TransferLeader { peer: Some(*target) }),
+        ..RegionHeartbeatResponse::default()
+    })
+}
