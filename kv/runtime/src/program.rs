@@ -1,5 +1,7 @@
 //! Start-up and exit of the servers: logging, signals and the exit status.
 
+use std::error::Error;
+use std::fmt;
 use std::future::Future;
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -115,6 +117,41 @@ pub fn limit_shutdown(grace: Duration) -> io::Result<()> {
         std::process::exit(1);
     };
     thread::Builder::new().name("shutdown-limit".to_owned()).spawn(enforce).map(drop)
+}
+
+/// An error that a restart cannot cure. It reads like the error inside.
+#[derive(Debug)]
+struct Permanent(anyhow::Error);
+
+impl fmt::Display for Permanent {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.0, formatter)
+    }
+}
+
+impl Error for Permanent {
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        self.0.source()
+    }
+}
+
+/// Marks `error` as one that needs an administrator, unless an I/O error has caused it. The kind of that I/O
+/// error decides instead.
+pub fn permanent(error: anyhow::Error) -> anyhow::Error {
+    if error.chain().any(|cause| cause.is::<io::Error>()) { error } else { Permanent(error).into() }
+}
+
+/// Prints the error of a server, if there is one, and returns its exit status: 2 if the error needs an
+/// administrator, and 1 if a restart may help. The systemd units depend on these numbers.
+pub fn exit_server(program: &str, outcome: anyhow::Result<()>) -> ExitCode {
+    use io::ErrorKind::*;
+    let is_permanent = |cause: &(dyn Error + 'static)| match cause.downcast_ref().map(io::Error::kind) {
+        Some(NotFound | AlreadyExists | NotADirectory | IsADirectory | InvalidFilename) => true,
+        Some(PermissionDenied | ReadOnlyFilesystem | InvalidInput | InvalidData) => true,
+        _ => cause.is::<Permanent>(),
+    };
+    let status = if outcome.as_ref().is_err_and(|error| error.chain().any(is_permanent)) { 2 } else { 1 };
+    end(program, outcome, status)
 }
 
 /// Returns exit status 0 for a successful `outcome`. Otherwise, prints the error and returns `status`. The

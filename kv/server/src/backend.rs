@@ -9,6 +9,7 @@ use kv::engine::Cf;
 use kv::storage::{self, Callback, Error, KeyRange, Modify, Reader, StandaloneStorage, Storage};
 use proto::kvrpcpb;
 use proto::metapb::Store;
+use runtime::program::permanent;
 use runtime::tls::Security;
 
 use crate::compaction::MaintenanceService;
@@ -73,7 +74,7 @@ impl Backend {
             let path = config.server.path.join(KV_DIR);
             let times = metrics.databases.kv.clone();
             let mut database = Database::open(&path, &Cf::ALL, files, board.clone(), times).await?;
-            directory::check_standalone(&config.server.path, &*database.engine())?;
+            directory::check_standalone(&config.server.path, &*database.engine()).map_err(permanent)?;
             directory::record(&config.server.path, true)?;
             database.start_disk_probe()?;
             database.start_compaction(false, config, &board)?;

@@ -229,7 +229,7 @@ impl Sources {
         let own = self.board.identity().store;
         let registered = stores.iter().find(|store| store.id == own.id);
         if let Some(other) = registered.filter(|other| other.address != own.address) {
-            self.board.fail(format!(
+            self.board.fail_permanently(format!(
                 "store {} is now registered at {}, because the scheduler considered this process at {} \
                  dead. Two processes have the same store id, so one of the two data directories is a copy: \
                  remove the copy",

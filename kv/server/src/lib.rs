@@ -5,6 +5,7 @@
 //! | [`config`], [`limits`] | the options, and a list of all byte limits |
 //! | [`server`], [`stopping`] | the order of start-up and graceful shutdown |
 //! | [`directory`], [`databases`] | checks the data directory; opens and monitors the databases |
+//! | `failure` | which errors need an administrator |
 //! | [`descriptors`] | limits on connections and open files |
 //! | [`backend`] | the storage that serves requests: a standalone engine, or the raftstore |
 //! | [`node`], [`heartbeat`] | bootstrap of a store in a cluster; heartbeats to the scheduler |
@@ -35,6 +36,7 @@ pub mod control;
 pub mod databases;
 pub mod descriptors;
 pub mod directory;
+mod failure;
 pub mod garbage;
 pub mod heartbeat;
 pub mod key_format;

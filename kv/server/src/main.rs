@@ -18,12 +18,11 @@ use server::config::{Config, ConfigFile, SecurityConfig};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const NAME: &str = "tinykv-server";
-/// The exit status for invalid flags or options, after which a restart does not help.
-const USAGE_ERROR: u8 = 2;
 
 /// Runs one store of a cluster. Flags override the configuration file.
 ///
-/// Exit status: 0 after a requested shutdown, 2 for an invalid flag or option, 1 for any other error.
+/// Exit status: 0 after a requested shutdown, 1 for an error that a restart may cure, and 2 for one that
+/// needs an administrator, such as an invalid option or the wrong directory.
 #[derive(Parser)]
 #[command(name = NAME, max_term_width = 108)]
 struct Flags {
@@ -106,11 +105,12 @@ impl Flags {
 fn main() -> ExitCode {
     let flags = cli::parse::<Flags>();
     let print_config = flags.print_config;
-    match flags.config().and_then(|(config, tls)| Ok((tls.load()?, config, tls))) {
-        Err(error) => program::end(NAME, Err(error), USAGE_ERROR),
-        Ok((_, config, tls)) if print_config => program::end(NAME, print(&ConfigFile::new(config, tls)), 1),
-        Ok((security, config, _)) => program::end(NAME, serve(config, security), 1),
-    }
+    let outcome = match flags.config().and_then(|(config, tls)| Ok((tls.load()?, config, tls))) {
+        Err(error) => Err(program::permanent(error)),
+        Ok((_, config, tls)) if print_config => print(&ConfigFile::new(config, tls)),
+        Ok((security, config, _)) => serve(config, security),
+    };
+    program::exit_server(NAME, outcome)
 }
 
 fn print(config: &ConfigFile) -> Result<()> {

@@ -15,7 +15,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow};
 use client::pd::{self, Pd};
 use kv::config::RaftStoreConfig;
 use kv::engine::{Cf, Engines};
@@ -36,6 +36,7 @@ use proto::raft_serverpb::StoreIdent;
 use proto::recoverypb::ReportRequest;
 use raft::SnapshotStatus;
 use runtime::disk::KV_DIR;
+use runtime::program::permanent;
 use runtime::tls::Security;
 
 use crate::clock::SystemClock;
@@ -315,12 +316,12 @@ async fn load_or_allocate_store_id(engines: &Engines, pd: &Pd, board: &Board) ->
         let store = Some(Store { id: ident.store_id, ..Store::default() });
         let report = ReportRequest { cluster_id: ident.cluster_id, store, ..ReportRequest::default() };
         _ = pd.clone().report(report).await;
-        bail!(
+        return Err(permanent(anyhow!(
             "the data directory belongs to cluster {0}, and the scheduler serves cluster {cluster_id}: \
              check --scheduler and --path. If the scheduler's state was lost, start the scheduler with \
              --rebuild {0}",
             ident.cluster_id
-        );
+        )));
     }
     let store_id = match known {
         Some(ident) => ident.store_id,

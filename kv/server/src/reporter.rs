@@ -121,7 +121,7 @@ impl Reporter {
         });
         *self.tombstones.write().unwrap_or_else(PoisonError::into_inner) = tombstones.ok_or_else(stopped)?;
         if response.is_tombstone && has_replicas {
-            self.board.fail(format!(
+            self.board.fail_permanently(format!(
                 "store {} was declared lost or has left the cluster, so its replicas are obsolete. Start a new store \
                  with an empty directory",
                 self.board.identity().store.id

@@ -26,6 +26,7 @@ use rpc::served::tikv_server::TikvServer;
 use runtime::address;
 use runtime::connections::Seats;
 use runtime::hosts::AllowedHosts;
+use runtime::program::permanent;
 use runtime::tls::Security;
 use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, JoinSet};
@@ -41,6 +42,7 @@ use crate::backend::Backend;
 use crate::config::Config;
 use crate::descriptors::Shares;
 use crate::directory;
+use crate::failure::{classify_start_error, fatal_error};
 use crate::garbage::Collector;
 use crate::metrics::Metrics;
 use crate::periodic::Periodic;
@@ -108,8 +110,8 @@ pub async fn start_with(config: Config, security: Security) -> Result<Running> {
     let listener = bind(&config.server.addr, "addr", &security).await?;
     let addr = listener.local_addr()?;
     let store = config.server.advertise_addr.clone().unwrap_or_else(|| addr.to_string());
-    let security = security.for_server(&store)?;
-    directory::claim(&config.server.path, config.server.standalone)?;
+    let security = security.for_server(&store).map_err(permanent)?;
+    directory::claim(&config.server.path, config.server.standalone).map_err(permanent)?;
     let (board, metrics) = (Arc::new(Board::with_security(security.clone())), Arc::new(Metrics::default()));
     let ((stop, stopping), (close, closing)) = (stopping::channel(), stopping::channel());
     tokio::spawn(monitor_certificates(security.clone(), closing.clone()));
@@ -118,7 +120,7 @@ pub async fn start_with(config: Config, security: Security) -> Result<Running> {
     let addresses = Addresses { store, status };
     let watchdog = board.stall.start_watchdog()?;
     let parts = Parts { config, security, board: board.clone(), metrics, _watchdog: watchdog };
-    let backend = parts.open(addresses, closing).await?;
+    let backend = parts.open(addresses, closing).await.map_err(classify_start_error)?;
     let ended = tokio::spawn(parts.run(listener, backend, stopping, close));
     Ok(Running { addr, status_addr, board, stop, ended })
 }
@@ -277,7 +279,7 @@ impl Parts {
     async fn unless_it_fails<T>(&self, step: impl Future<Output = T>) -> Result<T> {
         tokio::select! {
             biased;
-            reason = self.board.failed() => Err(fatal_error(&reason)),
+            reason = self.board.failed() => Err(fatal_error(&self.board, &reason)),
             done = step => Ok(done),
         }
     }
@@ -359,10 +361,6 @@ fn unsupported_routes() -> Routes {
     axum::Router::new().fallback(respond).into()
 }
 
-fn fatal_error(reason: &str) -> anyhow::Error {
-    anyhow!("the store cannot continue: {reason}")
-}
-
 /// Makes the gRPC health service report *not serving* whenever the store is stalled.
 async fn report_stalls(stall: &Stall, health: &HealthReporter) -> Infallible {
     let report = async |status| {
@@ -387,7 +385,7 @@ async fn wait_for_shutdown(
 ) -> Result<()> {
     tokio::select! {
         () = stopping.wait() => Ok(()),
-        reason = board.failed() => Err(fatal_error(&reason)),
+        reason = board.failed() => Err(fatal_error(board, &reason)),
         served = server => {
             let cause = match served {
                 Ok(Ok(())) => anyhow!("the server task exited without an error or a shutdown request"),

@@ -112,8 +112,11 @@ fn lock(path: &Path) -> Result<File> {
     }
 }
 
-fn in_use(path: &Path) -> String {
-    format!("{} is in use: stop the other scheduler first, or use another --path", path.display())
+/// Returns an I/O error, which is not permanent, because the other scheduler may be about to exit.
+fn in_use(path: &Path) -> io::Error {
+    let message =
+        format!("{} is in use: stop the other scheduler first, or use another --path", path.display());
+    io::Error::new(io::ErrorKind::ResourceBusy, message)
 }
 
 /// Returns the entries of the directory `path`, except for the system's, the lock file and the file that

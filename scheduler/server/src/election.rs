@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
+use runtime::program::permanent;
 use runtime::throttled_log::ThrottledLog;
 use scheduler::cluster::ClusterConfig;
 use scheduler::placement;
@@ -85,7 +86,7 @@ impl Candidate {
         loop {
             let session = match self.etcd.format().await {
                 Ok(format) => {
-                    check_format(format).context("cannot use the state stored in etcd")?;
+                    check_format(format).context("cannot use the state stored in etcd").map_err(permanent)?;
                     Session::begin(&self.etcd, &self.address).await
                 }
                 Err(error) => Err(error),

@@ -40,7 +40,8 @@ pub const DURATIONS: [DurationFlag; 2] = [STORE_DEAD_AFTER, REPLACE_AFTER];
 
 /// The scheduler of a cluster: it allocates ids and timestamps, tracks regions, and balances them.
 ///
-/// The exit status is 0 after a requested shutdown, 2 for an invalid flag, and 1 for any other failure.
+/// The exit status is 0 after a requested shutdown, 1 for an error that a restart may cure, and 2 for one that
+/// needs an administrator, such as an invalid flag or the wrong directory.
 #[derive(Parser)]
 #[command(name = NAME, max_term_width = 108)]
 pub struct CommandLine {

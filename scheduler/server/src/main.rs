@@ -10,15 +10,10 @@ use scheduler_server::flags::{CommandLine, Flags, NAME};
 use scheduler_server::rebuild;
 use scheduler_server::server::{self, Options};
 
-/// The exit status for invalid flags. Restarting with the same flags would fail again.
-const MISUSED: u8 = 2;
-
 fn main() -> ExitCode {
     let command_line = cli::parse::<CommandLine>();
-    match command_line.check() {
-        Err(error) => program::end(NAME, Err(error), MISUSED),
-        Ok(security) => program::end(NAME, serve(command_line.flags, security), 1),
-    }
+    let security = command_line.check().map_err(program::permanent);
+    program::exit_server(NAME, security.and_then(|security| serve(command_line.flags, security)))
 }
 
 fn serve(flags: Flags, security: Security) -> Result<()> {

@@ -4,9 +4,10 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use proto::recoverypb::IdentifyRequest;
 use rpc::recoverypb::store_recovery_client::StoreRecoveryClient;
+use runtime::program::permanent;
 use runtime::tls::Security;
 use scheduler::Change;
 use scheduler::cluster::{Cluster, ClusterConfig};
@@ -34,7 +35,8 @@ pub async fn cluster_id_with(source: &str, security: &Security) -> Result<u64> {
         return Ok(cluster_id);
     }
     if runtime::address::check_call(source).is_err() {
-        bail!("invalid --rebuild {source:?}: give the address of a running store, or the cluster's id");
+        let advice = "give the address of a running store, or the cluster's id";
+        return Err(permanent(anyhow!("invalid --rebuild {source:?}: {advice}")));
     }
     let identified = async {
         let mut store = StoreRecoveryClient::new(security.connect(security.endpoint(source)?).await?);

@@ -19,6 +19,7 @@ use rpc::recoverypb::scheduler_recovery_server::SchedulerRecoveryServer;
 use runtime::connections::Seats;
 use runtime::descriptors;
 use runtime::hosts::AllowedHosts;
+use runtime::program::permanent;
 use runtime::tls::Security;
 use scheduler::cluster::ClusterConfig;
 use tokio::net::TcpListener;
@@ -128,18 +129,19 @@ pub async fn start_with(options: Options, security: Security, rebuilt: Option<u6
     let addr = listener.local_addr()?;
     let address = options.advertise_addr.unwrap_or_else(|| addr.to_string());
     security.exposure_warning(addr).inspect(|warning| log::warn!("{warning}"));
-    let security = security.for_server(&address)?;
+    let security = security.for_server(&address).map_err(permanent)?;
     let hosts = AllowedHosts::new(&[&options.addr, &address]);
     let service = Service::with_security(security.clone(), address.clone(), options.store_dead_after);
     let (stop, stopped) = watch::channel(false);
     let placement = options.placement;
     let working = match options.state {
         State::Directory(path) => {
-            let mut disk = Disk::open(&path)?;
+            let in_directory = |error: anyhow::Error| permanent(error.context(path.display().to_string()));
+            let mut disk = Disk::open(&path).map_err(permanent)?;
             if rebuilt.is_some() {
-                rebuild::prepare(&mut disk, config, true).with_context(|| path.display().to_string())?;
+                rebuild::prepare(&mut disk, config, true).map_err(in_directory)?;
             }
-            let mut cluster = load(&mut disk, config).with_context(|| path.display().to_string())?;
+            let mut cluster = load(&mut disk, config).map_err(in_directory)?;
             cluster.set_options(placement);
             log::info!("the scheduler of cluster {} is starting at {address}", cluster.config().cluster_id);
             tokio::spawn(work_alone(service.lead_alone(cluster, Box::new(disk)), stopped.clone()))

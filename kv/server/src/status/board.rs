@@ -105,6 +105,7 @@ pub struct Board {
     pub(crate) security: Security,
     has_restore_marker: AtomicBool,
     fatal: watch::Sender<Option<String>>,
+    has_failed_permanently: AtomicBool,
 }
 
 /// The text that says what the process is doing.
@@ -267,6 +268,17 @@ impl Board {
             known.get_or_insert(reason);
             is_first
         });
+    }
+
+    /// Like [`Board::fail`], for an error that needs an administrator.
+    pub(crate) fn fail_permanently(&self, reason: String) {
+        self.has_failed_permanently.store(true, Ordering::Relaxed);
+        self.fail(reason);
+    }
+
+    /// Returns whether [`Board::fail_permanently`] was called.
+    pub(crate) fn has_failed_permanently(&self) -> bool {
+        self.has_failed_permanently.load(Ordering::Relaxed)
     }
 
     /// Waits for a fatal error, and returns its reason.

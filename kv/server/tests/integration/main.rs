@@ -11,6 +11,7 @@ mod configuration;
 mod connections;
 mod consistency;
 mod demo;
+mod deployment;
 mod disk_space;
 mod failing;
 mod faults;

@@ -178,8 +178,7 @@ async fn a_server_that_cannot_start_says_what_to_do() {
     refused(&config, &["raft_election_ticks", "line 2"]);
     std::fs::write(dir.path().join("foreign"), "not a store").unwrap();
     let foreign = dir.path().join("foreign").to_str().unwrap().to_owned();
-    ended(
-        1,
+    refused(
         &["--path", &foreign, "--standalone", "--addr", "127.0.0.1:0", "--status-addr", ""],
         &["foreign"],
     );

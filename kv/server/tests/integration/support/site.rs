@@ -227,14 +227,16 @@ impl Site {
         (process.wait_for_exit().unwrap(), process.output())
     }
 
-    /// Waits until a process fails by itself, and checks that its last lines contain `reason`.
+    /// Waits until a server exits with an error that needs an administrator, and checks that its last lines
+    /// contain `reason`.
     pub fn expect_failure(&mut self, name: &str, reason: &str) {
         let process = self.running.get_mut(name).unwrap();
         let status =
             until(&format!("{name} ends"), || process.child.try_wait().unwrap().ok_or("it runs".to_owned()));
         self.running.remove(name);
         let log = self.log(name);
-        assert!(!status.success() && log.lines().rev().take(3).any(|line| line.contains(reason)), "{log}");
+        let has_reason = log.lines().rev().take(3).any(|line| line.contains(reason));
+        assert!(status.code() == Some(2) && has_reason, "{status}\n{log}");
     }
 
     /// The log of a process, over all its starts.

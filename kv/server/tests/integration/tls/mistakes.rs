@@ -27,7 +27,6 @@ fn every_program_rejects_unusable_files() {
             "client-key.pem does not match the certificate server.pem",
         ),
         (flags("ca", "expired"), "expired.pem has expired: renew it"),
-        (flags("ca", "future"), "future.pem is not valid yet"),
         ("--cacert ca.pem".to_owned(), "together: also set"),
     ] {
         let ctl = "TINYKV_CERT= TINYKV_KEY= tinykv-ctl stores";
@@ -50,10 +49,23 @@ fn a_server_does_not_start_with_a_certificate_that_others_would_reject() {
         ("client", "client.pem has the wrong extendedKeyUsage"),
     ] {
         for program in [STORE, &format!("{SCHEDULER} --path data/scheduler")] {
-            expect_exit(&mut site, &format!("{program} {}", flags("ca", name)), 1, expected);
+            expect_exit(&mut site, &format!("{program} {}", flags("ca", name)), 2, expected);
         }
     }
     assert!(!site.path("data").exists());
+}
+
+#[test]
+fn a_certificate_that_is_not_valid_yet_lets_the_service_manager_restart_a_server() {
+    let mut site = site_with_tls();
+    for program in [STORE, &format!("{SCHEDULER} --path data/scheduler")] {
+        expect_exit(
+            &mut site,
+            &format!("{program} {}", flags("ca", "future")),
+            1,
+            "future.pem is not valid yet",
+        );
+    }
 }
 
 #[test]
