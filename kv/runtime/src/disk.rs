@@ -3,10 +3,11 @@
 use std::ffi::OsStr;
 use std::fs::{self, DirEntry, File};
 use std::io::{self, Write};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
 use anyhow::{Result, ensure};
+use rustix::fs::Mode;
 
 /// Directory of the engine that holds users' data.
 pub const KV_DIR: &str = "kv";
@@ -37,6 +38,21 @@ pub fn check_format(path: &Path) -> Result<()> {
         path.display()
     );
     Ok(())
+}
+
+/// Makes the files and directories that this process creates accessible only to their owner.
+pub fn create_files_privately() {
+    rustix::process::umask(Mode::RWXG | Mode::RWXO);
+}
+
+/// Takes all permissions for the directory `path` from other users, and leaves those of its group. Does
+/// nothing to a directory that is missing, may not be changed, or is shared like `/tmp`.
+pub fn deny_other_users(path: &Path) {
+    let Ok(metadata) = fs::metadata(path) else { return };
+    let (mode, sticky, others) = (metadata.mode(), 0o1000, 0o007);
+    if metadata.is_dir() && mode & sticky == 0 && mode & others != 0 {
+        _ = fs::set_permissions(path, fs::Permissions::from_mode(mode & !others));
+    }
 }
 
 /// Atomically and durably replaces the file `name` in `dir`, by way of the file `temporary` in `dir`.

@@ -11,7 +11,9 @@ use anyhow::{Context, Result, bail};
 use kv::engine::Engine;
 use kv::raftstore::bootstrap::FORMAT_VERSION;
 use kv::raftstore::meta::states;
-use runtime::disk::{DIRECTORY_FORMAT, KV_DIR, PURPOSE_FILE, RAFT_DIR, SNAP_DIR, check_format, replace_file};
+use runtime::disk::{
+    DIRECTORY_FORMAT, KV_DIR, PURPOSE_FILE, RAFT_DIR, SNAP_DIR, check_format, deny_other_users, replace_file,
+};
 
 /// The text that the file [`PURPOSE_FILE`] starts with if the directory belongs to a store of a cluster. The
 /// format version follows it.
@@ -81,9 +83,10 @@ fn in_replica(path: &Path) -> String {
 }
 
 /// Marks the data directory `path` as that of a standalone store or of a cluster member, by writing that kind
-/// and the current format version to the file `purpose` in it. Does nothing if the file already has that
-/// content.
+/// and the current format version to the file `purpose` in it. Also closes the data to other users.
 pub(crate) fn record(path: &Path, is_standalone: bool) -> Result<()> {
+    // Earlier releases created these for all users to read.
+    [KV_DIR, RAFT_DIR, SNAP_DIR].into_iter().for_each(|name| deny_other_users(&path.join(name)));
     let file = path.join(PURPOSE_FILE);
     let text = format!("{}{DIRECTORY_FORMAT}\n", if is_standalone { STANDALONE } else { CLUSTER });
     if fs::read(&file).is_ok_and(|recorded| recorded == text.as_bytes()) {

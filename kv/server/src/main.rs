@@ -124,6 +124,7 @@ fn serve(config: Config, security: Security) -> Result<()> {
         std::process::id()
     );
     runtime::descriptors::raise_limit();
+    runtime::disk::create_files_privately();
     program::stop_on_stdin_eof();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let ended = runtime.block_on(run(config, security));

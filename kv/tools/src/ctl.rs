@@ -122,6 +122,7 @@ enum Command {
 /// Runs the program with the arguments of this process.
 pub fn main() -> ExitCode {
     let flags = cli::parse::<Flags>();
+    runtime::disk::create_files_privately();
     let outcome = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

@@ -4,6 +4,8 @@ mod cluster;
 mod command;
 mod tour;
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
@@ -44,7 +46,10 @@ pub async fn main() -> ExitCode {
 }
 
 async fn run(Flags { once, kills, etcd, part, command }: Flags) -> Result<()> {
-    let dir = tempfile::Builder::new().prefix("tinykv-demo-").tempdir()?;
+    let dir = tempfile::Builder::new()
+        .prefix("tinykv-demo-")
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir()?;
     let mut demo = Demo::start(dir.path(), etcd)?;
     if !command.is_empty() {
         return demo.run_command(&command, kills).await;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
-use runtime::disk::{is_system_entry, replace_file};
+use runtime::disk::{deny_other_users, is_system_entry, replace_file};
 use scheduler::Change;
 use scheduler::change::{self, FORMAT_VERSION, Pair};
 
@@ -80,6 +80,8 @@ impl Disk {
             replace_file(path, FORMAT_FILE, "format.tmp", format!("{FORMAT_VERSION}\n"))
                 .with_context(cannot)?;
         }
+        // Earlier releases created the directory for all users to read.
+        deny_other_users(path);
         Ok(disk)
     }
 }

@@ -20,6 +20,7 @@ fn serve(flags: Flags, security: Security) -> Result<()> {
     program::init_log(flags.loglevel);
     log::info!("{NAME} {}, process {}", env!("CARGO_PKG_VERSION"), std::process::id());
     runtime::descriptors::raise_limit();
+    runtime::disk::create_files_privately();
     program::stop_on_stdin_eof();
     flags.warnings().iter().for_each(|warning| log::warn!("{warning}"));
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;

@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
-use runtime::disk::{is_system_entry, replace_file};
+use runtime::disk::{deny_other_users, is_system_entry, replace_file};
 use serde::{Deserialize, Serialize};
 
 use super::ports::Ports;
@@ -73,6 +73,7 @@ impl Directory {
             ),
             locked => locked.with_context(bad_dir)?,
         }
+        deny_other_users(&path);
         lock.set_len(0)?;
         writeln!(&lock, "{}", std::process::id())?;
         Ok(Directory { path, was_killed: !owner.is_empty(), lock })
