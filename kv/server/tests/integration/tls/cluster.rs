@@ -87,6 +87,16 @@ fn schedulers_fail_over_through_an_etcd_with_tls() {
     assert_eq!(site.ctl(&format!("--scheduler {} get a", urls.join(","))), "1\n");
 }
 
+/// LibreSSL otherwise writes the curve's parameters into the key, which rustls rejects.
+#[test]
+fn the_guide_names_the_curve_of_every_key() {
+    let guide = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/src/security.md");
+    let guide = std::fs::read_to_string(guide).unwrap().replace("\\\n", "");
+    let commands: Vec<&str> = guide.lines().filter(|line| line.contains("-newkey ec")).collect();
+    assert!(!commands.is_empty());
+    commands.iter().for_each(|command| assert!(command.contains("ec_param_enc:named_curve"), "{command}"));
+}
+
 #[test]
 fn the_guide_turns_on_tls_in_an_existing_cluster_and_renews_a_certificate() {
     if Command::new("openssl").arg("version").output().is_err() {
