@@ -49,7 +49,7 @@ enum Parsed<T> {
     Print(Vec<u8>),
 }
 
-fn try_parse<T: Parser>(words: Vec<OsString>) -> Result<Parsed<T>, clap::Error> {
+fn try_parse<T: Parser>(args: Vec<OsString>) -> Result<Parsed<T>, clap::Error> {
     let completions = Arg::new(COMPLETIONS)
         .long(COMPLETIONS)
         .value_name("SHELL")
@@ -58,12 +58,12 @@ fn try_parse<T: Parser>(words: Vec<OsString>) -> Result<Parsed<T>, clap::Error> 
         .help("Print the completion script for a shell");
     let mut command = T::command().version(VERSION).arg(completions);
     let name = command.get_name().to_owned();
-    let matches = if words.get(1).is_some_and(|first| first.to_string_lossy().starts_with("--completions")) {
+    let matches = if args.get(1).is_some_and(|first| first.to_string_lossy().starts_with("--completions")) {
         // The program's own parser would insist on its subcommand.
         let option = command.get_arguments().filter(|argument| argument.get_id() == COMPLETIONS);
-        Command::new("").args(option).try_get_matches_from(words)
+        Command::new("").args(option).try_get_matches_from(args)
     } else {
-        command.try_get_matches_from_mut(words)
+        command.try_get_matches_from_mut(args)
     };
     let matches = match matches {
         Err(error) if error.kind() == ErrorKind::DisplayVersion => {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The number of hexadecimal digits that name a commit.
-const DIGITS: usize = 7;
+const HASH_DIGITS: usize = 7;
 
 /// The kind of source tree that is being built. Each variant holds the path from which its git commit is
 /// read.
@@ -56,11 +56,11 @@ impl Origin {
     }
 }
 
-/// Finds the first git commit hash (40 or more hexadecimal digits) in `text`, and returns its first `DIGITS`
-/// digits.
+/// Finds the first git commit hash (40 or more hexadecimal digits) in `text`, and returns its first
+/// `HASH_DIGITS` digits.
 fn find_hash(text: &str) -> Option<String> {
     let hash = text.split(|c: char| !c.is_ascii_hexdigit()).find(|word| word.len() >= 40)?;
-    Some(hash[..DIGITS].to_owned())
+    Some(hash[..HASH_DIGITS].to_owned())
 }
 
 /// Runs git in `root` and returns its output, or `None` if git is missing or fails.

@@ -10,7 +10,7 @@ pub fn check_listen(address: &str) -> Result<(), String> {
     if address.contains("://") {
         return Err("write the address as host:port, without a scheme; certificates turn on TLS".to_owned());
     }
-    split(address)
+    split_host_port(address)
         .map(|_| ())
         .ok_or_else(|| "write the address as host:port, such as 127.0.0.1:20160".to_owned())
 }
@@ -19,10 +19,10 @@ pub fn check_listen(address: &str) -> Result<(), String> {
 ///
 /// # Errors
 /// The address is malformed, or has a wildcard host or port 0.
-pub fn check_call(address: &str) -> Result<(), String> {
+pub fn check_connect(address: &str) -> Result<(), String> {
     check_listen(address)?;
-    match split(address) {
-        Some((host, _)) if is_everywhere(host) => {
+    match split_host_port(address) {
+        Some((host, _)) if is_wildcard(host) => {
             Err("other machines cannot connect to a wildcard address: use a specific IP address or host \
                  name"
                 .to_owned())
@@ -39,8 +39,10 @@ pub fn check_call(address: &str) -> Result<(), String> {
 pub fn check_server(addr: &str, advertised: Option<&str>) -> Result<(), String> {
     check_listen(addr).map_err(|why| format!("invalid addr {addr:?}: {why}"))?;
     match advertised {
-        Some(told) => check_call(told).map_err(|why| format!("invalid advertise_addr {told:?}: {why}")),
-        None if split(addr).is_some_and(|(host, _)| is_everywhere(host)) => Err(format!(
+        Some(address) => {
+            check_connect(address).map_err(|why| format!("invalid advertise_addr {address:?}: {why}"))
+        }
+        None if split_host_port(addr).is_some_and(|(host, _)| is_wildcard(host)) => Err(format!(
             "addr is the wildcard address {addr:?}, to which other machines cannot connect: set \
              --advertise-addr to a reachable address of this machine"
         )),
@@ -50,15 +52,15 @@ pub fn check_server(addr: &str, advertised: Option<&str>) -> Result<(), String> 
 
 /// Returns the address to advertise for a socket that listens on `addr`. If `addr` has a wildcard host such
 /// as `0.0.0.0`, the host is taken from `known`, an address that this machine already advertises.
-pub fn told(addr: SocketAddr, known: &str) -> String {
-    match split(known) {
+pub fn advertised(addr: SocketAddr, known: &str) -> String {
+    match split_host_port(known) {
         Some((host, _)) if addr.ip().is_unspecified() => format!("{host}:{}", addr.port()),
         _ => addr.to_string(),
     }
 }
 
 /// Splits an address into host and port. An IPv6 host must be in brackets, since it contains colons.
-fn split(address: &str) -> Option<(&str, u16)> {
+fn split_host_port(address: &str) -> Option<(&str, u16)> {
     let (host, port) = address.rsplit_once(':')?;
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     let is_host = match bare.len() == host.len() {
@@ -68,10 +70,13 @@ fn split(address: &str) -> Option<(&str, u16)> {
     port.parse().ok().filter(|_| is_host).map(|port| (host, port))
 }
 
-fn is_everywhere(host: &str) -> bool {
+fn is_wildcard(host: &str) -> bool {
     let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
     ip.is_ok_and(|ip| ip.is_unspecified())
 }
+
+#[doc(hidden)]
+pub use self::{advertised as told, check_connect as check_call};
 
 #[cfg(test)]
 mod tests {
@@ -79,21 +84,21 @@ mod tests {
 
     #[test]
     fn an_address_has_a_host_and_a_port() {
-        for right in ["127.0.0.1:20160", "0.0.0.0:0", "db-1.example.org:80", "[::1]:20160", "[::]:20160"] {
-            assert_eq!(check_listen(right), Ok(()), "{right}");
+        for valid in ["127.0.0.1:20160", "0.0.0.0:0", "db-1.example.org:80", "[::1]:20160", "[::]:20160"] {
+            assert_eq!(check_listen(valid), Ok(()), "{valid}");
         }
-        for wrong in
+        for invalid in
             ["", "nowhere", "20160", ":20160", "host:", "host:99999", "http://host:1", "::1:20160", "[x]:1"]
         {
-            assert!(check_listen(wrong).is_err_and(|why| why.contains("host:port")), "{wrong}");
+            assert!(check_listen(invalid).is_err_and(|why| why.contains("host:port")), "{invalid}");
         }
     }
 
     #[test]
-    fn nobody_is_told_an_address_that_cannot_be_called() {
-        for wrong in ["0.0.0.0:20160", "[::]:20160", "store-1:0"] {
-            assert!(check_call(wrong).is_err(), "{wrong}");
-            assert!(check_server("127.0.0.1:0", Some(wrong)).is_err(), "{wrong}");
+    fn an_unreachable_address_is_not_advertised() {
+        for invalid in ["0.0.0.0:20160", "[::]:20160", "store-1:0"] {
+            assert!(check_connect(invalid).is_err(), "{invalid}");
+            assert!(check_server("127.0.0.1:0", Some(invalid)).is_err(), "{invalid}");
         }
         assert!(check_server("0.0.0.0:20160", None).is_err_and(|why| why.contains("--advertise-addr")));
         assert_eq!(check_server("0.0.0.0:20160", Some("store-1:20160")), Ok(()));
@@ -101,9 +106,9 @@ mod tests {
     }
 
     #[test]
-    fn a_page_is_found_on_the_machine_that_others_know() {
-        let everywhere = "0.0.0.0:20180".parse().unwrap();
-        assert_eq!(told(everywhere, "store-1:20160"), "store-1:20180");
-        assert_eq!(told("10.0.0.1:20180".parse().unwrap(), "store-1:20160"), "10.0.0.1:20180");
+    fn a_wildcard_host_is_replaced_by_the_advertised_one() {
+        let wildcard = "0.0.0.0:20180".parse().unwrap();
+        assert_eq!(advertised(wildcard, "store-1:20160"), "store-1:20180");
+        assert_eq!(advertised("10.0.0.1:20180".parse().unwrap(), "store-1:20160"), "10.0.0.1:20180");
     }
 }

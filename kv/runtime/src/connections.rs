@@ -1,6 +1,6 @@
 //! Limits the number of open connections, and evicts idle ones.
 //!
-//! Each connection occupies a slot, called a seat. If all seats are taken, a new connection evicts the one
+//! Each connection occupies a slot. If all slots are taken, a new connection evicts the one
 //! that has been idle longest. If none is idle, the new connection is closed. A connection that does not send
 //! the HTTP/2 preface in time is closed too. After the preface, HTTP/2 pings detect dead clients.
 
@@ -23,54 +23,54 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// How long a new connection waits at most for an evicted idle connection to close and free its slot, when
 /// the connection limit is reached.
-const END_MAX: Duration = Duration::from_secs(1);
+const EVICTION_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time within which a client must send the HTTP/2 preface.
-const GREETING_MAX: Duration = Duration::from_secs(5);
+const PREFACE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the server pauses before it checks again whether a client has sent the whole HTTP/2 connection
 /// preface (the fixed bytes that start a connection).
-const GREETING_PAUSE: Duration = Duration::from_millis(20);
+const PREFACE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The HTTP/2 connection preface, which a client sends first (RFC 9113, section 3.4).
-pub(crate) const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+pub(crate) const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// The maximum number of connections that have sent the HTTP/2 preface and are queued for the server to take.
-const GREETED: usize = 16;
+const ACCEPT_QUEUE_LEN: usize = 16;
 /// The minimum interval between warnings about connections that could not be accepted.
-const COMPLAIN_EVERY: Duration = Duration::from_secs(30);
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The connection limit of one listener: a fixed number of slots (seats), of which each open connection
+/// The connection limit of one listener: a fixed number of slots, of which each open connection
 /// occupies one.
-pub struct Seats {
+pub struct ConnectionLimit {
     max: usize,
-    taken: Mutex<Taken>,
-    freed: Notify,
+    table: Mutex<SlotTable>,
+    slot_freed: Notify,
 }
 
 #[derive(Default)]
-struct Taken {
-    seats: BTreeMap<u64, Arc<Seat>>,
-    next: u64,
-    complained: Option<Instant>,
+struct SlotTable {
+    slots: BTreeMap<u64, Arc<ConnectionSlot>>,
+    next_id: u64,
+    last_warning: Option<Instant>,
 }
 
 /// The slot that one connection occupies within a listener's connection limit. Request handlers use it to
 /// mark the connection as busy, so that it is not evicted as idle.
-pub struct Seat {
+pub struct ConnectionSlot {
     /// The local and remote addresses of the connection.
     pub ends: TcpConnectInfo,
     requests: AtomicUsize,
     idle_since: Mutex<Instant>,
     /// Dropping this sender evicts the connection. It is `None` after the eviction.
-    end: Mutex<Option<oneshot::Sender<()>>>,
+    eviction: Mutex<Option<oneshot::Sender<()>>>,
 }
 
 /// A guard that marks a connection as busy while one of its requests is in flight. A busy connection is not
 /// evicted as idle. Dropping the guard ends the mark.
-pub struct Busy(Arc<Seat>);
+pub struct RequestGuard(Arc<ConnectionSlot>);
 
-impl Seat {
+impl ConnectionSlot {
     /// Marks the connection as busy until the returned guard is dropped.
-    pub fn begin(self: &Arc<Seat>) -> Busy {
+    pub fn begin_request(self: &Arc<ConnectionSlot>) -> RequestGuard {
         self.requests.fetch_add(1, Ordering::SeqCst);
-        Busy(self.clone())
+        RequestGuard(self.clone())
     }
 
     fn is_idle(&self) -> bool {
@@ -79,96 +79,98 @@ impl Seat {
 
     /// Tells the connection to close, which frees its place among the server's open connections. Returns
     /// `false` if it was already told to close.
-    fn end(&self) -> bool {
-        lock(&self.end).take().is_some()
+    fn evict(&self) -> bool {
+        lock(&self.eviction).take().is_some()
     }
 }
 
-impl Drop for Busy {
+impl Drop for RequestGuard {
     fn drop(&mut self) {
         *lock(&self.0.idle_since) = Instant::now();
         self.0.requests.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
-impl Seats {
+impl ConnectionLimit {
     /// Creates slots for at most `max` connections.
-    pub fn new(max: usize) -> Arc<Seats> {
-        Arc::new(Seats { max, taken: Mutex::default(), freed: Notify::new() })
+    pub fn new(max: usize) -> Arc<ConnectionLimit> {
+        Arc::new(ConnectionLimit { max, table: Mutex::default(), slot_freed: Notify::new() })
     }
 
     /// Returns the number of open connections.
-    pub fn taken(&self) -> usize {
-        lock(&self.taken).seats.len()
+    pub fn open_connections(&self) -> usize {
+        lock(&self.table).slots.len()
     }
 
     /// Accepts connections until one fits within the connection limit, and returns that one. Errors are
     /// logged, and the listener keeps accepting.
-    pub async fn accept(self: &Arc<Seats>, listener: &TcpListener) -> (Connection, SocketAddr) {
+    pub async fn accept(self: &Arc<ConnectionLimit>, listener: &TcpListener) -> (Connection, SocketAddr) {
         loop {
             match listener.accept().await {
-                Ok((socket, from)) => match self.seat(socket).await {
+                Ok((socket, from)) => match self.admit(socket).await {
                     Some(connection) => return (connection, from),
-                    None => self.complain(&format!("all {} connections are in use", self.max)),
+                    None => self.warn_throttled(&format!("all {} connections are in use", self.max)),
                 },
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                 Err(error) => {
-                    self.complain(&format!("cannot accept a connection: {error}"));
+                    self.warn_throttled(&format!("cannot accept a connection: {error}"));
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
             }
         }
     }
 
-    async fn seat(self: &Arc<Seats>, socket: TcpStream) -> Option<Connection> {
+    async fn admit(self: &Arc<ConnectionLimit>, socket: TcpStream) -> Option<Connection> {
         // Disable Nagle's algorithm: latency matters more than packets. An error means that the client has
         // disconnected.
         drop(socket.set_nodelay(true));
         loop {
-            if let Some((number, seat, end)) = self.take(&socket) {
-                let place = Place { seats: self.clone(), number };
-                return Some(Connection { socket, end, has_ended: false, seat, place });
+            if let Some((id, slot, eviction)) = self.take_slot(&socket) {
+                let slot_guard = SlotGuard { limit: self.clone(), id };
+                return Some(Connection { socket, eviction, is_evicted: false, slot, slot_guard });
             }
-            if !self.make_room() || tokio::time::timeout(END_MAX, self.freed.notified()).await.is_err() {
+            if !self.evict_idlest()
+                || tokio::time::timeout(EVICTION_TIMEOUT, self.slot_freed.notified()).await.is_err()
+            {
                 return None;
             }
         }
     }
 
-    fn take(&self, socket: &TcpStream) -> Option<(u64, Arc<Seat>, oneshot::Receiver<()>)> {
-        let mut taken = lock(&self.taken);
-        if taken.seats.len() >= self.max {
+    fn take_slot(&self, socket: &TcpStream) -> Option<(u64, Arc<ConnectionSlot>, oneshot::Receiver<()>)> {
+        let mut table = lock(&self.table);
+        if table.slots.len() >= self.max {
             return None;
         }
         let (sender, receiver) = oneshot::channel();
-        let seat = Arc::new(Seat {
+        let slot = Arc::new(ConnectionSlot {
             ends: socket.connect_info(),
             requests: AtomicUsize::new(0),
             idle_since: Mutex::new(Instant::now()),
-            end: Mutex::new(Some(sender)),
+            eviction: Mutex::new(Some(sender)),
         });
-        let number = taken.next;
-        taken.next += 1;
-        taken.seats.insert(number, seat.clone());
-        Some((number, seat, receiver))
+        let id = table.next_id;
+        table.next_id += 1;
+        table.slots.insert(id, slot.clone());
+        Some((id, slot, receiver))
     }
 
     /// Evicts the connection that has been idle longest. Returns `false` if no connection is idle.
-    fn make_room(&self) -> bool {
-        let taken = lock(&self.taken);
-        let idle = taken.seats.values().filter(|seat| seat.is_idle());
-        let mut idle: Vec<&Arc<Seat>> = idle.collect();
-        idle.sort_by_key(|seat| *lock(&seat.idle_since));
+    fn evict_idlest(&self) -> bool {
+        let table = lock(&self.table);
+        let idle = table.slots.values().filter(|slot| slot.is_idle());
+        let mut idle: Vec<&Arc<ConnectionSlot>> = idle.collect();
+        idle.sort_by_key(|slot| *lock(&slot.idle_since));
         // Connections that were evicted earlier are about to close, but other new connections may take their
         // slots.
-        let told = idle.iter().any(|seat| seat.end());
-        told || !idle.is_empty()
+        let has_evicted = idle.iter().any(|slot| slot.evict());
+        has_evicted || !idle.is_empty()
     }
 
-    fn complain(&self, what: &str) {
-        let mut taken = lock(&self.taken);
-        if taken.complained.is_none_or(|last| last.elapsed() >= COMPLAIN_EVERY) {
-            taken.complained = Some(Instant::now());
+    fn warn_throttled(&self, what: &str) {
+        let mut table = lock(&self.table);
+        if table.last_warning.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
+            table.last_warning = Some(Instant::now());
             log::warn!("{what}");
         }
     }
@@ -177,23 +179,23 @@ impl Seats {
 /// An accepted TCP connection, which counts against its listener's connection limit until it is dropped.
 pub struct Connection {
     socket: TcpStream,
-    end: oneshot::Receiver<()>,
-    has_ended: bool,
-    seat: Arc<Seat>,
+    eviction: oneshot::Receiver<()>,
+    is_evicted: bool,
+    slot: Arc<ConnectionSlot>,
     // Declared after the socket, so that the slot is freed only after the descriptor is closed.
     #[expect(dead_code, reason = "the field frees the connection's slot when it is dropped")]
-    place: Place,
+    slot_guard: SlotGuard,
 }
 
-struct Place {
-    seats: Arc<Seats>,
-    number: u64,
+struct SlotGuard {
+    limit: Arc<ConnectionLimit>,
+    id: u64,
 }
 
-impl Drop for Place {
+impl Drop for SlotGuard {
     fn drop(&mut self) {
-        lock(&self.seats.taken).seats.remove(&self.number);
-        self.seats.freed.notify_one();
+        lock(&self.limit.table).slots.remove(&self.id);
+        self.limit.slot_freed.notify_one();
     }
 }
 
@@ -205,14 +207,14 @@ impl Connection {
 
     /// Waits for the HTTP/2 preface, or for other data that the server will reject. Returns `false` if the
     /// connection times out, closes or is evicted first.
-    async fn greets(&mut self) -> bool {
-        let mut found = [0; GREETING.len()];
-        let (socket, end) = (&self.socket, &mut self.end);
-        let greeting = async {
+    async fn wait_for_preface(&mut self) -> bool {
+        let mut found = [0; HTTP2_PREFACE.len()];
+        let (socket, eviction) = (&self.socket, &mut self.eviction);
+        let preface = async {
             loop {
                 match socket.peek(&mut found).await {
-                    Ok(length) if length > 0 && GREETING.starts_with(&found[..length]) => {
-                        if length == GREETING.len() {
+                    Ok(length) if length > 0 && HTTP2_PREFACE.starts_with(&found[..length]) => {
+                        if length == HTTP2_PREFACE.len() {
                             return true;
                         }
                     }
@@ -221,20 +223,23 @@ impl Connection {
                     Ok(length) => return length > 0,
                     Err(_) => return false,
                 }
-                tokio::time::sleep(GREETING_PAUSE).await;
+                tokio::time::sleep(PREFACE_POLL_INTERVAL).await;
             }
         };
         tokio::select! {
-            greeted = tokio::time::timeout(GREETING_MAX, greeting) => greeted.unwrap_or(false),
-            _ = end => false,
+            has_preface = tokio::time::timeout(PREFACE_TIMEOUT, preface) => has_preface.unwrap_or(false),
+            _ = eviction => false,
         }
     }
 }
 
 /// Returns a stream of the connections to `listener` whose clients have sent the HTTP/2 preface or other
 /// data. Accepts connections until the stream is dropped.
-pub fn incoming(listener: TcpListener, seats: Arc<Seats>) -> ReceiverStream<io::Result<Connection>> {
-    incoming_with(listener, seats, |connection, _| std::future::ready(Some(connection)))
+pub fn incoming(
+    listener: TcpListener,
+    limit: Arc<ConnectionLimit>,
+) -> ReceiverStream<io::Result<Connection>> {
+    incoming_with(listener, limit, |connection, _| std::future::ready(Some(connection)))
 }
 
 /// Accepts connections like [`incoming`], but first prepares each one with `open`, for example by a TLS
@@ -242,39 +247,39 @@ pub fn incoming(listener: TcpListener, seats: Arc<Seats>) -> ReceiverStream<io::
 /// yields its result, or skips the connection if that is `None`.
 pub(crate) fn incoming_with<T, F>(
     listener: TcpListener,
-    seats: Arc<Seats>,
+    limit: Arc<ConnectionLimit>,
     open: impl Fn(Connection, SocketAddr) -> F + Clone + Send + 'static,
 ) -> ReceiverStream<io::Result<T>>
 where
     T: Send + 'static,
     F: Future<Output = Option<T>> + Send,
 {
-    let (greeted, taken) = mpsc::channel(GREETED);
+    let (sender, receiver) = mpsc::channel(ACCEPT_QUEUE_LEN);
     tokio::spawn(async move {
         loop {
             let (mut connection, from) = tokio::select! {
-                accepted = seats.accept(&listener) => accepted,
-                () = greeted.closed() => return,
+                accepted = limit.accept(&listener) => accepted,
+                () = sender.closed() => return,
             };
-            let (greeted, open) = (greeted.clone(), open.clone());
+            let (sender, open) = (sender.clone(), open.clone());
             tokio::spawn(async move {
-                if connection.greets().await
+                if connection.wait_for_preface().await
                     && let Some(connection) = open(connection, from).await
                 {
                     // Sending fails only if the server is shutting down.
-                    drop(greeted.send(Ok(connection)).await);
+                    drop(sender.send(Ok(connection)).await);
                 }
             });
         }
     });
-    ReceiverStream::new(taken)
+    ReceiverStream::new(receiver)
 }
 
 impl Connected for Connection {
-    type ConnectInfo = Arc<Seat>;
+    type ConnectInfo = Arc<ConnectionSlot>;
 
-    fn connect_info(&self) -> Arc<Seat> {
-        self.seat.clone()
+    fn connect_info(&self) -> Arc<ConnectionSlot> {
+        self.slot.clone()
     }
 }
 
@@ -286,8 +291,8 @@ impl AsyncRead for Connection {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.has_ended = self.has_ended || Pin::new(&mut self.end).poll(context).is_ready();
-        if self.has_ended {
+        self.is_evicted = self.is_evicted || Pin::new(&mut self.eviction).poll(context).is_ready();
+        if self.is_evicted {
             return Poll::Ready(Ok(()));
         }
         Pin::new(&mut self.socket).poll_read(context, buffer)
@@ -327,3 +332,6 @@ impl AsyncWrite for Connection {
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+#[doc(hidden)]
+pub use self::{ConnectionLimit as Seats, ConnectionSlot as Seat, RequestGuard as Busy};

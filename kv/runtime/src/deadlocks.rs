@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 /// The longest time for which the deadlock detector remembers that one transaction waits for another's lock,
 /// unless the wait is reported again.
-const WAIT_MAX: Duration = Duration::from_secs(10);
+const WAIT_TTL_MAX: Duration = Duration::from_secs(10);
 /// The maximum number of edges in the deadlock detector's wait-for graph. Once the graph is full, a new lock
 /// wait is still checked for a deadlock, but is not added.
-const WAITS_MAX: usize = 65_536;
+const EDGES_MAX: usize = 65_536;
 
 /// The wait-for graph. Transactions are named by their start timestamps.
 #[derive(Debug, Default)]
@@ -26,24 +26,24 @@ impl WaitGraph {
     /// Records that the transaction `waiter` waits up to `duration` for a lock of `holder`, and returns
     /// whether that is a deadlock. It is one if `holder` already waits for `waiter`, directly or through
     /// other transactions. The wait is then not recorded. A duration of zero ends an earlier wait.
-    pub fn wait(&mut self, waiter: u64, holder: u64, duration: Duration, now: Instant) -> bool {
+    pub fn record_wait(&mut self, waiter: u64, holder: u64, duration: Duration, now: Instant) -> bool {
         self.waits.retain(|wait, until| *until > now && *wait != (waiter, holder));
         if duration.is_zero() {
             return false;
         }
-        let is_deadlock = self.waits_for(holder, waiter);
-        if !is_deadlock && self.waits.len() < WAITS_MAX {
-            self.waits.insert((waiter, holder), now + duration.min(WAIT_MAX));
+        let is_deadlock = self.has_path(holder, waiter);
+        if !is_deadlock && self.waits.len() < EDGES_MAX {
+            self.waits.insert((waiter, holder), now + duration.min(WAIT_TTL_MAX));
         }
         is_deadlock
     }
 
     /// Returns whether a chain of waits leads from the transaction `from` to `to`.
-    fn waits_for(&self, from: u64, to: u64) -> bool {
-        let (mut seen, mut left) = (BTreeSet::from([from]), vec![from]);
-        while let Some(waiter) = left.pop() {
+    fn has_path(&self, from: u64, to: u64) -> bool {
+        let (mut seen, mut stack) = (BTreeSet::from([from]), vec![from]);
+        while let Some(waiter) = stack.pop() {
             let holders = self.waits.range((waiter, 0)..=(waiter, u64::MAX)).map(|((_, holder), _)| *holder);
-            left.extend(holders.filter(|holder| seen.insert(*holder)));
+            stack.extend(holders.filter(|holder| seen.insert(*holder)));
         }
         seen.contains(&to)
     }
@@ -57,13 +57,13 @@ mod tests {
     fn only_the_wait_that_closes_a_cycle_is_a_deadlock() {
         let (mut graph, now, second) = (WaitGraph::default(), Instant::now(), Duration::from_secs(1));
         for (waiter, holder) in [(1, 2), (2, 3), (1, 3), (4, 1)] {
-            assert!(!graph.wait(waiter, holder, second, now), "{waiter} waits for {holder}");
+            assert!(!graph.record_wait(waiter, holder, second, now), "{waiter} waits for {holder}");
         }
-        assert!(graph.wait(3, 4, second, now));
-        assert!(!graph.wait(4, 3, second, now), "the rejected wait was not recorded");
-        assert!(graph.wait(3, 2, second, now));
-        assert!(!graph.wait(2, 3, Duration::ZERO, now));
-        assert!(!graph.wait(3, 2, second, now), "the wait of 2 has ended");
-        assert!(!graph.wait(2, 1, second, now + second), "all waits have expired");
+        assert!(graph.record_wait(3, 4, second, now));
+        assert!(!graph.record_wait(4, 3, second, now), "the rejected wait was not recorded");
+        assert!(graph.record_wait(3, 2, second, now));
+        assert!(!graph.record_wait(2, 3, Duration::ZERO, now));
+        assert!(!graph.record_wait(3, 2, second, now), "the wait of 2 has ended");
+        assert!(!graph.record_wait(2, 1, second, now + second), "all waits have expired");
     }
 }

@@ -8,20 +8,20 @@ use std::net::IpAddr;
 
 /// The environment variable that lists additional host names under which the status pages may be requested
 /// (in the HTTP `Host` header). Names are separated by commas, and `*` allows all names.
-pub const VARIABLE: &str = "TINYKV_ALLOWED_HOSTS";
+pub const ALLOWED_HOSTS_VARIABLE: &str = "TINYKV_ALLOWED_HOSTS";
 /// Suffixes that cannot be registered in the public DNS.
 const PRIVATE_SUFFIXES: [&str; 5] = [".localhost", ".local", ".internal", ".svc", ".home.arpa"];
 
 /// The hosts that a request for a status page may name: IP addresses, private DNS names, the server's own
-/// names, and the names listed in [`VARIABLE`].
+/// names, and the names listed in [`ALLOWED_HOSTS_VARIABLE`].
 #[derive(Clone, Debug)]
 pub struct AllowedHosts(Vec<String>);
 
 impl AllowedHosts {
     /// Returns the allowed hosts for a server that listens on or advertises `addresses`.
     pub fn new(addresses: &[&str]) -> AllowedHosts {
-        let listed = std::env::var(VARIABLE).unwrap_or_default();
-        AllowedHosts(addresses.iter().copied().chain(listed.split(',')).map(name_of).collect())
+        let listed = std::env::var(ALLOWED_HOSTS_VARIABLE).unwrap_or_default();
+        AllowedHosts(addresses.iter().copied().chain(listed.split(',')).map(normalize_host).collect())
     }
 
     /// Checks that the host of a request, with or without a port, is allowed. A request without a host is
@@ -30,7 +30,7 @@ impl AllowedHosts {
     /// # Errors
     /// The host is not allowed. The error is the text of the HTTP response.
     pub fn check(&self, host: Option<&str>) -> Result<(), String> {
-        let Some(name) = host.map(name_of) else { return Ok(()) };
+        let Some(name) = host.map(normalize_host) else { return Ok(()) };
         let is_private = !name.contains('.') || PRIVATE_SUFFIXES.iter().any(|suffix| name.ends_with(suffix));
         if is_private || name.parse::<IpAddr>().is_ok() || self.0.iter().any(|own| *own == name || own == "*")
         {
@@ -38,13 +38,14 @@ impl AllowedHosts {
         }
         Err(format!(
             "this page is not served under the name {name:.100}, which is not an allowed host name: use the \
-             server's IP address, or add the name to the server's environment variable {VARIABLE}\n"
+             server's IP address, or add the name to the server's environment variable \
+             {ALLOWED_HOSTS_VARIABLE}\n"
         ))
     }
 }
 
 /// Returns a host in lower case, without its port, brackets and final dot.
-fn name_of(host: &str) -> String {
+fn normalize_host(host: &str) -> String {
     let host = host.trim();
     let name = match host.strip_prefix('[') {
         Some(rest) => rest.split(']').next(),
@@ -52,6 +53,9 @@ fn name_of(host: &str) -> String {
     };
     name.unwrap_or_default().trim_end_matches('.').to_ascii_lowercase()
 }
+
+#[doc(hidden)]
+pub use self::ALLOWED_HOSTS_VARIABLE as VARIABLE;
 
 #[cfg(test)]
 mod tests {
@@ -65,7 +69,7 @@ mod tests {
         }
         for host in ["other.example", "127.0.0.1.example.org:2379", "localhost.example.", "x.pd.example.org"]
         {
-            assert!(hosts.check(Some(host)).unwrap_err().contains(VARIABLE), "{host}");
+            assert!(hosts.check(Some(host)).unwrap_err().contains(ALLOWED_HOSTS_VARIABLE), "{host}");
         }
     }
 }

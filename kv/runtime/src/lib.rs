@@ -17,6 +17,7 @@
 
 pub mod address;
 pub mod advice;
+mod compat;
 pub mod connections;
 pub mod deadlocks;
 pub mod descriptors;

@@ -39,7 +39,7 @@ pub fn document(title: impl Render, body: Markup) -> String {
 
 /// The severity of a condition that a status page shows, which decides its colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Tone {
+pub enum Severity {
     /// Nothing is wrong.
     Good,
     /// Something needs attention.
@@ -48,21 +48,21 @@ pub enum Tone {
     Bad,
 }
 
-impl Tone {
+impl Severity {
     /// Returns the CSS class that gives this severity its colour.
     pub fn class(self) -> &'static str {
         match self {
-            Tone::Good => "good",
-            Tone::Warn => "warn",
-            Tone::Bad => "bad",
+            Severity::Good => "good",
+            Severity::Warn => "warn",
+            Severity::Bad => "bad",
         }
     }
 }
 
 /// Renders the box at the top of a page, which says whether anything is wrong.
-pub fn summary(tone: Tone, headline: &str, details: &[String]) -> Markup {
+pub fn summary(severity: Severity, headline: &str, details: &[String]) -> Markup {
     html! {
-        section.summary.(tone.class()) {
+        section.summary.(severity.class()) {
             h2 { (headline) }
             @for detail in details { div { (detail) } }
         }
@@ -71,7 +71,7 @@ pub fn summary(tone: Tone, headline: &str, details: &[String]) -> Markup {
 
 /// Renders headline figures as tiles, one for each pair of a caption and a value.
 pub fn tiles(tiles: &[(&str, String)]) -> Markup {
-    html! { section.tiles { @for (caption, figure) in tiles { div { b { (figure) } span { (caption) } } } } }
+    html! { section.tiles { @for (caption, value) in tiles { div { b { (value) } span { (caption) } } } } }
 }
 
 /// Renders a heading and a table. `head` holds the header cells.
@@ -81,7 +81,7 @@ pub fn table(title: &str, head: Markup, rows: Markup) -> Markup {
 
 /// Renders the last row of a table of regions, which says that `count` more regions are not shown. The row
 /// spans `columns` columns. Renders nothing if `count` is 0.
-pub fn more_regions(count: usize, columns: usize) -> Markup {
+pub fn omitted_regions_row(count: usize, columns: usize) -> Markup {
     let text = html! { "and " (count) " more: " code { "tinykv-ctl region list" } };
     html! { @if count > 0 { tr { td.none colspan=(columns) { (text) } } } }
 }
@@ -120,9 +120,9 @@ pub fn key_bound(key: &[u8], unbounded: &str) -> Markup {
 pub fn size(bytes: u64) -> String {
     match bytes {
         0 => "–".to_owned(),
-        1..1_000_000 => format!("{} kB", grouped(bytes.div_ceil(1000))),
-        1_000_000..10_000_000_000 => format!("{} MB", grouped(bytes / 1_000_000)),
-        _ => format!("{} GB", grouped(bytes / 1_000_000_000)),
+        1..1_000_000 => format!("{} kB", group_digits(bytes.div_ceil(1000))),
+        1_000_000..10_000_000_000 => format!("{} MB", group_digits(bytes / 1_000_000)),
+        _ => format!("{} GB", group_digits(bytes / 1_000_000_000)),
     }
 }
 
@@ -143,17 +143,20 @@ pub fn age_ms(ms: u64) -> String {
 }
 
 /// Formats a number with its digits in groups of three.
-pub fn grouped(number: u64) -> String {
+pub fn group_digits(number: u64) -> String {
     let digits = number.to_string();
-    let mut grouped = String::new();
-    for (place, digit) in digits.chars().enumerate() {
-        if place > 0 && (digits.len() - place).is_multiple_of(3) {
-            grouped.push('\u{202f}');
+    let mut text = String::new();
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
+            text.push('\u{202f}');
         }
-        grouped.push(digit);
+        text.push(digit);
     }
-    grouped
+    text
 }
+
+#[doc(hidden)]
+pub use self::{Severity as Tone, group_digits as grouped, omitted_regions_row as more_regions};
 
 #[cfg(test)]
 mod tests {
@@ -161,9 +164,9 @@ mod tests {
 
     #[test]
     fn digits_come_in_groups() {
-        assert_eq!(grouped(0), "0");
-        assert_eq!(grouped(999), "999");
-        assert_eq!(grouped(1_234_567), "1\u{202f}234\u{202f}567");
+        assert_eq!(group_digits(0), "0");
+        assert_eq!(group_digits(999), "999");
+        assert_eq!(group_digits(1_234_567), "1\u{202f}234\u{202f}567");
     }
 
     #[test]

@@ -33,8 +33,8 @@ pub fn init_log(level: LevelFilter) {
 }
 
 /// Prints a line to standard output. Ignores errors, so that a closed pipe does not stop the server.
-pub fn say(what: &str) {
-    let _ = writeln!(io::stdout(), "{what}");
+pub fn print_line(line: &str) {
+    let _ = writeln!(io::stdout(), "{line}");
 }
 
 /// The environment variable that makes a server shut down when its standard input closes, if it is `1`.
@@ -69,21 +69,21 @@ impl Signals {
     }
 
     /// Waits for SIGINT or SIGTERM.
-    pub async fn stop(&mut self) {
+    pub async fn recv(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}
             _ = self.terminate.recv() => {}
         }
     }
 
-    /// Waits for the shutdown `closing` to finish. A second signal aborts the wait.
+    /// Waits for the shutdown `shutdown` to finish. A second signal aborts the wait.
     ///
     /// # Errors
-    /// `closing` fails, or a second signal arrives.
-    pub async fn close(&mut self, closing: impl Future<Output = Result<()>>) -> Result<()> {
+    /// `shutdown` fails, or a second signal arrives.
+    pub async fn wait_for_shutdown(&mut self, shutdown: impl Future<Output = Result<()>>) -> Result<()> {
         tokio::select! {
-            closed = closing => closed,
-            () = self.stop() => bail!(
+            outcome = shutdown => outcome,
+            () = self.recv() => bail!(
                 "exiting on a second stop signal: the next start will recover any unfinished writes"
             ),
         }
@@ -103,7 +103,7 @@ pub fn limit_shutdown(grace: Duration) -> io::Result<()> {
     };
     let limit = grace.saturating_add(CLOSE_TIMEOUT);
     let enforce = move || {
-        runtime.block_on(signals.stop());
+        runtime.block_on(signals.recv());
         thread::sleep(limit);
         // The log may be on the disk that hangs.
         drop(thread::Builder::new().spawn(move || {
@@ -151,20 +151,20 @@ pub fn exit_server(program: &str, outcome: anyhow::Result<()>) -> ExitCode {
         _ => cause.is::<Permanent>(),
     };
     let status = if outcome.as_ref().is_err_and(|error| error.chain().any(is_permanent)) { 2 } else { 1 };
-    end(program, outcome, status)
+    exit_with(program, outcome, status)
 }
 
 /// Returns exit status 0 for a successful `outcome`. Otherwise, prints the error and returns `status`. The
 /// error has no backtrace even with `RUST_BACKTRACE`, since an administrator needs the cause and not its
 /// source location.
-pub fn end(program: &str, outcome: anyhow::Result<()>, status: u8) -> ExitCode {
+pub fn exit_with(program: &str, outcome: anyhow::Result<()>, status: u8) -> ExitCode {
     let Err(error) = outcome else { return ExitCode::SUCCESS };
-    eprintln!("{program}: {}", reason(&error));
+    eprintln!("{program}: {}", format_error_chain(&error));
     ExitCode::from(status)
 }
 
 /// Formats an error with its causes, and skips any cause whose text is already included.
-fn reason(error: &anyhow::Error) -> String {
+fn format_error_chain(error: &anyhow::Error) -> String {
     let mut reason = error.to_string();
     for cause in error.chain().skip(1).map(ToString::to_string) {
         if !reason.contains(&cause) {
@@ -174,24 +174,27 @@ fn reason(error: &anyhow::Error) -> String {
     reason
 }
 
+#[doc(hidden)]
+pub use self::{exit_with as end, print_line as say};
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn a_cause_is_told_once() {
+    fn a_cause_is_printed_once() {
         let error = anyhow::anyhow!("no such disk").context("cannot write: no such disk").context("start");
-        assert_eq!(reason(&error), "start: cannot write: no such disk");
+        assert_eq!(format_error_chain(&error), "start: cannot write: no such disk");
     }
 
     #[tokio::test]
-    async fn whoever_is_told_twice_to_stop_waits_for_nothing() {
+    async fn a_second_signal_ends_the_wait_for_a_shutdown() {
         let mut signals = Signals::new().unwrap();
         let ourselves = rustix::process::getpid();
         rustix::process::kill_process(ourselves, rustix::process::Signal::TERM).unwrap();
-        signals.stop().await;
+        signals.recv().await;
         rustix::process::kill_process(ourselves, rustix::process::Signal::TERM).unwrap();
-        let told = signals.close(std::future::pending()).await.unwrap_err();
-        assert!(told.to_string().contains("second stop signal"), "{told}");
+        let error = signals.wait_for_shutdown(std::future::pending()).await.unwrap_err();
+        assert!(error.to_string().contains("second stop signal"), "{error}");
     }
 }

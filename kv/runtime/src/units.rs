@@ -38,7 +38,7 @@ const NOT_A_NUMBER: &str = "the value is not a number";
 impl Unit {
     /// Infers an option's unit from its name: for example, bytes for `region_bytes_max` and milliseconds for
     /// `balance-ms`.
-    pub fn of(name: &str) -> Unit {
+    pub fn of_option(name: &str) -> Unit {
         let has = |word| name.split(['_', '-']).any(|part| part == word);
         match () {
             () if has("bytes") && has("second") => Unit::BytesPerSecond,
@@ -54,7 +54,7 @@ impl Unit {
     /// # Errors
     /// Says what is wrong with the value, and what is accepted.
     pub fn parse(self, text: &str) -> Result<u64, String> {
-        self.convert(text.trim()).map_err(|why| format!("{why}; expected {}", self.accepted()))
+        self.convert(text.trim()).map_err(|why| format!("{why}; expected {}", self.describe_syntax()))
     }
 
     /// Returns a parser for a command-line flag whose value must lie in `range`.
@@ -62,14 +62,14 @@ impl Unit {
         move |text| match self.parse(text)? {
             value if range.contains(&value) => Ok(value),
             value if value < *range.start() => {
-                Err(format!("the value must be at least {}", self.show(*range.start())))
+                Err(format!("the value must be at least {}", self.format(*range.start())))
             }
-            _ => Err(format!("the value must be at most {}", self.show(*range.end()))),
+            _ => Err(format!("the value must be at most {}", self.format(*range.end()))),
         }
     }
 
     /// Describes the values that [`Unit::parse`] accepts.
-    pub fn accepted(self) -> &'static str {
+    pub fn describe_syntax(self) -> &'static str {
         match self {
             Unit::Bytes => {
                 "a number of bytes, or a size such as \"96MiB\" (B, KiB, MiB, GiB, TiB, kB, MB, GB, TB)"
@@ -84,7 +84,7 @@ impl Unit {
 
     /// Formats `value` in the largest unit of which it is a whole number, such as `96MiB`. [`Unit::parse`]
     /// reads the result back.
-    pub fn show(self, value: u64) -> String {
+    pub fn format(self, value: u64) -> String {
         let whole = self.suffixes().rev().find(|(_, size)| value > 0 && value.is_multiple_of(*size));
         whole.map_or_else(|| value.to_string(), |(suffix, size)| format!("{}{suffix}", value / size))
     }
@@ -123,7 +123,7 @@ impl Unit {
         loop {
             let (number, after) = rest.split_at(rest.find(|c| !is_numeric(c)).unwrap_or(rest.len()));
             let (suffix, after) = after.split_at(after.find(is_numeric).unwrap_or(after.len()));
-            let (digits, divisor) = decimal(number)?;
+            let (digits, divisor) = parse_decimal(number)?;
             let size = match suffix.trim() {
                 // In some locales, `1.000` is a thousand.
                 "" if number.contains('.') => {
@@ -131,7 +131,7 @@ impl Unit {
                 }
                 "" if previous.is_none() && after.is_empty() => self.base().1,
                 "" | "," | "e" | "E" => return Err(NOT_A_NUMBER.to_owned()),
-                suffix => self.size_of(suffix)?,
+                suffix => self.suffix_multiplier(suffix)?,
             };
             // Only a duration has several terms, in descending units: `1h30m`.
             if previous.is_some_and(|previous| size >= previous || time_suffix(suffix.trim()).is_none()) {
@@ -155,7 +155,7 @@ impl Unit {
 
     /// Returns the size of the unit `suffix` in bytes or milliseconds. Fails if the suffix is unknown,
     /// ambiguous, or of the wrong kind, such as a duration where a size is expected.
-    fn size_of(self, suffix: &str) -> Result<u64, String> {
+    fn suffix_multiplier(self, suffix: &str) -> Result<u64, String> {
         let is_size = matches!(self, Unit::Bytes | Unit::BytesPerSecond);
         // `10m` could be minutes, MB or MiB, and `10Mb` could be megabits.
         let prefix = suffix.strip_suffix('b').filter(|prefix| prefix.starts_with(char::is_uppercase));
@@ -179,7 +179,7 @@ fn is_numeric(c: char) -> bool {
 
 /// Parses a decimal number into an integer and a divisor that is a power of ten. For example, `1.25` becomes
 /// `(125, 100)`.
-fn decimal(number: &str) -> Result<(u128, u64), &'static str> {
+fn parse_decimal(number: &str) -> Result<(u128, u64), &'static str> {
     let number = number.replace('_', "");
     let (whole, fraction) = number.split_once('.').unwrap_or((&number, ""));
     if whole.len() + fraction.len() == 0 || fraction.contains('.') {
@@ -234,7 +234,7 @@ mod tests {
             (Ticks, "10", 10),
         ] {
             assert_eq!(unit.parse(text), Ok(expected), "{text}");
-            assert_eq!(unit.parse(&unit.show(expected)), Ok(expected), "{text}");
+            assert_eq!(unit.parse(&unit.format(expected)), Ok(expected), "{text}");
         }
     }
 
@@ -267,7 +267,7 @@ mod tests {
             (Count, "1.000", "not a whole number"),
         ] {
             let error = unit.parse(text).unwrap_err();
-            assert!(error.contains(expected) && error.ends_with(unit.accepted()), "{text}: {error}");
+            assert!(error.contains(expected) && error.ends_with(unit.describe_syntax()), "{text}: {error}");
         }
     }
 
@@ -275,7 +275,7 @@ mod tests {
     fn a_name_declares_its_unit() {
         let names =
             ["region_bytes_max", "x_bytes_per_second", "reconnect_ms_max", "balance-ms", "gc_ticks", "items"];
-        assert_eq!(names.map(Unit::of), [Bytes, BytesPerSecond, Millis, Millis, Ticks, Count]);
+        assert_eq!(names.map(Unit::of_option), [Bytes, BytesPerSecond, Millis, Millis, Ticks, Count]);
     }
 
     #[test]

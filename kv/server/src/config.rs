@@ -232,7 +232,8 @@ impl ServerConfig {
         let status = status.map(|addr| ("status_addr", addr, address::check_listen(addr)));
         let schedulers =
             Some(self.scheduler.as_str()).filter(is_set).into_iter().flat_map(|all| all.split(','));
-        let schedulers = schedulers.map(str::trim).map(|addr| ("scheduler", addr, address::check_call(addr)));
+        let schedulers =
+            schedulers.map(str::trim).map(|addr| ("scheduler", addr, address::check_connect(addr)));
         let others = status.chain(schedulers).filter_map(|(name, addr, checked)| {
             checked.err().map(|why| format!("invalid {name} {addr:?}: {why}"))
         });

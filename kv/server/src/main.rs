@@ -140,15 +140,15 @@ async fn run(config: Config, security: Security) -> Result<()> {
     // Handle signals during start-up too, which waits for the other stores of a new cluster.
     let mut running = tokio::select! {
         started = server::server::start_with(config, security) => started?,
-        () = signals.stop() => return Ok(()),
+        () = signals.recv() => return Ok(()),
     };
     stop_on_panic();
-    program::say(&format!("store listens on {}", running.addr));
+    program::print_line(&format!("store listens on {}", running.addr));
     if let Some(addr) = running.status_addr {
-        program::say(&format!("status page at {scheme}://{addr}/"));
+        program::print_line(&format!("status page at {scheme}://{addr}/"));
     }
     tokio::select! {
-        () = signals.stop() => signals.close(running.stop()).await,
+        () = signals.recv() => signals.wait_for_shutdown(running.stop()).await,
         failed = running.failed() => failed,
     }
 }

@@ -24,7 +24,7 @@ use rpc::controlpb::maintenance_server::MaintenanceServer;
 use rpc::recoverypb::store_recovery_server::StoreRecoveryServer;
 use rpc::served::tikv_server::TikvServer;
 use runtime::address;
-use runtime::connections::Seats;
+use runtime::connections::ConnectionLimit;
 use runtime::hosts::AllowedHosts;
 use runtime::program::permanent;
 use runtime::tls::Security;
@@ -116,7 +116,7 @@ pub async fn start_with(config: Config, security: Security) -> Result<Running> {
     let ((stop, stopping), (close, closing)) = (stopping::channel(), stopping::channel());
     tokio::spawn(monitor_certificates(security.clone(), closing.clone()));
     let status_addr = serve_status(&config, &security, &board, &metrics, closing.clone()).await?;
-    let status = status_addr.map(|addr| address::told(addr, &store)).unwrap_or_default();
+    let status = status_addr.map(|addr| address::advertised(addr, &store)).unwrap_or_default();
     let addresses = Addresses { store, status };
     let watchdog = board.stall.start_watchdog()?;
     let parts = Parts { config, security, board: board.clone(), metrics, _watchdog: watchdog };
@@ -178,8 +178,10 @@ async fn serve_status(
         started: Instant::now(),
         disk: Arc::new(disk),
     };
-    let listener =
-        status::Listener { addr, incoming: security.incoming(listener, Seats::new(STATUS_CONNECTIONS_MAX)) };
+    let listener = status::Listener {
+        addr,
+        incoming: security.incoming(listener, ConnectionLimit::new(STATUS_CONNECTIONS_MAX)),
+    };
     let pages = {
         let server = &config.server;
         let advertised = server.advertise_addr.as_deref().unwrap_or_default();
@@ -349,7 +351,7 @@ impl Parts {
     ) -> impl Future<Output = Result<(), tonic::transport::Error>> + Send + 'static {
         let seats = Shares::of_this_process(self.config.server.connections_max).connections;
         log::info!("accepting up to {seats} connections");
-        let incoming = self.security.incoming(listener, Seats::new(seats));
+        let incoming = self.security.incoming(listener, ConnectionLimit::new(seats));
         router.serve_with_incoming_shutdown(incoming, async move { ended.wait().await })
     }
 }

@@ -123,7 +123,7 @@ const BANK: Bank = Bank { accounts: 50, balance: 100 };
 async fn killed_stores_neither_make_nor_lose_money() {
     let mut fight = Fight::start(|_, draws| encode_key(&Bank::key(draws.below(BANK.accounts))).into()).await;
     let mut client = fight.client().await;
-    BANK.open(&mut client).await.unwrap();
+    BANK.create_accounts(&mut client).await.unwrap();
     let mut tellers = Vec::new();
     for id in 0..CLIENTS {
         tellers.push(tokio::spawn(move_money(id, fight.client().await, fight.shared.clone())));

@@ -29,12 +29,12 @@ impl Bank {
     ///
     /// # Errors
     /// A transaction fails; see [`kv::client::Error`]. The other methods fail in the same way.
-    pub async fn open(&self, client: &mut Client) -> Result<()> {
-        const AT_ONCE: usize = 4096;
+    pub async fn create_accounts(&self, client: &mut Client) -> Result<()> {
+        const ACCOUNTS_PER_TXN: usize = 4096;
         let accounts: Vec<u64> = (0..self.accounts).collect();
-        for some in accounts.chunks(AT_ONCE) {
+        for batch in accounts.chunks(ACCOUNTS_PER_TXN) {
             let mut txn = Transaction::begin(client).await?;
-            for account in some {
+            for account in batch {
                 txn.put(Bank::key(*account), self.balance.to_string());
             }
             txn.commit().await?.tidy(client).await;
@@ -53,10 +53,10 @@ impl Bank {
         let mut txn = Transaction::begin(client).await?;
         let (from, to) = (Bank::key(from), Bank::key(to));
         let mut found = txn.get_all(&[from.clone(), to.clone()]).await?.into_iter().map(balance);
-        let (has, gets) = (found.next().unwrap_or(0), found.next().unwrap_or(0));
-        let amount = if from == to { 0 } else { amount.min(has) };
-        txn.put(from, (has - amount).to_string());
-        txn.put(to, (gets + amount).to_string());
+        let (from_balance, to_balance) = (found.next().unwrap_or(0), found.next().unwrap_or(0));
+        let amount = if from == to { 0 } else { amount.min(from_balance) };
+        txn.put(from, (from_balance - amount).to_string());
+        txn.put(to, (to_balance + amount).to_string());
         if let Some((key, value)) = receipt {
             txn.put(key, value);
         }

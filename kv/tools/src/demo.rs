@@ -42,7 +42,7 @@ struct Flags {
 /// Runs the program with the arguments of this process.
 #[tokio::main]
 pub async fn main() -> ExitCode {
-    runtime::program::end("tinykv-demo", run(cli::parse::<Flags>()).await, 1)
+    runtime::program::exit_with("tinykv-demo", run(cli::parse::<Flags>()).await, 1)
 }
 
 async fn run(Flags { once, kills, etcd, part, command }: Flags) -> Result<()> {
@@ -54,7 +54,7 @@ async fn run(Flags { once, kills, etcd, part, command }: Flags) -> Result<()> {
     if !command.is_empty() {
         return demo.run_command(&command, kills).await;
     }
-    demo.show_cluster();
+    demo.print_addresses();
     // A signal must stop the cluster too, so that it does not outlive its directory.
     tokio::select! {
         outcome = demo.run(part) => outcome?,
@@ -63,7 +63,7 @@ async fn run(Flags { once, kills, etcd, part, command }: Flags) -> Result<()> {
     if once {
         return Ok(());
     }
-    demo.say_how_to_play();
+    demo.print_usage_hints();
     signal().await?;
     println!("\nThe cluster has stopped, and its directory is deleted.");
     Ok(())

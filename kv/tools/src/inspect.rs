@@ -25,7 +25,7 @@ use runtime::text::readable;
 /// The marker printed for a Raft log with a missing or corrupt entry.
 const BROKEN: &str = "BROKEN";
 /// The advice printed if any Raft log is broken.
-const WHEN_BROKEN: &str =
+const BROKEN_ADVICE: &str =
     "This store cannot start: it may have lost votes or log entries that it had acknowledged.
   keep this directory   it may hold the only copy of some data
   leave it stopped      the other stores keep serving while they are a majority; do not stop another one
@@ -50,16 +50,16 @@ pub fn inspect(path: &Path, entries: u64) -> Result<String> {
     if regions.is_empty() {
         writeln!(text, "\nno regions")?;
     }
-    let own = states::load_store_ident(&*raft)?.map_or(0, |ident| ident.store_id);
+    let store_id = states::load_store_ident(&*raft)?.map_or(0, |ident| ident.store_id);
     for state in &regions {
-        write_region(&mut text, &*raft, &*kv, state, own, entries)?;
+        write_region(&mut text, &*raft, &*kv, state, store_id, entries)?;
     }
     write_snapshots(&mut text, &path.join(SNAP_DIR))?;
     // Match only at the start of a line, because keys and values may contain the marker.
     if text.lines().any(|line| {
         line.trim_start().strip_prefix("log").is_some_and(|rest| rest.trim_start().starts_with(BROKEN))
     }) {
-        writeln!(text, "\n{WHEN_BROKEN}")?;
+        writeln!(text, "\n{BROKEN_ADVICE}")?;
     }
     Ok(text)
 }
@@ -120,7 +120,7 @@ fn write_region(
     raft: &dyn Read,
     kv: &dyn Read,
     state: &RegionLocalState,
-    own: u64,
+    store_id: u64,
     entries: u64,
 ) -> Result<()> {
     let region = state.region.clone().unwrap_or_default();
@@ -129,12 +129,17 @@ fn write_region(
         text,
         "\nregion {}   {}   epoch {}.{}",
         region.id,
-        range(&region),
+        format_range(&region),
         epoch.version,
         epoch.conf_ver
     )?;
     let peers = region.peers.iter().map(|peer| {
-        format!("{} on store {}{}", peer.id, peer.store_id, if peer.store_id == own { " (here)" } else { "" })
+        format!(
+            "{} on store {}{}",
+            peer.id,
+            peer.store_id,
+            if peer.store_id == store_id { " (here)" } else { "" }
+        )
     });
     writeln!(text, "  peers      {}", peers.collect::<Vec<_>>().join(", "))?;
     writeln!(text, "  state      {:?}", state.state())?;
@@ -189,16 +194,16 @@ fn write_log(
             }
         };
         if last - index < entries {
-            writeln!(shown, "    {index:>8}  term {:<4} {}", entry.term, describe(&entry))?;
+            writeln!(shown, "    {index:>8}  term {:<4} {}", entry.term, describe_entry(&entry))?;
         }
     }
-    writeln!(text, "  log        {first}..={last}: {} entries, {}", last + 1 - first, size(bytes))?;
+    writeln!(text, "  log        {first}..={last}: {} entries, {}", last + 1 - first, format_size(bytes))?;
     text.push_str(&shown);
     Ok(())
 }
 
 /// Describes a log entry in one line.
-fn describe(entry: &Entry) -> String {
+fn describe_entry(entry: &Entry) -> String {
     if entry.entry_type() != EntryType::EntryNormal {
         return match ConfChange::decode(&entry.data[..]) {
             Ok(change) => format!("{:?} node {}", change.change_type(), change.node_id),
@@ -209,7 +214,7 @@ fn describe(entry: &Entry) -> String {
         return "empty entry of a new leader".to_owned();
     }
     let Ok(command) = RaftCmdRequest::decode(&entry.data[..]) else {
-        return format!("{} that cannot be decoded as a command", size(entry.data.len() as u64));
+        return format!("{} that cannot be decoded as a command", format_size(entry.data.len() as u64));
     };
     if let Some(admin) = &command.admin_request {
         return match &admin.compact_log {
@@ -225,17 +230,16 @@ fn describe(entry: &Entry) -> String {
 fn describe_request(request: &Request) -> String {
     match request.cmd_type() {
         CmdType::Put => request.put.as_ref().map_or_else(String::new, |put| {
-            format!("put {} {} = {}", family(&put.cf), key(&put.key), key(&put.value))
+            format!("put {} {} = {}", cf_name(&put.cf), key(&put.key), key(&put.value))
         }),
-        CmdType::Delete => request
-            .delete
-            .as_ref()
-            .map_or_else(String::new, |delete| format!("delete {} {}", family(&delete.cf), key(&delete.key))),
+        CmdType::Delete => request.delete.as_ref().map_or_else(String::new, |delete| {
+            format!("delete {} {}", cf_name(&delete.cf), key(&delete.key))
+        }),
         other => format!("{other:?}").to_lowercase(),
     }
 }
 
-fn family(cf: &str) -> &str {
+fn cf_name(cf: &str) -> &str {
     if cf.is_empty() { "default" } else { cf }
 }
 
@@ -248,7 +252,7 @@ fn write_data(text: &mut String, kv: &dyn Read, region: &Region) -> Result<()> {
             count += 1;
             bytes += (key.len() + value.len()) as u64;
         }
-        parts.push(format!("{} {count} keys ({})", cf.name(), size(bytes)));
+        parts.push(format!("{} {count} keys ({})", cf.name(), format_size(bytes)));
     }
     writeln!(text, "  data       {}", parts.join(", "))?;
     Ok(())
@@ -263,12 +267,12 @@ fn write_snapshots(text: &mut String, path: &Path) -> Result<()> {
     }
     for file in files {
         let bytes = file.metadata().map_or(0, |meta| meta.len());
-        writeln!(text, "snapshots  {} ({})", file.file_name().to_string_lossy(), size(bytes))?;
+        writeln!(text, "snapshots  {} ({})", file.file_name().to_string_lossy(), format_size(bytes))?;
     }
     Ok(())
 }
 
-fn range(region: &Region) -> String {
+fn format_range(region: &Region) -> String {
     let end = if region.end_key.is_empty() { "end".to_owned() } else { key(&region.end_key).to_string() };
     let start =
         if region.start_key.is_empty() { "start".to_owned() } else { key(&region.start_key).to_string() };
@@ -277,18 +281,18 @@ fn range(region: &Region) -> String {
 
 /// Formats a key or value as quoted text, truncated to 48 characters.
 pub(crate) fn key(bytes: &[u8]) -> impl fmt::Display {
-    const SHOWN: usize = 48;
+    const SHOWN_BYTES: usize = 48;
     // A UTF-8 character has at most four bytes.
-    let first = readable(&bytes[..bytes.len().min(4 * SHOWN)]);
-    let text: String = first.chars().take(SHOWN).collect();
-    match text.len() == first.len() && bytes.len() <= 4 * SHOWN {
+    let first = readable(&bytes[..bytes.len().min(4 * SHOWN_BYTES)]);
+    let text: String = first.chars().take(SHOWN_BYTES).collect();
+    match text.len() == first.len() && bytes.len() <= 4 * SHOWN_BYTES {
         true => format!("\"{text}\""),
         false => format!("\"{text}…\" ({} bytes)", bytes.len()),
     }
 }
 
 /// Formats a size in bytes, KiB, MiB or GiB.
-fn size(bytes: u64) -> String {
+fn format_size(bytes: u64) -> String {
     const UNITS: [(u64, &str); 3] = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
     match UNITS.iter().find(|(unit, _)| bytes >= *unit) {
         Some((unit, name)) => format!("{:.1} {name}", bytes as f64 / *unit as f64),

@@ -19,6 +19,7 @@
 
 pub mod backup;
 pub mod bank;
+mod compat;
 pub mod ctl;
 pub mod demo;
 pub mod inspect;

@@ -39,7 +39,7 @@ impl LocalCluster {
     /// A program cannot be started, or does not begin to serve in time.
     pub fn start(programs: Programs, dir: &Path, count: usize, flags: &[&str]) -> Result<LocalCluster> {
         let ports = free_addresses(2 * count)?;
-        let stores = ports.chunks(2).enumerate().map(|(place, ports)| LocalStore::new(dir, place, ports));
+        let stores = ports.chunks(2).enumerate().map(|(index, ports)| LocalStore::new(dir, index, ports));
         let schedulers = Schedulers::start(&programs.scheduler, dir, count)?;
         let mut cluster = LocalCluster {
             programs,
@@ -49,26 +49,26 @@ impl LocalCluster {
             stores: stores.collect(),
             flags: flags.iter().map(|flag| (*flag).to_owned()).collect(),
         };
-        for place in 0..count {
-            cluster.spawn_store(place)?;
+        for index in 0..count {
+            cluster.spawn_store(index)?;
             // The store has registered once it reports that it is waiting for the first region's other
             // stores.
-            let waiting = format!("{} of ", place + 1);
-            cluster.wait_for_health(place, |health| health.contains(&waiting) || is_serving(health))?;
+            let waiting = format!("{} of ", index + 1);
+            cluster.wait_for_health(index, |health| health.contains(&waiting) || is_serving(health))?;
         }
-        for place in 0..count {
-            cluster.wait_for_health(place, is_serving)?;
+        for index in 0..count {
+            cluster.wait_for_health(index, is_serving)?;
         }
         Ok(cluster)
     }
 
-    /// Returns the cluster's stores. A store's index in this slice is its `place` in other methods.
+    /// Returns the cluster's stores. The other methods take an index into this slice.
     pub fn stores(&self) -> &[LocalStore] {
         &self.stores
     }
 
     /// Returns the index of the store that listens on `addr`.
-    pub fn place_of(&self, addr: &str) -> Option<usize> {
+    pub fn index_of(&self, addr: &str) -> Option<usize> {
         self.stores.iter().position(|store| store.addr.to_string() == addr)
     }
 
@@ -85,58 +85,58 @@ impl LocalCluster {
     /// # Errors
     /// The store cannot be started, or does not begin to serve in time.
     pub fn add_store(&mut self) -> Result<usize> {
-        let (place, ports) = (self.stores.len(), free_addresses(2)?);
-        self.stores.push(LocalStore::new(&self.dir, place, &ports));
-        self.start_store(place)?;
-        Ok(place)
+        let (index, ports) = (self.stores.len(), free_addresses(2)?);
+        self.stores.push(LocalStore::new(&self.dir, index, &ports));
+        self.start_store(index)?;
+        Ok(index)
     }
 
-    /// Starts the store with the index `place`, and returns how long it took until it served.
+    /// Starts the store with this index, and returns how long it took until it served.
     ///
     /// # Errors
     /// The store does not begin to serve in time.
-    pub fn start_store(&mut self, place: usize) -> Result<Duration> {
+    pub fn start_store(&mut self, index: usize) -> Result<Duration> {
         let started = Instant::now();
-        self.spawn_store(place)?;
-        self.wait_for_health(place, is_serving)?;
+        self.spawn_store(index)?;
+        self.wait_for_health(index, is_serving)?;
         Ok(started.elapsed())
     }
 
-    /// Kills the store with the index `place` with SIGKILL.
+    /// Kills the store with this index with SIGKILL.
     ///
     /// # Errors
     /// The store is not running.
-    pub fn kill_store(&mut self, place: usize) -> Result<()> {
-        self.take_process(place).map(drop)
+    pub fn kill_store(&mut self, index: usize) -> Result<()> {
+        self.take_process(index).map(drop)
     }
 
-    /// Sends SIGTERM to the store with the index `place`, and returns its exit status.
+    /// Sends SIGTERM to the store with this index, and returns its exit status.
     ///
     /// # Errors
     /// The store is not running, or does not exit in time.
-    pub fn stop_store(&mut self, place: usize) -> Result<ExitStatus> {
-        let process = self.stores[place].process.as_mut();
-        process.with_context(|| format!("store {} is not running", place + 1))?.terminate()
+    pub fn stop_store(&mut self, index: usize) -> Result<ExitStatus> {
+        let process = self.stores[index].process.as_mut();
+        process.with_context(|| format!("store {} is not running", index + 1))?.terminate()
     }
 
-    /// Returns the exit status of the store with the index `place`, if it was started and has exited by
+    /// Returns the exit status of the store with this index, if it was started and has exited by
     /// itself.
     ///
     /// # Errors
     /// The process's status cannot be queried.
-    pub fn end_of_store(&mut self, place: usize) -> Result<Option<ExitStatus>> {
-        let process = self.stores[place].process.as_mut();
+    pub fn store_exit_status(&mut self, index: usize) -> Result<Option<ExitStatus>> {
+        let process = self.stores[index].process.as_mut();
         Ok(process.map(|process| process.child.try_wait()).transpose()?.flatten())
     }
 
-    fn spawn_store(&mut self, place: usize) -> Result<()> {
-        let process = Process::spawn(&mut self.store_command(place), &self.log_of(Some(place)))?;
-        self.stores[place].process = Some(process);
+    fn spawn_store(&mut self, index: usize) -> Result<()> {
+        let process = Process::spawn(&mut self.store_command(index), &self.log_path(Some(index)))?;
+        self.stores[index].process = Some(process);
         Ok(())
     }
 
-    fn store_command(&self, place: usize) -> Command {
-        let store = &self.stores[place];
+    fn store_command(&self, index: usize) -> Command {
+        let store = &self.stores[index];
         let mut command = Command::new(&self.programs.store);
         command.arg("--addr").arg(store.addr.to_string());
         command.arg("--status-addr").arg(store.status_addr.to_string());
@@ -146,17 +146,16 @@ impl LocalCluster {
         command
     }
 
-    fn wait_for_health(&mut self, place: usize, is_enough: impl Fn(&str) -> bool) -> Result<()> {
-        let mut process = self.take_process(place)?;
-        let store = &mut self.stores[place];
-        let health =
-            process.wait_for("the store to serve", |_| store.health().filter(|text| is_enough(text)));
+    fn wait_for_health(&mut self, index: usize, is_ready: impl Fn(&str) -> bool) -> Result<()> {
+        let mut process = self.take_process(index)?;
+        let store = &mut self.stores[index];
+        let health = process.wait_for("the store to serve", |_| store.health().filter(|text| is_ready(text)));
         store.process = Some(process);
         health.map(drop)
     }
 
-    fn take_process(&mut self, place: usize) -> Result<Process> {
-        self.stores[place].process.take().with_context(|| format!("store {} is not running", place + 1))
+    fn take_process(&mut self, index: usize) -> Result<Process> {
+        self.stores[index].process.take().with_context(|| format!("store {} is not running", index + 1))
     }
 }
 

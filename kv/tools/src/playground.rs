@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use progress::note;
 use proto::metapb::Store;
-use runtime::program::say;
+use runtime::program::print_line;
 use serde_json::json;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -26,7 +26,7 @@ use ports::Ports;
 const REPLICAS: usize = 3;
 /// How long a starting playground waits for its ports to become free, if the previous playground was killed.
 /// The servers of that playground may still be shutting down.
-const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(15);
+const ORPHAN_EXIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Runs a playground, which is a local cluster for experiments, until SIGINT, SIGTERM or SIGHUP.
 ///
@@ -50,8 +50,8 @@ pub async fn run(args: Args, ctl_scheduler: &str, is_json: bool) -> Result<()> {
     let serve = async {
         let known = supervisor::start(&mut cluster).await?;
         match is_json {
-            true => say(&summary_json(&cluster, &known, &directory.path)),
-            false => say(&summary(&cluster, &known, &directory.path, ctl_scheduler)),
+            true => print_line(&summary_json(&cluster, &known, &directory.path)),
+            false => print_line(&summary(&cluster, &known, &directory.path, ctl_scheduler)),
         }
         supervisor::watch(&mut cluster).await
     };
@@ -92,7 +92,7 @@ fn check_config(programs: &Programs, file: &Path) -> Result<Vec<String>> {
 /// Checks that the `planned` ports are free, and picks free ones for those that are still 0. If the previous
 /// playground cluster `was_killed`, retries for a while, because its servers may still be exiting.
 fn free_ports(planned: &Ports, was_killed: bool) -> Result<Ports> {
-    let timeout = if was_killed { LEFTOVER_TIMEOUT } else { Duration::ZERO };
+    let timeout = if was_killed { ORPHAN_EXIT_TIMEOUT } else { Duration::ZERO };
     launcher::retry(timeout, Duration::from_millis(100), || planned.clone().resolve())
 }
 
@@ -131,7 +131,7 @@ fn ignores_hangup() -> bool {
 }
 
 /// Returns the id of `store`, by looking up its address in `known`, the scheduler's list of stores.
-fn id_of(store: &LocalStore, known: &[Store]) -> Option<u64> {
+fn store_id(store: &LocalStore, known: &[Store]) -> Option<u64> {
     known.iter().find(|known| known.address == store.addr.to_string()).map(|known| known.id)
 }
 
@@ -144,7 +144,7 @@ fn summary(cluster: &LocalCluster, known: &[Store], dir: &Path, ctl_scheduler: &
     let mut table = row("server", "id", "address", "status page", "process");
     table += &row("scheduler", "", scheduler, &format!("http://{scheduler}/"), &pid(cluster.scheduler_pid()));
     for store in cluster.stores() {
-        let id = id_of(store, known).map(|id| id.to_string()).unwrap_or_default();
+        let id = store_id(store, known).map(|id| id.to_string()).unwrap_or_default();
         let (name, page) = (format!("store{}", store.number), format!("http://{}/", store.status_addr));
         table += &row(&name, &id, &store.addr.to_string(), &page, &pid(store.pid()));
     }
@@ -165,14 +165,14 @@ fn summary(cluster: &LocalCluster, known: &[Store], dir: &Path, ctl_scheduler: &
 }
 
 fn summary_json(cluster: &LocalCluster, known: &[Store], dir: &Path) -> String {
-    let stores = cluster.stores().iter().enumerate().map(|(place, store)| {
+    let stores = cluster.stores().iter().enumerate().map(|(index, store)| {
         json!({
-            "id": id_of(store, known), "address": store.addr, "status_address": store.status_addr,
-            "pid": store.pid(), "log": cluster.log_of(Some(place)).to_string_lossy(),
+            "id": store_id(store, known), "address": store.addr, "status_address": store.status_addr,
+            "pid": store.pid(), "log": cluster.log_path(Some(index)).to_string_lossy(),
         })
     });
     let scheduler = json!({
-        "address": cluster.scheduler, "pid": cluster.scheduler_pid(), "log": cluster.log_of(None).to_string_lossy(),
+        "address": cluster.scheduler, "pid": cluster.scheduler_pid(), "log": cluster.log_path(None).to_string_lossy(),
     });
     json!({ "dir": dir.to_string_lossy(), "scheduler": scheduler, "stores": stores.collect::<Vec<_>>() })
         .to_string()

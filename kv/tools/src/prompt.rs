@@ -8,7 +8,7 @@ use kv::client::Transaction;
 use runtime::text::{parse, readable};
 
 /// The maximum number of pairs that one scan prints.
-const PAIRS: usize = 100;
+const SCAN_LIMIT: usize = 100;
 
 const HELP: &str = "begin             starts a transaction, which reads a snapshot of this moment
 get KEY           prints the value of a key
@@ -28,10 +28,10 @@ pub async fn run(client: &mut Client, input: &mut impl BufRead, out: &mut impl W
         out,
         "commands: begin, get, put, delete, scan, commit, rollback, quit. Type `help` for details"
     )?;
-    while let Some(line) = read(input, out, "")? {
+    while let Some(line) = read_command(input, out, "")? {
         match line.as_str() {
             "begin" => match Transaction::begin(client).await {
-                Ok(txn) => in_transaction(txn, input, out).await?,
+                Ok(txn) => run_transaction(txn, input, out).await?,
                 Err(error) => writeln!(out, "{error}")?,
             },
             "quit" | "exit" => break,
@@ -43,13 +43,13 @@ pub async fn run(client: &mut Client, input: &mut impl BufRead, out: &mut impl W
     Ok(())
 }
 
-async fn in_transaction(
+async fn run_transaction(
     mut txn: Transaction<'_, Client>,
     input: &mut impl BufRead,
     out: &mut impl Write,
 ) -> Result<()> {
     writeln!(out, "started a transaction at timestamp {}", txn.start_ts())?;
-    while let Some(line) = read(input, out, "txn")? {
+    while let Some(line) = read_command(input, out, "txn")? {
         let words: Vec<&str> = line.split_whitespace().collect();
         let args: Result<Vec<Vec<u8>>> = words.iter().skip(1).map(|word| parse(word)).collect();
         let args = match args {
@@ -69,10 +69,10 @@ async fn in_transaction(
             ("delete", [key]) => txn.delete(key.clone()),
             ("scan", bounds @ ([] | [_] | [_, _])) => {
                 let bound = |at: usize| bounds.get(at).map(Vec::as_slice).unwrap_or_default();
-                match txn.scan(bound(0), bound(1), PAIRS + 1).await {
+                match txn.scan(bound(0), bound(1), SCAN_LIMIT + 1).await {
                     Ok(pairs) => {
-                        let has_more = pairs.len() > PAIRS;
-                        for (key, value) in pairs.into_iter().take(PAIRS) {
+                        let has_more = pairs.len() > SCAN_LIMIT;
+                        for (key, value) in pairs.into_iter().take(SCAN_LIMIT) {
                             writeln!(out, "{}\t{}", readable(&key), readable(&value))?;
                         }
                         if has_more {
@@ -101,7 +101,7 @@ async fn in_transaction(
 }
 
 /// Prints the prompt, and returns the next line, trimmed. Returns `None` at the end of the input.
-fn read(input: &mut impl BufRead, out: &mut impl Write, prompt: &str) -> Result<Option<String>> {
+fn read_command(input: &mut impl BufRead, out: &mut impl Write, prompt: &str) -> Result<Option<String>> {
     write!(out, "{prompt}> ")?;
     out.flush()?;
     let mut line = String::new();

@@ -83,11 +83,11 @@ impl Regions {
     pub async fn split(&mut self, keys: &[Bytes]) -> Result<Vec<Region>, Error> {
         let Some(first) = keys.first() else { return Ok(Vec::new()) };
         let began = Instant::now();
-        let mut whole: Option<Region> = None;
+        let mut parent: Option<Region> = None;
         loop {
             // An earlier attempt may have succeeded even though its response was lost.
-            if let Some(whole) = &whole
-                && let Some(parts) = self.parts(whole, keys).await?
+            if let Some(parent) = &parent
+                && let Some(parts) = self.find_split_result(parent, keys).await?
             {
                 return Ok(parts);
             }
@@ -101,15 +101,19 @@ impl Regions {
                 }
                 Err(failure) => failure,
             };
-            self.wait(began, failure).await?;
-            whole.get_or_insert(info.region);
+            self.back_off(began, failure).await?;
+            parent.get_or_insert(info.region);
         }
     }
 
-    /// Returns the regions that have replaced `whole`, if it has already been split at all `keys`.
-    async fn parts(&mut self, whole: &Region, keys: &[Bytes]) -> Result<Option<Vec<Region>>, Error> {
-        let mut parts = vec![self.pd.region_at(&whole.start_key).await?.region];
-        for key in keys.iter().filter(|key| **key != whole.start_key) {
+    /// Returns the regions that have replaced `parent`, if it has already been split at all `keys`.
+    async fn find_split_result(
+        &mut self,
+        parent: &Region,
+        keys: &[Bytes],
+    ) -> Result<Option<Vec<Region>>, Error> {
+        let mut parts = vec![self.pd.region_at(&parent.start_key).await?.region];
+        for key in keys.iter().filter(|key| **key != parent.start_key) {
             let part = self.pd.region_at(key).await?.region;
             if part.start_key != *key {
                 return Ok(None);
@@ -132,11 +136,11 @@ impl Regions {
             }
             let admin = AdminCommand::TransferLeader { to: peer_on(&info.region, store_id)? };
             // An accepted request does not mean that the transfer has happened, so check again.
-            let asked = self.command(&info, admin).await;
+            let asked = self.send_admin_command(&info, admin).await;
             let failure = asked
                 .err()
                 .unwrap_or_else(|| Failure::Retry("the peer has not become the leader yet".to_owned()));
-            self.wait(began, failure).await?;
+            self.back_off(began, failure).await?;
         }
     }
 
@@ -162,7 +166,7 @@ impl Regions {
         };
         let kind = if is_learner { ConfChangeType::AddLearnerNode } else { ConfChangeType::AddNode };
         let role = i32::from(is_learner);
-        self.change(region_id, kind, peer, |region| region.peers.contains(&Peer { role, ..peer })).await
+        self.change_peer(region_id, kind, peer, |region| region.peers.contains(&Peer { role, ..peer })).await
     }
 
     /// Removes the region's peer on the store `store_id`, which then deletes its data.
@@ -172,10 +176,10 @@ impl Regions {
     pub async fn remove_peer(&mut self, region_id: u64, store_id: u64) -> Result<(), Error> {
         let peer = peer_on(&self.pd.region(region_id).await?.region, store_id)?;
         let is_done = |region: &Region| region.peers.iter().all(|member| member.id != peer.id);
-        self.change(region_id, ConfChangeType::RemoveNode, peer, is_done).await
+        self.change_peer(region_id, ConfChangeType::RemoveNode, peer, is_done).await
     }
 
-    async fn change(
+    async fn change_peer(
         &mut self,
         region_id: u64,
         kind: ConfChangeType,
@@ -189,14 +193,14 @@ impl Regions {
                 return Ok(());
             }
             let admin = AdminCommand::ChangePeer(ChangePeer { change_type: kind, peer });
-            let failure = match self.command(&info, admin).await {
+            let failure = match self.send_admin_command(&info, admin).await {
                 Ok(()) => {
                     self.wait_until_reported(began, region_id, &info.region).await;
                     return Ok(());
                 }
                 Err(failure) => failure,
             };
-            self.wait(began, failure).await?;
+            self.back_off(began, failure).await?;
         }
     }
 
@@ -210,7 +214,7 @@ impl Regions {
         }
     }
 
-    async fn wait(&self, began: Instant, failure: Failure) -> Result<(), Error> {
+    async fn back_off(&self, began: Instant, failure: Failure) -> Result<(), Error> {
         match failure {
             Failure::Refused(why) => return Err(Error::Refused(why)),
             Failure::Retry(why) if began.elapsed() >= self.timeout => {
@@ -222,7 +226,7 @@ impl Regions {
     }
 
     async fn try_split(&mut self, info: &RegionInfo, keys: &[Bytes]) -> Result<Vec<Region>, Failure> {
-        let (leader, channel) = self.leader(info).await?;
+        let (leader, channel) = self.connect_to_leader(info).await?;
         let context = Context {
             region_id: info.region.id,
             region_epoch: info.region.region_epoch,
@@ -241,11 +245,11 @@ impl Regions {
             _ => Failure::Retry(status.message().to_owned()),
         });
         let response = response?.into_inner();
-        check(response.region_error).map(|()| response.regions)
+        check_region_error(response.region_error).map(|()| response.regions)
     }
 
-    async fn command(&mut self, info: &RegionInfo, admin: AdminCommand) -> Result<(), Failure> {
-        let (leader, channel) = self.leader(info).await?;
+    async fn send_admin_command(&mut self, info: &RegionInfo, admin: AdminCommand) -> Result<(), Failure> {
+        let (leader, channel) = self.connect_to_leader(info).await?;
         let header = RaftRequestHeader {
             region_id: info.region.id,
             peer: Some(leader),
@@ -256,10 +260,10 @@ impl Regions {
         let request = command.map_err(|error| Failure::Refused(error.to_string()))?.to_request();
         let response = ControlClient::new(channel).command(request).await;
         let response = response.map_err(|status| Failure::Retry(status.message().to_owned()))?.into_inner();
-        check(response.header.and_then(|header| header.error))
+        check_region_error(response.header.and_then(|header| header.error))
     }
 
-    async fn leader(&mut self, info: &RegionInfo) -> Result<(metapb::Peer, Channel), Failure> {
+    async fn connect_to_leader(&mut self, info: &RegionInfo) -> Result<(metapb::Peer, Channel), Failure> {
         let retry = |why: String| Failure::Retry(why);
         let leader = info.leader.ok_or_else(|| retry(format!("region {} has no leader", info.region.id)))?;
         let store = self.pd.store(leader.store_id).await.map_err(|error| retry(error.to_string()))?;
@@ -280,7 +284,7 @@ fn peer_on(region: &Region, store_id: u64) -> Result<Peer, Error> {
 
 /// Classifies a region error. Errors about the leader, the epoch, overload, a missing region or a stale
 /// command are retried. All others are final.
-fn check(error: Option<errorpb::Error>) -> Result<(), Failure> {
+fn check_region_error(error: Option<errorpb::Error>) -> Result<(), Failure> {
     let Some(error) = error else { return Ok(()) };
     let is_transient = error.not_leader.is_some()
         || error.epoch_not_match.is_some()

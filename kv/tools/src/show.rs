@@ -23,19 +23,22 @@ pub struct Printer<W> {
 
 /// The numbers of peers and leaders on one store.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Share {
+pub struct RegionCounts {
     /// The number of regions with a peer on the store.
     pub regions: usize,
     /// The number of regions that the store leads.
     pub leads: usize,
 }
 
-impl Share {
+impl RegionCounts {
     /// Counts the peers and leaders that the store `id` has among `regions`.
-    pub fn of(id: u64, regions: &[RegionInfo]) -> Share {
+    pub fn of(id: u64, regions: &[RegionInfo]) -> RegionCounts {
         let has = |info: &&RegionInfo| info.region.peers.iter().any(|peer| peer.store_id == id);
         let leads = |info: &&RegionInfo| info.leader.is_some_and(|leader| leader.store_id == id);
-        Share { regions: regions.iter().filter(has).count(), leads: regions.iter().filter(leads).count() }
+        RegionCounts {
+            regions: regions.iter().filter(has).count(),
+            leads: regions.iter().filter(leads).count(),
+        }
     }
 }
 
@@ -81,28 +84,28 @@ impl<W: Write> Printer<W> {
         self.print(what.to_owned(), json!({ "done": what }))
     }
 
-    /// Prints a store and its state. `share` holds the numbers of peers and leaders on the store, which are
+    /// Prints a store and its state. `counts` holds the numbers of peers and leaders on the store, which are
     /// printed too. `now_ms` is the scheduler's current time. The store is shown as down if its last
     /// heartbeat is too old at that time.
     ///
     /// # Errors
     /// As [`Printer::value`].
-    pub fn store(&mut self, store: &Store, now_ms: u64, share: Share) -> Result<()> {
+    pub fn store(&mut self, store: &Store, now_ms: u64, counts: RegionCounts) -> Result<()> {
         let heard_ms = u64::try_from(store.last_heartbeat / 1_000_000).unwrap_or_default();
         let silent_ms = now_ms.saturating_sub(heard_ms);
         let health = StoreHealth {
             condition: if silent_ms < DOWN_AFTER_MS { "up" } else { "down" }.to_owned(),
             silent_ms,
-            regions: share.regions as u64,
-            leaders: share.leads as u64,
+            regions: counts.regions as u64,
+            leaders: counts.leads as u64,
             ..StoreHealth::default()
         };
-        self.assessed_store(store, &health)
+        self.store_with_health(store, &health)
     }
 
     /// Prints a store with its `health` as the scheduler reports it, such as whether it is down or short of
     /// disk space.
-    pub(crate) fn assessed_store(&mut self, store: &Store, health: &StoreHealth) -> Result<()> {
+    pub(crate) fn store_with_health(&mut self, store: &Store, health: &StoreHealth) -> Result<()> {
         let Store { id, address, status_address, .. } = store;
         let StoreHealth { condition, silent_ms, regions, leaders, .. } = health;
         // `state` stays `up` for a running store that is short of space, as in earlier releases.
@@ -159,7 +162,11 @@ impl<W: Write> Printer<W> {
 
     /// Prints a region with its peers, and with the problems that the scheduler reports for it. `health` is
     /// `None` if the region is healthy.
-    pub(crate) fn assessed_region(&mut self, info: &RegionInfo, health: Option<&RegionHealth>) -> Result<()> {
+    pub(crate) fn region_with_health(
+        &mut self,
+        info: &RegionInfo,
+        health: Option<&RegionHealth>,
+    ) -> Result<()> {
         let (lines, mut object) = describe_region(info, health);
         object["state"] = health.map_or("healthy", |health| &health.state).into();
         object["faults"] = health.map_or(json!([]), faults_json);
@@ -222,6 +229,9 @@ pub(crate) fn faults_json(region: &RegionHealth) -> Value {
         .collect()
 }
 
+#[doc(hidden)]
+pub use self::RegionCounts as Share;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -259,10 +269,10 @@ mod tests {
     fn a_silent_store_is_not_called_up() {
         let store =
             Store { id: 3, address: "a:1".to_owned(), last_heartbeat: 5_000_000_000, ..Store::default() };
-        let share = Share { regions: 7, leads: 2 };
-        let line = printed(false, |printer| printer.store(&store, 25_000, share));
+        let counts = RegionCounts { regions: 7, leads: 2 };
+        let line = printed(false, |printer| printer.store(&store, 25_000, counts));
         assert_eq!(line, "store 3   a:1   down, heard 20 s ago   7 regions, leads 2   status page none\n");
-        let object = printed(true, |printer| printer.store(&store, 25_000, share));
+        let object = printed(true, |printer| printer.store(&store, 25_000, counts));
         assert!(object.contains("\"silent_seconds\":20.0"), "{object}");
     }
 }

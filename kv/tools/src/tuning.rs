@@ -5,7 +5,7 @@ use std::io::Write;
 use anyhow::{Result, anyhow, ensure};
 use client::pd::Pd;
 use rpc::controlpb::Setting;
-use runtime::advice::{Sensible, closest};
+use runtime::advice::{RecommendedRange, closest_name};
 use runtime::units::Unit;
 use scheduler::options::{Options, TUNABLES};
 
@@ -61,21 +61,21 @@ pub(crate) async fn run<W: Write>(pd: &mut Pd, args: Args, printer: &mut Printer
     };
     let name =
         PD_NAMES.iter().find(|(theirs, _)| *theirs == name).map_or(name, |(_, ours)| (*ours).to_owned());
-    let setting = find(&settings, &name)?;
+    let setting = find_setting(&settings, &name)?;
     let Some(value) = value else { return Ok(printer.setting(setting)?) };
     let value = parse(&name, &value)?;
     // The warning comes first, because its hint also helps if the scheduler rejects the value.
-    if let Some(warning) = value.and_then(|value| sensible(&name)?.warning(&name, value)) {
+    if let Some(warning) = value.and_then(|value| recommended_range(&name)?.warning(&name, value)) {
         eprintln!("tinykv-ctl: warning: {warning}");
     }
     Ok(pd.set_option(&name, value).await?)
 }
 
 /// Returns the option `name` among the scheduler's `settings`, or an error that suggests a similar name.
-fn find<'a>(settings: &'a [Setting], name: &str) -> Result<&'a Setting> {
+fn find_setting<'a>(settings: &'a [Setting], name: &str) -> Result<&'a Setting> {
     settings.iter().find(|setting| setting.name == name).ok_or_else(|| {
-        match closest(name, settings.iter().map(|setting| setting.name.as_str())) {
-            Some(meant) => anyhow!("there is no option {name}: did you mean {meant}?"),
+        match closest_name(name, settings.iter().map(|setting| setting.name.as_str())) {
+            Some(suggestion) => anyhow!("there is no option {name}: did you mean {suggestion}?"),
             None => anyhow!(
                 "there is no option {name}: `tinykv-ctl config` lists the scheduler's options, and a store's \
                  options are in its configuration file"
@@ -95,7 +95,7 @@ pub fn parse(name: &str, text: &str) -> Result<Option<u64>> {
         "default" => Ok(None),
         "on" => Ok(Some(1)),
         "off" => Ok(Some(0)),
-        _ => match Unit::of(name).parse(text) {
+        _ => match Unit::of_option(name).parse(text) {
             Ok(value) => Ok(Some(value)),
             Err(_) if is_switch => Err(anyhow!("{name} is {text:?}: expected on, off or default")),
             Err(why) => Err(anyhow!("{name} is {text:?}: {why}")),
@@ -105,8 +105,11 @@ pub fn parse(name: &str, text: &str) -> Result<Option<u64>> {
 
 /// Returns the recommended range of values for the scheduler's option `name`, or `None` if it has none.
 /// `tinykv-ctl` prints a warning when the option is set to a value outside this range.
-pub fn sensible(name: &str) -> Option<Sensible> {
+pub fn recommended_range(name: &str) -> Option<RecommendedRange> {
     let tunable = TUNABLES.iter().find(|tunable| tunable.name == name)?;
     let (default, range) = ((tunable.get)(&Options::default()), tunable.sensible_range()?);
-    Some(Sensible { unit: Unit::of(name), default, range, allows_zero: false })
+    Some(RecommendedRange { unit: Unit::of_option(name), default, range, allows_zero: false })
 }
+
+#[doc(hidden)]
+pub use self::recommended_range as sensible;

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use launcher::usage::resident;
+use launcher::usage::resident_bytes;
 use proto::metapb::{Peer, Region, RegionEpoch, Store};
 use proto::pdpb::{GetMembersRequest, RequestHeader, TsoRequest};
 use rpc::pdpb::pd_client::PdClient;
@@ -30,11 +30,11 @@ const ASKING: Duration = Duration::from_secs(3);
 #[tokio::main]
 async fn main() -> Result<()> {
     println!("Speed of the scheduler's logic, called directly on one core of this machine:");
-    let before = resident(std::process::id());
+    let before = resident_bytes(std::process::id());
     let began = Instant::now();
     let cluster = register(MANY)?;
     println!("  {MANY} regions register in {:.2} s", began.elapsed().as_secs_f64());
-    if let (Ok(before), Ok(after)) = (before, resident(std::process::id())) {
+    if let (Ok(before), Ok(after)) = (before, resident_bytes(std::process::id())) {
         println!("  memory for each region: {} bytes", after.saturating_sub(before) / MANY);
     }
     drop(cluster);

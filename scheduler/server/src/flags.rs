@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 use clap::Parser;
 use runtime::address;
-use runtime::advice::Sensible;
+use runtime::advice::RecommendedRange;
 use runtime::tls::Security;
 use runtime::units::Unit;
 use scheduler::placement;
@@ -24,11 +24,11 @@ pub struct DurationFlag {
     /// The range of durations that the flag accepts, in seconds.
     pub accepted: RangeInclusive<u64>,
     /// The recommended durations for the flag. A value outside them causes a warning.
-    pub sensible: Sensible,
+    pub sensible: RecommendedRange,
 }
 
-const fn seconds(default: u64, range: RangeInclusive<u64>) -> Sensible {
-    Sensible { unit: Unit::Seconds, default, range, allows_zero: false }
+const fn seconds(default: u64, range: RangeInclusive<u64>) -> RecommendedRange {
+    RecommendedRange { unit: Unit::Seconds, default, range, allows_zero: false }
 }
 
 const STORE_DEAD_AFTER: DurationFlag =

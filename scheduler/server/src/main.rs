@@ -38,9 +38,9 @@ async fn run(options: Options, security: Security, rebuild: Option<String>) -> R
     let mut running = server::start_with(options, security, rebuilt).await?;
     let mut signals = Signals::new()?;
     program::limit_shutdown(Duration::ZERO)?;
-    program::say(&format!("scheduler listens on {}", running.addr));
+    program::print_line(&format!("scheduler listens on {}", running.addr));
     tokio::select! {
-        () = signals.stop() => signals.close(running.stop()).await,
+        () = signals.recv() => signals.wait_for_shutdown(running.stop()).await,
         failed = running.failed() => failed,
     }
 }

@@ -34,7 +34,7 @@ pub async fn cluster_id_with(source: &str, security: &Security) -> Result<u64> {
     if let Ok(cluster_id @ 1..) = source.parse() {
         return Ok(cluster_id);
     }
-    if runtime::address::check_call(source).is_err() {
+    if runtime::address::check_connect(source).is_err() {
         let advice = "give the address of a running store, or the cluster's id";
         return Err(permanent(anyhow!("invalid --rebuild {source:?}: {advice}")));
     }

@@ -16,7 +16,7 @@ use rpc::etcdserverpb::cluster_server::ClusterServer;
 use rpc::etcdserverpb::kv_server::KvServer;
 use rpc::pdpb::pd_server::PdServer;
 use rpc::recoverypb::scheduler_recovery_server::SchedulerRecoveryServer;
-use runtime::connections::Seats;
+use runtime::connections::ConnectionLimit;
 use runtime::descriptors;
 use runtime::hosts::AllowedHosts;
 use runtime::program::permanent;
@@ -201,7 +201,7 @@ async fn serve(
         .max_decoding_message_size(REQUEST_BYTES_MAX)
         .accept_compressed(CompressionEncoding::Gzip);
     let connections = descriptors::limit().saturating_sub(OTHER_DESCRIPTORS);
-    let seats = Seats::new(connections.clamp(CONNECTIONS_MIN, CONNECTIONS_MAX));
+    let seats = ConnectionLimit::new(connections.clamp(CONNECTIONS_MIN, CONNECTIONS_MAX));
     let recovery = SchedulerRecoveryServer::new(service.clone());
     let routes = status::routes(service.clone())
         .add_service(health_service)

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};
 
 use proto::pdpb::*;
-use runtime::connections::Seat;
+use runtime::connections::ConnectionSlot;
 use runtime::deadlocks::WaitGraph;
 use runtime::tls::Security;
 use scheduler::Cluster;
@@ -308,7 +308,7 @@ pub(crate) fn rejected(why: impl Display) -> Status {
 
 /// Logs an administrative change, with the address that asked for it.
 pub(crate) fn log_change<T>(request: &Request<T>, change: Arguments<'_>) {
-    let from = request.extensions().get::<Arc<Seat>>().and_then(|seat| seat.ends.remote_addr);
+    let from = request.extensions().get::<Arc<ConnectionSlot>>().and_then(|seat| seat.ends.remote_addr);
     let from = from.map_or("an unknown address".to_owned(), |addr| addr.to_string());
     log::info!("administrative change from {from}: {change}");
 }

@@ -310,7 +310,7 @@ fn totals(cluster: &impl Cluster) -> Result<Totals> {
     let pids = || cluster.pids().into_iter();
     let written = pids().map(usage::written_bytes).sum::<Result<u64>>()?;
     let flushes = disk::flushes(cluster.directory());
-    let processor_time = pids().map(usage::cpu).sum::<Result<Duration>>()?;
+    let processor_time = pids().map(usage::cpu_time).sum::<Result<Duration>>()?;
     let thread_times = pids().map(usage::thread_times).collect::<Result<_>>()?;
     Ok(Totals { processor_time, thread_times, written_bytes: written, flushes })
 }

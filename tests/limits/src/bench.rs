@@ -9,7 +9,7 @@ use client::pd::Pd;
 use client::{Client, Options};
 use kv::codec::encode_key;
 use launcher::SmallDisk;
-use launcher::usage::Growth;
+use launcher::usage::MemoryGrowth;
 use progress::Progress;
 use tempfile::TempDir;
 use tokio::runtime::Handle;
@@ -178,7 +178,7 @@ impl Cluster {
     pub fn ended(&mut self) -> Result<String> {
         let mut ended = Vec::new();
         for place in 0..STORES {
-            if let Some(status) = self.processes.end_of_store(place)? {
+            if let Some(status) = self.processes.store_exit_status(place)? {
                 ended.push(format!("store {} exited with {status}", place + 1));
             }
         }
@@ -214,7 +214,7 @@ impl Cluster {
     }
 
     fn term_in(&self, place: usize, region_id: u64) -> Result<u64> {
-        self.store(place).figure(&format!("tinykv_raft_term{{region=\"{region_id}\"}}"))
+        self.store(place).metric_sum(&format!("tinykv_raft_term{{region=\"{region_id}\"}}"))
     }
 
     /// Opens a connection to the store with the index `place`, for requests without retries.
@@ -232,9 +232,10 @@ impl Cluster {
     /// idle.
     pub async fn level(&self) -> Result<()> {
         self.progress.step("waiting until all stores have caught up");
-        let goal = self.store(self.leader().await?).applied()?;
+        let goal = self.store(self.leader().await?).applied_index_sum()?;
         let began = Instant::now();
-        let is_behind = |place: usize| self.store(place).applied().map_or(true, |applied| applied < goal);
+        let is_behind =
+            |place: usize| self.store(place).applied_index_sum().map_or(true, |applied| applied < goal);
         while (0..STORES).any(is_behind) {
             if began.elapsed() > TIMEOUT {
                 bail!(
@@ -248,14 +249,14 @@ impl Cluster {
     }
 
     /// Starts measuring the memory growth of all stores.
-    pub fn growth(&self) -> Result<Vec<Growth>> {
-        (0..STORES).map(|place| Growth::begin(self.pid(place)?)).collect()
+    pub fn growth(&self) -> Result<Vec<MemoryGrowth>> {
+        (0..STORES).map(|place| MemoryGrowth::start(self.pid(place)?)).collect()
     }
 }
 
 /// Returns the largest memory growth of any store, in MB.
-pub fn most_grown(growth: &[Growth]) -> Result<f64> {
-    let bytes = growth.iter().map(Growth::bytes).collect::<Result<Vec<_>>>()?;
+pub fn most_grown(growth: &[MemoryGrowth]) -> Result<f64> {
+    let bytes = growth.iter().map(MemoryGrowth::bytes).collect::<Result<Vec<_>>>()?;
     Ok(megabytes(bytes.into_iter().max().unwrap_or(0)))
 }
 

@@ -127,7 +127,7 @@ async fn run(flags: Flags) -> Result<bool> {
     let data = flags.data.unwrap_or_else(std::env::temp_dir);
     let data =
         data.canonicalize().with_context(|| format!("cannot open the data directory {}", data.display()))?;
-    let (programs, progress) = (Programs::beside()?, Progress::new("starting", 0));
+    let (programs, progress) = (Programs::beside_current_exe()?, Progress::new("starting", 0));
     let scenarios = if flags.only.is_empty() { Scenario::by_default() } else { flags.only };
     let (mut rows, mut kept) = (Rows::default(), Vec::new());
     for scenario in scenarios {

@@ -21,11 +21,11 @@ use tonic::transport::server::Connected;
 
 use super::credentials::Credentials;
 use super::{Security, explain};
-use crate::connections::{self, Connection, GREETING, Seat, Seats};
+use crate::connections::{self, Connection, ConnectionLimit, ConnectionSlot, HTTP2_PREFACE};
 
 /// The timeout for setting up a TLS connection, counted from the client's first byte. Within it, the client
 /// must complete the handshake and send its first application data.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The minimum interval between a listener's log lines about rejected connections.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// The first byte of every TLS connection: the record type of a handshake (RFC 8446, section 5.1).
@@ -33,19 +33,23 @@ const HANDSHAKE_RECORD: u8 = 22;
 
 impl Security {
     /// Accepts connections on `listener` until the returned stream is dropped. The stream yields a connection
-    /// once it has been admitted under the connection limit `seats`, has passed the handshake if TLS is on,
+    /// once it has been admitted under the connection limit `limit`, has passed the handshake if TLS is on,
     /// and has begun to send data.
-    pub fn incoming(&self, listener: TcpListener, seats: Arc<Seats>) -> ReceiverStream<io::Result<Accepted>> {
+    pub fn incoming(
+        &self,
+        listener: TcpListener,
+        limit: Arc<ConnectionLimit>,
+    ) -> ReceiverStream<io::Result<Accepted>> {
         let (credentials, log) = (self.0.clone(), Arc::new(RejectionLog::default()));
-        connections::incoming_with(listener, seats, move |connection, from| {
-            let (credentials, log, seat) = (credentials.clone(), log.clone(), connection.connect_info());
+        connections::incoming_with(listener, limit, move |connection, from| {
+            let (credentials, log, slot) = (credentials.clone(), log.clone(), connection.connect_info());
             async move {
                 let Some(credentials) = credentials else {
-                    return Some(Accepted { stream: Box::new(connection), seat });
+                    return Some(Accepted { stream: Box::new(connection), slot });
                 };
                 let handshake = handshake(&credentials, connection, |why| log.record(from, why));
-                let stream = timeout(HANDSHAKE_MAX, handshake).await.ok().flatten()?;
-                Some(Accepted { stream, seat })
+                let stream = timeout(HANDSHAKE_TIMEOUT, handshake).await.ok().flatten()?;
+                Some(Accepted { stream, slot })
             }
         })
     }
@@ -58,11 +62,11 @@ async fn handshake(
     mut connection: Connection,
     on_rejected: impl FnOnce(&str),
 ) -> Option<Box<dyn Stream>> {
-    let mut start = [0; GREETING.len()];
+    let mut start = [0; HTTP2_PREFACE.len()];
     connection.peek(&mut start).await.ok()?;
     if start[0] != HANDSHAKE_RECORD {
         on_rejected("the client does not use TLS: give it the CA certificate, a certificate and a key");
-        match start == GREETING {
+        match start == HTTP2_PREFACE {
             true => reject_plain_grpc(&mut connection).await,
             false => reject_plain_http(&mut connection).await,
         };
@@ -75,7 +79,7 @@ async fn handshake(
             has_sent.then(|| Box::new(stream) as Box<dyn Stream>)
         }
         Err((error, mut connection)) => {
-            on_rejected(&explain::to_server(&error));
+            on_rejected(&explain::describe_server_error(&error));
             close(&mut connection).await;
             None
         }
@@ -143,14 +147,14 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 /// An accepted connection that is ready for requests. It is encrypted if TLS is on.
 pub struct Accepted {
     stream: Box<dyn Stream>,
-    seat: Arc<Seat>,
+    slot: Arc<ConnectionSlot>,
 }
 
 impl Connected for Accepted {
-    type ConnectInfo = Arc<Seat>;
+    type ConnectInfo = Arc<ConnectionSlot>;
 
-    fn connect_info(&self) -> Arc<Seat> {
-        self.seat.clone()
+    fn connect_info(&self) -> Arc<ConnectionSlot> {
+        self.slot.clone()
     }
 }
 

@@ -18,13 +18,13 @@ use tower::util::BoxService;
 
 use super::credentials::{Credentials, server_name};
 use super::{Security, explain};
-use crate::connections::GREETING;
+use crate::connections::HTTP2_PREFACE;
 
 /// The default timeout for opening a TCP connection. It applies unless the caller has set a connect timeout
 /// on the endpoint.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-type Connector = BoxService<Uri, TokioIo<Confirmed>, io::Error>;
+type Connector = BoxService<Uri, TokioIo<VerifiedStream>, io::Error>;
 
 impl Security {
     /// Returns the endpoint of the server at `url`, which is `host:port` with an optional scheme. Set its
@@ -81,7 +81,11 @@ fn with_tls(endpoint: Endpoint, credentials: Arc<Credentials>) -> (Endpoint, Con
     (endpoint.connect_timeout(4 * limit), BoxService::new(connector))
 }
 
-async fn open(credentials: Arc<Credentials>, uri: Uri, limit: Duration) -> io::Result<TokioIo<Confirmed>> {
+async fn open(
+    credentials: Arc<Credentials>,
+    uri: Uri,
+    limit: Duration,
+) -> io::Result<TokioIo<VerifiedStream>> {
     let timed_out = |what: &str| io::Error::new(io::ErrorKind::TimedOut, format!("{what} timed out"));
     let name = server_name(uri.host().unwrap_or_default()).map_err(io::Error::other)?;
     let host = name.to_str().into_owned();
@@ -90,10 +94,10 @@ async fn open(credentials: Arc<Credentials>, uri: Uri, limit: Duration) -> io::R
     socket.set_nodelay(true)?;
     let handshake = async {
         let connector = TlsConnector::from(credentials.current().await.client);
-        Confirmed::new(connector.connect(name, socket).await?).await
+        VerifiedStream::new(connector.connect(name, socket).await?).await
     };
     let stream = timeout(2 * limit, handshake).await.map_err(|_| timed_out("the TLS handshake"))?;
-    stream.map(TokioIo::new).map_err(|error| io::Error::other(explain::to_client(&error)))
+    stream.map(TokioIo::new).map_err(|error| io::Error::other(explain::describe_client_error(&error)))
 }
 
 /// A TLS stream whose server has accepted the client's certificate.
@@ -101,7 +105,7 @@ async fn open(credentials: Arc<Credentials>, uri: Uri, limit: Duration) -> io::R
 /// In TLS 1.3, the client's handshake ends before the server has checked that certificate. A rejection would
 /// look like a broken connection, and the outcome of the first request would be unknown. This stream
 /// therefore sends the HTTP/2 preface itself, and waits for the first byte of the server's response.
-struct Confirmed {
+struct VerifiedStream {
     stream: TlsStream<TcpStream>,
     /// The number of bytes that this stream must still discard from the HTTP/2 client's output. The client
     /// begins by writing the HTTP/2 preface, a fixed greeting. This stream has already sent that greeting to
@@ -109,18 +113,18 @@ struct Confirmed {
     preface_left: usize,
 }
 
-impl Confirmed {
-    async fn new(mut stream: TlsStream<TcpStream>) -> io::Result<Confirmed> {
-        let sent = async { stream.write_all(GREETING).await.and(stream.flush().await) }.await;
+impl VerifiedStream {
+    async fn new(mut stream: TlsStream<TcpStream>) -> io::Result<VerifiedStream> {
+        let sent = async { stream.write_all(HTTP2_PREFACE).await.and(stream.flush().await) }.await;
         // If sending has failed, the server's alert is the better explanation.
         if stream.fill_buf().await?.is_empty() {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        sent.map(|()| Confirmed { stream, preface_left: GREETING.len() })
+        sent.map(|()| VerifiedStream { stream, preface_left: HTTP2_PREFACE.len() })
     }
 }
 
-impl AsyncRead for Confirmed {
+impl AsyncRead for VerifiedStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -130,7 +134,7 @@ impl AsyncRead for Confirmed {
     }
 }
 
-impl AsyncWrite for Confirmed {
+impl AsyncWrite for VerifiedStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

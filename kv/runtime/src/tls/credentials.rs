@@ -218,7 +218,11 @@ impl Files {
     /// Checks that the program's own certificate is valid now. `verify` validates it as of a given time.
     fn check(&self, verify: impl Fn(UnixTime) -> Result<(), Error>, role: &Role) -> Result<()> {
         let Err(error) = verify(UnixTime::now()) else { return Ok(()) };
-        let message = format!("the certificate {} {}", self.cert.display(), explain::defect(&error));
+        let message = format!(
+            "the certificate {} {}",
+            self.cert.display(),
+            explain::describe_certificate_error(&error)
+        );
         match (error, role) {
             // A client's CA file only has to contain the CA of the servers.
             (Error::InvalidCertificate(error), Role::Client) if explain::is_untrusted(&error) => Ok(()),

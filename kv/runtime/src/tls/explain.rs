@@ -28,7 +28,7 @@ pub(super) fn is_untrusted(error: &CertificateError) -> bool {
 }
 
 /// Describes why a certificate was rejected. The text continues a sentence whose subject is the certificate.
-pub(super) fn defect(error: &Error) -> String {
+pub(super) fn describe_certificate_error(error: &Error) -> String {
     let Error::InvalidCertificate(error) = error else { return format!("cannot be used: {error}") };
     match error {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
@@ -61,9 +61,11 @@ pub(super) fn defect(error: &Error) -> String {
 }
 
 /// Describes a handshake that failed on the client's side.
-pub(super) fn to_client(error: &io::Error) -> String {
+pub(super) fn describe_client_error(error: &io::Error) -> String {
     let why = match cause(error) {
-        Some(error @ Error::InvalidCertificate(_)) => format!("the server's certificate {}", defect(error)),
+        Some(error @ Error::InvalidCertificate(_)) => {
+            format!("the server's certificate {}", describe_certificate_error(error))
+        }
         Some(Error::AlertReceived(AlertDescription::CertificateExpired)) => {
             "the server rejected this program's certificate as expired: renew it, or check the clocks"
                 .to_owned()
@@ -84,9 +86,11 @@ pub(super) fn to_client(error: &io::Error) -> String {
 }
 
 /// Describes a handshake that failed on the server's side.
-pub(super) fn to_server(error: &io::Error) -> String {
+pub(super) fn describe_server_error(error: &io::Error) -> String {
     match cause(error) {
-        Some(error @ Error::InvalidCertificate(_)) => format!("its certificate {}", defect(error)),
+        Some(error @ Error::InvalidCertificate(_)) => {
+            format!("its certificate {}", describe_certificate_error(error))
+        }
         Some(Error::NoCertificatesPresented) => {
             "it has no certificate: give the client one from the cluster's CA".to_owned()
         }

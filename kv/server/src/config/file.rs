@@ -150,7 +150,7 @@ impl Reader<'_> {
             let mut duration_ms = None;
             let outcome = match (value.get_ref(), self.keys.of(section)) {
                 (_, Some(keys)) if keys.contains(&key) => {
-                    let text = value.get_ref().as_str().filter(|_| Unit::of(key) == Unit::Ticks);
+                    let text = value.get_ref().as_str().filter(|_| Unit::of_option(key) == Unit::Ticks);
                     let text = text.filter(|text| text.contains(char::is_alphabetic));
                     duration_ms = text.and_then(|text| Unit::Millis.parse(text).ok());
                     self.read_entry(section, key, value)
@@ -221,11 +221,12 @@ impl Reader<'_> {
             Ok(_) => Ok(written.to_owned()),
             // An option is numeric if it accepts a number.
             Err(_) if check("1").is_ok() => {
-                let unit = Unit::of(key);
+                let unit = Unit::of_option(key);
                 unit.parse(value.get_ref().as_str().unwrap_or(written)).and_then(|number| {
                     let number = number.to_string();
-                    check(&number)
-                        .map_err(|_| format!("the value is too large; expected {}", unit.accepted()))?;
+                    check(&number).map_err(|_| {
+                        format!("the value is too large; expected {}", unit.describe_syntax())
+                    })?;
                     Ok(number)
                 })
             }

@@ -2,7 +2,7 @@
 //!
 //! The list comes from the derived `Deserialize` implementations, so a new field is included automatically.
 
-use runtime::advice::closest;
+use runtime::advice::closest_name;
 use serde::de::{self, DeserializeOwned, Deserializer, Visitor};
 
 /// The options that TiKV names differently, as pairs of TiKV's name and TinyKV's name.
@@ -36,7 +36,7 @@ impl Keys {
     /// else the list of all sections.
     pub(super) fn suggest_section(&self, name: &str) -> String {
         let names = self.0.iter().map(|(name, _)| *name);
-        match closest(name, names.clone()) {
+        match closest_name(name, names.clone()) {
             Some(section) => format!("did you mean [{section}]?"),
             None => format!("the sections are [{}]", names.collect::<Vec<_>>().join("], [")),
         }
@@ -46,7 +46,7 @@ impl Keys {
     pub(super) fn suggest_key(&self, section: &str, key: &str) -> Option<String> {
         let renamed = TIKV_NAMES.iter().find(|(tikv, _)| *tikv == key.replace('-', "_"));
         let all = self.0.iter().flat_map(|(_, keys)| keys.iter().copied());
-        let meant = closest(renamed.map_or(key, |(_, ours)| ours), all)?;
+        let meant = closest_name(renamed.map_or(key, |(_, ours)| ours), all)?;
         let (home, _) = self.0.iter().find(|(_, keys)| keys.contains(&meant))?;
         Some(match (meant == key, *home == section) {
             (true, _) => format!("it belongs in [{home}]"),

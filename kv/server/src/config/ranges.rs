@@ -3,7 +3,7 @@
 //! The ranges are wide: they catch a forgotten unit or a few extra zeros, and are not tuning advice. Values
 //! that cannot work at all are rejected by [`Config::validate`].
 
-use runtime::advice::Sensible;
+use runtime::advice::RecommendedRange;
 use runtime::units::Unit;
 
 use super::Config;
@@ -87,11 +87,11 @@ impl Config {
     /// Returns the recommended range of the numeric configuration option named `key`, with its unit and
     /// default. A value outside that range causes a warning. Returns `None` if the option has no recommended
     /// range.
-    pub fn sensible(key: &str) -> Option<Sensible> {
+    pub fn sensible(key: &str) -> Option<RecommendedRange> {
         let (_, low, high) = RANGES.iter().find(|(name, ..)| *name == key)?;
-        let (unit, default) = (Unit::of(key), Config::default().number(key)?);
+        let (unit, default) = (Unit::of_option(key), Config::default().number(key)?);
         let range = unit.parse(low).ok()?..=unit.parse(high).ok()?;
-        Some(Sensible { unit, default, range, allows_zero: ZERO_IS_OFF.contains(&key) })
+        Some(RecommendedRange { unit, default, range, allows_zero: ZERO_IS_OFF.contains(&key) })
     }
 
     /// Returns a warning for each option whose value is outside its sensible range.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use runtime::connections::{Busy, Seat};
+use runtime::connections::{ConnectionSlot, RequestGuard};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service, http};
@@ -70,12 +70,12 @@ impl Drop for Request {
 #[derive(Clone)]
 pub(super) struct Counting {
     work: Arc<Work>,
-    seat: Option<Arc<Seat>>,
+    seat: Option<Arc<ConnectionSlot>>,
 }
 
 /// A guard that marks a batch of requests as in flight, and their connection as busy.
 pub(super) struct Open {
-    _busy: Option<Busy>,
+    _busy: Option<RequestGuard>,
     _request: Request,
 }
 
@@ -83,7 +83,7 @@ impl Counting {
     /// Counts a `BatchCommands` message that has just arrived as in flight, and its connection as busy, until
     /// the returned guard is dropped.
     pub(super) fn begin(&self) -> Open {
-        Open { _busy: self.seat.as_ref().map(Seat::begin), _request: self.work.begin() }
+        Open { _busy: self.seat.as_ref().map(ConnectionSlot::begin_request), _request: self.work.begin() }
     }
 }
 
@@ -122,8 +122,8 @@ where
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
-        let seat = request.extensions().get::<Arc<Seat>>().cloned();
-        let busy = seat.as_ref().map(Seat::begin);
+        let seat = request.extensions().get::<Arc<ConnectionSlot>>().cloned();
+        let busy = seat.as_ref().map(ConnectionSlot::begin_request);
         let is_stream = is_stream(&request);
         if is_command_stream(&request) {
             request.extensions_mut().insert(Counting { work: self.work.clone(), seat: seat.clone() });

@@ -67,7 +67,7 @@ impl Detector {
             Detector::Scheduler(pd) => pd.report_wait(waiter, holder, duration).await.unwrap_or(false),
             Detector::Local(graph) => {
                 let mut graph = graph.lock().unwrap_or_else(PoisonError::into_inner);
-                graph.wait(waiter, holder, duration, Instant::now().into_std())
+                graph.record_wait(waiter, holder, duration, Instant::now().into_std())
             }
         }
     }

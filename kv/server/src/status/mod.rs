@@ -29,7 +29,7 @@ use axum::http::{StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
-use runtime::connections::{Connection, Seats};
+use runtime::connections::{Connection, ConnectionLimit};
 use runtime::hosts::AllowedHosts;
 use runtime::tls::Accepted;
 use tokio::net::TcpListener;
@@ -68,7 +68,7 @@ pub struct Seated {
     /// The listening socket.
     pub listener: TcpListener,
     /// The limit on how many connections to the HTTP status server may be open at once.
-    pub seats: Arc<Seats>,
+    pub seats: Arc<ConnectionLimit>,
 }
 
 impl axum::serve::Listener for Seated {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kv::raftstore::context::PeerStatus;
 use maud::{Markup, html};
 use proto::metapb::Store;
-use runtime::page::{self, Tone, age, grouped, key_range, size};
+use runtime::page::{self, Severity, age, group_digits, key_range, size};
 
 use super::board::role_name;
 use super::{SERVING, Status, problems};
@@ -43,11 +43,11 @@ pub fn render(status: &Status) -> String {
 
 fn summary(status: &Status, phase: &str) -> Markup {
     if phase != SERVING {
-        return page::summary(Tone::Warn, "This store is not serving", &[phase.to_owned()]);
+        return page::summary(Severity::Warn, "This store is not serving", &[phase.to_owned()]);
     }
-    let (tones, problems): (Vec<Tone>, Vec<String>) = problems::find(status).into_iter().unzip();
+    let (tones, problems): (Vec<Severity>, Vec<String>) = problems::find(status).into_iter().unzip();
     match tones.into_iter().max() {
-        None => page::summary(Tone::Good, "This store is serving, and sees no problem", &[]),
+        None => page::summary(Severity::Good, "This store is serving, and sees no problem", &[]),
         Some(tone) => page::summary(tone, "This store is running, but sees problems", &problems),
     }
 }
@@ -57,18 +57,18 @@ fn tiles(metrics: &Metrics, peers: &[PeerStatus]) -> Markup {
     let unapplied = peers.iter().map(|peer| peer.raft.commit.saturating_sub(peer.apply_state.applied_index));
     let snapshots = format!("{} / {}", metrics.snapshots_sent.get(), metrics.snapshots_received.get());
     page::tiles(&[
-        ("regions", grouped(peers.len() as u64)),
-        ("leaders", grouped(leaders as u64)),
-        ("entries to apply", grouped(unapplied.sum())),
-        ("requests", grouped(metrics.requests.iter().map(|requests| requests.took.count()).sum())),
-        ("Raft messages out", grouped(metrics.raft_sent.get())),
-        ("Raft messages in", grouped(metrics.raft_received.get())),
-        ("messages dropped", grouped(metrics.raft_dropped.get())),
+        ("regions", group_digits(peers.len() as u64)),
+        ("leaders", group_digits(leaders as u64)),
+        ("entries to apply", group_digits(unapplied.sum())),
+        ("requests", group_digits(metrics.requests.iter().map(|requests| requests.took.count()).sum())),
+        ("Raft messages out", group_digits(metrics.raft_sent.get())),
+        ("Raft messages in", group_digits(metrics.raft_received.get())),
+        ("messages dropped", group_digits(metrics.raft_dropped.get())),
         ("snapshots out / in", snapshots),
-        ("keys found locked", grouped(metrics.txn.locked.get())),
-        ("write conflicts", grouped(metrics.txn.conflicts.get())),
-        ("transactions expired", grouped(metrics.txn.expired.get())),
-        ("lock resolutions", grouped(metrics.txn.resolved.get())),
+        ("keys found locked", group_digits(metrics.txn.locked.get())),
+        ("write conflicts", group_digits(metrics.txn.conflicts.get())),
+        ("transactions expired", group_digits(metrics.txn.expired.get())),
+        ("lock resolutions", group_digits(metrics.txn.resolved.get())),
     ])
 }
 
@@ -95,7 +95,7 @@ fn regions(peers: &[PeerStatus]) -> Markup {
     let rows = html! {
         @for peer in peers.iter().take(REGIONS_SHOWN) { (region(peer)) }
         @if peers.is_empty() { tr { td.none colspan="12" { "This store has no regions." } } }
-        (page::more_regions(peers.len().saturating_sub(REGIONS_SHOWN), 12))
+        (page::omitted_regions_row(peers.len().saturating_sub(REGIONS_SHOWN), 12))
     };
     html! { section { (page::table("Regions", head, rows)) p { (page::EPOCH_LEGEND) } } }
 }
@@ -115,7 +115,7 @@ fn region(peer: &PeerStatus) -> Markup {
             td.n { (raft.term) }
             td.n { (epoch.version) "." (epoch.conf_ver) }
             td.n { (raft.first_index) }
-            @for index in [applied, raft.commit, raft.last.index] { td.n { (grouped(index)) } }
+            @for index in [applied, raft.commit, raft.last.index] { td.n { (group_digits(index)) } }
             td { (log_bar(raft.first_index, applied, raft.commit, raft.last.index)) }
         }
     }
@@ -144,9 +144,9 @@ fn requests(metrics: &Metrics) -> Markup {
         @for requests in &used {
             tr {
                 td { (requests.name) }
-                td.n { (grouped(requests.took.count())) }
-                td.n { (grouped(requests.region_errors.get())) }
-                td.n { (grouped(requests.invalid.get() + requests.errors.get())) }
+                td.n { (group_digits(requests.took.count())) }
+                td.n { (group_digits(requests.region_errors.get())) }
+                td.n { (group_digits(requests.invalid.get() + requests.errors.get())) }
                 @for quantile in [0.5, 0.99] { td.n { (latency(requests.took.quantile(quantile))) } }
             }
         }

@@ -7,7 +7,7 @@ use kv::raftstore::meta::region::check_key_in_region;
 use proto::metapb::Store;
 use rpc::conditions::{RESTORE_MARKER, unfinished_restore};
 use runtime::disk::capacity;
-use runtime::page::{Tone, age, size};
+use runtime::page::{Severity, age, size};
 
 use super::sources::Status;
 
@@ -16,13 +16,13 @@ use super::sources::Status;
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns a sentence for each problem, the worst first, each with its severity.
-pub fn find(status: &Status) -> Vec<(Tone, String)> {
+pub fn find(status: &Status) -> Vec<(Severity, String)> {
     let (board, mut problems) = (&status.board, Vec::new());
-    problems.extend(board.stall.reason().map(|reason| (Tone::Bad, format!("The store is {reason}."))));
+    problems.extend(board.stall.reason().map(|reason| (Severity::Bad, format!("The store is {reason}."))));
     let (peers, leaderless) = (board.peers(), board.leaderless_regions().len());
     if leaderless > 0 {
         problems.push((
-            Tone::Bad,
+            Severity::Bad,
             format!("Regions in which this store knows no leader: {leaderless} of {}.", peers.len()),
         ));
     }
@@ -30,8 +30,10 @@ pub fn find(status: &Status) -> Vec<(Tone, String)> {
     let reserve = board.merges.reserve(status.disk.reserve_bytes);
     if free < reserve {
         let (free, reserve) = (size(free.max(1)), size(reserve));
-        problems
-            .push((Tone::Bad, format!("The disk is full: {free} are free, and the store needs {reserve}.")));
+        problems.push((
+            Severity::Bad,
+            format!("The disk is full: {free} are free, and the store needs {reserve}."),
+        ));
     }
     // A follower may not have applied the end of the restore yet.
     let leads_marker = |peer: &PeerStatus| {
@@ -39,22 +41,23 @@ pub fn find(status: &Status) -> Vec<(Tone, String)> {
             && check_key_in_region(RESTORE_MARKER.as_bytes(), &peer.region).is_ok()
     };
     if board.has_restore_marker() && peers.iter().any(leads_marker) {
-        problems.push((Tone::Warn, unfinished_restore()));
+        problems.push((Severity::Warn, unfinished_restore()));
     }
-    problems
-        .extend(board.security.expiries().iter().filter_map(|expiry| Some((Tone::Warn, expiry.problem()?))));
+    problems.extend(
+        board.security.expiries().iter().filter_map(|expiry| Some((Severity::Warn, expiry.problem()?))),
+    );
     let incomplete = peers.iter().filter(|peer| !peer.down.is_empty()).count();
     if incomplete > 0 {
         problems.push((
-            Tone::Warn,
+            Severity::Warn,
             format!("Regions that this store leads, with a follower that is down: {incomplete}."),
         ));
     }
     match board.heartbeat_age().filter(|time| *time >= HEARTBEAT_TIMEOUT) {
         Some(time) => {
-            problems.push((Tone::Warn, format!("The scheduler has not responded for {}.", age(time))))
+            problems.push((Severity::Warn, format!("The scheduler has not responded for {}.", age(time))))
         }
-        None => problems.extend(silent_stores(&board.stores()).map(|problem| (Tone::Warn, problem))),
+        None => problems.extend(silent_stores(&board.stores()).map(|problem| (Severity::Warn, problem))),
     }
     problems
 }

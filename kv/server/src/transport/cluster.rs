@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use rpc::streams::{CLUSTER_ID, PROTOCOL, PROTOCOL_VERSION};
-use runtime::connections::Seat;
+use runtime::connections::ConnectionSlot;
 use tonic::{Request, Status};
 
 /// The maximum number of rejected connections that are remembered so that each is logged only once. Beyond
@@ -90,7 +90,7 @@ impl ClusterGate {
 
 /// Returns the address from which a stream comes.
 pub(crate) fn sender_of<S>(request: &Request<S>) -> Option<SocketAddr> {
-    let seat = request.extensions().get::<Arc<Seat>>();
+    let seat = request.extensions().get::<Arc<ConnectionSlot>>();
     seat.map_or_else(|| request.remote_addr(), |seat| seat.ends.remote_addr)
 }
 

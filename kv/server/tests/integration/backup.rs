@@ -78,7 +78,7 @@ async fn transfer(mut client: Client, seed: u64, transfers: Arc<AtomicU64>, is_d
 async fn a_backup_during_transfers_splits_gc_and_failures_restores_the_exact_sum() {
     let mut source = Cluster::start(3, "version_life_ms = 2000").await;
     let client = &mut source.client;
-    poll("the accounts", async || BANK.open(client).await.ok()).await;
+    poll("the accounts", async || BANK.create_accounts(client).await.ok()).await;
     source.split(&encode_key(&Bank::key(1000))).await;
     let (transfers, is_done) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
     let start =
@@ -222,7 +222,7 @@ async fn the_hold_is_renewed_while_the_backup_runs_and_a_late_resume_is_rejected
     let mut source = Cluster::start(1, "version_life_ms = 200").await;
     // On a slow machine, the safe point can pass the transaction that opens the accounts.
     let client = &mut source.client;
-    poll("the accounts", async || Bank { accounts: 10, balance: 1 }.open(client).await.ok()).await;
+    poll("the accounts", async || Bank { accounts: 10, balance: 1 }.create_accounts(client).await.ok()).await;
     let dir = tempfile::tempdir().unwrap();
     let backup = source.ctl("backup", dir.path(), &["--rate-limit", "1", "--resume-within", "8"]);
     let snapshot_ts = wait_for_chunks(dir.path(), 0).await["snapshot_ts"].as_u64().unwrap();

@@ -45,7 +45,7 @@ fn parse(section: &str, key: &str, value: &str) -> Result<Config, String> {
 #[test]
 fn every_numeric_option_takes_its_own_unit_and_no_other() {
     for (section, key, _) in numeric_options() {
-        let unit = Unit::of(&key);
+        let unit = Unit::of_option(&key);
         let (written, number, wrong) = match unit {
             Unit::Bytes | Unit::BytesPerSecond => ("\"1.5MiB\"", 3 << 19, ["\"10m\"", "\"10s\"", "\"0.1B\""]),
             Unit::Millis => ("\"10m\"", 600_000, ["\"1MiB\"", "\"0.5ms\"", "\"999999999999d\""]),
@@ -56,7 +56,7 @@ fn every_numeric_option_takes_its_own_unit_and_no_other() {
         assert_eq!(parse(&section, &key, written).unwrap(), plain);
         for value in wrong.into_iter().chain(["-1", "\"-1\"", "\"99999999999999999999\"", "true", "[1]"]) {
             let error = parse(&section, &key, value).unwrap_err();
-            assert_contains(&error, &[&format!("line 2: {key} = {value}: "), unit.accepted()]);
+            assert_contains(&error, &[&format!("line 2: {key} = {value}: "), unit.describe_syntax()]);
         }
     }
     assert_contains(&parse("raftstore", "hibernate_ticks", "5000000000").unwrap_err(), &["too large"]);
@@ -75,7 +75,7 @@ fn every_numeric_option_warns_outside_its_range() {
         for value in [low - 1, high + 1] {
             assert_contains(
                 &warnings(value).concat(),
-                &[&key, &sensible.unit.show(value), &sensible.describe()],
+                &[&key, &sensible.unit.format(value), &sensible.describe()],
             );
         }
     }
@@ -187,13 +187,13 @@ fn every_numeric_flag_of_the_scheduler_takes_a_duration() {
 #[test]
 fn every_run_time_option_takes_its_unit_and_has_a_range() {
     for tunable in TUNABLES.iter().filter(|tunable| !tunable.is_switch()) {
-        let sensible = tools::tuning::sensible(tunable.name).expect(tunable.name);
+        let sensible = tools::tuning::recommended_range(tunable.name).expect(tunable.name);
         assert_eq!(sensible.warning(tunable.name, sensible.default), None);
         assert!(tunable.range.0 <= *sensible.range.start() && *sensible.range.end() <= tunable.range.1);
         let duration = tools::tuning::parse(tunable.name, "10m").ok();
         assert_eq!(duration, tunable.name.ends_with("-ms").then_some(Some(600_000)));
         let error = tools::tuning::parse(tunable.name, "1MiB").unwrap_err().to_string();
-        assert_contains(&error, &[tunable.name, "1MiB", sensible.unit.accepted()]);
+        assert_contains(&error, &[tunable.name, "1MiB", sensible.unit.describe_syntax()]);
     }
 }
 
@@ -224,13 +224,13 @@ fn store_table((section, name, source): (&str, &str, &str)) -> String {
     fields.retain(|(key, _)| defaults.contains_key(key));
     assert_eq!(fields.len(), defaults.len(), "[{section}] has a key that is not a field of {name}");
     let rows = fields.iter().map(|(key, meaning)| {
-        let default = match (&defaults[key], Unit::of(key)) {
+        let default = match (&defaults[key], Unit::of_option(key)) {
             (Value::Number(ticks), Unit::Ticks) if ticks.as_u64() > Some(0) => {
                 let ms = ticks.as_u64().unwrap() * Config::default().raftstore.raft_base_tick_ms;
-                format!("`{ticks}` ticks ({})", Unit::Millis.show(ms))
+                format!("`{ticks}` ticks ({})", Unit::Millis.format(ms))
             }
             (Value::Number(number), unit) if !matches!(unit, Unit::Ticks | Unit::Count) => {
-                format!("`\"{}\"`", unit.show(number.as_u64().unwrap()))
+                format!("`\"{}\"`", unit.format(number.as_u64().unwrap()))
             }
             (value, _) if value.is_null() || value == "" => "none".to_owned(),
             (value, _) => format!("`{value}`"),
@@ -241,7 +241,7 @@ fn store_table((section, name, source): (&str, &str, &str)) -> String {
 }
 
 fn accepted(unit: Unit, low: u64, high: u64) -> String {
-    format!(" (accepted: {} to {})", unit.show(low), unit.show(high))
+    format!(" (accepted: {} to {})", unit.format(low), unit.format(high))
 }
 
 fn flags_table() -> String {
@@ -255,7 +255,12 @@ fn flags_table() -> String {
         if let Some(flag) = DURATIONS.iter().find(|flag| flag.name == name) {
             let range = flag.sensible.describe()
                 + &accepted(Unit::Seconds, *flag.accepted.start(), *flag.accepted.end());
-            return row(&name, &format!("`{}`", Unit::Seconds.show(flag.sensible.default)), &range, &meaning);
+            return row(
+                &name,
+                &format!("`{}`", Unit::Seconds.format(flag.sensible.default)),
+                &range,
+                &meaning,
+            );
         }
         let absent = if arg.get_action().takes_values() { "none" } else { "off" };
         let default = arg.get_default_values().first().map(|value| format!("`{}`", value.display()));
@@ -266,10 +271,10 @@ fn flags_table() -> String {
 
 fn tunables_table() -> String {
     let rows = TUNABLES.iter().map(|tunable| {
-        let (default, unit) = ((tunable.get)(&Options::default()), Unit::of(tunable.name));
-        let (default, range) = match tools::tuning::sensible(tunable.name) {
+        let (default, unit) = ((tunable.get)(&Options::default()), Unit::of_option(tunable.name));
+        let (default, range) = match tools::tuning::recommended_range(tunable.name) {
             Some(range) => {
-                (unit.show(default), range.describe() + &accepted(unit, tunable.range.0, tunable.range.1))
+                (unit.format(default), range.describe() + &accepted(unit, tunable.range.0, tunable.range.1))
             }
             None => (["off", "on"][default as usize].to_owned(), String::new()),
         };

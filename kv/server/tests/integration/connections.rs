@@ -25,7 +25,7 @@ use crate::support::{ANY_PORT, channel, standalone};
 /// A generous timeout that only a hanging test reaches.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The HTTP/2 connection preface, followed by an empty SETTINGS frame.
-const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 async fn in_time<T>(what: &str, step: impl Future<Output = T>) -> T {
     tokio::time::timeout(PATIENCE, step).await.unwrap_or_else(|_| panic!("it never happens that {what}"))
@@ -95,8 +95,8 @@ async fn those_who_fall_silent_are_let_go() {
     };
     tokio::join!(
         in_time("a silent connection ends", ends(b"")),
-        in_time("half a greeting ends", ends(&GREETING[..10])),
-        in_time("a connection that answers no ping ends", ends(GREETING)),
+        in_time("half a greeting ends", ends(&HTTP2_PREFACE[..10])),
+        in_time("a connection that answers no ping ends", ends(HTTP2_PREFACE)),
         in_time("half a request ends", stalled),
     );
     // The status page allows few connections, and evicts idle ones for new clients.

@@ -14,9 +14,9 @@ const HALTED: &str = "is halted, because its data failed a consistency check";
 /// `raftstore` is the text of the `[raftstore]` section of their configuration.
 async fn start(raftstore: &str) -> Processes {
     let processes = Processes::start(raftstore).await;
-    let applied = |place: usize| processes.cluster.stores()[place].applied().unwrap_or(0);
+    let applied = |place: usize| processes.cluster.stores()[place].applied_index_sum().unwrap_or(0);
     let committed =
-        processes.cluster.stores().iter().filter_map(|store| store.figure("tinykv_raft_commit").ok());
+        processes.cluster.stores().iter().filter_map(|store| store.metric_sum("tinykv_raft_commit").ok());
     let committed = committed.max().unwrap();
     processes.until("all stores have the data", |_| (0..3).all(|place| applied(place) >= committed));
     processes

@@ -11,7 +11,7 @@ use crate::support::processes::Processes;
 const READS: u64 = 50;
 
 fn sent_by(processes: &Processes, store_id: usize) -> u64 {
-    processes.cluster.stores()[store_id - 1].figure("tinykv_raft_messages_sent_total").unwrap()
+    processes.cluster.stores()[store_id - 1].metric_sum("tinykv_raft_messages_sent_total").unwrap()
 }
 
 /// Returns the number of Raft messages that the stores send during [`READS`] reads.

@@ -124,7 +124,7 @@ async fn an_outage_does_not_fill_the_log() {
     scheduler.stop().await.unwrap();
     let attempts = tokio::task::block_in_place(|| {
         (1..3).for_each(|place| cluster.kill_store(place).unwrap());
-        let attempts = || cluster.stores()[0].figure("tinykv_raft_connection_breaks_total").unwrap();
+        let attempts = || cluster.stores()[0].metric_sum("tinykv_raft_connection_breaks_total").unwrap();
         let enough = || Some(attempts()).filter(|count| *count >= 60).ok_or(());
         launcher::retry(Duration::from_secs(60), Duration::from_millis(50), enough)
             .unwrap_or_else(|()| attempts())

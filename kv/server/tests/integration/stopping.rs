@@ -63,7 +63,7 @@ async fn progress(shared: &Shared) {
 async fn leader(client: &mut Client, cluster: &LocalCluster) -> usize {
     let leader = client.pd().region_at(b"").await.unwrap().leader.unwrap();
     let store = client.pd().store(leader.store_id).await.unwrap();
-    cluster.place_of(&store.address).unwrap()
+    cluster.index_of(&store.address).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -91,7 +91,7 @@ async fn only_a_transaction_inside_one_region_commits_in_one_phase() {
 async fn money_is_neither_made_nor_lost() {
     let mut cluster = Cluster::start(3).await;
     let mut client = cluster.client().await;
-    BANK.open(&mut client).await.unwrap();
+    BANK.create_accounts(&mut client).await.unwrap();
     let stop = Arc::new(AtomicBool::new(false));
     let mut tellers = Vec::new();
     for teller in 0..4 {

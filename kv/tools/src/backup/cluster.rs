@@ -69,10 +69,10 @@ impl Cluster {
     }
 
     /// Sends an idempotent request to the scheduler, and retries while the scheduler is unavailable.
-    pub async fn ask_scheduler<T>(&mut self, ask: impl AsyncFn(&mut Pd) -> pd::Result<T>) -> Result<T> {
+    pub async fn call_scheduler<T>(&mut self, call: impl AsyncFn(&mut Pd) -> pd::Result<T>) -> Result<T> {
         let mut backoff = Backoff::new(self.timeout);
         loop {
-            match ask(self.client.pd()).await {
+            match call(self.client.pd()).await {
                 Ok(response) => return Ok(response),
                 Err(error @ pd::Error::Refused(_)) => return Err(error.into()),
                 Err(error) => backoff.wait(error).await?,

@@ -14,7 +14,7 @@ use progress::Progress;
 use runtime::disk::{is_system_entry, replace_file};
 
 use super::chunk::{self, Record};
-use super::manifest::{ADVICE, Manifest, chain};
+use super::manifest::{DAMAGE_ADVICE, Manifest, extend_digest};
 
 const MANIFEST: &str = "backup.manifest";
 const NEW_MANIFEST: &str = "backup.manifest.tmp";
@@ -112,7 +112,9 @@ impl Directory {
             Err(error) if error.kind() == ErrorKind::NotFound => Err(anyhow!("the file is missing")),
             Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
         };
-        decoded.map_err(|why| anyhow!("the backup is damaged at {}, because {why}: {ADVICE}", path.display()))
+        decoded.map_err(|why| {
+            anyhow!("the backup is damaged at {}, because {why}: {DAMAGE_ADVICE}", path.display())
+        })
     }
 
     /// Reads every data file (chunk) of the backup that `manifest` describes, and checks that together they
@@ -121,7 +123,7 @@ impl Directory {
         let progress = Progress::new("verifying", manifest.chunks);
         let mut digest = String::new();
         for number in 0..manifest.chunks {
-            digest = chain(&digest, &self.read_chunk(manifest, number)?.1);
+            digest = extend_digest(&digest, &self.read_chunk(manifest, number)?.1);
             progress.update(number + 1, format!("{} of {} chunks", number + 1, manifest.chunks));
             // Connections and the GC hold are kept alive on this thread.
             tokio::task::yield_now().await;
@@ -129,7 +131,7 @@ impl Directory {
         ensure!(
             digest == manifest.digest,
             "the backup in {} is damaged, because its chunks do not match the manifest file's hash of them: \
-             {ADVICE}",
+             {DAMAGE_ADVICE}",
             self.path.display()
         );
         Ok(())
@@ -163,7 +165,7 @@ impl Directory {
         manifest.chunks += 1;
         manifest.bytes += bytes;
         manifest.chunk_bytes_max = manifest.chunk_bytes_max.max(bytes);
-        manifest.digest = chain(&manifest.digest, &checksum);
+        manifest.digest = extend_digest(&manifest.digest, &checksum);
         Ok(())
     }
 

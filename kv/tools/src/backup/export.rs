@@ -61,7 +61,7 @@ pub(super) async fn run(
     let (directory, unfinished) = Directory::open_for_backup(path)?;
     let manifest = match unfinished {
         Some(manifest) => check_resumable(&mut cluster, &directory, manifest)?,
-        None => begin(&mut cluster, &directory, hold_ttl).await?,
+        None => start_backup(&mut cluster, &directory, hold_ttl).await?,
     };
     let snapshot = Snapshot { ts: manifest.snapshot_ts, ttl: hold_ttl };
     let position = manifest.unfinished.clone().unwrap_or_default();
@@ -75,7 +75,7 @@ pub(super) async fn run(
         chunk: Vec::new(),
         chunk_bytes,
         pages_since_checkpoint: 0,
-        reads: PageSize::new(),
+        read_page_size: PageSize::new(),
         region_starts: Vec::new(),
         unresolved: BTreeSet::new(),
     };
@@ -83,9 +83,9 @@ pub(super) async fn run(
         snapshot.renew(&mut export.cluster).await?;
         tokio::select! {
             copied = export.copy_lock_and_write() => if let Err(error) = copied {
-                return Err(snapshot.explain(&mut pd, error).await);
+                return Err(snapshot.explain_failure(&mut pd, error).await);
             },
-            lost = snapshot.keep(pd.clone()) => return Err(lost),
+            lost = snapshot.renew_periodically(pd.clone()) => return Err(lost),
         }
         // A raw scan does not notice keys that GC has removed, so the copy counts only after this check.
         snapshot.renew(&mut export.cluster).await?;
@@ -100,7 +100,7 @@ pub(super) async fn run(
     Ok(export.manifest)
 }
 
-async fn begin(cluster: &mut Cluster, directory: &Directory, hold_ttl: Duration) -> Result<Manifest> {
+async fn start_backup(cluster: &mut Cluster, directory: &Directory, hold_ttl: Duration) -> Result<Manifest> {
     let marker = cluster.client.get(Cf::Default.name(), RESTORE_MARKER.as_bytes()).await?;
     check_no_restore(marker.is_some())?;
     let settings = settings::read(cluster).await?;
@@ -154,7 +154,7 @@ struct Export {
     chunk_bytes: usize,
     pages_since_checkpoint: u32,
     /// The number of keys whose values the backup reads with one transactional request.
-    reads: PageSize,
+    read_page_size: PageSize,
     /// The start keys of the regions when this backup was started or resumed. They only serve to estimate the
     /// progress.
     region_starts: Vec<Bytes>,
@@ -196,7 +196,7 @@ impl Export {
             Pass::Default => Cf::Default,
         };
         let progress = Progress::new("backing up", PASSES * self.regions());
-        self.report(&progress);
+        self.update_progress(&progress);
         let (mut scan, mut filter) = (Scan::after(cf, &self.position.last_key), RawFilter::default());
         while let Some(mut page) = scan.next(&mut self.cluster).await? {
             let last_key = page.last().map(|pair| pair.key.to_vec()).unwrap_or_default();
@@ -214,7 +214,7 @@ impl Export {
             if self.pages_since_checkpoint >= PAGES_PER_CHECKPOINT {
                 self.checkpoint()?;
             }
-            self.report(&progress);
+            self.update_progress(&progress);
         }
         if pass == Pass::Write {
             let mut keys = Vec::new();
@@ -296,7 +296,8 @@ impl Export {
                 keys = &keys[1..];
                 continue;
             }
-            let wanted = keys.iter().take(self.reads.0).take_while(|(key, _)| !blocked.contains(key));
+            let wanted =
+                keys.iter().take(self.read_page_size.0).take_while(|(key, _)| !blocked.contains(key));
             let wanted = &keys[..wanted.count()];
             let (count, response) =
                 self.cluster.send_prefix(wanted, |(key, _)| encode_key(key), request).await?;
@@ -312,7 +313,7 @@ impl Export {
                 }
                 continue;
             }
-            self.cluster.throttle(self.reads.adapt(count, &response.pairs)).await;
+            self.cluster.throttle(self.read_page_size.adapt(count, &response.pairs)).await;
             // The response keeps the order of the request, and omits keys without a value.
             let mut pairs = response.pairs.into_iter().peekable();
             for (key, stored) in &keys[..count] {
@@ -323,7 +324,7 @@ impl Export {
                 "a store returned keys in a different order than they were requested in"
             );
             keys = &keys[count..];
-            self.report(progress);
+            self.update_progress(progress);
         }
         Ok(())
     }
@@ -368,7 +369,7 @@ impl Export {
         self.region_starts.len().max(1) as u64
     }
 
-    fn report(&self, progress: &Progress) {
+    fn update_progress(&self, progress: &Progress) {
         let started = self.region_starts.partition_point(|start| *start <= self.position.last_key);
         let steps = self.position.pass as u64 * self.regions() + started.saturating_sub(1) as u64;
         let keys = self.manifest.txn_keys + self.manifest.raw_keys;

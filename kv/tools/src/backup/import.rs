@@ -58,7 +58,7 @@ pub(super) async fn run(mut cluster: Cluster, directory: &Directory, manifest: &
         cluster_id: manifest.cluster_id,
         snapshot_ts: manifest.snapshot_ts,
         chunks: found.as_ref().map_or(0, |(marker, _)| marker.chunks),
-        run: cluster.ask_scheduler(async |pd| pd.timestamp().await).await?,
+        run: cluster.call_scheduler(async |pd| pd.timestamp().await).await?,
     };
     if found.is_some() {
         note(&format!("resuming the restore after {} of {} chunks", marker.chunks, manifest.chunks));
@@ -164,26 +164,26 @@ async fn write_chunk(workers: &mut [Cluster], records: &[Record]) -> Result<()> 
 /// by key.
 fn batches(records: &[Record]) -> Vec<&[Record]> {
     let mut batches = Vec::new();
-    for mut left in records.chunk_by(|a, b| a.kind == b.kind) {
-        while !left.is_empty() {
+    for mut remaining in records.chunk_by(|a, b| a.kind == b.kind) {
+        while !remaining.is_empty() {
             let mut bytes = 0;
-            let fitting = left.iter().take(BATCH_RECORDS_MAX).take_while(|record| {
+            let fitting = remaining.iter().take(BATCH_RECORDS_MAX).take_while(|record| {
                 bytes += record.encoded_len();
                 bytes <= BATCH_BYTES_MAX
             });
             let batch;
-            (batch, left) = left.split_at(fitting.count().max(1));
+            (batch, remaining) = remaining.split_at(fitting.count().max(1));
             batches.push(batch);
         }
     }
     batches
 }
 
-async fn write_batch(cluster: &mut Cluster, mut left: &[Record]) -> Result<()> {
-    while let Some(first) = left.first() {
+async fn write_batch(cluster: &mut Cluster, mut remaining: &[Record]) -> Result<()> {
+    while let Some(first) = remaining.first() {
         let written = match first.kind {
-            Kind::Txn => commit_prefix(cluster, left).await,
-            Kind::Raw(cf) => put_prefix(cluster, cf, left).await,
+            Kind::Txn => commit_txn_prefix(cluster, remaining).await,
+            Kind::Raw(cf) => put_raw_prefix(cluster, cf, remaining).await,
         };
         let count = written.map_err(|error| match error.downcast::<Rejected>() {
             Ok(Rejected(why)) => anyhow::anyhow!(
@@ -195,13 +195,13 @@ async fn write_batch(cluster: &mut Cluster, mut left: &[Record]) -> Result<()> {
             ),
             Err(error) => error,
         })?;
-        left = &left[count..];
+        remaining = &remaining[count..];
     }
     Ok(())
 }
 
 /// Writes a prefix of `records` with one raw request, and returns its length.
-async fn put_prefix(cluster: &mut Cluster, cf: Cf, records: &[Record]) -> Result<usize> {
+async fn put_raw_prefix(cluster: &mut Cluster, cf: Cf, records: &[Record]) -> Result<usize> {
     let pair = |record: &Record| KvPair { key: record.key.clone(), value: record.value.clone(), error: None };
     let request = |records: &[Record]| RawBatchPutRequest {
         context: None,
@@ -214,7 +214,7 @@ async fn put_prefix(cluster: &mut Cluster, cf: Cf, records: &[Record]) -> Result
 
 /// Restores as many of the first `records` as fit into one transaction, and returns their number. It tries
 /// all of them first, and halves the number each time that the cluster rejects the transaction.
-async fn commit_prefix(cluster: &mut Cluster, mut records: &[Record]) -> Result<usize> {
+async fn commit_txn_prefix(cluster: &mut Cluster, mut records: &[Record]) -> Result<usize> {
     let mut backoff = Backoff::new(cluster.timeout);
     let (start, end) = mvcc::encoded_range(&records[0].key, &records[records.len() - 1].key);
     loop {

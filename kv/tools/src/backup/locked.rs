@@ -59,7 +59,7 @@ pub(super) async fn check_omitted(
             LockInfo { primary_lock: key.clone(), key, lock_version: *start_ts, ..LockInfo::default() };
         let commit_ts = unless_full(mvcc::wait_for_outcome(cluster, &lock).await)?.unwrap_or_default();
         // Garbage collection can remove the record of a commit, which then looks like a rollback.
-        let safe_point = cluster.ask_scheduler(async |pd| pd.gc_safe_point().await).await?;
+        let safe_point = cluster.call_scheduler(async |pd| pd.gc_safe_point().await).await?;
         ensure!(
             commit_ts > snapshot_ts || (commit_ts == 0 && safe_point <= *start_ts),
             "the backup cannot be completed, because it has omitted the expired transaction {start_ts} while \

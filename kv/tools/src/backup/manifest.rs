@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 const FORMAT: u32 = 2;
 const MAGIC: &str = "tinykv-backup ";
 /// The end of every error message about a damaged backup.
-pub(super) const ADVICE: &str = "use another copy of the backup, or take a new one";
+pub(super) const DAMAGE_ADVICE: &str = "use another copy of the backup, or take a new one";
 
 /// The description of a backup. It counts only those data files (chunks) that have been synced to disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,8 +43,7 @@ pub(super) struct Manifest {
     pub bytes: u64,
     /// The size of the backup's largest data file (chunk), in bytes. A reader never loads more than this.
     pub chunk_bytes_max: u64,
-    /// One hash that covers the checksums of all the backup's data files (chunks), in their order. [`chain`]
-    /// computes it.
+    /// The hash of the checksums of all chunks, in their order. See [`extend_digest`].
     pub digest: String,
     /// The position from which the backup continues, or `None` if it is complete.
     pub unfinished: Option<Position>,
@@ -107,7 +106,7 @@ impl Manifest {
         let Some(format) = format_of(head) else {
             bail!(
                 "the file is damaged or not a manifest, because it does not start with {MAGIC:?}: \
-                 {ADVICE}"
+                 {DAMAGE_ADVICE}"
             );
         };
         // The version comes first, because a newer format may have another checksum.
@@ -118,7 +117,7 @@ impl Manifest {
         );
         let (body, checksum) = bytes.split_at(head.len() + json.len());
         let is_intact = checksum == format!("{}\n", blake3::hash(body)).as_bytes();
-        ensure!(is_intact, "the manifest is damaged, because its checksum does not match: {ADVICE}");
+        ensure!(is_intact, "the manifest is damaged, because its checksum does not match: {DAMAGE_ADVICE}");
         serde_json::from_slice(json).with_context(|| {
             format!("the manifest is not valid in format {format}, the format version that it declares")
         })
@@ -131,7 +130,7 @@ fn format_of(head: &[u8]) -> Option<u32> {
 
 /// Returns the backup's overall hash after one more data file (chunk) is added. `digest` is the hash of the
 /// chunks so far, and is empty before the first one. `checksum` is the checksum of the added chunk.
-pub(super) fn chain(digest: &str, checksum: &blake3::Hash) -> String {
+pub(super) fn extend_digest(digest: &str, checksum: &blake3::Hash) -> String {
     blake3::hash(format!("{digest}{checksum}").as_bytes()).to_string()
 }
 

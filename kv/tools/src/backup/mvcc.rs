@@ -28,18 +28,18 @@ use super::cluster::{Backoff, Cluster, Rejected, Scan};
 /// applies even if the command's timeout is shorter, so that the locks of a dead client have time to expire.
 const LOCK_TIMEOUT_MIN: Duration = Duration::from_secs(60);
 
-fn client_key(encoded: &[u8]) -> Option<Bytes> {
+fn decode_user_key(encoded: &[u8]) -> Option<Bytes> {
     decode_key(encoded).filter(|key| check_txn_key(key).is_ok()).map(Bytes::from)
 }
 
 /// Returns the user key if `stored` has the form of an MVCC version: an encoded key followed by a timestamp.
 pub(super) fn key_of_version(stored: &[u8]) -> Option<Bytes> {
-    client_key(split_version(stored)?.0)
+    decode_user_key(split_version(stored)?.0)
 }
 
 /// Decodes a pair of the column family `lock` into its user key and lock. Returns `None` for a raw pair.
 pub(super) fn as_lock(pair: &KvPair) -> Option<(Bytes, Lock)> {
-    Some((client_key(&pair.key)?, Lock::decode(pair.value.clone()).ok()?))
+    Some((decode_user_key(&pair.key)?, Lock::decode(pair.value.clone()).ok()?))
 }
 
 /// Decodes a pair of the column family `write` into its user key and write record. Returns `None` for a raw
@@ -70,7 +70,7 @@ pub(super) async fn resolve(cluster: &mut Cluster, locks: impl Iterator<Item = L
     let mut by_transaction: BTreeMap<u64, Vec<LockInfo>> = BTreeMap::new();
     for lock in locks {
         if lock.lock_type() == Op::PessimisticLock {
-            release(cluster, &lock).await?;
+            remove_pessimistic_lock(cluster, &lock).await?;
             continue;
         }
         by_transaction.entry(lock.lock_version).or_default().push(lock);
@@ -81,13 +81,14 @@ pub(super) async fn resolve(cluster: &mut Cluster, locks: impl Iterator<Item = L
             let keys = locks.iter().map(|lock| lock.key.clone()).collect();
             ResolveLockRequest { start_version, commit_version, keys, ..Default::default() }
         };
-        let mut left = &locks[..];
-        while !left.is_empty() {
-            let (count, response) = cluster.send_prefix(left, |lock| encode_key(&lock.key), request).await?;
+        let mut remaining = &locks[..];
+        while !remaining.is_empty() {
+            let (count, response) =
+                cluster.send_prefix(remaining, |lock| encode_key(&lock.key), request).await?;
             if let Some(error) = response.error {
                 return Err(Rejected(error.abort + &error.retryable).into());
             }
-            left = &left[count..];
+            remaining = &remaining[count..];
         }
     }
     Ok(())
@@ -97,7 +98,7 @@ pub(super) async fn resolve(cluster: &mut Cluster, locks: impl Iterator<Item = L
 ///
 /// The transaction's other locks are left alone, because its outcome is not known for certain. The outcome is
 /// read from the primary key that `lock` names, and the transaction may have chosen another primary since.
-async fn release(cluster: &mut Cluster, lock: &LockInfo) -> Result<()> {
+async fn remove_pessimistic_lock(cluster: &mut Cluster, lock: &LockInfo) -> Result<()> {
     wait_for_outcome(cluster, lock).await?;
     let request = |_: &[&Bytes]| PessimisticRollbackRequest {
         start_version: lock.lock_version,
@@ -114,7 +115,7 @@ pub(super) async fn wait_for_outcome(cluster: &mut Cluster, lock: &LockInfo) -> 
     let mut backoff = Backoff::new(cluster.timeout.max(LOCK_TIMEOUT_MIN));
     let expires_ms = physical_ms(lock.lock_version).saturating_add(lock.lock_ttl);
     loop {
-        let now = cluster.ask_scheduler(async |pd| pd.timestamp().await).await?;
+        let now = cluster.call_scheduler(async |pd| pd.timestamp().await).await?;
         let request = |_: &[&Bytes]| CheckTxnStatusRequest {
             primary_key: lock.primary_lock.clone(),
             lock_ts: lock.lock_version,

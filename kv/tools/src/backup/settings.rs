@@ -15,7 +15,7 @@ const REPLICAS: &str = "replicas";
 
 /// Returns the cluster's settings. An option that only a scheduler's flag has changed is not among them.
 pub(super) async fn read(cluster: &mut Cluster) -> Result<Settings> {
-    let options = cluster.ask_scheduler(async |pd| pd.settings().await).await?;
+    let options = cluster.call_scheduler(async |pd| pd.settings().await).await?;
     let options = options.into_iter().filter(|option| option.is_set);
     let format = claim(cluster, KeyFormat::Undecided).await?;
     Ok(Settings {
@@ -52,7 +52,7 @@ pub(super) async fn restore_key_format(cluster: &mut Cluster, backup: &Manifest)
 
 /// Sets the backup's options. Prints the command for each one that the cluster cannot take.
 pub(super) async fn restore_options(cluster: &mut Cluster, settings: &Settings) -> Result<()> {
-    let current = cluster.ask_scheduler(async |pd| pd.settings().await).await?;
+    let current = cluster.call_scheduler(async |pd| pd.settings().await).await?;
     let replicas = current.iter().find(|option| option.name == REPLICAS).map_or(0, |option| option.value);
     for (name, &value) in &settings.options {
         let outcome = if name == REPLICAS && value < replicas {
@@ -62,7 +62,7 @@ pub(super) async fn restore_options(cluster: &mut Cluster, settings: &Settings) 
                 Err(error @ pd::Error::Refused(_)) => Ok(Err(error.to_string())),
                 other => other.map(Ok),
             };
-            cluster.ask_scheduler(set).await?
+            cluster.call_scheduler(set).await?
         };
         if let Err(why) = outcome {
             let name = name.escape_debug();
@@ -76,5 +76,5 @@ pub(super) async fn restore_options(cluster: &mut Cluster, settings: &Settings) 
 
 /// Sets the key format if it is undecided, and returns the resulting format.
 async fn claim(cluster: &mut Cluster, wanted: KeyFormat) -> Result<KeyFormat> {
-    cluster.ask_scheduler(async |pd| pd.claim_key_format(wanted, false).await).await
+    cluster.call_scheduler(async |pd| pd.claim_key_format(wanted, false).await).await
 }

@@ -28,8 +28,8 @@ impl Snapshot {
         // With a very short `version_life_ms`, the safe point can pass a timestamp before it is held.
         loop {
             let snapshot =
-                Snapshot { ts: cluster.ask_scheduler(async |pd| pd.timestamp().await).await?, ttl };
-            if cluster.ask_scheduler(async |pd| snapshot.try_hold(pd).await).await? {
+                Snapshot { ts: cluster.call_scheduler(async |pd| pd.timestamp().await).await?, ttl };
+            if cluster.call_scheduler(async |pd| snapshot.try_hold(pd).await).await? {
                 return Ok(snapshot);
             }
         }
@@ -41,18 +41,18 @@ impl Snapshot {
     /// The safe point never moves back. So if the renewal succeeds, the safe point has been below the
     /// timestamp all along, and the snapshot is intact even if the lease had expired in between.
     pub async fn renew(self, cluster: &mut Cluster) -> Result<()> {
-        let is_held = cluster.ask_scheduler(async |pd| self.try_hold(pd).await).await?;
-        if is_held { Ok(()) } else { Err(self.expired()) }
+        let is_held = cluster.call_scheduler(async |pd| self.try_hold(pd).await).await?;
+        if is_held { Ok(()) } else { Err(self.expired_error()) }
     }
 
     /// Periodically renews the lease that keeps the GC safe point below the snapshot's timestamp. Returns,
     /// with an error, only if the safe point has reached that timestamp.
-    pub async fn keep(self, mut pd: Pd) -> anyhow::Error {
+    pub async fn renew_periodically(self, mut pd: Pd) -> anyhow::Error {
         loop {
             tokio::time::sleep((self.ttl / 4).min(RENEW_INTERVAL_MAX)).await;
             // If the scheduler is unavailable, the next renewal may still be in time.
             if let Ok(false) = self.try_hold(&mut pd).await {
-                return self.expired();
+                return self.expired_error();
             }
         }
     }
@@ -60,12 +60,12 @@ impl Snapshot {
     /// Chooses the error to report for a failed backup. If the GC safe point has reached the snapshot's
     /// timestamp, that is the likely cause of `error`, so the result says that the snapshot has expired.
     /// Otherwise, the result is `error`.
-    pub async fn explain(self, pd: &mut Pd, error: anyhow::Error) -> anyhow::Error {
-        if let Ok(false) = self.try_hold(pd).await { self.expired() } else { error }
+    pub async fn explain_failure(self, pd: &mut Pd, error: anyhow::Error) -> anyhow::Error {
+        if let Ok(false) = self.try_hold(pd).await { self.expired_error() } else { error }
     }
 
     pub async fn release(self, cluster: &mut Cluster) -> Result<()> {
-        cluster.ask_scheduler(async |pd| pd.hold_safe_point(&self.name(), 0, Duration::ZERO).await).await
+        cluster.call_scheduler(async |pd| pd.hold_safe_point(&self.name(), 0, Duration::ZERO).await).await
     }
 
     /// Asks the scheduler to keep the GC safe point below the snapshot's timestamp, or renews that request.
@@ -82,7 +82,7 @@ impl Snapshot {
         format!("backup-{}", self.ts)
     }
 
-    fn expired(self) -> anyhow::Error {
+    fn expired_error(self) -> anyhow::Error {
         anyhow!(
             "the backup cannot be completed, because garbage collection has passed its snapshot timestamp \
              {}. Delete its directory and start a new backup; a larger --resume-within allows longer \

@@ -8,7 +8,7 @@ use kv::txn::time::physical_ms;
 use serde_json::json;
 
 use super::status;
-use crate::show::{Printer, Share};
+use crate::show::{Printer, RegionCounts};
 
 #[derive(clap::Subcommand)]
 pub(super) enum Command {
@@ -123,7 +123,7 @@ async fn list<W: Write>(only: Option<u64>, pd: &mut Pd, printer: &mut Printer<W>
     if let Some(health) = pd.health(0).await? {
         for store in &stores {
             let health = health.stores.iter().find(|health| health.id == store.id);
-            health.into_iter().try_for_each(|health| printer.assessed_store(store, health))?;
+            health.into_iter().try_for_each(|health| printer.store_with_health(store, health))?;
         }
         return Ok(());
     }
@@ -135,5 +135,7 @@ async fn list<W: Write>(only: Option<u64>, pd: &mut Pd, printer: &mut Printer<W>
     };
     // Heartbeat ages use the scheduler's clock, which may differ from this machine's.
     let now_ms = physical_ms(pd.timestamp().await?);
-    Ok(stores.iter().try_for_each(|store| printer.store(store, now_ms, Share::of(store.id, &regions)))?)
+    Ok(stores
+        .iter()
+        .try_for_each(|store| printer.store(store, now_ms, RegionCounts::of(store.id, &regions)))?)
 }

@@ -9,16 +9,16 @@ use client::{Client, Options};
 use crate::local::{LocalCluster, Programs, Scheduler};
 
 /// The timeout for a restarted store to catch up, and for other waits of the demo.
-pub(super) const CATCH_UP: Duration = Duration::from_secs(20);
+pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// A key that stays in the first region when the demo splits it. That region also holds the bank accounts.
-pub(super) const FIRST_REGION: &[u8] = b"any";
+pub(super) const FIRST_REGION_KEY: &[u8] = b"any";
 
 /// The local cluster that the demo runs. It comes with a record of the acknowledged writes, so that the demo
 /// can check that none is lost.
 pub(super) struct Demo {
     pub cluster: LocalCluster,
     /// The time that the cluster took to start.
-    pub started: Duration,
+    pub startup_time: Duration,
     /// The writes that the cluster has acknowledged.
     pub acknowledged: BTreeMap<String, String>,
 }
@@ -26,17 +26,17 @@ pub(super) struct Demo {
 impl Demo {
     pub(super) fn start(dir: &std::path::Path, etcd: bool) -> Result<Demo> {
         let started = Instant::now();
-        let mut programs = Programs::beside()?;
+        let mut programs = Programs::beside_current_exe()?;
         if let Scheduler::Program(program) = &programs.scheduler
             && etcd
         {
             programs.scheduler = Scheduler::Elected(program.clone());
         }
         let cluster = LocalCluster::start(programs, dir, 3, &[])?;
-        Ok(Demo { cluster, started: started.elapsed(), acknowledged: BTreeMap::new() })
+        Ok(Demo { cluster, startup_time: started.elapsed(), acknowledged: BTreeMap::new() })
     }
 
-    pub(super) fn show_cluster(&self) {
+    pub(super) fn print_addresses(&self) {
         let schedulers: Vec<&str> = self.cluster.scheduler.split(',').collect();
         let one_or_three_schedulers =
             if schedulers.len() > 1 { "Three schedulers on etcd," } else { "A scheduler" };
@@ -62,16 +62,16 @@ impl Demo {
 
     /// Returns the index of the store that leads the region containing the raw key `key`. Waits until that
     /// region has elected a leader, and the scheduler has learned of it.
-    pub(super) async fn leader(&self, client: &mut Client, key: &[u8]) -> Result<usize> {
+    pub(super) async fn leader_index(&self, client: &mut Client, key: &[u8]) -> Result<usize> {
         client.get("", key).await?;
         let began = Instant::now();
-        while began.elapsed() < CATCH_UP {
+        while began.elapsed() < WAIT_TIMEOUT {
             let region = client.pd().region_at(key).await?;
             if let Some(leader) = region.leader {
                 let store = client.pd().store(leader.store_id).await?;
                 return self
                     .cluster
-                    .place_of(&store.address)
+                    .index_of(&store.address)
                     .context("the region's leader is not on a store that the demo started");
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -79,20 +79,20 @@ impl Demo {
         bail!("timed out waiting for the scheduler to learn which store leads the region")
     }
 
-    /// Waits until the predicate `is_so` returns `true` for the number of regions that have a peer on the
+    /// Waits until the predicate `predicate` returns `true` for the number of regions that have a peer on the
     /// store `store_id`.
-    pub(super) async fn until(
+    pub(super) async fn wait_for_region_count(
         &self,
         client: &mut Client,
         store_id: u64,
-        is_so: impl Fn(usize) -> bool,
+        predicate: impl Fn(usize) -> bool,
     ) -> Result<()> {
         let began = Instant::now();
-        while began.elapsed() < CATCH_UP {
+        while began.elapsed() < WAIT_TIMEOUT {
             let all = client.pd().all_regions().await?;
             let here =
                 all.iter().filter(|info| info.region.peers.iter().any(|peer| peer.store_id == store_id));
-            if is_so(here.count()) {
+            if predicate(here.count()) {
                 return Ok(());
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -100,14 +100,14 @@ impl Demo {
         bail!("timed out waiting for regions to move to or from the store with id {store_id}")
     }
 
-    pub(super) async fn store_id(&self, client: &mut Client, place: usize) -> Result<u64> {
-        let address = self.cluster.stores()[place].addr.to_string();
+    pub(super) async fn store_id(&self, client: &mut Client, index: usize) -> Result<u64> {
+        let address = self.cluster.stores()[index].addr.to_string();
         let stores = client.pd().stores().await?;
         let found = stores.iter().find(|store| store.address == address);
         Ok(found.context("the store has not registered with the scheduler")?.id)
     }
 
-    pub(super) fn say_how_to_play(&self) {
+    pub(super) fn print_usage_hints(&self) {
         println!("\nThe cluster keeps running until Ctrl-C. In another terminal, try:\n");
         println!("  export TINYKV_SCHEDULER={}", self.cluster.scheduler);
         for command in ["put hello world", "scan before-02 --limit 5", "stores"] {

@@ -5,20 +5,20 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-use super::cluster::{Demo, FIRST_REGION};
+use super::cluster::{Demo, FIRST_REGION_KEY};
 
 /// The interval between checks whether the command has exited.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The pause before the next store is killed, when `--kills` makes the demo kill and restart the stores in
 /// turn.
-const BETWEEN_KILLS: Duration = Duration::from_secs(3);
+const KILL_INTERVAL: Duration = Duration::from_secs(3);
 
 impl Demo {
     /// Waits until the cluster has a leader, and then runs `command`, a program with its arguments, against
     /// the cluster. If `kills` is set, the stores are killed and restarted in turn while the program runs.
     /// Fails if the program fails.
     pub(super) async fn run_command(&mut self, command: &[String], kills: bool) -> Result<()> {
-        self.leader(&mut self.client().await?, FIRST_REGION).await?;
+        self.leader_index(&mut self.client().await?, FIRST_REGION_KEY).await?;
         let mut program = Command::new(&command[0]);
         program.args(&command[1..]).env("TINYKV_SCHEDULER", &self.cluster.scheduler);
         program.env("TINYKV_CTL", std::env::current_exe()?.with_file_name("tinykv-ctl"));
@@ -32,20 +32,20 @@ impl Demo {
 
     /// Waits for `program` to exit. If `kills` is set, kills and restarts the stores in turn meanwhile.
     fn wait_for(&mut self, mut program: Child, kills: bool) -> Result<ExitStatus> {
-        let (mut quiet, mut victims) = (Instant::now(), (0..self.cluster.stores().len()).cycle());
+        let (mut last_kill, mut victims) = (Instant::now(), (0..self.cluster.stores().len()).cycle());
         loop {
             if let Some(status) = program.try_wait()? {
                 return Ok(status);
             }
-            std::thread::sleep(LOOK_AGAIN);
+            std::thread::sleep(POLL_INTERVAL);
             if kills
-                && quiet.elapsed() > BETWEEN_KILLS
+                && last_kill.elapsed() > KILL_INTERVAL
                 && let Some(victim) = victims.next()
             {
                 eprintln!("   (killing and restarting store {})", victim + 1);
                 self.cluster.kill_store(victim)?;
                 self.cluster.start_store(victim)?;
-                quiet = Instant::now();
+                last_kill = Instant::now();
             }
         }
     }

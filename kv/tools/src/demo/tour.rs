@@ -11,19 +11,19 @@ use clap::ValueEnum;
 use client::Client;
 use runtime::text::readable;
 
-use super::cluster::{CATCH_UP, Demo, FIRST_REGION};
+use super::cluster::{Demo, FIRST_REGION_KEY, WAIT_TIMEOUT};
 use crate::bank::Bank;
 use crate::regions::Regions;
 
 /// The number of keys written before the leader is killed.
-const KEYS: usize = 300;
+const KEYS_BEFORE_KILL: usize = 300;
 /// The number of keys that the demo writes when it kills the leader: half before the kill and half after it.
 /// Other steps write a fraction of this number.
-const KEYS_DURING: usize = 300;
+const KEYS_AROUND_KILL: usize = 300;
 /// The bank accounts between which the demo transfers money in its last step, to show transactions.
 const BANK: Bank = Bank { accounts: 50, balance: 100 };
 /// The number of concurrent clients that transfer money.
-const TELLERS: u64 = 4;
+const TRANSFER_CLIENTS: u64 = 4;
 
 /// The latest part of the course that has been implemented. Each later part enables more steps of the demo.
 #[derive(Clone, Copy, PartialEq, PartialOrd, ValueEnum)]
@@ -47,37 +47,37 @@ impl Demo {
     pub(super) async fn run(&mut self, part: Part) -> Result<()> {
         let mut client = self.client().await?;
         let began = Instant::now();
-        let leader = self.leader(&mut client, FIRST_REGION).await?;
-        step(
+        let leader = self.leader_index(&mut client, FIRST_REGION_KEY).await?;
+        print_step(
             "Start",
             &format!(
                 "the stores are ready after {}; store {} is elected leader {} later",
-                seconds(self.started),
+                format_seconds(self.startup_time),
                 leader + 1,
-                seconds(began.elapsed())
+                format_seconds(began.elapsed())
             ),
         );
-        let took = self.write(&mut client, "before", KEYS).await?;
-        step(
+        let took = self.write_keys(&mut client, "before", KEYS_BEFORE_KILL).await?;
+        print_step(
             "Write",
             &format!(
-                "{KEYS} keys written in {}, each fsynced by a majority before it was acknowledged",
-                seconds(took)
+                "{KEYS_BEFORE_KILL} keys written in {}, each fsynced by a majority before it was acknowledged",
+                format_seconds(took)
             ),
         );
         if part >= Part::Regions {
             self.split_while_writing(&mut client, leader).await?;
         }
         let killed = self.kill_while_writing(&mut client).await?;
-        self.check(&mut client).await?;
+        self.check_acknowledged(&mut client).await?;
         if self.cluster.scheduler.contains(',') {
             self.kill_scheduler(&mut client).await?;
         }
-        self.restart(killed)?;
-        self.check(&mut client).await?;
+        self.restart_store(killed)?;
+        self.check_acknowledged(&mut client).await?;
         if part >= Part::Placement {
-            self.replace(&mut client, killed).await?;
-            self.check(&mut client).await?;
+            self.replace_store(&mut client, killed).await?;
+            self.check_acknowledged(&mut client).await?;
         }
         if part >= Part::Transactions {
             self.transfer_money(&mut client).await?;
@@ -86,7 +86,7 @@ impl Demo {
         Ok(())
     }
 
-    async fn write(&mut self, client: &mut Client, name: &str, count: usize) -> Result<Duration> {
+    async fn write_keys(&mut self, client: &mut Client, name: &str, count: usize) -> Result<Duration> {
         let began = Instant::now();
         for number in 0..count {
             let (key, value) = (format!("{name}-{number:04}"), format!("value {number}"));
@@ -100,11 +100,11 @@ impl Demo {
     /// Writes keys after each of the two changes. `leader` is the index of the store that leads the region
     /// before the split.
     async fn split_while_writing(&mut self, client: &mut Client, leader: usize) -> Result<()> {
-        let mut regions = Regions::new(client.pd().clone(), CATCH_UP);
+        let mut regions = Regions::new(client.pd().clone(), WAIT_TIMEOUT);
         // A boundary that is an encoded key keeps the cluster open for the transactions that follow.
         let key: Bytes = kv::codec::encode_key(b"before-0").into();
         let parts = regions.split(std::slice::from_ref(&key)).await?;
-        self.write(client, "amid", KEYS_DURING / 4).await?;
+        self.write_keys(client, "amid", KEYS_AROUND_KILL / 4).await?;
         let half = parts
             .iter()
             .find(|part| part.start_key == key)
@@ -113,13 +113,13 @@ impl Demo {
         let to = self.store_id(client, next).await?;
         let began = Instant::now();
         regions.transfer_leader(half.id, to).await?;
-        self.write(client, "before-moved", KEYS_DURING / 4).await?;
-        step(
+        self.write_keys(client, "before-moved", KEYS_AROUND_KILL / 4).await?;
+        print_step(
             "Split",
             &format!(
                 "the region is split in two; store {} leads the second half after {}",
                 next + 1,
-                seconds(began.elapsed())
+                format_seconds(began.elapsed())
             ),
         );
         Ok(())
@@ -128,16 +128,19 @@ impl Demo {
     /// Kills the leader of the region that receives the writes, and measures how long the next write waits.
     /// Returns the index of the killed store.
     async fn kill_while_writing(&mut self, client: &mut Client) -> Result<usize> {
-        self.write(client, "during-1", KEYS_DURING / 2).await?;
-        let leader = self.leader(client, b"during").await?;
+        self.write_keys(client, "during-1", KEYS_AROUND_KILL / 2).await?;
+        let leader = self.leader_index(client, b"during").await?;
         self.cluster.kill_store(leader)?;
-        step("Kill", &format!("kill -9 for store {}, the leader, during writes", leader + 1));
+        print_step("Kill", &format!("kill -9 for store {}, the leader, during writes", leader + 1));
         let began = Instant::now();
-        self.write(client, "during-2", 1).await?;
+        self.write_keys(client, "during-2", 1).await?;
         let gap = began.elapsed();
-        self.write(client, "during-3", KEYS_DURING / 2).await?;
-        let next = self.leader(client, b"during").await?;
-        step("", &format!("writes resume after {}; store {} is the new leader", seconds(gap), next + 1));
+        self.write_keys(client, "during-3", KEYS_AROUND_KILL / 2).await?;
+        let next = self.leader_index(client, b"during").await?;
+        print_step(
+            "",
+            &format!("writes resume after {}; store {} is the new leader", format_seconds(gap), next + 1),
+        );
         Ok(leader)
     }
 
@@ -145,21 +148,21 @@ impl Demo {
     async fn kill_scheduler(&mut self, client: &mut Client) -> Result<()> {
         let (before, leader) = (client.pd().timestamp().await?, client.pd().leader());
         self.cluster.kill_scheduler(&leader)?;
-        step("Kill", &format!("kill -9 for the leading scheduler at {leader}"));
+        print_step("Kill", &format!("kill -9 for the leading scheduler at {leader}"));
         let began = Instant::now();
-        self.write(client, "unled", KEYS_DURING / 4).await?;
+        self.write_keys(client, "unled", KEYS_AROUND_KILL / 4).await?;
         let next = loop {
             match client.pd().timestamp().await {
                 Ok(next) => break next,
-                Err(error) if began.elapsed() > CATCH_UP => return Err(error.into()),
+                Err(error) if began.elapsed() > WAIT_TIMEOUT => return Err(error.into()),
                 Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
             }
         };
         if next <= before {
             bail!("the timestamp went backwards from {before} to {next}");
         }
-        let (took, leader) = (seconds(began.elapsed()), client.pd().leader());
-        step(
+        let (took, leader) = (format_seconds(began.elapsed()), client.pd().leader());
+        print_step(
             "",
             &format!(
                 "writes continue; the scheduler at {leader} leads after {took}, and timestamps still \
@@ -169,7 +172,7 @@ impl Demo {
         Ok(())
     }
 
-    async fn check(&self, client: &mut Client) -> Result<()> {
+    async fn check_acknowledged(&self, client: &mut Client) -> Result<()> {
         let found = client.scan("", b"", b"", 10_240).await?;
         let found: BTreeMap<_, _> = found.into_iter().collect();
         for (key, value) in &self.acknowledged {
@@ -184,7 +187,7 @@ impl Demo {
                 None => bail!("the key {key} is missing, but its write was acknowledged"),
             }
         }
-        step(
+        print_step(
             "Check",
             &format!(
                 "all {} acknowledged keys were read back with the correct values",
@@ -194,61 +197,62 @@ impl Demo {
         Ok(())
     }
 
-    fn restart(&mut self, place: usize) -> Result<()> {
-        let took = self.cluster.start_store(place)?;
+    fn restart_store(&mut self, index: usize) -> Result<()> {
+        let took = self.cluster.start_store(index)?;
         let began = Instant::now();
-        let applied = |place: usize| self.cluster.stores()[place].applied().ok();
-        let other = (place + 1) % self.cluster.stores().len();
-        while began.elapsed() < CATCH_UP {
-            if let (Some(own), Some(others)) = (applied(place), applied(other))
+        let applied = |index: usize| self.cluster.stores()[index].applied_index_sum().ok();
+        let other = (index + 1) % self.cluster.stores().len();
+        while began.elapsed() < WAIT_TIMEOUT {
+            if let (Some(own), Some(others)) = (applied(index), applied(other))
                 && own >= others
             {
-                let (serves, has_all) = (seconds(took), seconds(took + began.elapsed()));
-                step(
+                let (ready_after, caught_up_after) =
+                    (format_seconds(took), format_seconds(took + began.elapsed()));
+                print_step(
                     "Restart",
                     &format!(
-                        "store {} is ready after {serves}, and has caught up after {has_all}",
-                        place + 1
+                        "store {} is ready after {ready_after}, and has caught up after {caught_up_after}",
+                        index + 1
                     ),
                 );
                 return Ok(());
             }
             std::thread::sleep(Duration::from_millis(20));
         }
-        bail!("store {} has not caught up with the other stores in time", place + 1)
+        bail!("store {} has not caught up with the other stores in time", index + 1)
     }
 
-    /// Adds a fourth store, and decommissions the store at index `place`.
-    async fn replace(&mut self, client: &mut Client, place: usize) -> Result<()> {
+    /// Adds a fourth store, and decommissions the store at `index`.
+    async fn replace_store(&mut self, client: &mut Client, index: usize) -> Result<()> {
         let began = Instant::now();
-        let newcomer = tokio::task::block_in_place(|| self.cluster.add_store())?;
-        let joined = self.store_id(client, newcomer).await?;
-        self.until(client, joined, |regions| regions > 0).await?;
-        let took = seconds(began.elapsed());
-        step("Join", &format!("store {} joins, and has its first region after {took}", newcomer + 1));
+        let new_store = tokio::task::block_in_place(|| self.cluster.add_store())?;
+        let joined = self.store_id(client, new_store).await?;
+        self.wait_for_region_count(client, joined, |regions| regions > 0).await?;
+        let took = format_seconds(began.elapsed());
+        print_step("Join", &format!("store {} joins, and has its first region after {took}", new_store + 1));
         let began = Instant::now();
-        let leaving = self.store_id(client, place).await?;
-        step("Leave", &format!("store {} is decommissioned while writes continue", place + 1));
+        let leaving = self.store_id(client, index).await?;
+        print_step("Leave", &format!("store {} is decommissioned while writes continue", index + 1));
         client.pd().set_leaving(leaving, true).await?;
-        self.write(client, "amid-moves", KEYS_DURING / 2).await?;
+        self.write_keys(client, "amid-moves", KEYS_AROUND_KILL / 2).await?;
         // Use the id: once the store is empty, the scheduler marks it as a tombstone and no longer lists it.
-        self.until(client, leaving, |regions| regions == 0).await?;
-        let took = seconds(began.elapsed());
-        step("", &format!("the store has no regions left after {took}"));
-        self.cluster.kill_store(place)
+        self.wait_for_region_count(client, leaving, |regions| regions == 0).await?;
+        let took = format_seconds(began.elapsed());
+        print_step("", &format!("the store has no regions left after {took}"));
+        self.cluster.kill_store(index)
     }
 
     /// Transfers money between accounts in transactions, while the leader's store is killed.
     async fn transfer_money(&mut self, client: &mut Client) -> Result<()> {
-        BANK.open(client).await?;
+        BANK.create_accounts(client).await?;
         let began = Instant::now();
-        let (over, mut tellers) = (Arc::new(AtomicBool::new(false)), Vec::new());
-        for teller in 0..TELLERS {
-            let (mut client, over) = (self.client().await?, over.clone());
-            tellers.push(tokio::spawn(async move {
+        let (is_done, mut tasks) = (Arc::new(AtomicBool::new(false)), Vec::new());
+        for client_number in 0..TRANSFER_CLIENTS {
+            let (mut client, is_done) = (self.client().await?, is_done.clone());
+            tasks.push(tokio::spawn(async move {
                 let mut moved = 0;
-                for turn in teller.. {
-                    if over.load(Ordering::Relaxed) {
+                for turn in client_number.. {
+                    if is_done.load(Ordering::Relaxed) {
                         break;
                     }
                     let (from, to) = (turn * 7 % BANK.accounts, turn * 11 % BANK.accounts);
@@ -257,32 +261,32 @@ impl Demo {
                 moved
             }));
         }
-        let leader = self.leader(client, FIRST_REGION).await?;
+        let leader = self.leader_index(client, FIRST_REGION_KEY).await?;
         tokio::time::sleep(Duration::from_millis(300)).await;
         self.cluster.kill_store(leader)?;
         let balances = BANK.balances(client).await?;
         tokio::time::sleep(Duration::from_millis(300)).await;
-        over.store(true, Ordering::Relaxed);
+        is_done.store(true, Ordering::Relaxed);
         let mut transfers = 0;
-        for teller in tellers {
-            transfers += teller.await?;
+        for task in tasks {
+            transfers += task.await?;
         }
-        step(
+        print_step(
             "Transfer",
             &format!(
                 "{transfers} transactions between {} accounts in {}",
                 BANK.accounts,
-                seconds(began.elapsed())
+                format_seconds(began.elapsed())
             ),
         );
-        step("", &format!("kill -9 for store {} during the transactions", leader + 1));
+        print_step("", &format!("kill -9 for store {} during the transactions", leader + 1));
         for balances in [balances, BANK.balances(client).await?] {
             let sum: u64 = balances.iter().sum();
             if sum != BANK.sum() {
                 bail!("the accounts total {sum}, but totalled {} at the start", BANK.sum());
             }
         }
-        step(
+        print_step(
             "",
             &format!(
                 "the accounts total {}, as at the start, both during and after the transactions",
@@ -294,10 +298,10 @@ impl Demo {
     }
 }
 
-fn step(name: &str, what: &str) {
+fn print_step(name: &str, what: &str) {
     println!("  {name:<10}{what}");
 }
 
-fn seconds(time: Duration) -> String {
+fn format_seconds(time: Duration) -> String {
     format!("{:.2} s", time.as_secs_f64())
 }

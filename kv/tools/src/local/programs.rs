@@ -34,9 +34,9 @@ impl Programs {
     ///
     /// # Errors
     /// A server has not been built or installed there.
-    pub fn beside() -> Result<Programs> {
-        let own = std::env::current_exe()?;
-        let dir = own.parent().context("the path of this program has no parent directory")?;
+    pub fn beside_current_exe() -> Result<Programs> {
+        let current_exe = std::env::current_exe()?;
+        let dir = current_exe.parent().context("the path of this program has no parent directory")?;
         let (store, scheduler) = (dir.join("tinykv-server"), dir.join("tinyscheduler-server"));
         for program in [&store, &scheduler] {
             if !program.is_file() {
@@ -55,17 +55,17 @@ impl Programs {
     /// # Errors
     /// A server is in neither place.
     pub fn find() -> Result<Programs> {
-        let own = std::env::current_exe()?;
+        let current_exe = std::env::current_exe()?;
         let path = std::env::var_os("PATH").unwrap_or_default();
         let find = |name: &str| {
             let on_path = std::env::split_paths(&path).map(|dir| dir.join(name));
-            let mut candidates = std::iter::once(own.with_file_name(name)).chain(on_path);
+            let mut candidates = std::iter::once(current_exe.with_file_name(name)).chain(on_path);
             let is_program = |file: &PathBuf| file.is_file() && access(file, Access::EXEC_OK).is_ok();
             candidates.find(is_program).with_context(|| {
                 format!(
                     "cannot find {name} beside {} or on the PATH: install it, or run `make playground` in \
                      a checkout",
-                    own.display()
+                    current_exe.display()
                 )
             })
         };

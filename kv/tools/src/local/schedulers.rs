@@ -11,7 +11,7 @@ use launcher::{Etcd, Process, free_addresses};
 use super::programs::Scheduler;
 
 /// The number of schedulers in a cluster that uses etcd.
-const ELECTED: usize = 3;
+const SCHEDULERS_WITH_ETCD: usize = 3;
 
 /// The scheduler processes of a local cluster. Dropping this value kills them.
 pub(super) struct Schedulers {
@@ -30,14 +30,14 @@ impl Schedulers {
                 return Ok(Schedulers { addresses: vec![*address], processes: Vec::new(), _etcd: None });
             }
             Scheduler::Program(program) => (program, 1),
-            Scheduler::Elected(program) => (program, ELECTED),
+            Scheduler::Elected(program) => (program, SCHEDULERS_WITH_ETCD),
         };
         let addresses = free_addresses(count)?;
         let etcd = (count > 1).then(|| Etcd::start(dir)).transpose()?;
         let mut processes = Vec::new();
-        for (place, address) in addresses.iter().enumerate() {
+        for (index, address) in addresses.iter().enumerate() {
             let mut command = command(program, dir, *address, replicas, etcd.as_ref());
-            let mut process = Process::spawn(&mut command, &log(dir, place))?;
+            let mut process = Process::spawn(&mut command, &log_path(dir, index))?;
             process.wait_for_port(*address)?;
             processes.push(Some(process));
         }
@@ -56,8 +56,8 @@ impl Schedulers {
 
     /// Kills the scheduler at `address` with SIGKILL.
     pub(super) fn kill(&mut self, address: &str) -> Result<()> {
-        let place = self.addresses.iter().position(|own| own.to_string() == address);
-        let process = place.and_then(|place| self.processes.get_mut(place)?.take());
+        let index = self.addresses.iter().position(|known| known.to_string() == address);
+        let process = index.and_then(|index| self.processes.get_mut(index)?.take());
         process.map(drop).with_context(|| format!("this cluster has no scheduler at {address}"))
     }
 }
@@ -79,7 +79,7 @@ pub(super) fn command(
     command
 }
 
-/// Returns the log file of the scheduler with the index `place`.
-pub(super) fn log(dir: &Path, place: usize) -> PathBuf {
-    dir.join(format!("scheduler{}.log", place + 1))
+/// Returns the log file of the scheduler with this index.
+pub(super) fn log_path(dir: &Path, index: usize) -> PathBuf {
+    dir.join(format!("scheduler{}.log", index + 1))
 }

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail};
 use launcher::Process;
 
 /// The longest wait for a response from a status address.
-const PAGE_TIMEOUT: Duration = Duration::from_secs(1);
+const HTTP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A store of a local cluster.
 pub struct LocalStore {
@@ -26,8 +26,8 @@ pub struct LocalStore {
 }
 
 impl LocalStore {
-    pub(super) fn new(dir: &Path, place: usize, ports: &[SocketAddr]) -> LocalStore {
-        let number = place + 1;
+    pub(super) fn new(dir: &Path, index: usize, ports: &[SocketAddr]) -> LocalStore {
+        let number = index + 1;
         let path = dir.join(format!("store{number}"));
         LocalStore { number, addr: ports[0], status_addr: ports[1], path, process: None }
     }
@@ -41,15 +41,15 @@ impl LocalStore {
     ///
     /// # Errors
     /// The store does not respond, or has no region yet.
-    pub fn applied(&self) -> Result<u64> {
-        self.figure("tinykv_raft_applied")
+    pub fn applied_index_sum(&self) -> Result<u64> {
+        self.metric_sum("tinykv_raft_applied")
     }
 
     /// Returns the sum of all samples of the store's metric `name`.
     ///
     /// # Errors
     /// The store does not respond, or has no such metric.
-    pub fn figure(&self, name: &str) -> Result<u64> {
+    pub fn metric_sum(&self, name: &str) -> Result<u64> {
         let text = http_get(self.status_addr, "/metrics")?;
         let after = text.lines().filter_map(|line| line.strip_prefix(name));
         let lines = after.filter(|rest| rest.starts_with(['{', ' ']));
@@ -71,11 +71,11 @@ impl LocalStore {
 /// # Errors
 /// The server does not respond within a second.
 pub fn http_get(addr: SocketAddr, path: &str) -> Result<String> {
-    let mut socket = TcpStream::connect_timeout(&addr, PAGE_TIMEOUT)?;
-    socket.set_read_timeout(Some(PAGE_TIMEOUT))?;
+    let mut socket = TcpStream::connect_timeout(&addr, HTTP_TIMEOUT)?;
+    socket.set_read_timeout(Some(HTTP_TIMEOUT))?;
     write!(socket, "GET {path} HTTP/1.0\r\nhost: {addr}\r\nconnection: close\r\n\r\n")?;
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer)?;
-    let (_, body) = answer.split_once("\r\n\r\n").context("the response is not valid HTTP")?;
+    let mut response = String::new();
+    socket.read_to_string(&mut response)?;
+    let (_, body) = response.split_once("\r\n\r\n").context("the response is not valid HTTP")?;
     Ok(body.to_owned())
 }

@@ -19,7 +19,7 @@ use super::{LocalCluster, LocalStore, Programs, Scheduler};
 /// A server process that has exited.
 pub(crate) struct Exit {
     /// The index of the store, or `None` for the scheduler.
-    pub(crate) place: Option<usize>,
+    pub(crate) index: Option<usize>,
     pub(crate) status: ExitStatus,
     pub(crate) log: PathBuf,
 }
@@ -43,9 +43,11 @@ impl LocalCluster {
                  supports neither etcd nor a scheduler that is already running"
             );
         };
-        let process =
-            spawn(schedulers::command(program, dir, scheduler, replicas, None), &schedulers::log(dir, 0))?;
-        let stores = stores.iter().enumerate().map(|(place, ports)| LocalStore::new(dir, place, ports));
+        let process = spawn(
+            schedulers::command(program, dir, scheduler, replicas, None),
+            &schedulers::log_path(dir, 0),
+        )?;
+        let stores = stores.iter().enumerate().map(|(index, ports)| LocalStore::new(dir, index, ports));
         Ok(LocalCluster {
             programs,
             dir: dir.to_owned(),
@@ -56,12 +58,12 @@ impl LocalCluster {
         })
     }
 
-    /// Starts the store with the index `place`, and does not wait until it serves.
-    pub(crate) fn supervise_store(&mut self, place: usize) -> Result<()> {
-        let mut command = self.store_command(place);
+    /// Starts the store with this index, and does not wait until it serves.
+    pub(crate) fn supervise_store(&mut self, index: usize) -> Result<()> {
+        let mut command = self.store_command(index);
         // The flag overrides an advertised address in a configuration file that all stores share.
-        command.arg("--advertise-addr").arg(self.stores[place].addr.to_string());
-        self.stores[place].process = Some(spawn(command, &self.log_of(Some(place)))?);
+        command.arg("--advertise-addr").arg(self.stores[index].addr.to_string());
+        self.stores[index].process = Some(spawn(command, &self.log_path(Some(index)))?);
         Ok(())
     }
 
@@ -70,9 +72,11 @@ impl LocalCluster {
         self.schedulers.processes.iter().flatten().map(Process::id).next()
     }
 
-    /// Returns the log file of the store with the index `place`, or of the scheduler if `place` is `None`.
-    pub(crate) fn log_of(&self, place: Option<usize>) -> PathBuf {
-        place.map_or(schedulers::log(&self.dir, 0), |place| self.dir.join(format!("store{}.log", place + 1)))
+    /// Returns the log file of the store with this index, or of the scheduler if `index` is `None`.
+    pub(crate) fn log_path(&self, index: Option<usize>) -> PathBuf {
+        index.map_or(schedulers::log_path(&self.dir, 0), |index| {
+            self.dir.join(format!("store{}.log", index + 1))
+        })
     }
 
     /// Returns the servers that have exited since the last call.
@@ -80,16 +84,16 @@ impl LocalCluster {
         let schedulers = self.schedulers.processes.iter_mut().map(|process| (None, process));
         let stores = self.stores.iter_mut().map(|store| (Some(store.number - 1), &mut store.process));
         let mut exited = Vec::new();
-        for (place, slot) in schedulers.chain(stores) {
+        for (index, slot) in schedulers.chain(stores) {
             if let Some(status) = slot.as_mut().map(|process| process.child.try_wait()).transpose()?.flatten()
             {
                 *slot = None;
-                exited.push((place, status));
+                exited.push((index, status));
             }
         }
         Ok(exited
             .into_iter()
-            .map(|(place, status)| Exit { place, status, log: self.log_of(place) })
+            .map(|(index, status)| Exit { index, status, log: self.log_path(index) })
             .collect())
     }
 

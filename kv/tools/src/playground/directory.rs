@@ -11,15 +11,15 @@ use serde::{Deserialize, Serialize};
 use super::ports::Ports;
 
 /// The name of the file that records a playground's ports, and marks its directory as a playground's.
-const STATE: &str = "playground.json";
-/// The name of the temporary file to which the next version of [`STATE`] is written.
-const NEW_STATE: &str = "playground.json.new";
+const STATE_FILE: &str = "playground.json";
+/// The name of the temporary file to which the next version of [`STATE_FILE`] is written.
+const NEW_STATE_FILE: &str = "playground.json.new";
 /// The name of the file that is locked while a playground runs. It holds that playground's process id, and is
 /// empty after a clean stop.
-const LOCK: &str = "playground.lock";
+const LOCK_FILE: &str = "playground.lock";
 /// Entries that a directory may hold and still count as empty.
-const IGNORED: [&str; 2] = [LOCK, NEW_STATE];
-/// The version of the format of [`STATE`].
+const IGNORED_FILES: [&str; 2] = [LOCK_FILE, NEW_STATE_FILE];
+/// The version of the format of [`STATE_FILE`].
 const FORMAT: u64 = 1;
 
 #[derive(Serialize, Deserialize)]
@@ -53,18 +53,19 @@ impl Directory {
         let path = fs::canonicalize(path).with_context(bad_dir)?;
         let names = fs::read_dir(&path).with_context(bad_dir)?.flatten().map(|entry| entry.file_name());
         let other = names
-            .filter(|name| !is_system_entry(name) && !IGNORED.iter().any(|ignored| name == ignored))
+            .filter(|name| !is_system_entry(name) && !IGNORED_FILES.iter().any(|ignored| name == ignored))
             .min();
-        if let Some(name) = other.filter(|_| !path.join(STATE).exists()) {
+        if let Some(name) = other.filter(|_| !path.join(STATE_FILE).exists()) {
             bail!(
                 "{} is not a playground's directory, and holds other files such as {name:?}: give --dir a \
                  new or empty directory",
                 path.display()
             );
         }
-        let lock = File::options().create(true).append(true).open(path.join(LOCK)).with_context(bad_dir)?;
+        let lock =
+            File::options().create(true).append(true).open(path.join(LOCK_FILE)).with_context(bad_dir)?;
         let locked = lock.try_lock();
-        let owner = fs::read_to_string(path.join(LOCK)).unwrap_or_default();
+        let owner = fs::read_to_string(path.join(LOCK_FILE)).unwrap_or_default();
         match locked {
             Err(TryLockError::WouldBlock) => bail!(
                 "another playground (process {}) uses {}: stop it, or choose another --dir",
@@ -81,7 +82,7 @@ impl Directory {
 
     /// Returns the ports of the previous run, or `None` for a new playground.
     pub(super) fn load(&self) -> Result<Option<Ports>> {
-        let file = self.path.join(STATE);
+        let file = self.path.join(STATE_FILE);
         let bytes = match fs::read(&file) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             bytes => bytes.with_context(|| format!("cannot read {}", file.display()))?,
@@ -102,8 +103,8 @@ impl Directory {
     /// Records the ports atomically.
     pub(super) fn save(&self, ports: &Ports) -> Result<()> {
         let text = serde_json::to_string(&State { format: FORMAT, ports: ports.clone() })? + "\n";
-        replace_file(&self.path, STATE, NEW_STATE, text)
-            .with_context(|| format!("cannot write {}", self.path.join(STATE).display()))
+        replace_file(&self.path, STATE_FILE, NEW_STATE_FILE, text)
+            .with_context(|| format!("cannot write {}", self.path.join(STATE_FILE).display()))
     }
 }
 
@@ -122,7 +123,7 @@ mod tests {
     fn format_1_is_read_and_newer_or_damaged_files_are_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let load = |text: &str| {
-            fs::write(dir.path().join(STATE), text).unwrap();
+            fs::write(dir.path().join(STATE_FILE), text).unwrap();
             Directory::lock(dir.path()).unwrap().load().map_err(|error| error.to_string())
         };
         let first = r#"{"format":1,"ports":{"scheduler":1,"stores":[2],"status":[3]}}"#;

@@ -38,18 +38,30 @@ impl Ports {
         let scheduler = saved.map(|saved| std::slice::from_ref(&saved.scheduler));
         let (stores, status) = (saved.map(|saved| &saved.stores[..]), saved.map(|saved| &saved.status[..]));
         let ports = Ports {
-            scheduler: series("--port", args.port, SCHEDULER_PORT, scheduler, 1)?[0],
-            stores: series("--store-port", args.store_port, default(FIRST_STORE_PORT), stores, count)?,
-            status: series("--status-port", args.status_port, default(FIRST_STATUS_PORT), status, count)?,
+            scheduler: consecutive_ports("--port", args.port, SCHEDULER_PORT, scheduler, 1)?[0],
+            stores: consecutive_ports(
+                "--store-port",
+                args.store_port,
+                default(FIRST_STORE_PORT),
+                stores,
+                count,
+            )?,
+            status: consecutive_ports(
+                "--status-port",
+                args.status_port,
+                default(FIRST_STATUS_PORT),
+                status,
+                count,
+            )?,
         };
-        for (place, port) in ports.stores.iter().enumerate() {
+        for (index, port) in ports.stores.iter().enumerate() {
             let owner = stores.unwrap_or_default().iter().position(|saved| saved == port);
-            if let Some(owner) = owner.filter(|owner| *owner != place) {
+            if let Some(owner) = owner.filter(|owner| *owner != index) {
                 bail!(
                     "cannot start store{} on port {port}: that port is already recorded for store{} in the \
                      scheduler, from the last run. Choose a --store-port that does not overlap the ports of \
                      the last run",
-                    place + 1,
+                    index + 1,
                     owner + 1
                 );
             }
@@ -113,7 +125,7 @@ fn loopback(port: u16) -> SocketAddr {
 /// 2. If the cluster has run before, it keeps the ports of that run, `saved`.
 /// 3. If `first` is 0, every port is 0, which means that a free port is picked later.
 /// 4. Otherwise, the ports are `default`, `default + 1`, and so on.
-fn series(
+fn consecutive_ports(
     flag: &str,
     first: Option<u16>,
     default: u16,
@@ -125,12 +137,12 @@ fn series(
             // Added stores continue the default series. Any other series may have gaps, so they take free
             // ports.
             let continues = saved.first() == Some(&default);
-            let added = (saved.len()..count).map(|place| if continues { default + place as u16 } else { 0 });
+            let added = (saved.len()..count).map(|index| if continues { default + index as u16 } else { 0 });
             return Ok(saved.iter().copied().chain(added).collect());
         }
         (first, _) => first.unwrap_or(default),
     };
-    let port = |place| if first == 0 { Some(0) } else { first.checked_add(place as u16) };
+    let port = |index| if first == 0 { Some(0) } else { first.checked_add(index as u16) };
     let ports: Option<Vec<u16>> = (0..count).map(port).collect();
     ports.with_context(|| {
         format!("{flag} {first} leaves no room for {count} ports: the highest port is 65535")

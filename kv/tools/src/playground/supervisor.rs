@@ -30,49 +30,49 @@ const LOG_TAIL_BYTES: u64 = 16 << 10;
 /// It is not an error if a store with data from an earlier run exits, because that store may have been
 /// decommissioned.
 pub(super) async fn start(cluster: &mut LocalCluster) -> Result<Vec<Store>> {
-    let mut wait = Wait { began: Instant::now(), has_reported: false, new_stores: Vec::new() };
+    let mut wait = StartupWait { began: Instant::now(), has_reported: false, new_stores: Vec::new() };
     let mut pd = loop {
         match Pd::connect(&cluster.scheduler).await {
             Ok(pd) => break pd,
-            Err(_) => wait.step(cluster, "the scheduler").await?,
+            Err(_) => wait.poll(cluster, "the scheduler").await?,
         }
     };
-    for place in 0..cluster.stores().len() {
-        let is_new = !cluster.stores()[place].path.exists();
-        cluster.supervise_store(place)?;
+    for index in 0..cluster.stores().len() {
+        let is_new = !cluster.stores()[index].path.exists();
+        cluster.supervise_store(index)?;
         if is_new {
             // New stores register one at a time, so that the first stores get the ids 1, 2 and 3.
-            wait.new_stores.push(place);
-            let address = cluster.stores()[place].addr.to_string();
+            wait.new_stores.push(index);
+            let address = cluster.stores()[index].addr.to_string();
             while !pd.stores().await.is_ok_and(|all| all.iter().any(|store| store.address == address)) {
-                wait.step(cluster, &format!("store{} to register", place + 1)).await?;
+                wait.poll(cluster, &format!("store{} to register", index + 1)).await?;
             }
         }
     }
     loop {
-        let unready = running(cluster).find_map(|store| {
+        let unready = running_stores(cluster).find_map(|store| {
             let health = store.health().unwrap_or_else(|| "starting".to_owned());
             (health != SERVING).then(|| format!("store{} ({health})", store.number))
         });
         match unready {
-            Some(store) => wait.step(cluster, &store).await?,
+            Some(store) => wait.poll(cluster, &store).await?,
             None => return Ok(pd.stores().await?),
         }
     }
 }
 
 /// The state of waiting for a cluster to start.
-struct Wait {
+struct StartupWait {
     began: Instant,
     has_reported: bool,
     /// The indexes of the stores that start for the first time.
     new_stores: Vec<usize>,
 }
 
-impl Wait {
+impl StartupWait {
     /// Sleeps for one polling interval while the playground starts up. `what` describes the awaited event in
     /// messages. Fails if a required process has exited, or if the startup has timed out.
-    async fn step(&mut self, cluster: &mut LocalCluster, what: &str) -> Result<()> {
+    async fn poll(&mut self, cluster: &mut LocalCluster, what: &str) -> Result<()> {
         tokio::time::sleep(POLL_INTERVAL).await;
         check_exits(cluster, &self.new_stores)?;
         if self.began.elapsed() > START_TIMEOUT {
@@ -100,11 +100,11 @@ fn check_exits(cluster: &mut LocalCluster, required: &[usize]) -> Result<()> {
     if exits.is_empty() {
         return Ok(());
     }
-    exits.iter().for_each(|exit| note(&describe(exit)));
-    if let Some(exit) = exits.iter().find(|exit| exit.place.is_none_or(|place| required.contains(&place))) {
-        bail!("the playground cannot run without {}", name(exit));
+    exits.iter().for_each(|exit| note(&describe_exit(exit)));
+    if let Some(exit) = exits.iter().find(|exit| exit.index.is_none_or(|index| required.contains(&index))) {
+        bail!("the playground cannot run without {}", server_name(exit));
     }
-    match running(cluster).count() {
+    match running_stores(cluster).count() {
         0 => bail!("all stores have exited"),
         count => note(&format!(
             "{count} of {} stores still run. Restart the playground to start all of them again.",
@@ -117,12 +117,12 @@ fn check_exits(cluster: &mut LocalCluster, required: &[usize]) -> Result<()> {
 /// Stops the stores, and then the scheduler. Fails if a server does not exit cleanly.
 pub(super) async fn stop(cluster: &mut LocalCluster) -> Result<()> {
     cluster.terminate_stores()?;
-    let mut failed = reap(cluster, |cluster| running(cluster).count() == 0).await?;
+    let mut failed = reap(cluster, |cluster| running_stores(cluster).count() == 0).await?;
     cluster.terminate_scheduler()?;
     failed.extend(reap(cluster, |cluster| cluster.scheduler_pid().is_none()).await?);
-    failed.iter().for_each(|exit| note(&describe(exit)));
+    failed.iter().for_each(|exit| note(&describe_exit(exit)));
     match failed.first() {
-        Some(exit) => bail!("{} did not shut down cleanly; acknowledged writes are safe", name(exit)),
+        Some(exit) => bail!("{} did not shut down cleanly; acknowledged writes are safe", server_name(exit)),
         None => Ok(()),
     }
 }
@@ -144,19 +144,19 @@ async fn reap(cluster: &mut LocalCluster, is_done: fn(&LocalCluster) -> bool) ->
     Ok(failed)
 }
 
-fn running(cluster: &LocalCluster) -> impl Iterator<Item = &LocalStore> {
+fn running_stores(cluster: &LocalCluster) -> impl Iterator<Item = &LocalStore> {
     cluster.stores().iter().filter(|store| store.pid().is_some())
 }
 
-fn name(exit: &Exit) -> String {
-    exit.place.map_or("the scheduler".to_owned(), |place| format!("store{}", place + 1))
+fn server_name(exit: &Exit) -> String {
+    exit.index.map_or("the scheduler".to_owned(), |index| format!("store{}", index + 1))
 }
 
-fn describe(exit: &Exit) -> String {
+fn describe_exit(exit: &Exit) -> String {
     let tail = log_tail(&exit.log).unwrap_or_else(|error| format!("    (cannot be read: {error})"));
     format!(
         "{} has exited ({}). The end of its log, {}:\n{tail}",
-        name(exit),
+        server_name(exit),
         exit.status,
         exit.log.display()
     )

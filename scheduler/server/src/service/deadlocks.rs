@@ -16,7 +16,8 @@ impl Deadlocks for Service {
         self.leadership()?;
         let WaitRequest { waiter, holder, duration_ms } = request.into_inner();
         let mut waits = self.inner.waits.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_deadlock = waits.wait(waiter, holder, Duration::from_millis(duration_ms), Instant::now());
+        let is_deadlock =
+            waits.record_wait(waiter, holder, Duration::from_millis(duration_ms), Instant::now());
         Ok(Response::new(WaitResponse { is_deadlock }))
     }
 }

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use runtime::connections::{Busy, Seat};
+use runtime::connections::{ConnectionSlot, RequestGuard};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt};
 use tonic::{Request, Response, Status, Streaming};
@@ -37,7 +37,7 @@ impl Service {
         let leadership = self.leadership()?;
         let (answers, receiver) = tokio::sync::mpsc::channel(STREAM_BUFFER);
         let service = self.clone();
-        let busy = requests.extensions().get::<Arc<Busy>>().cloned();
+        let busy = requests.extensions().get::<Arc<RequestGuard>>().cloned();
         let mut requests = requests.into_inner();
         tokio::spawn(async move {
             let last = answers.clone();
@@ -66,7 +66,7 @@ impl Service {
 /// Marks a request's connection as busy until the response is sent, so that the connection limit does not
 /// evict it as idle. For a streaming request, `Service::stream` keeps it busy until the stream ends.
 pub fn take_seat(mut request: Request<()>) -> Result<Request<()>, Status> {
-    let busy = request.extensions().get::<Arc<Seat>>().map(Seat::begin);
+    let busy = request.extensions().get::<Arc<ConnectionSlot>>().map(ConnectionSlot::begin_request);
     if let Some(busy) = busy {
         request.extensions_mut().insert(Arc::new(busy));
     }

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use proto::metapb::Peer;
 use rpc::controlpb::{ListOperatorsResponse, Operator};
-use runtime::page::{self, Tone, age_ms, grouped, key_range, size};
+use runtime::page::{self, Severity, age_ms, group_digits, key_range, size};
 use scheduler::health::{ClusterState, GcStatus, RegionHealth, RegionState, StoreCondition};
 use scheduler::regions::RegionInfo;
 
@@ -17,13 +17,13 @@ const ENDED_SHOWN: usize = 10;
 pub fn render(snapshot: &Snapshot) -> String {
     let Snapshot { overview, health, .. } = snapshot;
     let (tone, headline) = match health.state {
-        ClusterState::Healthy => (Tone::Good, "The cluster is healthy"),
-        ClusterState::Degraded => (Tone::Warn, "The cluster is degraded"),
-        ClusterState::Unavailable => (Tone::Bad, "Some keys are unavailable"),
-        _ => (Tone::Warn, "The cluster's health is not known yet"),
+        ClusterState::Healthy => (Severity::Good, "The cluster is healthy"),
+        ClusterState::Degraded => (Severity::Warn, "The cluster is degraded"),
+        ClusterState::Unavailable => (Severity::Bad, "Some keys are unavailable"),
+        _ => (Severity::Warn, "The cluster's health is not known yet"),
     };
     let running = health.stores.iter().filter(|store| store.condition.is_running()).count();
-    let count = |count: usize| grouped(count as u64);
+    let count = |count: usize| group_digits(count as u64);
     let body = html! {
         header {
             h1 { "Scheduler" }
@@ -57,9 +57,9 @@ fn stores(snapshot: &Snapshot) -> Markup {
     let rows = html! {
         @for (view, health) in snapshot.stores() {
             @let tone = match health.condition {
-                StoreCondition::Up => Tone::Good,
-                StoreCondition::Down | StoreCondition::Full => Tone::Bad,
-                _ => Tone::Warn,
+                StoreCondition::Up => Severity::Good,
+                StoreCondition::Down | StoreCondition::Full => Severity::Bad,
+                _ => Severity::Warn,
             };
             tr {
                 td.n { (view.store.id) }
@@ -69,8 +69,8 @@ fn stores(snapshot: &Snapshot) -> Markup {
                 }
                 td { (page::link(&view.store.address, &view.store.status_address)) }
                 td { @if view.stats.is_some() { (age_ms(view.silent_ms)) " ago" } @else { "none yet" } }
-                td.n { (grouped(view.leaders as u64)) }
-                td.n { (grouped(view.regions as u64)) }
+                td.n { (group_digits(view.leaders as u64)) }
+                td.n { (group_digits(view.regions as u64)) }
                 td.n { (size(health.free_bytes)) }
                 td.n { (size(view.weight)) }
                 td {
@@ -123,7 +123,7 @@ fn regions(Snapshot { overview, health, .. }: &Snapshot) -> Markup {
         // `overview.regions` starts with the unhealthy regions, in the same order.
         @for (index, info) in overview.regions.iter().enumerate() { (region(info, health.unhealthy.get(index))) }
         @if overview.region_count == 0 { tr { td.none colspan="7" { "No region is known yet." } } }
-        (page::more_regions(overview.region_count.saturating_sub(overview.regions.len()), 7))
+        (page::omitted_regions_row(overview.region_count.saturating_sub(overview.regions.len()), 7))
     };
     page::table("Regions", head, rows)
 }
@@ -132,9 +132,9 @@ fn region(RegionInfo { region, leader, bytes, .. }: &RegionInfo, health: Option<
     let epoch = region.region_epoch.unwrap_or_default();
     let state = health.map(|health| health.state);
     let tone = match state {
-        None => Tone::Good,
-        Some(state) if state.is_unavailable() => Tone::Bad,
-        Some(_) => Tone::Warn,
+        None => Severity::Good,
+        Some(state) if state.is_unavailable() => Severity::Bad,
+        Some(_) => Severity::Warn,
     };
     let leader = leader.filter(|_| !matches!(state, Some(RegionState::NoQuorum | RegionState::NoLeader)));
     let fault_of = |peer: &Peer| health?.faults.iter().find(|(other, _)| other.id == peer.id);

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use client::pd::Pd;
-use launcher::usage::descriptors;
+use launcher::usage::open_descriptors;
 use prost::Message;
 use proto::eraftpb::{self, Snapshot, SnapshotMetadata};
 use proto::kvrpcpb::RawScanRequest;
@@ -66,10 +66,10 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     };
 
     let probes = Paced::start(&cluster, &PROBES).await?;
-    let before = descriptors(cluster.pid(leader)?)?;
+    let before = open_descriptors(cluster.pid(leader)?)?;
     cluster.progress.step(format!("{} clients connect and then stop responding", 2 * CLIENTS));
     let absent = Absent::start(target.clone())?;
-    let with = descriptors(cluster.pid(leader)?)?;
+    let with = open_descriptors(cluster.pid(leader)?)?;
     let held = with.saturating_sub(before);
     rows.check(
         "the clients are connected",
@@ -83,7 +83,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         None => format!("not within {} s", GIVE_UP.as_secs()),
     };
     let holds = |time: Option<Duration>| time.is_some_and(|time| time.as_secs_f64() <= LET_GO_SECONDS);
-    let now = descriptors(cluster.pid(leader)?)?;
+    let now = open_descriptors(cluster.pid(leader)?)?;
     rows.check(
         format!("the vanished clients' file descriptors are released within {LET_GO_SECONDS} s"),
         format!("{}; open descriptors: {before} before, {with} with the clients, {now} now", in_words(freed)),
@@ -122,7 +122,7 @@ async fn wait(
     let mut tries = SNAPSHOTS;
     while (freed.is_none() || let_in.is_none()) && began.elapsed() < GIVE_UP {
         tokio::time::sleep(LOOK_AGAIN).await;
-        let open = descriptors(cluster.pid(leader)?)?;
+        let open = open_descriptors(cluster.pid(leader)?)?;
         cluster.progress.detail(format!(
             "{open} file descriptors are open; {before} were open before the clients connected"
         ));

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use client::{Client, Options};
 use kv::client::{Link, Transaction};
-use launcher::usage::peak;
+use launcher::usage::peak_memory_bytes;
 use proto::kvrpcpb::{KvPair, RawBatchPutRequest};
 use tokio::task::JoinSet;
 
@@ -79,7 +79,7 @@ async fn measure(
     let mut memory = 0;
     while child.try_wait()?.is_none() {
         // The kernel keeps the high-water mark, but only as long as the process runs.
-        memory = peak(child.id()).unwrap_or(memory);
+        memory = peak_memory_bytes(child.id()).unwrap_or(memory);
         tokio::time::sleep(SAMPLE_INTERVAL).await;
     }
     let (time, output) = (began.elapsed(), child.wait_with_output()?);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use client::Options;
-use launcher::usage::{forget_peak, peak};
+use launcher::usage::{peak_memory_bytes, reset_peak_memory};
 
 use crate::bench::{Bench, STORES, pause};
 use crate::figures::megabytes;
@@ -34,7 +34,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     pause(&cluster.progress, "settling", SETTLE).await;
     let before = cluster.term().await?;
     for place in 0..STORES {
-        forget_peak(cluster.pid(place)?)?;
+        reset_peak_memory(cluster.pid(place)?)?;
     }
     let options = Options { timeout: TIMEOUT, attempt_timeout: TIMEOUT, ..Options::default() };
     let writers = Writers::start(&cluster, WRITERS, VALUE_BYTES, options).await?;
@@ -66,7 +66,8 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     );
     let ended = cluster.ended()?;
     if ended.is_empty() {
-        let peaks = (0..STORES).map(|place| peak(cluster.pid(place)?)).collect::<Result<Vec<_>>>()?;
+        let peaks =
+            (0..STORES).map(|place| peak_memory_bytes(cluster.pid(place)?)).collect::<Result<Vec<_>>>()?;
         let most = megabytes(peaks.into_iter().max().unwrap_or(0));
         rows.check("no store has stopped", format!("at most {most:.0} MB of memory"), true);
     } else {

@@ -8,7 +8,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use launcher::usage::{forget_peak, peak};
+use launcher::usage::{peak_memory_bytes, reset_peak_memory};
 use launcher::{Signal, signal};
 use runtime::disk;
 
@@ -90,25 +90,25 @@ async fn come_back(cluster: &mut Cluster, absence: Absence, data: u64, rows: &mu
         Absence::Stopped => signal(cluster.pid(follower)?, Signal::STOP)?,
     }
     for place in (0..STORES).filter(|place| *place != follower) {
-        forget_peak(cluster.pid(place)?)?;
+        reset_peak_memory(cluster.pid(place)?)?;
     }
     pause(&cluster.progress, &format!("a follower is {name}"), AWAY).await;
     let began = Instant::now();
     match absence {
         Absence::Killed => drop(cluster.restart(follower)?),
         Absence::Stopped => {
-            forget_peak(cluster.pid(follower)?)?;
+            reset_peak_memory(cluster.pid(follower)?)?;
             signal(cluster.pid(follower)?, Signal::CONT)?;
         }
     }
     let (took, directory) = catch_up(cluster, follower, began).await?;
     let times = directory as f64 / data as f64;
     rows.at_most(&format!("{name}: time to catch up"), CAUGHT_UP_SECONDS, took.as_secs_f64(), "s");
-    let own = megabytes(peak(cluster.pid(follower)?)?);
+    let own = megabytes(peak_memory_bytes(cluster.pid(follower)?)?);
     rows.at_most(&format!("{name}: peak memory of the follower"), MEMORY_MB, own, "MB");
     let mut others = 0.0_f64;
     for place in (0..STORES).filter(|place| *place != follower) {
-        others = others.max(megabytes(peak(cluster.pid(place)?)?));
+        others = others.max(megabytes(peak_memory_bytes(cluster.pid(place)?)?));
     }
     rows.at_most(&format!("{name}: peak memory of the other stores"), MEMORY_MB, others, "MB");
     rows.at_most(
@@ -131,12 +131,12 @@ async fn catch_up(cluster: &mut Cluster, follower: usize, began: Instant) -> Res
         let ended = cluster.ended()?;
         ensure!(ended.is_empty(), "{ended}");
         // A busy store may not return its metrics in time.
-        let has = cluster.store(follower).applied().unwrap_or(0);
+        let has = cluster.store(follower).applied_index_sum().unwrap_or(0);
         let took = began.elapsed();
         if has >= goal || took > GIVE_UP {
             return Ok((took, largest));
         }
-        let Ok(applied) = cluster.store(cluster.leader().await?).applied() else {
+        let Ok(applied) = cluster.store(cluster.leader().await?).applied_index_sum() else {
             // The leader is too busy to respond. Its earlier index would be too easy a goal to reach.
             goal = u64::MAX;
             continue;

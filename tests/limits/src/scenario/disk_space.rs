@@ -112,7 +112,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
                 SHRINKS_WITHIN.as_secs()
             ),
             format!("{when}; peak {peak:.0} MB, finally {last:.0} MB"),
-            took.is_some() && trial.cluster.end_of_store(0)?.is_none(),
+            took.is_some() && trial.cluster.store_exit_status(0)?.is_none(),
         );
     }
     drop(trials);
@@ -156,7 +156,7 @@ async fn leave_full_disk(bench: &Bench, rows: &mut Rows) -> Result<()> {
             size(more),
             began.elapsed().as_secs_f64()
         ),
-        more == keys / 4 && cluster.end_of_store(0)?.is_none(),
+        more == keys / 4 && cluster.store_exit_status(0)?.is_none(),
     );
     let mut wrong = 0;
     for number in 0..keys {

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use bytes::Bytes;
-use launcher::usage::descriptors;
+use launcher::usage::open_descriptors;
 use tools::local::Programs;
 
 use crate::bench::{Bench, Cluster};
@@ -67,7 +67,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         let probes = Paced::start(&cluster, &PROBES).await?;
         cluster.progress.step(format!("{CONNECTIONS} idle connections: {name}"));
         let held = hold(&cluster, leader, idlers).await;
-        let open = descriptors(cluster.pid(leader)?).unwrap_or(0);
+        let open = open_descriptors(cluster.pid(leader)?).unwrap_or(0);
         cluster.progress.detail(format!("{open} descriptors open"));
         let served = new_clients(&cluster, leader).await;
         let count = bench.count(WRITTEN_PAIRS);

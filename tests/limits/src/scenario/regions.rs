@@ -19,7 +19,7 @@ use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use client::pd::Pd;
 use client::{Client, Options};
-use launcher::usage::{cpu, resident};
+use launcher::usage::{cpu_time, resident_bytes};
 use tokio::task::JoinSet;
 use tools::regions::Regions;
 
@@ -225,8 +225,8 @@ async fn cost(cluster: &Cluster, prefix: &'static str, is_put: bool) -> Result<C
 
 /// Returns the resources that the stores have used since they started.
 fn spent(cluster: &Cluster) -> Result<Cost> {
-    let time = (0..STORES).map(|place| cpu(cluster.pid(place)?)).sum::<Result<Duration>>()?;
-    let sent = (0..STORES).map(|place| cluster.store(place).figure("tinykv_raft_messages_sent_total"));
+    let time = (0..STORES).map(|place| cpu_time(cluster.pid(place)?)).sum::<Result<Duration>>()?;
+    let sent = (0..STORES).map(|place| cluster.store(place).metric_sum("tinykv_raft_messages_sent_total"));
     Ok(Cost { micros: time.as_secs_f64() * 1e6, messages: sent.sum::<Result<u64>>()? as f64 })
 }
 
@@ -276,15 +276,15 @@ async fn settle(cluster: &Cluster) -> Result<()> {
 /// `percent_max` percent of one core. `count` is the number of regions in the cluster, and is used to label
 /// the results in `rows`.
 async fn idle(cluster: &Cluster, (count, percent_max): (u64, f64), rows: &mut Rows) -> Result<()> {
-    let before = (0..STORES).map(|place| cpu(cluster.pid(place)?)).collect::<Result<Vec<Duration>>>()?;
+    let before = (0..STORES).map(|place| cpu_time(cluster.pid(place)?)).collect::<Result<Vec<Duration>>>()?;
     pause(&cluster.progress, &format!("{count} idle regions"), WATCH).await;
     let mut most = 0.0_f64;
     for (place, before) in before.into_iter().enumerate() {
-        most = most.max((cpu(cluster.pid(place)?)? - before).as_secs_f64() / WATCH.as_secs_f64());
+        most = most.max((cpu_time(cluster.pid(place)?)? - before).as_secs_f64() / WATCH.as_secs_f64());
     }
     let what = format!("{count} idle regions: CPU usage of a store");
     rows.at_most(&what, percent_max, most * 100.0, "%");
-    let memory = megabytes(resident(cluster.pid(0)?)?);
+    let memory = megabytes(resident_bytes(cluster.pid(0)?)?);
     rows.check(format!("{count} idle regions: memory of a store"), format!("{memory:.0} MB"), true);
     Ok(())
 }

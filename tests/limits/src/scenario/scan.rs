@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use futures_util::future::try_join_all;
-use launcher::usage::Growth;
+use launcher::usage::MemoryGrowth;
 use proto::kvrpcpb::{KvPair, RawScanRequest};
 
 use crate::bench::{Bench, Cluster, most_grown};
@@ -135,9 +135,9 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
 
 /// Checks that no store's peak memory has grown by more than `limit` MB, adds the result to `rows`, and
 /// resets the peaks.
-fn grown(what: &str, limit: f64, growth: &[Growth], rows: &mut Rows) -> Result<()> {
+fn grown(what: &str, limit: f64, growth: &[MemoryGrowth], rows: &mut Rows) -> Result<()> {
     rows.at_most(&format!("{what}: memory growth"), limit, most_grown(growth)?, "MB");
-    growth.iter().try_for_each(Growth::again)
+    growth.iter().try_for_each(MemoryGrowth::reset_peak)
 }
 
 /// Builds a request that scans `data` in descending key order. In a reverse scan, the start key is the upper
@@ -184,7 +184,7 @@ async fn page(
     cluster: &Cluster,
     data: Data,
     (clients, transport): (usize, Transport),
-    growth: &[Growth],
+    growth: &[MemoryGrowth],
     rows: &mut Rows,
 ) -> Result<()> {
     let Data { count, value_bytes, .. } = data;

@@ -68,7 +68,7 @@ impl Cluster {
         let pd = self.client.pd();
         let leader = poll("a leader", async || pd.region_at(key).await.ok()?.leader).await;
         let address = pd.store(leader.store_id).await.unwrap().address;
-        self.stores.kill_store(self.stores.place_of(&address).unwrap()).unwrap();
+        self.stores.kill_store(self.stores.index_of(&address).unwrap()).unwrap();
     }
 
     pub async fn split(&mut self, key: &[u8]) {

@@ -172,7 +172,7 @@ async fn victim(pd: &mut Client, cluster: &LocalCluster, kill: u64, draws: &mut 
     }
     let Some(leader) = pd.pd().region_at(b"").await.unwrap().leader else { return any };
     let store = pd.pd().store(leader.store_id).await.unwrap();
-    cluster.place_of(&store.address).unwrap_or(any)
+    cluster.index_of(&store.address).unwrap_or(any)
 }
 
 /// Splits and moves regions until the test ends. Returns the numbers of splits and of membership changes. A

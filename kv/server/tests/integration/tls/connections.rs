@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use proto::kvrpcpb::RawGetRequest;
 use rpc::tikvpb::tikv_client::TikvClient;
-use runtime::connections::Seats;
+use runtime::connections::ConnectionLimit;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_stream::StreamExt;
 
@@ -121,7 +121,7 @@ async fn stalled_handshakes_stay_within_the_limit_and_block_no_client() {
     const LIMIT: usize = 4;
     let site = site_with_tls();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (address, seats) = (listener.local_addr().unwrap().to_string(), Seats::new(LIMIT));
+    let (address, seats) = (listener.local_addr().unwrap().to_string(), ConnectionLimit::new(LIMIT));
     let mut incoming = security(&site, "ca", "server").incoming(listener, seats.clone());
     let mut stalled = Vec::new();
     for _ in 0..5 * LIMIT {
@@ -137,7 +137,7 @@ async fn stalled_handshakes_stay_within_the_limit_and_block_no_client() {
         accepted = incoming.next() => drop(accepted.unwrap().unwrap()),
         ended = connecting => panic!("the client was not accepted: {ended:?}"),
     }
-    assert!(seats.taken() <= LIMIT);
+    assert!(seats.open_connections() <= LIMIT);
     // The oldest connections were evicted, and the others reach the handshake's deadline.
     for mut socket in stalled {
         drop(tokio::time::timeout(TIMEOUT, socket.read_to_end(&mut Vec::new())).await.unwrap());
