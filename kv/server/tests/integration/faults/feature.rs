@@ -87,6 +87,8 @@ impl Feature {
                 cluster.site.kill("scheduler");
                 cluster.site.run("rm -r data/scheduler").unwrap();
                 cluster.start_scheduler("--rebuild 127.0.0.1:20161");
+                // The rebuild waits for a store that cannot report.
+                cluster.site.ctl(&format!("confirm-missing {FAULTY}"));
             }
         }
     }

@@ -19,7 +19,7 @@ use feature::Feature;
 use writer::Writer;
 
 /// The cells that run without `CELLS`. They need no privileges.
-const DEFAULT_CELLS: &str = "frozen/hibernation,slow/backup";
+const DEFAULT_CELLS: &str = "hung/hibernation,frozen/backup,expired/hibernation";
 /// The time after a fault within which all regions must serve, and the health reports must show the fault.
 /// The default cells share the machine with other tests, and get [`TIMEOUT`] instead.
 const RECOVERY_MAX: Duration = Duration::from_secs(30);
