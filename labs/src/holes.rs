@@ -12,6 +12,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::manifest::{Hole, Part};
 use crate::syntax::Crates;
+use crate::tasks::{self, Tasks};
 
 /// Returns the HTML comment that serves as a placeholder in a book chapter. It is later replaced with a table
 /// of the functions that students must write in `part`.
@@ -20,14 +21,32 @@ pub fn mark(part: &str) -> String {
 }
 
 /// Returns a Markdown table of the functions that students write in `part` (its holes). Each row links to the
-/// function and to the section that explains it, and quotes the first sentence of its doc comment.
+/// function and to the section that explains it, and quotes the first sentence of its doc comment. A
+/// part with [tasks](Tasks) gets a heading, a table and a test command for each task.
 ///
 /// # Errors
 /// A hole is missing from the sources below `root`, or has no doc comment. Students need that comment,
 /// because it specifies the function.
 pub fn table(root: &Path, crates: &Crates, part: &Part) -> Result<String> {
+    let mut text = String::new();
+    for (number, task) in Tasks::of(part)?.numbered() {
+        let find = |name: &String| part.holes.iter().find(|hole| hole.name() == name);
+        let table = table_of(root, crates, part, task.functions.iter().filter_map(find))?;
+        let (title, target, filter) = (&task.title, part.target(), tasks::filter(number));
+        let command = format!("make {target} TEST={filter}");
+        let _ = write!(text, "### Task {number}: {title}\n\n{table}\nTest it with `{command}`.\n\n");
+    }
+    if text.is_empty() { table_of(root, crates, part, part.holes.iter()) } else { Ok(text) }
+}
+
+fn table_of<'a>(
+    root: &Path,
+    crates: &Crates,
+    part: &Part,
+    holes: impl Iterator<Item = &'a Hole>,
+) -> Result<String> {
     let mut table = String::from("| function | section | what it is for |\n|---|---|---|\n");
-    for hole in &part.holes {
+    for hole in holes {
         let place = crates.locate(&hole.path)?;
         let source = crate::files::read_text(root.join(&place.file))?;
         let mut summary = summary(source.get(place.item).context(
@@ -42,7 +61,7 @@ pub fn table(root: &Path, crates: &Crates, part: &Part) -> Result<String> {
              students' specification",
             hole.path
         );
-        let name = name(hole);
+        let name = hole.name();
         let section = if hole.handout.is_empty() { &part.handout } else { &hole.handout };
         let topic = section.rsplit('#').next().unwrap_or_default().replace('-', " ");
         let inert = if hole.stub.is_some() {
@@ -55,14 +74,6 @@ pub fn table(root: &Path, crates: &Crates, part: &Part) -> Result<String> {
             writeln!(table, "| [`{name}`](../../{file}#{name}) | [{topic}]({section}) | {summary}{inert} |");
     }
     Ok(table)
-}
-
-/// Returns the short name of a function that students write, preceded by its type if it has one, as in
-/// `Raft::campaign`.
-fn name(hole: &Hole) -> &str {
-    let modules = hole.path.split("::").take_while(|name| !name.starts_with(char::is_uppercase));
-    let owner: usize = modules.map(|name| name.len() + 2).sum();
-    hole.path.get(owner..).unwrap_or_else(|| hole.path.rsplit("::").next().unwrap_or_default())
 }
 
 /// Returns the first sentence of the doc comment at the start of the source text `item`.
@@ -91,7 +102,7 @@ mod tests {
     #[test]
     fn a_hole_is_named_with_its_type() {
         let hole = |path: &str| Hole { path: path.into(), handout: String::new(), stub: None };
-        assert_eq!(name(&hole("raft::election::Raft::campaign")), "Raft::campaign");
-        assert_eq!(name(&hole("raft::quorum::vote_result")), "vote_result");
+        assert_eq!(hole("raft::election::Raft::campaign").name(), "Raft::campaign");
+        assert_eq!(hole("raft::quorum::vote_result").name(), "vote_result");
     }
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`manifest`] | `labs/parts/*.toml`: which functions students write, part by part |
 //! | [`config`] | `course.toml`: the graded parts, their weights and the dropped tests |
+//! | [`tasks`] | `labs/tasks.toml`: the numbered tasks of a part |
 //! | [`holes`] | the table of each part's functions, for the chapters |
 //! | [`rules`] | the list of the checkers' rules, for the book |
 //! | [`syntax`] | finds the source text of an item by its path |
@@ -58,6 +59,7 @@ pub mod rules;
 pub mod stamp;
 pub mod submission;
 pub mod syntax;
+pub mod tasks;
 mod test_names;
 pub mod trace;
 pub mod version;

@@ -77,7 +77,8 @@ struct Grade {
     /// The base seed, from which all other seeds are derived.
     #[arg(long, value_name = "N", default_value_t = 1)]
     base: u64,
-    /// Run only the test with this name, or the tests whose names contain this text.
+    /// Run only the test with this name, or the tests whose names contain this text. `task2` selects the
+    /// tests of the chapter's second task.
     #[arg(long, value_name = "NAME")]
     test: Option<String>,
     /// Replay only the simulation run saved in this file. If the file is a JSON result, replay its first

@@ -129,6 +129,15 @@ impl Part {
     }
 }
 
+impl Hole {
+    /// Returns the function's short name, preceded by its type if it has one, as in `Raft::campaign`.
+    pub(crate) fn name(&self) -> &str {
+        let modules = self.path.split("::").take_while(|name| !name.starts_with(char::is_uppercase));
+        let owner: usize = modules.map(|name| name.len() + 2).sum();
+        self.path.get(owner..).unwrap_or_else(|| self.path.rsplit("::").next().unwrap_or_default())
+    }
+}
+
 impl Course {
     /// Reads `labs/parts/*.toml` below `root`.
     pub fn load(root: &Path) -> Result<Course> {

@@ -12,6 +12,7 @@ use super::TestResult;
 use super::untouched::Untouched;
 use super::worker::Program;
 use crate::config::CourseConfig;
+use crate::tasks;
 
 /// The maximum and default width of a report, in columns. Longer lines are hard to read.
 pub const WIDEST: usize = 108;
@@ -26,7 +27,8 @@ pub struct Options {
     /// The seed from which all other seeds are derived.
     pub base_seed: u64,
     /// A filter on test names. If a test has exactly this name, only that test runs. If none has, all tests
-    /// whose names contain this text run. `None` means no filter.
+    /// whose names contain this text run. `task2` selects the tests of the second task. `None`
+    /// means no filter.
     pub test: Option<String>,
     /// If set, only this saved simulation run is replayed. A plan holds the run's settings, faults and client
     /// operations.
@@ -138,15 +140,15 @@ impl Options {
     }
 
     /// Returns whether the options select the test `info`. If `exact` is set, the name filter must equal the
-    /// test's name. Otherwise, the name only has to contain the filter.
-    pub(super) fn wants(&self, info: &TestInfo, exact: bool) -> bool {
+    /// test's name. Otherwise, the name only has to contain the filter. `task` is the number of the test's task.
+    pub(super) fn wants(&self, info: &TestInfo, exact: bool, task: Option<usize>) -> bool {
         if self.plan.as_ref().is_some_and(|plan| plan.test != info.name) || !self.kinds.contains(&info.kind) {
             return false;
         }
         match &self.test {
             None => self.seed.is_none() || info.seeds > 0,
             Some(name) if exact => is_named(info, name),
-            Some(name) => info.name.contains(name),
+            Some(name) => info.name.contains(name) || task.is_some_and(|task| tasks::filter(task) == *name),
         }
     }
 }

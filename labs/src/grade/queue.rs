@@ -16,6 +16,7 @@ use super::run::{Runner, STOPPED};
 use super::worker::Program;
 use super::{Options, Status, TestResult, Watch, confirm};
 use crate::manifest::{Course, Part};
+use crate::tasks::Tasks;
 
 /// The test results of one course part.
 pub struct PartResults {
@@ -247,7 +248,9 @@ fn select(part: &Part, runner: &Runner<'_>) -> Result<(usize, Vec<TestInfo>)> {
     ensure!(!all.is_empty(), "the suite has no tests for part {}", part.id);
     let all = options.config.select_tests(part, all)?;
     let exact = options.test.as_ref().is_some_and(|name| all.iter().any(|info| is_named(info, name)));
-    let mut wanted: Vec<TestInfo> = all.iter().filter(|info| options.wants(info, exact)).cloned().collect();
+    let tasks = Tasks::of(part)?;
+    let is_wanted = |info: &&TestInfo| options.wants(info, exact, tasks.of_test(&info.name));
+    let mut wanted: Vec<TestInfo> = all.iter().filter(is_wanted).cloned().collect();
     wanted.sort_by_key(|info| info.kind != TestKind::Unit || !options.topics.contains(&info.handout));
     Ok((all.len(), wanted))
 }

@@ -38,8 +38,9 @@ use super::planted;
 use labs::grade::build::{self, Build};
 use labs::grade::program;
 use labs::grade::worker::Program;
-use labs::manifest::{Part, read_folder};
+use labs::manifest::{Hole, Part, read_folder};
 use labs::stamp::{Stamper, hole_body};
+use labs::tasks::Tasks;
 
 /// A special value for the environment variable `TINYKV_PLANTED`, which normally selects a planted bug by
 /// number. This value makes a test process exit as soon as it enters a function that students write.
@@ -52,6 +53,11 @@ const JUDGE: u16 = u16::MAX;
 /// unimplemented, as in the student tree that starts at `first`.
 fn open_from(first: &Part) -> u16 {
     JUDGE - 1 - first.order as u16
+}
+
+/// Returns the value of `TINYKV_PLANTED` that leaves everything after task `number` of `part` unimplemented.
+fn after_task(part: &Part, number: usize) -> u16 {
+    JUDGE / 2 + 16 * part.order as u16 + number as u16
 }
 
 /// A change to the reference solution that can be switched on at run time: a planted bug, an alternative
@@ -199,6 +205,12 @@ impl SwitchableBuild {
         planted::alive(self.reference(part), open_from(first))
     }
 
+    /// Returns the command that runs the tests of `part` with everything after its task `number`
+    /// unimplemented. The stubs of `part` become `todo!`, so that no test passes by calling one.
+    pub(crate) fn after_task(&self, part: &Part, number: usize) -> Program {
+        planted::alive(self.reference(part), after_task(part, number))
+    }
+
     /// Returns, for each test suite, a test program that exits with status 9 as soon as it enters a function
     /// that students write.
     ///
@@ -273,6 +285,8 @@ fn read(folder: &Path) -> Result<Vec<List>> {
 /// bugs, can be switched on at run time.
 pub fn generate(root: &Path, stamper: &Stamper, injections: &[Injection], folder: &Path) -> Result<()> {
     let mut arms: BTreeMap<String, Vec<(u16, String)>> = BTreeMap::new();
+    let tasks = stamper.course().parts.iter().map(|part| Ok((part, Tasks::of(part)?)));
+    let tasks = tasks.collect::<Result<Vec<_>>>()?;
     for injection in injections {
         for (path, body) in bodies(stamper, injection).with_context(|| format!("`{}`", injection.id))? {
             arms.entry(path).or_default().push((injection.number, body));
@@ -284,6 +298,13 @@ pub fn generate(root: &Path, stamper: &Stamper, injections: &[Injection], folder
             arms.push((JUDGE, "{ std::process::exit(9) }".to_owned()));
             let firsts = stamper.course().parts.iter().filter(|first| first.order <= part.order);
             arms.extend(firsts.map(|first| (open_from(first), format!("{{ {body} }}"))));
+            for (earlier, tasks) in tasks.iter().filter(|(earlier, _)| earlier.order < part.order) {
+                let numbers = tasks.numbered().map(|(number, _)| after_task(earlier, number));
+                arms.extend(numbers.map(|number| (number, format!("{{ {body} }}"))));
+            }
+            let todo = hole_body(part, &Hole { stub: None, ..hole.clone() })?;
+            let own_task = Tasks::of(part)?.of_hole(hole).unwrap_or_default();
+            arms.extend((1..own_task).map(|number| (after_task(part, number), format!("{{ {todo} }}"))));
         }
     }
     let choice = |(path, arms): (String, Vec<_>)| {
