@@ -6,3 +6,4 @@
 mod regressions;
 mod shrinking;
 mod suite;
+mod traces;
