@@ -116,6 +116,14 @@ fn count_accepted(root: &Path, tree: &StudentTree, suite: &str, parts: &[&Part])
             return Ok(count);
         }
     }
+    // The errors may come from edits to given code, which the grader undoes.
+    if tree.assemble(&[suite])?.may_break_build {
+        let found = tree.check(&[suite], true)?;
+        if !found.iter().any(Note::is_rejection) {
+            notes::print(&found);
+            return Ok(parts.len());
+        }
+    }
     notes::print(&tree.check(&[suite], false)?);
     Ok(0)
 }

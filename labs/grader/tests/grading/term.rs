@@ -147,6 +147,7 @@ fn a_whole_term_ends_with_the_right_totals() {
         &format!("{publish} PART=2ab FLAGS=--no-book; cat course/grader/run_autograder"),
         "PART=2ab",
     );
+    // Alice copies outdated given files over her tree too. It no longer compiles, but the grader accepts it.
     shell.run(
         "alice",
         "cp ../solved-2ab/raft/src/* raft/src; git checkout raft/src/types.rs; make -s update handin",
