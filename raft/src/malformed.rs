@@ -21,17 +21,17 @@ impl<S: Storage> Raft<S> {
     /// # Errors
     /// `Malformed`, with the type of the message and the problem.
     pub(crate) fn check_message(&self, message: &Message) -> Result<()> {
-        let wrong = self.wrong_envelope(message).or_else(|| self.wrong_content(message));
+        let wrong = self.envelope_problem(message).or_else(|| self.content_problem(message));
         wrong.map_or(Ok(()), |what| Err(Error::Malformed(message.msg_type().as_str_name(), what)))
     }
 
     /// Returns the problem with the message's sender, receiver or numeric fields, if any.
-    fn wrong_envelope(&self, message: &Message) -> Option<&'static str> {
+    fn envelope_problem(&self, message: &Message) -> Option<&'static str> {
         // A leader transfer request has the transferee in `from`, which may be this peer.
         let wish = message.msg_type() == MessageType::MsgTransferLeader;
         let Message { term, index, log_term, commit, commit_term, reject_hint, .. } = *message;
         let counts = [term, index, log_term, commit, commit_term, reject_hint];
-        first_wrong(&[
+        first_problem(&[
             (message.from == NONE, "the sender's id is 0"),
             (message.to != self.id(), "the message is addressed to another peer"),
             (message.from == self.id() && !wish, "the sender's id is this peer's own id"),
@@ -40,19 +40,19 @@ impl<S: Storage> Raft<S> {
     }
 
     /// Returns the problem with the fields that are specific to the message's type, if any.
-    fn wrong_content(&self, message: &Message) -> Option<&'static str> {
+    fn content_problem(&self, message: &Message) -> Option<&'static str> {
         use MessageType::*;
         match message.msg_type() {
-            MsgAppend => wrong_append(message),
-            MsgHeartbeat => first_wrong(&[
+            MsgAppend => append_problem(message),
+            MsgHeartbeat => first_problem(&[
                 (message.term == 0, "the leader's term is 0"),
                 (
                     message.commit > self.log.last_index(),
                     "the commit index is beyond the end of this peer's log",
                 ),
             ]),
-            MsgSnapshot => wrong_snapshot(message.term, message.snapshot.as_ref()),
-            MsgRequestVote | MsgRequestPreVote => first_wrong(&[
+            MsgSnapshot => snapshot_problem(message.term, message.snapshot.as_ref()),
+            MsgRequestVote | MsgRequestPreVote => first_problem(&[
                 (message.term == 0, "the candidate's term is 0"),
                 (message.log_term > message.term, "the candidate's last log term is higher than its term"),
                 (message.commit > message.index, "the candidate's commit index is beyond its last log index"),
@@ -61,18 +61,18 @@ impl<S: Storage> Raft<S> {
                     "the term of the candidate's last committed entry is higher than its last log term",
                 ),
             ]),
-            MsgRequestVoteResponse | MsgRequestPreVoteResponse => first_wrong(&[(
+            MsgRequestVoteResponse | MsgRequestPreVoteResponse => first_problem(&[(
                 message.commit_term > message.term,
                 "the term of the sender's last committed entry is higher than the message's term",
             )]),
             MsgAppendResponse => {
                 let to_us = self.is_leader() && message.term == self.term;
-                first_wrong(&[(
+                first_problem(&[(
                     to_us && message.index > self.log.last_index(),
                     "the response refers to an index beyond the end of the leader's log",
                 )])
             }
-            MsgReadIndex | MsgReadIndexResp => first_wrong(&[(
+            MsgReadIndex | MsgReadIndexResp => first_problem(&[(
                 message.entries.len() != 1,
                 "the message must have exactly one entry, which identifies the read",
             )]),
@@ -86,7 +86,7 @@ impl<S: Storage> Raft<S> {
 
 /// Returns the problem with an append, if any. Its indexes must be consecutive, and its terms must not
 /// decrease.
-fn wrong_append(message: &Message) -> Option<&'static str> {
+fn append_problem(message: &Message) -> Option<&'static str> {
     let mut before = (message.index, message.log_term);
     for entry in &message.entries {
         if entry.index != before.0 + 1 {
@@ -97,7 +97,7 @@ fn wrong_append(message: &Message) -> Option<&'static str> {
         }
         before = (entry.index, entry.term);
     }
-    first_wrong(&[
+    first_problem(&[
         (message.term == 0, "the leader's term is 0"),
         (before.1 > message.term, "an entry's term is higher than the message's term"),
         (
@@ -108,12 +108,12 @@ fn wrong_append(message: &Message) -> Option<&'static str> {
 }
 
 /// Returns the problem with a snapshot from the leader of `term`, if any.
-fn wrong_snapshot(term: Term, snapshot: Option<&Snapshot>) -> Option<&'static str> {
+fn snapshot_problem(term: Term, snapshot: Option<&Snapshot>) -> Option<&'static str> {
     let Some(meta) = snapshot.and_then(|snapshot| snapshot.metadata.as_ref()) else {
         return Some("the snapshot or its metadata is missing");
     };
     let voters = meta.conf_state.as_ref().map_or(&[][..], |members| members.voters.as_slice());
-    first_wrong(&[
+    first_problem(&[
         (meta.index == 0 || meta.index > COUNT_MAX, "the snapshot's index is 0 or too large"),
         (meta.term == 0 || meta.term > term, "the snapshot's term is 0, or higher than the message's term"),
         (voters.is_empty() || voters.contains(&NONE), "the snapshot has no voters, or a voter with id 0"),
@@ -122,6 +122,6 @@ fn wrong_snapshot(term: Term, snapshot: Option<&Snapshot>) -> Option<&'static st
 
 /// Takes pairs of a condition and an error message, and returns the message of the first condition that is
 /// true.
-fn first_wrong(complaints: &[(bool, &'static str)]) -> Option<&'static str> {
+fn first_problem(complaints: &[(bool, &'static str)]) -> Option<&'static str> {
     complaints.iter().find(|(wrong, _)| *wrong).map(|(_, what)| *what)
 }

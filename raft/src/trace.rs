@@ -61,11 +61,11 @@ impl Display for Brief<'_, Message> {
         let message = self.0;
         let kind = message.msg_type();
         write!(f, "n{}@{} → n{} {}", message.from, message.term, message.to, kind.as_str_name())?;
-        fields(f, message)
+        write_message_fields(f, message)
     }
 }
 
-fn fields(f: &mut Formatter<'_>, message: &Message) -> Result {
+fn write_message_fields(f: &mut Formatter<'_>, message: &Message) -> Result {
     use MessageType::*;
     let at = LogId { term: message.log_term, index: message.index };
     match message.msg_type() {
@@ -84,19 +84,19 @@ fn fields(f: &mut Formatter<'_>, message: &Message) -> Result {
         MsgAppendResponse => write!(f, " match={}", message.index),
         MsgRequestVote | MsgRequestPreVote => {
             write!(f, " last={at}")?;
-            told_commit(f, message)?;
+            write_commit_info(f, message)?;
             if message.context.is_empty() { Ok(()) } else { write!(f, " {}", message.context.escape_ascii()) }
         }
         MsgRequestVoteResponse | MsgRequestPreVoteResponse => {
             f.write_str(if message.reject { " refused" } else { " granted" })?;
-            told_commit(f, message)
+            write_commit_info(f, message)
         }
         MsgSnapshot => write!(f, " {}", brief(&message.snapshot.clone().unwrap_or_default())),
         MsgHeartbeat => {
             write!(f, " commit={}", message.commit)?;
-            round(f, message)
+            write_heartbeat_context(f, message)
         }
-        MsgHeartbeatResponse => round(f, message),
+        MsgHeartbeatResponse => write_heartbeat_context(f, message),
         MsgReadIndex | MsgReadIndexResp => {
             if message.msg_type() == MsgReadIndexResp {
                 write!(f, " index={}", message.index)?;
@@ -112,14 +112,14 @@ fn fields(f: &mut Formatter<'_>, message: &Message) -> Result {
 
 /// Writes the sender's last committed entry as `commit=index@term`, if the vote request or rejection
 /// `message` carries it.
-fn told_commit(f: &mut Formatter<'_>, message: &Message) -> Result {
+fn write_commit_info(f: &mut Formatter<'_>, message: &Message) -> Result {
     let told = LogId { term: message.commit_term, index: message.commit };
     if told.term == 0 { Ok(()) } else { write!(f, " commit={told}") }
 }
 
 /// Writes a heartbeat's context, if any: a lease timestamp of four bytes, a pending read's sequence number of
 /// eight bytes, or both.
-fn round(f: &mut Formatter<'_>, message: &Message) -> Result {
+fn write_heartbeat_context(f: &mut Formatter<'_>, message: &Message) -> Result {
     let mut rest = message.context.as_ref();
     if let Some((stamp, read)) = rest.split_first_chunk()
         && matches!(read.len(), 0 | 8)
@@ -174,8 +174,12 @@ impl Display for Brief<'_, ConfChange> {
 /// Formats the voters, and the learners if there are any.
 impl Display for Brief<'_, ConfState> {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
-        write!(f, "voters={}", peers(&self.0.voters))?;
-        if self.0.learners.is_empty() { Ok(()) } else { write!(f, " learners={}", peers(&self.0.learners)) }
+        write!(f, "voters={}", peer_list(&self.0.voters))?;
+        if self.0.learners.is_empty() {
+            Ok(())
+        } else {
+            write!(f, " learners={}", peer_list(&self.0.learners))
+        }
     }
 }
 
@@ -223,7 +227,7 @@ fn peer(id: PeerId) -> String {
 }
 
 /// Formats a list of peer ids as `{n1 n2}`.
-fn peers(ids: &[PeerId]) -> String {
+fn peer_list(ids: &[PeerId]) -> String {
     let names: Vec<String> = ids.iter().map(|&id| peer(id)).collect();
     format!("{{{}}}", names.join(" "))
 }

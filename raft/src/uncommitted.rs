@@ -48,7 +48,7 @@ impl<S: Storage> Raft<S> {
         let mut held = match leader.uncommitted.take() {
             Some(held) => held,
             // The first proposal of the term.
-            None => self.count_inherited()?,
+            None => self.count_inherited_bytes()?,
         };
         held.free_to(committed);
         let bytes = held.bytes();
@@ -64,7 +64,7 @@ impl<S: Storage> Raft<S> {
     /// Empty entries, such as the one that each new leader appends, are skipped, because each would count as
     /// one byte. That byte matters: a proposal that is larger than the whole limit is accepted only while the
     /// sum is exactly zero.
-    fn count_inherited(&self) -> Result<Held> {
+    fn count_inherited_bytes(&self) -> Result<Held> {
         let mut held = Held::default();
         let (mut from, until) = (self.log.committed + 1, self.log.last_index() + 1);
         while from < until {
