@@ -234,7 +234,7 @@ impl Process {
             let outcome = self.poll();
             Progress { calls: self.mailbox.new_calls.take(), outcome }
         };
-        evidence::answer(run, Answer::<OfClient>::write, Answer::<OfClient>::read)
+        evidence::record_or_replay(run, Answer::<OfClient>::write, Answer::<OfClient>::read)
     }
 
     fn poll(&mut self) -> Option<Outcome> {

@@ -28,7 +28,7 @@ fn main() -> ExitCode {
 fn calls(functions: &[fn()]) -> Check {
     for (n, function) in functions.iter().enumerate() {
         story::note(format!("call {n}"));
-        evidence::answer(function, |(), _| {}, |_| None);
+        evidence::record_or_replay(function, |(), _| {}, |_| None);
     }
     Ok(())
 }
@@ -41,7 +41,7 @@ fn pause() {
 fn spin() {
     while black_box(true) {
         // A nested call is no progress of the outer one.
-        evidence::answer(|| (), |(), _| {}, |_| None);
+        evidence::record_or_replay(|| (), |(), _| {}, |_| None);
     }
 }
 

@@ -18,7 +18,7 @@ pub fn explain(simulation: &dyn Simulation, plan: &Plan, layers: Layers, first: 
     let mut lines = Vec::new();
     for _ in 0..ATTEMPTS {
         let again = simulation.play(plan, layers, true);
-        if let Some(told) = parting(&before, &again) {
+        if let Some(told) = describe_divergence(&before, &again) {
             lines = told;
             break;
         }
@@ -50,7 +50,7 @@ pub fn explain(simulation: &dyn Simulation, plan: &Plan, layers: Layers, first: 
 
 /// Describes where two recorded runs diverge: a summary, the preceding events, and each run's differing
 /// event. Returns `None` if they do not diverge or were not recorded.
-fn parting(one: &Played, two: &Played) -> Option<Vec<String>> {
+fn describe_divergence(one: &Played, two: &Played) -> Option<Vec<String>> {
     let (one, two) = (one.recorder.as_deref()?, two.recorder.as_deref()?);
     let same = one.hashes.iter().zip(&two.hashes).take_while(|(a, b)| a.0 == b.0).count();
     if same == one.hashes.len() && same == two.hashes.len() {

@@ -9,6 +9,6 @@ mod sample;
 mod signal;
 
 #[cfg(not(target_os = "linux"))]
-pub(crate) use sample::of;
+pub(crate) use sample::stuck_frames;
 #[cfg(target_os = "linux")]
-pub(crate) use signal::of;
+pub(crate) use signal::stuck_frames;

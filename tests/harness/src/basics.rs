@@ -53,7 +53,7 @@ pub fn forget() {
 /// Returns the failure of the first basic step of `test` that also fails alone, followed by the findings of
 /// the test's own `failure`. Returns `failure` itself if there is no such step. `panicked` builds the
 /// report of a panic. The result is reworded for students.
-pub(crate) fn trace_back(
+pub(crate) fn find_failing_basic_step(
     suites: &Suites,
     test: &Test,
     failure: Failure,
@@ -120,7 +120,8 @@ mod tests {
         used.iter().for_each(|basic| basic.is_used());
         let failure = *exact::run("b::test", "", || fails("own")).unwrap_err();
         let panicked = |_: &Test, _: &Panic| *exact::run("b::test", "", || fails("")).unwrap_err();
-        let failure = trace_back(&SUITES, &exact("b", "test", 1, "", "", || Ok(())), failure, panicked);
+        let failure =
+            find_failing_basic_step(&SUITES, &exact("b", "test", 1, "", "", || Ok(())), failure, panicked);
         failure.findings.into_iter().map(|finding| finding.section).collect()
     }
 

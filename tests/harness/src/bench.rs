@@ -28,7 +28,8 @@ pub fn print<'a>(
     for sized in simulations {
         let name = sized[0].name();
         for (layers, with) in [(Layers::ALL, "all checks"), (NO_CHECKS, "no checks")] {
-            let speeds = sized.each_ref().map(|simulation| speed(&**simulation, layers, seeds, &mut digest));
+            let speeds =
+                sized.each_ref().map(|simulation| measure_speed(&**simulation, layers, seeds, &mut digest));
             println!("{name:<22} {with:<22} {:>9.0} {:>9.0}", speeds[0].0, speeds[1].0);
             if layers == Layers::ALL {
                 let unit = "thousand events/CPU s";
@@ -41,7 +42,7 @@ pub fn print<'a>(
 
 /// Runs `seeds` seeds of `simulation`, and returns the virtual seconds and the thousands of events simulated
 /// per CPU second. Folds the hash of each run's events into `digest`.
-fn speed(simulation: &dyn Simulation, layers: Layers, seeds: u64, digest: &mut u64) -> (f64, f64) {
+fn measure_speed(simulation: &dyn Simulation, layers: Layers, seeds: u64, digest: &mut u64) -> (f64, f64) {
     let watch = Stopwatch::start();
     let (mut virtual_us, mut events) = (0, 0);
     for seed in 0..seeds {
@@ -50,32 +51,32 @@ fn speed(simulation: &dyn Simulation, layers: Layers, seeds: u64, digest: &mut u
         events += played.cost.events;
         *digest = rng::fold(*digest, played.hash);
     }
-    let seconds = watch.seconds();
+    let seconds = watch.elapsed_seconds();
     (virtual_us as f64 / 1e6 / seconds, events as f64 / 1e3 / seconds)
 }
 
 /// A stopwatch that measures CPU time, so that a busy machine does not look like slow code. It falls back to
 /// wall-clock time if the system does not report CPU time.
 struct Stopwatch {
-    on_cpu: Option<u64>,
-    wall: Instant,
+    cpu_start_ns: Option<u64>,
+    wall_start: Instant,
 }
 
 impl Stopwatch {
     /// Starts measuring.
     fn start() -> Stopwatch {
-        Stopwatch { on_cpu: on_cpu_ns(), wall: Instant::now() }
+        Stopwatch { cpu_start_ns: cpu_time_ns(), wall_start: Instant::now() }
     }
 
     /// Returns the seconds measured since this stopwatch was started.
-    fn seconds(&self) -> f64 {
-        match (self.on_cpu, on_cpu_ns()) {
+    fn elapsed_seconds(&self) -> f64 {
+        match (self.cpu_start_ns, cpu_time_ns()) {
             (Some(before), Some(now)) => (now - before) as f64 / 1e9,
-            _ => self.wall.elapsed().as_secs_f64(),
+            _ => self.wall_start.elapsed().as_secs_f64(),
         }
     }
 }
 
-fn on_cpu_ns() -> Option<u64> {
+fn cpu_time_ns() -> Option<u64> {
     fs::read_to_string("/proc/self/schedstat").ok()?.split(' ').next()?.parse().ok()
 }

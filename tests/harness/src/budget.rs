@@ -29,9 +29,9 @@ pub struct Messages {
     second: u64,
     count: u64,
     /// Message counts by type, sender and receiver.
-    kinds: BTreeMap<(&'static str, u64, u64), u64>,
+    counts_by_kind: BTreeMap<(&'static str, u64, u64), u64>,
     /// For each peer, its highest acknowledged index and the number of appends that it has rejected since.
-    answers: BTreeMap<u64, (u64, u64)>,
+    append_responses: BTreeMap<u64, (u64, u64)>,
 }
 
 impl Messages {
@@ -45,7 +45,7 @@ impl Messages {
     /// This protects a correct leader that has hundreds of small appends in flight, and must resend them all
     /// because one was reordered.
     pub fn on_answer(&mut self, peer: u64, holds: Option<u64>) {
-        let (most, refused) = self.answers.entry(peer).or_default();
+        let (most, refused) = self.append_responses.entry(peer).or_default();
         match holds {
             Some(index) if index > *most => {
                 *most = index;
@@ -74,12 +74,12 @@ impl Messages {
         }
         // Count by type only after half of the budget is used, so that the counts show the cycle that causes
         // the storm.
-        *self.kinds.entry((kind, from, to)).or_default() += 1;
-        (self.count > most).then(|| self.told(most / 2))
+        *self.counts_by_kind.entry((kind, from, to)).or_default() += 1;
+        (self.count > most).then(|| self.describe_traffic(most / 2))
     }
 
-    fn told(&self, after: u64) -> String {
-        let mut kinds: Vec<_> = self.kinds.iter().collect();
+    fn describe_traffic(&self, after: u64) -> String {
+        let mut kinds: Vec<_> = self.counts_by_kind.iter().collect();
         kinds.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
         let told = kinds.iter().take(KINDS_TOLD);
         let told: Vec<String> =

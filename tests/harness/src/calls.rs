@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The message of the panic that replaces a call which would not return.
 pub(crate) const INTERRUPTED: &str = "the call was interrupted, because it would not return";
 
-/// The number of times that a call has begun or ended. It is odd during a call, and then is the call's number.
+/// The number of times that a call has begun or ended. It is odd during a call, and then is the call's
+/// number.
 static CHANGES: AtomicU64 = AtomicU64::new(0);
 /// The number of the call that panics instead of running, or 0.
 static INTERRUPT_AT: AtomicU64 = AtomicU64::new(0);
@@ -18,34 +19,34 @@ thread_local! {
 
 /// Starts numbering the calls of this thread. The call with the number `interrupt_at` will panic instead of
 /// running. Only one thread of a process may do this.
-pub(crate) fn count(interrupt_at: Option<u64>) {
+pub(crate) fn start_counting(interrupt_at: Option<u64>) {
     INTERRUPT_AT.store(interrupt_at.unwrap_or(0), Ordering::Relaxed);
     IS_COUNTING.set(true);
 }
 
 /// Returns the number of the call that is in progress, which is odd, or an even number between two calls.
-pub(crate) fn current() -> u64 {
+pub(crate) fn current_call_number() -> u64 {
     CHANGES.load(Ordering::Relaxed)
 }
 
 /// A guard that is held during a call.
-pub(crate) struct Call {
+pub(crate) struct CallGuard {
     is_counted: bool,
 }
 
-impl Call {
-    pub(crate) fn begin() -> Call {
+impl CallGuard {
+    pub(crate) fn begin() -> CallGuard {
         let is_counted = IS_COUNTING.replace(false);
         if is_counted {
             let number = CHANGES.load(Ordering::Relaxed) + 1;
             assert!(number != INTERRUPT_AT.load(Ordering::Relaxed), "{INTERRUPTED}");
             CHANGES.store(number, Ordering::Relaxed);
         }
-        Call { is_counted }
+        CallGuard { is_counted }
     }
 }
 
-impl Drop for Call {
+impl Drop for CallGuard {
     fn drop(&mut self) {
         if self.is_counted {
             CHANGES.store(CHANGES.load(Ordering::Relaxed) + 1, Ordering::Relaxed);

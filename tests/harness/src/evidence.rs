@@ -8,7 +8,7 @@
 //! identical. Only correct return values pass the second run, and code that produces them deserves the
 //! points.
 //!
-//! A test package supports this if all of its calls to the code under test go through [`answer`].
+//! A test package supports this if all of its calls to the code under test go through [`record_or_replay`].
 
 use std::cell::{Cell, RefCell};
 
@@ -91,17 +91,17 @@ pub fn read(answers: Vec<u8>) {
 ///
 /// # Panics
 /// If `ask` panics, or panicked when it was recorded. Also if the replay finds no valid result of this type.
-pub fn answer<T>(
+pub fn record_or_replay<T>(
     ask: impl FnOnce() -> T,
     write: fn(&T, &mut Vec<u8>),
     read: fn(&mut &[u8]) -> Option<T>,
 ) -> T {
     crate::output::count_call();
-    let _call = crate::calls::Call::begin();
+    let _call = crate::calls::CallGuard::begin();
     match MODE.get() {
         Mode::Used => ask(),
         Mode::Written => {
-            let panic = NotedPanic;
+            let panic = PanicRecorder;
             let answer = ask();
             std::mem::forget(panic);
             ANSWERS.with_borrow_mut(|answers| {
@@ -133,37 +133,40 @@ pub fn answer<T>(
 
 /// A guard that is held during a call to the code under test. If the call panics, dropping the guard notes
 /// the panic in the recording, so that a replay can panic at the same point.
-struct NotedPanic;
+struct PanicRecorder;
 
-impl Drop for NotedPanic {
+impl Drop for PanicRecorder {
     fn drop(&mut self) {
         ANSWERS.with_borrow_mut(|answers| answers.push(PANICKED));
     }
 }
+
+#[doc(hidden)]
+pub use self::record_or_replay as answer;
 
 #[cfg(test)]
 mod tests {
     use super::{MODE, Mode, read, write, written};
     use crate::panics::catch;
 
-    fn answer(ask: impl FnOnce() -> u8) -> u8 {
+    fn record_or_replay(ask: impl FnOnce() -> u8) -> u8 {
         let read = |from: &mut &[u8]| from.split_off_first().copied();
-        super::answer(ask, |answer, out| out.push(*answer), read)
+        super::record_or_replay(ask, |answer, out| out.push(*answer), read)
     }
 
     #[test]
     fn answers_are_read_as_they_were_written() {
         write();
-        assert_eq!([answer(|| 3), answer(|| 4)], [3, 4]);
-        assert!(catch(|| answer(|| panic!("no"))).is_err());
-        answer(|| 5);
+        assert_eq!([record_or_replay(|| 3), record_or_replay(|| 4)], [3, 4]);
+        assert!(catch(|| record_or_replay(|| panic!("no"))).is_err());
+        record_or_replay(|| 5);
         let written = written();
-        assert_eq!(answer(|| 6), 6, "it is used, and forgotten");
+        assert_eq!(record_or_replay(|| 6), 6, "it is used, and forgotten");
         read(written);
-        assert_eq!([answer(|| 0), answer(|| 0)], [3, 4]);
-        assert!(catch(|| answer(|| 0)).is_err(), "it panicked");
-        assert_eq!(answer(|| 0), 5);
-        assert!(catch(|| answer(|| 0)).is_err(), "that is all");
+        assert_eq!([record_or_replay(|| 0), record_or_replay(|| 0)], [3, 4]);
+        assert!(catch(|| record_or_replay(|| 0)).is_err(), "it panicked");
+        assert_eq!(record_or_replay(|| 0), 5);
+        assert!(catch(|| record_or_replay(|| 0)).is_err(), "that is all");
         MODE.set(Mode::Used);
     }
 }

@@ -104,10 +104,10 @@ pub fn run(full_name: &str, about: &str, body: fn() -> Check) -> Result<Cost, Bo
     catch_unwind(body)
         .unwrap_or_else(raised)
         .map(|()| MEASURED.take())
-        .map_err(|fail| Box::new(failure(full_name, about, fail)))
+        .map_err(|fail| Box::new(build_failure(full_name, about, fail)))
 }
 
-fn failure(full_name: &str, about: &str, fail: Fail) -> Failure {
+fn build_failure(full_name: &str, about: &str, fail: Fail) -> Failure {
     let Fail { promised, seen, section, why } = fail;
     let (story, events) = story::take_last(STORY_LINES, &seen);
     let finding = Finding {

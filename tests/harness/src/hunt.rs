@@ -23,7 +23,7 @@ pub fn hunt(suites: &Suites, test: &str, first: u64, count: u64, words: &[String
     let exact: Vec<&Test> =
         exact.filter(|one| matches!(one.body, Body::Exact(_) | Body::Long(_) | Body::Real(_))).collect();
     if !exact.is_empty() {
-        return Some(exact.into_iter().filter(|one| !passes(one)).count() as u64);
+        return Some(exact.into_iter().filter(|one| !run_unit_test(one)).count() as u64);
     }
     let Body::Simulation(simulation, _) = suites.find(test)?.body else { return None };
     let mut failed = 0;
@@ -42,7 +42,7 @@ pub fn hunt(suites: &Suites, test: &str, first: u64, count: u64, words: &[String
             Verdict::Failed(failure) => {
                 failed += 1;
                 print!("seed {seed}: ");
-                tell(&failure, count == 1);
+                print_failure(&failure, count == 1);
             }
         }
     }
@@ -51,11 +51,11 @@ pub fn hunt(suites: &Suites, test: &str, first: u64, count: u64, words: &[String
 }
 
 /// Runs a unit test and returns whether it passed. Prints its event log if it fails.
-fn passes(test: &Test) -> bool {
+fn run_unit_test(test: &Test) -> bool {
     let (Body::Exact(body) | Body::Long(body) | Body::Real(body)) = test.body else { return true };
     match panics::catch(|| exact::run(&test.full_name(), test.about, body)) {
         Ok(Ok(_)) => return true,
-        Ok(Err(failure)) => tell(&failure, true),
+        Ok(Err(failure)) => print_failure(&failure, true),
         Err(panic) => {
             println!("{}: {} at {}", test.full_name(), panic.message, panic.place);
             let (lines, _) = story::take_last(PANIC_LINES, &panic.message);
@@ -65,7 +65,7 @@ fn passes(test: &Test) -> bool {
     false
 }
 
-pub(crate) fn tell(failure: &Failure, whole: bool) {
+pub(crate) fn print_failure(failure: &Failure, whole: bool) {
     let finding = &failure.findings[0];
     println!("{}: {}", finding.rule, finding.seen);
     if whole {

@@ -61,9 +61,9 @@ pub fn check(history: &[Seen]) -> Verdict {
 /// # Errors
 /// The first anomaly.
 pub fn check_with_sources(history: &[Seen], source: &dyn Fn(usize, usize) -> String) -> Verdict {
-    let versions = versions(history);
+    let versions = committed_versions(history);
     for (key, versions) in &versions {
-        check_first_wins(key, versions)?;
+        check_first_committer_wins(key, versions)?;
     }
     for (transaction, seen) in history.iter().enumerate() {
         for (read, (key, found)) in seen.reads.iter().enumerate() {
@@ -87,7 +87,7 @@ pub fn check_with_sources(history: &[Seen], source: &dyn Fn(usize, usize) -> Str
 /// # Errors
 /// [`Anomaly::NotAtomic`], if a key differs from its last committed version.
 pub fn check_end(history: &[Seen], found: &BTreeMap<Bytes, Bytes>) -> Verdict {
-    for (key, versions) in versions(history) {
+    for (key, versions) in committed_versions(history) {
         let Some((commit_ts, start_ts, expected)) = versions.last() else { continue };
         let is = found.get(&key);
         if is != *expected {
@@ -95,8 +95,8 @@ pub fn check_end(history: &[Seen], found: &BTreeMap<Bytes, Bytes>) -> Verdict {
                 "at the end of the run {} is {}, but its last writer, transaction {start_ts} with commit \
                  timestamp {commit_ts}, set it to {}",
                 name(&key),
-                told(is),
-                told(*expected)
+                describe_value(is),
+                describe_value(*expected)
             );
             return Err(Anomaly::NotAtomic(seen));
         }
@@ -105,7 +105,7 @@ pub fn check_end(history: &[Seen], found: &BTreeMap<Bytes, Bytes>) -> Verdict {
 }
 
 /// Returns the committed versions of each key, oldest first.
-fn versions(history: &[Seen]) -> BTreeMap<Bytes, Vec<Version<'_>>> {
+fn committed_versions(history: &[Seen]) -> BTreeMap<Bytes, Vec<Version<'_>>> {
     let mut versions: BTreeMap<Bytes, Vec<Version<'_>>> = BTreeMap::new();
     for seen in history.iter().filter(|seen| seen.commit_ts > 0) {
         for (key, value) in &seen.writes {
@@ -117,7 +117,7 @@ fn versions(history: &[Seen]) -> BTreeMap<Bytes, Vec<Version<'_>>> {
     versions
 }
 
-fn check_first_wins(key: &Bytes, versions: &[Version<'_>]) -> Verdict {
+fn check_first_committer_wins(key: &Bytes, versions: &[Version<'_>]) -> Verdict {
     for pair in versions.windows(2) {
         let [(earlier, one, _), (later, other, _)] = pair else { continue };
         if other <= earlier {
@@ -166,11 +166,11 @@ fn check_read(
         Some((commit_ts, start_ts, _)) => {
             format!(
                 "transaction {start_ts} set it to {} and committed at timestamp {commit_ts}",
-                told(expected)
+                describe_value(expected)
             )
         }
     };
-    let found = told(found);
+    let found = describe_value(found);
     let seen = format!("transaction {start_ts} read {} as {found} in {}, but {why}", name(key), source());
     Err(Anomaly::WrongRead(seen))
 }
@@ -179,6 +179,6 @@ fn name(key: &Bytes) -> String {
     key.escape_ascii().to_string()
 }
 
-fn told(value: Option<&Bytes>) -> String {
+fn describe_value(value: Option<&Bytes>) -> String {
     value.map_or("nothing".to_owned(), |value| format!("{:?}", name(value).trim_end()))
 }

@@ -60,17 +60,17 @@ pub fn run(simulation: &dyn Simulation, plan: &Plan, layers: Layers, audit: bool
     if differs && layers.determinism {
         let mut failure = Box::new(audit::explain(simulation, plan, layers, &played));
         failure.story.splice(..0, story::take_options());
-        let trace = trace.then(|| Box::new(tell(simulation, told, &failure.findings)));
+        let trace = trace.then(|| Box::new(build_trace(simulation, told, &failure.findings)));
         return Outcome { verdict: Verdict::Failed(failure), hash: played.hash, cost: played.cost, trace };
     }
-    judged(simulation, plan, played, told, trace)
+    to_outcome(simulation, plan, played, told, trace)
 }
 
 /// Runs `simulation` only once, with its events recorded.
 pub(crate) fn run_once(simulation: &dyn Simulation, plan: &Plan, layers: Layers) -> Verdict {
     let played = simulation.play(plan, layers, true);
     let Err(wrong) = &played.result else { return Verdict::Passed };
-    let mut failure = explain(plan, wrong, &played);
+    let mut failure = build_failure(plan, wrong, &played);
     if let Wrong::Panicked(panic, place) = wrong {
         if let Some(text) = panic.not_implemented() {
             return Verdict::NotImplemented(text.to_owned());
@@ -83,12 +83,18 @@ pub(crate) fn run_once(simulation: &dyn Simulation, plan: &Plan, layers: Layers)
     Verdict::Failed(Box::new(failure))
 }
 
-fn judged(simulation: &dyn Simulation, plan: &Plan, played: Played, told: Played, trace: bool) -> Outcome {
+fn to_outcome(
+    simulation: &dyn Simulation,
+    plan: &Plan,
+    played: Played,
+    told: Played,
+    trace: bool,
+) -> Outcome {
     let Played { result, hash, cost, .. } = played;
     let (verdict, findings) = match result {
         Ok(()) => (Verdict::Passed, Vec::new()),
         Err(wrong) => {
-            let mut failure = explain(plan, &wrong, &told);
+            let mut failure = build_failure(plan, &wrong, &told);
             if let Some(sections) = simulation.sections(&wrong.rule()) {
                 failure.findings[0].section = sections;
             }
@@ -96,11 +102,11 @@ fn judged(simulation: &dyn Simulation, plan: &Plan, played: Played, told: Played
             (Verdict::Failed(Box::new(failure)), findings)
         }
     };
-    let trace = trace.then(|| Box::new(tell(simulation, told, &findings)));
+    let trace = trace.then(|| Box::new(build_trace(simulation, told, &findings)));
     Outcome { verdict, hash, cost, trace }
 }
 
-fn tell(simulation: &dyn Simulation, told: Played, findings: &[Finding]) -> Trace {
+fn build_trace(simulation: &dyn Simulation, told: Played, findings: &[Finding]) -> Trace {
     let recorder = told.recorder.unwrap_or_default();
     recorder.trace(simulation.name().to_owned(), String::new(), findings.to_vec())
 }
@@ -108,13 +114,13 @@ fn tell(simulation: &dyn Simulation, told: Played, findings: &[Finding]) -> Trac
 /// Builds the failure report for a simulated run of `plan`. `wrong` is the rule violation or panic that ended
 /// the run. `told` is the result of running the same plan again with event logging switched on. It supplies
 /// the events that the report lists.
-fn explain(plan: &Plan, wrong: &Wrong, told: &Played) -> Failure {
+fn build_failure(plan: &Plan, wrong: &Wrong, told: &Played) -> Failure {
     let (kind, finding) = match wrong {
         Wrong::Broken(violation) => (FailureKind::Broken, violation.to_finding()),
         // Only the recorded rerun knows which message was being handled.
         Wrong::Panicked(panic, place) => match &told.result {
-            Err(Wrong::Panicked(_, place)) => panicked(panic, place),
-            _ => panicked(panic, place),
+            Err(Wrong::Panicked(_, place)) => panic_finding(panic, place),
+            _ => panic_finding(panic, place),
         },
     };
     let recorder = told.recorder.as_deref();
@@ -128,7 +134,7 @@ fn explain(plan: &Plan, wrong: &Wrong, told: &Played) -> Failure {
     failure
 }
 
-fn panicked(panic: &Panic, place: &Place) -> (FailureKind, Finding) {
+fn panic_finding(panic: &Panic, place: &Place) -> (FailureKind, Finding) {
     let kind = if panic.is_ours() { FailureKind::Harness } else { FailureKind::Panicked };
     let finding = Finding {
         rule: format!("panic at {}", panic.place),

@@ -34,6 +34,7 @@ pub mod basics;
 pub mod bench;
 pub mod budget;
 mod calls;
+mod compat;
 pub mod evidence;
 pub mod exact;
 pub mod hunt;

@@ -42,7 +42,7 @@ impl LinkConditions {
     }
 
     /// Returns these conditions without faults and without unusually long delays.
-    fn calm(self) -> LinkConditions {
+    fn without_faults(self) -> LinkConditions {
         LinkConditions {
             delay_min_us: self.delay_min_us.min(1_000),
             delay_max_us: self.delay_max_us.min(4_500),
@@ -85,19 +85,25 @@ pub struct Links {
     conditions: LinkConditions,
     /// Number of messages sent on each link. The random delay or loss of a link's next message is derived
     /// from this number.
-    sent: Vec<u64>,
+    sent_counts: Vec<u64>,
     /// For each one-way link between two peers, the number of injected faults that currently block it. A link
     /// delivers messages only while its count is 0. `link(from, to)` gives the index.
-    cuts: Vec<u32>,
+    cut_counts: Vec<u32>,
     /// The links that each fault currently blocks, by the position of the fault in the plan.
-    faults: BTreeMap<usize, Vec<(u64, u64)>>,
+    links_by_fault: BTreeMap<usize, Vec<(u64, u64)>>,
 }
 
 impl Links {
     /// Creates the links with the given network conditions.
     pub fn new(noise: Noise, conditions: LinkConditions) -> Links {
         let every = MOST_PEERS * MOST_PEERS;
-        Links { noise, conditions, sent: vec![0; every], cuts: vec![0; every], faults: BTreeMap::new() }
+        Links {
+            noise,
+            conditions,
+            sent_counts: vec![0; every],
+            cut_counts: vec![0; every],
+            links_by_fault: BTreeMap::new(),
+        }
     }
 
     /// Decides whether the next message from peer `from` to peer `to` is lost, how long it is delayed, and
@@ -106,47 +112,47 @@ impl Links {
     /// A network partition may begin while the message is in flight. When the message arrives, the caller
     /// must therefore check that the link is still connected.
     pub fn fate(&mut self, from: u64, to: u64) -> Fate {
-        let link = link(from, to);
-        self.sent[link] += 1;
-        let counter = self.sent[link];
-        if self.cuts[link] > 0
+        let link = link_index(from, to);
+        self.sent_counts[link] += 1;
+        let counter = self.sent_counts[link];
+        if self.cut_counts[link] > 0
             || self.noise.chance(Stream::Fate, link as u64, counter * 3, self.conditions.loss_ppm)
         {
             return Fate::Lost;
         }
         let twice =
             self.noise.chance(Stream::Fate, link as u64, counter * 3 + 1, self.conditions.duplicate_ppm);
-        let copy_after_us = twice.then(|| self.delay(Stream::Copy, link, counter));
-        Fate::Arrives { after_us: self.delay(Stream::Delay, link, counter), copy_after_us }
+        let copy_after_us = twice.then(|| self.draw_delay_us(Stream::Copy, link, counter));
+        Fate::Arrives { after_us: self.draw_delay_us(Stream::Delay, link, counter), copy_after_us }
     }
 
     /// Returns whether the link from `from` to `to` is cut.
     pub fn is_cut(&self, from: u64, to: u64) -> bool {
-        self.cuts[link(from, to)] > 0
+        self.cut_counts[link_index(from, to)] > 0
     }
 
     /// Blocks `links`, given as pairs of sender and receiver, for the fault at position `fault` in the plan.
     /// Faults can overlap, and a link stays blocked until all of them have ended.
     pub fn cut(&mut self, fault: usize, links: Vec<(u64, u64)>) {
-        links.iter().for_each(|&(from, to)| self.cuts[link(from, to)] += 1);
-        self.faults.insert(fault, links);
+        links.iter().for_each(|&(from, to)| self.cut_counts[link_index(from, to)] += 1);
+        self.links_by_fault.insert(fault, links);
     }
 
     /// Ends the fault at position `fault` in the plan. Returns `false` if it has ended already.
     pub fn mend(&mut self, fault: usize) -> bool {
-        let Some(links) = self.faults.remove(&fault) else { return false };
-        links.into_iter().for_each(|(from, to)| self.cuts[link(from, to)] -= 1);
+        let Some(links) = self.links_by_fault.remove(&fault) else { return false };
+        links.into_iter().for_each(|(from, to)| self.cut_counts[link_index(from, to)] -= 1);
         true
     }
 
     /// Restores every link, and makes the network fault-free.
     pub fn heal(&mut self) {
-        self.cuts.fill(0);
-        self.faults.clear();
-        self.conditions = self.conditions.calm();
+        self.cut_counts.fill(0);
+        self.links_by_fault.clear();
+        self.conditions = self.conditions.without_faults();
     }
 
-    fn delay(&self, stream: Stream, link: usize, counter: u64) -> u64 {
+    fn draw_delay_us(&self, stream: Stream, link: usize, counter: u64) -> u64 {
         let LinkConditions { delay_min_us, delay_max_us, slow_ppm, .. } = self.conditions;
         let usual = delay_min_us
             + self.noise.below(stream, link as u64, counter * 2, delay_max_us - delay_min_us + 1);
@@ -163,6 +169,6 @@ pub fn across(peers: Range<u64>, is_apart: impl Fn(u64) -> bool) -> Vec<(u64, u6
     links.filter(|(from, to)| is_apart(*from) != is_apart(*to)).collect()
 }
 
-fn link(from: u64, to: u64) -> usize {
+fn link_index(from: u64, to: u64) -> usize {
     (from as usize % MOST_PEERS) * MOST_PEERS + to as usize % MOST_PEERS
 }

@@ -14,7 +14,8 @@ pub(crate) fn run(
     run: &Run,
     explain: fn(&Test, &panics::Panic) -> Failure,
 ) -> Verdict {
-    let failed = |failure| Verdict::Failed(Box::new(basics::trace_back(suites, test, failure, explain)));
+    let failed =
+        |failure| Verdict::Failed(Box::new(basics::find_failing_basic_step(suites, test, failure, explain)));
     match (&test.body, &run.plan) {
         (Body::Exact(body) | Body::Long(body) | Body::Real(body), _) => {
             match panics::catch(|| exact::run(&test.full_name(), test.about, *body)) {
@@ -29,7 +30,7 @@ pub(crate) fn run(
         }
         (Body::Simulation(simulation, _), Some(plan)) => judge::run_once(*simulation, plan, run.layers),
         (Body::Simulation(simulation, _), None) => {
-            let plan = simulation.draw_plan(seed_of(run.base_seed, run.first));
+            let plan = simulation.draw_plan(nth_seed(run.base_seed, run.first));
             judge::run_once(*simulation, &plan, run.layers)
         }
         (Body::Search(search), Some(plan)) => judge::run_once(search.told(), plan, run.layers),
@@ -38,6 +39,6 @@ pub(crate) fn run(
 }
 
 /// Returns the seed of run number `nth`. With the default base seed 1, that is `nth` itself.
-pub(crate) fn seed_of(base_seed: u64, nth: u64) -> u64 {
+pub(crate) fn nth_seed(base_seed: u64, nth: u64) -> u64 {
     nth.wrapping_add(base_seed.wrapping_sub(1) << 32)
 }

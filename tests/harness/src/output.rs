@@ -3,8 +3,8 @@
 //!
 //! The supervisor connects a worker's standard output and standard error to one temporary file, and stops a
 //! worker whose file grows too large. One `println!` in a function that runs millions of times would reach
-//! that limit, so the worker *mutes* a noisy stream: it points the stream at `/dev/null`. Streams are not muted
-//! from the start, because the report of a crash shows the last lines of the file.
+//! that limit, so the worker *mutes* a noisy stream: it points the stream at `/dev/null`. Streams are not
+//! muted from the start, because the report of a crash shows the last lines of the file.
 //!
 //! If the worker's environment has the variable `RUST_LOG`, [`capture`] turns the streams and the `log` crate
 //! on for one run, and [`take`] returns the lines. The instructor's grader does not set the variable, so its
@@ -102,16 +102,16 @@ pub fn count_call() {
 /// Calls `run`, during which [`take`] returns what is printed and logged.
 pub fn capture<T>(run: impl FnOnce() -> T) -> T {
     /// Ends the capture, also if `run` panics.
-    struct End;
+    struct CaptureGuard;
 
-    impl Drop for End {
+    impl Drop for CaptureGuard {
         fn drop(&mut self) {
             with_sink(|sink| sink.set_capturing(false));
         }
     }
 
     with_sink(|sink| sink.set_capturing(true));
-    let _end = End;
+    let _end = CaptureGuard;
     run()
 }
 
@@ -133,7 +133,7 @@ fn with_sink<T>(change: impl FnOnce(&mut Sink) -> T) -> Option<T> {
 
 // Errors are ignored below, because losing output must not fail a test.
 impl Sink {
-    fn size(&self) -> u64 {
+    fn file_size(&self) -> u64 {
         self.file.metadata().map_or(0, |metadata| metadata.len())
     }
 
@@ -143,7 +143,7 @@ impl Sink {
     }
 
     fn check_size(&mut self) {
-        let bytes = self.size();
+        let bytes = self.file_size();
         let is_quiet = bytes == std::mem::replace(&mut self.checked_bytes, bytes);
         self.calls_per_check = if is_quiet { (2 * self.calls_per_check).min(CALLS_PER_CHECK_MAX) } else { 1 };
         self.calls_left = self.calls_per_check;
@@ -153,11 +153,11 @@ impl Sink {
         self.clear();
         if !self.is_capturing {
             self.muted = if self.muted == Muted::Neither { Muted::Stdout } else { Muted::Both };
-            self.connect(self.muted);
+            self.redirect_streams(self.muted);
         }
     }
 
-    fn connect(&self, muted: Muted) {
+    fn redirect_streams(&self, muted: Muted) {
         let _ = io::stdout().flush();
         let _ = dup2_stdout(if muted == Muted::Neither { &self.file } else { &self.null });
         let _ = dup2_stderr(if muted == Muted::Both { &self.null } else { &self.file });
@@ -166,14 +166,14 @@ impl Sink {
     fn set_capturing(&mut self, is_capturing: bool) {
         let Some(level) = self.level else { return };
         self.is_capturing = is_capturing;
-        self.connect(if is_capturing { Muted::Neither } else { self.muted });
+        self.redirect_streams(if is_capturing { Muted::Neither } else { self.muted });
         self.clear();
         log::set_max_level(if is_capturing { level } else { LevelFilter::Off });
     }
 
     fn take_lines(&mut self) -> Vec<String> {
         let _ = io::stdout().flush();
-        let size = self.size();
+        let size = self.file_size();
         if size == 0 {
             return Vec::new();
         }
@@ -181,12 +181,12 @@ impl Sink {
         let mut bytes = vec![0; (size - start) as usize];
         let _ = self.file.read_exact_at(&mut bytes, start);
         self.clear();
-        String::from_utf8_lossy(&bytes).lines().map(shorten).collect()
+        String::from_utf8_lossy(&bytes).lines().map(sanitize_line).collect()
     }
 }
 
 /// Removes the control characters from `line`, and cuts it off after [`LINE_CHARS_MAX`] characters.
-fn shorten(line: &str) -> String {
+fn sanitize_line(line: &str) -> String {
     let mut chars = line.chars().map(|c| if c == '\t' { ' ' } else { c }).filter(|c| !c.is_control());
     let mut short: String = chars.by_ref().take(LINE_CHARS_MAX).collect();
     short.extend(chars.next().map(|_| '…'));

@@ -64,7 +64,7 @@ pub fn catch<T>(body: impl FnOnce() -> T) -> Result<T, Panic> {
         let usual = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |info| {
             if CATCHING.try_with(Cell::get).unwrap_or(false) {
-                note(info);
+                record_panic(info);
             } else {
                 ELSEWHERE.fetch_add(1, Ordering::SeqCst);
                 usual(info);
@@ -78,20 +78,20 @@ pub fn catch<T>(body: impl FnOnce() -> T) -> Result<T, Panic> {
     caught.map_err(|payload| {
         let noted = LAST.take();
         // A payload may be anything, and may even panic when it is dropped.
-        let message = text(payload.as_ref());
+        let message = payload_text(payload.as_ref());
         std::mem::forget(payload);
         noted.unwrap_or(Panic { message, place: String::new() })
     })
 }
 
-fn note(info: &PanicHookInfo<'_>) {
+fn record_panic(info: &PanicHookInfo<'_>) {
     let place = info.location().map_or(String::new(), |at| format!("{}:{}", at.file(), at.line()));
-    let panic = Panic { message: text(info.payload()), place };
+    let panic = Panic { message: payload_text(info.payload()), place };
     // Keep the first panic, which is the cause, and ignore those during unwinding.
     let _ = LAST.try_with(|last| last.borrow_mut().get_or_insert(panic).message.len());
 }
 
-fn text(payload: &(dyn Any + Send)) -> String {
+fn payload_text(payload: &(dyn Any + Send)) -> String {
     let text = payload.downcast_ref::<String>().map(String::as_str);
     let text = text.or_else(|| payload.downcast_ref::<&str>().copied());
     let text = text.unwrap_or("a panic without a message");

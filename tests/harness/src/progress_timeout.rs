@@ -40,15 +40,15 @@ pub trait Progress: Copy {
 pub struct ProgressTimeout<P> {
     /// Virtual time of the last progress, in microseconds.
     pub since: u64,
-    best: P,
-    most_us: u64,
+    best_progress: P,
+    timeout_us: u64,
 }
 
 impl<P: Progress> ProgressTimeout<P> {
     /// Creates the timeout at virtual time 0, for a group whose election timeout is `election_us`
     /// microseconds. `now` holds the group's initial progress counters.
     pub fn new(election_us: u64, now: P) -> ProgressTimeout<P> {
-        ProgressTimeout { since: 0, best: now, most_us: ELECTIONS * election_us }
+        ProgressTimeout { since: 0, best_progress: now, timeout_us: ELECTIONS * election_us }
     }
 
     /// Restarts this timeout, which fails a simulated group that makes no progress. It is called when a new
@@ -57,22 +57,22 @@ impl<P: Progress> ProgressTimeout<P> {
     /// `now_us` is the virtual time. `now` holds the group's progress counters, such as its commit indexes.
     /// From here on, only an improvement on these values counts as progress.
     pub fn renew(&mut self, now_us: u64, now: P) {
-        (self.since, self.best) = (now_us, now);
+        (self.since, self.best_progress) = (now_us, now);
     }
 
     /// Returns whether the group has gone too long without progress at the virtual time `now_us`. `now` holds
     /// its current progress counters, and the timeout restarts if they have grown.
     pub fn is_over(&mut self, now_us: u64, now: P) -> bool {
-        if now.grew_since(&self.best) {
+        if now.grew_since(&self.best_progress) {
             self.since = now_us;
         }
-        self.best = now.best(&self.best);
-        now_us - self.since >= self.most_us
+        self.best_progress = now.best(&self.best_progress);
+        now_us - self.since >= self.timeout_us
     }
 
     /// Returns the maximum time without progress, in virtual milliseconds.
     pub fn most_ms(&self) -> u64 {
-        self.most_us / 1_000
+        self.timeout_us / 1_000
     }
 }
 

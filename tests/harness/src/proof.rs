@@ -119,12 +119,12 @@ pub fn of_exact_tests(suites: &Suites) {
 pub fn of_runs(suites: &Suites, seed: u64) {
     for test in suites.all() {
         if let Body::Simulation(simulation, _) = test.body {
-            of_a_run(simulation, seed);
+            check_run(simulation, seed);
         }
     }
 }
 
-fn of_a_run(simulation: &dyn Simulation, seed: u64) {
+fn check_run(simulation: &dyn Simulation, seed: u64) {
     let plan = simulation.draw_plan(seed);
     let outcome = judge::run(simulation, &plan, Layers::ALL, true, true);
     let name = simulation.name();

@@ -9,7 +9,7 @@ use crate::slab::Slab;
 pub struct Queue<E> {
     heap: BinaryHeap<Reverse<(u64, u64)>>,
     events: Slab<E>,
-    made: u64,
+    pushed_count: u64,
 }
 
 /// Number of bits for an event's slot in the queue's `events`. A heap entry packs that slot number into the
@@ -18,7 +18,7 @@ const SLOT_BITS: u32 = 24;
 
 impl<E> Default for Queue<E> {
     fn default() -> Queue<E> {
-        Queue { heap: BinaryHeap::new(), events: Slab::default(), made: 0 }
+        Queue { heap: BinaryHeap::new(), events: Slab::default(), pushed_count: 0 }
     }
 }
 
@@ -26,8 +26,8 @@ impl<E> Queue<E> {
     /// Adds an event that is due at the virtual time `at_us`, in microseconds.
     pub fn push(&mut self, at_us: u64, event: E) {
         let slot = self.events.hold(event);
-        self.made += 1;
-        self.heap.push(Reverse((at_us, (self.made << SLOT_BITS) | slot as u64)));
+        self.pushed_count += 1;
+        self.heap.push(Reverse((at_us, (self.pushed_count << SLOT_BITS) | slot as u64)));
     }
 
     /// Takes the next event and its time.

@@ -32,9 +32,9 @@ pub struct Recorder {
     causes: Vec<[Option<usize>; 2]>,
     /// For each recorded event, whether it changed any state. Only such events appear in the event log of a
     /// failure report.
-    weighty: Vec<bool>,
-    last_at: BTreeMap<u64, usize>,
-    sent: BTreeMap<u64, usize>,
+    changes_state: Vec<bool>,
+    last_event_by_node: BTreeMap<u64, usize>,
+    send_event_by_message: BTreeMap<u64, usize>,
     /// One checkpoint for each event that the simulator has taken from its queue. A checkpoint holds the hash
     /// of the run so far, and the length of the list `events` at that time.
     pub hashes: Vec<(u64, usize)>,
@@ -43,10 +43,10 @@ pub struct Recorder {
     pub steps: Vec<Step>,
     /// The position in `steps` of the step (such as a tick or a message delivery) that is currently
     /// executing.
-    begun: usize,
+    current_step: usize,
     /// For each recorded event, the position in `steps` of the step (such as a tick or a message delivery)
     /// that produced it.
-    made_by: Vec<usize>,
+    step_by_event: Vec<usize>,
     /// The output of the code under test. It is kept apart from `events`, so that printing does not change
     /// how a run is shrunk or which events a report shows.
     output: VecDeque<OutputLine>,
@@ -63,8 +63,8 @@ impl Recorder {
 
     /// Appends `step`, a tick, delivery or other action that starts now, to the steps from which the run can
     /// be replayed.
-    pub fn took(&mut self, step: Step) {
-        self.begun = self.steps.len();
+    pub fn record_step(&mut self, step: Step) {
+        self.current_step = self.steps.len();
         self.steps.push(step);
     }
 
@@ -72,9 +72,9 @@ impl Recorder {
     ///
     /// Some faults, such as a slow disk write, are chosen in the middle of a step. They must come earlier in
     /// the list, so that a replay sets them up before it runs the affected step.
-    pub fn took_before(&mut self, step: Step) {
-        self.steps.insert(self.begun.min(self.steps.len()), step);
-        self.begun += 1;
+    pub fn record_step_before(&mut self, step: Step) {
+        self.steps.insert(self.current_step.min(self.steps.len()), step);
+        self.current_step += 1;
     }
 
     /// Formats the event at position `at`, with its time.
@@ -88,16 +88,16 @@ impl Recorder {
     pub fn push(&mut self, event: Event, weighty: bool) {
         let at = self.events.len();
         let cause = match event.kind {
-            EventKind::Receive { message, .. } => self.sent.get(&message).copied(),
+            EventKind::Receive { message, .. } => self.send_event_by_message.get(&message).copied(),
             _ => None,
         };
         if let EventKind::Send { message, .. } = event.kind {
-            self.sent.insert(message, at);
+            self.send_event_by_message.insert(message, at);
         }
-        let before = self.last_at.insert(event.node, at);
+        let before = self.last_event_by_node.insert(event.node, at);
         self.causes.push([before, cause]);
-        self.weighty.push(weighty);
-        self.made_by.push(self.begun);
+        self.changes_state.push(weighty);
+        self.step_by_event.push(self.current_step);
         let (at_us, node) = (event.at_us, event.node);
         self.events.push(event);
         self.collect_output(at_us, node);
@@ -119,8 +119,8 @@ impl Recorder {
 
     /// Marks the most recently recorded event as one that changed a peer's state. A failure report picks the
     /// events for its event log from those with this mark.
-    pub fn last_matters(&mut self) {
-        if let Some(weighty) = self.weighty.last_mut() {
+    pub fn mark_last_as_state_change(&mut self) {
+        if let Some(weighty) = self.changes_state.last_mut() {
             *weighty = true;
         }
     }
@@ -131,14 +131,14 @@ impl Recorder {
     pub fn past(&self, node: u64) -> Vec<usize> {
         // Show messages only where they arrive. A message that does not arrive in this causal past is
         // irrelevant.
-        let matters = |at: &usize| self.weighty[*at] && !is_sending(&self.events[*at]);
-        self.whole_past(node).into_iter().filter(matters).collect()
+        let matters = |at: &usize| self.changes_state[*at] && !is_send_event(&self.events[*at]);
+        self.causal_history(node).into_iter().filter(matters).collect()
     }
 
-    fn whole_past(&self, node: u64) -> BTreeSet<usize> {
-        let mut todo: Vec<usize> = match self.last_at.get(&node) {
+    fn causal_history(&self, node: u64) -> BTreeSet<usize> {
+        let mut todo: Vec<usize> = match self.last_event_by_node.get(&node) {
             Some(at) if node != 0 => vec![*at],
-            _ => self.last_at.iter().filter(|(peer, _)| **peer != 0).map(|(_, at)| *at).collect(),
+            _ => self.last_event_by_node.iter().filter(|(peer, _)| **peer != 0).map(|(_, at)| *at).collect(),
         };
         let mut past = BTreeSet::new();
         while let Some(at) = todo.pop() {
@@ -157,11 +157,11 @@ impl Recorder {
     pub fn steps_that_matter(&self, node: u64, bare: bool) -> Vec<Step> {
         let mut matters = vec![false; self.steps.len() + 1];
         let mut weighs = vec![false; self.steps.len() + 1];
-        for at in self.whole_past(node) {
-            // `took_before` may have shifted the step by one position since the event was recorded.
-            for step in [self.made_by[at], self.made_by[at] + 1] {
+        for at in self.causal_history(node) {
+            // `record_step_before` may have shifted the step by one position since the event was recorded.
+            for step in [self.step_by_event[at], self.step_by_event[at] + 1] {
                 matters[step.min(self.steps.len())] = true;
-                weighs[step.min(self.steps.len())] |= self.weighty[at];
+                weighs[step.min(self.steps.len())] |= self.changes_state[at];
             }
         }
         let told = |(at, step): (usize, &Step)| match *step {
@@ -190,7 +190,7 @@ impl Recorder {
             return lines.iter().cloned().chain(heading).chain(output).collect();
         }
         let past = self.past(node);
-        let tail = if stuck { self.tail(past.last().copied()) } else { Vec::new() };
+        let tail = if stuck { self.last_lines(past.last().copied()) } else { Vec::new() };
         let skipped = past.len().saturating_sub(most - tail.len());
         let mut lines = Vec::new();
         if skipped > 0 {
@@ -205,8 +205,9 @@ impl Recorder {
     fn lines_with_output(&self, positions: &[usize]) -> Vec<String> {
         let hidden = self.output.len().saturating_sub(output::REPORT_LINES);
         let mut output = self.output.range(hidden..).peekable();
-        let format =
-            |line: &OutputLine| timed(line.at_us, line.node, &format!("{}{}", output::MARKER, line.text));
+        let format = |line: &OutputLine| {
+            format_line(line.at_us, line.node, &format!("{}{}", output::MARKER, line.text))
+        };
         let mut lines = Vec::new();
         if hidden > 0 {
             lines.push(format!("... only the last {} printed lines are shown", output::REPORT_LINES));
@@ -221,7 +222,7 @@ impl Recorder {
 
     /// Formats the last few events of the run for the event log, without ticks and disk syncs. If `after` is
     /// set, only events recorded after that position are included.
-    fn tail(&self, after: Option<usize>) -> Vec<String> {
+    fn last_lines(&self, after: Option<usize>) -> Vec<String> {
         let idle = |event: &Event| matches!(event.kind, EventKind::Tick | EventKind::Sync);
         let last = (0..self.events.len()).rev().filter(|at| !idle(&self.events[*at]));
         let mut last: Vec<usize> =
@@ -292,14 +293,14 @@ pub fn event(at_us: u64, (node, region): (u64, u64), kind: EventKind, text: Stri
 
 /// Formats an event as a line of the event log.
 pub fn told(event: &Event) -> String {
-    timed(event.at_us, event.node, &event.text)
+    format_line(event.at_us, event.node, &event.text)
 }
 
-fn timed(at_us: u64, node: u64, text: &str) -> String {
+fn format_line(at_us: u64, node: u64, text: &str) -> String {
     let who = if node == 0 { "--".to_owned() } else { format!("n{node}") };
     format!("{:>9.3} ms  {who}  {text}", at_us as f64 / 1_000.0)
 }
 
-fn is_sending(event: &Event) -> bool {
+fn is_send_event(event: &Event) -> bool {
     matches!(event.kind, EventKind::Send { .. } | EventKind::Lose { .. })
 }

@@ -118,20 +118,20 @@ pub fn name(text: &str) -> u64 {
 pub struct Rng {
     noise: Noise,
     entity: u64,
-    next: u64,
+    counter: u64,
 }
 
 impl Rng {
     /// Creates an RNG from `seed`. `entity` is a number that identifies the user of the RNG, such as the hash
     /// of a test's name. Different numbers give independent sequences for the same seed.
     pub fn new(seed: u64, entity: u64) -> Rng {
-        Rng { noise: Noise(seed), entity, next: 0 }
+        Rng { noise: Noise(seed), entity, counter: 0 }
     }
 
     /// Returns a random number below `limit`.
     pub fn below(&mut self, limit: u64) -> u64 {
-        self.next += 1;
-        self.noise.below(Stream::Plan, self.entity, self.next, limit)
+        self.counter += 1;
+        self.noise.below(Stream::Plan, self.entity, self.counter, limit)
     }
 
     /// Returns a random number in `low..=high`.

@@ -53,8 +53,9 @@ pub fn shrink(
     layers: Layers,
     events_max: u64,
 ) -> Shrunk {
-    let mut shrinker = Shrinker { simulation, rule, layers, events: 0, events_max, best: plan.clone() };
-    if shrinker.fails(plan).is_none() {
+    let mut shrinker =
+        Shrinker { simulation, rule, layers, events_used: 0, events_max, smallest_plan: plan.clone() };
+    if shrinker.reproduce(plan).is_none() {
         return Shrunk { plan: plan.clone(), is_cut_short: false };
     }
     if plan.schedule.is_empty() && simulation.has_schedules() {
@@ -65,12 +66,12 @@ pub fn shrink(
         shrinker.events_max = events_max;
         shrinker.make_schedule();
     }
-    if shrinker.best.schedule.is_empty() {
+    if shrinker.smallest_plan.schedule.is_empty() {
         shrinker.shrink_plan();
     } else {
         shrinker.shrink_schedule();
     }
-    Shrunk { is_cut_short: shrinker.is_spent(), plan: shrinker.best }
+    Shrunk { is_cut_short: shrinker.is_budget_spent(), plan: shrinker.smallest_plan }
 }
 
 struct Shrinker<'a> {
@@ -79,21 +80,21 @@ struct Shrinker<'a> {
     layers: Layers,
     /// Total number of events that the shrinker has simulated so far while trying smaller versions of the
     /// failing run.
-    events: u64,
+    events_used: u64,
     events_max: u64,
     /// The plan (parameters, faults and operations) of the smallest failing run so far.
-    best: Plan,
+    smallest_plan: Plan,
 }
 
 impl Shrinker<'_> {
-    fn is_spent(&self) -> bool {
-        self.events >= self.events_max
+    fn is_budget_spent(&self) -> bool {
+        self.events_used >= self.events_max
     }
 
     /// Runs `plan`, and returns the result if it violates the same rule as the failure that is being shrunk.
-    fn fails(&mut self, plan: &Plan) -> Option<Played> {
+    fn reproduce(&mut self, plan: &Plan) -> Option<Played> {
         let played = self.simulation.play(plan, self.layers, false);
-        self.events += SET_UP_EVENTS + played.cost.events;
+        self.events_used += SET_UP_EVENTS + played.cost.events;
         let wrong = played.result.as_ref().err()?;
         (wrong.rule() == self.rule).then_some(played)
     }
@@ -101,8 +102,8 @@ impl Shrinker<'_> {
     /// Tries `candidate`, a smaller version of the failing run's plan, with a few seeds for random delays and
     /// losses. If one of these runs violates the same rule as the original failure, `candidate` becomes the
     /// smallest failing plan so far. Returns whether it did.
-    fn attempt(&mut self, mut candidate: Plan) -> bool {
-        if candidate == self.best || self.is_spent() {
+    fn try_candidate(&mut self, mut candidate: Plan) -> bool {
+        if candidate == self.smallest_plan || self.is_budget_spent() {
             return false;
         }
         candidate.knobs.store.beyond.demands.clear();
@@ -110,8 +111,8 @@ impl Shrinker<'_> {
         let noises = if candidate.schedule.is_empty() { NOISES } else { 1 };
         for nth in 0..noises {
             candidate.noise = if nth == 0 { noise } else { rng::mix(noise ^ nth) };
-            if self.fails(&candidate).is_some() {
-                self.best = candidate;
+            if self.reproduce(&candidate).is_some() {
+                self.smallest_plan = candidate;
                 return true;
             }
         }
@@ -121,18 +122,18 @@ impl Shrinker<'_> {
     fn shrink_plan(&mut self) {
         self.truncate();
         for _ in 0..ROUNDS {
-            let before = self.best.clone();
+            let before = self.smallest_plan.clone();
             // Try the largest reductions first: the budget may run out, and they make every later attempt
             // cheaper.
-            self.fewer_peers();
-            self.less_time();
-            self.drop_kinds();
-            self.calm_down();
-            self.fewer_faults();
-            self.fewer_operations();
-            self.simpler_operations();
+            self.remove_peers();
+            self.remove_time_spans();
+            self.remove_event_kinds();
+            self.reset_knobs();
+            self.remove_faults();
+            self.remove_operations();
+            self.simplify_operations();
             self.truncate();
-            if self.best == before || self.is_spent() {
+            if self.smallest_plan == before || self.is_budget_spent() {
                 return;
             }
         }
@@ -141,32 +142,32 @@ impl Shrinker<'_> {
     /// Tries to shorten the failing run. First removes the faults and operations that are scheduled after the
     /// moment of the failure, and then shortens the period in which faults are injected.
     fn truncate(&mut self) {
-        let Some(played) = self.fails(&self.best.clone()) else { return };
-        let end = played.now.min(self.best.knobs.chaos_ms * 1_000);
-        let mut candidate = self.best.clone();
+        let Some(played) = self.reproduce(&self.smallest_plan.clone()) else { return };
+        let end = played.now.min(self.smallest_plan.knobs.chaos_ms * 1_000);
+        let mut candidate = self.smallest_plan.clone();
         candidate.faults.retain(|fault| fault.at_us <= end);
         candidate.operations.retain(|operation| operation.at_us <= end);
-        self.attempt(candidate);
+        self.try_candidate(candidate);
         for part in [4, 2] {
-            let mut candidate = self.best.clone();
+            let mut candidate = self.smallest_plan.clone();
             candidate.knobs.chaos_ms = candidate.knobs.chaos_ms / part + 1;
-            self.attempt(candidate);
+            self.try_candidate(candidate);
         }
     }
 
     /// Tries to cut whole spans of time, with their faults and operations, out of the failing run. Later
     /// events then happen earlier.
-    fn less_time(&mut self) {
+    fn remove_time_spans(&mut self) {
         for parts in [2, 4, 8, 16] {
             let mut nth = 0;
-            while nth < parts && !self.is_spent() {
-                let span = self.best.knobs.chaos_ms * 1_000 / parts;
+            while nth < parts && !self.is_budget_spent() {
+                let span = self.smallest_plan.knobs.chaos_ms * 1_000 / parts;
                 let (from, to) = (nth * span, (nth + 1) * span);
-                let mut candidate = self.best.clone();
+                let mut candidate = self.smallest_plan.clone();
                 candidate.knobs.chaos_ms -= span / 1_000;
-                cut_out(&mut candidate.faults, from, to);
-                cut_out(&mut candidate.operations, from, to);
-                if span < SPAN_LEAST_US || !self.attempt(candidate) {
+                remove_time_span(&mut candidate.faults, from, to);
+                remove_time_span(&mut candidate.operations, from, to);
+                if span < SPAN_LEAST_US || !self.try_candidate(candidate) {
                     nth += 1;
                 }
             }
@@ -176,68 +177,68 @@ impl Shrinker<'_> {
     /// Shrinks the failing run by removing whole categories of events. It tries to remove all operations, all
     /// faults, and then the operations or faults of one kind at a time. A removal is kept if the run still
     /// fails.
-    fn drop_kinds(&mut self) {
-        let none = Plan { operations: Vec::new(), ..self.best.clone() };
-        self.attempt(none);
-        let none = Plan { faults: Vec::new(), ..self.best.clone() };
-        self.attempt(none);
+    fn remove_event_kinds(&mut self) {
+        let none = Plan { operations: Vec::new(), ..self.smallest_plan.clone() };
+        self.try_candidate(none);
+        let none = Plan { faults: Vec::new(), ..self.smallest_plan.clone() };
+        self.try_candidate(none);
         let kinds: Vec<_> =
-            self.best.operations.iter().map(|timed| std::mem::discriminant(&timed.what)).collect();
-        for kind in first_of_each(&kinds) {
-            let mut candidate = self.best.clone();
+            self.smallest_plan.operations.iter().map(|timed| std::mem::discriminant(&timed.what)).collect();
+        for kind in distinct_in_order(&kinds) {
+            let mut candidate = self.smallest_plan.clone();
             candidate.operations.retain(|timed| std::mem::discriminant(&timed.what) != kind);
-            self.attempt(candidate);
+            self.try_candidate(candidate);
         }
         let kinds: Vec<_> =
-            self.best.faults.iter().map(|timed| std::mem::discriminant(&timed.what)).collect();
-        for kind in first_of_each(&kinds) {
-            let mut candidate = self.best.clone();
+            self.smallest_plan.faults.iter().map(|timed| std::mem::discriminant(&timed.what)).collect();
+        for kind in distinct_in_order(&kinds) {
+            let mut candidate = self.smallest_plan.clone();
             candidate.faults.retain(|timed| std::mem::discriminant(&timed.what) != kind);
-            self.attempt(candidate);
+            self.try_candidate(candidate);
         }
     }
 
     /// Tries to reset each parameter of the run, such as the message loss rate, to its default, starting with
     /// the most disruptive.
-    fn calm_down(&mut self) {
-        let calm = self.simulation.calm_knobs(self.best.knobs.nodes);
+    fn reset_knobs(&mut self) {
+        let calm = self.simulation.calm_knobs(self.smallest_plan.knobs.nodes);
         for make_calm in self.simulation.calmer() {
-            let mut candidate = self.best.clone();
+            let mut candidate = self.smallest_plan.clone();
             make_calm(&mut candidate.knobs, &calm);
-            self.attempt(candidate);
+            self.try_candidate(candidate);
         }
     }
 
-    fn fewer_peers(&mut self) {
-        for nodes in 3..self.best.knobs.nodes {
-            let mut candidate = self.best.clone();
+    fn remove_peers(&mut self) {
+        for nodes in 3..self.smallest_plan.knobs.nodes {
+            let mut candidate = self.smallest_plan.clone();
             candidate.knobs.nodes = nodes;
             candidate.knobs.tick_percent.truncate(nodes as usize);
-            if self.attempt(candidate) {
+            if self.try_candidate(candidate) {
                 return;
             }
         }
     }
 
-    fn fewer_faults(&mut self) {
-        let all: Vec<Timed<Fault>> = self.best.faults.clone();
+    fn remove_faults(&mut self) {
+        let all: Vec<Timed<Fault>> = self.smallest_plan.faults.clone();
         self.ddmin(all, |plan, faults| plan.faults = faults);
     }
 
-    fn fewer_operations(&mut self) {
-        let all: Vec<Timed<Operation>> = self.best.operations.clone();
+    fn remove_operations(&mut self) {
+        let all: Vec<Timed<Operation>> = self.smallest_plan.operations.clone();
         self.ddmin(all, |plan, operations| plan.operations = operations);
     }
 
     /// Tries to simplify operations, for example from a batch of commands to a single command.
-    fn simpler_operations(&mut self) {
-        for at in 0..self.best.operations.len() {
-            let mut candidate = self.best.clone();
+    fn simplify_operations(&mut self) {
+        for at in 0..self.smallest_plan.operations.len() {
+            let mut candidate = self.smallest_plan.clone();
             if let Some(timed) = candidate.operations.get_mut(at)
                 && let Some(simpler) = self.simulation.simpler(&timed.what)
             {
                 timed.what = simpler;
-                self.attempt(candidate);
+                self.try_candidate(candidate);
             }
         }
     }
@@ -247,14 +248,14 @@ impl Shrinker<'_> {
     /// list in a candidate plan.
     fn ddmin<T: Clone>(&mut self, mut items: Vec<T>, put: impl Fn(&mut Plan, Vec<T>)) {
         let mut chunk = items.len().div_ceil(2);
-        while chunk > 0 && !items.is_empty() && !self.is_spent() {
+        while chunk > 0 && !items.is_empty() && !self.is_budget_spent() {
             let mut at = 0;
             let mut shrunk = false;
             while at < items.len() {
                 let rest: Vec<T> = [&items[..at], &items[(at + chunk).min(items.len())..]].concat();
-                let mut candidate = self.best.clone();
+                let mut candidate = self.smallest_plan.clone();
                 put(&mut candidate, rest.clone());
-                if self.attempt(candidate) {
+                if self.try_candidate(candidate) {
                     items = rest;
                     shrunk = true;
                 } else {
@@ -274,7 +275,7 @@ impl Shrinker<'_> {
     /// Two kinds of failure cannot be reproduced from such a list: those that depend on clocks, and those in
     /// which the cluster does not recover after the faults have ended.
     fn make_schedule(&mut self) {
-        let played = self.simulation.play(&self.best, self.layers, true);
+        let played = self.simulation.play(&self.smallest_plan, self.layers, true);
         let (Err(wrong), Some(recorder)) = (&played.result, &played.recorder) else { return };
         if matches!(wrong, Wrong::Broken(violation) if violation.rule.strength == Strength::Liveness) {
             return;
@@ -284,19 +285,19 @@ impl Shrinker<'_> {
         let past = compress(&recorder.steps_that_matter(node, false));
         let all = compress(&recorder.steps);
         for schedule in [bare, past, all] {
-            if self.attempt(Plan { schedule, ..self.best.clone() }) {
+            if self.try_candidate(Plan { schedule, ..self.smallest_plan.clone() }) {
                 return;
             }
         }
     }
 
     fn shrink_schedule(&mut self) {
-        self.fewer_peers_in_schedule();
+        self.remove_peers_from_schedule();
         for _ in 0..ROUNDS {
-            let before = self.best.schedule.clone();
+            let before = self.smallest_plan.schedule.clone();
             self.ddmin(before.clone(), |plan, schedule| plan.schedule = schedule);
-            self.simpler_steps();
-            if self.best.schedule == before || self.is_spent() {
+            self.simplify_steps();
+            if self.smallest_plan.schedule == before || self.is_budget_spent() {
                 break;
             }
         }
@@ -308,16 +309,16 @@ impl Shrinker<'_> {
     /// Tries to remove peers from the failing run's list of steps. For each peer, it tries the run without
     /// the steps that involve that peer. Then it renumbers the remaining peers and tries a smaller group, of
     /// at least three.
-    fn fewer_peers_in_schedule(&mut self) {
-        for node in (1..=self.best.knobs.nodes).rev() {
-            let mut candidate = self.best.clone();
+    fn remove_peers_from_schedule(&mut self) {
+        for node in (1..=self.smallest_plan.knobs.nodes).rev() {
+            let mut candidate = self.smallest_plan.clone();
             candidate.schedule.retain_mut(|step| {
                 let (one, other) = step.peers();
                 *one != node && other.is_none_or(|other| *other != node)
             });
-            self.attempt(candidate);
+            self.try_candidate(candidate);
         }
-        let mut candidate = self.best.clone();
+        let mut candidate = self.smallest_plan.clone();
         let mut left: Vec<u64> = candidate.schedule.iter_mut().map(|step| *step.peers().0).collect();
         left.sort_unstable();
         left.dedup();
@@ -330,16 +331,16 @@ impl Shrinker<'_> {
         candidate.knobs.nodes = left.len() as u64;
         // The plan's timed faults and operations are run with other noise seeds, so they must fit the smaller
         // group too.
-        if candidate.knobs.nodes >= 3 && candidate.knobs.nodes < self.best.knobs.nodes {
-            self.attempt(candidate);
+        if candidate.knobs.nodes >= 3 && candidate.knobs.nodes < self.smallest_plan.knobs.nodes {
+            self.try_candidate(candidate);
         }
     }
 
     /// Tries to simplify single steps of the failing run: replaces a series of ticks with a campaign or with
     /// fewer ticks, and a proposal of several commands with a proposal of one.
-    fn simpler_steps(&mut self) {
-        for at in 0..self.best.schedule.len() {
-            let simpler: Vec<Step> = match self.best.schedule[at] {
+    fn simplify_steps(&mut self) {
+        for at in 0..self.smallest_plan.schedule.len() {
+            let simpler: Vec<Step> = match self.smallest_plan.schedule[at] {
                 Step::Tick { node, times } if times > 1 => vec![
                     Step::Campaign { node },
                     Step::Tick { node, times: 1 },
@@ -354,9 +355,9 @@ impl Shrinker<'_> {
                 _ => continue,
             };
             for step in simpler {
-                let mut candidate = self.best.clone();
+                let mut candidate = self.smallest_plan.clone();
                 candidate.schedule[at] = step;
-                if self.attempt(candidate) {
+                if self.try_candidate(candidate) {
                     break;
                 }
             }
@@ -366,13 +367,13 @@ impl Shrinker<'_> {
     /// Tries to change the crashes in the failing run so that they lose no writes, which makes the run easier
     /// to follow.
     fn drop_crash_details(&mut self) {
-        for at in 0..self.best.schedule.len() {
-            if let Step::Crash { node, keep } = self.best.schedule[at]
+        for at in 0..self.smallest_plan.schedule.len() {
+            if let Step::Crash { node, keep } = self.smallest_plan.schedule[at]
                 && keep != u64::MAX
             {
-                let mut candidate = self.best.clone();
+                let mut candidate = self.smallest_plan.clone();
                 candidate.schedule[at] = Step::Crash { node, keep: u64::MAX };
-                self.attempt(candidate);
+                self.try_candidate(candidate);
             }
         }
     }
@@ -380,12 +381,12 @@ impl Shrinker<'_> {
 
 /// Cuts the time span `from..to`, in microseconds, out of the schedule `all`: removes the events in that
 /// span, and moves later events earlier by its length.
-fn cut_out<T>(all: &mut Vec<Timed<T>>, from: u64, to: u64) {
+fn remove_time_span<T>(all: &mut Vec<Timed<T>>, from: u64, to: u64) {
     all.retain(|timed| !(from..to).contains(&timed.at_us));
     all.iter_mut().filter(|timed| timed.at_us >= to).for_each(|timed| timed.at_us -= to - from);
 }
 
-fn first_of_each<T: PartialEq + Copy>(all: &[T]) -> Vec<T> {
+fn distinct_in_order<T: PartialEq + Copy>(all: &[T]) -> Vec<T> {
     let mut firsts: Vec<T> = Vec::new();
     for one in all {
         if !firsts.contains(one) {

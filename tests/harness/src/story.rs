@@ -24,9 +24,9 @@ struct Line {
     /// The sender of the received message, or 0 if the event is not a message.
     from: u64,
     /// Whether the event changed nothing.
-    idle: bool,
+    is_noop: bool,
     /// What the code under test printed between the previous line and this one.
-    printed: Vec<String>,
+    output_before: Vec<String>,
 }
 
 thread_local! {
@@ -41,15 +41,15 @@ thread_local! {
 /// Call it after [`note_start`], which forgets the options of an earlier scenario.
 pub fn note_options<C: Debug>(owner: &str, config: &C, default: &C) {
     let (config, default) = (format!("{config:?}"), format!("{default:?}"));
-    let default = fields(&default);
-    let mut changed = fields(&config);
+    let default = split_debug_fields(&default);
+    let mut changed = split_debug_fields(&config);
     changed.retain(|field| !default.contains(field));
     OPTIONS
         .with_borrow_mut(|options| options.insert(owner.to_owned(), changed.join(", ").replace(": ", " = ")));
 }
 
 /// Splits the `Debug` form of a struct into its fields.
-fn fields(debug: &str) -> Vec<&str> {
+fn split_debug_fields(debug: &str) -> Vec<&str> {
     let inside = debug.split_once('{').and_then(|(_, rest)| rest.strip_suffix('}')).unwrap_or(debug);
     let mut depth = 0;
     let is_separator = |c: char| {
@@ -83,7 +83,7 @@ pub fn note_at(peer: u64, from: u64, text: String) {
         if lines.len() == LONGEST {
             lines.remove(0);
         }
-        lines.push(Line { text, peer, from, idle: false, printed: output::take() });
+        lines.push(Line { text, peer, from, is_noop: false, output_before: output::take() });
     });
 }
 
@@ -102,7 +102,7 @@ pub fn note_start(peer: u64, text: String) {
 /// Marks the newest line of the current test's event log as an event without any effect. A failure report
 /// omits such lines, except near the end of the log.
 pub fn was_idle() {
-    LINES.with_borrow_mut(|lines| lines.iter_mut().last().into_iter().for_each(|line| line.idle = true));
+    LINES.with_borrow_mut(|lines| lines.iter_mut().last().into_iter().for_each(|line| line.is_noop = true));
 }
 
 /// Runs `check`, which tries one of several continuations of a scenario. If it passes, the event log returns
@@ -144,12 +144,12 @@ pub fn take_last(most: usize, seen: &str) -> (Vec<String>, u64) {
     let (mut told, mut shown) = (newest(&output::take()), 0);
     for (nth, line) in lines.iter().rev().enumerate() {
         let matters = all || line.peer == 0 || matter.contains(&line.peer);
-        if matters && (nth < TAIL || !line.idle) && shown < most {
+        if matters && (nth < TAIL || !line.is_noop) && shown < most {
             matter.insert(line.from);
             told.push(line.text.clone());
             shown += 1;
         }
-        told.extend(newest(&line.printed));
+        told.extend(newest(&line.output_before));
     }
     told.extend(take_options().into_iter().rev());
     told.reverse();

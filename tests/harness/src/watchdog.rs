@@ -1,7 +1,8 @@
 //! Watches the thread that runs a test, and finds a call into the code under test that does not return.
 //!
 //! Elapsed time alone proves nothing, because a loaded machine can keep a correct call waiting for the CPU or
-//! the disk. A call hangs if it uses too much CPU time, or if all threads are found asleep too often during it.
+//! the disk. A call hangs if it uses too much CPU time, or if all threads are found asleep too often during
+//! it.
 
 use std::fs;
 use std::process::Command;
@@ -22,21 +23,21 @@ const INTERVAL: Duration = Duration::from_millis(50);
 struct Usage {
     cpu: Duration,
     /// The number of checks that have found all threads asleep.
-    asleep: u32,
+    asleep_checks: u32,
 }
 
 /// The limits at which a call fails its test. `reading-a-failure.md` states them.
-const HANGS: Usage = Usage { cpu: Duration::from_secs(5), asleep: 60 };
+const HANGS: Usage = Usage { cpu: Duration::from_secs(5), asleep_checks: 60 };
 /// The limits at which a call counts as the reason why a run has not finished.
-const SUSPECT: Usage = Usage { cpu: Duration::from_millis(500), asleep: 15 };
+const SUSPECT: Usage = Usage { cpu: Duration::from_millis(500), asleep_checks: 15 };
 
-/// Watches `thread` until the sender of `finished` is dropped, or until a call hangs. It must be called on the
-/// main thread.
+/// Watches `thread` until the sender of `finished` is dropped, or until a call hangs. It must be called on
+/// the main thread.
 pub(crate) fn watch<T>(task: Watchdog, thread: &JoinHandle<T>, finished: &Receiver<()>) -> Option<Hang> {
     let limit = if task == Watchdog::Limit { HANGS } else { SUSPECT };
     let (mut watched, mut began, mut asleep) = (None, Duration::ZERO, 0);
     while finished.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
-        let call = calls::current();
+        let call = calls::current_call_number();
         if watched.replace(call) != Some(call) {
             (began, asleep) = (cpu_time(), 0);
             continue;
@@ -48,12 +49,14 @@ pub(crate) fn watch<T>(task: Watchdog, thread: &JoinHandle<T>, finished: &Receiv
         }
         // Between calls the checkers may compute for long. They never wait, but a `Drop` of the code may.
         asleep += u32::from(are_all_asleep());
-        let is_blocked = asleep >= limit.asleep;
-        if (is_blocked || is_in_call && cpu_time() - began >= limit.cpu) && calls::current() == call {
+        let is_blocked = asleep >= limit.asleep_checks;
+        if (is_blocked || is_in_call && cpu_time() - began >= limit.cpu)
+            && calls::current_call_number() == call
+        {
             let mut hang = Hang::default();
             (hang.call, hang.is_blocked) = (call, is_blocked);
             if task == Watchdog::Locate {
-                hang.frames = backtrace::of(thread);
+                hang.frames = backtrace::stuck_frames(thread);
             }
             return Some(hang);
         }

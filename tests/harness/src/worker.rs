@@ -8,8 +8,8 @@
 //! therefore cannot fake a pass by printing text or by exiting with a particular status.
 //!
 //! The supervisor detects endless loops, aborts, stack overflows and memory exhaustion. It knows the current
-//! seed from [`Record::Seed`]. If it asks for a [`Watchdog`], the worker's main thread also watches each call into
-//! the code under test.
+//! seed from [`Record::Seed`]. If it asks for a [`Watchdog`], the worker's main thread also watches each call
+//! into the code under test.
 
 use std::fs::File;
 use std::os::fd::AsFd as _;
@@ -29,7 +29,7 @@ use crate::evidence;
 use crate::exact::{self, Check};
 use crate::hunt;
 use crate::judge::{self, Verdict};
-use crate::once::{self, seed_of};
+use crate::once::{self, nth_seed};
 use crate::output;
 use crate::panics::{self, Panic};
 
@@ -87,7 +87,7 @@ pub fn main(suites: &'static Suites, bench: fn(u64)) -> ExitCode {
         };
     }
     let result = match &arguments[..] {
-        [mode, file] if mode == "--debug" => debug(suites, file),
+        [mode, file] if mode == "--debug" => run_from_file(suites, file),
         _ => serve(suites).map(|()| ExitCode::SUCCESS),
     };
     result.unwrap_or_else(|error| {
@@ -97,18 +97,18 @@ pub fn main(suites: &'static Suites, bench: fn(u64)) -> ExitCode {
 }
 
 /// Runs the test that `file` describes, and prints its result.
-fn debug(suites: &'static Suites, file: &str) -> Result<ExitCode, Box<dyn std::error::Error>> {
+fn run_from_file(suites: &'static Suites, file: &str) -> Result<ExitCode, Box<dyn std::error::Error>> {
     let text = std::fs::read(file).map_err(|error| format!("cannot read {file}: {error}"))?;
     let run: Run = serde_json::from_slice(&text).map_err(|error| format!("in {file}: {error}"))?;
     let test = suites.find(&run.test).ok_or_else(|| format!("there is no test called {}", run.test))?;
     output::log_to_stdout();
-    let thread = test_thread().spawn(move || once::run(suites, test, &run, panicked))?;
+    let thread = test_thread().spawn(move || once::run(suites, test, &run, panic_failure))?;
     match thread.join().map_err(|_| "the worker panicked")? {
         Verdict::Passed => {
             println!("{} passed", test.full_name());
             return Ok(ExitCode::SUCCESS);
         }
-        Verdict::Failed(failure) => hunt::tell(&failure, true),
+        Verdict::Failed(failure) => hunt::print_failure(&failure, true),
         Verdict::NotImplemented(text) => println!("not implemented yet: {text}"),
     }
     Ok(ExitCode::FAILURE)
@@ -153,12 +153,14 @@ struct Worker {
 impl Worker {
     fn run(mut self, job: Job, task: Option<Watchdog>) {
         match task {
-            Some(Watchdog::InterruptAt(call)) => calls::count(Some(call)),
-            Some(_) => calls::count(None),
+            Some(Watchdog::InterruptAt(call)) => calls::start_counting(Some(call)),
+            Some(_) => calls::start_counting(None),
             None => {}
         }
         match job {
-            Job::Run(run) if task.is_some_and(|task| task != Watchdog::Limit) => self.repeat(&run),
+            Job::Run(run) if task.is_some_and(|task| task != Watchdog::Limit) => {
+                self.rerun_for_watchdog(&run)
+            }
             Job::List { part } => {
                 let tests = self.suites.of_part(&part).map(|test| self.suites.info(test)).collect();
                 self.send(&Record::Tests(tests));
@@ -189,11 +191,11 @@ impl Worker {
     }
 
     /// Repeats a run that did not finish, for the watchdog.
-    fn repeat(&mut self, run: &Run) {
+    fn rerun_for_watchdog(&mut self, run: &Run) {
         let verdict = self
             .suites
             .find(&run.test)
-            .map(|test| output::capture(|| once::run(self.suites, test, run, panicked)));
+            .map(|test| output::capture(|| once::run(self.suites, test, run, panic_failure)));
         if let Some(Verdict::Failed(failure)) = verdict {
             self.send(&Record::Failed(failure));
         }
@@ -201,11 +203,11 @@ impl Worker {
 
     fn run_test(&mut self, run: &Run) {
         let Some(test) = self.suites.find(&run.test) else {
-            return self.send(&Record::Failed(Box::new(unknown(&run.test))));
+            return self.send(&Record::Failed(Box::new(unknown_test_failure(&run.test))));
         };
         match test.body {
             Body::Exact(body) | Body::Long(body) | Body::Real(body) => {
-                output::capture(|| self.run_exact(test, body))
+                output::capture(|| self.run_unit_test(test, body))
             }
             Body::Simulation(simulation, _) => match &run.plan {
                 Some(plan) => self.run_plan(simulation, plan, run),
@@ -218,16 +220,22 @@ impl Worker {
         }
     }
 
-    fn run_exact(&mut self, test: &Test, body: fn() -> Check) {
+    fn run_unit_test(&mut self, test: &Test, body: fn() -> Check) {
         self.send(&Record::Seed(0));
-        let failed =
-            |failure| Record::Failed(Box::new(basics::trace_back(self.suites, test, failure, panicked)));
+        let failed = |failure| {
+            Record::Failed(Box::new(basics::find_failing_basic_step(
+                self.suites,
+                test,
+                failure,
+                panic_failure,
+            )))
+        };
         let record = match panics::catch(|| exact::run(&test.full_name(), test.about, body)) {
             Ok(Ok(cost)) => Record::Passed { cost },
             Ok(Err(failure)) => failed(*failure),
             Err(panic) => match panic.not_implemented() {
                 Some(text) => Record::NotImplemented(text.to_owned()),
-                None => failed(panicked(test, &panic)),
+                None => failed(panic_failure(test, &panic)),
             },
         };
         self.send(&record);
@@ -239,7 +247,7 @@ impl Worker {
             Ok((Verdict::Passed, cost)) => Record::Passed { cost },
             Ok((Verdict::Failed(failure), _)) => Record::Failed(failure),
             Ok((Verdict::NotImplemented(text), _)) => Record::NotImplemented(text),
-            Err(panic) => Record::Failed(Box::new(harness(search.name(), &panic))),
+            Err(panic) => Record::Failed(Box::new(internal_error_failure(search.name(), &panic))),
         };
         self.send(&record);
     }
@@ -258,7 +266,7 @@ impl Worker {
         let mut total = Cost::default();
         for seed in run.first..run.first + run.count {
             self.send(&Record::Seed(seed));
-            let plan = simulation.draw_plan(seed_of(run.base_seed, seed));
+            let plan = simulation.draw_plan(nth_seed(run.base_seed, seed));
             if !self.run_one(simulation, &plan, run, Some(seed), &mut total) {
                 return;
             }
@@ -288,14 +296,14 @@ impl Worker {
         let outcome = match panics::catch(|| judge::run(simulation, plan, run.layers, audit, run.trace)) {
             Ok(outcome) => outcome,
             Err(panic) => {
-                self.send(&Record::Failed(Box::new(harness(name, &panic))));
+                self.send(&Record::Failed(Box::new(internal_error_failure(name, &panic))));
                 return false;
             }
         };
         *total += &outcome.cost;
         if let Some(mut trace) = outcome.trace {
             trace.title = seed.map_or_else(|| name.to_owned(), |seed| format!("{name}, seed {seed}"));
-            trace.replay = replay(name, seed);
+            trace.replay = replay_command(name, seed);
             self.send(&Record::Trace(trace));
         }
         match outcome.verdict {
@@ -321,7 +329,7 @@ impl Worker {
 
     fn shrink(&mut self, name: &str, plan: &Plan, rule: &str, events_max: u64, layers: Layers) {
         let Some(Body::Simulation(simulation, _)) = self.suites.find(name).map(|test| &test.body) else {
-            return self.send(&Record::Failed(Box::new(unknown(name))));
+            return self.send(&Record::Failed(Box::new(unknown_test_failure(name))));
         };
         self.send(&Record::Seed(0));
         let small = panics::catch(|| shrink::shrink(*simulation, plan, rule, layers, events_max)).ok();
@@ -339,7 +347,7 @@ impl Worker {
 
 /// Returns the `make` command with which a student can repeat a run of `test`: with `seed` if there is one,
 /// and otherwise from a saved plan file.
-fn replay(test: &str, seed: Option<u64>) -> String {
+fn replay_command(test: &str, seed: Option<u64>) -> String {
     let (part, name) = test.split_once("::").unwrap_or(("", test));
     match seed {
         Some(seed) => format!("make project{part} TEST={name} SEED={seed}"),
@@ -347,17 +355,17 @@ fn replay(test: &str, seed: Option<u64>) -> String {
     }
 }
 
-fn panicked(test: &Test, panic: &Panic) -> Failure {
+fn panic_failure(test: &Test, panic: &Panic) -> Failure {
     let (story, events) = story::take_last(STORY_LINES, "");
     let kind = if panic.is_ours() { FailureKind::Harness } else { FailureKind::Panicked };
-    Failure { story, events, ..bare(kind, &test.full_name(), test.about, panic) }
+    Failure { story, events, ..failure_without_log(kind, &test.full_name(), test.about, panic) }
 }
 
-fn harness(test: &str, panic: &Panic) -> Failure {
-    bare(FailureKind::Harness, test, "a checker failed with an internal error", panic)
+fn internal_error_failure(test: &str, panic: &Panic) -> Failure {
+    failure_without_log(FailureKind::Harness, test, "a checker failed with an internal error", panic)
 }
 
-fn bare(kind: FailureKind, test: &str, title: &str, panic: &Panic) -> Failure {
+fn failure_without_log(kind: FailureKind, test: &str, title: &str, panic: &Panic) -> Failure {
     let finding = Finding {
         rule: test.to_owned(),
         title: title.to_owned(),
@@ -374,7 +382,7 @@ fn bare(kind: FailureKind, test: &str, title: &str, panic: &Panic) -> Failure {
     Failure::new(kind, finding)
 }
 
-fn unknown(test: &str) -> Failure {
+fn unknown_test_failure(test: &str) -> Failure {
     let panic = Panic { message: format!("there is no test called {test}"), place: String::new() };
-    harness(test, &panic)
+    internal_error_failure(test, &panic)
 }

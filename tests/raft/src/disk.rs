@@ -98,7 +98,7 @@ impl Image {
         match write {
             Write::Append(entries) => return self.append(entries),
             Write::HardState(hard_state) => self.hard_state = *hard_state,
-            Write::Install(snapshot) => return self.install(snapshot),
+            Write::Install(snapshot) => return self.install_snapshot(snapshot),
             Write::Compact(id) => self.compact(*id),
             Write::Applied { id, digest, conf_state } => {
                 (self.applied, self.digest, self.conf_state) = (*id, *digest, conf_state.clone());
@@ -120,7 +120,7 @@ impl Image {
         first.index
     }
 
-    fn install(&mut self, snapshot: &Snapshot) -> Index {
+    fn install_snapshot(&mut self, snapshot: &Snapshot) -> Index {
         self.base = snapshot_id(snapshot);
         self.entries.clear();
         self.applied = self.base;
@@ -142,11 +142,11 @@ impl Image {
 /// A simulated disk, with a durable image and a queue of unsynced writes.
 #[derive(Clone, Debug, Hash)]
 pub struct Disk {
-    view: Image,
-    durable: Image,
-    queue: VecDeque<Write>,
+    unsynced_image: Image,
+    durable_image: Image,
+    unsynced_writes: VecDeque<Write>,
     /// The lowest index of the durable log that may have changed since the checker last read it.
-    changed: Index,
+    lowest_changed_index: Index,
     /// Whether [`Storage::snapshot`] reports that the snapshot is still being generated.
     pub snapshot_busy: bool,
     /// An injected fault: while this is true, every attempt to read log entries from this disk returns an
@@ -185,10 +185,10 @@ impl Disk {
     /// Returns a disk on which `image` is durable.
     fn from_image(image: Image) -> Disk {
         Disk {
-            view: image.clone(),
-            durable: image,
-            queue: VecDeque::new(),
-            changed: 0,
+            unsynced_image: image.clone(),
+            durable_image: image,
+            unsynced_writes: VecDeque::new(),
+            lowest_changed_index: 0,
             snapshot_busy: false,
             unreadable: false,
             terms_unreadable: false,
@@ -196,8 +196,8 @@ impl Disk {
     }
 
     fn push(&mut self, write: Write) {
-        self.view.apply(&write);
-        self.queue.push_back(write);
+        self.unsynced_image.apply(&write);
+        self.unsynced_writes.push_back(write);
     }
 
     /// Writes entries, replacing all existing entries from the first new index on.
@@ -233,108 +233,116 @@ impl Disk {
     /// Atomically writes the state machine's applied position `id`, its `digest` and, if given, the changed
     /// membership `conf_state`.
     pub fn set_applied(&mut self, id: LogId, digest: u64, conf_state: Option<ConfState>) {
-        let conf_state = conf_state.map_or_else(|| self.view.conf_state.clone(), Arc::new);
+        let conf_state = conf_state.map_or_else(|| self.unsynced_image.conf_state.clone(), Arc::new);
         self.push(Write::Applied { id, digest, conf_state });
     }
 
     /// Drops the entries up to `index`, which must be applied.
     pub fn compact(&mut self, index: Index) {
-        assert!(index <= self.view.applied.index, "cannot compact up to index {index}, which is not applied");
-        if index > self.view.base.index {
-            let term =
-                self.view.term(index).expect("applied entries after the compacted prefix are in the log");
+        assert!(
+            index <= self.unsynced_image.applied.index,
+            "cannot compact up to index {index}, which is not applied"
+        );
+        if index > self.unsynced_image.base.index {
+            let term = self
+                .unsynced_image
+                .term(index)
+                .expect("applied entries after the compacted prefix are in the log");
             self.push(Write::Compact(LogId { term, index }));
         }
     }
 
     /// Makes every write so far durable.
     pub fn sync(&mut self) {
-        self.settle(usize::MAX);
+        self.persist_writes(usize::MAX);
     }
 
     /// Returns the number of unsynced writes, which a crash may lose.
     pub fn unsynced(&self) -> usize {
-        self.queue.len()
+        self.unsynced_writes.len()
     }
 
     /// Simulates a crash in which the first `keep` unsynced writes survive.
     pub fn crash(&mut self, keep: usize) {
-        self.settle(keep);
-        self.queue.clear();
-        self.view = self.durable.clone();
-        self.changed = 0;
+        self.persist_writes(keep);
+        self.unsynced_writes.clear();
+        self.unsynced_image = self.durable_image.clone();
+        self.lowest_changed_index = 0;
     }
 
-    fn settle(&mut self, writes: usize) {
-        for write in self.queue.drain(..writes.min(self.queue.len())) {
-            self.changed = self.changed.min(self.durable.apply(&write));
+    fn persist_writes(&mut self, writes: usize) {
+        for write in self.unsynced_writes.drain(..writes.min(self.unsynced_writes.len())) {
+            self.lowest_changed_index = self.lowest_changed_index.min(self.durable_image.apply(&write));
         }
     }
 
     /// Returns the durable state, which survives any crash.
     pub fn durable(&self) -> &Image {
-        &self.durable
+        &self.durable_image
     }
 
     /// Returns the state that the peer sees, including unsynced writes.
     pub fn view(&self) -> &Image {
-        &self.view
+        &self.unsynced_image
     }
 
     /// Returns the lowest index of the durable log that may have changed since the last call.
-    pub(crate) fn take_changed(&mut self) -> Index {
-        std::mem::replace(&mut self.changed, Index::MAX)
+    pub(crate) fn take_lowest_changed_index(&mut self) -> Index {
+        std::mem::replace(&mut self.lowest_changed_index, Index::MAX)
     }
 }
 
 impl Storage for Disk {
     fn initial_state(&self) -> raft::Result<RaftState> {
-        let conf_state = self.view.conf_state.as_ref().clone();
-        Ok(RaftState { hard_state: self.view.hard_state, conf_state })
+        let conf_state = self.unsynced_image.conf_state.as_ref().clone();
+        Ok(RaftState { hard_state: self.unsynced_image.hard_state, conf_state })
     }
 
     fn entries(&self, low: Index, high: Index, max_bytes: u64) -> raft::Result<Vec<Entry>> {
         if self.unreadable {
             return Err(StorageError::Failed("simulated read error (bad sector)".to_owned()).into());
         }
-        if low <= self.view.base.index {
+        if low <= self.unsynced_image.base.index {
             return Err(StorageError::Compacted.into());
         }
-        if high > self.view.last_index() + 1 {
+        if high > self.unsynced_image.last_index() + 1 {
             return Err(StorageError::Unavailable.into());
         }
-        let base = self.view.base.index + 1;
-        let wanted = &self.view.entries[(low - base) as usize..(high.max(low) - base) as usize];
+        let base = self.unsynced_image.base.index + 1;
+        let wanted = &self.unsynced_image.entries[(low - base) as usize..(high.max(low) - base) as usize];
         Ok(wanted[..limit_bytes(wanted, max_bytes)].to_vec())
     }
 
     fn term(&self, index: Index) -> raft::Result<Term> {
-        if index < self.view.base.index {
+        if index < self.unsynced_image.base.index {
             return Err(StorageError::Compacted.into());
         }
-        if self.terms_unreadable && index > self.view.base.index {
+        if self.terms_unreadable && index > self.unsynced_image.base.index {
             return Err(StorageError::Failed("simulated read error (bad sector)".to_owned()).into());
         }
-        Ok(self.view.term(index).ok_or(StorageError::Unavailable)?)
+        Ok(self.unsynced_image.term(index).ok_or(StorageError::Unavailable)?)
     }
 
     fn first_index(&self) -> raft::Result<Index> {
-        Ok(self.view.base.index + 1)
+        Ok(self.unsynced_image.base.index + 1)
     }
 
     fn last_index(&self) -> raft::Result<Index> {
-        Ok(self.view.last_index())
+        Ok(self.unsynced_image.last_index())
     }
 
     fn snapshot(&self) -> raft::Result<Snapshot> {
         if self.snapshot_busy {
             return Err(StorageError::SnapshotTemporarilyUnavailable.into());
         }
-        let LogId { term, index } = self.view.applied;
-        let metadata =
-            SnapshotMetadata { conf_state: Some(self.view.conf_state.as_ref().clone()), index, term };
+        let LogId { term, index } = self.unsynced_image.applied;
+        let metadata = SnapshotMetadata {
+            conf_state: Some(self.unsynced_image.conf_state.as_ref().clone()),
+            index,
+            term,
+        };
         Ok(Snapshot {
-            data: Bytes::copy_from_slice(&self.view.digest.to_be_bytes()),
+            data: Bytes::copy_from_slice(&self.unsynced_image.digest.to_be_bytes()),
             metadata: Some(metadata),
         })
     }

@@ -54,7 +54,7 @@ impl Host {
         };
         let mut host = Host { id, core };
         checker.after_boot(id, &host.core)?;
-        host.refresh(checker);
+        host.report_durable_state(checker);
         Ok(host)
     }
 
@@ -94,7 +94,7 @@ impl Host {
     /// The rule that the `Ready`, or the lack of one, violates.
     pub fn take_ready(&mut self, checker: &mut Checker) -> Result<Option<Ready>, Violation> {
         if !self.core.has_ready() {
-            checker.nothing_ready(self.id, &self.core)?;
+            checker.check_no_pending_work(self.id, &self.core)?;
             return Ok(None);
         }
         let ready = self.core.ready();
@@ -117,7 +117,7 @@ impl Host {
     /// # Errors
     /// The rule that one of the messages violates.
     pub fn send(&mut self, messages: &[Message], checker: &mut Checker) -> Result<(), Violation> {
-        self.refresh(checker);
+        self.report_durable_state(checker);
         messages.iter().try_for_each(|message| checker.on_send(self.id, message))
     }
 
@@ -129,7 +129,7 @@ impl Host {
     /// The rule that is broken: two state machines apply different entries, or a membership change has the
     /// wrong effect.
     pub fn apply(&mut self, entries: &[Entry], checker: &mut Checker) -> Result<(), Violation> {
-        self.refresh(checker);
+        self.report_durable_state(checker);
         let view = self.core.storage().view();
         let (mut applied, mut digest) = (view.applied, view.digest);
         let before = applied;
@@ -227,9 +227,9 @@ impl Host {
     }
 
     /// Updates the checker's copy of the peer's durable state from the disk.
-    fn refresh(&mut self, checker: &mut Checker) {
+    fn report_durable_state(&mut self, checker: &mut Checker) {
         let disk = self.core.storage_mut();
-        let from = disk.take_changed();
+        let from = disk.take_lowest_changed_index();
         checker.on_durable(self.id, disk.durable(), from);
     }
 }

@@ -38,6 +38,7 @@
 //! | progress | §5.2, §5.3 | L1 to L5 | `sim` |
 
 pub mod check;
+mod compat;
 pub mod core;
 pub mod disk;
 pub mod host;

@@ -52,7 +52,7 @@ thread_local! {
 /// The grader runs each test twice. In the first run, this function also records the result. In the second
 /// run, which lacks the student's code, it skips `ask` and returns the recorded result.
 pub fn answer<T: Evidence>(ask: impl FnOnce() -> T) -> T {
-    evidence::answer(ask, T::write, T::read)
+    evidence::record_or_replay(ask, T::write, T::read)
 }
 
 /// Runs `ask`, a call into student code, and returns its result. The grader runs each test twice, and this

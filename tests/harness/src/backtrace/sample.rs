@@ -14,17 +14,17 @@ const ESCAPES: [(&str, &str); 8] = [
 
 /// Returns the functions that stay on the stack of `thread`, innermost first, or none if sampling fails.
 #[cfg(not(target_os = "linux"))]
-pub(crate) fn of<T>(thread: &std::thread::JoinHandle<T>) -> Vec<String> {
+pub(crate) fn stuck_frames<T>(thread: &std::thread::JoinHandle<T>) -> Vec<String> {
     let mut sample = std::process::Command::new("/usr/bin/sample");
     // One second, with a sample every 20 ms.
     let report = sample.args([&std::process::id().to_string(), "1", "20"]).output();
     let report = report.map(|report| report.stdout).unwrap_or_default();
-    frames(&String::from_utf8_lossy(&report), thread.thread().name().unwrap_or_default())
+    parse_frames(&String::from_utf8_lossy(&report), thread.thread().name().unwrap_or_default())
 }
 
 /// Reads the stack of the thread `name` from `report`, which has a tree of calls for each thread. The frames
 /// that all samples share come first. The tree then branches at the function whose position has changed.
-fn frames(report: &str, name: &str) -> Vec<String> {
+fn parse_frames(report: &str, name: &str) -> Vec<String> {
     let is_head = |line: &&str| line.contains(" Thread_") && line.trim_end().ends_with(&format!(": {name}"));
     let nodes = report.lines().skip_while(|line| !is_head(line));
     let mut nodes =
@@ -60,7 +60,7 @@ Call graph:
     +     20 raft::log::_$LT$impl$u20$raft..Log$GT$::find::h0123456789abcdef  (in raft-worker) + 24  [0x10221bbcc]
 ";
         let expected = ["raft::log::<impl raft::Log>::find", "raft::raft::Raft::step", "thread_start"];
-        assert_eq!(super::frames(report, "test"), expected);
-        assert_eq!(super::frames(report, "other"), Vec::<String>::new());
+        assert_eq!(super::parse_frames(report, "test"), expected);
+        assert_eq!(super::parse_frames(report, "other"), Vec::<String>::new());
     }
 }

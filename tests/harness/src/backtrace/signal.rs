@@ -20,11 +20,11 @@ const CHECKS_MAX: usize = 300;
 static CAPTURED: Mutex<Option<Backtrace>> = Mutex::new(None);
 
 /// Returns the functions that stay on the stack of `thread`, innermost first, or none if sampling fails.
-pub(crate) fn of<T>(thread: &JoinHandle<T>) -> Vec<String> {
+pub(crate) fn stuck_frames<T>(thread: &JoinHandle<T>) -> Vec<String> {
     if register_signal_handler(SIGRTMIN(), capture).is_err() {
         return Vec::new();
     }
-    (0..SAMPLES).map_while(|_| sample(thread)).reduce(shared).unwrap_or_default()
+    (0..SAMPLES).map_while(|_| sample_stack(thread)).reduce(common_frames).unwrap_or_default()
 }
 
 extern "C" fn capture<Info>(_: c_int, _: *mut Info, _: *mut c_void) {
@@ -34,7 +34,7 @@ extern "C" fn capture<Info>(_: c_int, _: *mut Info, _: *mut c_void) {
     }
 }
 
-fn sample<T>(thread: &JoinHandle<T>) -> Option<Vec<String>> {
+fn sample_stack<T>(thread: &JoinHandle<T>) -> Option<Vec<String>> {
     thread.kill(SIGRTMIN()).ok()?;
     let backtrace = (0..CHECKS_MAX).find_map(|_| {
         sleep(PAUSE);
@@ -49,7 +49,7 @@ fn sample<T>(thread: &JoinHandle<T>) -> Option<Vec<String>> {
 }
 
 /// Returns the outer frames that both stacks have.
-fn shared(mut one: Vec<String>, other: Vec<String>) -> Vec<String> {
+fn common_frames(mut one: Vec<String>, other: Vec<String>) -> Vec<String> {
     let count = one.iter().rev().zip(other.iter().rev()).take_while(|(one, other)| one == other).count();
     one.split_off(one.len() - count)
 }

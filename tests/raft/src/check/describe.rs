@@ -34,15 +34,15 @@ pub fn describe_status(status: &Status) -> String {
 /// Formats a message, as in `MsgAppendResponse 3→1 (term 3, matches up to 2)`.
 pub fn describe_message(message: &Message) -> String {
     let kind = message.msg_type().as_str_name();
-    format!("{kind} {}→{} ({})", message.from, message.to, contents(message))
+    format!("{kind} {}→{} ({})", message.from, message.to, format_fields(message))
 }
 
 /// Formats a message without its sender and receiver, as in `MsgAppendResponse (term 3, matches up to 2)`.
 pub fn describe_contents(message: &Message) -> String {
-    format!("{} ({})", message.msg_type().as_str_name(), contents(message))
+    format!("{} ({})", message.msg_type().as_str_name(), format_fields(message))
 }
 
-fn contents(message: &Message) -> String {
+fn format_fields(message: &Message) -> String {
     use MessageType::*;
     let Message { term, index, log_term, commit, reject, .. } = *message;
     match message.msg_type() {
@@ -84,7 +84,7 @@ pub(super) fn describe_entry(index: Index, term: Option<Term>) -> String {
 
 /// Describes why a snapshot at `id` does not hold the committed entries. `term` is the term of the committed
 /// entry at its index.
-pub(super) fn describe_unsound(id: LogId, term: Term) -> String {
+pub(super) fn describe_invalid_snapshot(id: LogId, term: Term) -> String {
     if term == id.term {
         "has data that differs from the result of the committed entries up to its index".to_owned()
     } else {

@@ -8,14 +8,14 @@ pub(crate) type Verdict = Result<(), Violation>;
 
 /// The settings that decide which rules can fail a run.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Judge {
+pub(crate) struct RuleSettings {
     pub(super) layers: Layers,
     pub(super) election_ticks: u32,
     pub(super) heartbeat_ticks: u32,
     pub(super) check_quorum: bool,
 }
 
-impl Judge {
+impl RuleSettings {
     /// Returns a violation of `rule` by peer `node` if `holds` is false, unless the run has disabled checks
     /// of this kind. `seen` builds the description of what went wrong.
     pub(crate) fn ensure(
@@ -25,13 +25,13 @@ impl Judge {
         node: u64,
         seen: impl FnOnce() -> String,
     ) -> Result<(), Violation> {
-        if holds || !self.hears(rule) {
+        if holds || !self.is_enabled(rule) {
             return Ok(());
         }
         Err(Violation { rule, node, seen: seen() })
     }
 
-    fn hears(&self, rule: &Rule) -> bool {
+    fn is_enabled(&self, rule: &Rule) -> bool {
         match rule.layer {
             "relation" => self.layers.relation,
             _ => self.layers.invariants,
@@ -41,7 +41,7 @@ impl Judge {
 
 /// Records a violation of a `Should` rule, a recommendation that never fails a run. Each rule is recorded at
 /// most once per peer.
-pub(crate) fn advise(
+pub(crate) fn record_advisory(
     findings: &mut Vec<Violation>,
     rule: &'static Rule,
     node: u64,

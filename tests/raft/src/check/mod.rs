@@ -36,9 +36,9 @@ use verdict::Layers;
 
 use crate::core::{Core, CoreApi, Input};
 use crate::disk::{Disk, Image};
-use ghost::Ghost;
-use judge::{Judge, Verdict, advise};
-use view::View;
+use ghost::GroupHistory;
+use judge::{RuleSettings, Verdict, record_advisory};
+use view::PeerView;
 
 pub use describe::{describe_contents, describe_entries, describe_message, describe_status, role_name};
 pub use harness::rule::{Rule, Violation};
@@ -63,19 +63,19 @@ pub struct Setup {
 /// to clone while logs are short.
 #[derive(Clone, Debug)]
 pub struct Checker {
-    judge: Judge,
-    ghost: Ghost,
+    settings: RuleSettings,
+    history: GroupHistory,
     /// The checker's record of each peer's log, messages and durable state, indexed by peer id. Element 0 is
     /// unused.
-    nodes: Vec<View>,
+    views: Vec<PeerView>,
     findings: Vec<Violation>,
-    timeouts: invariant::random_timer::Timeouts,
+    timeouts: invariant::random_timer::ObservedTimeouts,
 }
 
-// Hash only the state that affects future checks; see `Ghost`.
+// Hash only the state that affects future checks; see `GroupHistory`.
 impl Hash for Checker {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.ghost.hash(state);
+        self.history.hash(state);
     }
 }
 
@@ -92,9 +92,9 @@ impl Checker {
         );
         let Setup { election_ticks, heartbeat_ticks, check_quorum, .. } = setup;
         Checker {
-            judge: Judge { layers, election_ticks, heartbeat_ticks, check_quorum },
-            ghost: Ghost::default(),
-            nodes: Vec::new(),
+            settings: RuleSettings { layers, election_ticks, heartbeat_ticks, check_quorum },
+            history: GroupHistory::default(),
+            views: Vec::new(),
             findings: Vec::new(),
             timeouts: Default::default(),
         }
@@ -108,23 +108,23 @@ impl Checker {
 
     /// Returns the highest index that the group is known to have committed.
     pub fn committed(&self) -> Index {
-        self.ghost.commit()
+        self.history.commit()
     }
 
     /// Returns the number of terms that have had a leader.
     pub fn leaders(&self) -> u64 {
-        self.ghost.leaders()
+        self.history.leader_count()
     }
 
     /// Returns the peer that was seen to lead `term`.
     pub fn leader_of(&self, term: raft::Term) -> Option<u64> {
-        self.ghost.leader_of(term)
+        self.history.leader_of(term)
     }
 
     /// Records that `leader`, a peer that the test only imitates, leads `term`.
     #[cfg(feature = "fixtures")]
     pub(crate) fn assume_leader(&mut self, term: raft::Term, leader: u64) {
-        self.ghost.note_leader(term, leader);
+        self.history.record_leader(term, leader);
     }
 
     /// Checks the rules that can be decided only at the end of a run.
@@ -132,28 +132,28 @@ impl Checker {
     /// # Errors
     /// The rule that the run breaks.
     pub fn end_of_run(&mut self) -> Result<(), Violation> {
-        let (holds, seen) = self.timeouts.verdict();
-        match holds || !self.judge.layers.liveness {
+        let (holds, seen) = self.timeouts.check_randomized();
+        match holds || !self.settings.layers.liveness {
             true => Ok(()),
             false => Err(Violation { rule: &rules::RANDOM_TIMER, node: 0, seen }),
         }
     }
 
-    fn view(&mut self, id: u64) -> &mut View {
+    fn view(&mut self, id: u64) -> &mut PeerView {
         assert!(
             (id as usize) < PEERS_MAX,
             "the peer id {id} is too high: the checker supports only ids below PEERS_MAX"
         );
-        if self.nodes.len() <= id as usize {
-            self.nodes.resize_with(id as usize + 1, View::default);
+        if self.views.len() <= id as usize {
+            self.views.resize_with(id as usize + 1, PeerView::default);
         }
-        &mut self.nodes[id as usize]
+        &mut self.views[id as usize]
     }
 
     pub(crate) fn before_boot(&mut self, id: u64, disk: &Disk, config: &Config) {
         self.view(id);
-        let Checker { nodes, ghost, .. } = self;
-        observe::boot(&mut nodes[id as usize], ghost, id, disk.view(), config);
+        let Checker { views, history, .. } = self;
+        observe::init_view(&mut views[id as usize], history, id, disk.view(), config);
     }
 
     pub(crate) fn boot_failed(&mut self, id: u64, error: &Error) -> Violation {
@@ -165,12 +165,12 @@ impl Checker {
     }
 
     pub(crate) fn after_boot(&mut self, id: u64, core: &Core) -> Verdict {
-        let view = &mut self.nodes[id as usize];
+        let view = &mut self.views[id as usize];
         let post = core.status();
-        possible(&self.judge, id, &post)?;
-        invariant::restart::judge(&self.judge, view, &self.ghost, &post, core)?;
+        check_status_is_plausible(&self.settings, id, &post)?;
+        invariant::restart::check_recovered_state(&self.settings, view, &self.history, &post, core)?;
         view.now = post;
-        view.note_mut(post.term).vote = post.vote;
+        view.term_record_mut(post.term).vote = post.vote;
         Ok(())
     }
 
@@ -181,63 +181,63 @@ impl Checker {
         result: &raft::Result<()>,
         core: &Core,
     ) -> Verdict {
-        let Checker { judge, ghost, nodes, findings, timeouts } = self;
-        let view = &mut nodes[id as usize];
+        let Checker { settings, history, views, findings, timeouts } = self;
+        let view = &mut views[id as usize];
         let post = core.status();
-        possible(judge, id, &post)?;
+        check_status_is_plausible(settings, id, &post)?;
         let pre = view.now;
-        observe::heard(view, ghost, input);
+        observe::record_responses(view, history, input);
         let change = observe::log_change(view, input, &post, core);
         let pre_group = view.group;
-        observe::group(view, input, &change, core);
+        observe::update_membership(view, input, &change, core);
         let refused = result.is_err();
-        let case = relation::Case {
+        let case = relation::Transition {
             id,
             input,
-            refused,
+            is_rejected: refused,
             pre: &pre,
             post: &post,
             core,
             view,
-            ghost,
-            change,
+            history,
+            log_change: change,
             pre_group,
         };
-        relation::judge(judge, &case)?;
-        relation::advice::give(&case, findings);
-        let proved = relation::proved(&case);
-        relation::timer::judge(judge, &case)?;
-        timeouts.note(&case);
-        observe::update(view, input, &pre, &post, change, proved, core);
-        relation::timer::update(view, input, &pre, &post);
-        invariant::after_call(judge, ghost, view, id, &pre)
+        relation::check_transition(settings, &case)?;
+        relation::advice::check_recommendations(&case, findings);
+        let proved = relation::proven_match_index(&case);
+        relation::timer::check_election_timer(settings, &case)?;
+        timeouts.record_timeout(&case);
+        observe::update_view(view, input, &pre, &post, change, proved, core);
+        relation::timer::update_timers(view, input, &pre, &post);
+        invariant::check_invariants(settings, history, view, id, &pre)
     }
 
     pub(crate) fn after_compaction(&mut self, id: u64, core: &Core) -> Verdict {
-        let view = &mut self.nodes[id as usize];
+        let view = &mut self.views[id as usize];
         view.now.first_index = core.status().first_index;
         Ok(())
     }
 
-    pub(crate) fn nothing_ready(&mut self, id: u64, core: &Core) -> Verdict {
-        let (view, status) = (&self.nodes[id as usize], core.status());
-        relation::ready::nothing(&self.judge, view, id, &status)?;
-        relation::leading::at_rest(&self.judge, view, id, core, &status)
+    pub(crate) fn check_no_pending_work(&mut self, id: u64, core: &Core) -> Verdict {
+        let (view, status) = (&self.views[id as usize], core.status());
+        relation::ready::check_no_pending_work(&self.settings, view, id, &status)?;
+        relation::leading::check_idle_leader(&self.settings, view, id, core, &status)
     }
 
     pub(crate) fn on_ready(&mut self, id: u64, ready: &Ready, core: &Core) -> Verdict {
         self.after_call(id, Input::Ready, &Ok(()), core)?;
-        let Checker { judge, ghost, nodes, findings, .. } = self;
-        let view = &mut nodes[id as usize];
-        relation::ready::states(judge, view, id, ready, findings)?;
-        relation::ready::snapshot(judge, view, id, ready)?;
-        relation::ready::entries(judge, view, ghost, id, ready)?;
-        invariant::conf_change::on_ready(judge, view, id, ready)?;
-        relation::messages::judge(judge, view, ghost, id, ready, findings)?;
-        relation::leading::on_ready(judge, view, id, ready)?;
-        relation::ready::committed(judge, view, id, ready)?;
-        invariant::read::on_ready(judge, view, id, ready)?;
-        observe::handed_out(view, ready);
+        let Checker { settings, history, views, findings, .. } = self;
+        let view = &mut views[id as usize];
+        relation::ready::check_soft_and_hard_state(settings, view, id, ready, findings)?;
+        relation::ready::check_snapshot(settings, view, id, ready)?;
+        relation::ready::check_entries(settings, view, history, id, ready)?;
+        invariant::conf_change::check_one_pending_conf_change(settings, view, id, ready)?;
+        relation::messages::check_messages(settings, view, history, id, ready, findings)?;
+        relation::leading::check_heartbeat_interval(settings, view, id, ready)?;
+        relation::ready::check_committed_entries(settings, view, id, ready)?;
+        invariant::read::check_read_states(settings, view, id, ready)?;
+        observe::record_sent_messages(view, ready);
         Ok(())
     }
 
@@ -246,16 +246,16 @@ impl Checker {
     }
 
     pub(crate) fn on_send(&mut self, id: u64, message: &Message) -> Verdict {
-        let Checker { judge, ghost, nodes, .. } = self;
-        invariant::durable::on_send(judge, &nodes[id as usize], id, message)?;
-        invariant::one_vote::on_send(judge, ghost, id, message)?;
-        invariant::committed::on_send(judge, ghost, nodes, id, message)
+        let Checker { settings, history, views, .. } = self;
+        invariant::durable::check_durable_before_send(settings, &views[id as usize], id, message)?;
+        invariant::one_vote::check_one_vote_per_term(settings, history, id, message)?;
+        invariant::committed::check_sent_commit_index(settings, history, views, id, message)
     }
 
     pub(crate) fn on_apply(&mut self, id: u64, entry: &Entry, digest: u64) -> Verdict {
-        let Checker { judge, ghost, nodes, .. } = self;
+        let Checker { settings, history, views, .. } = self;
         let at = LogId { term: entry.term, index: entry.index };
-        invariant::committed::on_apply(judge, ghost, nodes, id, at, digest)
+        invariant::committed::check_applied_entry(settings, history, views, id, at, digest)
     }
 }
 
@@ -264,10 +264,10 @@ const FAR: u64 = u64::MAX / 2;
 
 /// Checks that a peer's status has plausible values, so that the checker's own arithmetic cannot fail on
 /// them.
-fn possible(judge: &Judge, id: u64, status: &raft::Status) -> Verdict {
+fn check_status_is_plausible(settings: &RuleSettings, id: u64, status: &raft::Status) -> Verdict {
     let raft::Status { term, commit, applied, first_index, last, .. } = *status;
     let numbers = [term, commit, applied, first_index, last.term, last.index];
-    judge.ensure(numbers.iter().all(|number| *number < FAR), &rules::COMMIT_MONOTONIC, id, || {
+    settings.ensure(numbers.iter().all(|number| *number < FAR), &rules::COMMIT_MONOTONIC, id, || {
         format!(
             "Peer {id} reports an impossible status: term {term}, commit index {commit}, applied index \
              {applied}, and a log from {first_index} to {last:?}"

@@ -7,41 +7,41 @@ pub const PEERS_MAX: usize = 16;
 
 /// A set of peers, as bits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Peers(u32);
+pub struct PeerSet(u32);
 
-impl Peers {
+impl PeerSet {
     /// Returns the set of the given ids.
-    pub fn of(ids: &[u64]) -> Peers {
-        ids.iter().fold(Peers::default(), |set, &id| set.with(id))
+    pub fn from_ids(ids: &[u64]) -> PeerSet {
+        ids.iter().fold(PeerSet::default(), |set, &id| set.with(id))
     }
 
     /// Returns this set with `id` added.
     #[must_use]
-    pub fn with(self, id: u64) -> Peers {
-        Peers(self.0 | Peers::bit(id))
+    pub fn with(self, id: u64) -> PeerSet {
+        PeerSet(self.0 | PeerSet::bit(id))
     }
 
     /// Returns this set with `id` removed.
     #[must_use]
-    pub fn without(self, id: u64) -> Peers {
-        Peers(self.0 & !Peers::bit(id))
+    pub fn without(self, id: u64) -> PeerSet {
+        PeerSet(self.0 & !PeerSet::bit(id))
     }
 
     /// Returns the union of the two sets.
     #[must_use]
-    pub fn or(self, other: Peers) -> Peers {
-        Peers(self.0 | other.0)
+    pub fn union(self, other: PeerSet) -> PeerSet {
+        PeerSet(self.0 | other.0)
     }
 
     /// Returns the intersection of the two sets.
     #[must_use]
-    pub fn and(self, other: Peers) -> Peers {
-        Peers(self.0 & other.0)
+    pub fn intersection(self, other: PeerSet) -> PeerSet {
+        PeerSet(self.0 & other.0)
     }
 
     /// Whether `id` is in the set.
-    pub fn has(self, id: u64) -> bool {
-        self.0 & Peers::bit(id) != 0
+    pub fn contains(self, id: u64) -> bool {
+        self.0 & PeerSet::bit(id) != 0
     }
 
     /// Returns the number of peers in the set.
@@ -55,13 +55,13 @@ impl Peers {
     }
 
     /// Whether `part` holds a majority of this set.
-    pub fn has_majority(self, part: Peers) -> bool {
-        self.and(part).count() * 2 > self.count()
+    pub fn has_majority(self, part: PeerSet) -> bool {
+        self.intersection(part).count() * 2 > self.count()
     }
 
     /// Returns the ids in ascending order.
     pub fn iter(self) -> impl Iterator<Item = u64> {
-        (0..PEERS_MAX as u64).filter(move |&id| self.has(id))
+        (0..PEERS_MAX as u64).filter(move |&id| self.contains(id))
     }
 
     fn bit(id: u64) -> u32 {
@@ -69,7 +69,7 @@ impl Peers {
     }
 }
 
-impl std::fmt::Display for Peers {
+impl std::fmt::Display for PeerSet {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_set().entries(self.iter()).finish()
     }
@@ -79,20 +79,20 @@ impl std::fmt::Display for Peers {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Group {
     /// The peers that count towards elections and commits.
-    pub voters: Peers,
+    pub voters: PeerSet,
     /// The peers that receive the log but do not count towards a quorum.
-    pub learners: Peers,
+    pub learners: PeerSet,
 }
 
 impl Group {
     /// The group that `state` describes.
-    pub fn of(state: &ConfState) -> Group {
-        Group { voters: Peers::of(&state.voters), learners: Peers::of(&state.learners) }
+    pub fn from_conf_state(state: &ConfState) -> Group {
+        Group { voters: PeerSet::from_ids(&state.voters), learners: PeerSet::from_ids(&state.learners) }
     }
 
     /// Returns the voters and learners together.
-    pub fn members(self) -> Peers {
-        self.voters.or(self.learners)
+    pub fn members(self) -> PeerSet {
+        self.voters.union(self.learners)
     }
 }
 
@@ -109,7 +109,7 @@ impl PerPeer {
 
     /// Raises peer `id`'s entry in this per-peer table to `value`. A higher entry stays as it is. The checker
     /// uses this to track a maximum, such as the highest index that each follower has acknowledged.
-    pub fn raise(&mut self, id: u64, value: u64) {
+    pub fn raise_to(&mut self, id: u64, value: u64) {
         if let Some(number) = self.0.get_mut(id as usize) {
             *number = (*number).max(value);
         }
@@ -117,7 +117,7 @@ impl PerPeer {
 
     /// Adds 1 to the counter of every peer. The checker uses this to count the ticks since a leader last sent
     /// each peer a message.
-    pub fn count(&mut self) {
+    pub fn increment_all(&mut self) {
         self.0.iter_mut().for_each(|number| *number += 1);
     }
 
@@ -130,7 +130,7 @@ impl PerPeer {
     }
 
     /// Returns the peers in `among` whose value is at least `value`.
-    pub fn at_least(&self, value: u64, among: Peers) -> Peers {
-        among.iter().filter(|&id| self.get(id) >= value).fold(Peers::default(), Peers::with)
+    pub fn peers_with_at_least(&self, value: u64, among: PeerSet) -> PeerSet {
+        among.iter().filter(|&id| self.get(id) >= value).fold(PeerSet::default(), PeerSet::with)
     }
 }

@@ -9,7 +9,7 @@ use proto::eraftpb::{Entry, HardState, Message, MessageType};
 use raft::{Config, Error, NONE, Ready};
 use verdict::Layers;
 
-use super::peers::Peers;
+use super::peers::PeerSet;
 use super::{Checker, Setup, Violation, rules};
 use crate::core::{Core, CoreApi, Input};
 use crate::disk::Disk;
@@ -103,7 +103,7 @@ impl Fixture {
     fn follower(count: u64) -> Fixture {
         let mut fixture = Fixture::new();
         // The checks must know that there is such a leader.
-        fixture.checker.ghost.note_leader(1, 2);
+        fixture.checker.history.record_leader(1, 2);
         fixture.honest(&append(1, (0, 0), 1, count, 0));
         fixture.settle();
         fixture
@@ -168,7 +168,7 @@ fn a_stale_message_that_counts() {
     trips(fixture.step(&vote_request(3, 6), &vote_request(3, 4)), &rules::TERM_STEP);
     let mut fixture = Fixture::follower(1);
     fixture.honest(&vote_request(3, 5));
-    fixture.checker.ghost.note_leader(5, 2);
+    fixture.checker.history.record_leader(5, 2);
     trips(fixture.step(&append(5, (1, 1), 1, 1, 0), &append(4, (1, 1), 1, 1, 0)), &rules::STALE_IGNORED);
 }
 
@@ -182,7 +182,7 @@ fn entries_behind_one_that_is_not_held() {
 fn a_truncation_without_a_conflict() {
     let mut fixture = Fixture::follower(3);
     fixture.honest(&vote_request(3, 2));
-    fixture.checker.ghost.note_leader(2, 2);
+    fixture.checker.history.record_leader(2, 2);
     // The core replaces entry 2, but the checker sees an append whose entries the peer already had.
     trips(fixture.step(&append(2, (1, 1), 2, 1, 0), &append(2, (1, 1), 1, 1, 0)), &rules::CONFLICT_ONLY);
 }
@@ -290,7 +290,7 @@ fn committed_entries_with_a_gap() {
 #[test]
 fn two_leaders_of_one_term() {
     let mut fixture = Fixture::new();
-    fixture.checker.ghost.note_leader(1, 3);
+    fixture.checker.history.record_leader(1, 3);
     fixture.campaign();
     let granted = message(2, 1, MessageType::MsgRequestVoteResponse);
     trips(fixture.step(&granted, &granted), &rules::ONE_LEADER);
@@ -316,7 +316,7 @@ fn a_message_before_its_promise_is_durable() {
 #[test]
 fn an_acknowledgement_before_the_entries_are_durable() {
     let mut fixture = Fixture::new();
-    fixture.checker.ghost.note_leader(1, 2);
+    fixture.checker.history.record_leader(1, 2);
     fixture.honest(&append(1, (0, 0), 1, 2, 0));
     let ready = fixture.ready(|_| ()).expect("a legal Ready");
     let mut disk = fixture.core.storage().durable().clone();
@@ -341,7 +341,7 @@ fn a_restart_that_forgets() {
 fn a_campaign_with_a_change_to_apply() {
     let mut fixture = Fixture::follower(3);
     fixture.honest(&append(1, (3, 1), 1, 0, 3));
-    fixture.checker.nodes[ME as usize].conf_changes.push(2);
+    fixture.checker.views[ME as usize].conf_changes.push(2);
     let result = fixture.core.campaign();
     trips(fixture.checker.after_call(ME, Input::Campaign, &result, &fixture.core), &rules::KNOWS_GROUP);
 }
@@ -356,7 +356,7 @@ fn a_campaign_that_does_not_begin() {
 fn a_leader_that_does_not_know_a_learner() {
     let mut fixture = Fixture::new();
     fixture.campaign();
-    fixture.checker.nodes[ME as usize].group.learners = Peers::of(&[4]);
+    fixture.checker.views[ME as usize].group.learners = PeerSet::from_ids(&[4]);
     let granted = message(2, 1, MessageType::MsgRequestVoteResponse);
     trips(fixture.step(&granted, &granted), &rules::MEMBERS_KNOWN);
 }
@@ -381,9 +381,9 @@ fn a_member_that_hears_nothing() {
 #[test]
 fn a_leader_that_does_not_commit() {
     let mut fixture = Fixture::leader();
-    fixture.checker.nothing_ready(ME, &fixture.core).expect("nobody has answered");
-    fixture.checker.nodes[ME as usize].group.voters = Peers::of(&[ME]);
-    trips(fixture.checker.nothing_ready(ME, &fixture.core), &rules::COMMITS);
+    fixture.checker.check_no_pending_work(ME, &fixture.core).expect("nobody has answered");
+    fixture.checker.views[ME as usize].group.voters = PeerSet::from_ids(&[ME]);
+    trips(fixture.checker.check_no_pending_work(ME, &fixture.core), &rules::COMMITS);
 }
 
 #[test]
@@ -409,7 +409,7 @@ fn a_hand_over_to_whom_nobody_wished_for() {
 #[test]
 fn a_switched_off_layer_is_silent() {
     let mut fixture = Fixture::new();
-    fixture.checker.judge.layers.relation = false;
+    fixture.checker.settings.layers.relation = false;
     fixture.campaign();
     let granted = message(2, 1, MessageType::MsgRequestVoteResponse);
     let refused = Message { reject: true, ..granted.clone() };
@@ -428,7 +428,7 @@ fn rules_have_names_of_their_own() {
 #[test]
 fn entries_that_are_replaced_and_restored_during_their_write_need_no_second_write() {
     let mut fixture = Fixture::follower(1);
-    (2..=4).for_each(|term| _ = fixture.checker.ghost.note_leader(term, 2));
+    (2..=4).for_each(|term| _ = fixture.checker.history.record_leader(term, 2));
     fixture.honest(&append(2, (1, 1), 2, 1, 0));
     let ready = fixture.ready(|_| ()).unwrap();
     fixture.honest(&append(3, (1, 1), 3, 1, 0));

@@ -15,8 +15,8 @@ pub enum OfCore {}
 /// Returns the result of `ask`, a call to the Raft implementation under test. If this thread records return
 /// values, the result is also recorded. If it replays them, the recorded result is returned without calling
 /// `ask`.
-pub fn answer<T: Answer<OfCore>>(ask: impl FnOnce() -> T) -> T {
-    evidence::answer(ask, T::write, T::read)
+pub fn record_or_replay<T: Answer<OfCore>>(ask: impl FnOnce() -> T) -> T {
+    evidence::record_or_replay(ask, T::write, T::read)
 }
 
 answers! { OfCore, messages: ConfState Entry HardState Message Snapshot }

@@ -27,7 +27,7 @@ pub struct Bare {
     /// see them.
     messages: Vec<Message>,
     /// Index of the last committed entry that a `Ready` has returned.
-    handed: Index,
+    returned_commit_index: Index,
 }
 
 impl Bare {
@@ -36,42 +36,42 @@ impl Bare {
         let raft = Raft::new(config, disk)?;
         let (soft_state, hard_state) = (raft.soft_state(), raft.hard_state());
         let handed = config.applied.max(installed);
-        Ok(Bare { raft, soft_state, hard_state, messages: Vec::new(), handed })
+        Ok(Bare { raft, soft_state, hard_state, messages: Vec::new(), returned_commit_index: handed })
     }
 
-    fn collect(&mut self) {
+    fn collect_messages(&mut self) {
         let mut messages = self.raft.take_messages();
         self.messages.append(&mut messages);
     }
 
-    fn local(&self, kind: MessageType) -> Message {
+    fn local_message(&self, kind: MessageType) -> Message {
         Message { msg_type: kind as i32, from: self.raft.status().id, ..Message::default() }
     }
 
     pub(super) fn tick(&mut self) {
         self.raft.tick();
-        self.collect();
+        self.collect_messages();
     }
 
     pub(super) fn campaign(&mut self) -> raft::Result<()> {
-        self.step(self.local(MessageType::MsgHup))
+        self.step(self.local_message(MessageType::MsgHup))
     }
 
     pub(super) fn step(&mut self, message: Message) -> raft::Result<()> {
         let result = self.raft.step(message);
-        self.collect();
+        self.collect_messages();
         result
     }
 
     pub(super) fn propose(&mut self, data: impl Into<Bytes>) -> raft::Result<()> {
         let entry = Entry { data: data.into(), ..Entry::default() };
-        self.step(Message { entries: vec![entry], ..self.local(MessageType::MsgPropose) })
+        self.step(Message { entries: vec![entry], ..self.local_message(MessageType::MsgPropose) })
     }
 
     pub(super) fn propose_conf_change(&mut self, change: &ConfChange) -> raft::Result<()> {
         let entry_type = EntryType::EntryConfChange as i32;
         let entry = Entry { entry_type, data: change.encode_to_vec().into(), ..Entry::default() };
-        self.step(Message { entries: vec![entry], ..self.local(MessageType::MsgPropose) })
+        self.step(Message { entries: vec![entry], ..self.local_message(MessageType::MsgPropose) })
     }
 
     pub(super) fn apply_conf_change(&mut self, _: Index, _: &ConfChange) -> ConfState {
@@ -91,7 +91,7 @@ impl Bare {
     }
 
     pub(super) fn report_unreachable(&mut self, peer: PeerId) {
-        let message = Message { from: peer, ..self.local(MessageType::MsgUnreachable) };
+        let message = Message { from: peer, ..self.local_message(MessageType::MsgUnreachable) };
         // Local messages other than proposals cannot be rejected.
         let _ = self.step(message);
     }
@@ -138,7 +138,7 @@ impl Bare {
         &entries[entries.iter().take_while(is_on_disk).count()..]
     }
 
-    pub(super) fn unwritten(&self) -> Vec<Entry> {
+    pub(super) fn unpersisted_entries(&self) -> Vec<Entry> {
         self.raft.log.unstable_entries().to_vec()
     }
 
@@ -147,7 +147,7 @@ impl Bare {
         !self.messages.is_empty()
             || self.raft.soft_state() != self.soft_state
             || self.raft.hard_state() != self.hard_state
-            || status.commit > self.handed
+            || status.commit > self.returned_commit_index
             || !self.unstable_entries(&status).is_empty()
     }
 
@@ -172,11 +172,11 @@ impl Bare {
     }
 
     fn committed_entries(&mut self, status: &Status) -> Vec<Entry> {
-        if status.commit <= self.handed {
+        if status.commit <= self.returned_commit_index {
             return Vec::new();
         }
         let entries = self.raft.next_committed_entries();
-        self.handed = entries.last().map_or(self.handed, |last| last.index);
+        self.returned_commit_index = entries.last().map_or(self.returned_commit_index, |last| last.index);
         entries
     }
 
@@ -184,7 +184,7 @@ impl Bare {
         if let Some(last) = ready.entries.last() {
             self.raft.log.stable_to(LogId { term: last.term, index: last.index });
         }
-        self.collect();
+        self.collect_messages();
     }
 
     pub(super) fn advance_apply(&mut self, index: Index) {

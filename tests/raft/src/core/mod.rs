@@ -17,7 +17,7 @@ use proto::eraftpb::{ConfChange, ConfState, Message};
 use raft::{Config, Index, LogId, PeerId, ProgressStatus, RawNode, Ready, SnapshotStatus, Status, Term};
 
 use crate::disk::Disk;
-use answer::answer;
+use answer::record_or_replay;
 pub use bare::Bare;
 
 /// The API through which a test drives the Raft implementation: `Raft` directly, or `RawNode`.
@@ -83,7 +83,7 @@ pub enum Core {
 /// call and returns the recorded value.
 macro_rules! ask {
     ($core:expr, $inner:ident => $call:expr) => {
-        answer(|| match $core {
+        record_or_replay(|| match $core {
             Core::Bare($inner) => $call,
             Core::Raw($inner) => $call,
             Core::Told(_) => unreachable!("a peer whose return values are replayed has no Raft core to call"),
@@ -99,11 +99,11 @@ impl Core {
     /// The errors of `RawNode::new`.
     pub fn start(face: CoreApi, config: &Config, disk: Disk) -> raft::Result<Core> {
         if evidence::mode() == Mode::Read {
-            answer::<raft::Result<()>>(|| Ok(()))?;
+            record_or_replay::<raft::Result<()>>(|| Ok(()))?;
             return Ok(Core::Told(Box::new(disk)));
         }
         let mut started = None;
-        answer::<raft::Result<()>>(|| {
+        record_or_replay::<raft::Result<()>>(|| {
             started = Some(match face {
                 CoreApi::Bare => Core::Bare(Box::new(Bare::new(config, disk)?)),
                 CoreApi::Raw => Core::Raw(Box::new(RawNode::new(config, disk)?)),
@@ -172,9 +172,9 @@ impl Core {
 
     /// Returns the index and term of each entry that is not persisted yet.
     pub fn unwritten(&self) -> Vec<LogId> {
-        answer(|| {
+        record_or_replay(|| {
             let entries = match self {
-                Core::Bare(core) => core.unwritten(),
+                Core::Bare(core) => core.unpersisted_entries(),
                 Core::Raw(core) => core.clone().ready().entries,
                 Core::Told(_) => {
                     unreachable!("a peer whose return values are replayed has no Raft core to call")
@@ -259,7 +259,7 @@ impl Hash for Core {
         if evidence::mode() == Mode::Used {
             return self.hash_into(state);
         }
-        let digest = answer(|| {
+        let digest = record_or_replay(|| {
             let mut hasher = DefaultHasher::new();
             self.hash_into(&mut hasher);
             hasher.finish()

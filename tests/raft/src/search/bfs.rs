@@ -7,7 +7,7 @@ use harness::panics;
 use proto::eraftpb::ConfChangeType;
 
 use super::act::{Act, Fuse, Step};
-use super::hash::Seen;
+use super::hash::VisitedSet;
 use super::world::World;
 use super::{Scope, Wrong};
 
@@ -66,7 +66,7 @@ pub fn search(
     if goal.is_some_and(|goal| goal(&first)) {
         return Found::Goal(Box::new(first), Vec::new());
     }
-    let mut seen = Seen::new();
+    let mut seen = VisitedSet::new();
     for id in first.ids() {
         first.digest(id);
     }
@@ -78,16 +78,16 @@ pub fn search(
     let mut steps = Vec::new();
     while let Some((at, world)) = queue.pop_front() {
         steps.clear();
-        enumerate(&world, scope, budget, &mut steps);
+        push_enabled_steps(&world, scope, budget, &mut steps);
         for &step in steps.iter().filter(|step| allow(&world, step.act)) {
             if *tried >= limit || evidence::length() > EVIDENCE_BYTES_MAX {
                 return Found::Nothing;
             }
             *tried += 1;
             let mut next = world.clone();
-            spend(&mut next, step);
-            let place = next.place(step.act);
-            let taken = panics::catch(|| next.take(step));
+            charge_budget(&mut next, step);
+            let place = next.peer_of(step.act);
+            let taken = panics::catch(|| next.execute(step));
             if let Some(wrong) = Wrong::of(taken, step, place) {
                 return Found::Wrong(Box::new(wrong), path(&origins, at, step));
             }
@@ -116,7 +116,7 @@ fn path(origins: &[(u32, Option<Step>)], mut at: u32, last: Step) -> Vec<Step> {
 
 /// Counts `step` towards the limits on campaigns, requests, crashes and other events in one explored sequence
 /// of steps. The counters are in `world.used`.
-fn spend(world: &mut World, step: Step) {
+fn charge_budget(world: &mut World, step: Step) {
     let kind = match step.act {
         Act::Campaign(_) => Some(0),
         Act::Propose(_) | Act::Compact(_) | Act::Transfer { .. } | Act::Change { .. } => Some(1),
@@ -132,7 +132,7 @@ fn spend(world: &mut World, step: Step) {
 
 /// Adds to `steps` every step that is possible in the state `world` without exceeding the event limits in
 /// `budget`.
-fn enumerate(world: &World, scope: &Scope, budget: &Budget, steps: &mut Vec<Step>) {
+fn push_enabled_steps(world: &World, scope: &Scope, budget: &Budget, steps: &mut Vec<Step>) {
     let [campaigns, requests, crashes, extras] = world.used;
     let mut push = |act: Act| {
         steps.push(Step { act, fuse: None });
@@ -151,26 +151,26 @@ fn enumerate(world: &World, scope: &Scope, budget: &Budget, steps: &mut Vec<Step
         }
     }
     for id in world.ids() {
-        let leads = world.leads(id);
+        let leads = world.is_leader(id);
         if campaigns < budget.campaigns && !leads {
             push(Act::Campaign(id));
         }
         if extras < budget.extras && leads {
             push(Act::Beat(id));
         }
-        if world.is_held(id) {
+        if world.has_unsynced_ready(id) {
             push(Act::Release(id));
         }
         if crashes < budget.crashes {
             push(Act::Crash { node: id, keep: 0 });
         }
         if requests < budget.requests {
-            request(world, scope, id, leads, &mut push);
+            push_client_requests(world, scope, id, leads, &mut push);
         }
     }
 }
 
-fn request(world: &World, scope: &Scope, id: u64, leads: bool, push: &mut impl FnMut(Act)) {
+fn push_client_requests(world: &World, scope: &Scope, id: u64, leads: bool, push: &mut impl FnMut(Act)) {
     if scope.proposals && leads {
         push(Act::Propose(id));
     }

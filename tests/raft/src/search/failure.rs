@@ -54,7 +54,7 @@ impl Wrong {
 
 /// A failing sequence of events that a search has found, with the initial state of the Raft group from which
 /// it starts.
-pub(super) struct Run {
+pub(super) struct FailingRun {
     pub scope: Scope,
     pub start: Start,
     pub tuning: Tuning,

@@ -8,9 +8,9 @@ use crate::disk::mix;
 
 /// A hasher that reduces its input to a 64-bit digest.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Fold(u64);
+pub struct DigestHasher(u64);
 
-impl Hasher for Fold {
+impl Hasher for DigestHasher {
     fn finish(&self) -> u64 {
         mix(self.0)
     }
@@ -44,23 +44,23 @@ impl Hasher for Fold {
 }
 
 /// Returns a key that identifies a message by its contents.
-pub fn key_of(message: &Message) -> u64 {
-    let mut fold = Fold::default();
+pub fn message_key(message: &Message) -> u64 {
+    let mut fold = DigestHasher::default();
     message.hash(&mut fold);
     fold.finish()
 }
 
 /// A hash set of the digests of visited states. It is kept at most half full.
 #[derive(Debug)]
-pub struct Seen {
+pub struct VisitedSet {
     slots: Vec<u64>,
     count: usize,
 }
 
-impl Seen {
+impl VisitedSet {
     /// Creates an empty set of visited states.
-    pub fn new() -> Seen {
-        Seen { slots: vec![0; 1 << 12], count: 0 }
+    pub fn new() -> VisitedSet {
+        VisitedSet { slots: vec![0; 1 << 12], count: 0 }
     }
 
     /// Adds a digest; returns false if it was there.

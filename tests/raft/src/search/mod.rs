@@ -35,7 +35,7 @@ use crate::disk::mix;
 use crate::sim::{Profile, SimTest, laws};
 use act::{Act, Step};
 use bfs::Found;
-use failure::Run;
+use failure::FailingRun;
 use stories::{ON_THE_WAY, Story};
 use walk::Walker;
 use world::{Tuning, World};
@@ -133,32 +133,37 @@ impl Search for SearchTest {
 /// `layers` selects which groups of checks are enabled. The numbers of runs and events are added to `cost`.
 fn search(test: &SearchTest, base_seed: u64, layers: Layers, cost: &mut Cost) -> Verdict {
     for story in test.stories {
-        if let Some((wrong, run)) = tell(test, story, layers, cost) {
-            return fail(test, wrong, run, layers, cost);
+        if let Some((wrong, run)) = run_scenario(test, story, layers, cost) {
+            return report_failure(test, wrong, run, layers, cost);
         }
     }
     for seed in (0..test.walks).take_while(|_| evidence::length() < EVIDENCE_BYTES_MAX) {
-        if let Some((wrong, run)) = walk(test, base_seed, seed, layers, cost) {
-            return fail(test, wrong, run, layers, cost);
+        if let Some((wrong, run)) = run_random_walk(test, base_seed, seed, layers, cost) {
+            return report_failure(test, wrong, run, layers, cost);
         }
     }
     // If the evidence limit ended the walks early, their lack of progress proves nothing.
     let is_cut_short = evidence::length() >= EVIDENCE_BYTES_MAX;
-    idle(test, cost).filter(|_| !is_cut_short).unwrap_or(Verdict::Passed)
+    check_enough_activity(test, cost).filter(|_| !is_cut_short).unwrap_or(Verdict::Passed)
 }
 
-fn story_tuning(story: &Story) -> Tuning {
+fn scenario_tuning(story: &Story) -> Tuning {
     Tuning { max_message_bytes: if story.single { 0 } else { 1 << 20 }, max_inflight_messages: 8 }
 }
 
-fn tell(test: &SearchTest, story: &Story, layers: Layers, cost: &mut Cost) -> Option<(Wrong, Run)> {
-    let tuning = story_tuning(story);
-    let mut run = Run { scope: test.scope, start: story.start, tuning, steps: Vec::new(), seed: None };
+fn run_scenario(
+    test: &SearchTest,
+    story: &Story,
+    layers: Layers,
+    cost: &mut Cost,
+) -> Option<(Wrong, FailingRun)> {
+    let tuning = scenario_tuning(story);
+    let mut run = FailingRun { scope: test.scope, start: story.start, tuning, steps: Vec::new(), seed: None };
     let begun = panics::catch(|| World::new(test.face, &test.scope, story.start, tuning, layers));
     let mut world = match begun {
         Ok(Ok(world)) => world,
         Ok(Err(violation)) => return Some((Wrong::Broken(violation), run)),
-        Err(panic) => return Some((at_start(panic), run)),
+        Err(panic) => return Some((startup_failure(panic), run)),
     };
     cost.runs += 1;
     for &(allow, goal) in story.stages {
@@ -184,21 +189,21 @@ fn tell(test: &SearchTest, story: &Story, layers: Layers, cost: &mut Cost) -> Op
     }
 }
 
-fn at_start(panic: Panic) -> Wrong {
+fn startup_failure(panic: Panic) -> Wrong {
     Wrong::Panicked { panic, node: 0, step: Step { act: Act::Campaign(0), fuse: None } }
 }
 
-fn walk(
+fn run_random_walk(
     test: &SearchTest,
     base_seed: u64,
     seed: u64,
     layers: Layers,
     cost: &mut Cost,
-) -> Option<(Wrong, Run)> {
+) -> Option<(Wrong, FailingRun)> {
     let mut walker = Walker::new(&test.scope, mix(mix(base_seed) ^ mix(seed ^ 0x5eed)));
     let scope = *walker.scope();
     let mut run =
-        Run { scope, start: walker.start, tuning: walker.tuning, steps: Vec::new(), seed: Some(seed) };
+        FailingRun { scope, start: walker.start, tuning: walker.tuning, steps: Vec::new(), seed: Some(seed) };
     run.steps.reserve(walker.length);
     cost.runs += 1;
     let steps = &mut run.steps;
@@ -208,8 +213,8 @@ fn walk(
         for _ in 0..walker.length {
             let step = walker.choose(&world);
             steps.push(step);
-            node = world.place(step.act);
-            world.take(step)?;
+            node = world.peer_of(step.act);
+            world.execute(step)?;
         }
         cost.messages += world.sent;
         cost.committed += world.checker.committed();
@@ -224,15 +229,15 @@ fn walk(
 
 /// Executes `steps` on a new Raft group that has the initial state of `run`. If a step violates a rule or
 /// panics, returns that failure and the number of steps executed, including the failing one.
-fn replay(test: &SearchTest, run: &Run, steps: &[Step], layers: Layers) -> Option<(Wrong, usize)> {
+fn replay(test: &SearchTest, run: &FailingRun, steps: &[Step], layers: Layers) -> Option<(Wrong, usize)> {
     let mut done = 0;
     let mut node = 0;
     let replayed = panics::catch(|| {
         let mut world = World::new(test.face, &run.scope, run.start, run.tuning, layers)?;
         for step in steps {
-            node = world.place(step.act);
+            node = world.peer_of(step.act);
             done += 1;
-            world.take(*step)?;
+            world.execute(*step)?;
         }
         Ok(())
     });
@@ -242,7 +247,7 @@ fn replay(test: &SearchTest, run: &Run, steps: &[Step], layers: Layers) -> Optio
 
 /// Shrinks the failing sequence of events `run` by removing steps, as long as it still ends with the same
 /// failure as `wrong`.
-fn minimise(test: &SearchTest, run: &mut Run, wrong: &Wrong, layers: Layers) {
+fn shrink(test: &SearchTest, run: &mut FailingRun, wrong: &Wrong, layers: Layers) {
     let name = wrong.name();
     let fails = |steps: &[Step]| replay(test, run, steps, layers).filter(|(wrong, _)| wrong.name() == name);
     let mut steps = run.steps.clone();
@@ -279,7 +284,13 @@ fn minimise(test: &SearchTest, run: &mut Run, wrong: &Wrong, layers: Layers) {
     run.steps = steps;
 }
 
-fn fail(test: &SearchTest, wrong: Wrong, mut run: Run, layers: Layers, cost: &Cost) -> Verdict {
+fn report_failure(
+    test: &SearchTest,
+    wrong: Wrong,
+    mut run: FailingRun,
+    layers: Layers,
+    cost: &Cost,
+) -> Verdict {
     if let Some(text) = wrong.not_implemented() {
         return Verdict::NotImplemented(text.to_owned());
     }
@@ -296,7 +307,7 @@ fn fail(test: &SearchTest, wrong: Wrong, mut run: Run, layers: Layers, cost: &Co
         return Verdict::Failed(Box::new(report::not_deterministic(&wrong, run.seed, cost)));
     };
     if again.name() == wrong.name() {
-        minimise(test, &mut run, &wrong, layers);
+        shrink(test, &mut run, &wrong, layers);
     }
     let told = report::tell(test.face, &run.scope, run.start, run.tuning, &run.steps, layers);
     let (findings, kind) = report::findings(told.wrong.as_ref().unwrap_or(&wrong), told.advice);
@@ -305,7 +316,7 @@ fn fail(test: &SearchTest, wrong: Wrong, mut run: Run, layers: Layers, cost: &Co
         findings,
         story: told.lines,
         seed: run.seed,
-        plan: schedule::plan(&test.told, &run, &wrong, layers),
+        plan: schedule::to_plan(&test.told, &run, &wrong, layers),
         events: run.steps.len() as u64,
         passed_before: run.seed.unwrap_or(0),
     }))
@@ -314,7 +325,7 @@ fn fail(test: &SearchTest, wrong: Wrong, mut run: Run, layers: Layers, cost: &Co
 /// Returns a failure if the counters in `cost` show that the test's runs elected too few leaders or committed
 /// too few entries. Otherwise an implementation that does nothing would pass, since it violates no safety
 /// rule.
-fn idle(test: &SearchTest, cost: &Cost) -> Option<Verdict> {
+fn check_enough_activity(test: &SearchTest, cost: &Cost) -> Option<Verdict> {
     let enough = test.walks < 100
         || (cost.ticks > test.walks / 4 && (!test.scope.proposals || cost.committed > test.walks));
     if enough {

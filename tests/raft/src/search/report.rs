@@ -47,20 +47,21 @@ pub fn tell(
         ));
     }
     for &step in steps {
-        if !world.can(step.act) {
+        if !world.is_enabled(step.act) {
             continue;
         }
         let number = told.lines.len() + 1;
-        let place = world.place(step.act);
+        let place = world.peer_of(step.act);
         let what = describe(&world, step);
         let before = (place > 0).then(|| world.status(place));
-        let taken = panics::catch(|| world.take(step));
+        let taken = panics::catch(|| world.execute(step));
         if let Some(wrong) = Wrong::of(taken, step, place) {
-            told.lines.push(format!("{number}. {what} ⇒ {}", headline(&wrong)));
+            told.lines.push(format!("{number}. {what} ⇒ {}", failure_headline(&wrong)));
             told.wrong = Some(wrong);
             break;
         }
-        let change = before.map_or(String::new(), |before| changes(&before, &world.status(place)));
+        let change =
+            before.map_or(String::new(), |before| describe_status_change(&before, &world.status(place)));
         told.lines.push(format!("{number}. {what}{change}"));
     }
     story::note_options("all peers", &world.config(1), &raft::Config::new(1));
@@ -69,7 +70,7 @@ pub fn tell(
     told
 }
 
-fn headline(wrong: &Wrong) -> String {
+fn failure_headline(wrong: &Wrong) -> String {
     match wrong {
         Wrong::Broken(violation) => format!("violates {}: {}", violation.rule.id, violation.rule.title),
         Wrong::Panicked { panic, .. } => format!("panics at {}", panic.place),
@@ -124,7 +125,7 @@ fn describe(world: &World, step: Step) -> String {
     format!("{what}{fuse}")
 }
 
-fn changes(before: &raft::Status, after: &raft::Status) -> String {
+fn describe_status_change(before: &raft::Status, after: &raft::Status) -> String {
     let mut parts = Vec::new();
     if (before.role, before.term) != (after.role, after.term) {
         parts.push(format!("{} of term {}", role_name(after.role), after.term));
@@ -183,7 +184,7 @@ pub fn not_deterministic(wrong: &Wrong, seed: Option<u64>, cost: &Cost) -> Failu
             layer: "determinism".to_owned(),
             section: "reading-a-failure.md#not-deterministic".to_owned(),
             promised: "a peer's behaviour is decided by its configuration, its disk and its input alone".to_owned(),
-            seen: format!("{}, but the same steps did not fail when they were replayed", headline(wrong)),
+            seen: format!("{}, but the same steps did not fail when they were replayed", failure_headline(wrong)),
             why: "a failure that cannot be repeated cannot be understood. Usual causes: iterating a HashMap, a static, the \
                   clock, a random generator that is not seeded from Config::seed"
                 .to_owned(),

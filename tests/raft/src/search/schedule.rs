@@ -10,7 +10,7 @@ use verdict::{Knobs, Layers, Plan, Step};
 
 use super::act::{Act, Fuse};
 use super::world::{ELECTION_TICKS, Start, World};
-use super::{Run, Wrong, act};
+use super::{FailingRun, Wrong, act};
 use crate::sim::SimTest;
 use crate::sim::schedule::deliver;
 
@@ -20,8 +20,8 @@ use crate::sim::schedule::deliver;
 ///
 /// Returns `None` if the simulator cannot reproduce the failure. This happens if it does not support one of
 /// the steps, or executes one differently.
-pub fn plan(test: &SimTest, run: &Run, wrong: &Wrong, layers: Layers) -> Option<Plan> {
-    let schedule = panics::catch(|| schedule(test, run, layers)).ok().flatten()?;
+pub fn to_plan(test: &SimTest, run: &FailingRun, wrong: &Wrong, layers: Layers) -> Option<Plan> {
+    let schedule = panics::catch(|| to_schedule(test, run, layers)).ok().flatten()?;
     let (start_term, start_logs) = match run.start {
         Start::Fresh => (0, Vec::new()),
         Start::Logs { term, logs } => (term, logs.iter().map(|terms| terms.to_vec()).collect()),
@@ -55,17 +55,17 @@ pub fn plan(test: &SimTest, run: &Run, wrong: &Wrong, layers: Layers) -> Option<
 /// Translates `run`, a failing sequence of events that a search has found, into the simulator's replay steps.
 /// It executes `run` again to look up the contents of each message. Returns `None` if a step cannot be
 /// translated.
-fn schedule(test: &SimTest, run: &Run, layers: Layers) -> Option<Vec<Step>> {
+fn to_schedule(test: &SimTest, run: &FailingRun, layers: Layers) -> Option<Vec<Step>> {
     let mut world = World::new(test.face, &run.scope, run.start, run.tuning, layers).ok()?;
     let mut steps: Vec<Step> = (1..=run.scope.voters).map(|node| Step::Start { node }).collect();
     for &step in &run.steps {
-        if !world.can(step.act) {
+        if !world.is_enabled(step.act) {
             continue;
         }
-        let (node, sent) = (world.place(step.act), world.sent);
-        let told = in_words(&world, step.act)?;
+        let (node, sent) = (world.peer_of(step.act), world.sent);
+        let told = to_replay_steps(&world, step.act)?;
         // The last step violates the rule, possibly in the middle of a call.
-        let taken = panics::catch(|| world.take(step));
+        let taken = panics::catch(|| world.execute(step));
         if let Some(fuse) = step.fuse {
             let (calls, keep) = match fuse {
                 Fuse::BeforeWrite => (0, 0),
@@ -86,7 +86,7 @@ fn schedule(test: &SimTest, run: &Run, layers: Layers) -> Option<Vec<Step>> {
     Some(steps)
 }
 
-fn in_words(world: &World, act: act::Act) -> Option<Vec<Step>> {
+fn to_replay_steps(world: &World, act: act::Act) -> Option<Vec<Step>> {
     let one = match act {
         Act::Deliver { key, .. } => {
             let flight = world.net.iter().find(|flight| flight.key == key)?;
@@ -95,13 +95,13 @@ fn in_words(world: &World, act: act::Act) -> Option<Vec<Step>> {
         // A schedule needs no step for a loss, because a message that no step delivers is lost.
         Act::Lose { .. } => return Some(Vec::new()),
         Act::Campaign(node) => Step::Campaign { node },
-        Act::Beat(node) if world.leads(node) => Step::Tick { node, times: 1 },
-        Act::Wait(node) if world.leads(node) => Step::Tick { node, times: 2 * ELECTION_TICKS + 4 },
+        Act::Beat(node) if world.is_leader(node) => Step::Tick { node, times: 1 },
+        Act::Wait(node) if world.is_leader(node) => Step::Tick { node, times: 2 * ELECTION_TICKS + 4 },
         Act::Beat(_) | Act::Wait(_) => return Some(Vec::new()),
         Act::Propose(node) => Step::Propose { node, count: 1 },
         Act::Hold(node) => Step::SlowDisk { node, after: 0 },
         Act::Release(node) => Step::Synced { node },
-        Act::Lag(node) if world.lags(node) => Step::Applied { node },
+        Act::Lag(node) if world.is_apply_stalled(node) => Step::Applied { node },
         Act::Lag(node) => Step::SlowApply { node, after: 0 },
         Act::Crash { node, keep } => Step::Crash { node, keep: u64::from(keep) },
         Act::Compact(node) => Step::Compact { node },

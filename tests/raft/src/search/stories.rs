@@ -39,11 +39,11 @@ pub struct Story {
 pub const ON_THE_WAY: Budget =
     Budget { campaigns: 2, requests: 3, crashes: 0, extras: 3, transitions: 20_000 };
 
-fn anything(_: &World, _: Act) -> bool {
+fn allow_all(_: &World, _: Act) -> bool {
     true
 }
 
-fn message(world: &World, act: Act) -> Option<&Message> {
+fn delivered_message(world: &World, act: Act) -> Option<&Message> {
     let Act::Deliver { key, .. } = act else { return None };
     world.net.iter().find(|flight| flight.key == key).map(|flight| flight.message.as_ref())
 }
@@ -51,87 +51,87 @@ fn message(world: &World, act: Act) -> Option<&Message> {
 /// A filter that restricts message deliveries to the peers in `group`. If `act` delivers a message, returns
 /// whether both its sender and its receiver are in `group`. `others` says whether all other actions, such as
 /// timeouts, pass the filter.
-fn among(world: &World, act: Act, group: &[u64], others: bool) -> bool {
-    match message(world, act) {
+fn is_within_group(world: &World, act: Act, group: &[u64], others: bool) -> bool {
+    match delivered_message(world, act) {
         Some(message) => group.contains(&message.from) && group.contains(&message.to),
         None => others,
     }
 }
 
 fn is_leader(world: &World, id: u64) -> bool {
-    world.leads(id)
+    world.is_leader(id)
 }
 
-fn one_elected(world: &World) -> bool {
+fn is_peer_1_elected(world: &World) -> bool {
     is_leader(world, 1)
 }
 
-fn elect_one(world: &World, act: Act) -> bool {
-    among(world, act, &[1, 2], act == Act::Campaign(1))
+fn helps_elect_peer_1(world: &World, act: Act) -> bool {
+    is_within_group(world, act, &[1, 2], act == Act::Campaign(1))
 }
 
-fn two_holds_old(world: &World) -> bool {
+fn peer_2_has_old_entry(world: &World) -> bool {
     world.log_term(2, 2) == Some(2)
 }
 
-fn two_told(world: &World) -> bool {
-    two_holds_old(world) && world.status(1).commit > 1
+fn has_committed_old_entry(world: &World) -> bool {
+    peer_2_has_old_entry(world) && world.status(1).commit > 1
 }
 
-fn two_elected(world: &World) -> bool {
+fn is_peer_2_elected(world: &World) -> bool {
     is_leader(world, 2) && world.status(2).term > world.status(1).term
 }
 
-fn elect_two(world: &World, act: Act) -> bool {
-    among(world, act, &[2, 3], act == Act::Campaign(2))
+fn helps_elect_peer_2(world: &World, act: Act) -> bool {
+    is_within_group(world, act, &[2, 3], act == Act::Campaign(2))
 }
 
-fn one_proposes(world: &World, act: Act) -> bool {
-    act == Act::Propose(1) || among(world, act, &[1], false)
+fn is_proposal_at_peer_1(world: &World, act: Act) -> bool {
+    act == Act::Propose(1) || is_within_group(world, act, &[1], false)
 }
 
-fn one_holds_more(world: &World) -> bool {
+fn peer_1_has_more_entries(world: &World) -> bool {
     world.status(1).last.index > world.status(2).last.index + 1
 }
 
-fn commit_with_two(world: &World, act: Act) -> bool {
-    among(world, act, &[1, 2], matches!(act, Act::Propose(1)))
+fn helps_commit_with_peer_2(world: &World, act: Act) -> bool {
+    is_within_group(world, act, &[1, 2], matches!(act, Act::Propose(1)))
 }
 
-fn two_committed(world: &World) -> bool {
+fn has_committed_with_peer_2(world: &World) -> bool {
     world.status(1).commit >= 2 && world.status(1).applied >= 2 && world.status(2).commit >= 2
 }
 
-fn one_compacts(_: &World, act: Act) -> bool {
+fn is_compaction_at_peer_1(_: &World, act: Act) -> bool {
     act == Act::Compact(1)
 }
 
-fn one_compacted(world: &World) -> bool {
+fn has_peer_1_compacted(world: &World) -> bool {
     world.status(1).first_index > 2
 }
 
-fn one_beats(world: &World, act: Act) -> bool {
+fn helps_heartbeat_of_peer_1(world: &World, act: Act) -> bool {
     act == Act::Beat(1)
-        || matches!(message(world, act), Some(message) if [1, 3].contains(&message.from) && message.to != 2)
+        || matches!(delivered_message(world, act), Some(message) if [1, 3].contains(&message.from) && message.to != 2)
 }
 
-fn snapshot_travels(world: &World) -> bool {
-    world.travels(MessageType::MsgSnapshot, 1, 3)
+fn is_snapshot_in_flight(world: &World) -> bool {
+    world.is_in_flight(MessageType::MsgSnapshot, 1, 3)
 }
 
-fn one_changes(_: &World, act: Act) -> bool {
+fn is_conf_change_at_peer_1(_: &World, act: Act) -> bool {
     matches!(act, Act::Change { at: 1, kind, node: 3 } if kind == ConfChangeType::RemoveNode as i32)
 }
 
-fn one_wants_change(world: &World) -> bool {
+fn peer_1_has_pending_conf_change(world: &World) -> bool {
     world.status(1).last.index >= 2
 }
 
-fn hand_over(_: &World, act: Act) -> bool {
+fn is_transfer_request(_: &World, act: Act) -> bool {
     matches!(act, Act::Transfer { at: 1, to: 2 })
 }
 
-fn handing_over(world: &World) -> bool {
+fn is_transfer_in_progress(world: &World) -> bool {
     world.status(1).transferee == 2 || world.status(1).role != Role::Leader
 }
 
@@ -144,7 +144,7 @@ pub const LOST_VOTE: Story = Story {
     start: Start::Fresh,
     single: false,
     stages: &[],
-    allow: anything,
+    allow: allow_all,
     budget: Budget { campaigns: 2, requests: 0, crashes: 1, extras: 0, transitions: 40_000 },
 };
 
@@ -155,7 +155,7 @@ pub const RIVALS: Story = Story {
     start: Start::Fresh,
     single: false,
     stages: &[],
-    allow: anything,
+    allow: allow_all,
     budget: Budget { campaigns: 3, requests: 0, crashes: 0, extras: 1, transitions: 40_000 },
 };
 
@@ -165,8 +165,12 @@ pub const OLD_LEADER: Story = Story {
     name: "an old leader with an entry of its own",
     start: Start::Fresh,
     single: false,
-    stages: &[(elect_one, one_elected), (one_proposes, one_holds_more), (elect_two, two_elected)],
-    allow: anything,
+    stages: &[
+        (helps_elect_peer_1, is_peer_1_elected),
+        (is_proposal_at_peer_1, peer_1_has_more_entries),
+        (helps_elect_peer_2, is_peer_2_elected),
+    ],
+    allow: allow_all,
     budget: FREE,
 };
 
@@ -176,8 +180,12 @@ pub const FIGURE_EIGHT: Story = Story {
     name: "figure 8",
     start: FIGURE_8,
     single: true,
-    stages: &[(elect_one, one_elected), (elect_one, two_holds_old), (elect_one, two_told)],
-    allow: anything,
+    stages: &[
+        (helps_elect_peer_1, is_peer_1_elected),
+        (helps_elect_peer_1, peer_2_has_old_entry),
+        (helps_elect_peer_1, has_committed_old_entry),
+    ],
+    allow: allow_all,
     budget: Budget { campaigns: 1, requests: 0, crashes: 0, extras: 1, transitions: 30_000 },
 };
 
@@ -188,12 +196,12 @@ pub const SNAPSHOT_RACE: Story = Story {
     start: Start::Fresh,
     single: true,
     stages: &[
-        (elect_one, one_elected),
-        (commit_with_two, two_committed),
-        (one_compacts, one_compacted),
-        (one_beats, snapshot_travels),
+        (helps_elect_peer_1, is_peer_1_elected),
+        (helps_commit_with_peer_2, has_committed_with_peer_2),
+        (is_compaction_at_peer_1, has_peer_1_compacted),
+        (helps_heartbeat_of_peer_1, is_snapshot_in_flight),
     ],
-    allow: anything,
+    allow: allow_all,
     budget: Budget { campaigns: 1, requests: 2, crashes: 1, extras: 2, transitions: 40_000 },
 };
 
@@ -203,8 +211,11 @@ pub const CHANGE_RACE: Story = Story {
     name: "a membership change and an election race",
     start: Start::Fresh,
     single: false,
-    stages: &[(elect_one, one_elected), (one_changes, one_wants_change)],
-    allow: anything,
+    stages: &[
+        (helps_elect_peer_1, is_peer_1_elected),
+        (is_conf_change_at_peer_1, peer_1_has_pending_conf_change),
+    ],
+    allow: allow_all,
     budget: Budget { campaigns: 1, requests: 1, crashes: 0, extras: 1, transitions: 40_000 },
 };
 
@@ -214,7 +225,7 @@ pub const HAND_OVER: Story = Story {
     name: "a hand-over",
     start: Start::Fresh,
     single: false,
-    stages: &[(elect_one, one_elected), (hand_over, handing_over)],
-    allow: anything,
+    stages: &[(helps_elect_peer_1, is_peer_1_elected), (is_transfer_request, is_transfer_in_progress)],
+    allow: allow_all,
     budget: Budget { campaigns: 1, requests: 2, crashes: 0, extras: 2, transitions: 40_000 },
 };

@@ -5,7 +5,7 @@ use harness::suite::Search as _;
 use verdict::{Cost, Layers};
 
 use super::SearchTest;
-use super::hash::Seen;
+use super::hash::VisitedSet;
 
 fn passes(mut test: SearchTest) -> Cost {
     test.walks = 200;
@@ -37,7 +37,7 @@ fn the_same_seed_gives_the_same_search() {
 
 #[test]
 fn a_state_is_new_once() {
-    let mut seen = Seen::new();
+    let mut seen = VisitedSet::new();
     assert!((0..10_000).all(|digest| seen.insert(digest * 7 + 1)));
     assert!((0..10_000).all(|digest| !seen.insert(digest * 7 + 1)));
 }

@@ -23,17 +23,17 @@ impl Rng {
     }
 
     /// Returns 64 random bits.
-    fn roll(&mut self) -> u64 {
+    fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         mix(self.0)
     }
 
     /// Returns a random number below `limit`.
     pub fn below(&mut self, limit: usize) -> usize {
-        ((u128::from(self.roll()) * limit as u128) >> 64) as usize
+        ((u128::from(self.next_u64()) * limit as u128) >> 64) as usize
     }
 
-    fn chance(&mut self, percent: usize) -> bool {
+    fn percent_chance(&mut self, percent: usize) -> bool {
         self.below(100) < percent
     }
 }
@@ -46,9 +46,9 @@ pub struct Walker {
     /// The priority of each network link, by sender and receiver. The next message to deliver is taken from
     /// the highest-priority link that has one in flight. If this is `None`, it is chosen uniformly among all
     /// in-flight messages.
-    ranks: Option<[[u64; 8]; 8]>,
+    link_priorities: Option<[[u64; 8]; 8]>,
     /// How often this random walk takes each kind of step, such as a campaign or a crash.
-    odds: Odds,
+    weights: StepWeights,
     /// Number of steps in this random walk, which is a test run that picks each next Raft event at random.
     pub length: usize,
     /// The initial state of the group.
@@ -60,21 +60,21 @@ pub struct Walker {
 /// How often a random walk takes each kind of step, such as a campaign or a crash, per 1,000 steps. The
 /// remaining steps deliver messages.
 #[derive(Clone, Copy, Debug)]
-struct Odds {
+struct StepWeights {
     campaign: usize,
-    beat: usize,
+    heartbeat: usize,
     propose: usize,
     crash: usize,
-    hold: usize,
-    lag: usize,
+    stall_disk: usize,
+    stall_apply: usize,
     wait: usize,
-    lose: usize,
+    drop_message: usize,
     compact: usize,
     transfer: usize,
-    change: usize,
+    conf_change: usize,
     report: usize,
-    again: usize,
-    fuse: usize,
+    duplicate: usize,
+    crash_in_ready: usize,
 }
 
 impl Walker {
@@ -82,34 +82,35 @@ impl Walker {
     /// events in `scope`.
     pub fn new(scope: &Scope, seed: u64) -> Walker {
         let mut rng = Rng::new(seed);
-        let ranks = rng.chance(50).then(|| {
+        let ranks = rng.percent_chance(50).then(|| {
             let mut ranks = [[0; 8]; 8];
-            ranks.iter_mut().flatten().for_each(|rank| *rank = rng.roll());
+            ranks.iter_mut().flatten().for_each(|rank| *rank = rng.next_u64());
             ranks
         });
-        let mut some =
-            |allowed: bool, most: usize| if allowed && rng.chance(60) { rng.below(most + 1) } else { 0 };
-        let odds = Odds {
+        let mut some = |allowed: bool, most: usize| {
+            if allowed && rng.percent_chance(60) { rng.below(most + 1) } else { 0 }
+        };
+        let odds = StepWeights {
             campaign: 20 + some(true, 120),
-            beat: 30 + some(true, 80),
+            heartbeat: 30 + some(true, 80),
             propose: if scope.proposals { 30 + some(true, 150) } else { 0 },
             crash: some(true, 40),
-            hold: some(true, 60),
-            lag: some(scope.proposals, 60),
+            stall_disk: some(true, 60),
+            stall_apply: some(scope.proposals, 60),
             wait: some(scope.transfers, 20),
-            lose: some(true, 120),
+            drop_message: some(true, 120),
             compact: some(scope.snapshots, 120),
             transfer: some(scope.transfers, 60),
-            change: some(scope.membership, 60),
+            conf_change: some(scope.membership, 60),
             report: some(scope.snapshots, 40),
-            again: some(true, 150),
-            fuse: some(true, 60),
+            duplicate: some(true, 150),
+            crash_in_ready: some(true, 60),
         };
         let tuning = Tuning {
-            max_message_bytes: if rng.chance(50) { 0 } else { 1 << 20 },
-            max_inflight_messages: if rng.chance(30) { 1 } else { 8 },
+            max_message_bytes: if rng.percent_chance(50) { 0 } else { 1 << 20 },
+            max_inflight_messages: if rng.percent_chance(30) { 1 } else { 8 },
         };
-        let start = if scope.proposals && rng.chance(25) {
+        let start = if scope.proposals && rng.percent_chance(25) {
             figures::STARTS[rng.below(figures::STARTS.len())]
         } else {
             Start::Fresh
@@ -122,14 +123,14 @@ impl Walker {
             _ => scope.voters,
         };
         let scope = Scope { voters, ..*scope };
-        Walker { rng, scope, ranks, odds, length, start, tuning }
+        Walker { rng, scope, link_priorities: ranks, weights: odds, length, start, tuning }
     }
 
     /// Chooses the next step of the random walk, given the state `world` of the Raft group. The step may
     /// include a crash while the peer handles it.
     pub fn choose(&mut self, world: &World) -> Step {
-        let act = self.act(world);
-        let fuse = (self.rng.below(1000) < self.odds.fuse).then(|| match self.rng.below(4) {
+        let act = self.choose_action(world);
+        let fuse = (self.rng.below(1000) < self.weights.crash_in_ready).then(|| match self.rng.below(4) {
             0 => Fuse::BeforeWrite,
             1 => Fuse::BeforeSync(self.rng.below(4) as u8),
             2 => Fuse::BeforeSend,
@@ -138,22 +139,22 @@ impl Walker {
         Step { act, fuse }
     }
 
-    fn act(&mut self, world: &World) -> Act {
-        let Odds {
+    fn choose_action(&mut self, world: &World) -> Act {
+        let StepWeights {
             campaign,
-            beat,
+            heartbeat: beat,
             propose,
             crash,
-            hold,
-            lag,
+            stall_disk: hold,
+            stall_apply: lag,
             wait,
-            lose,
+            drop_message: lose,
             compact,
             transfer,
-            change,
+            conf_change: change,
             report,
             ..
-        } = self.odds;
+        } = self.weights;
         let mut at = self.rng.below(1000);
         let mut hit = |odds: usize| {
             let hit = at < odds;
@@ -161,7 +162,7 @@ impl Walker {
             hit
         };
         if hit(campaign) {
-            return Act::Campaign(self.anyone(world));
+            return Act::Campaign(self.choose_peer(world));
         }
         if hit(beat) {
             return Act::Beat(self.leader(world));
@@ -170,42 +171,43 @@ impl Walker {
             return Act::Propose(self.leader(world));
         }
         if hit(crash) {
-            return Act::Crash { node: self.anyone(world), keep: self.rng.below(4) as u8 };
+            return Act::Crash { node: self.choose_peer(world), keep: self.rng.below(4) as u8 };
         }
         if hit(hold) {
-            let node = self.anyone(world);
-            return if world.is_held(node) { Act::Release(node) } else { Act::Hold(node) };
+            let node = self.choose_peer(world);
+            return if world.has_unsynced_ready(node) { Act::Release(node) } else { Act::Hold(node) };
         }
         if hit(lag) {
-            return Act::Lag(self.anyone(world));
+            return Act::Lag(self.choose_peer(world));
         }
         if hit(wait) {
             return Act::Wait(self.leader(world));
         }
         if hit(compact) {
-            return Act::Compact(self.anyone(world));
+            return Act::Compact(self.choose_peer(world));
         }
         if hit(transfer) {
-            return Act::Transfer { at: self.leader(world), to: self.anyone(world) };
+            return Act::Transfer { at: self.leader(world), to: self.choose_peer(world) };
         }
         if hit(change) {
-            return self.change(world);
+            return self.choose_conf_change(world);
         }
         if hit(report) {
-            let (at, peer, failed) = (self.leader(world), self.anyone(world), self.rng.chance(50));
+            let (at, peer, failed) =
+                (self.leader(world), self.choose_peer(world), self.rng.percent_chance(50));
             return Act::Report { at, peer, failed };
         }
-        let Some(key) = self.message(world) else { return Act::Campaign(self.anyone(world)) };
+        let Some(key) = self.choose_message(world) else { return Act::Campaign(self.choose_peer(world)) };
         if hit(lose) {
             return Act::Lose { key };
         }
-        Act::Deliver { key, again: self.rng.below(1000) < self.odds.again }
+        Act::Deliver { key, again: self.rng.below(1000) < self.weights.duplicate }
     }
 
-    fn change(&mut self, world: &World) -> Act {
+    fn choose_conf_change(&mut self, world: &World) -> Act {
         let kinds = [ConfChangeType::AddNode, ConfChangeType::RemoveNode, ConfChangeType::AddLearnerNode];
         let at = self.leader(world);
-        let node = self.anyone(world);
+        let node = self.choose_peer(world);
         let mut kind = kinds[self.rng.below(3)];
         let voters = world.host(at).conf_state().voters;
         if voters.len() <= 2 && kind != ConfChangeType::AddNode {
@@ -217,15 +219,15 @@ impl Walker {
         Act::Change { at, kind: kind as i32, node }
     }
 
-    fn anyone(&mut self, world: &World) -> u64 {
+    fn choose_peer(&mut self, world: &World) -> u64 {
         1 + self.rng.below(world.ids().count()) as u64
     }
 
     /// Chooses the peer that gets the next request or heartbeat tick. It is usually a leader, but it is a
     /// random peer occasionally, and whenever there is no leader.
     fn leader(&mut self, world: &World) -> u64 {
-        let first = self.anyone(world);
-        if self.rng.chance(8) {
+        let first = self.choose_peer(world);
+        if self.rng.percent_chance(8) {
             return first;
         }
         let count = world.ids().count() as u64;
@@ -235,16 +237,16 @@ impl Walker {
 
     /// Chooses an in-flight message to deliver, and returns the hash that identifies it. Returns `None` if no
     /// message is in flight.
-    fn message(&mut self, world: &World) -> Option<u64> {
+    fn choose_message(&mut self, world: &World) -> Option<u64> {
         if world.net.is_empty() {
             return None;
         }
-        let Some(ranks) = &mut self.ranks else {
+        let Some(ranks) = &mut self.link_priorities else {
             return Some(world.net[self.rng.below(world.net.len())].key);
         };
         if self.rng.below(100) < 4 {
             let (from, to) = (self.rng.below(8), self.rng.below(8));
-            ranks[from][to] = self.rng.roll();
+            ranks[from][to] = self.rng.next_u64();
         }
         let rank = |at: &usize| {
             let message = &world.net[*at].message;

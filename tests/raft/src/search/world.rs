@@ -14,7 +14,7 @@ use raft::{Config, Index, NONE, Ready, Role, SnapshotStatus, Status, Term};
 
 use super::Scope;
 use super::act::{Act, Fuse, Step};
-use super::hash::{Fold, key_of};
+use super::hash::{DigestHasher, message_key};
 use crate::check::rules::READY;
 use crate::check::{Checker, Setup, Violation};
 use crate::core::{CoreApi, Input};
@@ -32,12 +32,12 @@ const FLIGHTS_MAX: usize = 48;
 pub struct Node {
     host: Option<Host>,
     /// The `Ready` that is written but not synced yet.
-    out: Option<Box<Ready>>,
-    slow: bool,
-    lags: bool,
+    unsynced_ready: Option<Box<Ready>>,
+    is_disk_stalled: bool,
+    is_apply_stalled: bool,
     /// The committed entries that are not applied yet.
-    backlog: Vec<Entry>,
-    proposed: u64,
+    unapplied_entries: Vec<Entry>,
+    proposal_count: u64,
 }
 
 /// An in-flight message.
@@ -77,10 +77,10 @@ pub struct Tuning {
 /// One state in a search over event orders: the Raft peers, their in-flight messages and the checker.
 #[derive(Clone)]
 pub struct World {
-    face: CoreApi,
+    api: CoreApi,
     tuning: Tuning,
     nodes: Vec<Arc<Node>>,
-    hashes: Vec<u64>,
+    node_hashes: Vec<u64>,
     /// The in-flight messages, oldest first.
     pub net: Vec<Flight>,
     /// The checker, which verifies every call to a peer.
@@ -98,7 +98,7 @@ impl World {
     /// # Errors
     /// The rule that a peer violates when it starts.
     pub fn new(
-        face: CoreApi,
+        api: CoreApi,
         scope: &Scope,
         start: Start,
         tuning: Tuning,
@@ -110,13 +110,13 @@ impl World {
             election_ticks: ELECTION_TICKS,
             heartbeat_ticks: HEARTBEAT_TICKS,
             check_quorum: false,
-            face,
+            face: api,
         };
         let mut world = World {
-            face,
+            api,
             tuning,
             nodes: Vec::new(),
-            hashes: Vec::new(),
+            node_hashes: Vec::new(),
             net: Vec::new(),
             checker: Checker::new(setup, layers),
             sent: 0,
@@ -124,9 +124,9 @@ impl World {
         };
         for id in 1..=scope.voters + scope.spares {
             let disk = initial_disk(id, &voters, start);
-            let host = Host::boot(id, face, &world.config(id), disk, &mut world.checker)?;
+            let host = Host::boot(id, api, &world.config(id), disk, &mut world.checker)?;
             world.nodes.push(Arc::new(Node { host: Some(host), ..Node::default() }));
-            world.hashes.push(0);
+            world.node_hashes.push(0);
         }
         Ok(world)
     }
@@ -146,7 +146,7 @@ impl World {
         1..=self.nodes.len() as u64
     }
 
-    fn node(&mut self, id: u64) -> &mut Node {
+    fn node_mut(&mut self, id: u64) -> &mut Node {
         Arc::make_mut(&mut self.nodes[id as usize - 1])
     }
 
@@ -161,18 +161,18 @@ impl World {
     }
 
     /// Returns whether the role of peer `id` is leader.
-    pub fn leads(&self, id: u64) -> bool {
+    pub fn is_leader(&self, id: u64) -> bool {
         self.status(id).role == Role::Leader
     }
 
     /// Returns whether the state machine of peer `id` is lagging.
-    pub fn lags(&self, id: u64) -> bool {
-        self.nodes[id as usize - 1].lags
+    pub fn is_apply_stalled(&self, id: u64) -> bool {
+        self.nodes[id as usize - 1].is_apply_stalled
     }
 
     /// Returns whether peer `id` has a `Ready` that is written but not synced.
-    pub fn is_held(&self, id: u64) -> bool {
-        self.nodes[id as usize - 1].out.is_some()
+    pub fn has_unsynced_ready(&self, id: u64) -> bool {
+        self.nodes[id as usize - 1].unsynced_ready.is_some()
     }
 
     /// Returns the term of the entry at `index` in the log of peer `id`.
@@ -181,7 +181,7 @@ impl World {
     }
 
     /// Returns whether `act` is possible now, for example whether its message is in flight.
-    pub fn can(&self, act: Act) -> bool {
+    pub fn is_enabled(&self, act: Act) -> bool {
         match act {
             Act::Deliver { key, .. } | Act::Lose { key } => self.net.iter().any(|flight| flight.key == key),
             _ => true,
@@ -190,7 +190,7 @@ impl World {
 
     /// Returns the id of the peer at which the event `act` happens. For a message delivery, this is the
     /// receiver. Returns 0 if the event involves no peer, as when the network drops a message.
-    pub fn place(&self, act: Act) -> u64 {
+    pub fn peer_of(&self, act: Act) -> u64 {
         match act {
             Act::Deliver { key, .. } => {
                 self.net.iter().find(|flight| flight.key == key).map_or(0, |flight| flight.message.to)
@@ -208,39 +208,39 @@ impl World {
     ///
     /// # Errors
     /// The rule that the step violates.
-    pub fn take(&mut self, step: Step) -> Result<(), Violation> {
-        let id = self.place(step.act);
+    pub fn execute(&mut self, step: Step) -> Result<(), Violation> {
+        let id = self.peer_of(step.act);
         match step.act {
             Act::Deliver { key, again } => {
-                let Some(message) = self.pick(key, again) else { return Ok(()) };
+                let Some(message) = self.take_message(key, again) else { return Ok(()) };
                 self.call(id, Input::Step(&message))?;
             }
             Act::Lose { key } => {
-                self.pick(key, false);
+                self.take_message(key, false);
                 return Ok(());
             }
             Act::Campaign(_) => self.call(id, Input::Campaign)?,
             Act::Beat(_) => {
-                if self.leads(id) {
+                if self.is_leader(id) {
                     self.call(id, Input::Tick)?;
                 }
             }
             Act::Wait(_) => {
                 for _ in 0..=2 * ELECTION_TICKS + 3 {
-                    if self.leads(id) {
+                    if self.is_leader(id) {
                         self.call(id, Input::Tick)?;
                     }
                 }
             }
             Act::Propose(_) => {
-                let node = self.node(id);
-                node.proposed += 1;
-                let data = Bytes::copy_from_slice(&(id << 32 | node.proposed).to_be_bytes());
+                let node = self.node_mut(id);
+                node.proposal_count += 1;
+                let data = Bytes::copy_from_slice(&(id << 32 | node.proposal_count).to_be_bytes());
                 self.call(id, Input::Propose(&data))?;
             }
-            Act::Hold(_) => self.node(id).slow = true,
-            Act::Release(_) => return self.release(id),
-            Act::Lag(_) => self.lag(id)?,
+            Act::Hold(_) => self.node_mut(id).is_disk_stalled = true,
+            Act::Release(_) => return self.resume_disk(id),
+            Act::Lag(_) => self.toggle_apply_stall(id)?,
             Act::Crash { keep, .. } => return self.crash(id, keep),
             Act::Compact(_) => {
                 let World { nodes, checker, .. } = self;
@@ -261,7 +261,7 @@ impl World {
                 self.call(id, Input::ReportSnapshot(peer, status))?;
             }
         }
-        self.settle(id, step.fuse)
+        self.handle_readys(id, step.fuse)
     }
 
     fn call(&mut self, id: u64, input: Input<'_>) -> Result<(), Violation> {
@@ -277,7 +277,7 @@ impl World {
 
     /// Removes the in-flight message whose hash is `key` from the network, and returns it. If `again` is set,
     /// a duplicate stays in the network.
-    fn pick(&mut self, key: u64, again: bool) -> Option<Arc<Message>> {
+    fn take_message(&mut self, key: u64, again: bool) -> Option<Arc<Message>> {
         let at = self.net.iter().position(|flight| flight.key == key)?;
         if again {
             return Some(self.net[at].message.clone());
@@ -291,11 +291,11 @@ impl World {
 
     /// Handles the `Ready`s of peer `id` until it has none left or its disk stalls. `fuse`, if given, is the
     /// point at which the peer crashes while it handles a `Ready`.
-    fn settle(&mut self, id: u64, fuse: Option<Fuse>) -> Result<(), Violation> {
+    fn handle_readys(&mut self, id: u64, fuse: Option<Fuse>) -> Result<(), Violation> {
         for _ in 0..ROUNDS_MAX {
             let World { nodes, checker, .. } = self;
             let node = Arc::make_mut(&mut nodes[id as usize - 1]);
-            if node.out.is_some() {
+            if node.unsynced_ready.is_some() {
                 return Ok(());
             }
             let host = node.host.as_mut().expect("crashed peers restart immediately");
@@ -307,11 +307,11 @@ impl World {
             if let Some(Fuse::BeforeSync(keep)) = fuse {
                 return self.crash(id, keep);
             }
-            if node.slow {
-                node.out = Some(Box::new(ready));
+            if node.is_disk_stalled {
+                node.unsynced_ready = Some(Box::new(ready));
                 return Ok(());
             }
-            if self.finish(id, ready, fuse)? {
+            if self.finish_ready(id, ready, fuse)? {
                 return Ok(());
             }
         }
@@ -322,7 +322,7 @@ impl World {
     /// Finishes a `Ready` whose writes peer `id` has issued: syncs the disk, sends the messages, applies the
     /// committed entries and calls `advance`. `fuse`, if given, is a point at which the peer crashes instead.
     /// Returns whether it crashed.
-    fn finish(&mut self, id: u64, mut ready: Ready, fuse: Option<Fuse>) -> Result<bool, Violation> {
+    fn finish_ready(&mut self, id: u64, mut ready: Ready, fuse: Option<Fuse>) -> Result<bool, Violation> {
         let World { nodes, checker, .. } = self;
         let node = Arc::make_mut(&mut nodes[id as usize - 1]);
         let host = node.host.as_mut().expect("crashed peers restart immediately");
@@ -335,26 +335,26 @@ impl World {
         let messages = std::mem::take(&mut ready.messages);
         host.send(&messages, checker)?;
         if fuse == Some(Fuse::BeforeApply) {
-            self.put(messages);
+            self.send_messages(messages);
             return self.crash(id, 0).map(|()| true);
         }
         let mut committed = std::mem::take(&mut ready.committed_entries);
         host.advance(ready, checker)?;
-        node.backlog.append(&mut committed);
-        if !node.lags {
-            host.apply(&std::mem::take(&mut node.backlog), checker)?;
+        node.unapplied_entries.append(&mut committed);
+        if !node.is_apply_stalled {
+            host.apply(&std::mem::take(&mut node.unapplied_entries), checker)?;
         }
-        self.put(messages);
+        self.send_messages(messages);
         Ok(false)
     }
 
-    fn put(&mut self, messages: Vec<Message>) {
+    fn send_messages(&mut self, messages: Vec<Message>) {
         for message in messages {
             if !self.ids().contains(&message.to) {
                 continue;
             }
             self.sent += 1;
-            let key = key_of(&message);
+            let key = message_key(&message);
             match self.net.iter_mut().find(|flight| flight.key == key) {
                 Some(flight) => flight.copies = (flight.copies + 1).min(2),
                 None => self.net.push(Flight { key, message: Arc::new(message), copies: 1 }),
@@ -365,39 +365,39 @@ impl World {
         }
     }
 
-    fn release(&mut self, id: u64) -> Result<(), Violation> {
-        let node = self.node(id);
-        node.slow = false;
-        if let Some(ready) = node.out.take() {
-            self.finish(id, *ready, None)?;
+    fn resume_disk(&mut self, id: u64) -> Result<(), Violation> {
+        let node = self.node_mut(id);
+        node.is_disk_stalled = false;
+        if let Some(ready) = node.unsynced_ready.take() {
+            self.finish_ready(id, *ready, None)?;
         }
-        self.settle(id, None)
+        self.handle_readys(id, None)
     }
 
-    fn lag(&mut self, id: u64) -> Result<(), Violation> {
+    fn toggle_apply_stall(&mut self, id: u64) -> Result<(), Violation> {
         let World { nodes, checker, .. } = self;
         let node = Arc::make_mut(&mut nodes[id as usize - 1]);
-        node.lags = !node.lags;
-        if !node.lags {
+        node.is_apply_stalled = !node.is_apply_stalled;
+        if !node.is_apply_stalled {
             let host = node.host.as_mut().expect("crashed peers restart immediately");
-            host.apply(&std::mem::take(&mut node.backlog), checker)?;
+            host.apply(&std::mem::take(&mut node.unapplied_entries), checker)?;
         }
         Ok(())
     }
 
     fn crash(&mut self, id: u64, keep: u8) -> Result<(), Violation> {
         let config = self.config(id);
-        let face = self.face;
+        let api = self.api;
         let World { nodes, checker, .. } = self;
         let node = Arc::make_mut(&mut nodes[id as usize - 1]);
-        node.out = None;
-        node.slow = false;
-        node.lags = false;
-        node.backlog.clear();
+        node.unsynced_ready = None;
+        node.is_disk_stalled = false;
+        node.is_apply_stalled = false;
+        node.unapplied_entries.clear();
         let host = node.host.take().expect("crashed peers restart immediately");
         let disk = host.crash(usize::from(keep));
-        node.host = Some(Host::boot(id, face, &config, disk, checker)?);
-        self.settle(id, None)
+        node.host = Some(Host::boot(id, api, &config, disk, checker)?);
+        self.handle_readys(id, None)
     }
 
     /// Returns a digest of all state that affects later steps, so that a search can skip states that it has
@@ -406,13 +406,13 @@ impl World {
     pub fn digest(&mut self, touched: u64) -> u64 {
         if touched != NONE {
             let node = &self.nodes[touched as usize - 1];
-            let mut fold = Fold::default();
+            let mut fold = DigestHasher::default();
             node.host.hash(&mut fold);
-            (node.slow, node.lags, node.out.is_some()).hash(&mut fold);
-            self.hashes[touched as usize - 1] = fold.finish();
+            (node.is_disk_stalled, node.is_apply_stalled, node.unsynced_ready.is_some()).hash(&mut fold);
+            self.node_hashes[touched as usize - 1] = fold.finish();
         }
-        let mut fold = Fold::default();
-        self.hashes.hash(&mut fold);
+        let mut fold = DigestHasher::default();
+        self.node_hashes.hash(&mut fold);
         self.checker.hash(&mut fold);
         self.used.hash(&mut fold);
         // The order of messages does not matter.
@@ -425,7 +425,7 @@ impl World {
     }
 
     /// Returns whether a message of type `kind` is in flight from `from` to `to`.
-    pub fn travels(&self, kind: MessageType, from: u64, to: u64) -> bool {
+    pub fn is_in_flight(&self, kind: MessageType, from: u64, to: u64) -> bool {
         let same = |flight: &Flight| {
             let message = &flight.message;
             (message.msg_type(), message.from, message.to) == (kind, from, to)

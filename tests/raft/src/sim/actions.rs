@@ -8,11 +8,11 @@ use raft::SnapshotStatus;
 use verdict::{Fault, Operation, Step};
 
 use super::World;
-use super::event::{End, Event};
-use super::net::Flying;
-use super::node::{self, Fuse};
+use super::event::{Event, FaultEnd};
+use super::net::InFlight;
+use super::node::{self, ScheduledCrash};
 use super::stop::Stop;
-use super::story::What;
+use super::story::LoggedEvent;
 use crate::core::{CoreApi, Input};
 use crate::host::Host;
 
@@ -27,130 +27,137 @@ const DESTROY_US: u64 = 1_000_000;
 impl World<'_> {
     /// Ticks peer `i` if it is running, and schedules its next tick in any case.
     pub fn on_tick(&mut self, i: usize) -> Result<(), Stop> {
-        if self.nodes[i].gone {
+        if self.nodes[i].is_destroyed {
             return Ok(());
         }
         self.queue.push(self.now + self.nodes[i].tick_us, Event::Tick { node: i });
-        if !self.nodes[i].is_up() || self.nodes[i].paused > 0 {
+        if !self.nodes[i].is_up() || self.nodes[i].pause_count > 0 {
             return Ok(());
         }
         self.nodes[i].draws.ticks += 1;
         if self.plan.knobs.compact_entries > 0 {
             let (id, counter) = (self.nodes[i].id, self.nodes[i].draws.ticks / 4);
-            let busy = self.slow_machines && self.noise.below(Stream::Busy, id, counter, 4) == 0;
-            self.set_busy(i, busy);
+            let busy = self.has_slow_disks_and_applies && self.noise.below(Stream::Busy, id, counter, 4) == 0;
+            self.set_snapshot_unavailable(i, busy);
         }
         self.tick(i)
     }
 
     /// Ticks the running peer `i` once.
     pub fn tick(&mut self, i: usize) -> Result<(), Stop> {
-        self.took(Step::Tick { node: self.nodes[i].id, times: 1 });
-        self.feed(i, Input::Tick, What::Tick)
+        self.record_step(Step::Tick { node: self.nodes[i].id, times: 1 });
+        self.handle_input(i, Input::Tick, LoggedEvent::Tick)
     }
 
     /// Passes `input` to the running peer `i`, records it as the event `what`, and handles the peer's
     /// `Ready`s.
-    fn feed(&mut self, i: usize, input: Input<'_>, what: What<'_>) -> Result<(), Stop> {
-        self.at(i, |world| {
-            let before = world.before(i);
-            let _ = world.input(i, input)?;
-            world.told_input(i, what, before);
-            world.drive(i)
+    fn handle_input(&mut self, i: usize, input: Input<'_>, what: LoggedEvent<'_>) -> Result<(), Stop> {
+        self.run_at_peer(i, |world| {
+            let before = world.status_if_recording(i);
+            let _ = world.call_core(i, input)?;
+            world.log_input(i, what, before);
+            world.handle_readys(i)
         })
     }
 
     /// Sets whether the storage of peer `i` reports its snapshot as temporarily unavailable.
-    pub fn set_busy(&mut self, i: usize, busy: bool) {
+    pub fn set_snapshot_unavailable(&mut self, i: usize, busy: bool) {
         let node = &mut self.nodes[i];
         let Some(host) = &mut node.host else { return };
         if host.disk().snapshot_busy != busy {
             host.disk_mut().snapshot_busy = busy;
             let node = node.id;
-            self.took(Step::Busy { node, busy });
+            self.record_step(Step::Busy { node, busy });
         }
     }
 
     /// Delivers an in-flight message, or drops it if its receiver is down or the link is cut. `slot` is the
     /// message's position in the simulated network's storage.
     pub fn on_deliver(&mut self, slot: usize) -> Result<(), Stop> {
-        let flying = self.net.take(slot);
-        let to = flying.message.to;
+        let in_flight = self.net.take(slot);
+        let to = in_flight.message.to;
         let i = to as usize - 1;
         let up = self.nodes.get(i).is_some_and(|node| node.is_up());
-        if !up || self.net.links.is_cut(flying.from, to) {
-            self.told(i, What::Lose { number: flying.number, to });
-            self.lost(&flying);
+        if !up || self.net.links.is_cut(in_flight.from, to) {
+            self.log_event(i, LoggedEvent::Lose { number: in_flight.number, to });
+            self.report_lost_message(&in_flight);
             return Ok(());
         }
-        if flying.message.msg_type() == MessageType::MsgSnapshot {
-            self.report(&flying, Report::SnapshotArrived);
+        if in_flight.message.msg_type() == MessageType::MsgSnapshot {
+            self.schedule_report(&in_flight, Report::SnapshotArrived);
         }
-        self.deliver(i, &flying)
+        self.deliver(i, &in_flight)
     }
 
     /// Delivers a message to the running peer `i`.
-    pub fn deliver(&mut self, i: usize, flying: &Flying) -> Result<(), Stop> {
-        let message = &flying.message;
-        self.took(super::schedule::deliver(flying.from, message));
-        self.doing.number = flying.number;
-        self.feed(i, Input::Step(message), What::Receive { number: flying.number, message })
+    pub fn deliver(&mut self, i: usize, in_flight: &InFlight) -> Result<(), Stop> {
+        let message = &in_flight.message;
+        self.record_step(super::schedule::deliver(in_flight.from, message));
+        self.current_call.message_number = in_flight.number;
+        self.handle_input(i, Input::Step(message), LoggedEvent::Receive { number: in_flight.number, message })
     }
 
-    /// Completes a delayed fsync at peer `i`, and resumes the `Ready` that waited for it. `life` is the
-    /// number of times that the peer had started when the fsync began. If it has restarted since, nothing
+    /// Completes a delayed fsync at peer `i`, and resumes the `Ready` that waited for it. `incarnation` is
+    /// the number of times that the peer had started when the fsync began. If it has restarted since, nothing
     /// happens.
-    pub fn on_disk_done(&mut self, i: usize, life: u64) -> Result<(), Stop> {
-        if self.nodes[i].life != life {
+    pub fn on_disk_done(&mut self, i: usize, incarnation: u64) -> Result<(), Stop> {
+        if self.nodes[i].incarnation != incarnation {
             return Ok(());
         }
-        let Some(ready) = self.nodes[i].ready.take() else { return Ok(()) };
-        self.took(Step::Synced { node: self.nodes[i].id });
-        self.at(i, |world| {
-            world.finish(i, *ready)?;
-            world.fold_event(i, 4, 0);
-            world.drive(i)
+        let Some(ready) = self.nodes[i].unsynced_ready.take() else { return Ok(()) };
+        self.record_step(Step::Synced { node: self.nodes[i].id });
+        self.run_at_peer(i, |world| {
+            world.finish_ready(i, *ready)?;
+            world.hash_event(i, 4, 0);
+            world.handle_readys(i)
         })
     }
 
-    /// Applies the committed entries that peer `i` has held back to simulate a slow state machine. `life` is
-    /// the peer's start count when the delay began. If the peer has restarted since, nothing happens.
-    pub fn on_apply_done(&mut self, i: usize, life: u64) -> Result<(), Stop> {
-        if self.nodes[i].life != life || !self.nodes[i].apply_busy {
+    /// Applies the committed entries that peer `i` has held back to simulate a slow state machine.
+    /// `incarnation` is the peer's start count when the delay began. If the peer has restarted since, nothing
+    /// happens.
+    pub fn on_apply_done(&mut self, i: usize, incarnation: u64) -> Result<(), Stop> {
+        if self.nodes[i].incarnation != incarnation || !self.nodes[i].apply_busy {
             return Ok(());
         }
-        self.took(Step::Applied { node: self.nodes[i].id });
-        self.at(i, |world| {
-            world.apply_waiting(i)?;
-            world.drive(i)
+        self.record_step(Step::Applied { node: self.nodes[i].id });
+        self.run_at_peer(i, |world| {
+            world.apply_queued(i)?;
+            world.handle_readys(i)
         })
     }
 
     /// Tells peer `i` what happened to a message that it sent to peer `to`: the receiver was unreachable, or
     /// a snapshot arrived or was lost.
     ///
-    /// `life` is the number of times that peer `i` had started when it sent the message. The report is
+    /// `incarnation` is the number of times that peer `i` had started when it sent the message. The report is
     /// dropped if the peer has crashed or restarted since.
-    pub fn on_report(&mut self, i: usize, life: u64, to: u64, what: Report) -> Result<(), Stop> {
-        if self.nodes[i].life != life || !self.nodes[i].is_up() {
+    pub fn on_transport_report(
+        &mut self,
+        i: usize,
+        incarnation: u64,
+        to: u64,
+        what: Report,
+    ) -> Result<(), Stop> {
+        if self.nodes[i].incarnation != incarnation || !self.nodes[i].is_up() {
             return Ok(());
         }
-        self.took(Step::Report { node: self.nodes[i].id, to, what: what as u8 });
+        self.record_step(Step::Report { node: self.nodes[i].id, to, what: what as u8 });
         let input = match what {
             Report::Unreachable => Input::ReportUnreachable(to),
             Report::SnapshotArrived => Input::ReportSnapshot(to, SnapshotStatus::Finish),
             Report::SnapshotLost => Input::ReportSnapshot(to, SnapshotStatus::Failure),
         };
-        self.feed(i, input, What::Report { to, what })
+        self.handle_input(i, input, LoggedEvent::Report { to, what })
     }
 
     /// Starts the fault at position `index` in the run's list of faults.
     pub fn on_fault(&mut self, index: usize) -> Result<(), Stop> {
-        if self.acts.healed() {
+        if self.phases.is_healed() {
             return Ok(());
         }
         let fault = self.plan.faults[index].what;
-        self.told(usize::MAX, What::Fault(&fault));
+        self.log_event(usize::MAX, LoggedEvent::Fault(&fault));
         let count = self.nodes.len();
         let at = |node: u64| (node as usize).checked_sub(1).filter(|i| *i < count);
         match fault {
@@ -161,27 +168,28 @@ impl World<'_> {
             },
             Fault::CrashAtSeam { node, calls, down_ms } => {
                 if let Some(i) = at(node).filter(|i| self.nodes[*i].is_up()) {
-                    self.nodes[i].fuse = Some(Fuse { calls, down_ms, keep: None });
+                    self.nodes[i].scheduled_crash =
+                        Some(ScheduledCrash { io_calls_left: calls, down_ms, surviving_writes: None });
                 }
                 Ok(())
             }
             Fault::CrashLeader { down_ms } => self.leader().map_or(Ok(()), |i| self.crash(i, down_ms)),
             Fault::Pause { node, for_ms } => {
                 if let Some(i) = at(node) {
-                    self.nodes[i].paused += 1;
-                    self.end_of(for_ms, End::Pause { node: i });
+                    self.nodes[i].pause_count += 1;
+                    self.schedule_fault_end(for_ms, FaultEnd::Pause { node: i });
                 }
                 Ok(())
             }
             Fault::Campaign { node } => match at(node) {
-                Some(i) if self.nodes[i].is_up() && self.nodes[i].paused == 0 => self.campaign(i),
+                Some(i) if self.nodes[i].is_up() && self.nodes[i].pause_count == 0 => self.campaign(i),
                 _ => Ok(()),
             },
             Fault::Partition { for_ms, .. }
             | Fault::CutOneWay { for_ms, .. }
             | Fault::IsolateLeader { for_ms } => {
-                self.net.links.cut(index, self.links_of(&fault));
-                self.end_of(for_ms, End::Cut { index });
+                self.net.links.cut(index, self.links_cut_by(&fault));
+                self.schedule_fault_end(for_ms, FaultEnd::Cut { index });
                 Ok(())
             }
         }
@@ -189,12 +197,12 @@ impl World<'_> {
 
     /// Tells the running peer `i` to campaign.
     pub fn campaign(&mut self, i: usize) -> Result<(), Stop> {
-        self.took(Step::Campaign { node: self.nodes[i].id });
-        self.feed(i, Input::Campaign, What::Campaign)
+        self.record_step(Step::Campaign { node: self.nodes[i].id });
+        self.handle_input(i, Input::Campaign, LoggedEvent::Campaign)
     }
 
     /// Returns the links that `fault` cuts, as (sender, receiver).
-    fn links_of(&self, fault: &Fault) -> Vec<(u64, u64)> {
+    fn links_cut_by(&self, fault: &Fault) -> Vec<(u64, u64)> {
         let all = 1..MOST_PEERS as u64;
         match *fault {
             Fault::CutOneWay { from, to, .. } => vec![(from, to)],
@@ -207,22 +215,24 @@ impl World<'_> {
     }
 
     /// Ends the fault `what`: restarts a crashed peer, resumes a paused one, or restores cut links.
-    pub fn on_end(&mut self, what: End) -> Result<(), Stop> {
+    pub fn on_fault_end(&mut self, what: FaultEnd) -> Result<(), Stop> {
         match what {
-            End::Crash { node, life } if self.nodes[node].life == life => self.start(node),
-            End::Crash { .. } => Ok(()),
-            End::Pause { node } => {
-                let paused = self.nodes[node].paused;
-                self.nodes[node].paused = paused.saturating_sub(1);
+            FaultEnd::Crash { node, incarnation } if self.nodes[node].incarnation == incarnation => {
+                self.start(node)
+            }
+            FaultEnd::Crash { .. } => Ok(()),
+            FaultEnd::Pause { node } => {
+                let paused = self.nodes[node].pause_count;
+                self.nodes[node].pause_count = paused.saturating_sub(1);
                 if paused != 1 {
                     return Ok(());
                 }
-                self.told(node, What::Resume);
-                self.catch_up(node)
+                self.log_event(node, LoggedEvent::Resume);
+                self.handle_backlog(node)
             }
-            End::Cut { index } => {
+            FaultEnd::Cut { index } => {
                 if self.net.links.mend(index) {
-                    self.told(usize::MAX, What::Mended(&self.plan.faults[index].what));
+                    self.log_event(usize::MAX, LoggedEvent::Mended(&self.plan.faults[index].what));
                 }
                 Ok(())
             }
@@ -232,34 +242,34 @@ impl World<'_> {
     /// Runs the client operation at position `index` in the run's list of operations. `attempt` is 0 for the
     /// first try.
     pub fn on_operation(&mut self, index: usize, attempt: u32) -> Result<(), Stop> {
-        if self.acts.healed() {
+        if self.phases.is_healed() {
             return Ok(());
         }
         let operation = self.plan.operations[index].what;
-        let Some(i) = self.whom_to_ask(&operation, index, attempt) else {
-            return self.ask_later(index, attempt);
+        let Some(i) = self.choose_target_peer(&operation, index, attempt) else {
+            return self.retry_operation_later(index, attempt);
         };
         match operation {
             Operation::Propose { count } => {
                 if self.propose(i, count)? == 0 {
-                    return self.ask_later(index, attempt);
+                    return self.retry_operation_later(index, attempt);
                 }
                 Ok(())
             }
             Operation::ProposeTo { .. } => self.propose(i, 1).map(|_| ()),
-            Operation::Transfer { to } => self.transfer(i, to),
+            Operation::Transfer { to } => self.transfer_leader(i, to),
             // A plan numbers new peers as if every addition succeeded, so use the next free id instead.
             Operation::AddNode { node } => {
                 let node = node.min(self.nodes.len() as u64 + 1);
-                self.change(i, node, self.joins_as(i, node))
+                self.propose_conf_change(i, node, self.choose_add_type(i, node))
             }
-            Operation::RemoveNode { node } => self.change(i, node, ConfChangeType::RemoveNode),
+            Operation::RemoveNode { node } => self.propose_conf_change(i, node, ConfChangeType::RemoveNode),
             Operation::ReadIndex if self.test.face == CoreApi::Raw => self.read_index(i, index as u64),
             Operation::ReadIndex | Operation::Client(_) | Operation::Region(_) | Operation::Txn(_) => Ok(()),
         }
     }
 
-    fn ask_later(&mut self, index: usize, attempt: u32) -> Result<(), Stop> {
+    fn retry_operation_later(&mut self, index: usize, attempt: u32) -> Result<(), Stop> {
         if attempt < RETRIES {
             let wait = 1 + self.noise.below(Stream::Client, index as u64, 2 * u64::from(attempt), RETRY_US);
             self.queue.push(self.now + wait, Event::Operation { index, attempt: attempt + 1 });
@@ -270,13 +280,13 @@ impl World<'_> {
     /// Chooses the peer to which a client sends `operation`: usually the newest leader, but sometimes a
     /// deposed one that still acts as leader. The operation's position in the run, `index`, and its retry
     /// count, `attempt`, seed the random choice.
-    fn whom_to_ask(&self, operation: &Operation, index: usize, attempt: u32) -> Option<usize> {
-        let open = |i: &usize| self.nodes[*i].is_up() && self.nodes[*i].paused == 0;
+    fn choose_target_peer(&self, operation: &Operation, index: usize, attempt: u32) -> Option<usize> {
+        let open = |i: &usize| self.nodes[*i].is_up() && self.nodes[*i].pause_count == 0;
         if let Operation::ProposeTo { node } = operation {
             return (*node as usize).checked_sub(1).filter(|i| *i < self.nodes.len()).filter(open);
         }
         let leaders: Vec<usize> =
-            (0..self.nodes.len()).filter(|i| open(i) && self.nodes[*i].leads()).collect();
+            (0..self.nodes.len()).filter(|i| open(i) && self.nodes[*i].is_leader()).collect();
         // Lease reads are most likely to go wrong on a deposed leader.
         let trusting = self.plan.knobs.lease_reads && matches!(operation, Operation::ReadIndex);
         let one_in = if trusting { 1 } else { 4 };
@@ -296,43 +306,43 @@ impl World<'_> {
     /// Proposes `count` commands to peer `i` in a row, and only then handles its `Ready`s. Returns the number
     /// of commands that the peer accepted.
     pub fn propose(&mut self, i: usize, count: u64) -> Result<u64, Stop> {
-        self.took(Step::Propose { node: self.nodes[i].id, count });
+        self.record_step(Step::Propose { node: self.nodes[i].id, count });
         let mut taken = 0;
-        self.at(i, |world| {
+        self.run_at_peer(i, |world| {
             for _ in 0..count {
-                let number = world.clients.next();
-                let before = world.before(i);
-                let accepted = world.input(i, Input::Propose(&node::command(number)))?.is_ok();
+                let number = world.clients.new_command();
+                let before = world.status_if_recording(i);
+                let accepted = world.call_core(i, Input::Propose(&node::encode_command(number)))?.is_ok();
                 if accepted {
                     let status = world.nodes[i].status().expect("the peer is running");
-                    world.clients.accepted(number, status.id, status.last);
+                    world.clients.record_accepted(number, status.id, status.last);
                     taken += 1;
                 }
-                world.told_input(i, What::Propose { number, accepted }, before);
+                world.log_input(i, LoggedEvent::Propose { number, accepted }, before);
             }
-            world.drive(i)
+            world.handle_readys(i)
         })?;
         Ok(taken)
     }
 
     /// Asks peer `i` to transfer leadership to peer `to`.
-    pub fn transfer(&mut self, i: usize, to: u64) -> Result<(), Stop> {
-        self.took(Step::Transfer { node: self.nodes[i].id, to });
-        self.feed(i, Input::TransferLeader(to), What::Transfer { to })
+    pub fn transfer_leader(&mut self, i: usize, to: u64) -> Result<(), Stop> {
+        self.record_step(Step::Transfer { node: self.nodes[i].id, to });
+        self.handle_input(i, Input::TransferLeader(to), LoggedEvent::Transfer { to })
     }
 
     /// Asks peer `i` to confirm the read that `number` identifies.
     pub fn read_index(&mut self, i: usize, number: u64) -> Result<(), Stop> {
         let context = Bytes::copy_from_slice(&number.to_be_bytes());
-        self.at(i, |world| {
-            let _ = world.input(i, Input::ReadIndex(&context))?;
-            world.drive(i)
+        self.run_at_peer(i, |world| {
+            let _ = world.call_core(i, Input::ReadIndex(&context))?;
+            world.handle_readys(i)
         })
     }
 
     /// Chooses whether a membership change adds `peer` as a learner or as a voter. A new peer becomes a
     /// learner with probability one half. A peer that is already a learner is promoted to voter.
-    fn joins_as(&self, i: usize, peer: u64) -> ConfChangeType {
+    fn choose_add_type(&self, i: usize, peer: u64) -> ConfChangeType {
         let learns =
             self.nodes[i].host.as_ref().is_some_and(|host| host.conf_state().learners.contains(&peer));
         if !learns && self.noise.below(Stream::Client, peer + (1 << 33), 0, 2) == 0 {
@@ -345,7 +355,7 @@ impl World<'_> {
     /// Asks peer `i` to propose a membership change of type `kind` for `peer`. A request to remove one of
     /// only two voters is ignored: if the leader were removed, the other voter might never learn that it is
     /// now alone.
-    pub fn change(&mut self, i: usize, peer: u64, kind: ConfChangeType) -> Result<(), Stop> {
+    pub fn propose_conf_change(&mut self, i: usize, peer: u64, kind: ConfChangeType) -> Result<(), Stop> {
         let (add, learner) = (kind != ConfChangeType::RemoveNode, kind == ConfChangeType::AddLearnerNode);
         let Some(ConfState { voters, learners }) = self.nodes[i].host.as_ref().map(Host::conf_state) else {
             return Ok(());
@@ -363,35 +373,37 @@ impl World<'_> {
             self.add_node(peer);
             self.start(peer as usize - 1)?;
         }
-        self.took(Step::Change { node: self.nodes[i].id, peer, add, learner });
+        self.record_step(Step::Change { node: self.nodes[i].id, peer, add, learner });
         let change = ConfChange { change_type: kind as i32, node_id: peer, context: Bytes::new() };
-        self.at(i, |world| {
-            world.clients.changes += 1;
-            let before = world.before(i);
-            let accepted = world.input(i, Input::ProposeConfChange(&change))?.is_ok();
-            world.told_input(i, What::Change { peer, add, accepted }, before);
-            world.drive(i)
+        self.run_at_peer(i, |world| {
+            world.clients.conf_change_count += 1;
+            let before = world.status_if_recording(i);
+            let accepted = world.call_core(i, Input::ProposeConfChange(&change))?.is_ok();
+            world.log_input(i, LoggedEvent::Change { peer, add, accepted }, before);
+            world.handle_readys(i)
         })
     }
 
     fn is_alive(&self, peer: u64) -> bool {
-        self.nodes.get(peer as usize - 1).is_some_and(|node| !node.gone && !node.leaving)
+        self.nodes.get(peer as usize - 1).is_some_and(|node| !node.is_destroyed && !node.is_destroy_scheduled)
     }
 
     /// Handles a membership change that peer `i` has applied, by scheduling the destruction of each removed
     /// peer. The delay is random, and at most `DESTROY_US` microseconds. If the removed peer is `i` itself,
     /// it already knows of its removal, so the limit is only a quarter of that.
-    pub fn on_membership(&mut self, i: usize) {
+    pub fn on_conf_change_applied(&mut self, i: usize) {
         let conf_state = self.nodes[i].host.as_ref().map_or(ConfState::default(), Host::conf_state);
         let members = [conf_state.voters, conf_state.learners].concat();
-        self.acts.note_members(self.nodes[i].status().map_or(0, |status| status.applied), &members);
+        self.phases.record_members(self.nodes[i].status().map_or(0, |status| status.applied), &members);
         for other in 0..self.nodes.len() {
             let id = self.nodes[other].id;
-            let left = self.acts.was_member(id) && !members.contains(&id) && self.acts.is_newest(&members);
-            if !left || (self.nodes[other].leaving && other != i) {
+            let left = self.phases.was_member(id)
+                && !members.contains(&id)
+                && self.phases.is_newest_membership(&members);
+            if !left || (self.nodes[other].is_destroy_scheduled && other != i) {
                 continue;
             }
-            self.nodes[other].leaving = true;
+            self.nodes[other].is_destroy_scheduled = true;
             let most = if other == i { DESTROY_US / 4 } else { DESTROY_US };
             let wait = 1 + self.noise.below(Stream::Fuse, id, other as u64, most);
             self.queue.push(self.now + wait, Event::Destroy { node: other });
@@ -400,11 +412,11 @@ impl World<'_> {
 
     /// Destroys the removed peer `i` and its disk.
     pub fn on_destroy(&mut self, i: usize) -> Result<(), Stop> {
-        if !self.nodes[i].gone {
-            self.took(Step::Destroy { node: self.nodes[i].id });
-            self.crash_keeping(i, 0);
-            self.nodes[i].gone = true;
-            self.told(i, What::Destroyed);
+        if !self.nodes[i].is_destroyed {
+            self.record_step(Step::Destroy { node: self.nodes[i].id });
+            self.crash_keeping_writes(i, 0);
+            self.nodes[i].is_destroyed = true;
+            self.log_event(i, LoggedEvent::Destroyed);
         }
         Ok(())
     }

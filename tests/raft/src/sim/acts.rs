@@ -9,12 +9,12 @@ use raft::Status;
 use verdict::Knobs;
 
 use super::World;
-use super::calm::Calm;
+use super::calm::FaultFreeCheck;
 use super::event::Event;
 use super::laws;
-use super::node::Fuse;
+use super::node::ScheduledCrash;
 use super::stop::Stop;
-use super::story::What;
+use super::story::LoggedEvent;
 use crate::check::role_name;
 
 /// Number of election timeouts for which a leader that all peers follow must stay leader once the faults have
@@ -23,7 +23,7 @@ const WATCHED: u64 = 10;
 
 /// The phase that a simulation run is in, from fault injection to the final crash of the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum Phase {
     /// First phase: faults are injected.
     Chaos,
     /// Second phase: the faults have ended, and the group must converge.
@@ -44,30 +44,30 @@ enum Stage {
     /// 3. A leader transfer completes.
     ///
     /// The field says which of the three is running.
-    Calm(Calm),
+    Calm(FaultFreeCheck),
     /// The run's last phase, which tests failover: the simulation crashes the leader, restarts it, and waits
-    /// for the group to converge. `leader` is its position in the list of nodes. `life` is the number of
-    /// times that it had started before the crash, which tells whether it has restarted yet.
-    Fall { leader: usize, life: u64 },
+    /// for the group to converge. `leader` is its position in the list of nodes. `incarnation` is the number
+    /// of times that it had started before the crash, which tells whether it has restarted yet.
+    Fall { leader: usize, incarnation: u64 },
     /// The run has finished.
     Over,
 }
 
 /// The state that moves a simulation run through its phases: faults, convergence without faults, and a final
 /// crash of the leader.
-pub struct Acts {
-    stage: Stage,
+pub struct Phases {
+    current: Phase,
     /// Whether the simulation has already triggered the leader crash with which every run ends.
-    fell: bool,
+    has_crashed_leader: bool,
     /// Earliest virtual time, in microseconds, at which the simulation checks whether the group has
     /// converged. It is a grace period after the end of the faults.
-    settles_at: u64,
+    converges_at_us: u64,
     progress_timeout: ProgressTimeout<Progress>,
     /// The membership as of the highest index that any peer has applied.
     members: Vec<u64>,
-    members_at: u64,
+    members_index: u64,
     /// Every peer that was ever a member.
-    ever: Vec<u64>,
+    all_time_members: Vec<u64>,
     election_us: u64,
 }
 
@@ -109,20 +109,20 @@ impl progress_timeout::Progress for Progress {
     }
 }
 
-impl Acts {
+impl Phases {
     /// Creates the tracker of a simulation run's phases. It starts in the first phase, in which faults are
     /// injected.
-    pub fn new(knobs: &Knobs) -> Acts {
+    pub fn new(knobs: &Knobs) -> Phases {
         let members: Vec<u64> = (1..=knobs.nodes).collect();
         let election_us = u64::from(knobs.election_ticks) * TICK_US;
-        Acts {
-            stage: Stage::Chaos,
-            fell: false,
-            settles_at: 0,
+        Phases {
+            current: Phase::Chaos,
+            has_crashed_leader: false,
+            converges_at_us: 0,
             progress_timeout: ProgressTimeout::new(election_us, Progress::default()),
-            ever: members.clone(),
+            all_time_members: members.clone(),
             members,
-            members_at: 0,
+            members_index: 0,
             election_us,
         }
     }
@@ -130,36 +130,36 @@ impl Acts {
     /// Returns whether the simulation run is complete, which means that the faults and all checks that follow
     /// them have finished.
     pub fn is_over(&self) -> bool {
-        self.stage == Stage::Over
+        self.current == Phase::Over
     }
 
     /// Returns whether the fault phase has ended.
-    pub fn healed(&self) -> bool {
-        self.stage != Stage::Chaos
+    pub fn is_healed(&self) -> bool {
+        self.current != Phase::Chaos
     }
 
     /// Records the members, including learners, according to a peer that has applied up to `index`.
-    pub fn note_members(&mut self, index: u64, members: &[u64]) {
-        if index > self.members_at {
-            self.members_at = index;
+    pub fn record_members(&mut self, index: u64, members: &[u64]) {
+        if index > self.members_index {
+            self.members_index = index;
             self.members = members.to_vec();
-            self.ever.extend(members);
+            self.all_time_members.extend(members);
         }
     }
 
     /// Whether the peer was ever a member.
     pub fn was_member(&self, id: u64) -> bool {
-        self.ever.contains(&id)
+        self.all_time_members.contains(&id)
     }
 
     /// Returns whether `members` is the newest membership that any peer has applied.
-    pub fn is_newest(&self, members: &[u64]) -> bool {
+    pub fn is_newest_membership(&self, members: &[u64]) -> bool {
         self.members == members
     }
 
     /// Restarts, at the time `now`, the timer that fails a run whose group makes no progress. Checks that
     /// have their own deadline call this to keep it from expiring.
-    pub fn be_patient(&mut self, now: u64) {
+    pub fn restart_progress_timeout(&mut self, now: u64) {
         self.progress_timeout.since = now;
     }
 
@@ -177,27 +177,29 @@ impl Acts {
 impl World<'_> {
     /// Runs periodically to advance the simulation through its phases, such as injecting faults and waiting
     /// for the group to converge. Starts the next phase if the current one is complete.
-    pub fn on_watch(&mut self) -> Result<(), Stop> {
+    pub fn on_phase_check(&mut self) -> Result<(), Stop> {
         self.queue.push(self.now + WATCH_US, Event::Watch);
-        match self.acts.stage {
-            Stage::Chaos => {
+        match self.phases.current {
+            Phase::Chaos => {
                 self.heal()?;
-                self.acts.settles_at = self.now + GRACE_US;
-                self.enter(Stage::Settle);
+                self.phases.converges_at_us = self.now + GRACE_US;
+                self.enter_phase(Phase::Settle);
             }
-            Stage::Settle if self.now >= self.acts.settles_at && self.agrees() => self.settled(),
-            Stage::Watched { until, term, leader, sent } => {
-                self.watch_leader(until, term, leader)?;
+            Phase::Settle if self.now >= self.phases.converges_at_us && self.has_converged() => {
+                self.on_converged()
+            }
+            Phase::Watched { until, term, leader, sent } => {
+                self.check_stable_leader(until, term, leader)?;
                 if self.now >= until {
-                    self.check_quiet(self.net.count - sent, WATCHED * self.acts.election_us)?;
+                    self.check_idle_traffic(self.net.sent_count - sent, WATCHED * self.phases.election_us)?;
                 }
             }
-            Stage::Serve { command } => self.serve(command)?,
-            Stage::Calm(calm) => self.calm(calm)?,
-            Stage::Fall { leader, life } => self.fall(leader, life)?,
-            Stage::Settle | Stage::Over => {}
+            Phase::Serve { command } => self.drive_final_command(command)?,
+            Phase::Calm(calm) => self.drive_fault_free_check(calm)?,
+            Phase::Fall { leader, incarnation } => self.drive_failover(leader, incarnation)?,
+            Phase::Settle | Phase::Over => {}
         }
-        if self.acts.is_over() {
+        if self.phases.is_over() {
             self.checker.end_of_run()?;
             return if self.layers.liveness { self.check_end() } else { Ok(()) };
         }
@@ -206,16 +208,16 @@ impl World<'_> {
 
     /// Ends all faults: every peer runs at normal speed, and every message arrives.
     fn heal(&mut self) -> Result<(), Stop> {
-        self.told(usize::MAX, What::Heal);
+        self.log_event(usize::MAX, LoggedEvent::Heal);
         self.net.links.heal();
-        self.slow_machines = false;
+        self.has_slow_disks_and_applies = false;
         for i in 0..self.nodes.len() {
-            self.nodes[i].fuse = None;
+            self.nodes[i].scheduled_crash = None;
             self.nodes[i].tick_us = TICK_US;
-            self.set_busy(i, false);
-            if self.nodes[i].paused > 0 {
-                self.nodes[i].paused = 0;
-                self.catch_up(i)?;
+            self.set_snapshot_unavailable(i, false);
+            if self.nodes[i].pause_count > 0 {
+                self.nodes[i].pause_count = 0;
+                self.handle_backlog(i)?;
             }
             self.start(i)?;
         }
@@ -226,37 +228,37 @@ impl World<'_> {
     ///
     /// `calm` selects one of three checks: that reads are confirmed, that an idle group sends few messages,
     /// or that a leader transfer succeeds. `None` selects the run's final check, which crashes the leader.
-    pub fn ask(&mut self, calm: Option<Calm>) -> Result<(), Stop> {
+    pub fn begin_next_check(&mut self, calm: Option<FaultFreeCheck>) -> Result<(), Stop> {
         if let Some(calm) = calm {
-            self.enter(Stage::Calm(calm));
+            self.enter_phase(Phase::Calm(calm));
             return Ok(());
         }
         let Some(leader) = self.leader() else { return Ok(()) };
-        self.begin_fall(leader)
+        self.begin_failover(leader)
     }
 
-    fn enter(&mut self, stage: Stage) {
-        self.acts.stage = stage;
+    fn enter_phase(&mut self, stage: Phase) {
+        self.phases.current = stage;
         let progress = self.progress();
-        self.acts.progress_timeout.renew(self.now, progress);
+        self.phases.progress_timeout.renew(self.now, progress);
     }
 
     /// Starts the phase that follows once the group has converged after the faults. In tests with proposals,
     /// the group must then apply a new command. In election tests, it must keep its leader for a while.
-    fn settled(&mut self) {
+    fn on_converged(&mut self) {
         if !self.test.profile.proposals {
             let Some(status) = self.leader().and_then(|i| self.nodes[i].status()) else { return };
-            let until = self.now + WATCHED * self.acts.election_us;
-            let sent = self.net.count;
-            return self.enter(Stage::Watched { until, term: status.term, leader: status.id, sent });
+            let until = self.now + WATCHED * self.phases.election_us;
+            let sent = self.net.sent_count;
+            return self.enter_phase(Phase::Watched { until, term: status.term, leader: status.id, sent });
         }
-        self.enter(Stage::Serve { command: None });
+        self.enter_phase(Phase::Serve { command: None });
     }
 
     /// Checks that leadership is stable while the network is fault-free. Every running member must still be
     /// in `term` and follow peer `leader`. The check ends at the virtual time `until`.
-    fn watch_leader(&mut self, until: u64, term: u64, leader: u64) -> Result<(), Stop> {
-        for status in self.members() {
+    fn check_stable_leader(&mut self, until: u64, term: u64, leader: u64) -> Result<(), Stop> {
+        for status in self.member_statuses() {
             if self.layers.liveness && (status.term != term || status.leader_id != leader) {
                 let seen = format!(
                     "all peers followed n{leader} in term {term} and every message arrived, but now n{} is {} of term {}, following {}",
@@ -269,51 +271,52 @@ impl World<'_> {
             }
         }
         if self.now < until {
-            self.acts.progress_timeout.since = self.now;
+            self.phases.progress_timeout.since = self.now;
             return Ok(());
         }
-        if self.acts.fell {
-            self.acts.stage = Stage::Over;
+        if self.phases.has_crashed_leader {
+            self.phases.current = Phase::Over;
             return Ok(());
         }
-        self.begin_fall(leader as usize - 1)
+        self.begin_failover(leader as usize - 1)
     }
 
     /// Advances the phase in which every member must apply one new command. `command` is that command's
     /// number, or `None` if no leader has accepted it yet. Proposes again if the proposal was rejected or
     /// lost.
-    fn serve(&mut self, command: Option<u64>) -> Result<(), Stop> {
+    fn drive_final_command(&mut self, command: Option<u64>) -> Result<(), Stop> {
         let served = command.is_some_and(|number| self.clients.is_applied(number));
-        if served && self.agrees() {
-            if self.acts.fell {
-                self.acts.stage = Stage::Over;
+        if served && self.has_converged() {
+            if self.phases.has_crashed_leader {
+                self.phases.current = Phase::Over;
                 return Ok(());
             }
-            return self.enter_calm();
+            return self.begin_fault_free_checks();
         }
-        if served || !self.agrees() {
+        if served || !self.has_converged() {
             return Ok(());
         }
         // No command was accepted yet, or the accepted one was lost in a late change of leader.
         let Some(leader) = self.leader() else { return Ok(()) };
         let number = self.clients.next_number();
         let taken = self.propose(leader, 1)? == 1;
-        self.acts.stage = Stage::Serve { command: taken.then_some(number) };
+        self.phases.current = Phase::Serve { command: taken.then_some(number) };
         Ok(())
     }
 
     /// Starts the run's last phase, which tests failover. Sets the leader, given by its position in the list
     /// of nodes, to crash at one of its next ten I/O calls. In tests with proposals, it then proposes two
     /// commands, so that the crash can interrupt them.
-    fn begin_fall(&mut self, leader: usize) -> Result<(), Stop> {
-        self.acts.fell = true;
-        let life = self.nodes[leader].life;
+    fn begin_failover(&mut self, leader: usize) -> Result<(), Stop> {
+        self.phases.has_crashed_leader = true;
+        let incarnation = self.nodes[leader].incarnation;
         let calls = self.noise.below(Stream::Fuse, 0, 0, 10);
-        self.nodes[leader].fuse = Some(Fuse { calls, down_ms: DOWN_MS, keep: None });
+        self.nodes[leader].scheduled_crash =
+            Some(ScheduledCrash { io_calls_left: calls, down_ms: DOWN_MS, surviving_writes: None });
         if self.test.profile.proposals {
             self.propose(leader, 2)?;
         }
-        self.enter(Stage::Fall { leader, life });
+        self.enter_phase(Phase::Fall { leader, incarnation });
         Ok(())
     }
 
@@ -321,38 +324,39 @@ impl World<'_> {
     /// members agree on a leader again.
     ///
     /// When the check began, the simulation arranged for the leader to crash at one of its next few I/O
-    /// calls. If that crash has not happened yet, this function crashes the leader now. `life` is the
+    /// calls. If that crash has not happened yet, this function crashes the leader now. `incarnation` is the
     /// leader's number of starts when the check began. A higher number now means that the leader has already
     /// crashed and restarted.
-    fn fall(&mut self, leader: usize, life: u64) -> Result<(), Stop> {
-        if self.nodes[leader].life == life && self.nodes[leader].is_up() {
+    fn drive_failover(&mut self, leader: usize, incarnation: u64) -> Result<(), Stop> {
+        if self.nodes[leader].incarnation == incarnation && self.nodes[leader].is_up() {
             self.crash(leader, DOWN_MS)?;
         }
-        let back = self.nodes[leader].is_up() || self.nodes[leader].gone;
-        if back && self.agrees() {
+        let back = self.nodes[leader].is_up() || self.nodes[leader].is_destroyed;
+        if back && self.has_converged() {
             let next =
-                if self.test.profile.proposals { Stage::Serve { command: None } } else { Stage::Settle };
-            self.enter(next);
+                if self.test.profile.proposals { Phase::Serve { command: None } } else { Phase::Settle };
+            self.enter_phase(next);
         }
         Ok(())
     }
 
     /// Returns the Raft status of each peer that is currently a member of the simulated group and is running.
-    fn members(&self) -> impl Iterator<Item = Status> + '_ {
-        let here = self.nodes.iter().filter(|node| self.acts.members.contains(&node.id) && !node.gone);
+    fn member_statuses(&self) -> impl Iterator<Item = Status> + '_ {
+        let here =
+            self.nodes.iter().filter(|node| self.phases.members.contains(&node.id) && !node.is_destroyed);
         here.filter_map(|node| node.status())
     }
 
     /// Returns whether all members follow one leader and, in tests with proposals, have applied its whole
     /// log.
-    fn agrees(&self) -> bool {
+    fn has_converged(&self) -> bool {
         let Some(leader) = self.leader() else { return false };
         let Some(leader) = self.nodes[leader].status() else { return false };
-        let all_up = self.acts.members.iter().all(|id| self.nodes[*id as usize - 1].is_up());
+        let all_up = self.phases.members.iter().all(|id| self.nodes[*id as usize - 1].is_up());
         let log = self.test.profile.proposals;
         all_up
-            && self.acts.members.contains(&leader.id)
-            && self.members().all(|peer| {
+            && self.phases.members.contains(&leader.id)
+            && self.member_statuses().all(|peer| {
                 let follows = peer.term == leader.term && peer.leader_id == leader.id;
                 let same = peer.last == leader.last
                     && peer.commit == leader.last.index
@@ -363,14 +367,14 @@ impl World<'_> {
 
     fn progress(&self) -> Progress {
         let mut progress = Progress::default();
-        for status in self.members() {
+        for status in self.member_statuses() {
             progress.applied += status.applied;
             progress.committed += status.commit;
         }
         let leader = self.leader().and_then(|i| self.nodes[i].host.as_ref());
         if let Some(host) = leader.filter(|_| self.test.profile.proposals) {
             progress.term = host.status().term;
-            let known = self.acts.members.iter().filter_map(|id| host.core().progress(*id));
+            let known = self.phases.members.iter().filter_map(|id| host.core().progress(*id));
             for peer in known {
                 progress.matched += peer.matched;
                 progress.next += peer.next;
@@ -382,29 +386,30 @@ impl World<'_> {
     /// Fails the run if the group has made no progress for too long.
     fn check_progress(&mut self) -> Result<(), Stop> {
         let progress = self.progress();
-        if !self.acts.progress_timeout.is_over(self.now, progress) {
+        if !self.phases.progress_timeout.is_over(self.now, progress) {
             return Ok(());
         }
         if !self.layers.liveness {
-            self.acts.stage = Stage::Over;
+            self.phases.current = Phase::Over;
             return Ok(());
         }
-        let (rule, node, seen) = self.why_stuck();
+        let (rule, node, seen) = self.diagnose_stall();
         Err(Violation { rule, node, seen }.into())
     }
 
     /// Diagnoses a group that makes no progress. Returns the violated rule, the peer at fault and the failure
     /// text.
-    fn why_stuck(&self) -> (&'static Rule, u64, String) {
-        let ms = self.acts.progress_timeout.most_ms();
-        let state = self.members().map(|peer| describe(&peer)).collect::<Vec<_>>().join("; ");
+    fn diagnose_stall(&self) -> (&'static Rule, u64, String) {
+        let ms = self.phases.progress_timeout.most_ms();
+        let state = self.member_statuses().map(|peer| describe(&peer)).collect::<Vec<_>>().join("; ");
         let Some(leader) = self.leader().and_then(|i| self.nodes[i].status()) else {
             let seen = format!(
                 "no leader for {ms} virtual ms, though all peers run and every message arrives: {state}"
             );
             return (&laws::L1, 0, seen);
         };
-        let stray = self.members().find(|peer| peer.term != leader.term || peer.leader_id != leader.id);
+        let stray =
+            self.member_statuses().find(|peer| peer.term != leader.term || peer.leader_id != leader.id);
         if let Some(peer) = stray {
             let seen = format!(
                 "n{} does not follow the leader n{} after {ms} virtual ms: {state}",
@@ -412,14 +417,14 @@ impl World<'_> {
             );
             return (&laws::L1, peer.id, seen);
         }
-        if leader.last.term < leader.term && self.members().all(|peer| peer.last >= leader.last) {
+        if leader.last.term < leader.term && self.member_statuses().all(|peer| peer.last >= leader.last) {
             let seen = format!(
                 "n{} leads term {}, but its log holds no entry of that term after {ms} virtual ms: {state}",
                 leader.id, leader.term
             );
             return (&laws::L2, leader.id, seen);
         }
-        if let Some(peer) = self.members().find(|peer| peer.last != leader.last) {
+        if let Some(peer) = self.member_statuses().find(|peer| peer.last != leader.last) {
             let seen = format!(
                 "the log of n{} does not catch up with that of the leader n{} in {ms} virtual ms: {state}",
                 peer.id, leader.id
@@ -434,7 +439,7 @@ impl World<'_> {
             return (&laws::L2, leader.id, seen);
         }
         if let Some(peer) =
-            self.members().find(|peer| peer.commit < leader.commit || peer.applied < peer.commit)
+            self.member_statuses().find(|peer| peer.commit < leader.commit || peer.applied < peer.commit)
         {
             let seen =
                 format!("n{} does not learn what is committed within {ms} virtual ms: {state}", peer.id);
@@ -452,7 +457,7 @@ impl World<'_> {
     fn check_end(&self) -> Result<(), Stop> {
         if self.test.profile.proposals {
             self.check_log_growth()?;
-            self.clients.check_fates()?;
+            self.clients.check_command_outcomes()?;
         }
         Ok(())
     }

@@ -23,10 +23,10 @@ pub struct Budget {
     messages: Messages,
     /// A counter that detects a peer that returns `Ready`s forever. It counts the peer's consecutive
     /// `ready`/`advance` cycles. It restarts when the peer gets new input or has an entry to apply.
-    rounds: u32,
-    /// The names of the non-empty parts of the last few `Ready`s before `rounds` reaches its limit. If the
-    /// peer returns `Ready`s in an endless loop, the failure message lists these names.
-    held: Vec<&'static str>,
+    ready_rounds: u32,
+    /// The names of the non-empty parts of the last few `Ready`s before `ready_rounds` reaches its limit. If
+    /// the peer returns `Ready`s in an endless loop, the failure message lists these names.
+    recent_ready_parts: Vec<&'static str>,
 }
 
 impl World<'_> {
@@ -40,7 +40,7 @@ impl World<'_> {
     }
 
     /// Counts a sent message, and fails the run on a message storm.
-    pub fn spend_message(&mut self, message: &Message) -> Result<(), Stop> {
+    pub fn count_message(&mut self, message: &Message) -> Result<(), Stop> {
         if message.msg_type() == MessageType::MsgAppendResponse {
             self.budget.messages.on_answer(message.from, (!message.reject).then_some(message.index));
         }
@@ -53,13 +53,13 @@ impl World<'_> {
 
     /// Counts one `ready`/`advance` cycle of peer `i`. `round` is the number of earlier cycles since its last
     /// input. Fails the run if the peer does not become idle.
-    pub fn spend_ready(&mut self, i: usize, round: u32, ready: &Ready) -> Result<(), Stop> {
+    pub fn count_ready(&mut self, i: usize, round: u32, ready: &Ready) -> Result<(), Stop> {
         if round == 0 || !ready.committed_entries.is_empty() {
-            self.budget.rounds = 0;
-            self.budget.held.clear();
+            self.budget.ready_rounds = 0;
+            self.budget.recent_ready_parts.clear();
         }
-        self.budget.rounds += 1;
-        if self.budget.rounds < READY_ROUNDS - 3 {
+        self.budget.ready_rounds += 1;
+        if self.budget.ready_rounds < READY_ROUNDS - 3 {
             return Ok(());
         }
         let parts = [
@@ -71,16 +71,16 @@ impl World<'_> {
             (!ready.read_states.is_empty(), "read_states"),
         ];
         let held = parts.iter().filter(|(there, _)| *there).map(|(_, name)| *name);
-        self.budget.held.extend(held);
-        if self.budget.rounds < READY_ROUNDS {
+        self.budget.recent_ready_parts.extend(held);
+        if self.budget.ready_rounds < READY_ROUNDS {
             return Ok(());
         }
-        self.budget.held.sort_unstable();
-        self.budget.held.dedup();
-        let what = if self.budget.held.is_empty() {
+        self.budget.recent_ready_parts.sort_unstable();
+        self.budget.recent_ready_parts.dedup();
+        let what = if self.budget.recent_ready_parts.is_empty() {
             "nothing at all".to_owned()
         } else {
-            self.budget.held.join(", ")
+            self.budget.recent_ready_parts.join(", ")
         };
         let node = self.nodes[i].id;
         let seen = format!(
@@ -96,7 +96,7 @@ impl World<'_> {
         let status =
             self.nodes.iter().filter_map(|node| node.status()).max_by_key(|status| status.last.index);
         let Some(status) = status else { return Ok(()) };
-        let asked = self.clients.taken() + self.clients.changes;
+        let asked = self.clients.accepted_count() + self.clients.conf_change_count;
         let terms =
             self.nodes.iter().filter_map(|node| node.status()).map(|status| status.term).max().unwrap_or(0);
         if status.last.index <= asked + terms + SPARE_ENTRIES {

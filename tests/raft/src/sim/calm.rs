@@ -23,7 +23,7 @@ const QUIET_MESSAGES: u64 = 8;
 /// The check that is in progress after a run's faults have ended: a read, an idle period or a leader
 /// transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Calm {
+pub enum FaultFreeCheck {
     /// The check that the leader serves reads. The simulation keeps requesting reads, and the leader must
     /// confirm one by the virtual time `until`. `confirmed` is the count of confirmed reads when the check
     /// began, so a higher count means success.
@@ -40,22 +40,23 @@ impl World<'_> {
     /// Starts three checks on the fault-free group: reads are confirmed, an idle group sends few messages,
     /// and a leader transfer succeeds. It is called once the group has shown that it has recovered from the
     /// faults, by applying a new command on every member.
-    pub fn enter_calm(&mut self) -> Result<(), Stop> {
+    pub fn begin_fault_free_checks(&mut self) -> Result<(), Stop> {
         // A removed peer that does not know of its removal may still campaign.
-        let strangers = self.nodes.iter().any(|node| !node.gone && !self.acts.members().contains(&node.id));
+        let strangers =
+            self.nodes.iter().any(|node| !node.is_destroyed && !self.phases.members().contains(&node.id));
         if strangers || !self.layers.liveness {
-            return self.ask(None);
+            return self.begin_next_check(None);
         }
         if self.test.face == CoreApi::Bare || !raft::Config::EXTENSIONS {
-            return self.enter_quiet();
+            return self.begin_idle_check();
         }
-        let until = self.now + READ_ELECTIONS * self.acts.election_us();
-        self.ask(Some(Calm::Read { until, confirmed: self.clients.reads }))
+        let until = self.now + READ_ELECTIONS * self.phases.election_us();
+        self.begin_next_check(Some(FaultFreeCheck::Read { until, confirmed: self.clients.read_count }))
     }
 
-    fn enter_quiet(&mut self) -> Result<(), Stop> {
+    fn begin_idle_check(&mut self) -> Result<(), Stop> {
         let until = self.now + QUIET_INTERVALS * self.heartbeat_us();
-        self.ask(Some(Calm::Quiet { until, sent: self.net.count }))
+        self.begin_next_check(Some(FaultFreeCheck::Quiet { until, sent: self.net.sent_count }))
     }
 
     /// Evaluates the check that is currently running on the fault-free group, which is passed as `calm`. If
@@ -63,29 +64,34 @@ impl World<'_> {
     ///
     /// There are three such checks: reads are confirmed, an idle group sends few messages, and a leader
     /// transfer succeeds.
-    pub fn calm(&mut self, calm: Calm) -> Result<(), Stop> {
+    pub fn drive_fault_free_check(&mut self, calm: FaultFreeCheck) -> Result<(), Stop> {
         // Each of these checks has its own deadline, which replaces the progress timeout.
-        self.acts.be_patient(self.now);
+        self.phases.restart_progress_timeout(self.now);
         match calm {
-            Calm::Read { confirmed, .. } if self.clients.reads > confirmed => self.enter_quiet(),
-            Calm::Read { until, .. } if self.now < until => self.read(),
-            Calm::Read { .. } => self.too_late(&laws::READS, "no read was confirmed"),
-            Calm::Quiet { until, .. } if self.now < until => Ok(()),
-            Calm::Quiet { sent, .. } => {
-                self.check_quiet(self.net.count - sent, QUIET_INTERVALS * self.heartbeat_us())?;
-                self.enter_hand_over()
+            FaultFreeCheck::Read { confirmed, .. } if self.clients.read_count > confirmed => {
+                self.begin_idle_check()
             }
-            Calm::HandOver { to, .. } if self.leader() == Some(to as usize - 1) => self.ask(None),
-            Calm::HandOver { until, .. } if self.now < until => Ok(()),
-            Calm::HandOver { to, .. } => {
-                self.too_late(&laws::HAND_OVER, &format!("the transfer target n{to} did not become leader"))
+            FaultFreeCheck::Read { until, .. } if self.now < until => self.send_read_index(),
+            FaultFreeCheck::Read { .. } => self.fail_if_overdue(&laws::READS, "no read was confirmed"),
+            FaultFreeCheck::Quiet { until, .. } if self.now < until => Ok(()),
+            FaultFreeCheck::Quiet { sent, .. } => {
+                self.check_idle_traffic(self.net.sent_count - sent, QUIET_INTERVALS * self.heartbeat_us())?;
+                self.begin_transfer_check()
             }
+            FaultFreeCheck::HandOver { to, .. } if self.leader() == Some(to as usize - 1) => {
+                self.begin_next_check(None)
+            }
+            FaultFreeCheck::HandOver { until, .. } if self.now < until => Ok(()),
+            FaultFreeCheck::HandOver { to, .. } => self.fail_if_overdue(
+                &laws::HAND_OVER,
+                &format!("the transfer target n{to} did not become leader"),
+            ),
         }
     }
 
     /// Sends one read index request to the leader. Does nothing if the group has no leader. A leader may
     /// ignore the request, so the simulation keeps calling this function until a read is confirmed.
-    fn read(&mut self) -> Result<(), Stop> {
+    fn send_read_index(&mut self) -> Result<(), Stop> {
         let Some(leader) = self.leader() else { return Ok(()) };
         self.read_index(leader, self.now)
     }
@@ -96,8 +102,8 @@ impl World<'_> {
 
     /// Checks that `sent`, the number of messages that an idle group sent in `time_us` microseconds, is
     /// within the limit per follower and heartbeat interval.
-    pub fn check_quiet(&mut self, sent: u64, time_us: u64) -> Result<(), Stop> {
-        let others = self.acts.members().len() as u64 - 1;
+    pub fn check_idle_traffic(&mut self, sent: u64, time_us: u64) -> Result<(), Stop> {
+        let others = self.phases.members().len() as u64 - 1;
         self.cost.calm += Rate { spent: sent, units: others * time_us / TICK_US };
         let intervals = time_us / self.heartbeat_us();
         // Allow one extra interval, because the period may both start and end with a heartbeat.
@@ -111,19 +117,19 @@ impl World<'_> {
     }
 
     /// Starts a leader transfer to another voter, if the test includes transfers.
-    fn enter_hand_over(&mut self) -> Result<(), Stop> {
+    fn begin_transfer_check(&mut self) -> Result<(), Stop> {
         let leader = self.leader().filter(|_| self.test.profile.transfers);
         let voters = leader.and_then(|i| self.nodes[i].host.as_ref()).map(|host| host.conf_state().voters);
         let to = voters.into_iter().flatten().find(|voter| Some(*voter as usize - 1) != leader);
-        let (Some(leader), Some(to)) = (leader, to) else { return self.ask(None) };
+        let (Some(leader), Some(to)) = (leader, to) else { return self.begin_next_check(None) };
         // A transfer takes three messages. The deadline also allows for one that is already in flight, but is
         // shorter than any election timeout.
-        let until = self.now + self.acts.election_us() / 2;
-        self.ask(Some(Calm::HandOver { until, to }))?;
-        self.transfer(leader, to)
+        let until = self.now + self.phases.election_us() / 2;
+        self.begin_next_check(Some(FaultFreeCheck::HandOver { until, to }))?;
+        self.transfer_leader(leader, to)
     }
 
-    fn too_late(&self, rule: &'static Rule, what: &str) -> Result<(), Stop> {
+    fn fail_if_overdue(&self, rule: &'static Rule, what: &str) -> Result<(), Stop> {
         let leader = self.leader().map_or(0, |leader| leader as u64 + 1);
         let seen = format!(
             "all peers followed the leader and every message arrived, but {what}; the leader is n{leader}"

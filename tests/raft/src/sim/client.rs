@@ -14,11 +14,11 @@ pub struct Clients {
     /// command `n` is at position `n - 1`.
     commands: Vec<Command>,
     /// The entry applied at each index, from index 1, according to the first peer that applied it.
-    history: Vec<Applied>,
+    applied_entries: Vec<Applied>,
     /// Number of membership changes that a leader has accepted.
-    pub changes: u64,
+    pub conf_change_count: u64,
     /// Number of confirmed reads.
-    pub reads: u64,
+    pub read_count: u64,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -26,7 +26,7 @@ struct Command {
     /// The id of the leader that accepted the command, with the index and term of the resulting entry. It is
     /// `None` if no leader accepted the command.
     accepted: Option<Accepted>,
-    applied_at: Option<u64>,
+    applied_index: Option<u64>,
 }
 
 #[derive(Clone, Copy)]
@@ -40,7 +40,7 @@ struct Applied {
     term: u64,
     /// The number of the client command in the applied entry, or 0 for a leader's empty entry or a membership
     /// change.
-    number: u64,
+    command_number: u64,
 }
 
 impl Clients {
@@ -50,37 +50,37 @@ impl Clients {
     }
 
     /// Creates the next command and returns its number.
-    pub fn next(&mut self) -> u64 {
+    pub fn new_command(&mut self) -> u64 {
         self.commands.push(Command::default());
         self.commands.len() as u64
     }
 
     /// Records that leader `node` accepted the command at log position `id`.
-    pub fn accepted(&mut self, number: u64, node: u64, id: LogId) {
+    pub fn record_accepted(&mut self, number: u64, node: u64, id: LogId) {
         self.commands[number as usize - 1].accepted = Some(Accepted { node, id });
     }
 
     /// Returns the number of commands accepted so far.
-    pub fn taken(&self) -> u64 {
+    pub fn accepted_count(&self) -> u64 {
         self.commands.iter().filter(|command| command.accepted.is_some()).count() as u64
     }
 
     /// Returns whether any peer has applied the command.
     pub fn is_applied(&self, number: u64) -> bool {
-        self.commands[number as usize - 1].applied_at.is_some()
+        self.commands[number as usize - 1].applied_index.is_some()
     }
 
     /// Returns the number of commands that at least one peer has applied.
-    pub fn committed(&self) -> u64 {
-        self.commands.iter().filter(|command| command.applied_at.is_some()).count() as u64
+    pub fn committed_count(&self) -> u64 {
+        self.commands.iter().filter(|command| command.applied_index.is_some()).count() as u64
     }
 
     /// Records that peer `node` applied `entry`. Fails if its command was never sent, was rejected, or is
     /// applied twice.
-    pub fn applied(&mut self, node: u64, entry: &Entry) -> Result<(), Violation> {
+    pub fn record_applied(&mut self, node: u64, entry: &Entry) -> Result<(), Violation> {
         let broken = |seen| Err(Violation { rule: &laws::ONCE, node, seen });
         let commanded = entry.entry_type() == EntryType::EntryNormal && !entry.data.is_empty();
-        let number = match node::number_of(&entry.data) {
+        let number = match node::decode_command_number(&entry.data) {
             Some(number) if commanded && (1..=self.commands.len() as u64).contains(&number) => number,
             _ if commanded => {
                 return broken(format!(
@@ -90,12 +90,12 @@ impl Clients {
             }
             _ => 0,
         };
-        let next = self.history.len() as u64 + 1;
+        let next = self.applied_entries.len() as u64 + 1;
         if entry.index < next {
             return Ok(()); // The invariants check that it is the same entry.
         }
-        self.history.resize(entry.index as usize, Applied { term: 0, number: 0 });
-        self.history[entry.index as usize - 1] = Applied { term: entry.term, number };
+        self.applied_entries.resize(entry.index as usize, Applied { term: 0, command_number: 0 });
+        self.applied_entries[entry.index as usize - 1] = Applied { term: entry.term, command_number: number };
         if number == 0 {
             return Ok(());
         }
@@ -107,7 +107,7 @@ impl Clients {
                 entry.index
             ));
         }
-        if let Some(before) = command.applied_at.replace(entry.index) {
+        if let Some(before) = command.applied_index.replace(entry.index) {
             return broken(format!(
                 "command {number} is applied twice: at index {before} and at {}",
                 entry.index
@@ -118,14 +118,14 @@ impl Clients {
 
     /// Checks, once the run has ended and converged, that every accepted command was committed or replaced by
     /// a later leader.
-    pub fn check_fates(&self) -> Result<(), Violation> {
-        let newest = self.history.last().map_or(0, |applied| applied.term);
+    pub fn check_command_outcomes(&self) -> Result<(), Violation> {
+        let newest = self.applied_entries.last().map_or(0, |applied| applied.term);
         for (nth, command) in self.commands.iter().enumerate() {
             let Some(Accepted { node, id }) = command.accepted else { continue };
             let number = nth as u64 + 1;
-            let at_its_place = self.history.get(id.index as usize - 1);
+            let at_its_place = self.applied_entries.get(id.index as usize - 1);
             let seen = match at_its_place {
-                Some(applied) if applied.term == id.term && applied.number != number => format!(
+                Some(applied) if applied.term == id.term && applied.command_number != number => format!(
                     "n{node} accepted command {number} as entry {} of term {}, but another command was applied there",
                     id.index, id.term
                 ),

@@ -21,7 +21,7 @@ pub enum Event {
         node: usize,
         /// How many times the peer had started when the fsync began. If it has restarted since, the event is
         /// ignored.
-        life: u64,
+        incarnation: u64,
     },
     /// The delay that simulates a slow state machine is over, so the peer applies its waiting committed
     /// entries.
@@ -30,7 +30,7 @@ pub enum Event {
         node: usize,
         /// How many times the peer had started when the delay began. If it has restarted since, the event is
         /// ignored.
-        life: u64,
+        incarnation: u64,
     },
     /// The transport reports the outcome of a message to its sender.
     Report {
@@ -38,7 +38,7 @@ pub enum Event {
         node: usize,
         /// How many times the sender had started when it sent the message. This tells whether it has
         /// restarted since.
-        life: u64,
+        incarnation: u64,
         /// Id of the message's receiver.
         to: u64,
         /// The message's outcome.
@@ -52,7 +52,7 @@ pub enum Event {
     /// A fault ends.
     End {
         /// The fault that ends.
-        what: End,
+        what: FaultEnd,
     },
     /// One of the run's client operations is due, as a first try or a retry.
     Operation {
@@ -73,14 +73,14 @@ pub enum Event {
 
 /// The end of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
+pub enum FaultEnd {
     /// The end of a crash fault: the crashed peer restarts.
     Crash {
         /// Position of the peer in the list of nodes, which is its id minus one.
         node: usize,
         /// How many times the peer had started before this crash. If the count has changed since, the peer
         /// has already been restarted, and the simulation does not restart it again.
-        life: u64,
+        incarnation: u64,
     },
     /// The pause of a peer's process ends, so the peer resumes.
     Pause {

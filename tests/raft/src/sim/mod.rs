@@ -45,13 +45,13 @@ use harness::rng::{self, Noise};
 use raft::{Role, Status};
 use verdict::{Cost, Layers, Plan, Step};
 
-use self::acts::Acts;
+use self::acts::Phases;
 use self::budget::Budget;
 use self::client::Clients;
-use self::event::{End, Event};
+use self::event::{Event, FaultEnd};
 use self::net::Net;
 use self::node::Node;
-use self::stop::{Doing, Stop};
+use self::stop::{CurrentCall, Stop};
 use crate::check::{Checker, Setup, Violation};
 use crate::disk::Disk;
 
@@ -78,7 +78,7 @@ struct World<'a> {
     /// The client commands and their outcomes.
     clients: Clients,
     /// The state that moves the run through its phases: faults, convergence and a final crash of the leader.
-    acts: Acts,
+    phases: Phases,
     /// The counters for the run's resource limits.
     budget: Budget,
     /// A running hash of the ticks, message deliveries and other events that this run has simulated so far.
@@ -89,10 +89,10 @@ struct World<'a> {
     /// The event recorder, in runs that produce an event log or a trace.
     recorder: Option<Box<Recorder>>,
     /// The call to a peer that is in progress, for the report of a panic.
-    doing: Doing,
+    current_call: CurrentCall,
     /// Whether syncs and applies are randomly delayed, at the rates in the run's parameters. If false, they
     /// are never slow.
-    slow_machines: bool,
+    has_slow_disks_and_applies: bool,
 }
 
 impl<'a> World<'a> {
@@ -121,22 +121,23 @@ impl<'a> World<'a> {
                 layers,
             ),
             clients: Clients::default(),
-            acts: Acts::new(&plan.knobs),
+            phases: Phases::new(&plan.knobs),
             budget: Budget::default(),
             hash: rng::fold(0, plan.knobs.nodes),
             cost: Cost { runs: 1, ..Cost::default() },
             recorder: None,
-            doing: Doing::default(),
-            slow_machines: true,
+            current_call: CurrentCall::default(),
+            has_slow_disks_and_applies: true,
         }
     }
 
     /// Runs the simulation to its end, or until a rule is violated.
     fn run(&mut self) -> Result<(), Violation> {
-        let played = if self.plan.schedule.is_empty() { self.play() } else { self.play_schedule() };
-        self.cost.messages = self.net.count;
+        let played =
+            if self.plan.schedule.is_empty() { self.run_event_loop() } else { self.replay_schedule() };
+        self.cost.messages = self.net.sent_count;
         self.cost.ticks = self.now / TICK_US;
-        self.cost.committed = self.clients.committed();
+        self.cost.committed = self.clients.committed_count();
         match played {
             Ok(()) => Ok(()),
             Err(Stop::Broken(violation)) => Err(*violation),
@@ -144,7 +145,7 @@ impl<'a> World<'a> {
         }
     }
 
-    fn play(&mut self) -> Result<(), Stop> {
+    fn run_event_loop(&mut self) -> Result<(), Stop> {
         for id in 1..=self.plan.knobs.nodes {
             self.add_node(id);
         }
@@ -152,7 +153,7 @@ impl<'a> World<'a> {
             self.start(i)?;
         }
         self.schedule_plan();
-        while !self.acts.is_over() {
+        while !self.phases.is_over() {
             let Some((at, event)) = self.queue.pop() else { break };
             self.now = at;
             self.cost.events += 1;
@@ -191,37 +192,39 @@ impl<'a> World<'a> {
     }
 
     fn dispatch(&mut self, event: Event) -> Result<(), Stop> {
-        if let Some(i) = self.meets_paused(event) {
+        if let Some(i) = self.paused_receiver(event) {
             self.nodes[i].backlog.push(event);
             return Ok(());
         }
         match event {
             Event::Tick { node } => self.on_tick(node),
             Event::Deliver { slot } => self.on_deliver(slot),
-            Event::DiskDone { node, life } => self.on_disk_done(node, life),
-            Event::ApplyDone { node, life } => self.on_apply_done(node, life),
-            Event::Report { node, life, to, what } => self.on_report(node, life, to, what),
+            Event::DiskDone { node, incarnation } => self.on_disk_done(node, incarnation),
+            Event::ApplyDone { node, incarnation } => self.on_apply_done(node, incarnation),
+            Event::Report { node, incarnation, to, what } => {
+                self.on_transport_report(node, incarnation, to, what)
+            }
             Event::Fault { index } => self.on_fault(index),
-            Event::End { what } => self.on_end(what),
+            Event::End { what } => self.on_fault_end(what),
             Event::Operation { index, attempt } => self.on_operation(index, attempt),
-            Event::Watch => self.on_watch(),
+            Event::Watch => self.on_phase_check(),
             Event::Destroy { node } => self.on_destroy(node),
         }
     }
 
     /// Returns the position in `nodes` of the peer that `event` is for, if that peer is paused and the event
     /// must wait until it resumes. Returns `None` for a tick, because a paused process misses its ticks.
-    fn meets_paused(&self, event: Event) -> Option<usize> {
+    fn paused_receiver(&self, event: Event) -> Option<usize> {
         let node = match event {
             Event::Deliver { slot } => self.net.receiver(slot) as usize - 1,
             Event::DiskDone { node, .. } | Event::ApplyDone { node, .. } | Event::Report { node, .. } => node,
             _ => return None,
         };
-        self.nodes.get(node).is_some_and(|node| node.paused > 0).then_some(node)
+        self.nodes.get(node).is_some_and(|node| node.pause_count > 0).then_some(node)
     }
 
     /// Handles the events that were queued at peer `i` while it was paused.
-    fn catch_up(&mut self, i: usize) -> Result<(), Stop> {
+    fn handle_backlog(&mut self, i: usize) -> Result<(), Stop> {
         for event in std::mem::take(&mut self.nodes[i].backlog) {
             self.dispatch(event)?;
         }
@@ -230,13 +233,13 @@ impl<'a> World<'a> {
 
     /// Runs the closure `act`, which makes calls to peer `i`. If `act` stops early because the peer has
     /// reached an injected crash point, this crashes the peer.
-    fn at(&mut self, i: usize, act: impl FnOnce(&mut Self) -> Result<(), Stop>) -> Result<(), Stop> {
-        self.doing.seams = 0;
+    fn run_at_peer(&mut self, i: usize, act: impl FnOnce(&mut Self) -> Result<(), Stop>) -> Result<(), Stop> {
+        self.current_call.io_call_count = 0;
         match act(self) {
-            Err(Stop::Died) => self.die(i),
+            Err(Stop::Died) => self.crash_at_io(i),
             Err(broken) => Err(broken),
             Ok(()) => {
-                self.doing.node = 0;
+                self.current_call.node = 0;
                 Ok(())
             }
         }
@@ -245,12 +248,12 @@ impl<'a> World<'a> {
     /// Adds an event at peer `i`, and the peer's resulting status, to the hash by which two runs are
     /// compared. `kind` is a numeric code for the event's type, and `detail` is any number that distinguishes
     /// it further.
-    fn fold_event(&mut self, i: usize, kind: u64, detail: u64) {
+    fn hash_event(&mut self, i: usize, kind: u64, detail: u64) {
         let mut hash = rng::fold(self.hash, self.now);
         hash = rng::fold(hash, kind << 32 | i as u64);
         hash = rng::fold(hash, detail);
         if let Some(status) = self.nodes[i].status() {
-            hash = fold_status(hash, &status);
+            hash = hash_status(hash, &status);
         }
         self.hash = hash;
         if let Some(recorder) = &mut self.recorder {
@@ -261,36 +264,36 @@ impl<'a> World<'a> {
 
     /// Records a tick, delivery or other step if the run is being recorded, so that the run can be replayed
     /// step by step.
-    fn took(&mut self, step: Step) {
-        (self.doing.readies, self.doing.applies) = (0, 0);
+    fn record_step(&mut self, step: Step) {
+        (self.current_call.ready_count, self.current_call.apply_count) = (0, 0);
         if let Some(recorder) = &mut self.recorder {
-            recorder.took(step);
+            recorder.record_step(step);
         }
     }
 
     /// Inserts `step` into the run's recording, ahead of the step that is currently executing. This is for
     /// causes that a replay must set up in advance. For example, a disk stall must be set up before the step
     /// whose write it delays.
-    fn took_before(&mut self, step: Step) {
+    fn record_step_before(&mut self, step: Step) {
         if let Some(recorder) = &mut self.recorder {
-            recorder.took_before(step);
+            recorder.record_step_before(step);
         }
     }
 
     /// Returns the position of the peer with the highest term among those whose role is leader, including
     /// paused ones.
     fn leader(&self) -> Option<usize> {
-        let leaders = self.nodes.iter().enumerate().filter(|(_, node)| node.leads());
+        let leaders = self.nodes.iter().enumerate().filter(|(_, node)| node.is_leader());
         leaders.max_by_key(|(_, node)| node.status().map_or(0, |status| status.term)).map(|(i, _)| i)
     }
 
     /// Schedules the end of a crash, pause or link cut in `for_ms` milliseconds.
-    fn end_of(&mut self, for_ms: u64, what: End) {
+    fn schedule_fault_end(&mut self, for_ms: u64, what: FaultEnd) {
         self.queue.push(self.now + for_ms * 1_000, Event::End { what });
     }
 }
 
-fn fold_status(hash: u64, status: &Status) -> u64 {
+fn hash_status(hash: u64, status: &Status) -> u64 {
     let role = match status.role {
         Role::Follower => 1,
         Role::PreCandidate => 2,

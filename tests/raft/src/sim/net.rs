@@ -14,7 +14,7 @@ use crate::disk::chain;
 
 /// An in-flight message.
 #[derive(Clone, Debug)]
-pub struct Flying {
+pub struct InFlight {
     /// The message that the receiver gets.
     pub message: Message,
     /// Id of the peer that really sent the message. A buggy peer may put a different id into the message's
@@ -24,7 +24,7 @@ pub struct Flying {
     pub number: u64,
     /// How many times the sender had started when it sent the message. This tells whether it has restarted
     /// since.
-    pub life: u64,
+    pub incarnation: u64,
 }
 
 /// A message's sender, receiver and type. When a recorded run is replayed step by step, the network holds
@@ -39,41 +39,46 @@ const ANOTHER: u64 = 256;
 pub struct Net {
     /// The links, which decide each message's delay, loss and duplication.
     pub links: Links,
-    flying: Slab<Flying>,
+    in_flight: Slab<InFlight>,
     /// Number of messages sent so far.
-    pub count: u64,
+    pub sent_count: u64,
     /// Every message sent so far, and whether it was delivered. Used only while a run is replayed from an
     /// explicit list of steps.
-    pool: BTreeMap<PoolKey, Vec<(Flying, bool)>>,
+    replay_pool: BTreeMap<PoolKey, Vec<(InFlight, bool)>>,
 }
 
 impl Net {
     /// Creates a network with the given delays and fault rates.
     pub fn new(noise: Noise, conditions: LinkConditions) -> Net {
-        Net { links: Links::new(noise, conditions), flying: Slab::default(), count: 0, pool: BTreeMap::new() }
+        Net {
+            links: Links::new(noise, conditions),
+            in_flight: Slab::default(),
+            sent_count: 0,
+            replay_pool: BTreeMap::new(),
+        }
     }
 
     /// Sends a message at time `now`, and decides its loss, delay and duplication. Link cuts apply both now
     /// and on arrival. Returns the message if it is lost immediately.
-    pub fn send(&mut self, now: u64, flying: Flying, queue: &mut Queue<Event>) -> Option<Flying> {
-        let Fate::Arrives { after_us, copy_after_us } = self.links.fate(flying.from, flying.message.to)
+    pub fn send(&mut self, now: u64, in_flight: InFlight, queue: &mut Queue<Event>) -> Option<InFlight> {
+        let Fate::Arrives { after_us, copy_after_us } = self.links.fate(in_flight.from, in_flight.message.to)
         else {
-            return Some(flying);
+            return Some(in_flight);
         };
         if let Some(after_us) = copy_after_us {
-            let slot = self.flying.hold(flying.clone());
+            let slot = self.in_flight.hold(in_flight.clone());
             queue.push(now + after_us, Event::Deliver { slot });
         }
-        let slot = self.flying.hold(flying);
+        let slot = self.in_flight.hold(in_flight);
         queue.push(now + after_us, Event::Deliver { slot });
         None
     }
 
     /// Holds back a sent message while a recorded run is replayed step by step. The message reaches its
     /// receiver only if a later step of the recording delivers it.
-    pub fn keep(&mut self, flying: Flying) {
-        let Message { to, msg_type, .. } = flying.message;
-        self.pool.entry((flying.from, to, msg_type)).or_default().push((flying, false));
+    pub fn hold_for_replay(&mut self, in_flight: InFlight) {
+        let Message { to, msg_type, .. } = in_flight.message;
+        self.replay_pool.entry((in_flight.from, to, msg_type)).or_default().push((in_flight, false));
     }
 
     /// Chooses the message to deliver when the replay of a recorded run reaches a delivery step.
@@ -84,25 +89,25 @@ impl Net {
     ///
     /// A message that was already delivered can be chosen again, as a duplicate. It must then equal the
     /// recorded message, apart from minor fields such as the commit index.
-    pub fn find(&mut self, key: PoolKey, distance: impl Fn(&Message) -> u64) -> Option<Flying> {
-        let alike = self.pool.get_mut(&key)?;
-        let rank = |(flying, delivered): &(Flying, bool)| (distance(&flying.message), *delivered);
-        let (flying, delivered) = alike
+    pub fn find_for_replay(&mut self, key: PoolKey, distance: impl Fn(&Message) -> u64) -> Option<InFlight> {
+        let alike = self.replay_pool.get_mut(&key)?;
+        let rank = |(in_flight, delivered): &(InFlight, bool)| (distance(&in_flight.message), *delivered);
+        let (in_flight, delivered) = alike
             .iter_mut()
-            .filter(|(flying, delivered)| !delivered || distance(&flying.message) < ANOTHER)
+            .filter(|(in_flight, delivered)| !delivered || distance(&in_flight.message) < ANOTHER)
             .min_by_key(|held| rank(held))?;
         *delivered = true;
-        Some(flying.clone())
+        Some(in_flight.clone())
     }
 
     /// Removes and returns the in-flight message in `slot`.
-    pub fn take(&mut self, slot: usize) -> Flying {
-        self.flying.take(slot)
+    pub fn take(&mut self, slot: usize) -> InFlight {
+        self.in_flight.take(slot)
     }
 
     /// Returns the receiver of the message in `slot`.
     pub fn receiver(&self, slot: usize) -> u64 {
-        self.flying.get(slot).message.to
+        self.in_flight.get(slot).message.to
     }
 }
 

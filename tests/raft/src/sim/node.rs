@@ -18,21 +18,21 @@ pub struct Node {
     /// The disk while the peer is down. It is `None` while the peer runs, because the peer then owns it.
     pub disk: Option<Disk>,
     /// The incarnation number: how many times the peer has been started.
-    pub life: u64,
+    pub incarnation: u64,
     /// Whether the peer was removed and destroyed, or was never added.
-    pub gone: bool,
+    pub is_destroyed: bool,
     /// Whether the peer's destruction is scheduled.
-    pub leaving: bool,
+    pub is_destroy_scheduled: bool,
     /// Number of pause faults that currently apply to the process.
-    pub paused: u32,
+    pub pause_count: u32,
     /// The events that arrived while the process was paused.
     pub backlog: Vec<Event>,
     /// The scheduled crash, if the process is set to crash at an I/O call.
-    pub fuse: Option<Fuse>,
+    pub scheduled_crash: Option<ScheduledCrash>,
     /// The `Ready` that is written but not synced yet.
-    pub ready: Option<Box<Ready>>,
+    pub unsynced_ready: Option<Box<Ready>>,
     /// Committed entries that the state machine has not applied yet.
-    pub applying: Vec<Entry>,
+    pub unapplied_entries: Vec<Entry>,
     /// Whether the peer is currently delaying the application of committed entries, to simulate a slow state
     /// machine.
     pub apply_busy: bool,
@@ -46,13 +46,13 @@ pub struct Node {
     pub tick_us: u64,
     /// Counters of the simulation's random decisions about this peer, such as whether to delay an fsync. They
     /// are inputs to the RNG, so that each decision gets a new random value.
-    pub draws: Draws,
+    pub draws: DrawCounters,
 }
 
 /// Counters of the simulation's random decisions about one peer, with one counter per kind of decision. They
 /// are inputs to the RNG, so that each decision gets a new random value.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Draws {
+pub struct DrawCounters {
     /// Counts the simulation's random decisions on whether to delay one of this peer's fsyncs. The RNG is a
     /// pure function of its inputs, so it needs this count to give a different value each time.
     pub disk: u64,
@@ -66,13 +66,13 @@ pub struct Draws {
 
 /// A scheduled crash that is triggered after a number of I/O calls (writes, syncs, sends and applies).
 #[derive(Clone, Copy, Debug)]
-pub struct Fuse {
+pub struct ScheduledCrash {
     /// Number of I/O calls that still succeed before the crash.
-    pub calls: u64,
+    pub io_calls_left: u64,
     /// Downtime after the crash, in virtual milliseconds.
     pub down_ms: u64,
     /// Number of unsynced writes that survive. It is drawn at random if `None`.
-    pub keep: Option<u64>,
+    pub surviving_writes: Option<u64>,
 }
 
 impl Node {
@@ -87,21 +87,21 @@ impl Node {
     }
 
     /// Returns whether the peer is running and its role is leader.
-    pub fn leads(&self) -> bool {
+    pub fn is_leader(&self) -> bool {
         self.status().is_some_and(|status| status.role == Role::Leader)
     }
 }
 
 /// Returns the data of the client command with the given `number`: that number, followed by padding whose
 /// length varies between commands.
-pub fn command(number: u64) -> Bytes {
+pub fn encode_command(number: u64) -> Bytes {
     let mut data = number.to_be_bytes().to_vec();
     data.resize(8 + (number % 5) as usize * 8, 0xC0);
     Bytes::from(data)
 }
 
 /// Returns the number of the command encoded in `data`, or `None` if no client could have sent these bytes.
-pub fn number_of(data: &[u8]) -> Option<u64> {
+pub fn decode_command_number(data: &[u8]) -> Option<u64> {
     let number = u64::from_be_bytes(data.get(..8)?.try_into().ok()?);
-    (command(number) == data).then_some(number)
+    (encode_command(number) == data).then_some(number)
 }

@@ -7,7 +7,7 @@ use verdict::{Layers, Operation, Plan};
 
 use super::World;
 use super::profile::SimTest;
-use super::stop::Doing;
+use super::stop::CurrentCall;
 use super::swarm;
 use crate::check::describe_contents;
 
@@ -44,14 +44,14 @@ impl simulation::World for World<'_> {
     }
 
     fn place(&self) -> Place {
-        let Doing { node, call, message, .. } = &self.doing;
+        let CurrentCall { node, call, message, .. } = &self.current_call;
         let message = message.as_ref();
         let message = message.map(|message| format!("{} from n{}", describe_contents(message), message.from));
         Place { node: *node, call: format!("{call}({})", message.unwrap_or_default()) }
     }
 
     fn tell_last(&mut self) {
-        World::tell_last(self);
+        World::log_failed_call(self);
     }
 
     fn close(&mut self, result: Result<(), Wrong>) -> Played {

@@ -10,7 +10,7 @@ use proto::eraftpb::{ConfChangeType, Message};
 use verdict::Step;
 
 use super::World;
-use super::node::Fuse;
+use super::node::ScheduledCrash;
 use super::stop::Stop;
 
 /// The virtual time between two steps when a run is replayed step by step, in microseconds.
@@ -19,9 +19,9 @@ const STEP_US: u64 = 1_000;
 impl World<'_> {
     /// Replays the run from `plan.schedule`, an explicit list of ticks, deliveries, crashes and other steps.
     /// Only the listed steps happen, in their order.
-    pub fn play_schedule(&mut self) -> Result<(), Stop> {
+    pub fn replay_schedule(&mut self) -> Result<(), Stop> {
         let plan = self.plan;
-        self.slow_machines = false;
+        self.has_slow_disks_and_applies = false;
         for id in 1..=plan.knobs.nodes {
             self.add_node(id);
         }
@@ -29,17 +29,17 @@ impl World<'_> {
             self.now += STEP_US;
             self.cost.events += 1;
             self.check_budget()?;
-            self.take(step)?;
+            self.execute_step(step)?;
         }
         Ok(())
     }
 
     /// Executes one tick, delivery or other step of a replayed run. Skips a step that is impossible, for
     /// example because its peer is down.
-    fn take(&mut self, step: &Step) -> Result<(), Stop> {
-        let Some(i) = self.runner_of(step) else { return Ok(()) };
+    fn execute_step(&mut self, step: &Step) -> Result<(), Stop> {
+        let Some(i) = self.node_of_step(step) else { return Ok(()) };
         let up = self.nodes[i].is_up();
-        let life = self.nodes[i].life;
+        let incarnation = self.nodes[i].incarnation;
         match *step {
             Step::Start { .. } => self.start(i),
             // These steps configure a peer, so they are valid before it has started.
@@ -52,7 +52,8 @@ impl World<'_> {
                 Ok(())
             }
             Step::CrashAtSeam { calls, keep, .. } => {
-                self.nodes[i].fuse = Some(Fuse { calls, down_ms: 0, keep: Some(keep) });
+                self.nodes[i].scheduled_crash =
+                    Some(ScheduledCrash { io_calls_left: calls, down_ms: 0, surviving_writes: Some(keep) });
                 Ok(())
             }
             _ if !up => Ok(()),
@@ -66,21 +67,25 @@ impl World<'_> {
             }
             Step::Campaign { .. } => self.campaign(i),
             Step::Deliver { from, to, kind, .. } => {
-                match self.net.find((from, to, kind), |message| distance(message, step)) {
-                    Some(flying) => self.deliver(i, &flying),
+                match self.net.find_for_replay((from, to, kind), |message| message_distance(message, step)) {
+                    Some(in_flight) => self.deliver(i, &in_flight),
                     None => Ok(()),
                 }
             }
             Step::Propose { count, .. } => self.propose(i, count.min(1_000)).map(|_| ()),
-            Step::Transfer { to, .. } => self.transfer(i, to),
-            Step::Change { peer, add: false, .. } => self.change(i, peer, ConfChangeType::RemoveNode),
-            Step::Change { peer, learner: true, .. } => self.change(i, peer, ConfChangeType::AddLearnerNode),
-            Step::Change { peer, .. } => self.change(i, peer, ConfChangeType::AddNode),
-            Step::Synced { .. } => self.on_disk_done(i, life),
-            Step::Applied { .. } => self.on_apply_done(i, life),
+            Step::Transfer { to, .. } => self.transfer_leader(i, to),
+            Step::Change { peer, add: false, .. } => {
+                self.propose_conf_change(i, peer, ConfChangeType::RemoveNode)
+            }
+            Step::Change { peer, learner: true, .. } => {
+                self.propose_conf_change(i, peer, ConfChangeType::AddLearnerNode)
+            }
+            Step::Change { peer, .. } => self.propose_conf_change(i, peer, ConfChangeType::AddNode),
+            Step::Synced { .. } => self.on_disk_done(i, incarnation),
+            Step::Applied { .. } => self.on_apply_done(i, incarnation),
             Step::Crash { keep, .. } => {
-                self.took(*step);
-                self.crash_keeping(i, usize::try_from(keep).unwrap_or(usize::MAX));
+                self.record_step(*step);
+                self.crash_keeping_writes(i, usize::try_from(keep).unwrap_or(usize::MAX));
                 Ok(())
             }
             Step::Report { to, what, .. } => {
@@ -89,19 +94,19 @@ impl World<'_> {
                     1 => Report::SnapshotArrived,
                     _ => Report::SnapshotLost,
                 };
-                self.on_report(i, life, to, what)
+                self.on_transport_report(i, incarnation, to, what)
             }
             Step::Destroy { .. } => self.on_destroy(i),
             Step::Compact { .. } => self.compact_applied(i),
             Step::Busy { busy, .. } => {
-                self.set_busy(i, busy);
+                self.set_snapshot_unavailable(i, busy);
                 Ok(())
             }
         }
     }
 
     /// Returns the position in `nodes` of the peer that executes `step`, or `None` if there is no such peer.
-    fn runner_of(&self, step: &Step) -> Option<usize> {
+    fn node_of_step(&self, step: &Step) -> Option<usize> {
         let node = *step.clone().peers().0;
         (node as usize).checked_sub(1).filter(|i| *i < self.nodes.len())
     }
@@ -130,13 +135,13 @@ pub(super) fn count_down(after: &mut Option<u32>) -> Option<u64> {
 /// Scores how much the sent `message` differs from a recorded one, so that a replay can deliver the closest
 /// match. `step` is the `Step::Deliver` that holds the recorded message's fields. The score is 0 if they all
 /// match. Sender, receiver and type are not compared.
-fn distance(message: &Message, step: &Step) -> u64 {
+fn message_distance(message: &Message, step: &Step) -> u64 {
     let Step::Deliver { term, index, entries, reject, detail: wanted, .. } = *step else { return u64::MAX };
     let other_kind = u64::from(message.reject != reject || message.entries.is_empty() != (entries == 0));
     let count = (message.entries.len() as u64).abs_diff(entries);
     let place = message.index.abs_diff(index).min(0xFFFF);
     let age = message.term.abs_diff(term).min(0xFFFF);
-    let details = detail(message).abs_diff(wanted).min(0xFF);
+    let details = distinguishing_field(message).abs_diff(wanted).min(0xFF);
     (other_kind << 56) + (age << 40) + (place << 24) + (count.min(0xFFFF) << 8) + details
 }
 
@@ -151,13 +156,13 @@ pub fn deliver(from: u64, message: &Message) -> Step {
         index: message.index,
         entries: message.entries.len() as u64,
         reject: message.reject,
-        detail: detail(message),
+        detail: distinguishing_field(message),
     }
 }
 
 /// Returns the field that tells apart messages with the same type, term and log position: the commit index,
 /// rejection hint or snapshot index, depending on the type.
-fn detail(message: &Message) -> u64 {
+fn distinguishing_field(message: &Message) -> u64 {
     let meta = message.snapshot.as_ref().and_then(|snapshot| snapshot.metadata.as_ref());
     message.commit.max(message.reject_hint).max(meta.map_or(0, |meta| meta.index))
 }

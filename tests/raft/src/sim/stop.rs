@@ -24,7 +24,7 @@ impl From<Violation> for Stop {
 
 /// The call to a peer that is in progress, kept so that the report of a panic can name it.
 #[derive(Clone, Debug, Default)]
-pub struct Doing {
+pub struct CurrentCall {
     /// The id of the peer whose Raft code is executing now, or 0 if the simulator is not calling any peer.
     pub node: u64,
     /// The name of the method of the peer's Raft implementation that is executing now, such as `step`.
@@ -32,15 +32,15 @@ pub struct Doing {
     /// The delivered message, if the call is `step`.
     pub message: Option<Box<Message>>,
     /// The sequence number of the delivered message among all messages sent in the run.
-    pub number: u64,
+    pub message_number: u64,
     /// Number of I/O calls (writes, syncs, sends, applies and compactions) that the peer has completed while
     /// handling the current simulation event. Each such call is a "seam": a point at which the simulation can
     /// inject a crash.
-    pub seams: u64,
+    pub io_call_count: u64,
     /// Number of `Ready`s that the peer has returned so far while handling the current simulation event, such
     /// as a tick or a message delivery.
-    pub readies: u32,
+    pub ready_count: u32,
     /// Number of batches of committed entries that the peer has already applied while handling the current
     /// simulation event, such as a tick or a message delivery.
-    pub applies: u32,
+    pub apply_count: u32,
 }

@@ -18,7 +18,7 @@ use crate::host::Host;
 const LOG_SHOWN: u64 = 8;
 /// A simulation event that is about to be formatted for the event log and the trace.
 #[derive(Clone, Copy, Debug)]
-pub enum What<'a> {
+pub enum LoggedEvent<'a> {
     /// A peer started.
     Start,
     /// A peer crashed and lost `lost` unsynced writes.
@@ -65,52 +65,56 @@ pub enum What<'a> {
 impl World<'_> {
     /// Returns the current status of peer `i`, or `None` if the run is not being recorded. Call it before
     /// passing the peer a tick or message, so that the event log can show what changed.
-    pub fn before(&self, i: usize) -> Option<Status> {
+    pub fn status_if_recording(&self, i: usize) -> Option<Status> {
         self.recorder.as_ref().and_then(|_| self.nodes[i].status())
     }
 
     /// Adds the event `what` at peer `i` to the event log, if the run is being recorded. Pass `usize::MAX` as
     /// `i` for an event that belongs to no peer, such as the end of all faults.
-    pub fn told(&mut self, i: usize, what: What<'_>) {
-        self.told_input(i, what, None);
+    pub fn log_event(&mut self, i: usize, what: LoggedEvent<'_>) {
+        self.log_input(i, what, None);
     }
 
     /// Adds `what`, an input to peer `i`, to the event log if the run is being recorded. `before` is the
     /// peer's status before the input, so that the log can show what changed.
-    pub fn told_input(&mut self, i: usize, what: What<'_>, before: Option<Status>) {
+    pub fn log_input(&mut self, i: usize, what: LoggedEvent<'_>, before: Option<Status>) {
         let Some(mut recorder) = self.recorder.take() else { return };
         let after = self.nodes.get(i).and_then(|node| node.status());
-        let changes = before.zip(after).map_or(String::new(), |(before, after)| changes(&before, &after));
+        let changes = before
+            .zip(after)
+            .map_or(String::new(), |(before, after)| describe_status_change(&before, &after));
         let changed = !changes.is_empty();
-        let (kind, text, weighty) = in_words(what, changed);
-        let event = self.event(i, kind, text + &changes, after);
+        let (kind, text, weighty) = describe_event(what, changed);
+        let event = self.build_event(i, kind, text + &changes, after);
         recorder.push(event, weighty);
         self.recorder = Some(recorder);
     }
 
     /// Adds the call that violated a rule or panicked to the recorded events. That call never returned, so it
     /// has no event yet.
-    pub fn tell_last(&mut self) {
-        let doing = std::mem::take(&mut self.doing);
+    pub fn log_failed_call(&mut self) {
+        let doing = std::mem::take(&mut self.current_call);
         let Some(i) = (doing.node as usize).checked_sub(1) else { return };
         if self.recorder.is_none() {
             return;
         }
-        let number = doing.number;
+        let number = doing.message_number;
         match &doing.message {
-            Some(message) if doing.call == "step" => self.told(i, What::Receive { number, message }),
+            Some(message) if doing.call == "step" => {
+                self.log_event(i, LoggedEvent::Receive { number, message })
+            }
             _ => match doing.call {
-                "tick" => self.told(i, What::Tick),
-                "campaign" => self.told(i, What::Campaign),
+                "tick" => self.log_event(i, LoggedEvent::Tick),
+                "campaign" => self.log_event(i, LoggedEvent::Campaign),
                 _ => {}
             },
         }
         if let Some(recorder) = &mut self.recorder {
-            recorder.last_matters();
+            recorder.mark_last_as_state_change();
         }
     }
 
-    fn event(&self, i: usize, kind: EventKind, text: String, after: Option<Status>) -> Event {
+    fn build_event(&self, i: usize, kind: EventKind, text: String, after: Option<Status>) -> Event {
         let Some(node) = self.nodes.get(i) else { return record::event(self.now, (0, 0), kind, text) };
         let disk = node.host.as_ref().map(Host::disk).or(node.disk.as_ref());
         let durable = disk.map_or(0, |disk| disk.durable().last_index());
@@ -145,37 +149,39 @@ fn last_entries(node: &super::node::Node, status: &Status) -> Vec<(u64, u64)> {
     (first..=status.last.index).filter_map(|index| Some((index, term(index)?))).collect()
 }
 
-fn in_words(what: What<'_>, changed: bool) -> (EventKind, String, bool) {
+fn describe_event(what: LoggedEvent<'_>, changed: bool) -> (EventKind, String, bool) {
     match what {
-        What::Start => (EventKind::Start, "starts".to_owned(), true),
-        What::Crash { lost } => (EventKind::Crash, format!("crashes; {lost} unsynced writes are lost"), true),
-        What::Tick => (EventKind::Tick, "tick".to_owned(), changed),
-        What::Campaign => (EventKind::Tick, "its election timer is forced to expire".to_owned(), true),
-        What::Send { number, message } => {
+        LoggedEvent::Start => (EventKind::Start, "starts".to_owned(), true),
+        LoggedEvent::Crash { lost } => {
+            (EventKind::Crash, format!("crashes; {lost} unsynced writes are lost"), true)
+        }
+        LoggedEvent::Tick => (EventKind::Tick, "tick".to_owned(), changed),
+        LoggedEvent::Campaign => (EventKind::Tick, "its election timer is forced to expire".to_owned(), true),
+        LoggedEvent::Send { number, message } => {
             let kind = EventKind::Send { message: number, to: message.to, name: name(message) };
             (kind, format!("sends to n{} {}", message.to, describe_contents(message)), true)
         }
-        What::Receive { number, message } => {
+        LoggedEvent::Receive { number, message } => {
             let kind = EventKind::Receive { message: number, from: message.from, name: name(message) };
-            let weighty = changed || carries_weight(message);
+            let weighty = changed || may_change_hidden_state(message);
             (kind, format!("receives from n{} {}", message.from, describe_contents(message)), weighty)
         }
-        What::Lose { number, to } => {
+        LoggedEvent::Lose { number, to } => {
             (EventKind::Lose { message: number, to }, "the message is lost".to_owned(), false)
         }
-        What::Propose { number, accepted } => {
+        LoggedEvent::Propose { number, accepted } => {
             let taken = if accepted { "accepts" } else { "rejects" };
             (EventKind::Client, format!("{taken} command {number}"), accepted)
         }
-        What::Transfer { to } => {
+        LoggedEvent::Transfer { to } => {
             (EventKind::Client, format!("is asked to transfer leadership to n{to}"), changed)
         }
-        What::Change { peer, add, accepted } => {
+        LoggedEvent::Change { peer, add, accepted } => {
             let (taken, verb) =
                 (if accepted { "accepts" } else { "rejects" }, if add { "add" } else { "remove" });
             (EventKind::Client, format!("{taken} the proposal to {verb} n{peer}"), accepted)
         }
-        What::Report { to, what } => {
+        LoggedEvent::Report { to, what } => {
             let what = match what {
                 Report::Unreachable => "cannot be reached",
                 Report::SnapshotArrived => "received the snapshot",
@@ -183,9 +189,9 @@ fn in_words(what: What<'_>, changed: bool) -> (EventKind, String, bool) {
             };
             (EventKind::Client, format!("learns that n{to} {what}"), changed)
         }
-        What::Write(ready) => (EventKind::Sync, written(ready), false),
-        What::Sync => (EventKind::Sync, "syncs".to_owned(), false),
-        What::Apply(entries) => {
+        LoggedEvent::Write(ready) => (EventKind::Sync, describe_writes(ready), false),
+        LoggedEvent::Sync => (EventKind::Sync, "syncs".to_owned(), false),
+        LoggedEvent::Apply(entries) => {
             let (first, last) = (&entries[0], &entries[entries.len() - 1]);
             let text = if entries.len() == 1 {
                 format!("applies entry {}@{}", first.index, first.term)
@@ -194,14 +200,16 @@ fn in_words(what: What<'_>, changed: bool) -> (EventKind, String, bool) {
             };
             (EventKind::Apply, text, true)
         }
-        What::Compact { index } => (EventKind::Sync, format!("compacts its log up to {index}"), true),
-        What::Fault(fault) => (EventKind::Fault, fault_in_words(fault), false),
-        What::Mended(fault) => (EventKind::Fault, format!("fault ends: {}", fault_in_words(fault)), false),
-        What::Resume => (EventKind::Fault, "resumes after a pause".to_owned(), false),
-        What::Destroyed => {
+        LoggedEvent::Compact { index } => (EventKind::Sync, format!("compacts its log up to {index}"), true),
+        LoggedEvent::Fault(fault) => (EventKind::Fault, fault_in_words(fault), false),
+        LoggedEvent::Mended(fault) => {
+            (EventKind::Fault, format!("fault ends: {}", fault_in_words(fault)), false)
+        }
+        LoggedEvent::Resume => (EventKind::Fault, "resumes after a pause".to_owned(), false),
+        LoggedEvent::Destroyed => {
             (EventKind::Crash, "is destroyed, because it was removed from the group".to_owned(), true)
         }
-        What::Heal => {
+        LoggedEvent::Heal => {
             (EventKind::Fault, "all faults end: every peer runs and every message arrives".to_owned(), true)
         }
     }
@@ -209,7 +217,7 @@ fn in_words(what: What<'_>, changed: bool) -> (EventKind, String, bool) {
 
 /// Returns whether receiving `message` can change state that the peer's `Status` does not show, such as its
 /// count of votes or acknowledgements.
-fn carries_weight(message: &Message) -> bool {
+fn may_change_hidden_state(message: &Message) -> bool {
     match message.msg_type() {
         MessageType::MsgRequestVoteResponse | MessageType::MsgRequestPreVoteResponse => true,
         MessageType::MsgAppendResponse | MessageType::MsgSnapshot | MessageType::MsgTimeoutNow => true,
@@ -217,7 +225,7 @@ fn carries_weight(message: &Message) -> bool {
     }
 }
 
-fn written(ready: &Ready) -> String {
+fn describe_writes(ready: &Ready) -> String {
     let mut parts = Vec::new();
     if let Some(hard) = &ready.hard_state {
         parts.push(format!("term {}, vote {}, commit {}", hard.term, hard.vote, hard.commit));
@@ -236,7 +244,7 @@ fn name(message: &Message) -> String {
 }
 
 /// Describes the differences between two statuses. Returns an empty string if there are none to show.
-fn changes(before: &Status, after: &Status) -> String {
+fn describe_status_change(before: &Status, after: &Status) -> String {
     let mut parts = Vec::new();
     if before.role != after.role || before.term != after.term {
         parts.push(format!("{} of term {}", role_name(after.role), after.term));

@@ -94,20 +94,27 @@ impl Mode {
 /// start.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    face: CoreApi,
+    api: CoreApi,
     members: ConfState,
-    base: LogId,
+    snapshot_id: LogId,
     log: Vec<Term>,
-    hard: HardState,
+    hard_state: HardState,
     /// The peer's configuration, which tests may modify.
     pub config: Config,
 }
 
 impl Setup {
-    fn new(face: CoreApi, id: PeerId, voters: u64) -> Setup {
+    fn new(api: CoreApi, id: PeerId, voters: u64) -> Setup {
         let config = Config { heartbeat_ticks: HEARTBEAT, election_ticks: ELECTION, ..Config::new(id) };
         let members = ConfState { voters: (1..=voters).collect(), learners: Vec::new() };
-        Setup { face, members, base: at(0, 0), log: Vec::new(), hard: HardState::default(), config }
+        Setup {
+            api,
+            members,
+            snapshot_id: at(0, 0),
+            log: Vec::new(),
+            hard_state: HardState::default(),
+            config,
+        }
     }
 
     /// Returns the default test setup for peer `id` in a group whose voters have the ids `1..=voters`. The
@@ -146,7 +153,7 @@ impl Setup {
 
     /// Sets the persisted term, vote and commit index.
     pub fn hard(mut self, term: Term, vote: PeerId, commit: Index) -> Setup {
-        self.hard = HardState { term, vote, commit };
+        self.hard_state = HardState { term, vote, commit };
         self
     }
 
@@ -154,15 +161,15 @@ impl Setup {
     /// persisted term to at least the last entry's term.
     pub fn log(mut self, terms: &[Term]) -> Setup {
         self.log = terms.to_vec();
-        self.hard.term = self.hard.term.max(terms.last().copied().unwrap_or(0));
+        self.hard_state.term = self.hard_state.term.max(terms.last().copied().unwrap_or(0));
         self
     }
 
     /// Starts the peer from an applied snapshot whose last entry is `base`.
     pub fn compacted(mut self, base: LogId) -> Setup {
-        self.base = base;
-        self.hard.term = self.hard.term.max(base.term);
-        self.hard.commit = self.hard.commit.max(base.index);
+        self.snapshot_id = base;
+        self.hard_state.term = self.hard_state.term.max(base.term);
+        self.hard_state.commit = self.hard_state.commit.max(base.index);
         self.config.applied = self.config.applied.max(base.index);
         self
     }
@@ -170,7 +177,7 @@ impl Setup {
     /// Sets the applied index, and raises the commit index to at least `index`.
     pub fn applied(mut self, index: Index) -> Setup {
         self.config.applied = index;
-        self.hard.commit = self.hard.commit.max(index);
+        self.hard_state.commit = self.hard_state.commit.max(index);
         self
     }
 
@@ -183,31 +190,32 @@ impl Setup {
     /// Starts the peer.
     pub fn start(self) -> Check<Peer> {
         let mut disk = Disk::with_conf_state(self.members.clone());
-        if self.base.index > 0 {
-            disk.install_snapshot(msg::snapshot_of(self.base, &self.members));
+        if self.snapshot_id.index > 0 {
+            disk.install_snapshot(msg::snapshot_of(self.snapshot_id, &self.members));
         }
-        disk.append(&msg::entries(self.base.index + 1, &self.log));
-        disk.set_hard_state(self.hard);
+        disk.append(&msg::entries(self.snapshot_id.index + 1, &self.log));
+        disk.set_hard_state(self.hard_state);
         let applied = self.config.applied;
-        if applied > self.base.index {
+        if applied > self.snapshot_id.index {
             disk.set_applied(at(applied, disk.view().term(applied).unwrap_or(0)), 0, None);
         }
         disk.sync();
-        let log: Vec<LogId> = (self.base.index + 1..).zip(&self.log).map(|(i, &term)| at(i, term)).collect();
-        let hard = self.hard;
+        let log: Vec<LogId> =
+            (self.snapshot_id.index + 1..).zip(&self.log).map(|(i, &term)| at(i, term)).collect();
+        let hard = self.hard_state;
         let (id, log, members) =
             (self.config.id, msg::describe_log(&log), msg::describe_members(&self.members));
         let state = format!("term {}, vote {}, commit {}, log {log}", hard.term, hard.vote, hard.commit);
         story::note_start(id, format!("peer {id} of {members} starts: {state}"));
         story::note_options(&format!("peer {id}"), &self.config, &Config::new(id));
-        Peer::open(self.face, self.config, disk)
+        Peer::open(self.api, self.config, disk)
     }
 
     /// Starts the peer and makes it leader of the next term. Discards the messages that it sent meanwhile.
     pub fn leader(self) -> Check<Peer> {
         let mut peer = self.start()?;
-        peer.wins()?;
-        peer.sends();
+        peer.win_election()?;
+        peer.take_messages();
         Ok(peer)
     }
 }
@@ -222,20 +230,20 @@ pub struct Peer {
     pub reads: Vec<ReadState>,
     /// The result of the last delivered message, campaign or proposal.
     pub answer: Result<()>,
-    face: CoreApi,
+    api: CoreApi,
     config: Config,
     outbox: Vec<Message>,
 }
 
 impl Peer {
-    fn open(face: CoreApi, config: Config, disk: Disk) -> Check<Peer> {
-        let core = match Core::start(face, &config, disk) {
+    fn open(api: CoreApi, config: Config, disk: Disk) -> Check<Peer> {
+        let core = match Core::start(api, &config, disk) {
             Ok(core) => core,
             Err(error) => return Err(STARTS.broken(format!("start failed: {error}"))),
         };
         let (applied, reads, outbox) = (Vec::new(), Vec::new(), Vec::new());
-        let mut peer = Peer { core, applied, reads, answer: Ok(()), face, config, outbox };
-        peer.round()?;
+        let mut peer = Peer { core, applied, reads, answer: Ok(()), api, config, outbox };
+        peer.handle_readys()?;
         Ok(peer)
     }
 
@@ -262,7 +270,7 @@ impl Peer {
     /// Returns the peer's commit index.
     pub fn commit(&self) -> Index {
         let status = self.status();
-        Peer::uses_commit_of(status.role);
+        Peer::depends_on_commit_of(status.role);
         status.commit
     }
 
@@ -294,29 +302,32 @@ impl Peer {
 
     /// Delivers a message to the peer and handles the resulting `Ready`s. Stores the result of `step` in
     /// `answer`.
-    pub fn hears(&mut self, message: Message) -> Check {
+    pub fn receive(&mut self, message: Message) -> Check {
         let beats = matches!(message.msg_type(), MsgHeartbeat | MsgHeartbeatResponse);
         let before = self.status();
-        Peer::uses_steps_of(&before, &message);
-        self.notes(message.from, format!("receives {}", msg::describe(&message)));
+        Peer::depends_on_steps_of(&before, &message);
+        self.log_event(message.from, format!("receives {}", msg::describe(&message)));
         self.answer = self.core.step(message);
         if beats && self.status() == before {
             story::was_idle();
         }
-        self.round()
+        self.handle_readys()
     }
 
     /// Adds the line "peer N `what`" about this peer to the test's event log. `from` is the sender of the
     /// message that the line describes, or 0 if there is none.
-    fn notes(&self, from: PeerId, what: String) {
+    fn log_event(&self, from: PeerId, what: String) {
         story::note_at(self.id(), from, format!("peer {} {what}", self.id()));
     }
 
     /// Delivers a message on which the peer may legally panic: one that correct peers never send, or one that
     /// arrives while the disk fails. Returns `true` if the peer did not panic. Does not handle the resulting
     /// `Ready`s.
-    pub fn survives(&mut self, message: Message) -> bool {
-        self.notes(message.from, format!("receives {} (a panic is allowed here)", msg::describe(&message)));
+    pub fn receive_allowing_panic(&mut self, message: Message) -> bool {
+        self.log_event(
+            message.from,
+            format!("receives {} (a panic is allowed here)", msg::describe(&message)),
+        );
         match panics::catch(|| self.core.step(message)) {
             Ok(answer) => self.answer = answer,
             Err(panic) if panic.not_implemented().is_some() => panic!("{}", panic.message),
@@ -329,19 +340,19 @@ impl Peer {
     pub fn tick(&mut self, ticks: u32) -> Check {
         for _ in 0..ticks {
             let before = self.status();
-            Peer::uses_timer_of(before.role);
+            Peer::depends_on_timer_of(before.role);
             self.core.tick();
             let after = self.status();
             if (before.term, before.role) != (after.term, after.role) {
-                self.notes(0, format!("ticks, and becomes {:?} of term {}", after.role, after.term));
+                self.log_event(0, format!("ticks, and becomes {:?} of term {}", after.role, after.term));
             }
-            self.round()?;
+            self.handle_readys()?;
         }
         Ok(())
     }
 
     /// Ticks the peer until it campaigns, and returns the number of ticks.
-    pub fn until_campaign(&mut self) -> Check<u32> {
+    pub fn tick_until_campaign(&mut self) -> Check<u32> {
         let term = self.term();
         for ticks in 1..=2 * self.config.election_ticks {
             self.tick(1)?;
@@ -357,12 +368,12 @@ impl Peer {
     }
 
     /// Makes the peer campaign now. Fails unless it becomes candidate or leader of the next term.
-    pub fn campaigns(&mut self) -> Check {
+    pub fn campaign(&mut self) -> Check {
         let before = self.status();
-        Peer::uses_campaign();
-        self.notes(0, "is told to campaign".to_owned());
+        Peer::depends_on_campaign();
+        self.log_event(0, "is told to campaign".to_owned());
         self.answer = self.core.campaign();
-        self.round()?;
+        self.handle_readys()?;
         let now = self.status();
         let stands = matches!(now.role, Role::Candidate | Role::Leader) && now.term == before.term + 1;
         ensure!(
@@ -376,13 +387,13 @@ impl Peer {
     }
 
     /// Makes the peer campaign, and grants it votes until it is the leader.
-    pub fn wins(&mut self) -> Check {
-        self.campaigns()?;
+    pub fn win_election(&mut self) -> Check {
+        self.campaign()?;
         let term = self.term();
         let others: Vec<PeerId> = self.others();
         for &other in &others {
             if self.role() != Role::Leader {
-                self.hears(msg::grant(other, self.id(), term))?;
+                self.receive(msg::grant(other, self.id(), term))?;
             }
         }
         let won = self.role() == Role::Leader && self.term() == term;
@@ -402,59 +413,59 @@ impl Peer {
     }
 
     /// Proposes an entry and handles the resulting `Ready`s. Stores the result of the proposal in `answer`.
-    pub fn proposes(&mut self, data: &str) -> Check {
-        self.notes(0, format!("is asked to propose \"{data}\""));
+    pub fn propose(&mut self, data: &str) -> Check {
+        self.log_event(0, format!("is asked to propose \"{data}\""));
         self.answer = self.core.propose(Bytes::copy_from_slice(data.as_bytes()));
-        self.round()
+        self.handle_readys()
     }
 
     /// Proposes a membership change and handles the resulting `Ready`s. Stores the result of the proposal in
     /// `answer`.
-    pub fn proposes_change(&mut self, change: &ConfChange) -> Check {
-        self.notes(0, format!("is asked to propose {:?} {}", change.change_type(), change.node_id));
+    pub fn propose_conf_change(&mut self, change: &ConfChange) -> Check {
+        self.log_event(0, format!("is asked to propose {:?} {}", change.change_type(), change.node_id));
         self.answer = self.core.propose_conf_change(change);
-        self.round()
+        self.handle_readys()
     }
 
     /// Takes the messages that the peer has sent since the last call.
-    pub fn sends(&mut self) -> Vec<Message> {
+    pub fn take_messages(&mut self) -> Vec<Message> {
         std::mem::take(&mut self.outbox)
     }
 
     /// Takes the messages sent since the last call, and returns those of type `kind`.
-    pub fn sends_kind(&mut self, kind: MessageType) -> Vec<Message> {
-        self.sends().into_iter().filter(|message| msg::is(message, kind)).collect()
+    pub fn take_messages_of_type(&mut self, kind: MessageType) -> Vec<Message> {
+        self.take_messages().into_iter().filter(|message| msg::is(message, kind)).collect()
     }
 
     /// Compacts the log up to `index`, which must be applied.
-    pub fn compacts(&mut self, index: Index) {
+    pub fn compact(&mut self, index: Index) {
         story::note(format!("the log of peer {} is compacted up to {index}", self.id()));
         self.core.storage_mut().compact(index);
         self.core.storage_mut().sync();
     }
 
     /// Crashes the peer and restarts it from its disk. The state machine keeps its applied index.
-    pub fn restarts(self) -> Check<Peer> {
-        let Peer { core, config, face, .. } = self;
+    pub fn restart(self) -> Check<Peer> {
+        let Peer { core, config, api, .. } = self;
         let mut disk = core.storage().clone();
         disk.crash(0);
         let applied = disk.view().applied.index;
         story::note(format!("peer {} crashes and restarts from its disk", config.id));
-        Peer::open(face, Config { applied, is_new: false, ..config }, disk)
+        Peer::open(api, Config { applied, is_new: false, ..config }, disk)
     }
 
     /// Exchanges messages with `models`, minimal correct followers, until the peer sends nothing more.
     /// Messages to other peers are dropped.
-    pub fn serves(&mut self, models: &mut [ModelFollower]) -> Check {
+    pub fn exchange_with(&mut self, models: &mut [ModelFollower]) -> Check {
         for _ in 0..STORM {
-            let sent = self.sends();
+            let sent = self.take_messages();
             if sent.is_empty() {
                 return Ok(());
             }
             for message in sent {
                 let Some(model) = models.iter_mut().find(|model| model.id == message.to) else { continue };
                 if let Some(answer) = model.answer(&message)? {
-                    self.hears(answer)?;
+                    self.receive(answer)?;
                 }
             }
         }
@@ -464,35 +475,35 @@ impl Peer {
         )))
     }
 
-    /// Exchanges messages with the followers `models` like [`Peer::serves`], now and after each tick of the
-    /// next `intervals` heartbeat intervals.
-    pub fn serves_for(&mut self, intervals: u32, models: &mut [ModelFollower]) -> Check {
-        self.serves(models)?;
+    /// Exchanges messages with the followers `models` like [`Peer::exchange_with`], now and after each tick
+    /// of the next `intervals` heartbeat intervals.
+    pub fn exchange_for(&mut self, intervals: u32, models: &mut [ModelFollower]) -> Check {
+        self.exchange_with(models)?;
         for _ in 0..intervals * self.config.heartbeat_ticks {
             self.tick(1)?;
-            self.serves(models)?;
+            self.exchange_with(models)?;
         }
         Ok(())
     }
 
     /// Persists, sends and applies one `Ready` after another until the peer has no work left.
-    pub fn round(&mut self) -> Check {
+    pub fn handle_readys(&mut self) -> Check {
         for _ in 0..STORM {
             if !self.core.has_ready() {
                 return Ok(());
             }
             let ready = self.core.ready();
             let quiet = is_empty(&ready);
-            self.writes(&ready);
+            self.persist_ready(&ready);
             self.outbox.extend(ready.messages.iter().cloned());
             self.reads.extend(ready.read_states.iter().cloned());
-            let applied = self.applies(&ready);
+            let applied = self.apply_ready(&ready);
             self.core.advance(ready);
             if applied > 0 {
                 self.core.advance_apply(applied);
             }
             // Without `RawNode`, only an empty `Ready` shows that no work is left.
-            if quiet && self.face == CoreApi::Bare {
+            if quiet && self.api == CoreApi::Bare {
                 return Ok(());
             }
         }
@@ -500,7 +511,7 @@ impl Peer {
     }
 
     /// Persists and fsyncs the snapshot, entries and hard state of `ready`.
-    pub fn writes(&mut self, ready: &Ready) {
+    pub fn persist_ready(&mut self, ready: &Ready) {
         let disk = self.core.storage_mut();
         if let Some(snapshot) = &ready.snapshot {
             disk.install_snapshot(snapshot.clone());
@@ -514,7 +525,7 @@ impl Peer {
 
     /// Applies the committed entries of `ready`. Returns the last index that was applied or installed from a
     /// snapshot, or 0 if there was none.
-    pub fn applies(&mut self, ready: &Ready) -> Index {
+    pub fn apply_ready(&mut self, ready: &Ready) -> Index {
         let installed = ready.snapshot.as_ref().and_then(|snapshot| snapshot.metadata.as_ref());
         let mut last = installed.map_or(0, |meta| meta.index);
         for entry in &ready.committed_entries {

@@ -21,7 +21,7 @@ pub enum Since {
 
 /// Returns the part of the course that introduces message type `kind`, or `None` for a local type, which is
 /// never sent over the network.
-fn since(kind: MessageType) -> Option<Since> {
+fn introduced_in(kind: MessageType) -> Option<Since> {
     use MessageType::*;
     // The match has no `_` arm, so that a new message type causes a compile error here.
     match kind {
@@ -53,7 +53,7 @@ fn is_extension(kind: MessageType) -> bool {
 }
 
 /// Returns the message types that the core under test must know.
-fn all() -> impl Iterator<Item = MessageType> {
+fn all_message_types() -> impl Iterator<Item = MessageType> {
     let kinds = (0..64).filter_map(|number| MessageType::try_from(number).ok());
     kinds.filter(|&kind| Config::EXTENSIONS || !is_extension(kind))
 }
@@ -61,18 +61,18 @@ fn all() -> impl Iterator<Item = MessageType> {
 /// Returns the local message types, which an application passes to its own peer and never sends over the
 /// network.
 pub fn local() -> impl Iterator<Item = MessageType> {
-    all().filter(|&kind| since(kind).is_none())
+    all_message_types().filter(|&kind| introduced_in(kind).is_none())
 }
 
 /// Returns the message types that are sent over the network.
-pub fn travelling() -> impl Iterator<Item = MessageType> {
-    all().filter(|&kind| since(kind).is_some())
+pub fn network_types() -> impl Iterator<Item = MessageType> {
+    all_message_types().filter(|&kind| introduced_in(kind).is_some())
 }
 
 /// Returns the network message types that a student's code can handle once it has completed `part` of the
 /// course.
 pub fn handled_by(part: Since) -> impl Iterator<Item = MessageType> {
-    travelling().filter(move |&kind| since(kind) <= Some(part))
+    network_types().filter(move |&kind| introduced_in(kind) <= Some(part))
 }
 
 /// Builds a message of type `kind` that a correct peer of the group {1, 2, 3} could send in `term`.
@@ -89,3 +89,6 @@ pub fn sample(kind: MessageType, from: PeerId, to: PeerId, term: Term) -> Messag
         _ => msg::message(kind, from, to, term),
     }
 }
+
+#[doc(hidden)]
+pub use self::network_types as travelling;

@@ -56,7 +56,7 @@ pub struct ModelFollower {
     pub heard: Vec<Message>,
     /// The kind of hint that the follower puts in rejections.
     pub hints: Hints,
-    base: LogId,
+    snapshot_id: LogId,
     log: Vec<Entry>,
 }
 
@@ -72,14 +72,14 @@ impl ModelFollower {
             commit: 0,
             heard: Vec::new(),
             hints: Hints::Good,
-            base: at(0, 0),
+            snapshot_id: at(0, 0),
             log,
         }
     }
 
     /// Works like [`ModelFollower::new`], but the follower's rejections let the leader back up by only one
     /// entry at a time.
-    pub fn poor(id: PeerId, terms: &[Term]) -> ModelFollower {
+    pub fn with_poor_hints(id: PeerId, terms: &[Term]) -> ModelFollower {
         ModelFollower { hints: Hints::Poor, ..ModelFollower::new(id, terms) }
     }
 
@@ -95,19 +95,19 @@ impl ModelFollower {
 
     /// Returns the index and term of the last entry, or of the snapshot if the log is empty.
     pub fn last(&self) -> LogId {
-        self.log.last().map_or(self.base, |entry| at(entry.index, entry.term))
+        self.log.last().map_or(self.snapshot_id, |entry| at(entry.index, entry.term))
     }
 
     /// Returns the index and term of the snapshot, or (0, 0) if there is none.
     pub fn base(&self) -> LogId {
-        self.base
+        self.snapshot_id
     }
 
     fn term_at(&self, index: Index) -> Option<Term> {
-        if index == self.base.index {
-            return Some(self.base.term);
+        if index == self.snapshot_id.index {
+            return Some(self.snapshot_id.term);
         }
-        let place = index.checked_sub(self.base.index + 1)?;
+        let place = index.checked_sub(self.snapshot_id.index + 1)?;
         self.log.get(place as usize).map(|entry| entry.term)
     }
 
@@ -120,14 +120,14 @@ impl ModelFollower {
             self.vote = 0;
         }
         Ok(match message.msg_type() {
-            MessageType::MsgRequestVote => Some(self.answer_vote(message)),
+            MessageType::MsgRequestVote => Some(self.handle_vote_request(message)),
             MessageType::MsgHeartbeat if message.term == self.term => {
                 self.commit = self.commit.max(message.commit.min(self.last().index));
                 let context = message.context.clone();
                 Some(Message { context, ..msg::heartbeat_ok(self.id, message.from, self.term) })
             }
-            MessageType::MsgAppend if message.term == self.term => Some(self.answer_append(message)?),
-            MessageType::MsgSnapshot if message.term == self.term => Some(self.answer_snapshot(message)),
+            MessageType::MsgAppend if message.term == self.term => Some(self.handle_append(message)?),
+            MessageType::MsgSnapshot if message.term == self.term => Some(self.handle_snapshot(message)),
             MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot => {
                 Some(msg::append_reject(self.id, message.from, self.term, message.index, self.last()))
             }
@@ -135,7 +135,7 @@ impl ModelFollower {
         })
     }
 
-    fn answer_vote(&mut self, message: &Message) -> Message {
+    fn handle_vote_request(&mut self, message: &Message) -> Message {
         let free = self.vote == 0 || self.vote == message.from;
         let up_to_date = at(message.index, message.log_term) >= self.last();
         if message.term == self.term && free && up_to_date {
@@ -145,14 +145,14 @@ impl ModelFollower {
         msg::refuse(self.id, message.from, self.term)
     }
 
-    fn answer_append(&mut self, message: &Message) -> Check<Message> {
+    fn handle_append(&mut self, message: &Message) -> Check<Message> {
         let ids: Vec<LogId> = message.entries.iter().map(|entry| at(entry.index, entry.term)).collect();
         let indexes_follow = ids.iter().zip(message.index + 1..).all(|(id, index)| id.index == index);
         let terms_follow = ids.windows(2).all(|pair| pair[0].term <= pair[1].term)
             && ids.iter().all(|id| id.term >= message.log_term && id.term <= message.term);
         ensure!(CONTIGUOUS, indexes_follow && terms_follow, "{}", msg::describe(message));
-        if message.index < self.base.index {
-            return Ok(msg::append_ok(self.id, message.from, self.term, self.base.index));
+        if message.index < self.snapshot_id.index {
+            return Ok(msg::append_ok(self.id, message.from, self.term, self.snapshot_id.index));
         }
         if self.term_at(message.index) != Some(message.log_term) {
             return Ok(self.reject(message));
@@ -170,7 +170,7 @@ impl ModelFollower {
                 self.commit,
                 msg::describe(message)
             );
-            self.log.truncate((entry.index - self.base.index - 1) as usize);
+            self.log.truncate((entry.index - self.snapshot_id.index - 1) as usize);
             self.log.push(entry.clone());
         }
         self.commit = self.commit.max(message.commit.min(msg::end_of(message)));
@@ -187,14 +187,14 @@ impl ModelFollower {
         msg::append_reject(self.id, message.from, self.term, message.index, hint)
     }
 
-    fn answer_snapshot(&mut self, message: &Message) -> Message {
+    fn handle_snapshot(&mut self, message: &Message) -> Message {
         let id = msg::snapshot_id(message);
         if id.index > self.commit {
             match self.term_at(id.index) == Some(id.term) {
                 true => self.log.retain(|entry| entry.index > id.index),
                 false => self.log.clear(),
             }
-            self.base = id;
+            self.snapshot_id = id;
             self.commit = id.index;
         }
         msg::append_ok(self.id, message.from, self.term, self.commit)

@@ -34,8 +34,8 @@ pub struct Net {
     pub peers: BTreeMap<PeerId, Peer>,
     /// Counts of the messages and entries sent so far.
     pub sent: Sent,
-    cut: BTreeSet<(PeerId, PeerId)>,
-    dropped: Vec<MessageType>,
+    cut_links: BTreeSet<(PeerId, PeerId)>,
+    dropped_types: Vec<MessageType>,
 }
 
 /// Traffic counters. They include messages that the network dropped.
@@ -55,7 +55,7 @@ impl Net {
     pub fn start(setups: impl IntoIterator<Item = Setup>) -> Check<Net> {
         let started: Check<Vec<Peer>> = setups.into_iter().map(Setup::start).collect();
         let peers = started?.into_iter().map(|peer| (peer.id(), peer)).collect();
-        Ok(Net { peers, sent: Sent::default(), cut: BTreeSet::new(), dropped: Vec::new() })
+        Ok(Net { peers, sent: Sent::default(), cut_links: BTreeSet::new(), dropped_types: Vec::new() })
     }
 
     /// Starts a new group of `n` peers that are driven without `RawNode`.
@@ -75,7 +75,7 @@ impl Net {
 
     /// Drops all messages between `a` and `b`, in both directions.
     pub fn cut(&mut self, a: PeerId, b: PeerId) {
-        self.cut.extend([(a, b), (b, a)]);
+        self.cut_links.extend([(a, b), (b, a)]);
     }
 
     /// Drops all messages to and from peer `id`.
@@ -86,13 +86,13 @@ impl Net {
 
     /// Drops all messages of type `kind`.
     pub fn drop_kind(&mut self, kind: MessageType) {
-        self.dropped.push(kind);
+        self.dropped_types.push(kind);
     }
 
     /// Stops dropping messages: restores all cut links, and lets every message type through again.
     pub fn heal(&mut self) {
-        self.cut.clear();
-        self.dropped.clear();
+        self.cut_links.clear();
+        self.dropped_types.clear();
     }
 
     /// Delivers messages, in the order in which they were sent, until none is left.
@@ -101,7 +101,7 @@ impl Net {
         for _ in 0..STORM {
             let Some(message) = wire.pop_front() else { return Ok(()) };
             if let Some(peer) = self.peers.get_mut(&message.to) {
-                peer.hears(message)?;
+                peer.receive(message)?;
             }
             wire.extend(self.collect());
         }
@@ -110,13 +110,14 @@ impl Net {
 
     /// Takes the messages that all peers have sent, and returns those that the network does not drop.
     pub fn collect(&mut self) -> Vec<Message> {
-        let sent: Vec<Message> = self.peers.values_mut().flat_map(Peer::sends).collect();
+        let sent: Vec<Message> = self.peers.values_mut().flat_map(Peer::take_messages).collect();
         self.sent.messages += sent.len();
         for message in sent.iter().filter(|message| message.msg_type() == MessageType::MsgAppend) {
             *self.sent.entries.entry(message.to).or_default() += message.entries.len();
         }
         let passes = |message: &Message| {
-            !self.cut.contains(&(message.from, message.to)) && !self.dropped.contains(&message.msg_type())
+            !self.cut_links.contains(&(message.from, message.to))
+                && !self.dropped_types.contains(&message.msg_type())
         };
         let (passed, dropped): (Vec<Message>, Vec<Message>) = sent.into_iter().partition(passes);
         for message in dropped {
@@ -141,7 +142,7 @@ impl Net {
     }
 
     /// Ticks only the leader, for `intervals` heartbeat intervals, and delivers all messages after each tick.
-    pub fn beats(&mut self, leader: PeerId, intervals: u32) -> Check {
+    pub fn run_heartbeats(&mut self, leader: PeerId, intervals: u32) -> Check {
         for _ in 0..intervals * super::fixture::HEARTBEAT {
             self.peer(leader).tick(1)?;
             self.settle()?;
@@ -151,26 +152,26 @@ impl Net {
 
     /// Makes peer `id` campaign, then delivers all messages.
     pub fn campaign(&mut self, id: PeerId) -> Check {
-        self.peer(id).campaigns()?;
+        self.peer(id).campaign()?;
         self.settle()
     }
 
     /// Makes peer `id` campaign, and fails unless it wins.
     pub fn elect(&mut self, id: PeerId) -> Check {
         self.campaign(id)?;
-        self.ensure_leads(id)
+        self.ensure_is_leader(id)
     }
 
     /// Works like [`Net::elect`], but allows the peer to request pre-votes first.
     pub fn elect_in_any_mode(&mut self, id: PeerId) -> Check {
         let peer = self.peer(id);
         peer.answer = peer.core.campaign();
-        peer.round()?;
+        peer.handle_readys()?;
         self.settle()?;
-        self.ensure_leads(id)
+        self.ensure_is_leader(id)
     }
 
-    fn ensure_leads(&mut self, id: PeerId) -> Check {
+    fn ensure_is_leader(&mut self, id: PeerId) -> Check {
         let status = self.peer(id).status();
         ensure!(
             LEADS,
@@ -183,14 +184,14 @@ impl Net {
 
     /// Proposes an entry on peer `id`, then delivers all messages.
     pub fn propose(&mut self, id: PeerId, data: &str) -> Check {
-        self.peer(id).proposes(data)?;
+        self.peer(id).propose(data)?;
         self.settle()
     }
 
     /// Crashes peer `id` and restarts it from its disk.
     pub fn restart(&mut self, id: PeerId) -> Check {
         let peer = self.peers.remove(&id).expect("a peer of this group");
-        self.peers.insert(id, peer.restarts()?);
+        self.peers.insert(id, peer.restart()?);
         Ok(())
     }
 
@@ -211,7 +212,7 @@ impl Net {
     }
 
     /// Returns the data of the non-empty entries that peer `id` has applied.
-    pub fn given(&self, id: PeerId) -> Vec<String> {
+    pub fn applied_data(&self, id: PeerId) -> Vec<String> {
         let data = self.peers[&id].applied.iter().filter(|entry| !entry.data.is_empty());
         data.map(|entry| String::from_utf8_lossy(&entry.data).into_owned()).collect()
     }

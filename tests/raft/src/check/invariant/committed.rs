@@ -7,20 +7,25 @@
 use proto::eraftpb::{Message, MessageType};
 use raft::{Index, LogId, Term};
 
-use super::super::ghost::Committed;
+use super::super::ghost::CommittedEntry;
 use super::super::rules::{COMMITTED_DURABLE, STATE_MACHINE_SAFETY};
-use super::{Ghost, Judge, Verdict, View};
-use crate::check::peers::Peers;
+use super::{GroupHistory, PeerView, RuleSettings, Verdict};
+use crate::check::peers::PeerSet;
 use crate::disk::snapshot_id;
 
 /// Checks that the log of peer `id`, which has just raised its commit index, agrees with the entries that the
 /// group has committed.
-pub fn on_commit(judge: &Judge, ghost: &Ghost, view: &View, id: u64) -> Verdict {
-    let index = view.now.commit.min(ghost.commit());
-    let Some(committed) = ghost.committed(index) else { return Ok(()) };
+pub fn check_commit_advance(
+    settings: &RuleSettings,
+    history: &GroupHistory,
+    view: &PeerView,
+    id: u64,
+) -> Verdict {
+    let index = view.now.commit.min(history.commit());
+    let Some(committed) = history.committed_entry(index) else { return Ok(()) };
     let term = view.log.term(index);
-    let below = index < view.log.base();
-    judge.ensure(below || term == Some(committed.term), &STATE_MACHINE_SAFETY, id, || {
+    let below = index < view.log.base_index();
+    settings.ensure(below || term == Some(committed.term), &STATE_MACHINE_SAFETY, id, || {
         format!(
             "Peer {id} commits index {index} with an entry of term {}, but the group has committed an entry \
              of term {} there",
@@ -32,7 +37,13 @@ pub fn on_commit(judge: &Judge, ghost: &Ghost, view: &View, id: u64) -> Verdict 
 
 /// Records the commit index in a message that peer `id` sends, and checks that a majority has the entries up
 /// to it on disk.
-pub fn on_send(judge: &Judge, ghost: &mut Ghost, nodes: &[View], id: u64, message: &Message) -> Verdict {
+pub fn check_sent_commit_index(
+    settings: &RuleSettings,
+    history: &mut GroupHistory,
+    nodes: &[PeerView],
+    id: u64,
+    message: &Message,
+) -> Verdict {
     let index = match message.msg_type() {
         MessageType::MsgAppend | MessageType::MsgHeartbeat => message.commit,
         MessageType::MsgSnapshot => {
@@ -40,23 +51,23 @@ pub fn on_send(judge: &Judge, ghost: &mut Ghost, nodes: &[View], id: u64, messag
         }
         _ => 0,
     };
-    rely(judge, ghost, nodes, id, index, message.term)
+    record_committed_up_to(settings, history, nodes, id, index, message.term)
 }
 
 /// Checks that peer `id` may apply the entry whose index and term are in `at`. `digest` is a hash of all
 /// entries that the peer has applied, including this entry.
-pub fn on_apply(
-    judge: &Judge,
-    ghost: &mut Ghost,
-    nodes: &[View],
+pub fn check_applied_entry(
+    settings: &RuleSettings,
+    history: &mut GroupHistory,
+    nodes: &[PeerView],
     id: u64,
     at: LogId,
     digest: u64,
 ) -> Verdict {
-    rely(judge, ghost, nodes, id, at.index, nodes[id as usize].now.term)?;
-    let Some(committed) = ghost.committed(at.index) else { return Ok(()) };
-    let same = committed.term == at.term && committed.chain == digest;
-    judge.ensure(same, &STATE_MACHINE_SAFETY, id, || {
+    record_committed_up_to(settings, history, nodes, id, at.index, nodes[id as usize].now.term)?;
+    let Some(committed) = history.committed_entry(at.index) else { return Ok(()) };
+    let same = committed.term == at.term && committed.prefix_digest == digest;
+    settings.ensure(same, &STATE_MACHINE_SAFETY, id, || {
         format!(
             "Peer {id} applies an entry of term {} at index {}, but the group has committed {}",
             at.term,
@@ -73,28 +84,31 @@ pub fn on_apply(
 /// Records that the entries of peer `id` up to `index` now count as committed for the whole group, and checks
 /// that a majority of the voters has them on disk. `commit_term` is the estimated term in which they were
 /// committed.
-fn rely(
-    judge: &Judge,
-    ghost: &mut Ghost,
-    nodes: &[View],
+fn record_committed_up_to(
+    settings: &RuleSettings,
+    history: &mut GroupHistory,
+    nodes: &[PeerView],
     id: u64,
     index: Index,
     commit_term: Term,
 ) -> Verdict {
-    if index <= ghost.commit() {
+    if index <= history.commit() {
         return Ok(());
     }
     let view = &nodes[id as usize];
-    for index in ghost.commit() + 1..=index {
-        let (Some(term), Some(chain)) = (view.log.term(index), view.log.chain(index)) else { return Ok(()) };
-        ghost.note_committed(Committed { term, chain, commit_term });
+    for index in history.commit() + 1..=index {
+        let (Some(term), Some(chain)) = (view.log.term(index), view.log.prefix_digest(index)) else {
+            return Ok(());
+        };
+        history.record_committed(CommittedEntry { term, prefix_digest: chain, commit_term });
     }
     let at = LogId { term: view.log.term(index).unwrap_or_default(), index };
     let voters = view.commit_voters;
-    let holders =
-        voters.iter().filter(|&voter| nodes.get(voter as usize).is_some_and(|peer| peer.durable.holds(at)));
-    let holders = holders.fold(Peers::default(), Peers::with);
-    judge.ensure(voters.is_empty() || voters.has_majority(holders), &COMMITTED_DURABLE, id, || {
+    let holders = voters
+        .iter()
+        .filter(|&voter| nodes.get(voter as usize).is_some_and(|peer| peer.durable.contains_entry(at)));
+    let holders = holders.fold(PeerSet::default(), PeerSet::with);
+    settings.ensure(voters.is_empty() || voters.has_majority(holders), &COMMITTED_DURABLE, id, || {
         format!(
             "Peer {id} treats index {index} (term {}) as committed, but of the voters {voters} only \
              {holders} have it on disk",

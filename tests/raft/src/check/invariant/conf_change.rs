@@ -4,12 +4,17 @@ use proto::eraftpb::EntryType;
 use raft::Ready;
 
 use super::super::rules::ONE_CONF_CHANGE;
-use super::{Judge, Verdict, View};
+use super::{PeerView, RuleSettings, Verdict};
 
 /// Checks that leader `id` appends a membership change only after it has applied all earlier ones. Entries of
 /// earlier terms in `ready` are skipped, because other leaders appended them.
-pub fn on_ready(judge: &Judge, view: &View, id: u64, ready: &Ready) -> Verdict {
-    if view.conf_changes.len() < 2 || !view.leads() {
+pub fn check_one_pending_conf_change(
+    settings: &RuleSettings,
+    view: &PeerView,
+    id: u64,
+    ready: &Ready,
+) -> Verdict {
+    if view.conf_changes.len() < 2 || !view.is_leader() {
         return Ok(());
     }
     for entry in &ready.entries {
@@ -19,7 +24,7 @@ pub fn on_ready(judge: &Judge, view: &View, id: u64, ready: &Ready) -> Verdict {
         }
         let waits = |&&index: &&u64| view.now.applied < index && index < entry.index;
         let pending = view.conf_changes.iter().find(waits);
-        judge.ensure(pending.is_none(), &ONE_CONF_CHANGE, id, || {
+        settings.ensure(pending.is_none(), &ONE_CONF_CHANGE, id, || {
             format!(
                 "Peer {id} appends a membership change at index {}, but the change at index {} is not \
                  applied yet (the applied index is {})",

@@ -8,17 +8,22 @@ use raft::LogId;
 
 use super::super::describe_message;
 use super::super::rules::{ENTRIES_DURABLE, TERM_DURABLE, VOTE_DURABLE};
-use super::{Judge, Verdict, View};
+use super::{PeerView, RuleSettings, Verdict};
 
 /// Checks that the state on which `message` depends is durable when peer `id` sends it.
-pub fn on_send(judge: &Judge, view: &View, id: u64, message: &Message) -> Verdict {
+pub fn check_durable_before_send(
+    settings: &RuleSettings,
+    view: &PeerView,
+    id: u64,
+    message: &Message,
+) -> Verdict {
     use MessageType::*;
     let kind = message.msg_type();
     if matches!(kind, MsgRequestPreVote | MsgRequestPreVoteResponse | MsgTransferLeader | MsgReadIndex) {
         return Ok(());
     }
     let disk = view.durable.hard_state;
-    judge.ensure(disk.term >= message.term, &TERM_DURABLE, id, || {
+    settings.ensure(disk.term >= message.term, &TERM_DURABLE, id, || {
         format!("Peer {id} sends {}, but the term on its disk is {}", describe_message(message), disk.term)
     })?;
     if disk.term > message.term {
@@ -29,7 +34,7 @@ pub fn on_send(judge: &Judge, view: &View, id: u64, message: &Message) -> Verdic
         MsgAppend | MsgHeartbeat | MsgSnapshot | MsgTimeoutNow => id,
         _ => disk.vote,
     };
-    judge.ensure(disk.vote == needed, &VOTE_DURABLE, id, || {
+    settings.ensure(disk.vote == needed, &VOTE_DURABLE, id, || {
         format!(
             "Peer {id} sends {}, which depends on its vote for {needed}, but the vote on its disk is {} (0: none)",
             describe_message(message),
@@ -39,13 +44,13 @@ pub fn on_send(judge: &Judge, view: &View, id: u64, message: &Message) -> Verdic
     if kind != MsgAppendResponse || message.reject || message.index == 0 {
         return Ok(());
     }
-    let acks = &view.handed.acks;
+    let acks = &view.ready_record.acks;
     let Some(&(.., term)) =
         acks.iter().find(|&&(term, index, _)| (term, index) == (message.term, message.index))
     else {
         return Ok(());
     };
-    judge.ensure(view.durable.holds(LogId { term, index: message.index }), &ENTRIES_DURABLE, id, || {
+    settings.ensure(view.durable.contains_entry(LogId { term, index: message.index }), &ENTRIES_DURABLE, id, || {
         let found = match view.durable.term(message.index) {
             Some(other) => format!("has an entry of term {other} at that index"),
             None => format!("ends at index {}", view.durable.last_index()),

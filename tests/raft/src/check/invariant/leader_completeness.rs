@@ -3,15 +3,20 @@
 //! A leader of an *old* term may well lack what a later term has committed: it just has not heard of it yet.
 
 use super::super::rules::LEADER_COMPLETENESS;
-use super::{Ghost, Judge, Verdict, View};
+use super::{GroupHistory, PeerView, RuleSettings, Verdict};
 
 /// Checks that peer `id`, which has just become leader, has all entries committed in earlier terms.
-pub fn judge(judge: &Judge, ghost: &Ghost, view: &View, id: u64) -> Verdict {
-    let index = ghost.commit_before(view.now.term);
-    let Some(committed) = ghost.committed(index) else { return Ok(()) };
+pub fn check_leader_completeness(
+    settings: &RuleSettings,
+    history: &GroupHistory,
+    view: &PeerView,
+    id: u64,
+) -> Verdict {
+    let index = history.commit_before_term(view.now.term);
+    let Some(committed) = history.committed_entry(index) else { return Ok(()) };
     let term = view.log.term(index);
-    let below = index < view.log.base();
-    judge.ensure(below || term == Some(committed.term), &LEADER_COMPLETENESS, id, || {
+    let below = index < view.log.base_index();
+    settings.ensure(below || term == Some(committed.term), &LEADER_COMPLETENESS, id, || {
         let holds = term.map_or("nothing".to_owned(), |term| format!("an entry of term {term}"));
         format!(
             "Peer {id} has become leader of term {} and holds {holds} at index {index}. An entry of term {} \

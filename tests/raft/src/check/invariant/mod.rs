@@ -27,20 +27,30 @@ pub mod restart;
 
 use raft::{Role, Status};
 
-use super::ghost::Ghost;
-use super::view::View;
-use super::{Judge, Verdict};
+use super::ghost::GroupHistory;
+use super::view::PeerView;
+use super::{RuleSettings, Verdict};
 
 /// Checks the invariants of the whole Raft group, such as one leader per term, after a call to peer `id`. The
 /// call itself has already been checked as a legal step of that peer.
 ///
-/// `pre` is the peer's status before the call, and `view.now` is its status afterwards. `ghost` is the
-/// checker's history of the group. `judge` holds the checker's settings.
-pub fn after_call(judge: &Judge, ghost: &mut Ghost, view: &View, id: u64, pre: &Status) -> Verdict {
+/// `pre` is the peer's status before the call, and `view.now` is its status afterwards. `history` is the
+/// checker's history of the group. `settings` holds the checker's settings.
+pub fn check_invariants(
+    settings: &RuleSettings,
+    history: &mut GroupHistory,
+    view: &PeerView,
+    id: u64,
+    pre: &Status,
+) -> Verdict {
     let post = &view.now;
     if post.role == Role::Leader && (pre.role, pre.term) != (post.role, post.term) {
-        one_leader::judge(judge, ghost, view, id)?;
-        leader_completeness::judge(judge, ghost, view, id)?;
+        one_leader::check_one_leader_per_term(settings, history, view, id)?;
+        leader_completeness::check_leader_completeness(settings, history, view, id)?;
     }
-    if post.commit > pre.commit { committed::on_commit(judge, ghost, view, id) } else { Ok(()) }
+    if post.commit > pre.commit {
+        committed::check_commit_advance(settings, history, view, id)
+    } else {
+        Ok(())
+    }
 }

@@ -3,11 +3,16 @@
 use proto::eraftpb::{Message, MessageType};
 
 use super::super::rules::ONE_VOTE;
-use super::{Ghost, Judge, Verdict};
+use super::{GroupHistory, RuleSettings, Verdict};
 
 /// Checks that a message that peer `id` sends does not cast a second, different vote in its term. A leader's
 /// messages imply a vote for itself.
-pub fn on_send(judge: &Judge, ghost: &mut Ghost, id: u64, message: &Message) -> Verdict {
+pub fn check_one_vote_per_term(
+    settings: &RuleSettings,
+    history: &mut GroupHistory,
+    id: u64,
+    message: &Message,
+) -> Verdict {
     use MessageType::*;
     let candidate = match message.msg_type() {
         MsgRequestPreVote | MsgRequestPreVoteResponse | MsgTransferLeader | MsgReadIndex => return Ok(()),
@@ -15,12 +20,12 @@ pub fn on_send(judge: &Judge, ghost: &mut Ghost, id: u64, message: &Message) -> 
         MsgAppend | MsgHeartbeat | MsgSnapshot => id,
         _ => 0,
     };
-    ghost.spoken.raise(id, message.term);
+    history.max_sent_terms.raise_to(id, message.term);
     if candidate == 0 {
         return Ok(());
     }
-    let other = ghost.note_vote(id, message.term, candidate);
-    judge.ensure(other.is_none(), &ONE_VOTE, id, || {
+    let other = history.record_vote(id, message.term, candidate);
+    settings.ensure(other.is_none(), &ONE_VOTE, id, || {
         let other = other.unwrap_or_default();
         format!(
             "Peer {id} votes for {candidate} in term {}, but has already voted for {other} in that term",

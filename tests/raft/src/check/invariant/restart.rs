@@ -6,17 +6,23 @@ use raft::{Role, Status};
 
 use super::super::describe_status;
 use super::super::rules::{RESTART, TERM_MONOTONIC};
-use super::{Ghost, Judge, Verdict, View};
+use super::{GroupHistory, PeerView, RuleSettings, Verdict};
 use crate::check::peers::Group;
 use crate::core::Core;
 
 /// Checks that a peer that has just started has recovered the state on its disk. `post` is the peer's status
 /// after the start, and `view` holds the checker's copy of the disk.
-pub fn judge(judge: &Judge, view: &View, ghost: &Ghost, post: &Status, core: &Core) -> Verdict {
+pub fn check_recovered_state(
+    settings: &RuleSettings,
+    view: &PeerView,
+    history: &GroupHistory,
+    post: &Status,
+    core: &Core,
+) -> Verdict {
     let id = post.id;
-    let (disk, last) = (view.handed.hard_state, view.log.last());
+    let (disk, last) = (view.ready_record.hard_state, view.log.last_id());
     let ensure = |holds: bool, seen: String| {
-        judge.ensure(holds, &RESTART, id, || format!("{seen}. After the start: {}", describe_status(post)))
+        settings.ensure(holds, &RESTART, id, || format!("{seen}. After the start: {}", describe_status(post)))
     };
     ensure(post.id == core.status().id, "The peer's id changed".to_owned())?;
     ensure(
@@ -38,26 +44,26 @@ pub fn judge(judge: &Judge, view: &View, ghost: &Ghost, post: &Status, core: &Co
             last.index, last.term
         ),
     )?;
-    let commit = disk.commit.max(view.log.base());
+    let commit = disk.commit.max(view.log.base_index());
     ensure(
         post.commit == commit,
         format!("The peer did not recover the commit index on its disk, which is {commit}"),
     )?;
-    let applied = view.handed.committed;
+    let applied = view.ready_record.committed;
     ensure(
         post.applied == applied,
         format!("Config::applied is {applied}, but Status::applied is {}", post.applied),
     )?;
-    let group = Group::of(&core.conf_state());
-    judge.ensure(group == view.group, &RESTART, id, || {
+    let group = Group::from_conf_state(&core.conf_state());
+    settings.ensure(group == view.group, &RESTART, id, || {
         format!(
             "Peer {id} starts with the voters {} and the learners {}, but its disk holds the voters {} and \
              the learners {}",
             group.voters, group.learners, view.group.voters, view.group.learners
         )
     })?;
-    let spoken = ghost.spoken.get(id);
-    judge.ensure(post.term >= spoken, &TERM_MONOTONIC, id, || {
+    let spoken = history.max_sent_terms.get(id);
+    settings.ensure(post.term >= spoken, &TERM_MONOTONIC, id, || {
         format!("Peer {id} starts in term {}, but has already sent messages of term {spoken}", post.term)
     })
 }

@@ -3,7 +3,7 @@
 use raft::{Role, Status};
 
 use super::super::rules;
-use super::{Case, Judge, Verdict};
+use super::{RuleSettings, Transition, Verdict};
 use crate::check::view::CLEAN;
 use crate::core::Input;
 
@@ -12,24 +12,29 @@ use crate::core::Input;
 ///
 /// A peer must not campaign while it has a committed membership change to apply. If the application calls
 /// `campaign()`, the peer must campaign unless it has a valid reason not to.
-pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
-    let change = case.view.change_to_apply();
-    judge.ensure(change.is_none() || !begins(case.pre, case.post), &rules::KNOWS_GROUP, case.id, || {
-        let index = change.unwrap_or_default();
-        case.tell(&format!(
-            "The peer campaigned before it applied the committed membership change at index {index}"
-        ))
-    })?;
+pub fn check_campaign(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
+    let change = case.view.unapplied_conf_change();
+    settings.ensure(
+        change.is_none() || !started_campaign(case.pre, case.post),
+        &rules::KNOWS_GROUP,
+        case.id,
+        || {
+            let index = change.unwrap_or_default();
+            case.describe_failure(&format!(
+                "The peer campaigned before it applied the committed membership change at index {index}"
+            ))
+        },
+    )?;
     let asked = matches!(case.input, Input::Campaign) && case.pre.role != Role::Leader;
-    let stands = begins(case.pre, case.post) || case.post.role == Role::PreCandidate;
-    judge.ensure(!asked || stands || may_decline(judge, case), &rules::CAMPAIGNS, case.id, || {
-        case.tell("The peer was told to campaign and did not, although nothing prevents it")
+    let stands = started_campaign(case.pre, case.post) || case.post.role == Role::PreCandidate;
+    settings.ensure(!asked || stands || may_ignore_hup(settings, case), &rules::CAMPAIGNS, case.id, || {
+        case.describe_failure("The peer was told to campaign and did not, although nothing prevents it")
     })
 }
 
 /// Returns whether the peer started a campaign, by becoming a candidate in a new term or by requesting
 /// pre-votes.
-fn begins(pre: &Status, post: &Status) -> bool {
+fn started_campaign(pre: &Status, post: &Status) -> bool {
     match post.role {
         Role::Candidate | Role::Leader => post.term > pre.term,
         Role::PreCandidate => pre.role != Role::PreCandidate,
@@ -43,8 +48,13 @@ fn begins(pre: &Status, post: &Status) -> bool {
 /// - it is not a voter;
 /// - it has a `Ready` in progress, or a snapshot or entries to persist;
 /// - it has a committed membership change to apply.
-fn may_decline(judge: &Judge, case: &Case<'_>) -> bool {
+fn may_ignore_hup(settings: &RuleSettings, case: &Transition<'_>) -> bool {
     let view = case.view;
-    let busy = view.handed.is_out || view.handed.snapshot.is_some() || view.handed.dirty.1 != CLEAN;
-    judge.check_quorum || !view.group.voters.has(case.id) || busy || view.change_to_apply().is_some()
+    let busy = view.ready_record.is_outstanding
+        || view.ready_record.snapshot.is_some()
+        || view.ready_record.unstable_from.1 != CLEAN;
+    settings.check_quorum
+        || !view.group.voters.contains(case.id)
+        || busy
+        || view.unapplied_conf_change().is_some()
 }

@@ -4,65 +4,80 @@ use proto::eraftpb::MessageType;
 use raft::Role;
 
 use super::super::rules;
-use super::{Case, Judge, Verdict, proved};
-use crate::check::peers::Peers;
+use super::{RuleSettings, Transition, Verdict, proven_match_index};
+use crate::check::peers::PeerSet;
 use crate::core::Input;
 
 /// Checks that a peer raised its commit index only as far as Raft allows. For a leader, also checks that its
 /// match indexes are backed by acknowledgements.
-pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
-    progress(judge, case)?;
+pub fn check_commit(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
+    check_progress(settings, case)?;
     if case.post.commit <= case.pre.commit {
         return Ok(());
     }
-    if case.leads() { leader(judge, case) } else { follower(judge, case) }
+    if case.acted_as_leader() { leader(settings, case) } else { check_follower_commit(settings, case) }
 }
 
-fn leader(judge: &Judge, case: &Case<'_>) -> Verdict {
+fn leader(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
     let commit = case.post.commit;
     // A peer that became leader in this call has no acknowledgements yet.
     let fresh = case.pre.role != Role::Leader || case.pre.term != case.post.term;
-    let quorum = |voters: Peers| {
-        let others = if fresh { Peers::default() } else { case.view.lead.acked.at_least(commit, voters) };
+    let quorum = |voters: PeerSet| {
+        let others = if fresh {
+            PeerSet::default()
+        } else {
+            case.view.leader_record.acked.peers_with_at_least(commit, voters)
+        };
         voters.has_majority(others.with(case.id))
     };
     let voters = case.view.group.voters;
-    judge.ensure(quorum(voters) || quorum(case.pre_group.voters), &rules::COMMIT_QUORUM, case.id, || {
-        let acked = case.view.lead.acked.at_least(commit, voters).with(case.id).and(voters);
-        case.tell(&format!(
-            "Index {commit} is committed, but only {acked} of the voters {voters} are known to have it"
-        ))
-    })?;
+    settings.ensure(
+        quorum(voters) || quorum(case.pre_group.voters),
+        &rules::COMMIT_QUORUM,
+        case.id,
+        || {
+            let acked = case
+                .view
+                .leader_record
+                .acked
+                .peers_with_at_least(commit, voters)
+                .with(case.id)
+                .intersection(voters);
+            case.describe_failure(&format!(
+                "Index {commit} is committed, but only {acked} of the voters {voters} are known to have it"
+            ))
+        },
+    )?;
     let term = case.core.log_term(commit).unwrap_or_default();
-    judge.ensure(term == case.post.term, &rules::COMMIT_OWN_TERM, case.id, || {
-        case.tell(&format!(
+    settings.ensure(term == case.post.term, &rules::COMMIT_OWN_TERM, case.id, || {
+        case.describe_failure(&format!(
             "The leader of term {} committed index {commit}, whose entry is of term {term}",
             case.post.term
         ))
     })
 }
 
-fn follower(judge: &Judge, case: &Case<'_>) -> Verdict {
+fn check_follower_commit(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
     let commit = case.post.commit;
-    let matched = proved(case);
-    let bound = if let Some(append) = case.current(MessageType::MsgAppend) {
+    let matched = proven_match_index(case);
+    let bound = if let Some(append) = case.current_term_message(MessageType::MsgAppend) {
         matched.unwrap_or(0).min(append.commit)
-    } else if let Some(heartbeat) = case.current(MessageType::MsgHeartbeat) {
+    } else if let Some(heartbeat) = case.current_term_message(MessageType::MsgHeartbeat) {
         heartbeat.commit
-    } else if let Some(told) = told_by_vote(case) {
+    } else if let Some(told) = commit_from_vote_message(case) {
         told
     } else {
         matched.unwrap_or(0)
     };
-    judge.ensure(commit <= bound, &rules::FOLLOWER_COMMIT, case.id, || {
-        match case.current(MessageType::MsgAppend) {
-            Some(append) => case.tell(&format!(
+    settings.ensure(commit <= bound, &rules::FOLLOWER_COMMIT, case.id, || {
+        match case.current_term_message(MessageType::MsgAppend) {
+            Some(append) => case.describe_failure(&format!(
                 "The leader's commit index is {} and the append proves that the logs match up to index {}, \
                  but the peer committed index {commit}",
                 append.commit,
                 matched.unwrap_or(0)
             )),
-            None => case.tell(&format!(
+            None => case.describe_failure(&format!(
                 "The commit index rose to {commit}, but this call allows at most {}",
                 bound.max(case.pre.commit)
             )),
@@ -76,7 +91,7 @@ fn follower(judge: &Judge, case: &Case<'_>) -> Verdict {
 /// Such a message can carry the index and term of the sender's last committed entry. The result is that index
 /// if the peer's log has the same entry, and `None` otherwise. The sender need not be a leader, because a
 /// committed entry stays committed.
-fn told_by_vote(case: &Case<'_>) -> Option<u64> {
+fn commit_from_vote_message(case: &Transition<'_>) -> Option<u64> {
     use MessageType::{MsgRequestPreVote, MsgRequestPreVoteResponse, MsgRequestVote, MsgRequestVoteResponse};
     let votes = [MsgRequestVote, MsgRequestVoteResponse, MsgRequestPreVote, MsgRequestPreVoteResponse];
     let message = case.message().filter(|message| votes.contains(&message.msg_type()))?;
@@ -86,28 +101,29 @@ fn told_by_vote(case: &Case<'_>) -> Option<u64> {
 
 /// Checks that a leader's match index for a follower neither decreases nor exceeds what that follower has
 /// acknowledged in the current term.
-fn progress(judge: &Judge, case: &Case<'_>) -> Verdict {
+fn check_progress(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
     if case.post.role != Role::Leader || case.pre.role != Role::Leader || case.pre.term != case.post.term {
         return Ok(());
     }
     match case.input {
         Input::Step(message) if message.msg_type() == MessageType::MsgAppendResponse => {
-            matched(judge, case, message.from)
+            check_match_index(settings, case, message.from)
         }
         Input::ApplyConfChange(..) => {
-            let others = case.view.group.voters.and(case.pre_group.voters).without(case.id);
-            others.iter().try_for_each(|peer| matched(judge, case, peer))
+            let others = case.view.group.voters.intersection(case.pre_group.voters).without(case.id);
+            others.iter().try_for_each(|peer| check_match_index(settings, case, peer))
         }
         _ => Ok(()),
     }
 }
 
-fn matched(judge: &Judge, case: &Case<'_>, peer: u64) -> Verdict {
+fn check_match_index(settings: &RuleSettings, case: &Transition<'_>, peer: u64) -> Verdict {
     let Some(progress) = case.core.progress(peer) else { return Ok(()) };
-    let (acked, before) = (case.view.lead.acked.get(peer), case.view.lead.matched.get(peer));
+    let (acked, before) =
+        (case.view.leader_record.acked.get(peer), case.view.leader_record.matched.get(peer));
     let holds = (before..=acked).contains(&progress.matched);
-    judge.ensure(holds, &rules::PROGRESS, case.id, || {
-        case.tell(&format!(
+    settings.ensure(holds, &rules::PROGRESS, case.id, || {
+        case.describe_failure(&format!(
             "The leader's match index for peer {peer} is {} and was {before}. It must not decrease, or \
              exceed index {acked}, which that peer has acknowledged in this term",
             progress.matched

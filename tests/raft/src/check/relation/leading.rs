@@ -5,14 +5,14 @@ use proto::eraftpb::MessageType;
 use raft::{Index, Ready, Role, Status};
 
 use super::super::rules;
-use super::{Case, Judge, Verdict, describe_status};
+use super::{RuleSettings, Transition, Verdict, describe_status};
 use crate::check::peers::PEERS_MAX;
-use crate::check::view::View;
+use crate::check::view::PeerView;
 use crate::core::{Core, Input};
 
 /// Checks that a leader tracks exactly the group's members, when it is elected and when the membership
 /// changes.
-pub fn knows_members(judge: &Judge, case: &Case<'_>) -> Verdict {
+pub fn check_tracks_members(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
     let (pre, post) = (case.pre, case.post);
     let elected = (pre.role, pre.term) != (post.role, post.term);
     if post.role != Role::Leader || !(elected || matches!(case.input, Input::ApplyConfChange(..))) {
@@ -20,39 +20,50 @@ pub fn knows_members(judge: &Judge, case: &Case<'_>) -> Verdict {
     }
     let members = case.view.group.members();
     let mut others = (1..PEERS_MAX as u64).filter(|&peer| peer != case.id);
-    let wrong = others.find(|&peer| case.core.progress(peer).is_some() != members.has(peer));
-    judge.ensure(wrong.is_none(), &rules::MEMBERS_KNOWN, case.id, || {
+    let wrong = others.find(|&peer| case.core.progress(peer).is_some() != members.contains(peer));
+    settings.ensure(wrong.is_none(), &rules::MEMBERS_KNOWN, case.id, || {
         let peer = wrong.unwrap_or_default();
-        let what = if members.has(peer) {
+        let what = if members.contains(peer) {
             "does not track the progress of"
         } else {
             "tracks the progress of the non-member"
         };
-        case.tell(&format!("The leader of the members {members} {what} {peer}"))
+        case.describe_failure(&format!("The leader of the members {members} {what} {peer}"))
     })
 }
 
 /// Checks that leader `id` contacts every member at least once per heartbeat interval. The checker counts the
 /// ticks since each member was last contacted. Before the check, it resets that count for each member to
 /// which `ready` sends an append, a heartbeat or a snapshot.
-pub fn on_ready(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verdict {
+pub fn check_heartbeat_interval(
+    settings: &RuleSettings,
+    view: &mut PeerView,
+    id: u64,
+    ready: &Ready,
+) -> Verdict {
     use MessageType::{MsgAppend, MsgHeartbeat, MsgSnapshot};
     for message in &ready.messages {
         if matches!(message.msg_type(), MsgAppend | MsgHeartbeat | MsgSnapshot) {
-            view.lead.silent.clear(message.to);
+            view.leader_record.ticks_since_sent.clear(message.to);
         }
     }
-    is_heard(judge, view, id)
+    check_contacts_members(settings, view, id)
 }
 
 /// Checks that a leader with no pending `Ready` has left no work undone. It must have committed every entry
 /// of its term that it knows to be stored on a majority. It must also have contacted every member within the
 /// last heartbeat interval.
-pub fn at_rest(judge: &Judge, view: &View, id: u64, core: &Core, status: &Status) -> Verdict {
-    if !view.leads() || view.handed.is_out {
+pub fn check_idle_leader(
+    settings: &RuleSettings,
+    view: &PeerView,
+    id: u64,
+    core: &Core,
+    status: &Status,
+) -> Verdict {
+    if !view.is_leader() || view.ready_record.is_outstanding {
         return Ok(());
     }
-    is_heard(judge, view, id)?;
+    check_contacts_members(settings, view, id)?;
     if status.commit == status.last.index {
         return Ok(());
     }
@@ -64,7 +75,7 @@ pub fn at_rest(judge: &Judge, view: &View, id: u64, core: &Core, status: &Status
     matched.sort_unstable_by(|a, b| b.cmp(a));
     let index = matched.get(matched.len() / 2).copied().unwrap_or(0);
     let waits = index > status.commit && core.log_term(index) == Some(status.term);
-    judge.ensure(!waits, &rules::COMMITS, id, || {
+    settings.ensure(!waits, &rules::COMMITS, id, || {
         format!(
             "Peer {id} knows that a majority of the voters {} holds entry {index}, which is of its term, \
              but does not commit it: {}",
@@ -74,18 +85,18 @@ pub fn at_rest(judge: &Judge, view: &View, id: u64, core: &Core, status: &Status
     })
 }
 
-fn is_heard(judge: &Judge, view: &View, id: u64) -> Verdict {
-    if !view.leads() {
+fn check_contacts_members(settings: &RuleSettings, view: &PeerView, id: u64) -> Verdict {
+    if !view.is_leader() {
         return Ok(());
     }
-    let most = u64::from(judge.heartbeat_ticks);
+    let most = u64::from(settings.heartbeat_ticks);
     let mut members = view.group.members().without(id).iter();
-    let forgotten = members.find(|&member| view.lead.silent.get(member) > most);
-    judge.ensure(forgotten.is_none(), &rules::MEMBERS_HEAR, id, || {
+    let forgotten = members.find(|&member| view.leader_record.ticks_since_sent.get(member) > most);
+    settings.ensure(forgotten.is_none(), &rules::MEMBERS_HEAR, id, || {
         let member = forgotten.unwrap_or_default();
         format!(
             "The leader {id} has sent member {member} neither heartbeat nor append for {} ticks; heartbeat_ticks is {most}",
-            view.lead.silent.get(member)
+            view.leader_record.ticks_since_sent.get(member)
         )
     })
 }

@@ -4,55 +4,55 @@ use harness::rule::Rule;
 use proto::eraftpb::{Message, MessageType};
 use raft::{LogId, Ready};
 
-use super::super::{Violation, advise, describe_message, describe_status, rules};
-use super::{Judge, Verdict};
-use crate::check::describe::describe_unsound;
-use crate::check::ghost::Ghost;
-use crate::check::observe::{fingerprint, is_repeatable};
-use crate::check::view::View;
+use super::super::{Violation, describe_message, describe_status, record_advisory, rules};
+use super::{RuleSettings, Verdict};
+use crate::check::describe::describe_invalid_snapshot;
+use crate::check::ghost::GroupHistory;
+use crate::check::observe::{hash_message_header, is_vote_or_heartbeat};
+use crate::check::view::PeerView;
 use crate::disk::{chain, snapshot_digest, snapshot_id};
 
 /// Checks that every message in peer `id`'s `ready` is well formed and agrees with the peer's state. For
 /// example, only a leader may send appends and heartbeats.
-pub fn judge(
-    judge: &Judge,
-    view: &View,
-    ghost: &mut Ghost,
+pub fn check_messages(
+    settings: &RuleSettings,
+    view: &PeerView,
+    history: &mut GroupHistory,
     id: u64,
     ready: &Ready,
     findings: &mut Vec<Violation>,
 ) -> Verdict {
     for message in &ready.messages {
-        let mut says = Says { judge, view, id, message };
-        says.form()?;
+        let mut says = SentMessage { settings, view, id, message };
+        says.check_well_formed()?;
         match message.msg_type() {
             MessageType::MsgAppend => {
-                says.leads()?;
-                says.append(ghost)?;
+                says.check_sender_is_leader()?;
+                says.check_append(history)?;
             }
             MessageType::MsgHeartbeat => {
-                says.leads()?;
-                says.heartbeat()?;
+                says.check_sender_is_leader()?;
+                says.check_heartbeat()?;
             }
             MessageType::MsgSnapshot => {
-                says.leads()?;
-                says.snapshot(ghost)?;
+                says.check_sender_is_leader()?;
+                says.check_snapshot(history)?;
             }
             MessageType::MsgTimeoutNow => {
-                says.leads()?;
-                says.timeout_now()?;
+                says.check_sender_is_leader()?;
+                says.check_timeout_now()?;
             }
             MessageType::MsgRequestVote => {
-                says.vote_request()?;
-                if !view.group.voters.has(id) {
-                    advise(findings, &rules::VOTERS_CAMPAIGN, id, || {
-                        says.tell("A peer that is not a voter campaigned")
+                says.check_vote_request()?;
+                if !view.group.voters.contains(id) {
+                    record_advisory(findings, &rules::VOTERS_CAMPAIGN, id, || {
+                        says.describe_failure("A peer that is not a voter campaigned")
                     });
                 }
             }
-            MessageType::MsgRequestVoteResponse => says.vote()?,
-            MessageType::MsgAppendResponse => says.acknowledgement()?,
-            MessageType::MsgTransferLeader => says.transfer()?,
+            MessageType::MsgRequestVoteResponse => says.check_vote_response()?,
+            MessageType::MsgAppendResponse => says.check_append_response()?,
+            MessageType::MsgTransferLeader => says.check_transfer_request()?,
             _ => {}
         }
     }
@@ -60,32 +60,32 @@ pub fn judge(
 }
 
 /// One outgoing message, with the context needed to check it.
-struct Says<'a> {
-    judge: &'a Judge,
-    view: &'a View,
+struct SentMessage<'a> {
+    settings: &'a RuleSettings,
+    view: &'a PeerView,
     id: u64,
     message: &'a Message,
 }
 
-impl Says<'_> {
+impl SentMessage<'_> {
     fn ensure(&self, holds: bool, rule: &'static Rule, seen: impl FnOnce() -> String) -> Verdict {
-        self.judge.ensure(holds, rule, self.id, || self.tell(&seen()))
+        self.settings.ensure(holds, rule, self.id, || self.describe_failure(&seen()))
     }
 
-    fn tell(&self, what: &str) -> String {
-        let Says { view, message, .. } = self;
+    fn describe_failure(&self, what: &str) -> String {
+        let SentMessage { view, message, .. } = self;
         format!("{what}. Message: {}. Sender: {}", describe_message(message), describe_status(&view.now))
     }
 
     /// Returns whether the message has the sender's current term, rather than being left over from an earlier
     /// one.
-    fn is_current(&self) -> bool {
+    fn has_current_term(&self) -> bool {
         self.message.term == self.view.now.term
     }
 
-    fn form(&mut self) -> Verdict {
+    fn check_well_formed(&mut self) -> Verdict {
         use MessageType::*;
-        let Says { message, id, view, .. } = *self;
+        let SentMessage { message, id, view, .. } = *self;
         let kind = message.msg_type();
         let local =
             matches!(kind, MsgHup | MsgBeat | MsgPropose | MsgUnreachable | MsgSnapStatus | MsgCheckQuorum);
@@ -97,32 +97,35 @@ impl Says<'_> {
         })?;
         // Pre-vote requests and grants carry the next term, and a forwarded message may carry no term.
         let other_term = passed_on || matches!(kind, MsgRequestPreVote | MsgRequestPreVoteResponse);
-        let was_in = message.term != 0 && (self.is_current() || view.note(message.term).is_some());
+        let was_in =
+            message.term != 0 && (self.has_current_term() || view.term_record(message.term).is_some());
         self.ensure(other_term || was_in, &rules::MESSAGE_FORM, || {
             format!(
                 "The message has term {}, but the sender has not been in that term since it started",
                 message.term
             )
         })?;
-        let repeated = is_repeatable(kind) && view.handed.repeatable.contains(&fingerprint(message));
+        let repeated = is_vote_or_heartbeat(kind)
+            && view.ready_record.vote_and_heartbeat_hashes.contains(&hash_message_header(message));
         self.ensure(!repeated, &rules::READY, || {
             "The previous Ready already contained this message, and the peer has had no input since"
                 .to_owned()
         })
     }
 
-    fn leads(&self) -> Verdict {
+    fn check_sender_is_leader(&self) -> Verdict {
         let Message { term, .. } = *self.message;
-        let leads = self.view.lead.term == term && term != 0;
+        let leads = self.view.leader_record.term == term && term != 0;
         // A peer may have led several terms since the last `Ready`, so consult its per-term history.
         let led = || {
-            self.view.note(term).is_some_and(|note| note.campaigned.is_some()) && self.view.now.term > term
+            self.view.term_record(term).is_some_and(|note| note.last_id_at_campaign.is_some())
+                && self.view.now.term > term
         };
         self.ensure(leads || led(), &rules::LEADER_ONLY, || format!("The sender does not lead term {term}"))
     }
 
-    fn append(&self, ghost: &mut Ghost) -> Verdict {
-        let Says { view, message, .. } = *self;
+    fn check_append(&self, history: &mut GroupHistory) -> Verdict {
+        let SentMessage { view, message, .. } = *self;
         let rule = &rules::APPEND_HONEST;
         let own = message.commit <= view.now.commit;
         self.ensure(own, rule, || "The message's commit index is beyond the sender's own".to_owned())?;
@@ -136,9 +139,9 @@ impl Says<'_> {
             })?;
         }
         let prev = LogId { term: message.log_term, index: message.index };
-        if self.is_current() {
+        if self.has_current_term() {
             let known = view.log.term(prev.index);
-            let below = prev.index < view.log.base();
+            let below = prev.index < view.log.base_index();
             self.ensure(below || known == Some(prev.term), rule, || match known {
                 Some(term) => format!(
                     "The append's `log_term` is wrong: the sender's entry at index {} has term {term}",
@@ -150,10 +153,10 @@ impl Says<'_> {
                 ),
             })?;
         }
-        let Some(mut digest) = ghost.prefix(prev.index, prev.term) else { return Ok(()) };
+        let Some(mut digest) = history.prefix_digest(prev.index, prev.term) else { return Ok(()) };
         for entry in &message.entries {
             digest = chain(digest, entry);
-            let known = ghost.note_prefix(entry.index, entry.term, digest);
+            let known = history.record_prefix_digest(entry.index, entry.term, digest);
             self.ensure(known, rule, || {
                 format!(
                     "The message's entry at index {} differs from the entry in the sender's log",
@@ -164,16 +167,16 @@ impl Says<'_> {
         Ok(())
     }
 
-    fn heartbeat(&self) -> Verdict {
-        let Says { view, message, .. } = *self;
+    fn check_heartbeat(&self) -> Verdict {
+        let SentMessage { view, message, .. } = *self;
         let own = message.commit <= view.now.commit;
         self.ensure(own, &rules::APPEND_HONEST, || {
             "The message's commit index is beyond the sender's own".to_owned()
         })?;
-        if view.lead.term != message.term {
+        if view.leader_record.term != message.term {
             return Ok(());
         }
-        let acked = view.lead.acked.get(message.to);
+        let acked = view.leader_record.acked.get(message.to);
         self.ensure(message.commit <= acked, &rules::HEARTBEAT_COMMIT, || {
             format!(
                 "The heartbeat's commit index is too high: peer {} has acknowledged only index {acked} in \
@@ -183,31 +186,32 @@ impl Says<'_> {
         })
     }
 
-    fn snapshot(&self, ghost: &Ghost) -> Verdict {
-        let Says { view, message, .. } = *self;
+    fn check_snapshot(&self, history: &GroupHistory) -> Verdict {
+        let SentMessage { view, message, .. } = *self;
         let Some(snapshot) = &message.snapshot else {
             return self
                 .ensure(false, &rules::SNAPSHOT_SOUND, || "The message carries no snapshot".to_owned());
         };
         let id = snapshot_id(snapshot);
-        let committed = ghost.committed(id.index);
-        let sound = committed
-            .is_none_or(|entry| entry.term == id.term && snapshot_digest(snapshot) == Some(entry.chain));
+        let committed = history.committed_entry(id.index);
+        let sound = committed.is_none_or(|entry| {
+            entry.term == id.term && snapshot_digest(snapshot) == Some(entry.prefix_digest)
+        });
         self.ensure((1..=view.now.commit).contains(&id.index), &rules::SNAPSHOT_SOUND, || {
             format!("The snapshot's index {} is not between 1 and the sender's commit index", id.index)
         })?;
         self.ensure(sound, &rules::SNAPSHOT_SOUND, || {
-            format!("The snapshot {}", describe_unsound(id, committed.map_or(0, |entry| entry.term)))
+            format!("The snapshot {}", describe_invalid_snapshot(id, committed.map_or(0, |entry| entry.term)))
         })
     }
 
-    fn timeout_now(&self) -> Verdict {
-        let Says { view, message, .. } = *self;
-        if view.lead.term != message.term {
+    fn check_timeout_now(&self) -> Verdict {
+        let SentMessage { view, message, .. } = *self;
+        if view.leader_record.term != message.term {
             return Ok(());
         }
-        self.ensure(view.lead.caught_up.has(message.to), &rules::TRANSFER, || {
-            let acked = view.lead.acked.get(message.to);
+        self.ensure(view.leader_record.caught_up.contains(message.to), &rules::TRANSFER, || {
+            let acked = view.leader_record.acked.get(message.to);
             format!(
                 "Peer {} is sent MsgTimeoutNow, but is not the transfer target or does not have the whole \
                  log: it has acknowledged index {acked}, and the target is {} (0: none)",
@@ -216,10 +220,10 @@ impl Says<'_> {
         })
     }
 
-    fn vote_request(&self) -> Verdict {
-        let Says { view, message, .. } = *self;
-        let note = view.note(message.term);
-        let Some(last) = note.and_then(|note| note.campaigned) else {
+    fn check_vote_request(&self) -> Verdict {
+        let SentMessage { view, message, .. } = *self;
+        let note = view.term_record(message.term);
+        let Some(last) = note.and_then(|note| note.last_id_at_campaign) else {
             return self.ensure(false, &rules::REQUEST_HONEST, || {
                 format!("The sender is not a candidate in term {}", message.term)
             });
@@ -234,12 +238,12 @@ impl Says<'_> {
         })
     }
 
-    fn vote(&self) -> Verdict {
-        let Says { view, message, .. } = *self;
+    fn check_vote_response(&self) -> Verdict {
+        let SentMessage { view, message, .. } = *self;
         if message.reject {
             return Ok(());
         }
-        let vote = view.note(message.term).map_or(0, |note| note.vote);
+        let vote = view.term_record(message.term).map_or(0, |note| note.vote);
         self.ensure(vote == message.to, &rules::ONE_VOTE, || {
             format!(
                 "The message grants the vote of term {} to {}, but the peer voted for {vote}",
@@ -248,12 +252,13 @@ impl Says<'_> {
         })
     }
 
-    fn acknowledgement(&self) -> Verdict {
-        let Says { view, message, .. } = *self;
+    fn check_append_response(&self) -> Verdict {
+        let SentMessage { view, message, .. } = *self;
         if message.reject {
             return Ok(());
         }
-        let proved = view.note(message.term).map_or(0, |note| note.proved).max(view.now.commit);
+        let proved =
+            view.term_record(message.term).map_or(0, |note| note.proven_match_index).max(view.now.commit);
         self.ensure(message.index <= proved, &rules::ACK_PROVED, || {
             format!(
                 "The sender acknowledges too much: its log (last index {}) is known to match the log of the \
@@ -263,12 +268,12 @@ impl Says<'_> {
         })
     }
 
-    fn transfer(&self) -> Verdict {
-        let Says { view, message, .. } = *self;
-        self.ensure(view.wanted.has(message.from), &rules::TRANSFER, || {
+    fn check_transfer_request(&self) -> Verdict {
+        let SentMessage { view, message, .. } = *self;
+        self.ensure(view.requested_transferees.contains(message.from), &rules::TRANSFER, || {
             format!(
                 "The forwarded transfer request has the target {}, but the requested targets were {}",
-                message.from, view.wanted
+                message.from, view.requested_transferees
             )
         })
     }

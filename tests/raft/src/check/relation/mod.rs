@@ -26,35 +26,35 @@ use raft::{NONE, Role};
 use super::observe::Change;
 use super::peers::Group;
 use super::view::CLEAN;
-use super::{Judge, Verdict, describe_status, rules};
+use super::{RuleSettings, Verdict, describe_status, rules};
 use crate::core::Input;
-use case::{conflict, holds};
+use case::{first_conflict_index, had_entry};
 
-pub use case::{Case, proved};
+pub use case::{Transition, proven_match_index};
 
 /// Checks one state transition of a peer against the rules of the Raft protocol. `case` holds the input, such
 /// as a tick or a message, and the peer's state before and after it.
-pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
-    if case.pre == case.post && case.change == Change::None && !must_act(case.input) {
+pub fn check_transition(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
+    if case.pre == case.post && case.log_change == Change::None && !may_require_action(case.input) {
         return Ok(());
     }
-    term::judge(judge, case)?;
-    stale(judge, case)?;
-    vote::judge(judge, case)?;
-    role::judge(judge, case)?;
-    campaign::judge(judge, case)?;
-    leading::knows_members(judge, case)?;
-    log::judge(judge, case)?;
-    snapshot::judge(judge, case)?;
-    commit::judge(judge, case)?;
-    transfer::judge(judge, case)?;
-    conf_change(judge, case)?;
-    proposal(judge, case)
+    term::check_monotonic_state(settings, case)?;
+    check_stale_message(settings, case)?;
+    vote::check_vote(settings, case)?;
+    role::check_role(settings, case)?;
+    campaign::check_campaign(settings, case)?;
+    leading::check_tracks_members(settings, case)?;
+    log::check_log_change(settings, case)?;
+    snapshot::check_snapshot_install(settings, case)?;
+    commit::check_commit(settings, case)?;
+    transfer::check_transfer(settings, case)?;
+    check_conf_change(settings, case)?;
+    check_proposal(settings, case)
 }
 
 /// Returns whether Raft may require a peer to react to this input. If so, a peer that ignores the input may
 /// be wrong, so the checker also examines a call that changed nothing.
-fn must_act(input: Input<'_>) -> bool {
+fn may_require_action(input: Input<'_>) -> bool {
     match input {
         Input::Step(message) => {
             matches!(
@@ -77,23 +77,23 @@ fn must_act(input: Input<'_>) -> bool {
     }
 }
 
-fn stale(judge: &Judge, case: &Case<'_>) -> Verdict {
+fn check_stale_message(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
     let stale = case.message().is_some_and(|message| message.term != 0 && message.term < case.pre.term);
-    let holds = !stale || (case.pre == case.post && case.change == Change::None);
-    judge.ensure(holds, &rules::STALE_IGNORED, case.id, || {
-        case.tell("A message of an older term changed the peer's state")
+    let holds = !stale || (case.pre == case.post && case.log_change == Change::None);
+    settings.ensure(holds, &rules::STALE_IGNORED, case.id, || {
+        case.describe_failure("A message of an older term changed the peer's state")
     })
 }
 
-fn conf_change(judge: &Judge, case: &Case<'_>) -> Verdict {
+fn check_conf_change(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
     let Input::ApplyConfChange(index, change) = case.input else { return Ok(()) };
     let (before, after) = (case.pre_group, case.view.group);
     // If a snapshot arrived after the entry was returned for applying, its membership already includes this
     // change.
     let is_overtaken = index < case.pre.first_index;
-    let holds = if is_overtaken { after == before } else { is_result(before, change, after) };
-    judge.ensure(holds, &rules::ONE_CONF_CHANGE, case.id, || {
-        case.tell(&format!(
+    let holds = if is_overtaken { after == before } else { is_result_of_conf_change(before, change, after) };
+    settings.ensure(holds, &rules::ONE_CONF_CHANGE, case.id, || {
+        case.describe_failure(&format!(
             "The membership changed in a way that this call does not allow. The voters were {} and the \
              learners {}; now they are {} and {}",
             before.voters, before.learners, after.voters, after.learners
@@ -102,7 +102,7 @@ fn conf_change(judge: &Judge, case: &Case<'_>) -> Verdict {
 }
 
 /// Returns whether applying `change` to the membership `before` may give `after`.
-fn is_result(before: Group, change: &ConfChange, after: Group) -> bool {
+fn is_result_of_conf_change(before: Group, change: &ConfChange, after: Group) -> bool {
     let peer = change.node_id;
     let Group { voters, learners } = before;
     if peer == 0 {
@@ -118,40 +118,41 @@ fn is_result(before: Group, change: &ConfChange, after: Group) -> bool {
         ConfChangeType::AddLearnerNode => {
             let demoted = Group { voters: voters.without(peer), learners: learners.with(peer) };
             // The handout does not specify whether this demotes a voter, so both outcomes are legal.
-            after == demoted || (voters.has(peer) && after == before)
+            after == demoted || (voters.contains(peer) && after == before)
         }
     }
 }
 
-fn proposal(judge: &Judge, case: &Case<'_>) -> Verdict {
+fn check_proposal(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
     if !matches!(case.input, Input::Propose(_) | Input::ProposeConfChange(_)) {
         return Ok(());
     }
-    if case.refused {
-        let untouched = case.pre == case.post && case.change == Change::None;
-        judge.ensure(untouched, &rules::PROPOSAL, case.id, || {
-            case.tell("A rejected proposal changed the peer's state")
+    if case.is_rejected {
+        let untouched = case.pre == case.post && case.log_change == Change::None;
+        settings.ensure(untouched, &rules::PROPOSAL, case.id, || {
+            case.describe_failure("A rejected proposal changed the peer's state")
         })?;
-        return judge.ensure(!must_accept(case), &rules::PROPOSAL, case.id, || {
-            case.tell("A leader rejected a proposal, although no leader transfer is in progress")
+        return settings.ensure(!must_accept_proposal(case), &rules::PROPOSAL, case.id, || {
+            case.describe_failure("A leader rejected a proposal, although no leader transfer is in progress")
         });
     }
     let appended = case.post.last.index > case.pre.last.index;
-    judge.ensure(appended, &rules::PROPOSAL, case.id, || {
-        case.tell("The proposal returned Ok, but nothing was appended to the log")
+    settings.ensure(appended, &rules::PROPOSAL, case.id, || {
+        case.describe_failure("The proposal returned Ok, but nothing was appended to the log")
     })
 }
 
 /// Returns whether the peer has no legal reason to reject the proposal.
-fn must_accept(case: &Case<'_>) -> bool {
+fn must_accept_proposal(case: &Transition<'_>) -> bool {
     let (pre, view) = (case.pre, case.view);
-    let serves = pre.role == Role::Leader && pre.transferee == NONE && view.group.voters.has(case.id);
+    let serves = pre.role == Role::Leader && pre.transferee == NONE && view.group.voters.contains(case.id);
     let Input::ProposeConfChange(change) = case.input else { return serves };
     // Entries that no `Ready` has returned yet may contain another change. A new leader may also wait until
     // an entry of its own term is applied.
-    let known = view.handed.dirty.1 == CLEAN && case.core.log_term(pre.applied) == Some(pre.term);
+    let known =
+        view.ready_record.unstable_from.1 == CLEAN && case.core.log_term(pre.applied) == Some(pre.term);
     let pending = view.conf_changes.iter().any(|&index| index > pre.applied);
     let demotes =
-        change.change_type() == ConfChangeType::AddLearnerNode && view.group.voters.has(change.node_id);
+        change.change_type() == ConfChangeType::AddLearnerNode && view.group.voters.contains(change.node_id);
     serves && known && !pending && !demotes
 }

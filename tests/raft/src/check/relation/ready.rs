@@ -4,10 +4,10 @@
 use proto::eraftpb::{EntryType, HardState};
 use raft::{LogId, NONE, Ready, Role, SoftState, Status};
 
-use super::super::{Violation, advise, rules};
-use super::{Judge, Verdict};
-use crate::check::ghost::Ghost;
-use crate::check::view::{CLEAN, View};
+use super::super::{Violation, record_advisory, rules};
+use super::{RuleSettings, Verdict};
+use crate::check::ghost::GroupHistory;
+use crate::check::view::{CLEAN, PeerView};
 use crate::disk::{chain, snapshot_digest, snapshot_id};
 
 /// The role and leader that the application assumes for a peer until a `Ready` reports them: a follower
@@ -22,21 +22,21 @@ fn soft_state(status: &Status) -> SoftState {
     SoftState { leader_id: status.leader_id, role: status.role }
 }
 
-fn ensure(judge: &Judge, holds: bool, id: u64, seen: impl FnOnce() -> String) -> Verdict {
-    judge.ensure(holds, &rules::READY, id, || format!("Peer {id}: {}", seen()))
+fn ensure(settings: &RuleSettings, holds: bool, id: u64, seen: impl FnOnce() -> String) -> Verdict {
+    settings.ensure(holds, &rules::READY, id, || format!("Peer {id}: {}", seen()))
 }
 
 /// Checks that no work is pending when `has_ready()` returns false.
-pub fn nothing(judge: &Judge, view: &View, id: u64, status: &Status) -> Verdict {
-    let handed = &view.handed;
-    if handed.is_out {
+pub fn check_no_pending_work(settings: &RuleSettings, view: &PeerView, id: u64, status: &Status) -> Verdict {
+    let handed = &view.ready_record;
+    if handed.is_outstanding {
         return Ok(());
     }
     let unsaid = |what: &str| format!("has_ready() is false, although {what}");
     let hard = hard_state(status);
     let vote_changed = (hard.term, hard.vote) != (handed.hard_state.term, handed.hard_state.vote);
-    let changed = vote_changed || (hard.commit != handed.hard_state.commit && !handed.first);
-    ensure(judge, !changed, id, || {
+    let changed = vote_changed || (hard.commit != handed.hard_state.commit && !handed.is_first_ready);
+    ensure(settings, !changed, id, || {
         unsaid(&format!(
             "the hard state (term, vote and commit index) changed from {:?} to {hard:?}",
             handed.hard_state
@@ -44,16 +44,19 @@ pub fn nothing(judge: &Judge, view: &View, id: u64, status: &Status) -> Verdict 
     })?;
     let soft = soft_state(status);
     let known = handed.soft_state.unwrap_or(START);
-    ensure(judge, soft == known, id, || {
+    ensure(settings, soft == known, id, || {
         unsaid(&format!("the soft state (leader and role) changed from {known:?} to {soft:?}"))
     })?;
-    ensure(judge, handed.snapshot.is_none(), id, || unsaid("a snapshot waits to be installed"))?;
-    ensure(judge, handed.dirty.1 == CLEAN, id, || {
-        unsaid(&format!("the entries from index {} on have not been returned for persisting", handed.dirty.1))
+    ensure(settings, handed.snapshot.is_none(), id, || unsaid("a snapshot waits to be installed"))?;
+    ensure(settings, handed.unstable_from.1 == CLEAN, id, || {
+        unsaid(&format!(
+            "the entries from index {} on have not been returned for persisting",
+            handed.unstable_from.1
+        ))
     })?;
     // A core may hold back committed entries until the earlier ones are applied.
     let pending = status.commit > handed.committed && status.applied == handed.committed;
-    ensure(judge, !pending, id, || {
+    ensure(settings, !pending, id, || {
         unsaid(&format!(
             "entries up to index {} are committed, but were returned for applying only up to {}",
             status.commit, handed.committed
@@ -64,15 +67,15 @@ pub fn nothing(judge: &Judge, view: &View, id: u64, status: &Status) -> Verdict 
 /// Checks that a `Ready` of peer `id` reports the soft state and hard state when they have changed, sets
 /// `must_sync` if an fsync is needed, and is not empty. A needless `must_sync` is only added to `findings`,
 /// as advice.
-pub fn states(
-    judge: &Judge,
-    view: &mut View,
+pub fn check_soft_and_hard_state(
+    settings: &RuleSettings,
+    view: &mut PeerView,
     id: u64,
     ready: &Ready,
     findings: &mut Vec<Violation>,
 ) -> Verdict {
-    let handed = &mut view.handed;
-    ensure(judge, !handed.is_out, id, || {
+    let handed = &mut view.ready_record;
+    ensure(settings, !handed.is_outstanding, id, || {
         "two Readys are outstanding at once (a bug in the test harness)".to_owned()
     })?;
     let (hard, soft) = (hard_state(&view.now), soft_state(&view.now));
@@ -81,10 +84,10 @@ pub fn states(
     let changed = hard != before;
     // At the start, the commit index may be that of the snapshot rather than the one on disk.
     let spoken = match ready.hard_state {
-        Some(said) => said == hard && (changed || handed.first),
-        None => !changed || (handed.first && !vote_changed),
+        Some(said) => said == hard && (changed || handed.is_first_ready),
+        None => !changed || (handed.is_first_ready && !vote_changed),
     };
-    ensure(judge, spoken, id, || {
+    ensure(settings, spoken, id, || {
         format!(
             "The Ready's hard_state is {:?}, but the last reported hard state was {before:?} and the \
              current one is {hard:?}",
@@ -94,10 +97,10 @@ pub fn states(
     handed.hard_state = hard;
     let known = handed.soft_state.unwrap_or(START);
     let spoken = match ready.soft_state {
-        Some(said) => said == soft && (soft != known || handed.first),
+        Some(said) => said == soft && (soft != known || handed.is_first_ready),
         None => soft == known,
     };
-    ensure(judge, spoken, id, || {
+    ensure(settings, spoken, id, || {
         format!(
             "The Ready's soft_state is {:?}, but the last reported soft state was {known:?} and the current \
              one is {soft:?}",
@@ -106,7 +109,7 @@ pub fn states(
     })?;
     handed.soft_state = Some(soft);
     let needed = vote_changed || !ready.entries.is_empty() || ready.snapshot.is_some();
-    judge.ensure(ready.must_sync || !needed, &rules::MUST_SYNC, id, || {
+    settings.ensure(ready.must_sync || !needed, &rules::MUST_SYNC, id, || {
         format!(
             "Peer {id}: must_sync is false, although the Ready needs an fsync (term or vote changed: \
              {vote_changed}; {} entries; a snapshot: {})",
@@ -115,24 +118,24 @@ pub fn states(
         )
     })?;
     if ready.must_sync && !needed {
-        advise(findings, &rules::SYNC_NEEDED, id, || {
+        record_advisory(findings, &rules::SYNC_NEEDED, id, || {
             format!("Peer {id} sets must_sync, although at most the commit index has changed")
         });
     }
     let idle = ready.soft_state.is_none() && ready.hard_state.is_none() && ready.snapshot.is_none();
     let idle = idle && ready.entries.is_empty() && ready.messages.is_empty();
     let idle = idle && ready.committed_entries.is_empty() && ready.read_states.is_empty();
-    ensure(judge, !idle, id, || {
+    ensure(settings, !idle, id, || {
         "has_ready() is true, but the Ready is empty, so the caller would loop forever".to_owned()
     })
 }
 
 /// Checks that a `Ready` of peer `id` contains the snapshot that the peer has accepted, or none if no
 /// snapshot is pending.
-pub fn snapshot(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verdict {
-    let expected = view.handed.snapshot.take();
+pub fn check_snapshot(settings: &RuleSettings, view: &mut PeerView, id: u64, ready: &Ready) -> Verdict {
+    let expected = view.ready_record.snapshot.take();
     let said = ready.snapshot.as_ref().map(snapshot_id);
-    ensure(judge, said == expected, id, || match (said, expected) {
+    ensure(settings, said == expected, id, || match (said, expected) {
         (None, Some(at)) => {
             format!(
                 "the snapshot at {}@{} (index@term) was accepted, but is not in the Ready",
@@ -147,9 +150,9 @@ pub fn snapshot(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verdi
         }
         _ => format!("the Ready has the snapshot {said:?}, but {expected:?} was accepted"),
     })?;
-    let chain = view.log.chain(view.log.base());
+    let chain = view.log.prefix_digest(view.log.base_index());
     let same = ready.snapshot.as_ref().is_none_or(|snapshot| snapshot_digest(snapshot) == chain);
-    judge.ensure(same, &rules::SNAPSHOT_SOUND, id, || {
+    settings.ensure(same, &rules::SNAPSHOT_SOUND, id, || {
         format!("Peer {id}: the snapshot's data is not what was received")
     })
 }
@@ -158,35 +161,41 @@ pub fn snapshot(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verdi
 /// entries that were added to its log since its previous `Ready`, without gaps or needless repeats. They must
 /// also satisfy the Log Matching property.
 ///
-/// `view` is the checker's record of this peer, and `ghost` is its history of the whole group.
-pub fn entries(judge: &Judge, view: &mut View, ghost: &mut Ghost, id: u64, ready: &Ready) -> Verdict {
-    let (lowest, highest) = view.handed.dirty;
+/// `view` is the checker's record of this peer, and `history` is its history of the whole group.
+pub fn check_entries(
+    settings: &RuleSettings,
+    view: &mut PeerView,
+    history: &mut GroupHistory,
+    id: u64,
+    ready: &Ready,
+) -> Verdict {
+    let (lowest, highest) = view.ready_record.unstable_from;
     let Some(first) = ready.entries.first() else {
-        ensure(judge, highest == CLEAN, id, || {
+        ensure(settings, highest == CLEAN, id, || {
             format!("entries from index {highest} on are new, but are not in the Ready")
         })?;
-        view.handed.out = None;
-        view.handed.is_out = true;
+        view.ready_record.outstanding_entries = None;
+        view.ready_record.is_outstanding = true;
         return Ok(());
     };
-    ensure(judge, first.index >= lowest, id, || {
+    ensure(settings, first.index >= lowest, id, || {
         format!(
             "entry {} is in a Ready again, although it has not changed; the new entries are: {}",
             first.index,
-            told_new(highest)
+            describe_new_entries(highest)
         )
     })?;
-    ensure(judge, first.index <= highest, id, || {
+    ensure(settings, first.index <= highest, id, || {
         format!(
             "the Ready's entries start at {}, but the new entries start at {highest}, so some are missing",
             first.index
         )
     })?;
     let mut index = first.index;
-    let mut digest = view.log.chain(index - 1);
+    let mut digest = view.log.prefix_digest(index - 1);
     for entry in &ready.entries {
         let term = view.log.term(entry.index);
-        ensure(judge, entry.index == index && term == Some(entry.term), id, || {
+        ensure(settings, entry.index == index && term == Some(entry.term), id, || {
             format!(
                 "the Ready has entry {}@{} (index@term), but the next entry to persist has index {index} \
                  and term {term:?}",
@@ -195,9 +204,9 @@ pub fn entries(judge: &Judge, view: &mut View, ghost: &mut Ghost, id: u64, ready
         })?;
         if let Some(before) = digest {
             let after = chain(before, entry);
-            view.log.set_chain(index, after);
-            let known = ghost.note_prefix(index, entry.term, after);
-            judge.ensure(known, &rules::LOG_MATCHING, id, || {
+            view.log.set_prefix_digest(index, after);
+            let known = history.record_prefix_digest(index, entry.term, after);
+            settings.ensure(known, &rules::LOG_MATCHING, id, || {
                 format!(
                     "Peer {id} has an entry at index {index} of term {}, but its log up to there differs \
                      from another log with the same index and term",
@@ -211,40 +220,46 @@ pub fn entries(judge: &Judge, view: &mut View, ghost: &mut Ghost, id: u64, ready
         }
         index += 1;
     }
-    view.handed.dirty = if index > view.now.last.index { (CLEAN, CLEAN) } else { (index, index) };
-    view.set_out(ready);
+    view.ready_record.unstable_from =
+        if index > view.now.last.index { (CLEAN, CLEAN) } else { (index, index) };
+    view.set_outstanding_ready(ready);
     Ok(())
 }
 
-fn told_new(from: u64) -> String {
+fn describe_new_entries(from: u64) -> String {
     if from == CLEAN { "none".to_owned() } else { format!("those from {from} on") }
 }
 
 /// Checks that the committed entries in a `Ready` of peer `id` continue where the previous ones ended, match
 /// its log, and do not go past its commit index.
-pub fn committed(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verdict {
+pub fn check_committed_entries(
+    settings: &RuleSettings,
+    view: &mut PeerView,
+    id: u64,
+    ready: &Ready,
+) -> Verdict {
     for entry in &ready.committed_entries {
-        let next = view.handed.committed + 1;
-        ensure(judge, entry.index == next, id, || {
+        let next = view.ready_record.committed + 1;
+        ensure(settings, entry.index == next, id, || {
             format!(
                 "the Ready returns the committed entry {}, but the next entry to apply is {next}: an entry \
                  would be applied twice, or never",
                 entry.index
             )
         })?;
-        judge.ensure(next <= view.now.commit, &rules::STATE_MACHINE_SAFETY, id, || {
+        settings.ensure(next <= view.now.commit, &rules::STATE_MACHINE_SAFETY, id, || {
             format!(
                 "Peer {id} returns entry {next} as committed, but its commit index is {}",
                 view.now.commit
             )
         })?;
         let at = LogId { term: entry.term, index: entry.index };
-        let before = view.log.chain(next - 1).or_else(|| view.log.chain(next).map(|_| 0));
-        let same = match (before, view.log.chain(next)) {
-            (Some(before), Some(after)) if next > view.log.base() => chain(before, entry) == after,
+        let before = view.log.prefix_digest(next - 1).or_else(|| view.log.prefix_digest(next).map(|_| 0));
+        let same = match (before, view.log.prefix_digest(next)) {
+            (Some(before), Some(after)) if next > view.log.base_index() => chain(before, entry) == after,
             _ => view.log.term(next).is_none_or(|term| term == at.term),
         };
-        ensure(judge, same, id, || {
+        ensure(settings, same, id, || {
             let difference = match view.log.term(next) {
                 Some(term) if term != at.term => format!("which has term {term}"),
                 _ => "which has other data".to_owned(),
@@ -254,7 +269,7 @@ pub fn committed(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verd
                 at.index, at.term
             )
         })?;
-        view.handed.committed = next;
+        view.ready_record.committed = next;
     }
     Ok(())
 }

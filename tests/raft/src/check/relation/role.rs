@@ -3,62 +3,62 @@
 use raft::{NONE, Role};
 
 use super::super::rules;
-use super::{Case, Judge, Verdict};
-use crate::check::peers::Peers;
+use super::{RuleSettings, Transition, Verdict};
+use crate::check::peers::PeerSet;
 use crate::core::Input;
 
 /// Checks the peer's role and known leader after a call.
-pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
+pub fn check_role(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
     let (pre, post) = (case.pre, case.post);
     if (pre.term, pre.role, pre.leader_id) == (post.term, post.role, post.leader_id) {
         return Ok(());
     }
     let (led, leads) = (pre.role == Role::Leader, post.role == Role::Leader);
     if leads && (!led || pre.term != post.term) {
-        elected(judge, case)?;
+        check_election_win(settings, case)?;
     }
     if led && (!leads || pre.term != post.term) {
-        judge.ensure(may_step_down(case), &rules::STEP_DOWN, case.id, || {
-            case.tell("A leader stepped down without having seen a higher term")
+        settings.ensure(may_step_down(case), &rules::STEP_DOWN, case.id, || {
+            case.describe_failure("A leader stepped down without having seen a higher term")
         })?;
     }
     let leader = post.leader_id;
     let known = if leads {
         leader == case.id
     } else {
-        leader == NONE || case.ghost.leader_of(post.term) == Some(leader)
+        leader == NONE || case.history.leader_of(post.term) == Some(leader)
     };
-    judge.ensure(known, &rules::LEADER_KNOWN, case.id, || {
-        let actual = if leads { Some(case.id) } else { case.ghost.leader_of(post.term) };
+    settings.ensure(known, &rules::LEADER_KNOWN, case.id, || {
+        let actual = if leads { Some(case.id) } else { case.history.leader_of(post.term) };
         let actual = actual.map_or("no peer".to_owned(), |peer| format!("peer {peer}"));
-        case.tell(&format!("leader_id is {leader}, but {actual} has won term {}", post.term))
+        case.describe_failure(&format!("leader_id is {leader}, but {actual} has won term {}", post.term))
     })
 }
 
-fn elected(judge: &Judge, case: &Case<'_>) -> Verdict {
+fn check_election_win(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
     let (pre, post) = (case.pre, case.post);
     let counted = pre.term == post.term && pre.role == Role::Candidate;
-    let granted = if counted { case.view.granted } else { Peers::default() };
+    let granted = if counted { case.view.votes_granted } else { PeerSet::default() };
     let granted = if post.vote == case.id { granted.with(case.id) } else { granted };
-    let majority = |voters: Peers| voters.has_majority(granted);
+    let majority = |voters: PeerSet| voters.has_majority(granted);
     let voters = case.view.group.voters;
-    judge.ensure(majority(voters) || majority(case.pre_group.voters), &rules::MAJORITY, case.id, || {
-        let granted = granted.and(voters);
-        case.tell(&format!(
+    settings.ensure(majority(voters) || majority(case.pre_group.voters), &rules::MAJORITY, case.id, || {
+        let granted = granted.intersection(voters);
+        case.describe_failure(&format!(
             "The peer became leader of term {} with only the votes of {granted}; the voters are {voters}",
             post.term
         ))
     })
 }
 
-fn may_step_down(case: &Case<'_>) -> bool {
+fn may_step_down(case: &Transition<'_>) -> bool {
     if case.message_term() > case.pre.term {
         return true;
     }
     if case.post.term > case.pre.term {
         return false;
     }
-    let removed = !case.view.group.voters.has(case.id) || !case.pre_group.voters.has(case.id);
+    let removed = !case.view.group.voters.contains(case.id) || !case.pre_group.voters.contains(case.id);
     // On a tick, a leader may find that it has lost contact with a quorum.
     let by_itself = matches!(
         case.input,

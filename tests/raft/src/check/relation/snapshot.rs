@@ -3,23 +3,27 @@
 use proto::eraftpb::MessageType;
 
 use super::super::rules;
-use super::{Case, Judge, Verdict};
-use crate::check::describe::describe_unsound;
+use super::{RuleSettings, Transition, Verdict};
+use crate::check::describe::describe_invalid_snapshot;
 use crate::check::observe::Change;
 use crate::check::peers::Group;
 use crate::disk::snapshot_digest;
 
 /// Checks a call in which the peer installed a snapshot.
-pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
-    let Change::Restored(id) = case.change else { return Ok(()) };
-    let tell =
-        |seen: &str| case.tell(&format!("The snapshot at {}@{} (index@term) {seen}", id.index, id.term));
+pub fn check_snapshot_install(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
+    let Change::Restored(id) = case.log_change else { return Ok(()) };
+    let tell = |seen: &str| {
+        case.describe_failure(&format!("The snapshot at {}@{} (index@term) {seen}", id.index, id.term))
+    };
     let ensure =
-        |holds: bool, seen: &str| judge.ensure(holds, &rules::SNAPSHOT_SOUND, case.id, || tell(seen));
-    ensure(case.current(MessageType::MsgSnapshot).is_some(), "came with an older term, but was accepted")?;
-    ensure(!case.leads(), "was accepted by the leader itself")?;
+        |holds: bool, seen: &str| settings.ensure(holds, &rules::SNAPSHOT_SOUND, case.id, || tell(seen));
+    ensure(
+        case.current_term_message(MessageType::MsgSnapshot).is_some(),
+        "came with an older term, but was accepted",
+    )?;
+    ensure(!case.acted_as_leader(), "was accepted by the leader itself")?;
     ensure(id.index > case.pre.commit, "is not ahead of the commit index, but replaced the log")?;
-    let last = case.view.log.last().index;
+    let last = case.view.log.last_id().index;
     let held = case.view.log.term(id.index) == Some(id.term) && last > id.index;
     ensure(
         !held,
@@ -29,17 +33,17 @@ pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     ensure(case.post.commit >= id.index, "was accepted, but the commit index stayed below its index")?;
     let Some(snapshot) = case.message().and_then(|message| message.snapshot.as_ref()) else { return Ok(()) };
     let conf_state = snapshot.metadata.as_ref().and_then(|meta| meta.conf_state.clone()).unwrap_or_default();
-    let (own, members) = (case.view.group, Group::of(&conf_state));
-    judge.ensure(own == members, &rules::SNAPSHOT_SOUND, case.id, || {
+    let (own, members) = (case.view.group, Group::from_conf_state(&conf_state));
+    settings.ensure(own == members, &rules::SNAPSHOT_SOUND, case.id, || {
         tell(&format!(
             "has the voters {} and the learners {}. It was accepted, but the peer has {} and {}",
             members.voters, members.learners, own.voters, own.learners
         ))
     })?;
-    let committed = case.ghost.committed(id.index);
-    let sound =
-        committed.is_none_or(|entry| entry.term == id.term && snapshot_digest(snapshot) == Some(entry.chain));
-    judge.ensure(sound, &rules::SNAPSHOT_SOUND, case.id, || {
-        tell(&describe_unsound(id, committed.map_or(0, |entry| entry.term)))
+    let committed = case.history.committed_entry(id.index);
+    let sound = committed
+        .is_none_or(|entry| entry.term == id.term && snapshot_digest(snapshot) == Some(entry.prefix_digest));
+    settings.ensure(sound, &rules::SNAPSHOT_SOUND, case.id, || {
+        tell(&describe_invalid_snapshot(id, committed.map_or(0, |entry| entry.term)))
     })
 }

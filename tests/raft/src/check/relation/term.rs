@@ -4,44 +4,47 @@ use proto::eraftpb::MessageType;
 use raft::Role;
 
 use super::super::rules;
-use super::{Case, Judge, Verdict};
+use super::{RuleSettings, Transition, Verdict};
 use crate::check::observe::Change;
 use crate::core::Input;
 
 /// Checks that a peer's term, commit index, applied index and first log index did not decrease while it
 /// handled the input in `case`. Also checks that any increase is legal. For example, the commit index must
 /// not pass the end of the log.
-pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
+pub fn check_monotonic_state(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
     let (pre, post) = (case.pre, case.post);
-    judge
-        .ensure(post.term >= pre.term, &rules::TERM_MONOTONIC, case.id, || case.tell("The term decreased"))?;
-    judge.ensure(rises_for_a_reason(case), &rules::TERM_STEP, case.id, || {
-        case.tell("The term rose, although the peer neither campaigned nor received a higher term")
+    settings.ensure(post.term >= pre.term, &rules::TERM_MONOTONIC, case.id, || {
+        case.describe_failure("The term decreased")
+    })?;
+    settings.ensure(may_raise_term(case), &rules::TERM_STEP, case.id, || {
+        case.describe_failure(
+            "The term rose, although the peer neither campaigned nor received a higher term",
+        )
     })?;
     let ordered = post.applied <= post.commit && post.commit <= post.last.index;
     let monotonic = post.commit >= pre.commit && post.applied >= pre.applied;
-    judge.ensure(ordered && monotonic, &rules::COMMIT_MONOTONIC, case.id, || {
+    settings.ensure(ordered && monotonic, &rules::COMMIT_MONOTONIC, case.id, || {
         let rule =
             if monotonic { "applied <= commit <= last index must hold" } else { "neither may decrease" };
         let tell = format!(
             "The commit index went from {} to {}, and the applied index from {} to {}, but {rule}",
             pre.commit, post.commit, pre.applied, post.applied
         );
-        case.tell(&tell)
+        case.describe_failure(&tell)
     })?;
     let first = post.first_index;
     let compacted = first >= pre.first_index && first <= post.commit + 1;
-    judge.ensure(compacted, &rules::COMPACTION, case.id, || {
+    settings.ensure(compacted, &rules::COMPACTION, case.id, || {
         let most = post.commit + 1;
-        case.tell(&format!(
+        case.describe_failure(&format!(
             "The log's first index went from {} to {first}, but must not decrease or exceed {most}",
             pre.first_index
         ))
     })?;
-    applied(judge, case)
+    check_applied_index(settings, case)
 }
 
-fn rises_for_a_reason(case: &Case<'_>) -> bool {
+fn may_raise_term(case: &Transition<'_>) -> bool {
     let (pre, post) = (case.pre, case.post);
     let campaigns = matches!(post.role, Role::Candidate | Role::Leader);
     if post.term == pre.term {
@@ -62,19 +65,19 @@ fn rises_for_a_reason(case: &Case<'_>) -> bool {
     followed || (asked && campaigns && own)
 }
 
-fn applied(judge: &Judge, case: &Case<'_>) -> Verdict {
+fn check_applied_index(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
     let (pre, post) = (case.pre, case.post);
     let right = match case.input {
         Input::AdvanceApply(index) => post.applied == pre.applied.max(index),
         // Installing a snapshot applies it. Some cores update their applied index at once, and others wait
         // for the caller's report.
         Input::Advance => true,
-        _ => post.applied == pre.applied || matches!(case.change, Change::Restored(_)),
+        _ => post.applied == pre.applied || matches!(case.log_change, Change::Restored(_)),
     };
-    judge.ensure(right, &rules::APPLIED, case.id, || {
+    settings.ensure(right, &rules::APPLIED, case.id, || {
         let expected =
             if let Input::AdvanceApply(index) = case.input { pre.applied.max(index) } else { pre.applied };
-        case.tell(&format!(
+        case.describe_failure(&format!(
             "Status::applied went from {} to {}, but must be {expected}",
             pre.applied, post.applied
         ))

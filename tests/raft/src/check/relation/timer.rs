@@ -4,61 +4,63 @@ use proto::eraftpb::MessageType;
 use raft::{Role, Status};
 
 use super::super::rules;
-use super::{Case, Judge, Verdict};
-use crate::check::view::View;
+use super::{RuleSettings, Transition, Verdict};
+use crate::check::view::PeerView;
 use crate::core::Input;
 
 /// A tick count larger than any run's. It marks an election timer whose last reset the checker does not know.
 const LONG_AGO: u32 = u32::MAX / 2;
 
 /// Checks that a peer that is not the leader campaigns neither too early nor too late.
-pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
+pub fn check_election_timer(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
     let (pre, post) = (case.pre, case.post);
     if !matches!(case.input, Input::Tick) || pre.role == Role::Leader {
         return Ok(());
     }
     let timers = &case.view.timers;
-    let (low, high) = (judge.election_ticks, 2 * judge.election_ticks + 1);
-    if campaigned(pre, post) {
-        return judge.ensure(timers.since_reset >= low, &rules::ELECTION_TIMER, case.id, || {
-            case.tell(&format!(
+    let (low, high) = (settings.election_ticks, 2 * settings.election_ticks + 1);
+    if started_campaign(pre, post) {
+        return settings.ensure(timers.since_required_reset >= low, &rules::ELECTION_TIMER, case.id, || {
+            case.describe_failure(&format!(
                 "The peer campaigned {} ticks after its election timer should have been reset (by a start, \
                  a campaign, a granted vote or a message from its leader); election_ticks is {low}",
-                timers.since_reset
+                timers.since_required_reset
             ))
         });
     }
     let waits = matches!(post.role, Role::Follower | Role::Candidate) && is_promotable(case.view, post);
-    judge.ensure(!waits || timers.since_excuse <= high, &rules::ELECTION_TIMER, case.id, || {
-        case.tell(&format!(
+    settings.ensure(!waits || timers.since_allowed_reset <= high, &rules::ELECTION_TIMER, case.id, || {
+        case.describe_failure(&format!(
             "The peer has not campaigned for {} ticks, and nothing happened that would restart its timer; election_ticks is {low}",
-            timers.since_excuse
+            timers.since_allowed_reset
         ))
     })
 }
 
-fn campaigned(pre: &Status, post: &Status) -> bool {
+fn started_campaign(pre: &Status, post: &Status) -> bool {
     post.role != Role::Follower && (pre.role, pre.term) != (post.role, post.term)
 }
 
 /// Returns whether the peer is free to campaign: it is a voter, has no pending snapshot, and has applied all
 /// committed entries.
-fn is_promotable(view: &View, status: &Status) -> bool {
-    view.group.voters.has(status.id) && view.handed.snapshot.is_none() && status.applied == status.commit
+fn is_promotable(view: &PeerView, status: &Status) -> bool {
+    view.group.voters.contains(status.id)
+        && view.ready_record.snapshot.is_none()
+        && status.applied == status.commit
 }
 
 /// Updates the checker's model of a peer's election timer after the peer has handled `input`. Some inputs
 /// must reset the timer, and others only may. The model therefore keeps two counts: the ticks since the last
 /// mandatory reset, and the ticks since the last permitted one.
-pub fn update(view: &mut View, input: Input<'_>, pre: &Status, post: &Status) {
+pub fn update_timers(view: &mut PeerView, input: Input<'_>, pre: &Status, post: &Status) {
     let changed =
         (pre.term, pre.role, pre.leader_id, pre.vote) != (post.term, post.role, post.leader_id, post.vote);
     let mut reset = false;
     let mut excuse = changed;
     match input {
-        Input::Tick => reset = campaigned(pre, post),
+        Input::Tick => reset = started_campaign(pre, post),
         // A pre-vote that the caller requested is not an election, so the timer may keep running.
-        Input::Campaign => reset = campaigned(pre, post) && post.role == Role::Candidate,
+        Input::Campaign => reset = started_campaign(pre, post) && post.role == Role::Candidate,
         Input::Step(message) => {
             let of_leader =
                 message.term == post.term && message.from == post.leader_id && post.role == Role::Follower;
@@ -84,12 +86,12 @@ pub fn update(view: &mut View, input: Input<'_>, pre: &Status, post: &Status) {
     }
     let timers = &mut view.timers;
     if reset {
-        timers.since_reset = 0;
+        timers.since_required_reset = 0;
     } else if pre.role == Role::Leader && post.role != Role::Leader {
         // A leader's election timer is stopped or serves another purpose.
-        timers.since_reset = LONG_AGO;
+        timers.since_required_reset = LONG_AGO;
     }
     if excuse || reset || !is_promotable(view, post) {
-        view.timers.since_excuse = 0;
+        view.timers.since_allowed_reset = 0;
     }
 }

@@ -16,7 +16,7 @@ const FIRST_START: Promise = Promise::new(
 /// Tests that a new peer starts as a follower in term 0, with no vote and no known leader.
 pub fn starts_as_follower() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
-    let (status, sent) = (peer.status(), peer.sends());
+    let (status, sent) = (peer.status(), peer.take_messages());
     let fresh =
         status.role == Role::Follower && (status.term, status.vote, status.leader_id) == (0, NONE, NONE);
     ensure!(FIRST_START, fresh, "{}", peer.describe());
@@ -45,8 +45,8 @@ pub fn restart_keeps_term_and_vote() -> Check {
         "the disk holds term 5 and a vote for 2, but {}",
         peer.describe()
     );
-    peer.hears(msg::vote(3, 1, 5, msg::at(0, 0)))?;
-    let sent = peer.sends_kind(MsgRequestVoteResponse);
+    peer.receive(msg::vote(3, 1, 5, msg::at(0, 0)))?;
+    let sent = peer.take_messages_of_type(MsgRequestVoteResponse);
     let granted = sent.iter().any(|answer| !answer.reject);
     ensure!(
         RESTORES,
@@ -70,16 +70,16 @@ const VOTE_STORED: Promise = Promise::new(
 /// after it has voted, then lets another candidate of the same term request its vote.
 pub fn vote_survives_a_crash() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
-    peer.hears(msg::vote(2, 1, 4, msg::at(0, 0)))?;
+    peer.receive(msg::vote(2, 1, 4, msg::at(0, 0)))?;
     let stored = peer.disk_state();
     ensure!(
         VOTE_STORED,
         (stored.term, stored.vote) == (4, 2),
         "the peer voted for candidate 2 in term 4, but its disk holds {stored:?}"
     );
-    let mut peer = peer.restarts()?;
-    peer.hears(msg::vote(3, 1, 4, msg::at(0, 0)))?;
-    let sent = peer.sends_kind(MsgRequestVoteResponse);
+    let mut peer = peer.restart()?;
+    peer.receive(msg::vote(3, 1, 4, msg::at(0, 0)))?;
+    let sent = peer.take_messages_of_type(MsgRequestVoteResponse);
     let granted = sent.iter().any(|answer| !answer.reject);
     ensure!(
         VOTE_STORED,
@@ -88,7 +88,7 @@ pub fn vote_survives_a_crash() -> Check {
         msg::describe_all(&sent)
     );
     let mut peer = Setup::bare(1, 3).start()?;
-    peer.campaigns()?;
+    peer.campaign()?;
     let stored = peer.disk_state();
     ensure!(
         VOTE_STORED,
@@ -111,8 +111,8 @@ const CAMPAIGN: Promise = Promise::new(
 pub fn campaign_asks_everybody() -> Check {
     for voters in [2, 3, 5] {
         let mut peer = Setup::bare(1, voters).hard(6, 2, 0).start()?;
-        peer.campaigns()?;
-        let (status, sent) = (peer.status(), peer.sends_kind(MsgRequestVote));
+        peer.campaign()?;
+        let (status, sent) = (peer.status(), peer.take_messages_of_type(MsgRequestVote));
         let stands =
             status.role == Role::Candidate && (status.term, status.vote, status.leader_id) == (7, 1, NONE);
         ensure!(CAMPAIGN, stands, "the peer campaigned while in term 6; now {}", peer.describe());
@@ -140,11 +140,11 @@ const MAJORITY: Promise = Promise::new(
 );
 
 /// Returns the role of candidate 1 in a group of `voters` after `granted` other peers have voted for it.
-fn role_with(voters: u64, granted: u64) -> Check<Role> {
+fn role_after_votes(voters: u64, granted: u64) -> Check<Role> {
     let mut peer = Setup::bare(1, voters).start()?;
-    peer.campaigns()?;
+    peer.campaign()?;
     for voter in 2..2 + granted {
-        peer.hears(msg::grant(voter, 1, 1))?;
+        peer.receive(msg::grant(voter, 1, 1))?;
     }
     ensure!(MAJORITY, peer.term() == 1, "votes for term 1 arrived; state now: {}", peer.describe());
     Ok(peer.role())
@@ -157,7 +157,7 @@ pub fn majority_wins() -> Check {
         for granted in 0..voters {
             let wins = granted + 1 > voters / 2;
             let expected = if wins { Role::Leader } else { Role::Candidate };
-            let role = role_with(voters, granted)?;
+            let role = role_after_votes(voters, granted)?;
             let votes = granted + 1;
             ensure!(
                 MAJORITY,
@@ -180,7 +180,7 @@ const ALONE: Promise = Promise::new(
 /// Checks that a single voter elects itself without sending messages.
 pub fn single_peer_leads_at_once() -> Check {
     let mut peer = Setup::bare(1, 1).start()?;
-    peer.until_campaign()?;
+    peer.tick_until_campaign()?;
     let status = peer.status();
     let leads = status.role == Role::Leader && (status.term, status.leader_id) == (1, 1);
     ensure!(
@@ -189,7 +189,7 @@ pub fn single_peer_leads_at_once() -> Check {
         "the only voter's election timeout passed, so it should lead term 1; state now: {}",
         peer.describe()
     );
-    let sent = peer.sends();
+    let sent = peer.take_messages();
     ensure!(
         ALONE,
         sent.is_empty(),
@@ -212,17 +212,17 @@ const REFUSED: Promise = Promise::new(
 /// between granted votes.
 pub fn refusals_do_not_count() -> Check {
     let mut peer = Setup::bare(1, 5).start()?;
-    peer.campaigns()?;
+    peer.campaign()?;
     for voter in [2, 3, 4, 5] {
-        peer.hears(msg::refuse(voter, 1, 1))?;
+        peer.receive(msg::refuse(voter, 1, 1))?;
         let ok = peer.role() != Role::Leader && peer.term() == 1 && peer.status().leader_id == NONE;
         ensure!(REFUSED, ok, "voter {voter} rejected the vote request; state now: {}", peer.describe());
     }
     let mut peer = Setup::bare(1, 5).start()?;
-    peer.campaigns()?;
+    peer.campaign()?;
     let answers = [msg::refuse(2, 1, 1), msg::grant(3, 1, 1), msg::refuse(4, 1, 1)];
     for answer in answers {
-        peer.hears(answer)?;
+        peer.receive(answer)?;
     }
     ensure!(
         REFUSED,
@@ -250,12 +250,12 @@ pub fn refusal_is_no_defeat() -> Check {
         let majority = voters / 2 + 1;
         for first_grants in [0, 1] {
             let mut peer = Setup::bare(1, voters).start()?;
-            peer.campaigns()?;
+            peer.campaign()?;
             let refusals = voters - majority;
             for (nth, voter) in (2..=voters).enumerate() {
                 let refuses = (first_grants..first_grants + refusals).contains(&(nth as u64));
                 let answer = if refuses { msg::refuse(voter, 1, 1) } else { msg::grant(voter, 1, 1) };
-                peer.hears(answer)?;
+                peer.receive(answer)?;
             }
             let leads = peer.role() == Role::Leader && peer.term() == 1;
             ensure!(
@@ -280,9 +280,9 @@ const ONE_EACH: Promise = Promise::new(
 /// Tests that a duplicated vote response counts once. The test delivers the same granted vote three times.
 pub fn repeated_grant_counts_once() -> Check {
     let mut peer = Setup::bare(1, 5).start()?;
-    peer.campaigns()?;
+    peer.campaign()?;
     for _ in 0..3 {
-        peer.hears(msg::grant(2, 1, 1))?;
+        peer.receive(msg::grant(2, 1, 1))?;
     }
     ensure!(
         ONE_EACH,
@@ -290,7 +290,7 @@ pub fn repeated_grant_counts_once() -> Check {
         "the same vote from peer 2 arrived three times, in a group of 5; state now: {}",
         peer.describe()
     );
-    peer.hears(msg::grant(3, 1, 1))?;
+    peer.receive(msg::grant(3, 1, 1))?;
     ensure!(
         ONE_EACH,
         peer.role() == Role::Leader,
@@ -310,9 +310,9 @@ const STRANGERS: Promise = Promise::new(
 /// Tests that a candidate does not count votes from peers outside the group.
 pub fn strangers_have_no_vote() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
-    peer.campaigns()?;
+    peer.campaign()?;
     for stranger in [7, 8, 9] {
-        peer.hears(msg::grant(stranger, 1, 1))?;
+        peer.receive(msg::grant(stranger, 1, 1))?;
     }
     ensure!(
         STRANGERS,
@@ -338,7 +338,7 @@ pub fn non_member_never_campaigns() -> Check {
         let mut peer = Setup::bare(4, 3).voters(voters).start()?;
         peer.tick(60)?;
         peer.answer = peer.core.campaign();
-        peer.round()?;
+        peer.handle_readys()?;
         let status = peer.status();
         let quiet = status.role == Role::Follower && status.term == 0;
         ensure!(
@@ -347,7 +347,7 @@ pub fn non_member_never_campaigns() -> Check {
             "the members are {voters:?}, and the non-member got 60 ticks and a {MsgHup:?}; state now: {}",
             peer.describe()
         );
-        let sent = peer.sends();
+        let sent = peer.take_messages();
         ensure!(
             NOT_A_MEMBER,
             sent.is_empty(),
@@ -372,10 +372,10 @@ const AGAIN: Promise = Promise::new(
 /// Tests that a candidate that gets no responses times out and starts another election.
 pub fn candidate_tries_again() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
-    peer.campaigns()?;
-    peer.sends();
+    peer.campaign()?;
+    peer.take_messages();
     for term in 2..5 {
-        peer.until_campaign()?;
+        peer.tick_until_campaign()?;
         let status = peer.status();
         let stands = status.role == Role::Candidate && (status.term, status.vote) == (term, 1);
         ensure!(
@@ -385,7 +385,7 @@ pub fn candidate_tries_again() -> Check {
             term - 1,
             peer.describe()
         );
-        let asked = peer.sends_kind(MsgRequestVote);
+        let asked = peer.take_messages_of_type(MsgRequestVote);
         let all =
             [2, 3].iter().all(|to| asked.iter().any(|request| request.to == *to && request.term == term));
         ensure!(AGAIN, all, "in its campaign of term {term}, the peer sent {}", msg::describe_all(&asked));
@@ -404,16 +404,16 @@ const FRESH_VOTES: Promise = Promise::new(
 /// candidate that is already in term 2.
 pub fn late_grant_is_not_counted() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
-    peer.campaigns()?;
-    peer.campaigns()?;
-    peer.hears(msg::grant(2, 1, 1))?;
+    peer.campaign()?;
+    peer.campaign()?;
+    peer.receive(msg::grant(2, 1, 1))?;
     let ok = peer.role() == Role::Candidate && peer.term() == 2;
     ensure!(FRESH_VOTES, ok, "a vote granted in term 1 arrived late; state now: {}", peer.describe());
     let mut peer = Setup::bare(1, 5).start()?;
-    peer.campaigns()?;
-    peer.hears(msg::grant(2, 1, 1))?;
-    peer.campaigns()?;
-    peer.hears(msg::grant(3, 1, 2))?;
+    peer.campaign()?;
+    peer.receive(msg::grant(2, 1, 1))?;
+    peer.campaign()?;
+    peer.receive(msg::grant(3, 1, 2))?;
     let ok = peer.role() == Role::Candidate;
     ensure!(
         FRESH_VOTES,

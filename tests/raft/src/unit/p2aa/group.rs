@@ -29,7 +29,7 @@ pub fn undisturbed_campaign_wins() -> Check {
     for n in 1..=7 {
         let mut net = Net::bare(n)?;
         net.campaign(1)?;
-        net.beats(1, 2)?;
+        net.run_heartbeats(1, 2)?;
         ensure!(
             ELECTS,
             net.leaders() == [1] && all_follow(&net, 1),
@@ -54,7 +54,7 @@ pub fn leadership_changes_hands() -> Check {
     let mut net = Net::bare(3)?;
     for (campaign, id) in [1, 2, 3, 1, 2, 3].into_iter().enumerate() {
         net.campaign(id)?;
-        net.beats(id, 2)?;
+        net.run_heartbeats(id, 2)?;
         let right = all_follow(&net, id) && net.peers[&id].term() == campaign as u64 + 1;
         ensure!(
             CHANGES,
@@ -111,8 +111,8 @@ pub fn split_vote_elects_nobody() -> Check {
     let mut net = Net::bare(4)?;
     net.cut(1, 4);
     net.cut(2, 3);
-    net.peer(1).campaigns()?;
-    net.peer(2).campaigns()?;
+    net.peer(1).campaign()?;
+    net.peer(2).campaign()?;
     // Peer 1 has its own vote and that of peer 3. Peer 2 has its own and that of peer 4. Peers 1 and 2 reject
     // each other.
     net.settle()?;
@@ -124,7 +124,7 @@ pub fn split_vote_elects_nobody() -> Check {
     );
     net.heal();
     net.elect(1)?;
-    net.beats(1, 2)?;
+    net.run_heartbeats(1, 2)?;
     ensure!(SPLIT, all_follow(&net, 1), "then candidate 1 campaigned again; state now: {}", net.describe());
     Ok(())
 }
@@ -141,8 +141,8 @@ const RIVALS: Promise = Promise::new(
 pub fn rivals_settle_on_one() -> Check {
     let mut net = Net::bare(3)?;
     net.cut(1, 3);
-    net.peer(1).campaigns()?;
-    net.peer(3).campaigns()?;
+    net.peer(1).campaign()?;
+    net.peer(3).campaign()?;
     net.settle()?;
     ensure!(
         RIVALS,
@@ -152,7 +152,7 @@ pub fn rivals_settle_on_one() -> Check {
     );
     let leader = net.leaders()[0];
     net.heal();
-    net.beats(leader, 2)?;
+    net.run_heartbeats(leader, 2)?;
     ensure!(
         RIVALS,
         all_follow(&net, leader),

@@ -24,16 +24,16 @@ const ROUNDS: Promise = Promise::new(
 pub fn pre_votes_come_once_a_timeout() -> Check {
     // A pre-vote does not change the term, so the timeout may stay the same too. Some of these seeds draw the
     // shortest timeout.
-    (0..200).try_for_each(asks_in_vain)
+    (0..200).try_for_each(check_unanswered_pre_votes)
 }
 
-fn asks_in_vain(seed: u64) -> Check {
+fn check_unanswered_pre_votes(seed: u64) -> Check {
     let mut peer = Setup::bare(1, 3).seed(seed).mode(Mode::PreVote).start()?;
     let (timeouts, mut rounds) = (10, 0);
     let mut last_at = 0;
     for now in 1..=timeouts * ELECTION {
         peer.tick(1)?;
-        if !peer.sends_kind(MsgRequestPreVote).is_empty() {
+        if !peer.take_messages_of_type(MsgRequestPreVote).is_empty() {
             let waited = now - std::mem::replace(&mut last_at, now);
             ensure!(
                 ROUNDS,
@@ -73,8 +73,8 @@ pub fn pre_candidate_follows_the_leader() -> Check {
     peer.tick(2 * ELECTION)?;
     let asked = peer.role() == Role::PreCandidate && peer.term() == 1;
     ensure!(YIELDS, asked, "{} ticks passed without a message; state now: {}", 2 * ELECTION, peer.describe());
-    peer.hears(msg::heartbeat(3, 1, 1, 0))?;
-    peer.hears(msg::message(MessageType::MsgRequestPreVoteResponse, 2, 1, 2))?;
+    peer.receive(msg::heartbeat(3, 1, 1, 0))?;
+    peer.receive(msg::message(MessageType::MsgRequestPreVoteResponse, 2, 1, 2))?;
     let status = peer.status();
     let follows = status.role == Role::Follower && (status.term, status.leader_id) == (1, 3);
     ensure!(
@@ -83,7 +83,7 @@ pub fn pre_candidate_follows_the_leader() -> Check {
         "then the peer received a heartbeat from leader 3, and a late pre-vote; state now: {}",
         peer.describe()
     );
-    situations::election_messages(&[Condition::PreCandidate])
+    situations::check_election_messages(&[Condition::PreCandidate])
 }
 
 /// > A new leader has a full `election_ticks` until its first check.
@@ -106,9 +106,9 @@ const DEPOSED: Promise = Promise::new(
 pub fn new_leader_has_its_full_time() -> Check {
     for waited in [0, ELECTION / 2, ELECTION - 1] {
         let mut peer = Setup::bare(1, 3).mode(Mode::CheckQuorum).start()?;
-        peer.campaigns()?;
+        peer.campaign()?;
         peer.tick(waited)?;
-        peer.hears(msg::grant(2, 1, 1))?;
+        peer.receive(msg::grant(2, 1, 1))?;
         peer.tick(ELECTION - 1)?;
         let leads = peer.role() == Role::Leader && peer.term() == 1;
         let ticks = ELECTION - 1;
@@ -118,7 +118,7 @@ pub fn new_leader_has_its_full_time() -> Check {
             "the leader was elected {waited} ticks after its campaign began; {ticks} ticks later, {}",
             peer.describe()
         );
-        peer.hears(msg::refuse(2, 1, 7))?;
+        peer.receive(msg::refuse(2, 1, 7))?;
         peer.tick(ELECTION - 1)?;
         let waits = peer.role() == Role::Follower && peer.term() == 7;
         ensure!(
@@ -128,7 +128,7 @@ pub fn new_leader_has_its_full_time() -> Check {
             peer.describe()
         );
     }
-    higher_term_ends_no_promise()
+    higher_term_keeps_leader_lease()
 }
 
 /// > For `election_ticks` after a message from a leader, a peer neither grants a vote nor campaigns, even if
@@ -143,13 +143,13 @@ const BOUND: Promise = Promise::new(
 /// Tests that with check-quorum, a peer grants no vote for one election timeout after it has heard from a
 /// leader. The leader's lease depends on this promise. The test first sends the peer a message with a higher
 /// term, because entering a new term must not cancel the promise.
-fn higher_term_ends_no_promise() -> Check {
+fn higher_term_keeps_leader_lease() -> Check {
     for waited in [0, ELECTION - 1] {
         let mut peer = Setup::bare(1, 3).mode(Mode::CheckQuorum).start()?;
-        peer.hears(msg::heartbeat(3, 1, 1, 0))?;
-        peer.hears(msg::refuse(2, 1, 5))?;
+        peer.receive(msg::heartbeat(3, 1, 1, 0))?;
+        peer.receive(msg::refuse(2, 1, 5))?;
         peer.tick(waited)?;
-        peer.hears(msg::vote(2, 1, 6, msg::at(0, 0)))?;
+        peer.receive(msg::vote(2, 1, 6, msg::at(0, 0)))?;
         ensure!(
             BOUND,
             peer.status().vote != 2,
@@ -158,7 +158,7 @@ fn higher_term_ends_no_promise() -> Check {
             peer.describe()
         );
     }
-    new_peer_has_promised_nothing()
+    new_peer_may_vote_at_once()
 }
 
 /// > A peer that starts in a term above 0 waits in the same way, unless `Config::is_new` is set.
@@ -168,9 +168,9 @@ const UNBOUND: Promise = Promise::new(
     "a region created by a split would have no leader for an election timeout",
 );
 
-fn new_peer_has_promised_nothing() -> Check {
+fn new_peer_may_vote_at_once() -> Check {
     let mut peer = Setup::bare(1, 3).mode(Mode::CheckQuorum).hard(5, 0, 0).start()?;
-    peer.hears(msg::vote(2, 1, 6, msg::at(0, 0)))?;
+    peer.receive(msg::vote(2, 1, 6, msg::at(0, 0)))?;
     ensure!(
         UNBOUND,
         peer.status().vote == 2,
@@ -195,7 +195,7 @@ pub fn heartbeats_carry_their_context() -> Check {
     let mut seen = BTreeSet::new();
     for tick in 1..=3 * HEARTBEAT {
         peer.tick(1)?;
-        let beats = peer.sends_kind(MsgHeartbeat);
+        let beats = peer.take_messages_of_type(MsgHeartbeat);
         let contexts: BTreeSet<Bytes> = beats.into_iter().map(|beat| beat.context).collect();
         let one = contexts.len() <= 1 && !contexts.contains(&b""[..]);
         ensure!(
@@ -240,9 +240,9 @@ const LEARNERS_FOLLOW: Promise = Promise::new(
 pub fn learners_follow_and_elect_nobody() -> Check {
     let group = |id| Setup::bare(id, 3).learners(&[4, 5]);
     let mut peer = group(1).start()?;
-    peer.campaigns()?;
+    peer.campaign()?;
     for learner in [4, 5] {
-        peer.hears(msg::grant(learner, 1, 1))?;
+        peer.receive(msg::grant(learner, 1, 1))?;
         ensure!(
             LEARNERS,
             peer.role() == Role::Candidate,
@@ -250,7 +250,7 @@ pub fn learners_follow_and_elect_nobody() -> Check {
             peer.describe()
         );
     }
-    peer.hears(msg::grant(2, 1, 1))?;
+    peer.receive(msg::grant(2, 1, 1))?;
     ensure!(
         LEARNERS,
         peer.role() == Role::Leader,
@@ -264,9 +264,10 @@ pub fn learners_follow_and_elect_nobody() -> Check {
             "the leader has no progress entry for the learner {learner}"
         );
     }
-    peer.sends();
+    peer.take_messages();
     peer.tick(HEARTBEAT)?;
-    let to: BTreeSet<PeerId> = peer.sends_kind(MsgHeartbeat).iter().map(|beat: &Message| beat.to).collect();
+    let to: BTreeSet<PeerId> =
+        peer.take_messages_of_type(MsgHeartbeat).iter().map(|beat: &Message| beat.to).collect();
     ensure!(
         LEARNERS_FOLLOW,
         to == [2, 3, 4, 5].into(),
@@ -275,8 +276,8 @@ pub fn learners_follow_and_elect_nobody() -> Check {
     let mut learner = group(4).start()?;
     learner.tick(4 * ELECTION)?;
     learner.answer = learner.core.campaign();
-    learner.round()?;
-    let asked = learner.sends_kind(MsgRequestVote);
+    learner.handle_readys()?;
+    let asked = learner.take_messages_of_type(MsgRequestVote);
     let quiet = learner.role() == Role::Follower && learner.term() == 0 && asked.is_empty();
     ensure!(
         LEARNERS,

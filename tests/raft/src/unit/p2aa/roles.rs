@@ -18,8 +18,8 @@ const YIELDS: Promise = Promise::new(
 /// Tests that a candidate becomes a follower when it receives a heartbeat of its own term.
 pub fn candidate_follows_the_winner() -> Check {
     let mut peer = Setup::bare(1, 3).hard(1, 0, 0).start()?;
-    peer.campaigns()?;
-    peer.hears(msg::heartbeat(3, 1, 2, 0))?;
+    peer.campaign()?;
+    peer.receive(msg::heartbeat(3, 1, 2, 0))?;
     let status = peer.status();
     let follows = status.role == Role::Follower && (status.term, status.leader_id) == (2, 3);
     ensure!(
@@ -28,7 +28,7 @@ pub fn candidate_follows_the_winner() -> Check {
         "a candidate of term 2 received a heartbeat of term 2 from leader 3; state now: {}",
         peer.describe()
     );
-    peer.hears(msg::grant(2, 1, 2))?;
+    peer.receive(msg::grant(2, 1, 2))?;
     let still = peer.role() == Role::Follower && peer.status().leader_id == 3;
     ensure!(YIELDS, still, "then a late vote for its own campaign arrived; state now: {}", peer.describe());
     Ok(())
@@ -44,9 +44,9 @@ const LATE_VOTES: Promise = Promise::new(
 /// Tests that a leader ignores vote responses that arrive after it has won.
 pub fn late_votes_do_not_depose() -> Check {
     let mut peer = Setup::bare(1, 5).start()?;
-    peer.campaigns()?;
+    peer.campaign()?;
     for answer in [msg::grant(2, 1, 1), msg::grant(3, 1, 1), msg::refuse(4, 1, 1), msg::refuse(5, 1, 1)] {
-        peer.hears(answer)?;
+        peer.receive(answer)?;
     }
     let leads = peer.role() == Role::Leader && peer.term() == 1 && peer.status().leader_id == 1;
     ensure!(
@@ -55,7 +55,7 @@ pub fn late_votes_do_not_depose() -> Check {
         "of 5 voters, 2 and 3 granted their votes, and then 4 and 5 rejected the request; state now: {}",
         peer.describe()
     );
-    peer.hears(msg::grant(4, 1, 1))?;
+    peer.receive(msg::grant(4, 1, 1))?;
     ensure!(
         LATE_VOTES,
         peer.role() == Role::Leader,
@@ -75,10 +75,10 @@ const NO_SELF_RIVAL: Promise = Promise::new(
 /// Tests that a leader ignores a request to campaign.
 pub fn leader_does_not_campaign() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
-    peer.wins()?;
-    peer.sends();
+    peer.win_election()?;
+    peer.take_messages();
     peer.answer = peer.core.campaign();
-    peer.round()?;
+    peer.handle_readys()?;
     let leads = peer.role() == Role::Leader && peer.term() == 1;
     ensure!(
         NO_SELF_RIVAL,
@@ -86,7 +86,7 @@ pub fn leader_does_not_campaign() -> Check {
         "the leader of term 1 was told to campaign; state now: {}",
         peer.describe()
     );
-    let asked = peer.sends_kind(MsgRequestVote);
+    let asked = peer.take_messages_of_type(MsgRequestVote);
     ensure!(NO_SELF_RIVAL, asked.is_empty(), "the peer sent {}", msg::describe_all(&asked));
     Ok(())
 }
@@ -102,7 +102,7 @@ const PATIENT: Promise = Promise::new(
 /// leader that gets no responses for several election timeouts.
 pub fn leader_stays_leader() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
-    peer.wins()?;
+    peer.win_election()?;
     peer.tick(8 * ELECTION)?;
     let leads = peer.role() == Role::Leader && peer.term() == 1;
     ensure!(
@@ -127,10 +127,10 @@ pub fn heartbeat_is_answered() -> Check {
     for was in [Role::Follower, Role::Candidate] {
         let mut peer = Setup::bare(1, 3).hard(2, 0, 0).start()?;
         if was == Role::Candidate {
-            peer.campaigns()?;
+            peer.campaign()?;
         }
-        peer.hears(msg::heartbeat(2, 1, 3, 0))?;
-        let sent = peer.sends_kind(MsgHeartbeatResponse);
+        peer.receive(msg::heartbeat(2, 1, 3, 0))?;
+        let sent = peer.take_messages_of_type(MsgHeartbeatResponse);
         let right = |answer: &Message| (answer.to, answer.term, answer.reject) == (2, 3, false);
         ensure!(
             ANSWERED,
@@ -155,8 +155,8 @@ pub fn heartbeat_context_comes_back() -> Check {
     let mut peer = Setup::bare(1, 3).hard(1, 0, 0).start()?;
     for context in ["round 7", "", "round 8"] {
         let beat = Message { context: context.into(), ..msg::heartbeat(2, 1, 1, 0) };
-        peer.hears(beat)?;
-        let sent = peer.sends_kind(MsgHeartbeatResponse);
+        peer.receive(beat)?;
+        let sent = peer.take_messages_of_type(MsgHeartbeatResponse);
         let returned = !sent.is_empty() && sent.iter().all(|answer| answer.context == context);
         let seen: Vec<_> = sent.iter().map(|answer| answer.context.escape_ascii().to_string()).collect();
         ensure!(
@@ -181,9 +181,9 @@ const ONE_LEADER: Promise = Promise::new(
 /// heartbeat of the same term to a leader, which cannot happen in a correct group.
 pub fn leader_follows_nobody_in_its_term() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
-    peer.wins()?;
-    if peer.survives(msg::heartbeat(2, 1, 1, 0)) {
-        peer.round()?;
+    peer.win_election()?;
+    if peer.receive_allowing_panic(msg::heartbeat(2, 1, 1, 0)) {
+        peer.handle_readys()?;
         let leads = peer.role() == Role::Leader && peer.status().leader_id == 1;
         ensure!(
             ONE_LEADER,
@@ -191,7 +191,7 @@ pub fn leader_follows_nobody_in_its_term() -> Check {
             "the leader of term 1 received a heartbeat of term 1 from member 2; state now: {}",
             peer.describe()
         );
-        let answers = peer.sends_kind(MsgHeartbeatResponse);
+        let answers = peer.take_messages_of_type(MsgHeartbeatResponse);
         let agrees = answers.iter().any(|answer| !answer.reject);
         ensure!(
             ONE_LEADER,
@@ -216,10 +216,10 @@ const BEAT: Promise = Promise::new(
 /// to peers that do not lead.
 pub fn beat_sends_heartbeats() -> Check {
     let mut peer = Setup::bare(1, 5).start()?;
-    peer.wins()?;
-    peer.sends();
-    peer.hears(msg::local(MsgBeat, 1))?;
-    let sent = peer.sends_kind(MsgHeartbeat);
+    peer.win_election()?;
+    peer.take_messages();
+    peer.receive(msg::local(MsgBeat, 1))?;
+    let sent = peer.take_messages_of_type(MsgHeartbeat);
     let mut to: Vec<PeerId> = sent.iter().map(|beat| beat.to).collect();
     to.sort_unstable();
     let own = sent.iter().all(|beat| beat.term == 1 && beat.from == 1);
@@ -232,10 +232,10 @@ pub fn beat_sends_heartbeats() -> Check {
     );
     let mut peer = Setup::bare(1, 3).start()?;
     for _ in 0..2 {
-        peer.hears(msg::local(MsgBeat, 1))?;
-        let sent = peer.sends_kind(MsgHeartbeat);
+        peer.receive(msg::local(MsgBeat, 1))?;
+        let sent = peer.take_messages_of_type(MsgHeartbeat);
         ensure!(BEAT, sent.is_empty(), "{} sent {}", peer.describe(), msg::describe_all(&sent));
-        peer.campaigns()?;
+        peer.campaign()?;
     }
     Ok(())
 }

@@ -11,20 +11,20 @@ use crate::unit::kinds::{self, Since};
 use crate::unit::{Check, Promise, ensure, msg, situations};
 
 /// Returns peer 1 of a group of three, in term 1 and with the given role.
-fn peer_as(role: Role) -> Check<Peer> {
+fn peer_in_role(role: Role) -> Check<Peer> {
     let mut peer = Setup::bare(1, 3).hard(1, NONE, 0).start()?;
     match role {
         Role::Candidate => {
             peer = Setup::bare(1, 3).start()?;
-            peer.campaigns()?;
+            peer.campaign()?;
         }
         Role::Leader => {
             peer = Setup::bare(1, 3).start()?;
-            peer.wins()?;
+            peer.win_election()?;
         }
-        _ => peer.hears(msg::heartbeat(3, 1, 1, 0))?,
+        _ => peer.receive(msg::heartbeat(3, 1, 1, 0))?,
     }
-    peer.sends();
+    peer.take_messages();
     Ok(peer)
 }
 
@@ -51,8 +51,8 @@ pub fn higher_term_makes_a_follower() -> Check {
         let kinds = kinds::handled_by(Since::Elections).filter(|&kind| kind != MsgRequestPreVote);
         let heard = kinds.map(|kind| kinds::sample(kind, 2, 1, term));
         for message in heard.chain([msg::refuse(2, 1, term)]) {
-            let mut peer = peer_as(role)?;
-            peer.hears(message.clone())?;
+            let mut peer = peer_in_role(role)?;
+            peer.receive(message.clone())?;
             let status = peer.status();
             // The peer may grant its vote if the message was a vote request.
             let free = status.vote == NONE || (msg::is(&message, MsgRequestVote) && status.vote == 2);
@@ -64,7 +64,7 @@ pub fn higher_term_makes_a_follower() -> Check {
             ensure!(HIGHER, same, "the peer received {heard}; its disk holds {stored:?}");
         }
     }
-    situations::election_messages(situations::FOLLOWERS)
+    situations::check_election_messages(situations::FOLLOWERS)
 }
 
 /// > If the message is an append, a heartbeat or a snapshot, its sender is the new leader. Otherwise the
@@ -82,8 +82,8 @@ const WHO_LEADS: Promise = Promise::new(
 /// across term changes.
 pub fn leader_is_known_only_from_its_own_messages() -> Check {
     for role in ROLES {
-        let mut peer = peer_as(role)?;
-        peer.hears(msg::refuse(2, 1, 4))?;
+        let mut peer = peer_in_role(role)?;
+        peer.receive(msg::refuse(2, 1, 4))?;
         let unknown = peer.status().leader_id == NONE;
         ensure!(
             WHO_LEADS,
@@ -91,28 +91,28 @@ pub fn leader_is_known_only_from_its_own_messages() -> Check {
             "a {role:?} learned of term 4 from a vote response, so it should know no leader; state now: {}",
             peer.describe()
         );
-        peer.hears(msg::heartbeat(2, 1, 4, 0))?;
+        peer.receive(msg::heartbeat(2, 1, 4, 0))?;
         ensure!(
             WHO_LEADS,
             peer.status().leader_id == 2,
             "a heartbeat from leader 2 arrived in term 4; state now: {}",
             peer.describe()
         );
-        peer.hears(msg::heartbeat(3, 1, 5, 0))?;
+        peer.receive(msg::heartbeat(3, 1, 5, 0))?;
         ensure!(
             WHO_LEADS,
             peer.status().leader_id == 3,
             "a heartbeat from leader 3 arrived in term 5; state now: {}",
             peer.describe()
         );
-        peer.campaigns()?;
+        peer.campaign()?;
         ensure!(
             WHO_LEADS,
             peer.status().leader_id == NONE,
             "the peer campaigns in term 6; state now: {}",
             peer.describe()
         );
-        peer.wins()?;
+        peer.win_election()?;
         ensure!(
             WHO_LEADS,
             peer.status().leader_id == 1,
@@ -137,16 +137,16 @@ const STALE: Promise = Promise::new(
 /// message type with an older term to each role.
 pub fn older_terms_change_nothing() -> Check {
     for role in ROLES {
-        let heard = kinds::travelling().map(|kind| kinds::sample(kind, 2, 1, 2));
+        let heard = kinds::network_types().map(|kind| kinds::sample(kind, 2, 1, 2));
         for message in heard.chain([msg::refuse(2, 1, 2), msg::vote(2, 1, 2, msg::at(9, 2))]) {
             let mut peer = Setup::bare(1, 3).hard(2, NONE, 0).start()?;
             match role {
-                Role::Candidate => peer.campaigns()?,
-                Role::Leader => peer.wins()?,
-                _ => peer.hears(msg::heartbeat(3, 1, 3, 0))?,
+                Role::Candidate => peer.campaign()?,
+                Role::Leader => peer.win_election()?,
+                _ => peer.receive(msg::heartbeat(3, 1, 3, 0))?,
             }
             let before = peer.status();
-            peer.hears(message.clone())?;
+            peer.receive(message.clone())?;
             let now = peer.status();
             let same = (now.role, now.term, now.vote, now.leader_id)
                 == (before.role, before.term, before.vote, before.leader_id);
@@ -170,33 +170,33 @@ const LATE_LEADER: Promise = Promise::new(
 );
 
 /// Returns the responses to `message` from a peer in term 3 with the given role.
-fn answers_in_term_3(role: Role, message: Message) -> Check<Vec<Message>> {
+fn responses_in_term_3(role: Role, message: Message) -> Check<Vec<Message>> {
     let mut peer = Setup::bare(1, 3).hard(2, NONE, 0).start()?;
     match role {
-        Role::Leader => peer.wins()?,
-        _ => peer.hears(msg::heartbeat(3, 1, 3, 0))?,
+        Role::Leader => peer.win_election()?,
+        _ => peer.receive(msg::heartbeat(3, 1, 3, 0))?,
     }
-    peer.sends();
-    peer.hears(message)?;
-    Ok(peer.sends())
+    peer.take_messages();
+    peer.receive(message)?;
+    Ok(peer.take_messages())
 }
 
 /// Returns whether `message` is addressed to peer `to` and carries term 3. Only message types that are meant
 /// for the network count. Types that a peer uses internally do not, because a receiver rejects them.
-fn tells_term_3(message: &Message, to: u64) -> bool {
-    message.to == to && message.term == 3 && kinds::travelling().any(|kind| msg::is(message, kind))
+fn carries_term_3(message: &Message, to: u64) -> bool {
+    message.to == to && message.term == 3 && kinds::network_types().any(|kind| msg::is(message, kind))
 }
 
 /// Tests that a leader of an older term gets a response with the current term. The test delivers each
 /// leader-only message type from two deposed leaders: member 2, and peer 9, which has since been removed.
 pub fn deposed_leader_learns_of_its_end() -> Check {
     for role in [Role::Follower, Role::Leader] {
-        let kinds = kinds::travelling().filter(|&kind| kinds::is_from_leader(kind));
+        let kinds = kinds::network_types().filter(|&kind| kinds::is_from_leader(kind));
         for (kind, from) in kinds.flat_map(|kind| [(kind, 2), (kind, 9)]) {
             let message = kinds::sample(kind, from, 1, 2);
             let heard = msg::describe(&message);
-            let sent = answers_in_term_3(role, message)?;
-            let told = sent.iter().any(|message| tells_term_3(message, from));
+            let sent = responses_in_term_3(role, message)?;
+            let told = sent.iter().any(|message| carries_term_3(message, from));
             let all = msg::describe_all(&sent);
             ensure!(LATE_LEADER, told, "a {role:?} of term 3 received {heard}; it sent {all}");
         }
@@ -218,12 +218,12 @@ const LATE_PRE_CANDIDATE: Promise = Promise::new(
 /// pre-vote request from a peer that has missed a term.
 pub fn late_pre_candidate_is_told() -> Check {
     for role in [Role::Follower, Role::Leader] {
-        let sent = answers_in_term_3(role, kinds::sample(MsgRequestPreVote, 2, 1, 2))?;
+        let sent = responses_in_term_3(role, kinds::sample(MsgRequestPreVote, 2, 1, 2))?;
         let grants = |message: &Message| {
             let vote = matches!(message.msg_type(), MsgRequestVoteResponse | MsgRequestPreVoteResponse);
             vote && !message.reject
         };
-        let told = sent.iter().any(|message| tells_term_3(message, 2) && !grants(message));
+        let told = sent.iter().any(|message| carries_term_3(message, 2) && !grants(message));
         let all = msg::describe_all(&sent);
         ensure!(
             LATE_PRE_CANDIDATE,
@@ -246,9 +246,9 @@ const OWN_TERM: Promise = Promise::new(
 /// sends as follower, candidate and leader.
 pub fn messages_carry_the_term() -> Check {
     let mut peer = Setup::bare(1, 3).hard(7, NONE, 0).start()?;
-    peer.hears(msg::heartbeat(2, 1, 8, 0))?;
-    peer.hears(msg::vote(3, 1, 9, msg::at(0, 0)))?;
-    let sent = peer.sends();
+    peer.receive(msg::heartbeat(2, 1, 8, 0))?;
+    peer.receive(msg::vote(3, 1, 9, msg::at(0, 0)))?;
+    let sent = peer.take_messages();
     let right = sent.iter().all(|message| message.from == 1 && matches!(message.term, 8 | 9));
     ensure!(
         OWN_TERM,
@@ -256,9 +256,9 @@ pub fn messages_carry_the_term() -> Check {
         "in terms 8 and 9 peer 1 sent a message with the wrong term or sender: {}",
         msg::describe_all(&sent)
     );
-    peer.wins()?;
+    peer.win_election()?;
     peer.tick(9)?;
-    let sent = peer.sends();
+    let sent = peer.take_messages();
     let right = sent.iter().all(|message| message.from == 1 && message.term == 10);
     ensure!(
         OWN_TERM,

@@ -31,7 +31,7 @@ pub fn timeout_is_in_range() -> Check {
     for seed in 0..SEEDS {
         let mut peer = follower(seed)?;
         for campaign in 1..=5 {
-            let ticks = peer.until_campaign()?;
+            let ticks = peer.tick_until_campaign()?;
             let name =
                 format!("campaign {campaign} with seed {seed} began after {ticks} ticks without a message");
             ensure!(
@@ -61,13 +61,13 @@ pub fn timeout_is_random() -> Check {
     let mut peer = follower(1)?;
     let mut own = BTreeSet::new();
     for _ in 0..50 {
-        own.insert(peer.until_campaign()?);
+        own.insert(peer.tick_until_campaign()?);
     }
     ensure!(RANDOM, own.len() >= 4, "the timeouts of 50 consecutive elections, in ticks, were {own:?}");
     let mut differing = 0;
     for seed in 0..SEEDS {
         let timeouts: Check<BTreeSet<u32>> =
-            (1..=5).map(|id| Setup::bare(id, 5).seed(seed).start()?.until_campaign()).collect();
+            (1..=5).map(|id| Setup::bare(id, 5).seed(seed).start()?.tick_until_campaign()).collect();
         differing += usize::from(timeouts?.len() > 1);
     }
     let enough = differing * 2 > SEEDS as usize;
@@ -77,7 +77,7 @@ pub fn timeout_is_random() -> Check {
         "five peers that share an RNG seed should usually draw different timeouts, but did so for only \
          {differing} of {SEEDS} seeds"
     );
-    let first: Check<BTreeSet<u32>> = (0..SEEDS).map(|seed| follower(seed)?.until_campaign()).collect();
+    let first: Check<BTreeSet<u32>> = (0..SEEDS).map(|seed| follower(seed)?.tick_until_campaign()).collect();
     let first = first?;
     ensure!(
         RANDOM,
@@ -88,7 +88,7 @@ pub fn timeout_is_random() -> Check {
     let mut setup = Setup::bare(1, 3);
     setup.config.election_ticks = 10 * ELECTION;
     let mut peer = setup.start()?;
-    let long: Check<BTreeSet<u32>> = (0..20).map(|_| peer.until_campaign()).collect();
+    let long: Check<BTreeSet<u32>> = (0..20).map(|_| peer.tick_until_campaign()).collect();
     let long = long?;
     let apart = long.last().zip(long.first()).map_or(0, |(last, first)| last - first);
     ensure!(
@@ -97,7 +97,7 @@ pub fn timeout_is_random() -> Check {
         "with election_ticks {}, the timeouts of 20 consecutive elections, in ticks, were {long:?}",
         10 * ELECTION
     );
-    situations::timeout_varies()
+    situations::check_timeout_varies()
 }
 
 /// > The election timer restarts on these events, and on no others:
@@ -116,7 +116,7 @@ pub fn heartbeat_restarts_the_wait() -> Check {
     for seed in 0..SEEDS {
         let mut peer = follower(seed)?;
         for _ in 0..6 {
-            peer.hears(msg::heartbeat(2, 1, 2, 0))?;
+            peer.receive(msg::heartbeat(2, 1, 2, 0))?;
             peer.tick(ELECTION - 1)?;
             let waits = peer.role() == Role::Follower && peer.term() == 2;
             ensure!(
@@ -127,8 +127,8 @@ pub fn heartbeat_restarts_the_wait() -> Check {
                 peer.describe()
             );
         }
-        peer.hears(msg::heartbeat(2, 1, 2, 0))?;
-        let ticks = peer.until_campaign()?;
+        peer.receive(msg::heartbeat(2, 1, 2, 0))?;
+        let ticks = peer.tick_until_campaign()?;
         ensure!(HEARS_LEADER, ticks >= ELECTION, "the follower campaigned {ticks} ticks after a heartbeat");
     }
     Ok(())
@@ -150,10 +150,10 @@ pub fn new_leader_restarts_the_wait() -> Check {
         for campaigned in [false, true] {
             let mut peer = follower(seed)?;
             if campaigned {
-                peer.campaigns()?;
+                peer.campaign()?;
             }
             peer.tick(ELECTION - 1)?;
-            peer.hears(msg::heartbeat(3, 1, 3, 0))?;
+            peer.receive(msg::heartbeat(3, 1, 3, 0))?;
             peer.tick(ELECTION - 1)?;
             let waits = peer.role() == Role::Follower && peer.term() == 3;
             let ticks = ELECTION - 1;
@@ -183,7 +183,7 @@ pub fn given_vote_restarts_the_wait() -> Check {
     for seed in 0..SEEDS {
         let mut peer = follower(seed)?;
         peer.tick(ELECTION - 1)?;
-        peer.hears(msg::vote(2, 1, 2, msg::at(0, 0)))?;
+        peer.receive(msg::vote(2, 1, 2, msg::at(0, 0)))?;
         ensure!(
             VOTED,
             peer.status().vote == 2,
@@ -200,7 +200,7 @@ pub fn given_vote_restarts_the_wait() -> Check {
             peer.describe()
         );
     }
-    situations::election_timers(situations::FOLLOWERS)
+    situations::check_election_timers(situations::FOLLOWERS)
 }
 
 /// > So only a granted vote restarts the timer.
@@ -218,7 +218,7 @@ pub fn refused_vote_does_not_restart_the_wait() -> Check {
         let mut peer = Setup::bare(1, 3).hard(2, 3, 0).seed(seed).start()?;
         let mut ticks = 0;
         while peer.term() == 2 && ticks <= 2 * ELECTION {
-            peer.hears(msg::vote(2, 1, 2, msg::at(0, 0)))?;
+            peer.receive(msg::vote(2, 1, 2, msg::at(0, 0)))?;
             peer.tick(1)?;
             ticks += 1;
         }
@@ -250,7 +250,7 @@ pub fn old_messages_do_not_restart_the_wait() -> Check {
             let mut peer = follower(seed)?;
             let mut ticks = 0;
             while peer.term() == 2 && ticks <= 2 * ELECTION {
-                peer.hears(message.clone())?;
+                peer.receive(message.clone())?;
                 peer.tick(1)?;
                 ticks += 1;
             }
@@ -263,7 +263,7 @@ pub fn old_messages_do_not_restart_the_wait() -> Check {
             );
         }
     }
-    situations::election_timers(situations::CAMPAIGNERS)
+    situations::check_election_timers(situations::CAMPAIGNERS)
 }
 
 /// > A leader sends `MsgHeartbeat` to every other member every `heartbeat_ticks`, and immediately on the
@@ -281,14 +281,14 @@ pub fn leader_sends_heartbeats() -> Check {
         let mut setup = Setup::bare(1, 5);
         setup.config.heartbeat_ticks = interval;
         let mut peer = setup.start()?;
-        peer.wins()?;
-        peer.sends();
+        peer.win_election()?;
+        peer.take_messages();
         let rounds = 20;
         let mut silence = [0_u32; 6];
         let mut count = [0_u32; 6];
         for tick in 1..=rounds * interval {
             peer.tick(1)?;
-            let sent = peer.sends_kind(MsgHeartbeat);
+            let sent = peer.take_messages_of_type(MsgHeartbeat);
             for to in 2..=5 {
                 let beats = sent.iter().filter(|beat| beat.to == to as u64).count() as u32;
                 count[to] += beats;
@@ -313,7 +313,7 @@ pub fn leader_sends_heartbeats() -> Check {
             &count[2..]
         );
     }
-    situations::campaigns_and_heartbeats()
+    situations::check_campaigns_and_heartbeats()
 }
 
 /// > Only leaders send heartbeats.
@@ -326,7 +326,7 @@ const ONLY_LEADERS: Promise = Promise::new(
 /// Ticks a follower and a candidate for a long time, and checks that they send no heartbeats.
 pub fn only_leaders_send_heartbeats() -> Check {
     let mut peer = follower(3)?;
-    peer.hears(msg::heartbeat(2, 1, 2, 0))?;
+    peer.receive(msg::heartbeat(2, 1, 2, 0))?;
     peer.tick(10 * ELECTION)?;
     ensure!(
         ONLY_LEADERS,
@@ -335,7 +335,7 @@ pub fn only_leaders_send_heartbeats() -> Check {
         10 * ELECTION,
         peer.describe()
     );
-    let sent = peer.sends_kind(MsgHeartbeat);
+    let sent = peer.take_messages_of_type(MsgHeartbeat);
     ensure!(
         ONLY_LEADERS,
         sent.is_empty(),

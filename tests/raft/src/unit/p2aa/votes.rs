@@ -8,10 +8,10 @@ use crate::unit::{Check, Promise, ensure, msg, situations};
 
 /// Delivers a vote request from a candidate with an empty log. Returns, for each response, whether it grants
 /// the vote.
-fn asks(peer: &mut Peer, candidate: PeerId, term: Term) -> Check<Vec<bool>> {
-    peer.sends();
-    peer.hears(msg::vote(candidate, peer.id(), term, msg::at(0, 0)))?;
-    let answers = peer.sends_kind(MsgRequestVoteResponse);
+fn request_vote(peer: &mut Peer, candidate: PeerId, term: Term) -> Check<Vec<bool>> {
+    peer.take_messages();
+    peer.receive(msg::vote(candidate, peer.id(), term, msg::at(0, 0)))?;
+    let answers = peer.take_messages_of_type(MsgRequestVoteResponse);
     Ok(answers.iter().filter(|answer| answer.to == candidate).map(|answer| !answer.reject).collect())
 }
 
@@ -40,8 +40,8 @@ pub fn free_vote_is_given() -> Check {
         let (voters, promise): (&[PeerId], _) =
             if is_new { (&[], ANY_MEMBERSHIP) } else { (&[1, 2, 3], FREE_VOTE) };
         let mut peer = Setup::bare(1, 3).voters(voters).hard(1, NONE, 0).start()?;
-        peer.hears(msg::vote(candidate, 1, term, msg::at(0, 0)))?;
-        let sent = peer.sends_kind(MsgRequestVoteResponse);
+        peer.receive(msg::vote(candidate, 1, term, msg::at(0, 0)))?;
+        let sent = peer.take_messages_of_type(MsgRequestVoteResponse);
         let granted =
             sent.iter().any(|answer| !answer.reject && answer.to == candidate && answer.term == term);
         ensure!(
@@ -74,8 +74,8 @@ const ONE_VOTE: Promise = Promise::new(
 /// candidates of the same term.
 pub fn one_vote_per_term() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
-    asks(&mut peer, 2, 3)?;
-    let second = asks(&mut peer, 3, 3)?;
+    request_vote(&mut peer, 2, 3)?;
+    let second = request_vote(&mut peer, 3, 3)?;
     ensure!(
         ONE_VOTE,
         !second.contains(&true),
@@ -101,7 +101,7 @@ const REFUSAL_TOLD: Promise = Promise::new(
 /// Checks that the second candidate of a term gets a rejection.
 pub fn refused_candidate_is_told() -> Check {
     let mut peer = Setup::bare(1, 3).hard(3, 2, 0).start()?;
-    let answers = asks(&mut peer, 3, 3)?;
+    let answers = request_vote(&mut peer, 3, 3)?;
     ensure!(
         REFUSAL_TOLD,
         answers.contains(&false),
@@ -127,7 +127,7 @@ const SAME_AGAIN: Promise = Promise::new(
 pub fn same_candidate_is_granted_again() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     for round in 1..=3 {
-        let answers = asks(&mut peer, 2, 3)?;
+        let answers = request_vote(&mut peer, 2, 3)?;
         let granted = answers.contains(&true) && !answers.contains(&false);
         ensure!(
             SAME_AGAIN,
@@ -151,7 +151,7 @@ const NEW_TERM: Promise = Promise::new(
 pub fn new_term_frees_the_vote() -> Check {
     let mut peer = Setup::bare(1, 3).hard(1, 1, 0).start()?;
     for (term, candidate) in [(2, 2), (3, 3), (5, 2), (9, 3)] {
-        let answers = asks(&mut peer, candidate, term)?;
+        let answers = request_vote(&mut peer, candidate, term)?;
         ensure!(
             NEW_TERM,
             answers.contains(&true),
@@ -184,14 +184,14 @@ pub fn votes_from_any_role() -> Check {
     for role in [Role::Follower, Role::Candidate, Role::Leader] {
         let mut peer = Setup::bare(1, 3).start()?;
         match role {
-            Role::Candidate => peer.campaigns()?,
-            Role::Leader => peer.wins()?,
-            _ => peer.hears(msg::heartbeat(3, 1, 1, 0))?,
+            Role::Candidate => peer.campaign()?,
+            Role::Leader => peer.win_election()?,
+            _ => peer.receive(msg::heartbeat(3, 1, 1, 0))?,
         }
         // The candidate's log is longer than anything that a leader of term 1 may have appended.
-        peer.sends();
-        peer.hears(msg::vote(2, 1, 2, msg::at(9, 1)))?;
-        let sent = peer.sends_kind(MsgRequestVoteResponse);
+        peer.take_messages();
+        peer.receive(msg::vote(2, 1, 2, msg::at(9, 1)))?;
+        let sent = peer.take_messages_of_type(MsgRequestVoteResponse);
         let granted = sent.iter().any(|answer| answer.to == 2 && answer.term == 2 && !answer.reject);
         ensure!(
             ANY_STATE,
@@ -209,7 +209,7 @@ pub fn votes_from_any_role() -> Check {
             peer.describe()
         );
     }
-    situations::election_messages(situations::CAMPAIGNERS)
+    situations::check_election_messages(situations::CAMPAIGNERS)
 }
 
 /// > Candidates and leaders have already voted for themselves.
@@ -227,12 +227,12 @@ pub fn candidate_keeps_its_own_vote() -> Check {
     for role in [Role::Candidate, Role::Leader] {
         let mut peer = Setup::bare(1, 3).start()?;
         match role {
-            Role::Leader => peer.wins()?,
-            _ => peer.campaigns()?,
+            Role::Leader => peer.win_election()?,
+            _ => peer.campaign()?,
         }
-        peer.sends();
-        peer.hears(msg::vote(2, 1, 1, msg::at(9, 1)))?;
-        let sent = peer.sends_kind(MsgRequestVoteResponse);
+        peer.take_messages();
+        peer.receive(msg::vote(2, 1, 1, msg::at(9, 1)))?;
+        let sent = peer.take_messages_of_type(MsgRequestVoteResponse);
         let granted = sent.iter().any(|answer| !answer.reject);
         ensure!(
             OWN_VOTE,
@@ -261,8 +261,8 @@ const STALE_CANDIDATE: Promise = Promise::new(
 /// Tests that a candidate with an older term gets no vote.
 pub fn stale_candidate_gets_nothing() -> Check {
     let mut peer = Setup::bare(1, 3).hard(5, NONE, 0).start()?;
-    peer.hears(msg::vote(2, 1, 4, msg::at(9, 4)))?;
-    let sent = peer.sends_kind(MsgRequestVoteResponse);
+    peer.receive(msg::vote(2, 1, 4, msg::at(9, 4)))?;
+    let sent = peer.take_messages_of_type(MsgRequestVoteResponse);
     let granted = sent.iter().any(|answer| !answer.reject);
     ensure!(
         STALE_CANDIDATE,
@@ -279,7 +279,7 @@ pub fn stale_candidate_gets_nothing() -> Check {
         "candidate 2 requested a vote for the old term 4; state now: {}",
         peer.describe()
     );
-    let answers = asks(&mut peer, 3, 5)?;
+    let answers = request_vote(&mut peer, 3, 5)?;
     ensure!(
         STALE_CANDIDATE,
         answers.contains(&true),
@@ -299,23 +299,23 @@ const KEPT_VOTE: Promise = Promise::new(
 /// candidate step down for the leader of its term, then requests its vote in that term.
 pub fn vote_is_kept_when_a_candidate_gives_up() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
-    peer.campaigns()?;
-    peer.hears(msg::heartbeat(2, 1, 1, 0))?;
+    peer.campaign()?;
+    peer.receive(msg::heartbeat(2, 1, 1, 0))?;
     ensure!(
         KEPT_VOTE,
         peer.status().vote == 1,
         "the peer voted for itself in term 1; state now: {}",
         peer.describe()
     );
-    let answers = asks(&mut peer, 3, 1)?;
+    let answers = request_vote(&mut peer, 3, 1)?;
     ensure!(
         KEPT_VOTE,
         !answers.contains(&true),
         "the peer voted for itself in term 1, and then also for candidate 3"
     );
     let mut peer = Setup::bare(1, 3).hard(4, 3, 0).start()?;
-    peer.hears(msg::heartbeat(2, 1, 4, 0))?;
-    let answers = asks(&mut peer, 2, 4)?;
+    peer.receive(msg::heartbeat(2, 1, 4, 0))?;
+    let answers = request_vote(&mut peer, 2, 4)?;
     ensure!(
         KEPT_VOTE,
         !answers.contains(&true),

@@ -13,13 +13,13 @@ use crate::unit::{Check, Promise, ensure, msg, situations};
 fn leader(voters: u64) -> Check<Peer> {
     let mut peer = Setup::bare(1, voters).log(&[1]).leader()?;
     for number in 3..=6 {
-        peer.proposes(&format!("p{number}"))?;
+        peer.propose(&format!("p{number}"))?;
     }
-    peer.sends();
+    peer.take_messages();
     Ok(peer)
 }
 
-fn known(promise: Promise, peer: &Peer, follower: PeerId) -> Check<ProgressStatus> {
+fn expect_progress(promise: Promise, peer: &Peer, follower: PeerId) -> Check<ProgressStatus> {
     let progress = peer.progress(follower);
     ensure!(
         promise,
@@ -44,10 +44,10 @@ const NEVER_BACK: Promise = Promise::new(
 /// acknowledgement late, and repeats it.
 pub fn late_success_does_not_lower_match() -> Check {
     let mut peer = leader(3)?;
-    peer.hears(msg::append_ok(2, 1, 2, 6))?;
+    peer.receive(msg::append_ok(2, 1, 2, 6))?;
     for late in [4, 2, 6] {
-        peer.hears(msg::append_ok(2, 1, 2, late))?;
-        let ProgressStatus { matched, next, .. } = known(NEVER_BACK, &peer, 2)?;
+        peer.receive(msg::append_ok(2, 1, 2, late))?;
+        let ProgressStatus { matched, next, .. } = expect_progress(NEVER_BACK, &peer, 2)?;
         let right = matched == 6 && next == 7 && peer.commit() == 6;
         ensure!(
             NEVER_BACK,
@@ -73,22 +73,22 @@ const LATE_REFUSAL: Promise = Promise::new(
 pub fn late_refusal_changes_nothing() -> Check {
     for on_their_way in [0, 2] {
         let mut peer = leader(3)?;
-        peer.hears(msg::append_ok(2, 1, 2, 6))?;
+        peer.receive(msg::append_ok(2, 1, 2, 6))?;
         for number in 0..on_their_way {
-            peer.proposes(&format!("more {number}"))?;
+            peer.propose(&format!("more {number}"))?;
         }
-        peer.sends();
-        let before = known(LATE_REFUSAL, &peer, 2)?;
+        peer.take_messages();
+        let before = expect_progress(LATE_REFUSAL, &peer, 2)?;
         for (rejected, hint) in [(5, at(0, 0)), (3, at(1, 1)), (1, at(0, 0)), (6, at(0, 0))] {
-            peer.hears(msg::append_reject(2, 1, 2, rejected, hint))?;
-            let ProgressStatus { matched, next, .. } = known(LATE_REFUSAL, &peer, 2)?;
+            peer.receive(msg::append_reject(2, 1, 2, rejected, hint))?;
+            let ProgressStatus { matched, next, .. } = expect_progress(LATE_REFUSAL, &peer, 2)?;
             ensure!(
                 LATE_REFUSAL,
                 matched == 6 && next == before.next,
                 "follower 2 has 6 entries and {on_their_way} are in flight, and then its delayed rejection \
                  of index {rejected} arrived; its match index is {matched} and its next index is {next}"
             );
-            let sent = peer.sends_kind(MsgAppend);
+            let sent = peer.take_messages_of_type(MsgAppend);
             // A leader that is probing cannot tell whether a rejection is stale.
             let probes = !matches!(before.state, ProgressState::Replicate);
             let again = sent.iter().any(|append| append.to == 2 && (append.index < 6 || !probes));
@@ -115,8 +115,8 @@ const OLD_TERM: Promise = Promise::new(
 pub fn old_answers_are_not_counted() -> Check {
     let mut peer = leader(3)?;
     for follower in [2, 3] {
-        peer.hears(msg::append_ok(follower, 1, 1, 6))?;
-        let matched = known(OLD_TERM, &peer, follower)?.matched;
+        peer.receive(msg::append_ok(follower, 1, 1, 6))?;
+        let matched = expect_progress(OLD_TERM, &peer, follower)?.matched;
         let right = matched == 0 && peer.commit() == 0;
         ensure!(
             OLD_TERM,
@@ -126,9 +126,9 @@ pub fn old_answers_are_not_counted() -> Check {
             peer.describe()
         );
     }
-    peer.hears(msg::append_ok(2, 1, 2, 6))?;
-    peer.hears(msg::append_reject(2, 1, 1, 6, at(0, 0)))?;
-    let ProgressStatus { matched, next, .. } = known(OLD_TERM, &peer, 2)?;
+    peer.receive(msg::append_ok(2, 1, 2, 6))?;
+    peer.receive(msg::append_reject(2, 1, 1, 6, at(0, 0)))?;
+    let ProgressStatus { matched, next, .. } = expect_progress(OLD_TERM, &peer, 2)?;
     let right = matched == 6 && next == 7;
     ensure!(
         OLD_TERM,
@@ -154,13 +154,13 @@ const FORGOTTEN: Promise = Promise::new(
 pub fn match_is_forgotten_at_each_election() -> Check {
     let mut peer = leader(5)?;
     for follower in [2, 3, 4, 5] {
-        peer.hears(msg::append_ok(follower, 1, 2, 5))?;
+        peer.receive(msg::append_ok(follower, 1, 2, 5))?;
     }
-    peer.hears(msg::heartbeat(3, 1, 3, 5))?;
-    peer.wins()?;
-    peer.sends();
+    peer.receive(msg::heartbeat(3, 1, 3, 5))?;
+    peer.win_election()?;
+    peer.take_messages();
     for follower in [2, 3, 4, 5] {
-        let matched = known(FORGOTTEN, &peer, follower)?.matched;
+        let matched = expect_progress(FORGOTTEN, &peer, follower)?.matched;
         ensure!(
             FORGOTTEN,
             matched == 0,
@@ -168,14 +168,14 @@ pub fn match_is_forgotten_at_each_election() -> Check {
              {follower} is {matched}"
         );
     }
-    peer.hears(msg::append_ok(2, 1, 4, 7))?;
+    peer.receive(msg::append_ok(2, 1, 4, 7))?;
     ensure!(
         FORGOTTEN,
         peer.commit() == 5,
         "two of five peers have entry 7 in term 4; state now: {}",
         peer.describe()
     );
-    peer.hears(msg::append_ok(3, 1, 4, 7))?;
+    peer.receive(msg::append_ok(3, 1, 4, 7))?;
     ensure!(
         FORGOTTEN,
         peer.commit() == 7,
@@ -196,11 +196,11 @@ const ONLY_LEADERS: Promise = Promise::new(
 /// deposed leader, both for its old appends and for appends that it never sent.
 pub fn followers_ignore_answers() -> Check {
     let mut peer = leader(3)?;
-    peer.hears(msg::heartbeat(3, 1, 3, 0))?;
+    peer.receive(msg::heartbeat(3, 1, 3, 0))?;
     for follower in [2, 3] {
-        peer.hears(msg::append_ok(follower, 1, 3, 6))?;
-        peer.hears(msg::append_reject(follower, 1, 3, 6, at(1, 1)))?;
-        peer.hears(msg::heartbeat_ok(follower, 1, 3))?;
+        peer.receive(msg::append_ok(follower, 1, 3, 6))?;
+        peer.receive(msg::append_reject(follower, 1, 3, 6, at(1, 1)))?;
+        peer.receive(msg::heartbeat_ok(follower, 1, 3))?;
     }
     ensure!(
         ONLY_LEADERS,
@@ -208,7 +208,7 @@ pub fn followers_ignore_answers() -> Check {
         "a follower of term 3 received append responses for index 6; state now: {}",
         peer.describe()
     );
-    let appends = peer.sends_kind(MsgAppend);
+    let appends = peer.take_messages_of_type(MsgAppend);
     ensure!(
         ONLY_LEADERS,
         appends.is_empty(),
@@ -240,7 +240,7 @@ pub fn higher_answer_deposes() -> Check {
         let mut peer = leader(3)?;
         let heard = msg::describe(&message);
         let leads = if kinds::is_from_leader(message.msg_type()) { 2 } else { NONE };
-        peer.hears(message)?;
+        peer.receive(message)?;
         let status = peer.status();
         let follows = status.role == raft::Role::Follower
             && (status.term, status.leader_id, status.commit) == (7, leads, 0);
@@ -273,7 +273,7 @@ pub fn answers_in_any_order() -> Check {
             (draw >> 33) % bound
         };
         let (mut held, mut told, mut before): (Index, Index, ProgressStatus) =
-            (1, 0, known(ANY_ORDER, &peer, 2)?);
+            (1, 0, expect_progress(ANY_ORDER, &peer, 2)?);
         let mut commit = 0;
         for _ in 0..60 {
             held = (held + below(2)).min(6);
@@ -286,8 +286,8 @@ pub fn answers_in_any_order() -> Check {
                 msg::append_reject(2, 1, 2, rejected, at(hint, hint))
             };
             let heard = msg::describe(&answer);
-            peer.hears(answer)?;
-            let now = known(ANY_ORDER, &peer, 2)?;
+            peer.receive(answer)?;
+            let now = expect_progress(ANY_ORDER, &peer, 2)?;
             let ProgressStatus { matched, next, .. } = now;
             let name = format!(
                 "seed {seed}: the leader received {heard}; the follower's match index is {matched} and its \

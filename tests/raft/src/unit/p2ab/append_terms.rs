@@ -19,8 +19,8 @@ const YIELDS: Promise = Promise::new(
 /// Tests that a candidate becomes a follower when it receives an append of its own term.
 pub fn candidate_follows_an_append() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1]).start()?;
-    peer.campaigns()?;
-    peer.hears(msg::append(2, 1, 2, at(1, 1), &[2], 0))?;
+    peer.campaign()?;
+    peer.receive(msg::append(2, 1, 2, at(1, 1), &[2], 0))?;
     let status = peer.status();
     let follows = status.role == Role::Follower && (status.term, status.leader_id, status.vote) == (2, 2, 1);
     ensure!(
@@ -36,7 +36,7 @@ pub fn candidate_follows_an_append() -> Check {
         "the append carried 2@2 (index@term); the receiver's log is {}",
         describe_log(&peer.log())
     );
-    situations::appends(situations::CAMPAIGNERS)
+    situations::check_appends(situations::CAMPAIGNERS)
 }
 
 /// > A candidate in the same term, and any peer in a lower term, becomes a follower of the sender.
@@ -57,9 +57,9 @@ const HIGHER: Promise = Promise::new(
 /// with a higher term to a leader that has unreplicated entries.
 pub fn higher_append_deposes_a_leader() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1]).leader()?;
-    peer.proposes("a")?;
-    peer.proposes("b")?;
-    peer.hears(msg::append(3, 1, 4, at(1, 1), &[4], 2))?;
+    peer.propose("a")?;
+    peer.propose("b")?;
+    peer.receive(msg::append(3, 1, 4, at(1, 1), &[4], 2))?;
     let status = peer.status();
     let follows =
         status.role == Role::Follower && (status.term, status.leader_id, status.vote) == (4, 3, NONE);
@@ -99,14 +99,14 @@ pub fn old_append_changes_nothing() -> Check {
         for append in appends {
             let mut peer = Setup::bare(1, 3).log(&[1, 2, 2]).hard(4, NONE, 0).start()?;
             if leads {
-                peer.wins()?;
+                peer.win_election()?;
             } else {
-                peer.hears(msg::heartbeat(3, 1, 5, 0))?;
+                peer.receive(msg::heartbeat(3, 1, 5, 0))?;
             }
-            peer.sends();
+            peer.take_messages();
             let before = (peer.log(), peer.status());
             let heard = msg::describe(&append);
-            peer.hears(append)?;
+            peer.receive(append)?;
             let same = (peer.log(), peer.status()) == before;
             let log = describe_log(&peer.log());
             ensure!(
@@ -115,7 +115,7 @@ pub fn old_append_changes_nothing() -> Check {
                 "in term 5, the peer received {heard}; {}; its log is {log}",
                 peer.describe()
             );
-            let sent = peer.sends();
+            let sent = peer.take_messages();
             let told = sent.iter().any(|message| message.to == 2 && message.term == 5);
             ensure!(
                 STALE,
@@ -141,8 +141,8 @@ const OWN_TERM: Promise = Promise::new(
 pub fn leader_takes_no_append_of_its_term() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1, 1]).leader()?;
     let log = peer.log();
-    if peer.survives(msg::append(2, 1, 2, at(1, 1), &[2, 2], 0)) {
-        peer.round()?;
+    if peer.receive_allowing_panic(msg::append(2, 1, 2, at(1, 1), &[2, 2], 0)) {
+        peer.handle_readys()?;
         let leads = peer.role() == Role::Leader && peer.status().leader_id == 1;
         ensure!(
             OWN_TERM,
@@ -178,7 +178,7 @@ pub fn append_restarts_the_wait() -> Check {
         for prev in [at(1, 1), at(7, 2)] {
             let mut peer = Setup::bare(1, 3).log(&[1]).hard(2, NONE, 0).seed(seed).start()?;
             for _ in 0..4 {
-                peer.hears(msg::append(2, 1, 2, prev, &[], 0))?;
+                peer.receive(msg::append(2, 1, 2, prev, &[], 0))?;
                 peer.tick(ELECTION - 1)?;
                 let waits = peer.role() == Role::Follower && peer.term() == 2;
                 ensure!(
@@ -191,7 +191,7 @@ pub fn append_restarts_the_wait() -> Check {
             }
         }
     }
-    situations::append_timers()
+    situations::check_append_timers()
 }
 
 /// > An append from an older term changes nothing, not even the timer.
@@ -209,7 +209,7 @@ pub fn old_append_does_not_restart_the_wait() -> Check {
         let mut peer = Setup::bare(1, 3).log(&[1]).hard(2, NONE, 0).seed(seed).start()?;
         let mut ticks = 0;
         while peer.term() == 2 && ticks <= 2 * ELECTION {
-            peer.hears(msg::append(2, 1, 1, at(1, 1), &[], 0))?;
+            peer.receive(msg::append(2, 1, 1, at(1, 1), &[], 0))?;
             peer.tick(1)?;
             ticks += 1;
         }

@@ -35,11 +35,11 @@ const FIGURE_7_FOLLOWERS: [(&str, &[Term]); 8] = [
 /// make the leader move back one entry at a time.
 pub fn followers_of_figure_7_catch_up() -> Check {
     for (name, log) in FIGURE_7_FOLLOWERS {
-        for model in [ModelFollower::new(2, log), ModelFollower::poor(2, log)] {
+        for model in [ModelFollower::new(2, log), ModelFollower::with_poor_hints(2, log)] {
             let mut peer = Setup::bare(1, 3).log(FIGURE_7_LEADER).hard(7, 0, 0).start()?;
-            peer.wins()?;
+            peer.win_election()?;
             let mut models = [model];
-            peer.serves(&mut models)?;
+            peer.exchange_with(&mut models)?;
             let (ours, theirs) = (describe_log(&peer.log()), describe_log(&models[0].log()));
             let same = models[0].entries() == peer.disk_entries();
             ensure!(
@@ -70,10 +70,10 @@ const RETRIES: Promise = Promise::new(
 /// Tests that a leader retries immediately, from a lower index, after each of several rejected appends.
 pub fn refused_append_is_tried_again_at_once() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1, 1, 1, 1, 1]).start()?;
-    peer.wins()?;
+    peer.win_election()?;
     let mut last = Index::MAX;
     for round in 1..=3 {
-        let sent = peer.sends_kind(MsgAppend);
+        let sent = peer.take_messages_of_type(MsgAppend);
         let retry = sent.iter().rfind(|append| append.to == 2).map(|append| append.index);
         let all = msg::describe_all(&sent);
         ensure!(
@@ -83,7 +83,7 @@ pub fn refused_append_is_tried_again_at_once() -> Check {
         );
         let Some(index) = retry.filter(|&index| index > 0) else { return Ok(()) };
         last = index;
-        peer.hears(msg::append_reject(2, 1, 2, index, at(index - 1, 1)))?;
+        peer.receive(msg::append_reject(2, 1, 2, index, at(index - 1, 1)))?;
     }
     Ok(())
 }
@@ -102,9 +102,9 @@ const HINT: Promise = Promise::new(
 pub fn leader_goes_back_no_further_than_needed() -> Check {
     let log = [70; 60];
     let mut peer = Setup::bare(1, 3).log(&log).start()?;
-    peer.wins()?;
+    peer.win_election()?;
     let mut models = [ModelFollower::new(2, &log[..50])];
-    peer.serves(&mut models)?;
+    peer.exchange_with(&mut models)?;
     ensure!(
         HINT,
         models[0].last() == at(61, 71),
@@ -135,14 +135,14 @@ const LOSSES: Promise = Promise::new(
 pub fn lost_appends_are_sent_again() -> Check {
     let log = [1; 9];
     let mut peer = Setup::bare(1, 3).log(&log).start()?;
-    peer.wins()?;
+    peer.win_election()?;
     let mut models = [ModelFollower::new(2, &log), ModelFollower::new(3, &log)];
-    peer.serves(&mut models)?;
+    peer.exchange_with(&mut models)?;
     for data in ["a", "b", "c"] {
-        peer.proposes(data)?;
-        peer.sends();
+        peer.propose(data)?;
+        peer.take_messages();
     }
-    peer.serves_for(4, &mut models)?;
+    peer.exchange_for(4, &mut models)?;
     for model in &models {
         let theirs = describe_log(&model.log());
         let same = model.entries() == peer.disk_entries();
@@ -161,17 +161,17 @@ pub fn lost_appends_are_sent_again() -> Check {
 /// responses for a while.
 pub fn lost_answers_are_made_up_for() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
-    peer.wins()?;
+    peer.win_election()?;
     let mut models = [ModelFollower::new(2, &[]), ModelFollower::new(3, &[])];
     for data in ["a", "b", "c"] {
-        peer.proposes(data)?;
-        for message in peer.sends() {
+        peer.propose(data)?;
+        for message in peer.take_messages() {
             if let Some(model) = models.iter_mut().find(|model| model.id == message.to) {
                 model.answer(&message)?;
             }
         }
     }
-    peer.serves_for(4, &mut models)?;
+    peer.exchange_for(4, &mut models)?;
     let all = models.iter().all(|model| model.entries() == peer.disk_entries());
     ensure!(
         LOSSES,
@@ -196,15 +196,15 @@ const UNREADABLE: Promise = Promise::new(
 /// temporarily unreadable while a follower lacks all entries.
 pub fn unreadable_log_is_sent_later() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1; 9]).start()?;
-    peer.wins()?;
+    peer.win_election()?;
     let mut models = [ModelFollower::new(2, &[])];
     // The first proposal makes the leader read the entries that it inherited.
-    peer.proposes("first")?;
+    peer.propose("first")?;
     peer.core.storage_mut().unreadable = true;
-    peer.serves_for(2, &mut models)?;
+    peer.exchange_for(2, &mut models)?;
     // The leader may accept or reject this proposal.
-    peer.proposes("a")?;
-    peer.serves_for(2, &mut models)?;
+    peer.propose("a")?;
+    peer.exchange_for(2, &mut models)?;
     let sent = msg::of_kind(&models[0].heard, MsgSnapshot).len();
     ensure!(
         UNREADABLE,
@@ -212,7 +212,7 @@ pub fn unreadable_log_is_sent_later() -> Check {
         "the log was only temporarily unreadable, but follower 2 was sent {sent} snapshots"
     );
     peer.core.storage_mut().unreadable = false;
-    peer.serves_for(4, &mut models)?;
+    peer.exchange_for(4, &mut models)?;
     let (held, all) = (models[0].entries().len(), peer.log().len());
     ensure!(
         UNREADABLE,
@@ -236,7 +236,7 @@ const NOT_CUT_OFF: Promise = Promise::new(
 fn unreadable_log_is_not_cut_off() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1; 4]).start()?;
     peer.core.storage_mut().terms_unreadable = true;
-    let took = peer.survives(msg::append(2, 1, 1, at(0, 0), &[1, 1], 0));
+    let took = peer.receive_allowing_panic(msg::append(2, 1, 1, at(0, 0), &[1, 1], 0));
     peer.core.storage_mut().terms_unreadable = false;
     if took {
         let last = peer.status().last;
@@ -265,14 +265,14 @@ const REJOINS: Promise = Promise::new(
 /// entries. The leader notices its return only through a heartbeat response.
 pub fn returning_follower_catches_up() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1, 1]).start()?;
-    peer.wins()?;
+    peer.win_election()?;
     let mut present = [ModelFollower::new(2, &[1, 1])];
     for number in 0..20 {
-        peer.proposes(&format!("p{number}"))?;
-        peer.serves(&mut present)?;
+        peer.propose(&format!("p{number}"))?;
+        peer.exchange_with(&mut present)?;
     }
     let mut all = [present[0].clone(), ModelFollower::new(3, &[1])];
-    peer.serves_for(4, &mut all)?;
+    peer.exchange_for(4, &mut all)?;
     let theirs = describe_log(&all[1].log());
     ensure!(
         REJOINS,

@@ -13,9 +13,9 @@ use crate::unit::{Check, Promise, ensure, msg, situations};
 fn leader(voters: u64, proposals: u64) -> Check<Peer> {
     let mut peer = Setup::bare(1, voters).leader()?;
     for number in 1..=proposals {
-        peer.proposes(&format!("p{number}"))?;
+        peer.propose(&format!("p{number}"))?;
     }
-    peer.sends();
+    peer.take_messages();
     Ok(peer)
 }
 
@@ -34,7 +34,7 @@ pub fn majority_commits() -> Check {
     for voters in 2..=7 {
         let mut peer = leader(voters, 1)?;
         for follower in 2..=voters {
-            peer.hears(msg::append_ok(follower, 1, 1, 2))?;
+            peer.receive(msg::append_ok(follower, 1, 1, 2))?;
             let committed = follower > voters / 2;
             let commit = peer.commit();
             let right = if committed { commit == 2 } else { commit == 0 };
@@ -80,7 +80,7 @@ pub fn commit_is_what_a_majority_holds() -> Check {
             }
             for (follower, index) in answers {
                 if index > 0 {
-                    peer.hears(msg::append_ok(follower, 1, 1, index))?;
+                    peer.receive(msg::append_ok(follower, 1, 1, index))?;
                 }
             }
             let commit = peer.commit();
@@ -116,7 +116,7 @@ pub fn single_peer_commits_at_once() -> Check {
             peer.describe()
         );
         for index in 2..5 {
-            peer.proposes("a")?;
+            peer.propose("a")?;
             let right = peer.commit() == index;
             ensure!(
                 ALONE,
@@ -145,7 +145,7 @@ pub fn old_terms_are_not_counted() -> Check {
     let mut peer = Setup::bare(1, 5).log(&[1, 2, 2]).leader()?;
     for index in [1, 2, 3] {
         for follower in [2, 3, 4, 5] {
-            peer.hears(msg::append_ok(follower, 1, 3, index))?;
+            peer.receive(msg::append_ok(follower, 1, 3, index))?;
             let commit = peer.commit();
             ensure!(
                 OWN_TERM,
@@ -155,14 +155,14 @@ pub fn old_terms_are_not_counted() -> Check {
             );
         }
     }
-    peer.hears(msg::append_ok(2, 1, 3, 4))?;
+    peer.receive(msg::append_ok(2, 1, 3, 4))?;
     ensure!(
         OWN_TERM,
         peer.commit() == 0,
         "two of five peers have entry 4@3 (index@term); state now: {}",
         peer.describe()
     );
-    peer.hears(msg::append_ok(3, 1, 3, 4))?;
+    peer.receive(msg::append_ok(3, 1, 3, 4))?;
     ensure!(
         OWN_TERM,
         peer.commit() == 4,
@@ -185,7 +185,7 @@ const ONCE_EACH: Promise = Promise::new(
 pub fn answers_count_once_and_from_members_only() -> Check {
     let mut peer = leader(5, 1)?;
     for _ in 0..4 {
-        peer.hears(msg::append_ok(2, 1, 1, 2))?;
+        peer.receive(msg::append_ok(2, 1, 1, 2))?;
     }
     ensure!(
         ONCE_EACH,
@@ -195,7 +195,7 @@ pub fn answers_count_once_and_from_members_only() -> Check {
     );
     let mut peer = leader(5, 1)?;
     for stranger in [7, 8, 9] {
-        peer.hears(msg::append_ok(stranger, 1, 1, 2))?;
+        peer.receive(msg::append_ok(stranger, 1, 1, 2))?;
     }
     ensure!(
         ONCE_EACH,
@@ -218,11 +218,11 @@ const TOLD: Promise = Promise::new(
 /// only heartbeat intervals pass.
 pub fn followers_learn_of_the_commit() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
-    peer.wins()?;
+    peer.win_election()?;
     let mut models = [ModelFollower::new(2, &[]), ModelFollower::new(3, &[])];
-    peer.serves(&mut models)?;
-    peer.proposes("a")?;
-    peer.serves_for(2, &mut models)?;
+    peer.exchange_with(&mut models)?;
+    peer.propose("a")?;
+    peer.exchange_for(2, &mut models)?;
     ensure!(
         TOLD,
         peer.commit() == 2,
@@ -256,19 +256,19 @@ const NEWS_LOST: Promise = Promise::new(
 /// pass.
 pub fn lost_commit_news_is_made_up_for() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
-    peer.wins()?;
+    peer.win_election()?;
     let mut models = [ModelFollower::new(2, &[]), ModelFollower::new(3, &[])];
-    peer.serves(&mut models)?;
-    peer.proposes("a")?;
+    peer.exchange_with(&mut models)?;
+    peer.propose("a")?;
     loop {
-        let sent = peer.sends();
+        let sent = peer.take_messages();
         if sent.is_empty() {
             break;
         }
         for message in sent.into_iter().filter(|message| message.commit < 2) {
             let model = models.iter_mut().find(|model| model.id == message.to);
             if let Some(answer) = model.map_or(Ok(None), |model| model.answer(&message))? {
-                peer.hears(answer)?;
+                peer.receive(answer)?;
             }
         }
     }
@@ -278,7 +278,7 @@ pub fn lost_commit_news_is_made_up_for() -> Check {
         "every peer holds the entry at index 2; state now: {}",
         peer.describe()
     );
-    peer.serves_for(3, &mut models)?;
+    peer.exchange_for(3, &mut models)?;
     for model in &models {
         let commit = model.commit;
         ensure!(
@@ -303,14 +303,14 @@ const WITHIN_MATCH: Promise = Promise::new(
 /// follower that is up to date and one that has never responded.
 pub fn heartbeat_commit_stays_within_match() -> Check {
     let mut peer = leader(3, 4)?;
-    peer.hears(msg::append_ok(2, 1, 1, 5))?;
+    peer.receive(msg::append_ok(2, 1, 1, 5))?;
     for known in [0, 2, 4] {
         if known > 0 {
-            peer.hears(msg::append_ok(3, 1, 1, known))?;
+            peer.receive(msg::append_ok(3, 1, 1, known))?;
         }
-        peer.sends();
+        peer.take_messages();
         peer.tick(6)?;
-        let beats = peer.sends_kind(MsgHeartbeat);
+        let beats = peer.take_messages_of_type(MsgHeartbeat);
         for beat in beats.iter().filter(|beat| beat.to == 3) {
             let right = beat.commit <= known;
             ensure!(
@@ -336,11 +336,11 @@ const WITHIN_COMMIT: Promise = Promise::new(
 /// one follower has entries beyond the commit index.
 fn heartbeat_commit_stays_within_commit() -> Check {
     let mut peer = leader(5, 4)?;
-    peer.hears(msg::append_ok(2, 1, 1, 5))?;
-    peer.hears(msg::append_ok(3, 1, 1, 2))?;
-    peer.sends();
+    peer.receive(msg::append_ok(2, 1, 1, 5))?;
+    peer.receive(msg::append_ok(3, 1, 1, 2))?;
+    peer.take_messages();
     peer.tick(6)?;
-    for beat in peer.sends_kind(MsgHeartbeat) {
+    for beat in peer.take_messages_of_type(MsgHeartbeat) {
         let sent = msg::describe(&beat);
         ensure!(
             WITHIN_COMMIT,
@@ -364,12 +364,12 @@ const GIVEN: Promise = Promise::new(
 /// leader's empty entry and new proposals.
 pub fn leader_applies_in_order() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1, 1]).start()?;
-    peer.wins()?;
+    peer.win_election()?;
     let mut models = [ModelFollower::new(2, &[1, 1]), ModelFollower::new(3, &[])];
-    peer.serves(&mut models)?;
+    peer.exchange_with(&mut models)?;
     for data in ["a", "b", "c"] {
-        peer.proposes(data)?;
-        peer.serves(&mut models)?;
+        peer.propose(data)?;
+        peer.exchange_with(&mut models)?;
     }
     let (given, log) = (peer.applied.clone(), peer.disk_entries());
     let seen = msg::describe_entries(&given);
@@ -398,7 +398,7 @@ pub fn nothing_is_applied_before_it_is_committed() -> Check {
         "no follower responded, and the commit index is {}, but the leader applied {seen}",
         peer.commit()
     );
-    peer.hears(msg::append_ok(3, 1, 1, 2))?;
+    peer.receive(msg::append_ok(3, 1, 1, 2))?;
     let given: Vec<Index> = peer.applied.iter().map(|entry| entry.index).collect();
     ensure!(
         NOT_BEFORE,

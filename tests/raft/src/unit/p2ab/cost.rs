@@ -23,51 +23,56 @@ const STORM: usize = 20_000;
 
 /// A leader, its follower 2, and the messages in flight between them, oldest first. Follower 3 never
 /// responds.
-struct Line {
+struct LeaderAndFollower {
     leader: Peer,
     model: ModelFollower,
-    wire: VecDeque<Message>,
+    in_flight: VecDeque<Message>,
     /// Entries sent to the follower, each copy counted.
-    sent: usize,
+    entries_sent: usize,
 }
 
-impl Line {
+impl LeaderAndFollower {
     /// Returns a leader and its follower with many unacknowledged appends in flight. Brings the follower up
     /// to date, and then makes `PROPOSALS` proposals, `together` per message. A failure is reported as a
     /// violation of the requirement `promise`.
-    fn busy(promise: Promise, together: usize) -> Check<Line> {
+    fn with_appends_in_flight(promise: Promise, together: usize) -> Check<LeaderAndFollower> {
         let mut leader = Setup::bare(1, 3).start()?;
-        leader.wins()?;
-        let mut line = Line { leader, model: ModelFollower::new(2, &[]), wire: VecDeque::new(), sent: 0 };
-        line.settle(promise)?;
-        line.sent = 0;
+        leader.win_election()?;
+        let mut line = LeaderAndFollower {
+            leader,
+            model: ModelFollower::new(2, &[]),
+            in_flight: VecDeque::new(),
+            entries_sent: 0,
+        };
+        line.deliver_all(promise)?;
+        line.entries_sent = 0;
         for first in (0..PROPOSALS).step_by(together) {
             let data = (first..first + together).map(|number| format!("p{number}").into());
             let entries = data.map(|data| Entry { data, ..Entry::default() }).collect();
-            line.leader.hears(Message { entries, ..msg::local(MsgPropose, 1) })?;
-            line.collect();
+            line.leader.receive(Message { entries, ..msg::local(MsgPropose, 1) })?;
+            line.collect_messages();
         }
         Ok(line)
     }
 
     /// Moves the messages that the leader has sent into the in-flight queue.
-    fn collect(&mut self) {
-        for message in self.leader.sends().into_iter().filter(|message| message.to == self.model.id) {
-            self.sent += message.entries.len();
-            self.wire.push_back(message);
+    fn collect_messages(&mut self) {
+        for message in self.leader.take_messages().into_iter().filter(|message| message.to == self.model.id) {
+            self.entries_sent += message.entries.len();
+            self.in_flight.push_back(message);
         }
     }
 
     /// Delivers messages between the leader and its follower until none is left. If they never stop, fails
     /// with a violation of the requirement `promise`.
-    fn settle(&mut self, promise: Promise) -> Check {
+    fn deliver_all(&mut self, promise: Promise) -> Check {
         for _ in 0..STORM {
-            self.collect();
-            let Some(message) = self.wire.pop_front() else { return Ok(()) };
+            self.collect_messages();
+            let Some(message) = self.in_flight.pop_front() else { return Ok(()) };
             if message.to == self.model.id {
-                self.wire.extend(self.model.answer(&message)?);
+                self.in_flight.extend(self.model.answer(&message)?);
             } else {
-                self.leader.hears(message)?;
+                self.leader.receive(message)?;
             }
         }
         Err(promise.broken(format!(
@@ -78,8 +83,8 @@ impl Line {
     /// Checks that the follower has the leader's whole log, and was sent at most `COPIES` times as many
     /// entries as were proposed. A failure is reported as a violation of the requirement `promise`. `when`
     /// describes the test's situation, and begins the failure message.
-    fn ensure_cheap(&self, promise: Promise, when: &str) -> Check {
-        let Line { leader, model, sent, .. } = self;
+    fn ensure_few_copies_sent(&self, promise: Promise, when: &str) -> Check {
+        let LeaderAndFollower { leader, model, entries_sent: sent, .. } = self;
         let held = model.entries().len();
         ensure!(
             promise,
@@ -105,10 +110,10 @@ const LATE_ANSWERS: Promise = Promise::new(
 /// responses until after the last proposal. A heartbeat response arrives before them.
 pub fn late_answers_cost_no_copies() -> Check {
     for together in [1, 25] {
-        let mut line = Line::busy(LATE_ANSWERS, together)?;
-        line.leader.hears(msg::heartbeat_ok(2, 1, 1))?;
-        line.settle(LATE_ANSWERS)?;
-        line.ensure_cheap(
+        let mut line = LeaderAndFollower::with_appends_in_flight(LATE_ANSWERS, together)?;
+        line.leader.receive(msg::heartbeat_ok(2, 1, 1))?;
+        line.deliver_all(LATE_ANSWERS)?;
+        line.ensure_few_copies_sent(
             LATE_ANSWERS,
             &format!("{together} proposals arrived at once, and all responses were delayed"),
         )?;
@@ -129,14 +134,14 @@ const ONE_LOSS: Promise = Promise::new(
 /// in-flight appends, so that the follower rejects the later ones.
 pub fn one_loss_costs_few_copies() -> Check {
     for lost in [0, 10, 40] {
-        let mut line = Line::busy(ONE_LOSS, 1)?;
-        line.wire.remove(lost.min(line.wire.len().saturating_sub(1)));
-        line.settle(ONE_LOSS)?;
+        let mut line = LeaderAndFollower::with_appends_in_flight(ONE_LOSS, 1)?;
+        line.in_flight.remove(lost.min(line.in_flight.len().saturating_sub(1)));
+        line.deliver_all(ONE_LOSS)?;
         for _ in 0..4 * HEARTBEAT {
             line.leader.tick(1)?;
-            line.settle(ONE_LOSS)?;
+            line.deliver_all(ONE_LOSS)?;
         }
-        line.ensure_cheap(ONE_LOSS, &format!("the in-flight append at position {lost} was lost"))?;
+        line.ensure_few_copies_sent(ONE_LOSS, &format!("the in-flight append at position {lost} was lost"))?;
     }
     Ok(())
 }
@@ -168,7 +173,7 @@ pub fn small_gap_costs_little() -> Check {
         let log = |id, terms: &[Term]| Setup::bare(id, 3).log(terms).hard(3, 0, 0);
         let mut net = Net::start([log(1, &ours), log(2, &ours), log(3, &theirs)])?;
         net.elect(1)?;
-        net.beats(1, 3)?;
+        net.run_heartbeats(1, 3)?;
         let same = net.peer(3).disk_entries() == net.peer(1).disk_entries();
         ensure!(
             SMALL_GAP,
@@ -206,9 +211,9 @@ pub fn calm_group_is_quiet() -> Check {
     for data in ["a", "b", "c"] {
         net.propose(1, data)?;
     }
-    net.beats(1, 2)?;
+    net.run_heartbeats(1, 2)?;
     let (before, intervals) = (net.sent.messages, 20);
-    net.beats(1, intervals)?;
+    net.run_heartbeats(1, intervals)?;
     let sent = net.sent.messages - before;
     let quiet = sent <= 2 * 8 * intervals as usize;
     ensure!(

@@ -25,9 +25,9 @@ pub fn appends_respect_the_byte_limit() -> Check {
         let mut setup = Setup::bare(1, 3).log(&[1; 30]);
         setup.config.max_message_bytes = limit;
         let mut peer = setup.start()?;
-        peer.wins()?;
+        peer.win_election()?;
         let mut models = [ModelFollower::new(2, &[]), ModelFollower::new(3, &[1; 30])];
-        peer.serves(&mut models)?;
+        peer.exchange_with(&mut models)?;
         for model in &models {
             let caught_up = model.entries() == peer.disk_entries();
             ensure!(
@@ -81,13 +81,13 @@ pub fn unanswered_appends_are_limited() -> Check {
         let mut setup = Setup::bare(1, 3);
         setup.config.max_inflight_messages = limit;
         let mut peer = setup.start()?;
-        peer.wins()?;
+        peer.win_election()?;
         let mut models = [ModelFollower::new(2, &[]), ModelFollower::new(3, &[])];
-        peer.serves(&mut models)?;
+        peer.exchange_with(&mut models)?;
         let mut waiting = Vec::new();
         for number in 0..20 {
-            peer.proposes(&format!("p{number}"))?;
-            waiting.extend(peer.sends_kind(MsgAppend).into_iter().filter(|append| append.to == 2));
+            peer.propose(&format!("p{number}"))?;
+            waiting.extend(peer.take_messages_of_type(MsgAppend).into_iter().filter(|append| append.to == 2));
         }
         let carrying = waiting.iter().filter(|append| !append.entries.is_empty()).count();
         ensure!(
@@ -98,7 +98,7 @@ pub fn unanswered_appends_are_limited() -> Check {
             msg::describe_all(&waiting)
         );
         peer.tick(HEARTBEAT)?;
-        let sent = peer.sends();
+        let sent = peer.take_messages();
         let led = sent.iter().any(|message| msg::is(message, MsgHeartbeat) && message.to == 2);
         ensure!(
             STILL_LED,
@@ -109,10 +109,10 @@ pub fn unanswered_appends_are_limited() -> Check {
         );
         for message in waiting {
             if let Some(answer) = models[0].answer(&message)?.filter(|_| !lost) {
-                peer.hears(answer)?;
+                peer.receive(answer)?;
             }
         }
-        peer.serves_for(4, &mut models)?;
+        peer.exchange_for(4, &mut models)?;
         let (held, what) = (models[0].entries().len(), if lost { "were lost" } else { "came" });
         ensure!(
             if lost { STILL_LED } else { INFLIGHT },
@@ -143,13 +143,13 @@ pub fn unanswered_bytes_are_limited() -> Check {
         setup.config.max_inflight_bytes = limit;
         setup.config.max_message_bytes = 0;
         let mut peer = setup.start()?;
-        peer.wins()?;
+        peer.win_election()?;
         let mut models = [ModelFollower::new(2, &[]), ModelFollower::new(3, &[])];
-        peer.serves(&mut models)?;
+        peer.exchange_with(&mut models)?;
         let mut waiting = Vec::new();
         for number in 10..30 {
-            peer.proposes(&format!("an entry of thirty bytes, no {number}"))?;
-            waiting.extend(peer.sends_kind(MsgAppend).into_iter().filter(|append| append.to == 2));
+            peer.propose(&format!("an entry of thirty bytes, no {number}"))?;
+            waiting.extend(peer.take_messages_of_type(MsgAppend).into_iter().filter(|append| append.to == 2));
         }
         let entries = waiting.iter().flat_map(|append| &append.entries);
         let held: Vec<u64> = entries.map(|entry| entry.data.len() as u64).collect();
@@ -162,10 +162,10 @@ pub fn unanswered_bytes_are_limited() -> Check {
         );
         for message in waiting {
             if let Some(answer) = models[0].answer(&message)? {
-                peer.hears(answer)?;
+                peer.receive(answer)?;
             }
         }
-        peer.serves_for(4, &mut models)?;
+        peer.exchange_for(4, &mut models)?;
         let held = models[0].entries().len();
         ensure!(
             INFLIGHT_BYTES,
@@ -191,12 +191,12 @@ pub fn acknowledged_appends_make_room() -> Check {
         let mut setup = Setup::bare(1, 3);
         setup.config.max_inflight_messages = limit;
         let mut peer = setup.start()?;
-        peer.wins()?;
+        peer.win_election()?;
         let mut models = [ModelFollower::new(2, &[]), ModelFollower::new(3, &[])];
-        peer.serves(&mut models)?;
+        peer.exchange_with(&mut models)?;
         for number in 1..=8 {
-            peer.proposes(&format!("p{number}"))?;
-            peer.serves(&mut models)?;
+            peer.propose(&format!("p{number}"))?;
+            peer.exchange_with(&mut models)?;
             for model in &models {
                 let held = model.entries().len();
                 ensure!(
@@ -209,22 +209,22 @@ pub fn acknowledged_appends_make_room() -> Check {
                 );
             }
         }
-        answer_makes_room_for_what_it_covers(peer, limit)?;
+        ack_frees_covered_inflight_slots(peer, limit)?;
     }
     Ok(())
 }
 
 /// Tests that the leader `peer` keeps at most `limit` appends in flight after only some of them were
 /// acknowledged. The test acknowledges only the oldest append, then proposes more.
-fn answer_makes_room_for_what_it_covers(mut peer: Peer, limit: usize) -> Check {
+fn ack_frees_covered_inflight_slots(mut peer: Peer, limit: usize) -> Check {
     let mut out = Vec::new();
     for number in 10..20 {
-        peer.proposes(&format!("p{number}"))?;
-        let sent = peer.sends_kind(MsgAppend).into_iter();
+        peer.propose(&format!("p{number}"))?;
+        let sent = peer.take_messages_of_type(MsgAppend).into_iter();
         out.extend(sent.filter(|append| append.to == 2 && !append.entries.is_empty()));
         if number == 15 {
             let acknowledged = out.first().map_or(0, msg::end_of);
-            peer.hears(msg::append_ok(2, 1, peer.term(), acknowledged))?;
+            peer.receive(msg::append_ok(2, 1, peer.term(), acknowledged))?;
             out.retain(|append| msg::end_of(append) > acknowledged);
         }
     }
@@ -251,12 +251,12 @@ pub fn silent_follower_holds_up_nobody() -> Check {
         let mut setup = Setup::bare(1, 3);
         setup.config.max_inflight_messages = 1;
         let mut peer = setup.start()?;
-        peer.wins()?;
+        peer.win_election()?;
         let mut models = [ModelFollower::new(5 - silent, &[])];
-        peer.serves(&mut models)?;
+        peer.exchange_with(&mut models)?;
         for number in 1..=4 {
-            peer.proposes(&format!("p{number}"))?;
-            peer.serves(&mut models)?;
+            peer.propose(&format!("p{number}"))?;
+            peer.exchange_with(&mut models)?;
             let (held, commit) = (models[0].entries().len() as u64, peer.commit());
             let last = number + 1;
             ensure!(

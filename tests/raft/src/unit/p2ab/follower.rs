@@ -20,17 +20,17 @@ type Commit = (&'static [Term], LogId, &'static [Term], Index, Index);
 /// `commit` is its commit index.
 fn follower(log: &[Term], commit: Index) -> Check<Peer> {
     let mut peer = Setup::bare(1, 3).log(log).hard(5, NONE, commit).start()?;
-    peer.hears(msg::heartbeat(2, 1, 5, 0))?;
-    peer.sends();
+    peer.receive(msg::heartbeat(2, 1, 5, 0))?;
+    peer.take_messages();
     Ok(peer)
 }
 
 /// Delivers `append` to the follower `peer`, and returns its response. Fails unless there is exactly one
 /// response, addressed to leader 2 in term 5.
-fn answer(peer: &mut Peer, append: Message) -> Check<Message> {
+fn response_to_append(peer: &mut Peer, append: Message) -> Check<Message> {
     let heard = msg::describe(&append);
-    peer.hears(append)?;
-    let sent = peer.sends_kind(MsgAppendResponse);
+    peer.receive(append)?;
+    let sent = peer.take_messages_of_type(MsgAppendResponse);
     ensure!(
         RESPONDS,
         sent.len() == 1,
@@ -70,7 +70,7 @@ pub fn matching_append_is_taken() -> Check {
     ];
     for (log, prev, new, expected) in cases {
         let mut peer = follower(log, 0)?;
-        let answer = answer(&mut peer, msg::append(2, 1, 5, prev, new, 0))?;
+        let answer = response_to_append(&mut peer, msg::append(2, 1, 5, prev, new, 0))?;
         let (ours, seen) = (describe_log(&ids(log)), describe_log(&peer.log()));
         let name = format!(
             "a follower with the log {ours} received {} entries after {}@{} (index@term)",
@@ -100,7 +100,7 @@ pub fn success_names_what_was_covered() -> Check {
         [(at(2, 1), &[], 2), (at(1, 1), &[1], 2), (at(0, 0), &[1], 1), (at(2, 1), &[1], 3)];
     for (prev, new, expected) in cases {
         let mut peer = follower(&[1, 1, 1, 3, 3, 3], 0)?;
-        let answer = answer(&mut peer, msg::append(2, 1, 5, prev, new, 0))?;
+        let answer = response_to_append(&mut peer, msg::append(2, 1, 5, prev, new, 0))?;
         let right = !answer.reject && answer.index == expected;
         let name = format!("the follower's log has 6 entries, and the append ended at index {expected}");
         ensure!(COVERED, right, "{name}; it responded {}", msg::describe(&answer));
@@ -133,7 +133,7 @@ pub fn append_that_does_not_fit_is_refused() -> Check {
     ];
     for (log, prev, new) in cases {
         let mut peer = follower(log, 0)?;
-        let answer = answer(&mut peer, msg::append(2, 1, 5, prev, new, 9))?;
+        let answer = response_to_append(&mut peer, msg::append(2, 1, 5, prev, new, 9))?;
         let (ours, seen) = (describe_log(&ids(log)), describe_log(&peer.log()));
         let name = format!(
             "a follower with the log {ours} received {} entries after {}@{} (index@term)",
@@ -175,8 +175,8 @@ pub fn refusal_hints_honestly() -> Check {
     ];
     for (log, prev, shared) in cases {
         let mut peer = Setup::bare(1, 3).log(log).hard(50, NONE, 0).start()?;
-        peer.hears(msg::append(2, 1, 50, prev, &[50], 0))?;
-        for answer in peer.sends_kind(MsgAppendResponse) {
+        peer.receive(msg::append(2, 1, 50, prev, &[50], 0))?;
+        for answer in peer.take_messages_of_type(MsgAppendResponse) {
             let hint = answer.reject_hint;
             let ours = log.get(hint.wrapping_sub(1) as usize).copied().unwrap_or(0);
             ensure!(
@@ -216,7 +216,7 @@ pub fn conflicting_entries_are_replaced() -> Check {
     ];
     for (log, prev, new, expected) in cases {
         let mut peer = follower(log, 0)?;
-        let answer = answer(&mut peer, msg::append(2, 1, 5, prev, new, 0))?;
+        let answer = response_to_append(&mut peer, msg::append(2, 1, 5, prev, new, 0))?;
         let (ours, seen) = (describe_log(&ids(log)), describe_log(&peer.log()));
         let sent = describe_log(
             &(prev.index + 1..).zip(new).map(|(index, &term)| at(index, term)).collect::<Vec<_>>(),
@@ -238,7 +238,7 @@ pub fn conflicting_entries_are_replaced() -> Check {
             "a follower with the log {ours} received {sent}; it responded {}",
             msg::describe(&answer)
         );
-        let peer = peer.restarts()?;
+        let peer = peer.restart()?;
         ensure!(
             REPLACES,
             peer.log() == ids(expected),
@@ -267,7 +267,7 @@ pub fn unwritten_conflicts_are_replaced() -> Check {
         story::note(format!("peer 1 receives, before anything is persisted, {heard}"));
         peer.answer = peer.core.step(old);
         peer.answer = peer.core.step(new);
-        peer.round()?;
+        peer.handle_readys()?;
         let expected: Vec<LogId> = ids(&[&[1][..], expected].concat());
         let seen = describe_log(&peer.log());
         ensure!(
@@ -281,7 +281,7 @@ pub fn unwritten_conflicts_are_replaced() -> Check {
             last == expected[expected.len() - 1],
             "a follower with the log 1@1 (index@term) received {heard}; its last entry is {last:?}"
         );
-        let peer = peer.restarts()?;
+        let peer = peer.restart()?;
         let seen = describe_log(&peer.log());
         ensure!(
             REPLACES,
@@ -289,7 +289,7 @@ pub fn unwritten_conflicts_are_replaced() -> Check {
             "a follower with the log 1@1 (index@term) received {heard}; after a crash its log is {seen}"
         );
     }
-    situations::appends(&[Condition::Unpersisted, Condition::NewLeader])
+    situations::check_appends(&[Condition::Unpersisted, Condition::NewLeader])
 }
 
 /// > In particular, a delayed append must not shorten a correct log.
@@ -317,7 +317,7 @@ pub fn late_append_does_not_shorten_the_log() -> Check {
         let end = msg::end_of(&append);
         let heard = msg::describe(&append);
         for _ in 0..2 {
-            let answer = answer(&mut peer, append.clone())?;
+            let answer = response_to_append(&mut peer, append.clone())?;
             let seen = describe_log(&peer.log());
             let same = peer.log() == ids(&[1, 1, 2, 2, 5]) && peer.status().last == at(5, 5);
             ensure!(
@@ -335,7 +335,7 @@ pub fn late_append_does_not_shorten_the_log() -> Check {
             );
         }
     }
-    situations::appends(&[Condition::Follower, Condition::Restarted])
+    situations::check_appends(&[Condition::Follower, Condition::Restarted])
 }
 
 /// > An append carries the leader's commit index, and the follower commits up to that index or to the end of
@@ -364,7 +364,7 @@ pub fn commit_stops_at_the_last_new_entry() -> Check {
         let mut peer = follower(log, 0)?;
         let append = msg::append(2, 1, 5, prev, new, commit);
         let heard = msg::describe(&append);
-        answer(&mut peer, append)?;
+        response_to_append(&mut peer, append)?;
         let ours = describe_log(&ids(log));
         ensure!(
             COMMIT,
@@ -376,7 +376,7 @@ pub fn commit_stops_at_the_last_new_entry() -> Check {
         let right = given.iter().copied().eq(1..=expected);
         ensure!(APPLIES, right, "the commit index is {expected}; the state machine applied {given:?}");
     }
-    situations::appends(&[Condition::Learner, Condition::Lagging])
+    situations::check_appends(&[Condition::Learner, Condition::Lagging])
 }
 
 /// > A delayed message never lowers the commit index.
@@ -399,7 +399,7 @@ pub fn commit_never_falls() -> Check {
     ];
     for message in heard {
         let name = msg::describe(&message);
-        peer.hears(message)?;
+        peer.receive(message)?;
         ensure!(
             NEVER_BACK,
             peer.commit() == 3,
@@ -422,7 +422,7 @@ const BEAT_COMMIT: Promise = Promise::new(
 pub fn heartbeat_raises_the_commit() -> Check {
     let mut peer = follower(&[1, 1, 1], 0)?;
     for commit in [1, 3] {
-        peer.hears(msg::heartbeat(2, 1, 5, commit))?;
+        peer.receive(msg::heartbeat(2, 1, 5, commit))?;
         ensure!(
             BEAT_COMMIT,
             peer.commit() == commit,
@@ -454,7 +454,7 @@ pub fn follower_applies_in_order() -> Check {
         msg::append(2, 1, 5, at(4, 5), &[5, 5], 6),
     ];
     for message in heard {
-        peer.hears(message)?;
+        peer.receive(message)?;
     }
     let seen = msg::describe_entries(&peer.applied);
     let right = peer.applied == msg::entries(1, &[1, 1, 2, 5, 5, 5]);
@@ -497,7 +497,7 @@ pub fn committed_entries_are_given_once() -> Check {
                 fits,
                 "max_ready_bytes is {limit}, but {bytes} bytes of committed entries were returned at once"
             );
-            peer.writes(&ready);
+            peer.persist_ready(&ready);
             peer.core.advance(ready);
         }
         ensure!(
@@ -526,9 +526,9 @@ pub fn entries_that_come_during_a_write_are_written() -> Check {
     peer.answer = peer.core.step(msg::append(2, 1, 5, at(1, 1), &[5], 0));
     let first = peer.core.ready();
     peer.answer = peer.core.step(msg::append(2, 1, 5, at(2, 5), &[5, 5], 0));
-    peer.writes(&first);
+    peer.persist_ready(&first);
     peer.core.advance(first);
-    peer.round()?;
+    peer.handle_readys()?;
     let seen = describe_log(&peer.log());
     let right = peer.log() == ids(&[1, 5, 5, 5]);
     ensure!(
@@ -536,5 +536,5 @@ pub fn entries_that_come_during_a_write_are_written() -> Check {
         right,
         "3@5 and 4@5 (index@term) arrived while 2@5 was being written; the disk holds {seen}"
     );
-    situations::appends(&[Condition::Writing, Condition::Overtaken])
+    situations::check_appends(&[Condition::Writing, Condition::Overtaken])
 }

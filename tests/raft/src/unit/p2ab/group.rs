@@ -9,7 +9,7 @@ use crate::unit::{Check, Promise, ensure};
 
 /// Checks that all peers hold the same log and have committed all of it. A failure is reported as a violation
 /// of the requirement `promise`. `when` describes the test's situation, and begins the failure message.
-fn ensure_equal(promise: Promise, net: &Net, when: &str) -> Check {
+fn ensure_equal_logs(promise: Promise, net: &Net, when: &str) -> Check {
     let first = net.peers.values().next().map(|peer| peer.disk_entries()).unwrap_or_default();
     for peer in net.peers.values() {
         let log = describe_log(&peer.log());
@@ -57,10 +57,10 @@ pub fn proposals_reach_everybody() -> Check {
         }
         net.elect(2)?;
         net.propose(2, "d")?;
-        net.beats(2, 2)?;
-        ensure_equal(REPLICATES, &net, "after 4 proposals under two successive leaders")?;
+        net.run_heartbeats(2, 2)?;
+        ensure_equal_logs(REPLICATES, &net, "after 4 proposals under two successive leaders")?;
         for id in 1..=n {
-            let given = net.given(id);
+            let given = net.applied_data(id);
             ensure!(
                 REPLICATES,
                 given == ["a", "b", "c", "d"],
@@ -87,7 +87,7 @@ pub fn minority_leader_gives_way() -> Check {
     let mut net = Net::bare(5)?;
     net.elect(1)?;
     net.propose(1, "a")?;
-    net.beats(1, 1)?;
+    net.run_heartbeats(1, 1)?;
     for (a, b) in [(1, 3), (1, 4), (1, 5), (2, 3), (2, 4), (2, 5)] {
         net.cut(a, b);
     }
@@ -108,10 +108,10 @@ pub fn minority_leader_gives_way() -> Check {
         net.describe()
     );
     net.heal();
-    net.beats(4, 4)?;
-    ensure_equal(MAJORITY_SIDE, &net, "after the network healed")?;
+    net.run_heartbeats(4, 4)?;
+    ensure_equal_logs(MAJORITY_SIDE, &net, "after the network healed")?;
     for id in 1..=5 {
-        let given = net.given(id);
+        let given = net.applied_data(id);
         ensure!(MAJORITY_SIDE, given == ["a", "b"], "peer {id} applied the commands {given:?}");
     }
     Ok(())
@@ -146,8 +146,8 @@ pub fn newer_uncommitted_entries_are_replaced() -> Check {
         net.describe()
     );
     net.elect(1)?;
-    net.beats(1, 3)?;
-    ensure_equal(OVERWRITES, &net, "candidate 1 won the next term")?;
+    net.run_heartbeats(1, 3)?;
+    ensure_equal_logs(OVERWRITES, &net, "candidate 1 won the next term")?;
     let log = net.peer(3).log();
     ensure!(
         OVERWRITES,
@@ -173,14 +173,14 @@ pub fn new_leader_commits_what_was_left() -> Check {
     net.elect(1)?;
     net.propose(1, "a")?;
     net.cut(1, 3);
-    net.peer(1).proposes("b")?;
+    net.peer(1).propose("b")?;
     for message in net.collect() {
         // The append reaches peer 2, but the response is lost and peer 1 becomes unreachable.
-        net.peer(message.to).hears(message)?;
+        net.peer(message.to).receive(message)?;
     }
     net.isolate(1);
     net.elect(2)?;
-    net.beats(2, 2)?;
+    net.run_heartbeats(2, 2)?;
     let commit = net.peer(2).commit();
     ensure!(
         NEW_LEADER_COMMITS,
@@ -188,7 +188,7 @@ pub fn new_leader_commits_what_was_left() -> Check {
         "leader 2 has the command b at index 3 and its own empty entry at index 4, and member 3 follows it; \
          the commit index is {commit}"
     );
-    let given = net.given(3);
+    let given = net.applied_data(3);
     ensure!(NEW_LEADER_COMMITS, given == ["a", "b"], "follower 3 applied the commands {given:?}");
     Ok(())
 }
@@ -229,8 +229,8 @@ pub fn peer_without_committed_entries_is_not_elected() -> Check {
         "candidate 2 has the whole log, and campaigned; state now: {}",
         net.describe()
     );
-    net.beats(2, 3)?;
-    ensure_equal(STALE_CANDIDATE, &net, "after candidate 2 became leader")?;
+    net.run_heartbeats(2, 3)?;
+    ensure_equal_logs(STALE_CANDIDATE, &net, "after candidate 2 became leader")?;
     Ok(())
 }
 
@@ -251,7 +251,7 @@ pub fn returning_peer_does_not_stop_the_group() -> Check {
     let mut net = Net::bare(3)?;
     net.elect(1)?;
     net.propose(1, "a")?;
-    net.beats(1, 1)?;
+    net.run_heartbeats(1, 1)?;
     net.isolate(3);
     for _ in 0..8 * ELECTION {
         net.tick()?;
@@ -277,10 +277,10 @@ pub fn returning_peer_does_not_stop_the_group() -> Check {
     ensure!(REJOINS, settled(&net), "member 3 rejoined {ticks} ticks ago; state now: {}", net.describe());
     let leader = net.leaders()[0];
     net.propose(leader, "b")?;
-    net.beats(leader, 3)?;
-    ensure_equal(REJOINS, &net, "after the isolated peer rejoined")?;
+    net.run_heartbeats(leader, 3)?;
+    ensure_equal_logs(REJOINS, &net, "after the isolated peer rejoined")?;
     for id in 1..=3 {
-        let given = net.given(id);
+        let given = net.applied_data(id);
         ensure!(REJOINS, given == ["a", "b"], "peer {id} applied the commands {given:?}");
     }
     Ok(())
@@ -307,8 +307,8 @@ pub fn committed_entries_survive_crashes() -> Check {
     }
     net.heal();
     net.elect(2)?;
-    net.beats(2, 3)?;
-    ensure_equal(CRASHES, &net, "after the crash")?;
+    net.run_heartbeats(2, 3)?;
+    ensure_equal_logs(CRASHES, &net, "after the crash")?;
     let after = net.peer(3).log();
     let kept = after.starts_with(&before);
     ensure!(
@@ -339,7 +339,7 @@ pub fn cut_off_candidate_follows() -> Check {
     net.elect(3)?;
     net.propose(3, "a")?;
     net.heal();
-    net.beats(3, 4)?;
+    net.run_heartbeats(3, 4)?;
     let status = net.peer(1).status();
     let follows = status.role == Role::Follower && (status.term, status.leader_id) == (1, 3);
     ensure!(
@@ -348,5 +348,5 @@ pub fn cut_off_candidate_follows() -> Check {
         "candidates 1 and 3 campaigned in term 1, and candidate 3 won; state now: {}",
         net.describe()
     );
-    ensure_equal(LOSING_CANDIDATE, &net, "after candidate 1 received a message from leader 3")
+    ensure_equal_logs(LOSING_CANDIDATE, &net, "after candidate 1 received a message from leader 3")
 }

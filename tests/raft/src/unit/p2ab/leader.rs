@@ -36,7 +36,7 @@ pub fn new_leader_appends_an_empty_entry() -> Check {
     let logs: [&[Term]; 4] = [&[], &[1], &[1, 1, 2], &[3, 3, 3, 5]];
     for log in logs {
         let mut peer = Setup::bare(1, 3).log(log).start()?;
-        peer.wins()?;
+        peer.win_election()?;
         let (term, mut expected) = (peer.term(), ids(log));
         expected.push(at(log.len() as u64 + 1, term));
         let (seen, before) = (msg::describe_log(&peer.log()), msg::describe_log(&ids(log)));
@@ -55,7 +55,7 @@ pub fn new_leader_appends_an_empty_entry() -> Check {
             entry.data.len()
         );
         let mut models = [ModelFollower::new(2, log), ModelFollower::new(3, log)];
-        peer.serves(&mut models)?;
+        peer.exchange_with(&mut models)?;
         for model in &models {
             let seen = msg::describe_log(&model.log());
             ensure!(
@@ -89,11 +89,11 @@ const PROPOSED: Promise = Promise::new(
 /// proposals in sequence, one of them without data.
 pub fn proposal_is_appended_and_sent() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1]).start()?;
-    peer.wins()?;
+    peer.win_election()?;
     let mut models = [ModelFollower::new(2, &[1]), ModelFollower::new(3, &[1])];
-    peer.serves(&mut models)?;
+    peer.exchange_with(&mut models)?;
     for (index, data) in [(3, "a"), (4, ""), (5, "c")] {
-        peer.proposes(data)?;
+        peer.propose(data)?;
         ensure!(
             PROPOSED,
             peer.answer.is_ok(),
@@ -104,7 +104,7 @@ pub fn proposal_is_appended_and_sent() -> Check {
         let right = (entry.index, entry.term, &entry.data[..]) == (index, 2, data.as_bytes());
         let seen = msg::describe_log(&peer.log());
         ensure!(PROPOSED, right, "\"{data}\" was proposed to the leader of term 2; its log is {seen}");
-        peer.serves(&mut models)?;
+        peer.exchange_with(&mut models)?;
         for model in &models {
             let same = model.entries().last() == Some(&entry);
             let seen = msg::describe_log(&model.log());
@@ -133,13 +133,13 @@ const BATCH: Promise = Promise::new(
 /// `MsgPropose`.
 pub fn proposals_in_one_message_follow_each_other() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
-    peer.wins()?;
+    peer.win_election()?;
     let mut models = [ModelFollower::new(2, &[]), ModelFollower::new(3, &[])];
-    peer.serves(&mut models)?;
+    peer.exchange_with(&mut models)?;
     let data = ["a", "b", "c", "d"];
     let entries =
         data.iter().map(|data| Entry { data: data.as_bytes().into(), ..Entry::default() }).collect();
-    peer.hears(Message { entries, ..msg::local(MsgPropose, 1) })?;
+    peer.receive(Message { entries, ..msg::local(MsgPropose, 1) })?;
     let seen = msg::describe_log(&peer.log());
     ensure!(
         BATCH,
@@ -153,7 +153,7 @@ pub fn proposals_in_one_message_follow_each_other() -> Check {
         in_order,
         "the commands {data:?} were proposed in one message, but the log has them in another order"
     );
-    peer.serves(&mut models)?;
+    peer.exchange_with(&mut models)?;
     for model in &models {
         let seen = msg::describe_log(&model.log());
         ensure!(
@@ -179,16 +179,16 @@ pub fn only_a_leader_takes_proposals() -> Check {
     for role in ["follower", "follower without a leader", "candidate", "deposed leader"] {
         let mut peer = Setup::bare(1, 3).log(&[1]).start()?;
         match role {
-            "follower" => peer.hears(msg::heartbeat(2, 1, 1, 0))?,
-            "candidate" => peer.campaigns()?,
+            "follower" => peer.receive(msg::heartbeat(2, 1, 1, 0))?,
+            "candidate" => peer.campaign()?,
             "deposed leader" => {
-                peer.wins()?;
-                peer.hears(msg::heartbeat(3, 1, 5, 0))?;
+                peer.win_election()?;
+                peer.receive(msg::heartbeat(3, 1, 5, 0))?;
             }
             _ => {}
         }
         let before = peer.log();
-        peer.proposes("a")?;
+        peer.propose("a")?;
         ensure!(
             LEADERS_ONLY,
             peer.answer.is_err(),
@@ -202,7 +202,7 @@ pub fn only_a_leader_takes_proposals() -> Check {
             "a {role} was asked to propose, and its log changed from {was} to {is}"
         );
     }
-    situations::campaigns_and_proposals()
+    situations::check_campaigns_and_proposals()
 }
 
 /// > A peer starts with the log and the commit index on its disk, an empty tail, and `Config::applied` as its
@@ -241,7 +241,7 @@ pub fn restart_keeps_the_log() -> Check {
         "nothing happened, yet the disk now holds {}",
         msg::describe_log(&peer.log())
     );
-    peer.sends();
+    peer.take_messages();
     Ok(())
 }
 
@@ -264,7 +264,7 @@ pub fn no_term_behind_the_end() -> Check {
             "the log ends at index 2, but returns the term {term:?} for entry {index}"
         );
     }
-    peer.wins()?;
+    peer.win_election()?;
     let terms = [1, 2, 3, 4].map(|index| peer.core.log_term(index));
     ensure!(
         OUTSIDE,

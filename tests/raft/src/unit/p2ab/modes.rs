@@ -25,15 +25,16 @@ const ALIVE: Promise = Promise::new(
 pub fn any_answer_keeps_a_leader() -> Check {
     for answered in [MsgHeartbeat, MsgAppend] {
         let mut peer = Setup::bare(1, 3).mode(Mode::CheckQuorum).start()?;
-        peer.wins()?;
+        peer.win_election()?;
         let mut models = [ModelFollower::new(2, &[])];
-        peer.serves(&mut models)?;
+        peer.exchange_with(&mut models)?;
         for tick in 1..=4 * ELECTION {
-            peer.proposes("a")?;
+            peer.propose("a")?;
             peer.tick(1)?;
-            for message in peer.sends_kind(answered).into_iter().filter(|message| message.to == 2) {
+            for message in peer.take_messages_of_type(answered).into_iter().filter(|message| message.to == 2)
+            {
                 if let Some(answer) = models[0].answer(&message)? {
-                    peer.hears(answer)?;
+                    peer.receive(answer)?;
                 }
             }
             let leads = peer.role() == Role::Leader;
@@ -56,12 +57,12 @@ pub fn any_answer_keeps_a_leader() -> Check {
 fn refusals_keep_a_leader() -> Check {
     let mut peer = Setup::bare(1, 3).mode(Mode::CheckQuorum).leader()?;
     let term = peer.term();
-    peer.hears(msg::append_ok(2, 1, term, 1))?;
+    peer.receive(msg::append_ok(2, 1, term, 1))?;
     for tick in 1..=4 * ELECTION {
-        peer.proposes("a")?;
+        peer.propose("a")?;
         peer.tick(1)?;
         let last = peer.status().last.index;
-        peer.hears(msg::append_reject(2, 1, term, last - 1, msg::at(1, term)))?;
+        peer.receive(msg::append_reject(2, 1, term, last - 1, msg::at(1, term)))?;
         let leads = peer.role() == Role::Leader;
         ensure!(
             ALIVE,
@@ -92,16 +93,16 @@ const READS: Promise = Promise::new(
 /// follower request a read index on behalf of its client.
 pub fn read_is_confirmed_by_heartbeats() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
-    peer.wins()?;
+    peer.win_election()?;
     let mut models = [ModelFollower::new(2, &[]), ModelFollower::new(3, &[])];
-    peer.serves(&mut models)?;
+    peer.exchange_with(&mut models)?;
     for context in ["first", "second"] {
-        peer.proposes("a")?;
-        peer.serves(&mut models)?;
+        peer.propose("a")?;
+        peer.exchange_with(&mut models)?;
         let commit = peer.commit();
         models[0].heard.clear();
-        peer.hears(msg::read_index(2, 1, 1, context))?;
-        peer.serves(&mut models)?;
+        peer.receive(msg::read_index(2, 1, 1, context))?;
+        peer.exchange_with(&mut models)?;
         let answers = msg::of_kind(&models[0].heard, MsgReadIndexResp);
         let right = answers.len() == 1
             && answers.iter().all(|answer| answer.index == commit && answer.entries[0].data == context);
@@ -134,17 +135,17 @@ pub fn lazy_commit_needs_no_messages() -> Check {
     let mut setup = Setup::bare(1, 3).log(&[1]);
     setup.config.lazy_commit = true;
     let mut peer = setup.start()?;
-    peer.wins()?;
+    peer.win_election()?;
     let mut models = [ModelFollower::new(2, &[1]), ModelFollower::new(3, &[1])];
-    peer.serves_for(1, &mut models)?;
-    peer.proposes("a")?;
-    for message in peer.sends_kind(MsgAppend).into_iter().filter(|message| message.to == 2) {
+    peer.exchange_for(1, &mut models)?;
+    peer.propose("a")?;
+    for message in peer.take_messages_of_type(MsgAppend).into_iter().filter(|message| message.to == 2) {
         if let Some(answer) = models[0].answer(&message)? {
-            peer.hears(answer)?;
+            peer.receive(answer)?;
         }
     }
     ensure!(LAZY, peer.commit() == 3, "leader 1 and follower 2 have entry 3; state now: {}", peer.describe());
-    let sent = peer.sends();
+    let sent = peer.take_messages();
     let news = sent.iter().any(|message| msg::is(message, MsgAppend) && message.entries.is_empty());
     ensure!(
         LAZY,
@@ -152,7 +153,7 @@ pub fn lazy_commit_needs_no_messages() -> Check {
         "entry 3 was committed, and nothing else happened, but the leader sent {}",
         msg::describe_all(&sent)
     );
-    peer.serves_for(2, &mut models)?;
+    peer.exchange_for(2, &mut models)?;
     let told = models.iter().all(|model| model.commit == 3);
     ensure!(
         LAZY,
@@ -179,12 +180,12 @@ const LEARNERS: Promise = Promise::new(
 /// 4 in a group of three voters. At first only the learner responds.
 pub fn learner_gets_the_log_and_commits_nothing() -> Check {
     let mut peer = Setup::bare(1, 3).learners(&[4]).start()?;
-    peer.wins()?;
+    peer.win_election()?;
     let mut models = [ModelFollower::new(4, &[])];
-    peer.serves(&mut models)?;
+    peer.exchange_with(&mut models)?;
     for data in ["a", "b"] {
-        peer.proposes(data)?;
-        peer.serves(&mut models)?;
+        peer.propose(data)?;
+        peer.exchange_with(&mut models)?;
     }
     let held = msg::describe_entries(models[0].entries());
     let same = models[0].entries() == peer.disk_entries();
@@ -199,23 +200,23 @@ pub fn learner_gets_the_log_and_commits_nothing() -> Check {
         "only leader 1 and the learner 4 have all 3 entries; state now: {}",
         peer.describe()
     );
-    peer.hears(msg::append_ok(2, 1, 1, 3))?;
+    peer.receive(msg::append_ok(2, 1, 1, 3))?;
     ensure!(
         LEARNERS,
         peer.commit() == 3,
         "now voter 2 also has the 3 entries; state now: {}",
         peer.describe()
     );
-    peer.serves_for(2, &mut models)?;
+    peer.exchange_for(2, &mut models)?;
     let commit = models[0].commit;
     ensure!(
         LEARNERS,
         commit == 3,
         "index 3 is committed and two heartbeat intervals have passed; learner 4 has commit index {commit}"
     );
-    peer.proposes("c")?;
-    peer.sends();
-    peer.serves_for(4, &mut models)?;
+    peer.propose("c")?;
+    peer.take_messages();
+    peer.exchange_for(4, &mut models)?;
     let held = msg::describe_entries(models[0].entries());
     let same = models[0].entries() == peer.disk_entries();
     ensure!(

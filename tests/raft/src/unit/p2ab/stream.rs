@@ -11,10 +11,10 @@ use crate::unit::{Check, Promise, ensure, msg};
 /// test followers that have replicated its initial empty entry.
 fn leader(setup: Setup) -> Check<(Peer, Vec<ModelFollower>)> {
     let mut peer = setup.start()?;
-    peer.wins()?;
+    peer.win_election()?;
     let mut models: Vec<ModelFollower> =
         peer.others().into_iter().map(|id| ModelFollower::new(id, &[])).collect();
-    peer.serves(&mut models)?;
+    peer.exchange_with(&mut models)?;
     Ok((peer, models))
 }
 
@@ -33,17 +33,17 @@ const CLOSED: Promise = Promise::new(
 pub fn gap_in_the_stream_is_closed_at_once() -> Check {
     let (mut peer, mut models) = leader(Setup::bare(1, 3))?;
     for number in 1..=3 {
-        peer.proposes(&format!("p{number}"))?;
+        peer.propose(&format!("p{number}"))?;
     }
-    let sent = peer.sends_kind(MsgAppend);
+    let sent = peer.take_messages_of_type(MsgAppend);
     let mut refused = false;
     for append in sent.iter().filter(|append| append.to == 2).skip(1) {
         if let Some(answer) = models[0].answer(append)? {
             refused |= answer.reject;
-            peer.hears(answer)?;
+            peer.receive(answer)?;
         }
     }
-    peer.serves(&mut models[..1])?;
+    peer.exchange_with(&mut models[..1])?;
     // A leader that sends one append at a time gets no rejection, so it recovers only after a heartbeat.
     let (held, same) = (models[0].entries().len(), models[0].entries() == peer.disk_entries());
     ensure!(
@@ -68,14 +68,14 @@ pub fn empty_appends_take_no_place() -> Check {
     let mut setup = Setup::bare(1, 3);
     setup.config.max_inflight_messages = 1;
     let (mut peer, _) = leader(setup)?;
-    peer.proposes("a")?;
+    peer.propose("a")?;
     for follower in [2, 3] {
-        peer.hears(msg::append_ok(follower, 1, 1, 2))?;
+        peer.receive(msg::append_ok(follower, 1, 1, 2))?;
     }
-    let told = peer.sends_kind(MsgAppend);
+    let told = peer.take_messages_of_type(MsgAppend);
     let states = [2, 3].map(|follower| peer.progress(follower).map(|progress| progress.state));
-    peer.proposes("b")?;
-    let sent = peer.sends_kind(MsgAppend);
+    peer.propose("b")?;
+    let sent = peer.take_messages_of_type(MsgAppend);
     for (follower, state) in [2, 3].into_iter().zip(states) {
         let gets = sent.iter().any(|append| append.to == follower && !append.entries.is_empty());
         // A leader that is probing waits for the response to any append, even an empty one.
@@ -102,15 +102,15 @@ const NO_NEWS: Promise = Promise::new(
 /// entry through two of four followers, then delivers the acknowledgements of the other two.
 pub fn answer_that_commits_nothing_is_no_news() -> Check {
     let (mut peer, _) = leader(Setup::bare(1, 5))?;
-    peer.proposes("a")?;
+    peer.propose("a")?;
     for follower in [2, 3] {
-        peer.hears(msg::append_ok(follower, 1, 1, 2))?;
+        peer.receive(msg::append_ok(follower, 1, 1, 2))?;
     }
     ensure!(NO_NEWS, peer.commit() == 2, "three of five peers have entry 2; state now: {}", peer.describe());
-    peer.sends();
+    peer.take_messages();
     for follower in [4, 5] {
-        peer.hears(msg::append_ok(follower, 1, 1, 2))?;
-        let mut sent = peer.sends_kind(MsgAppend);
+        peer.receive(msg::append_ok(follower, 1, 1, 2))?;
+        let mut sent = peer.take_messages_of_type(MsgAppend);
         sent.retain(|append| append.to != follower);
         ensure!(
             NO_NEWS,
@@ -120,18 +120,18 @@ pub fn answer_that_commits_nothing_is_no_news() -> Check {
             msg::describe_all(&sent)
         );
     }
-    late_answer_to_a_probe_is_no_news()
+    late_probe_response_causes_no_broadcast()
 }
 
 /// Tests that a leader does not broadcast appends when a response leaves its commit index unchanged. Follower
 /// 3 acknowledges entry 1, which commits it. When follower 2 later acknowledges the same entry, the leader
 /// has nothing new to announce, and must send no append to follower 3.
-fn late_answer_to_a_probe_is_no_news() -> Check {
+fn late_probe_response_causes_no_broadcast() -> Check {
     let mut peer = Setup::bare(1, 3).leader()?;
-    peer.hears(msg::append_ok(3, 1, 1, 1))?;
-    peer.sends();
-    peer.hears(msg::append_ok(2, 1, 1, 1))?;
-    let sent = peer.sends_kind(MsgAppend);
+    peer.receive(msg::append_ok(3, 1, 1, 1))?;
+    peer.take_messages();
+    peer.receive(msg::append_ok(2, 1, 1, 1))?;
+    let sent = peer.take_messages_of_type(MsgAppend);
     let right = sent.iter().all(|append| append.to == 2);
     ensure!(
         NO_NEWS,
@@ -155,8 +155,8 @@ pub fn appends_tell_the_commit() -> Check {
     let (mut peer, mut models) = leader(Setup::bare(1, 3))?;
     for index in 2..=4 {
         let (commit, data) = (peer.commit(), format!("p{index}"));
-        peer.proposes(&data)?;
-        peer.serves(&mut models)?;
+        peer.propose(&data)?;
+        peer.exchange_with(&mut models)?;
         for model in &models {
             let holds = |entries: &[proto::eraftpb::Entry]| entries.iter().any(|entry| entry.data == data);
             let append = model.heard.iter().find(|message| holds(&message.entries));

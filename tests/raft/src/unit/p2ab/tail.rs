@@ -44,7 +44,7 @@ pub fn written_entries_leave_the_tail() -> Check {
         if let Some(message) = meanwhile {
             peer.answer = peer.core.step(message);
         }
-        peer.writes(&ready);
+        peer.persist_ready(&ready);
         peer.core.advance(ready);
         let tail = peer.core.unwritten();
         // If the last written entry was replaced, the written entries that were not replaced may stay in the
@@ -59,7 +59,7 @@ pub fn written_entries_leave_the_tail() -> Check {
             written.len(),
             describe_log(&tail)
         );
-        peer.round()?;
+        peer.handle_readys()?;
         let tail = peer.core.unwritten();
         ensure!(
             LEAVES,

@@ -39,8 +39,9 @@ pub fn vote_needs_an_up_to_date_log() -> Check {
     for (log, last, expected) in cases {
         for commit in [0, log.len() as u64] {
             let mut peer = Setup::bare(1, 3).log(log).hard(6, NONE, commit).start()?;
-            peer.hears(msg::vote(2, 1, 7, last))?;
-            let granted = peer.sends_kind(MsgRequestVoteResponse).iter().any(|answer| !answer.reject);
+            peer.receive(msg::vote(2, 1, 7, last))?;
+            let granted =
+                peer.take_messages_of_type(MsgRequestVoteResponse).iter().any(|answer| !answer.reject);
             let (ours, what) = (msg::describe_log(&ids(log)), if granted { "granted" } else { "rejected" });
             let name = format!(
                 "the voter has the log {ours} and commit index {commit}; the candidate's log ends at {}@{} \
@@ -56,7 +57,7 @@ pub fn vote_needs_an_up_to_date_log() -> Check {
             );
         }
     }
-    situations::votes_and_heartbeats()
+    situations::check_votes_and_heartbeats()
 }
 
 /// > For this comparison, a vote request names the candidate's last entry, whether or not it is committed.
@@ -72,9 +73,9 @@ pub fn request_names_the_last_entry() -> Check {
     let cases: [(&[Term], u64); 4] = [(&[], 0), (&[1, 1], 0), (&[1, 1, 2], 1), (&[1, 2, 4], 3)];
     for (log, commit) in cases {
         let mut peer = Setup::bare(1, 3).log(log).hard(4, NONE, commit).start()?;
-        peer.campaigns()?;
+        peer.campaign()?;
         let last = ids(log).last().copied().unwrap_or_default();
-        for request in peer.sends_kind(MsgRequestVote) {
+        for request in peer.take_messages_of_type(MsgRequestVote) {
             let right = (request.index, request.log_term) == (last.index, last.term);
             let ours = msg::describe_log(&ids(log));
             ensure!(
@@ -101,8 +102,8 @@ const REFUSED_TERM: Promise = Promise::new(
 /// test delivers a vote request with an outdated log, then one with an up-to-date log in the same term.
 pub fn refusal_adopts_the_term_and_keeps_the_vote() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1, 2]).start()?;
-    peer.hears(msg::vote(2, 1, 8, at(9, 1)))?;
-    let sent = peer.sends_kind(MsgRequestVoteResponse);
+    peer.receive(msg::vote(2, 1, 8, at(9, 1)))?;
+    let sent = peer.take_messages_of_type(MsgRequestVoteResponse);
     let refused = sent.iter().any(|answer| answer.reject && answer.term == 8);
     let all = msg::describe_all(&sent);
     ensure!(
@@ -118,8 +119,8 @@ pub fn refusal_adopts_the_term_and_keeps_the_vote() -> Check {
         "the peer rejected candidate 2 in term 8; state now: {}",
         peer.describe()
     );
-    peer.hears(msg::vote(3, 1, 8, at(2, 2)))?;
-    let sent = peer.sends_kind(MsgRequestVoteResponse);
+    peer.receive(msg::vote(3, 1, 8, at(2, 2)))?;
+    let sent = peer.take_messages_of_type(MsgRequestVoteResponse);
     let granted = sent.iter().any(|answer| answer.to == 3 && !answer.reject);
     let all = msg::describe_all(&sent);
     ensure!(
@@ -145,11 +146,11 @@ pub fn leader_steps_down_even_if_it_refuses() -> Check {
     for leads in [true, false] {
         let mut peer = Setup::bare(1, 3).log(&[1, 2]).start()?;
         if leads {
-            peer.wins()?;
+            peer.win_election()?;
         } else {
-            peer.campaigns()?;
+            peer.campaign()?;
         }
-        peer.hears(msg::vote(2, 1, 9, at(1, 1)))?;
+        peer.receive(msg::vote(2, 1, 9, at(1, 1)))?;
         let status = peer.status();
         let follows = status.role == raft::Role::Follower && status.term == 9 && status.leader_id == NONE;
         ensure!(

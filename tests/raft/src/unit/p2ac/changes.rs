@@ -6,7 +6,7 @@ use proto::eraftpb::HardState;
 use proto::eraftpb::MessageType::{MsgAppend, MsgHeartbeatResponse, MsgRequestVote};
 use raft::{NONE, PeerId, Ready, Role, SoftState};
 
-use super::{finish, left_over, next};
+use super::{expect_ready, pending_ready, persist_and_advance};
 use crate::unit::fixture::{Peer, Setup, is_empty};
 use crate::unit::msg::at;
 use crate::unit::{Check, Promise, ensure, msg, situations};
@@ -32,7 +32,7 @@ pub fn idle_peer_has_no_ready() -> Check {
         !peer.core.has_ready(),
         "a follower ticked once, which changes nothing, but has_ready() is true"
     );
-    peer.wins()?;
+    peer.win_election()?;
     // A leader's tick may produce heartbeats, but responses with an older term produce nothing.
     for old in [None, Some(msg::grant(2, 1, 1)), Some(msg::append_ok(2, 1, 1, 1))] {
         match old {
@@ -42,7 +42,7 @@ pub fn idle_peer_has_no_ready() -> Check {
         let ready = peer.core.has_ready().then(|| peer.core.ready());
         let nothing = ready.as_ref().is_none_or(|ready| !is_empty(ready));
         ensure!(QUIET, nothing, "has_ready() was true for an empty Ready");
-        ready.into_iter().for_each(|ready| finish(&mut peer, ready));
+        ready.into_iter().for_each(|ready| persist_and_advance(&mut peer, ready));
     }
     Ok(())
 }
@@ -57,9 +57,10 @@ const ANY_NEWS: Promise = Promise::new(
 /// Checks that an outgoing message alone produces a `Ready`.
 pub fn message_alone_is_news() -> Check {
     let mut peer = Setup::raw(1, 3).hard(5, 2, 0).start()?;
-    peer.hears(msg::heartbeat(2, 1, 5, 0))?;
+    peer.receive(msg::heartbeat(2, 1, 5, 0))?;
     peer.answer = peer.core.step(msg::heartbeat(2, 1, 5, 0));
-    let ready = next(ANY_NEWS, &mut peer, "the peer responded to a heartbeat, and nothing else changed")?;
+    let ready =
+        expect_ready(ANY_NEWS, &mut peer, "the peer responded to a heartbeat, and nothing else changed")?;
     let answered = !msg::of_kind(&ready.messages, MsgHeartbeatResponse).is_empty();
     ensure!(
         ANY_NEWS,
@@ -74,7 +75,7 @@ pub fn message_alone_is_news() -> Check {
 pub fn hard_state_alone_is_news() -> Check {
     let mut peer = Setup::raw(1, 3).hard(5, 2, 0).start()?;
     peer.answer = peer.core.step(msg::refuse(2, 1, 7));
-    let ready = next(ANY_NEWS, &mut peer, "the peer learned of term 7, and nothing else changed")?;
+    let ready = expect_ready(ANY_NEWS, &mut peer, "the peer learned of term 7, and nothing else changed")?;
     let expected = HardState { term: 7, vote: NONE, commit: 0 };
     ensure!(
         ANY_NEWS,
@@ -90,7 +91,7 @@ pub fn hard_state_alone_is_news() -> Check {
 pub fn entry_alone_is_news() -> Check {
     let mut peer = Setup::raw(1, 3).leader()?;
     peer.answer = peer.core.propose("a");
-    let ready = next(ANY_NEWS, &mut peer, "an entry was proposed")?;
+    let ready = expect_ready(ANY_NEWS, &mut peer, "an entry was proposed")?;
     let seen = msg::describe_entries(&ready.entries);
     let right = ready.entries.len() == 1 && ready.entries[0].index == 2 && ready.entries[0].data == "a";
     ensure!(ANY_NEWS, right, "an entry was proposed at 2; the Ready's entries: {seen}");
@@ -108,7 +109,7 @@ pub fn committed_entry_alone_is_news() -> Check {
             "3 entries are committed, and only {} of them were returned by earlier Readys",
             index - 1
         );
-        let ready = next(ANY_NEWS, &mut peer, &what)?;
+        let ready = expect_ready(ANY_NEWS, &mut peer, &what)?;
         let seen = msg::describe_entries(&ready.committed_entries);
         let right = ready.committed_entries == [msg::entry(index, 1)];
         ensure!(
@@ -117,7 +118,7 @@ pub fn committed_entry_alone_is_news() -> Check {
             "{what}; with max_ready_bytes 1, the next Ready should have exactly the next entry, but has \
              {seen}"
         );
-        finish(&mut peer, ready);
+        persist_and_advance(&mut peer, ready);
     }
     ensure!(ANY_NEWS, !peer.core.has_ready(), "all pending work was returned, but has_ready() is true");
     Ok(())
@@ -136,7 +137,7 @@ const ON_CHANGE: Promise = Promise::new(
 pub fn hard_state_comes_on_change_only() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.answer = peer.core.campaign();
-    let ready = next(ON_CHANGE, &mut peer, "the peer campaigned")?;
+    let ready = expect_ready(ON_CHANGE, &mut peer, "the peer campaigned")?;
     let expected = HardState { term: 1, vote: 1, commit: 0 };
     ensure!(
         ON_CHANGE,
@@ -144,19 +145,19 @@ pub fn hard_state_comes_on_change_only() -> Check {
         "the peer campaigned in term 1; the Ready's hard state is {:?}",
         ready.hard_state
     );
-    finish(&mut peer, ready);
+    persist_and_advance(&mut peer, ready);
     peer.answer = peer.core.step(msg::grant(2, 1, 1));
-    let ready = next(ON_CHANGE, &mut peer, "the peer was elected")?;
+    let ready = expect_ready(ON_CHANGE, &mut peer, "the peer was elected")?;
     ensure!(
         ON_CHANGE,
         ready.hard_state.is_none(),
         "the peer was elected, which changes neither term nor vote; the Ready's hard state is {:?}",
         ready.hard_state
     );
-    finish(&mut peer, ready);
+    persist_and_advance(&mut peer, ready);
     ensure!(ON_CHANGE, !peer.core.has_ready(), "all pending work was returned, but has_ready() is true");
     peer.answer = peer.core.propose("a");
-    let ready = next(ON_CHANGE, &mut peer, "an entry was proposed")?;
+    let ready = expect_ready(ON_CHANGE, &mut peer, "an entry was proposed")?;
     ensure!(
         ON_CHANGE,
         ready.hard_state.is_none(),
@@ -164,9 +165,9 @@ pub fn hard_state_comes_on_change_only() -> Check {
          is {:?}",
         ready.hard_state
     );
-    finish(&mut peer, ready);
+    persist_and_advance(&mut peer, ready);
     peer.answer = peer.core.step(msg::append_ok(2, 1, 1, 2));
-    let ready = next(ON_CHANGE, &mut peer, "an entry was committed")?;
+    let ready = expect_ready(ON_CHANGE, &mut peer, "an entry was committed")?;
     let expected = HardState { term: 1, vote: 1, commit: 2 };
     ensure!(
         ON_CHANGE,
@@ -174,14 +175,14 @@ pub fn hard_state_comes_on_change_only() -> Check {
         "entry 2 was committed; the Ready's hard state is {:?}",
         ready.hard_state
     );
-    finish(&mut peer, ready);
-    let left = left_over(&mut peer).hard_state;
+    persist_and_advance(&mut peer, ready);
+    let left = pending_ready(&mut peer).hard_state;
     ensure!(
         ON_CHANGE,
         left.is_none(),
         "nothing has changed since the last Ready, but the next one has the hard state {left:?}"
     );
-    situations::readys(situations::FOLLOWERS)
+    situations::check_readys(situations::FOLLOWERS)
 }
 
 /// > Leader and role, if either changed since the last `Ready`.
@@ -201,7 +202,7 @@ pub fn soft_state_comes_on_change_only() -> Check {
         while peer.core.has_ready() && told.len() < 9 {
             let ready = peer.core.ready();
             told.extend(ready.soft_state);
-            finish(peer, ready);
+            persist_and_advance(peer, ready);
         }
     };
     peer.answer = peer.core.campaign();
@@ -222,20 +223,21 @@ pub fn soft_state_comes_on_change_only() -> Check {
         "the peer became candidate, became leader, proposed, followed 3 and received a heartbeat from 3; \
          the soft states were {told:?}"
     );
-    situations::readys(situations::CAMPAIGNERS)
+    situations::check_readys(situations::CAMPAIGNERS)
 }
 
 /// Tests that a changed role alone produces a `Ready`. The test lets a majority reject a candidate. The
 /// candidate need not step down, but if it does, a `Ready` must report its new role.
 pub fn soft_state_alone_is_news() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
-    peer.campaigns()?;
+    peer.campaign()?;
     for voter in [2, 3] {
         peer.answer = peer.core.step(msg::refuse(voter, 1, 1));
     }
     let role = peer.role();
     if role != Role::Candidate {
-        let ready = next(ANY_NEWS, &mut peer, "a candidate became a follower, and nothing else changed")?;
+        let ready =
+            expect_ready(ANY_NEWS, &mut peer, "a candidate became a follower, and nothing else changed")?;
         let told = ready.soft_state.map(|state| state.role);
         ensure!(
             ANY_NEWS,
@@ -272,10 +274,10 @@ pub fn must_sync_is_set_for_what_must_last() -> Check {
     for (what, leads, act) in cases {
         let mut peer = Setup::raw(1, 3).hard(2, NONE, 0).start()?;
         if leads {
-            peer.wins()?;
+            peer.win_election()?;
         }
         peer.answer = act(&mut peer);
-        let Ready { must_sync, hard_state, entries, .. } = next(SYNC, &mut peer, what)?;
+        let Ready { must_sync, hard_state, entries, .. } = expect_ready(SYNC, &mut peer, what)?;
         let seen = msg::describe_entries(&entries);
         ensure!(
             SYNC,
@@ -299,7 +301,7 @@ const ONCE: Promise = Promise::new(
 pub fn messages_are_handed_out_once() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.answer = peer.core.campaign();
-    let ready = next(ONCE, &mut peer, "the peer campaigned")?;
+    let ready = expect_ready(ONCE, &mut peer, "the peer campaigned")?;
     let requests = msg::of_kind(&ready.messages, MsgRequestVote);
     let asked: BTreeSet<PeerId> = requests.iter().map(|request| request.to).collect();
     ensure!(
@@ -308,8 +310,8 @@ pub fn messages_are_handed_out_once() -> Check {
         "the peer campaigned; the Ready's messages: {}",
         msg::describe_all(&ready.messages)
     );
-    finish(&mut peer, ready);
-    let left = left_over(&mut peer).messages;
+    persist_and_advance(&mut peer, ready);
+    let left = pending_ready(&mut peer).messages;
     ensure!(
         ONCE,
         left.is_empty(),
@@ -331,10 +333,10 @@ const IN_BETWEEN: Promise = Promise::new(
 pub fn messages_made_in_between_are_kept() -> Check {
     let mut peer = Setup::raw(1, 3).hard(5, 2, 0).start()?;
     peer.answer = peer.core.step(msg::heartbeat(2, 1, 5, 0));
-    let first = next(IN_BETWEEN, &mut peer, "the peer responded to a heartbeat")?;
+    let first = expect_ready(IN_BETWEEN, &mut peer, "the peer responded to a heartbeat")?;
     peer.answer = peer.core.step(msg::append(2, 1, 5, at(0, 0), &[], 0));
-    finish(&mut peer, first);
-    let second = next(IN_BETWEEN, &mut peer, "an append arrived between ready() and advance()")?;
+    persist_and_advance(&mut peer, first);
+    let second = expect_ready(IN_BETWEEN, &mut peer, "an append arrived between ready() and advance()")?;
     let seen = msg::describe_all(&second.messages);
     let answered = second.messages.iter().any(|message| !msg::is(message, MsgHeartbeatResponse));
     let repeated = second.messages.iter().any(|message| msg::is(message, MsgHeartbeatResponse));

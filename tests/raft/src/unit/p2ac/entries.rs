@@ -3,7 +3,7 @@
 use proto::eraftpb::{Message, MessageType::MsgPropose};
 use raft::{Index, Role};
 
-use super::{finish, left_over, next};
+use super::{expect_ready, pending_ready, persist_and_advance};
 use crate::unit::fixture::Setup;
 use crate::unit::kinds;
 use crate::unit::model_follower::ModelFollower;
@@ -26,10 +26,10 @@ const UNTIL_STORED: Promise = Promise::new(
 /// entries, then proposes new ones one at a time.
 pub fn entries_are_handed_out_until_stored() -> Check {
     let mut peer = Setup::raw(1, 3).log(&[1, 1, 1]).start()?;
-    peer.wins()?;
+    peer.win_election()?;
     for (index, data) in [(5, "a"), (6, "b")] {
         peer.answer = peer.core.propose(data);
-        let ready = next(UNTIL_STORED, &mut peer, "an entry was proposed")?;
+        let ready = expect_ready(UNTIL_STORED, &mut peer, "an entry was proposed")?;
         let seen = describe_entries(&ready.entries);
         let right = ready.entries.iter().map(|entry| entry.index).eq([index]);
         ensure!(
@@ -38,9 +38,9 @@ pub fn entries_are_handed_out_until_stored() -> Check {
             "entries up to {} are persisted, and one more was proposed; the Ready's entries are {seen}",
             index - 1
         );
-        finish(&mut peer, ready);
+        persist_and_advance(&mut peer, ready);
     }
-    let left = left_over(&mut peer).entries;
+    let left = pending_ready(&mut peer).entries;
     ensure!(
         UNTIL_STORED,
         left.is_empty(),
@@ -63,14 +63,15 @@ const IN_BETWEEN: Promise = Promise::new(
 pub fn entries_appended_in_between_are_kept() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.answer = peer.core.campaign();
-    let ready = next(IN_BETWEEN, &mut peer, "the peer campaigned")?;
-    finish(&mut peer, ready);
+    let ready = expect_ready(IN_BETWEEN, &mut peer, "the peer campaigned")?;
+    persist_and_advance(&mut peer, ready);
     peer.answer = peer.core.step(msg::grant(2, 1, 1));
-    let first = next(IN_BETWEEN, &mut peer, "the peer was elected, and appended an entry")?;
+    let first = expect_ready(IN_BETWEEN, &mut peer, "the peer was elected, and appended an entry")?;
     peer.answer = peer.core.propose("a");
     peer.answer = peer.core.propose("b");
-    finish(&mut peer, first);
-    let second = next(IN_BETWEEN, &mut peer, "two entries were proposed between ready() and advance()")?;
+    persist_and_advance(&mut peer, first);
+    let second =
+        expect_ready(IN_BETWEEN, &mut peer, "two entries were proposed between ready() and advance()")?;
     let seen = describe_entries(&second.entries);
     let right = second.entries.iter().map(|entry| entry.index).eq([2, 3]);
     ensure!(
@@ -94,12 +95,13 @@ const REPLACED: Promise = Promise::new(
 pub fn entries_replaced_in_between_are_kept() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.answer = peer.core.step(msg::append(2, 1, 1, at(0, 0), &[1, 1, 1], 0));
-    let first = next(REPLACED, &mut peer, "an append arrived")?;
+    let first = expect_ready(REPLACED, &mut peer, "an append arrived")?;
     peer.answer = peer.core.step(msg::append(3, 1, 2, at(1, 1), &[2, 2], 0));
-    finish(&mut peer, first);
-    let second = next(REPLACED, &mut peer, "two entries were replaced between ready() and advance()")?;
+    persist_and_advance(&mut peer, first);
+    let second =
+        expect_ready(REPLACED, &mut peer, "two entries were replaced between ready() and advance()")?;
     let seen = describe_entries(&second.entries);
-    finish(&mut peer, second);
+    persist_and_advance(&mut peer, second);
     let log = describe_log(&peer.log());
     ensure!(
         REPLACED,
@@ -107,7 +109,7 @@ pub fn entries_replaced_in_between_are_kept() -> Check {
         "the Ready had 1@1 2@1 3@1 (index@term), and 2@2 3@2 arrived before advance(). The next Ready's \
          entries are {seen}, and the disk holds {log}"
     );
-    situations::readys(situations::UNPERSISTED)
+    situations::check_readys(situations::UNPERSISTED)
 }
 
 /// > Each committed entry is returned once, even if the state machine has not applied it yet.
@@ -137,7 +139,7 @@ pub fn committed_entries_are_handed_out_once() -> Check {
             if peer.core.has_ready() {
                 let ready = peer.core.ready();
                 handed.extend(ready.committed_entries.iter().map(|entry| entry.index));
-                finish(&mut peer, ready);
+                persist_and_advance(&mut peer, ready);
             }
         }
         let applied = peer.status().applied;
@@ -153,7 +155,7 @@ pub fn committed_entries_are_handed_out_once() -> Check {
         peer.core.advance_apply(index);
         let applied = peer.status().applied;
         ensure!(APPLIED, applied == index, "after advance_apply({index}), status().applied is {applied}");
-        let again = left_over(&mut peer).committed_entries;
+        let again = pending_ready(&mut peer).committed_entries;
         ensure!(
             ONCE,
             again.is_empty(),
@@ -161,7 +163,7 @@ pub fn committed_entries_are_handed_out_once() -> Check {
             describe_entries(&again)
         );
     }
-    situations::readys_of_a_new_group()?;
+    situations::check_readys_of_a_new_group()?;
     situations::readys_of_a_leader()
 }
 
@@ -190,7 +192,7 @@ pub fn committed_entries_are_on_disk() -> Check {
                     break;
                 }
                 let ready = peer.core.ready();
-                peer.writes(&ready);
+                peer.persist_ready(&ready);
                 let disk = peer.log();
                 let stored =
                     ready.committed_entries.iter().all(|entry| disk.contains(&at(entry.index, entry.term)));
@@ -255,7 +257,7 @@ pub fn committed_entries_respect_the_limit() -> Check {
                 "one Ready contains {count} committed entries of 4 bytes, but max_ready_bytes is {limit}"
             );
             handed += count;
-            finish(&mut peer, ready);
+            persist_and_advance(&mut peer, ready);
         }
         ensure!(
             LIMIT,
@@ -297,14 +299,14 @@ pub fn local_messages_are_refused() -> Check {
         for leads in [false, true] {
             let mut peer = Setup::raw(1, 3).hard(1, 0, 0).start()?;
             if leads {
-                peer.wins()?;
-                peer.sends();
+                peer.win_election()?;
+                peer.take_messages();
             }
             let before = (peer.status(), peer.log());
             let entries = if kind == MsgPropose { msg::entries(1, &[1]) } else { Vec::new() };
             let refused = peer.core.step(Message { from: 2, term, entries, ..msg::local(kind, 1) }).is_err();
-            peer.round()?;
-            let (name, sent) = (kind.as_str_name(), peer.sends());
+            peer.handle_readys()?;
+            let (name, sent) = (kind.as_str_name(), peer.take_messages());
             ensure!(
                 NOT_FROM_OUTSIDE,
                 refused,
@@ -321,9 +323,9 @@ pub fn local_messages_are_refused() -> Check {
         }
     }
     let mut peer = Setup::raw(1, 3).hard(5, 0, 0).start()?;
-    for kind in kinds::travelling() {
+    for kind in kinds::network_types() {
         // The message has an older term, so it has no effect.
-        peer.hears(kinds::sample(kind, 2, 1, 4))?;
+        peer.receive(kinds::sample(kind, 2, 1, 4))?;
         let (name, answer) = (kind.as_str_name(), &peer.answer);
         ensure!(
             STALE,
@@ -333,10 +335,10 @@ pub fn local_messages_are_refused() -> Check {
     }
     for message in [msg::heartbeat(2, 3, 5, 0), msg::heartbeat(1, 1, 5, 0), msg::vote(2, 1, 0, at(0, 0))] {
         let heard = msg::describe(&message);
-        peer.hears(message)?;
+        peer.receive(message)?;
         ensure!(IMPOSSIBLE, peer.answer.is_err(), "peer 1 received {heard}, and step() returned Ok");
     }
-    situations::local_messages()
+    situations::check_local_messages()
 }
 
 /// > `propose` returns an error if nothing was appended.
@@ -354,12 +356,12 @@ pub fn refused_proposal_is_an_error() -> Check {
     let mut peer = Setup::raw(1, 3).hard(1, 0, 0).start()?;
     for (name, accepts) in [("follower", false), ("candidate", false), ("leader", true)] {
         match name {
-            "candidate" => peer.campaigns()?,
-            "leader" => peer.wins()?,
-            _ => peer.hears(msg::heartbeat(2, 1, 1, 0))?,
+            "candidate" => peer.campaign()?,
+            "leader" => peer.win_election()?,
+            _ => peer.receive(msg::heartbeat(2, 1, 1, 0))?,
         }
         let before = peer.status().last.index;
-        peer.proposes("a")?;
+        peer.propose("a")?;
         let (accepted, appended) = (peer.answer.is_ok(), peer.status().last.index > before);
         let answer = &peer.answer;
         ensure!(
@@ -390,17 +392,17 @@ pub fn group_works_through_ready() -> Check {
     }
     net.elect(3)?;
     net.propose(3, "c")?;
-    net.beats(3, 2)?;
+    net.run_heartbeats(3, 2)?;
     for id in 1..=3 {
-        let given = net.given(id);
+        let given = net.applied_data(id);
         ensure!(WORKS, given == ["a", "b", "c"], "peer {id} applied the commands {given:?}");
     }
     let mut peer = Setup::raw(1, 3).start()?;
-    peer.wins()?;
+    peer.win_election()?;
     let mut models = [ModelFollower::new(2, &[]), ModelFollower::new(3, &[])];
-    peer.serves(&mut models)?;
-    peer.proposes("a")?;
-    peer.serves_for(1, &mut models)?;
+    peer.exchange_with(&mut models)?;
+    peer.propose("a")?;
+    peer.exchange_for(1, &mut models)?;
     let same = models.iter().all(|model| model.entries() == peer.disk_entries() && model.commit == 2);
     ensure!(
         WORKS,

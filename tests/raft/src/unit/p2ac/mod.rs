@@ -12,19 +12,19 @@ use raft::Ready;
 
 /// Returns the peer's next `Ready` without persisting or advancing it. If there is none, fails with a
 /// violation of the requirement `promise`. `what` describes the event that should have produced the `Ready`.
-fn next(promise: Promise, peer: &mut Peer, what: &str) -> Check<Ready> {
+fn expect_ready(promise: Promise, peer: &mut Peer, what: &str) -> Check<Ready> {
     ensure!(promise, peer.core.has_ready(), "{what}, but has_ready() is false");
     Ok(peer.core.ready())
 }
 
 /// Returns the work that the peer still has pending, as its next `Ready`. Returns an empty `Ready` if nothing
 /// is left.
-fn left_over(peer: &mut Peer) -> Ready {
+fn pending_ready(peer: &mut Peer) -> Ready {
     if peer.core.has_ready() { peer.core.ready() } else { Ready::default() }
 }
 
 /// Persists and advances `ready` without applying its committed entries.
-fn finish(peer: &mut Peer, ready: Ready) {
-    peer.writes(&ready);
+fn persist_and_advance(peer: &mut Peer, ready: Ready) {
+    peer.persist_ready(&ready);
     peer.core.advance(ready);
 }

@@ -3,7 +3,7 @@
 use proto::eraftpb::{Message, MessageType::MsgReadIndexResp};
 use raft::{Index, Ready};
 
-use super::{finish, left_over, next};
+use super::{expect_ready, pending_ready, persist_and_advance};
 use crate::unit::fixture::Setup;
 use crate::unit::model_follower::ModelFollower;
 use crate::unit::{Check, Promise, ensure, msg, situations};
@@ -22,7 +22,7 @@ const CONFIRMED: Promise = Promise::new(
 );
 
 /// Returns the context and index of each read in a `Ready`.
-fn reads(ready: &Ready) -> Vec<(String, Index)> {
+fn read_states(ready: &Ready) -> Vec<(String, Index)> {
     let name = |context: &[u8]| String::from_utf8_lossy(context).into_owned();
     ready.read_states.iter().map(|read| (name(&read.context), read.index)).collect()
 }
@@ -32,23 +32,23 @@ fn reads(ready: &Ready) -> Vec<(String, Index)> {
 pub fn confirmed_read_is_handed_out_once() -> Check {
     let mut alone = Setup::raw(1, 1).leader()?;
     let mut leader = Setup::raw(1, 3).start()?;
-    leader.wins()?;
+    leader.win_election()?;
     let mut models = [ModelFollower::new(2, &[]), ModelFollower::new(3, &[])];
-    leader.serves(&mut models)?;
+    leader.exchange_with(&mut models)?;
     let mut follower = Setup::raw(1, 3).hard(1, 0, 0).start()?;
-    follower.hears(msg::heartbeat(2, 1, 1, 0))?;
+    follower.receive(msg::heartbeat(2, 1, 1, 0))?;
     for name in ["a", "b"] {
         alone.core.read_index(name);
         leader.core.read_index(name);
     }
-    leader.round()?;
+    leader.handle_readys()?;
     ensure!(
         CONFIRMED,
         leader.reads.is_empty(),
         "no peer has responded, but a read is already confirmed: {:?}",
         leader.reads
     );
-    for beat in leader.sends().into_iter().filter(|message| message.to == 2) {
+    for beat in leader.take_messages().into_iter().filter(|message| message.to == 2) {
         if let Some(answer) = models[0].answer(&beat)? {
             leader.answer = leader.core.step(answer);
         }
@@ -60,17 +60,20 @@ pub fn confirmed_read_is_handed_out_once() -> Check {
     for (name, mut peer) in
         [("alone", alone), ("a leader whose heartbeats got responses", leader), ("a follower", follower)]
     {
-        let ready =
-            next(CONFIRMED, &mut peer, &format!("{name}: reads were confirmed, and nothing else changed"))?;
-        let told = reads(&ready);
+        let ready = expect_ready(
+            CONFIRMED,
+            &mut peer,
+            &format!("{name}: reads were confirmed, and nothing else changed"),
+        )?;
+        let told = read_states(&ready);
         let right = told == [("a".to_owned(), 1), ("b".to_owned(), 1)];
         ensure!(
             CONFIRMED,
             right,
             "{name}: the reads \"a\" and \"b\" were confirmed at index 1; the Ready has {told:?}"
         );
-        finish(&mut peer, ready);
-        let again = reads(&left_over(&mut peer));
+        persist_and_advance(&mut peer, ready);
+        let again = read_states(&pending_ready(&mut peer));
         ensure!(
             CONFIRMED,
             again.is_empty(),
@@ -78,7 +81,7 @@ pub fn confirmed_read_is_handed_out_once() -> Check {
              {again:?}"
         );
     }
-    situations::reads()
+    situations::check_reads()
 }
 
 /// > No more committed entries are returned while those that the caller has not applied yet total
@@ -107,7 +110,7 @@ pub fn slow_state_machine_is_not_buried() -> Check {
                 if peer.core.has_ready() {
                     let ready = peer.core.ready();
                     given.extend(ready.committed_entries.iter().map(|entry| entry.index));
-                    finish(&mut peer, ready);
+                    persist_and_advance(&mut peer, ready);
                 }
             }
             let last = given.last().copied().unwrap_or(0);

@@ -100,8 +100,9 @@ pub fn restart_takes_members_from_storage() -> Check {
         known == voters,
         "the voters on disk are {voters:?}, but conf_state() returns {known:?}"
     );
-    peer.campaigns()?;
-    let mut asked: Vec<PeerId> = peer.sends_kind(MsgRequestVote).iter().map(|request| request.to).collect();
+    peer.campaign()?;
+    let mut asked: Vec<PeerId> =
+        peer.take_messages_of_type(MsgRequestVote).iter().map(|request| request.to).collect();
     asked.sort_unstable();
     asked.dedup();
     ensure!(
@@ -110,7 +111,7 @@ pub fn restart_takes_members_from_storage() -> Check {
         "the members are {voters:?}, but candidate 1 requested votes from {asked:?}"
     );
     for voter in [2, 4] {
-        peer.hears(msg::grant(voter, 1, 1))?;
+        peer.receive(msg::grant(voter, 1, 1))?;
     }
     ensure!(
         MEMBERS,
@@ -118,7 +119,7 @@ pub fn restart_takes_members_from_storage() -> Check {
         "voter 4 and the non-member 2 granted their votes; state now: {}",
         peer.describe()
     );
-    peer.hears(msg::grant(9, 1, 1))?;
+    peer.receive(msg::grant(9, 1, 1))?;
     ensure!(
         MEMBERS,
         peer.role() == Role::Leader,
@@ -142,12 +143,12 @@ const DURABLE: Promise = Promise::new(
 /// has sent a message.
 pub fn promises_survive_a_crash() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
-    peer.hears(msg::append(2, 1, 3, msg::at(0, 0), &[1, 3, 3], 1))?;
-    peer.hears(msg::vote(3, 1, 4, msg::at(5, 3)))?;
-    let sent = peer.sends();
+    peer.receive(msg::append(2, 1, 3, msg::at(0, 0), &[1, 3, 3], 1))?;
+    peer.receive(msg::vote(3, 1, 4, msg::at(5, 3)))?;
+    let sent = peer.take_messages();
     let answered = sent.iter().any(|message| !message.reject && message.index == 3);
     ensure!(DURABLE, answered, "an append of 3 entries arrived; it sent {}", msg::describe_all(&sent));
-    let mut peer = peer.restarts()?;
+    let mut peer = peer.restart()?;
     let log = describe_log(&peer.log());
     ensure!(
         DURABLE,
@@ -161,8 +162,9 @@ pub fn promises_survive_a_crash() -> Check {
         "the peer voted for candidate 3 in term 4 and then crashed; state now: {}",
         peer.describe()
     );
-    peer.hears(msg::vote(2, 1, 4, msg::at(9, 3)))?;
-    let twice = peer.sends().iter().any(|message| message.to == 2 && !message.reject && message.term == 4);
+    peer.receive(msg::vote(2, 1, 4, msg::at(9, 3)))?;
+    let twice =
+        peer.take_messages().iter().any(|message| message.to == 2 && !message.reject && message.term == 4);
     ensure!(
         DURABLE,
         !twice,
@@ -181,7 +183,7 @@ fn long_append_is_written_first() -> Check {
             break;
         }
         let ready = peer.core.ready();
-        peer.writes(&ready);
+        peer.persist_ready(&ready);
         let written = peer.log().len() as u64;
         let answers = msg::of_kind(&ready.messages, MsgAppendResponse);
         let kept = answers.iter().all(|answer| answer.reject || answer.index <= written);

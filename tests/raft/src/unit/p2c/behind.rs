@@ -12,8 +12,8 @@ use crate::unit::{Check, Promise, ensure, msg, situations};
 
 fn follower(log: &[Term], commit: Index) -> Check<Peer> {
     let mut peer = Setup::raw(1, 3).log(log).hard(4, 0, commit).start()?;
-    peer.hears(msg::heartbeat(2, 1, 4, 0))?;
-    peer.sends();
+    peer.receive(msg::heartbeat(2, 1, 4, 0))?;
+    peer.take_messages();
     Ok(peer)
 }
 
@@ -33,7 +33,7 @@ pub fn old_snapshot_is_not_installed() -> Check {
     {
         let mut peer = follower(&[1, 1, 1, 2, 2, 3], 5)?;
         if compacted {
-            peer.compacts(4);
+            peer.compact(4);
         }
         let before = (peer.status(), peer.log());
         peer.answer = peer.core.step(msg::snapshot(2, 1, 4, at(index, term), &[1, 2, 3]));
@@ -54,9 +54,9 @@ pub fn old_snapshot_is_not_installed() -> Check {
             told,
             "a follower with commit index 5 received a snapshot at index {index}; it sent {all}"
         );
-        peer.writes(&ready);
+        peer.persist_ready(&ready);
         peer.core.advance(ready);
-        peer.round()?;
+        peer.handle_readys()?;
         let same = (peer.status(), peer.log()) == before;
         ensure!(
             OLD,
@@ -66,7 +66,7 @@ pub fn old_snapshot_is_not_installed() -> Check {
             describe_log(&peer.log())
         );
     }
-    situations::snapshots(situations::FOLLOWERS)
+    situations::check_snapshots(situations::FOLLOWERS)
 }
 
 /// > Commit up to that entry, and keep the entries after it (§7).
@@ -91,8 +91,8 @@ const KEEPS_MEMBERS: Promise = Promise::new(
 /// delivers a snapshot that ends in the middle of a matching log.
 pub fn matching_entries_behind_a_snapshot_are_kept() -> Check {
     let mut peer = follower(&[1, 1, 1, 2, 2, 2], 2)?;
-    peer.hears(msg::snapshot(2, 1, 4, at(4, 2), &[1, 2, 3]))?;
-    let sent = peer.sends_kind(MsgAppendResponse);
+    peer.receive(msg::snapshot(2, 1, 4, at(4, 2), &[1, 2, 3]))?;
+    let sent = peer.take_messages_of_type(MsgAppendResponse);
     let honest = sent.iter().all(|answer| answer.reject || answer.index <= 4);
     ensure!(
         KEEPS,
@@ -116,7 +116,7 @@ pub fn matching_entries_behind_a_snapshot_are_kept() -> Check {
         "a snapshot at 4@2 (index@term) arrived, so index 4 is committed; state now: {}",
         peer.describe()
     );
-    let peer = peer.restarts()?;
+    let peer = peer.restart()?;
     ensure!(
         KEEPS,
         peer.status().last == at(6, 2),
@@ -125,7 +125,7 @@ pub fn matching_entries_behind_a_snapshot_are_kept() -> Check {
     );
     let mut peer = follower(&[1, 1, 1, 2, 2, 2], 2)?;
     // The `Ready` is not handled, so none of the entries is applied.
-    peer.survives(msg::snapshot(2, 1, 4, at(4, 2), &[1, 2, 3, 4]));
+    peer.receive_allowing_panic(msg::snapshot(2, 1, 4, at(4, 2), &[1, 2, 3, 4]));
     let members = peer.core.conf_state();
     ensure!(
         KEEPS_MEMBERS,
@@ -157,7 +157,7 @@ pub fn longer_log_that_differs_gives_way() -> Check {
         let mut terms = [ours; 12];
         terms[..2].fill(1);
         let mut peer = follower(&terms, 2)?;
-        peer.hears(msg::snapshot(2, 1, 4, at(8, term), &[1, 2, 3]))?;
+        peer.receive(msg::snapshot(2, 1, 4, at(8, term), &[1, 2, 3]))?;
         let status = peer.status();
         let right = (status.last, status.commit) == (at(8, term), 8) && peer.log().is_empty();
         let log = describe_log(&peer.log());
@@ -169,7 +169,7 @@ pub fn longer_log_that_differs_gives_way() -> Check {
             peer.describe()
         );
     }
-    situations::snapshots(situations::UNPERSISTED)
+    situations::check_snapshots(situations::UNPERSISTED)
 }
 
 /// > A snapshot message from an older term changes nothing, and its sender gets a rejection with the current
@@ -185,7 +185,7 @@ const STALE: Promise = Promise::new(
 pub fn snapshot_of_an_older_term_changes_nothing() -> Check {
     let mut peer = follower(&[1, 1], 1)?;
     let before = (peer.status(), peer.log());
-    peer.hears(msg::snapshot(3, 1, 3, at(10, 3), &[1, 2, 3]))?;
+    peer.receive(msg::snapshot(3, 1, 3, at(10, 3), &[1, 2, 3]))?;
     let same = (peer.status(), peer.log()) == before;
     ensure!(
         STALE,
@@ -194,7 +194,7 @@ pub fn snapshot_of_an_older_term_changes_nothing() -> Check {
         peer.describe(),
         describe_log(&peer.log())
     );
-    let sent = peer.sends();
+    let sent = peer.take_messages();
     let told = sent.iter().any(|message| message.to == 3 && message.term == 4);
     ensure!(
         STALE,
@@ -202,7 +202,7 @@ pub fn snapshot_of_an_older_term_changes_nothing() -> Check {
         "in term 4 a snapshot of term 3 arrived from member 3; it sent {}",
         msg::describe_all(&sent)
     );
-    situations::snapshot_timers()
+    situations::check_snapshot_timers()
 }
 
 /// > A follower must not reject an append that starts in the compacted part of its log.
@@ -228,8 +228,8 @@ pub fn append_below_the_snapshot_is_accepted() -> Check {
         let mut peer =
             Setup::raw(1, 3).compacted(at(10, 3)).log(&[3, 3]).hard(4, 0, 10).applied(10).start()?;
         let (heard, end) = (msg::describe(&append), msg::end_of(&append));
-        peer.hears(append)?;
-        let sent = peer.sends_kind(MsgAppendResponse);
+        peer.receive(append)?;
+        let sent = peer.take_messages_of_type(MsgAppendResponse);
         let within = |index: Index| (end.min(10)..=end.max(10)).contains(&index);
         let right = sent.len() == 1 && sent.iter().all(|answer| !answer.reject && within(answer.index));
         ensure!(
@@ -248,7 +248,7 @@ pub fn append_below_the_snapshot_is_accepted() -> Check {
             describe_log(&log)
         );
     }
-    situations::appends_after_snapshots(situations::FOLLOWERS)
+    situations::check_appends_after_snapshots(situations::FOLLOWERS)
 }
 
 /// > The caller may compact the log at any time, without telling Raft.
@@ -267,7 +267,7 @@ const COMPACTED: Promise = Promise::new(
 pub fn log_shrinks_when_the_host_compacts() -> Check {
     let mut peer = Setup::raw(1, 3).log(&[1, 1, 1, 2, 2, 2]).hard(2, 0, 6).start()?;
     for index in [3, 5, 6] {
-        peer.compacts(index);
+        peer.compact(index);
         let status = peer.status();
         let right = status.first_index == index + 1 && status.last == at(6, 2);
         ensure!(
@@ -286,8 +286,8 @@ pub fn log_shrinks_when_the_host_compacts() -> Check {
             index - 1
         );
     }
-    peer.hears(msg::append(2, 1, 2, at(6, 2), &[2], 6))?;
-    let refused = peer.sends_kind(MsgAppendResponse).iter().any(|answer| answer.reject);
+    peer.receive(msg::append(2, 1, 2, at(6, 2), &[2], 6))?;
+    let refused = peer.take_messages_of_type(MsgAppendResponse).iter().any(|answer| answer.reject);
     ensure!(
         COMPACTED,
         !refused && peer.log() == [at(7, 2)],
@@ -318,15 +318,15 @@ pub fn absent_peer_catches_up_by_snapshot() -> Check {
     for number in 0..50 {
         net.propose(1, &format!("p{number}"))?;
     }
-    net.beats(1, 1)?;
+    net.run_heartbeats(1, 1)?;
     for id in [1, 2] {
         let applied = net.peer(id).status().applied;
-        net.peer(id).compacts(applied);
+        net.peer(id).compact(applied);
     }
     net.heal();
-    net.beats(1, 4)?;
+    net.run_heartbeats(1, 4)?;
     net.propose(1, "b")?;
-    net.beats(1, 2)?;
+    net.run_heartbeats(1, 2)?;
     let digests: Vec<u64> = net.peers.values().map(|peer| peer.core.storage().durable().digest).collect();
     let same = digests.windows(2).all(|pair| pair[0] == pair[1]);
     ensure!(
@@ -344,8 +344,8 @@ pub fn absent_peer_catches_up_by_snapshot() -> Check {
     net.isolate(2);
     net.elect(3)?;
     net.propose(3, "c")?;
-    net.beats(3, 1)?;
-    let given = net.given(1);
+    net.run_heartbeats(3, 1)?;
+    let given = net.applied_data(1);
     ensure!(
         CATCHES_UP,
         given.last().is_some_and(|last| last == "c"),
@@ -371,7 +371,7 @@ pub fn one_snapshot_is_enough() -> Check {
     for number in 0..10 {
         net.propose(1, &format!("p{number}"))?;
     }
-    net.peer(1).compacts(11);
+    net.peer(1).compact(11);
     net.heal();
     let mut snapshots = 0;
     for _ in 0..30 {
@@ -383,7 +383,7 @@ pub fn one_snapshot_is_enough() -> Check {
             }
             for message in sent {
                 snapshots += u64::from(msg::is(&message, MsgSnapshot));
-                net.peer(message.to).hears(message)?;
+                net.peer(message.to).receive(message)?;
             }
         }
     }

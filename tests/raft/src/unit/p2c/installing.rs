@@ -11,8 +11,8 @@ use crate::unit::{Check, Promise, ensure, msg, situations};
 /// `commit` is its commit index.
 fn follower(log: &[Term], commit: Index) -> Check<Peer> {
     let mut peer = Setup::raw(1, 3).log(log).hard(4, 0, commit).start()?;
-    peer.hears(msg::heartbeat(2, 1, 4, 0))?;
-    peer.sends();
+    peer.receive(msg::heartbeat(2, 1, 4, 0))?;
+    peer.take_messages();
     Ok(peer)
 }
 
@@ -34,7 +34,7 @@ pub fn snapshot_replaces_the_log() -> Check {
     let logs: [&[Term]; 4] = [&[], &[1, 1, 1], &[1; 10], &[1; 14]];
     for log in logs {
         let mut peer = follower(log, 0)?;
-        peer.hears(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]))?;
+        peer.receive(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]))?;
         let (status, name) = (
             peer.status(),
             format!(
@@ -96,8 +96,8 @@ const ANSWERED: Promise = Promise::new(
 /// Tests that a follower acknowledges a snapshot and accepts the entries that follow it.
 pub fn snapshot_is_answered() -> Check {
     let mut peer = follower(&[1], 0)?;
-    peer.hears(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]))?;
-    let sent = peer.sends_kind(MsgAppendResponse);
+    peer.receive(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]))?;
+    let sent = peer.take_messages_of_type(MsgAppendResponse);
     let right =
         sent.iter().any(|answer| (answer.to, answer.term, answer.reject, answer.index) == (2, 4, false, 10));
     ensure!(
@@ -106,8 +106,8 @@ pub fn snapshot_is_answered() -> Check {
         "a snapshot at 10@3 (index@term) was installed; the follower sent {}",
         msg::describe_all(&sent)
     );
-    peer.hears(msg::append(2, 1, 4, at(10, 3), &[3, 4], 11))?;
-    let sent = peer.sends_kind(MsgAppendResponse);
+    peer.receive(msg::append(2, 1, 4, at(10, 3), &[3, 4], 11))?;
+    let sent = peer.take_messages_of_type(MsgAppendResponse);
     let right = sent.iter().any(|answer| !answer.reject && answer.index == 12);
     ensure!(
         ANSWERED,
@@ -145,15 +145,16 @@ const MEMBERS: Promise = Promise::new(
 pub fn snapshot_brings_the_members() -> Check {
     let mut peer = follower(&[], 0)?;
     let voters: [PeerId; 5] = [1, 2, 5, 6, 7];
-    peer.hears(msg::snapshot(2, 1, 4, at(10, 3), &voters))?;
+    peer.receive(msg::snapshot(2, 1, 4, at(10, 3), &voters))?;
     let known = peer.core.conf_state().voters;
     ensure!(
         MEMBERS,
         known == voters,
         "the snapshot's voters are {voters:?}, but conf_state() returns {known:?}"
     );
-    peer.campaigns()?;
-    let mut asked: Vec<PeerId> = peer.sends_kind(MsgRequestVote).iter().map(|request| request.to).collect();
+    peer.campaign()?;
+    let mut asked: Vec<PeerId> =
+        peer.take_messages_of_type(MsgRequestVote).iter().map(|request| request.to).collect();
     asked.sort_unstable();
     asked.dedup();
     ensure!(
@@ -162,7 +163,7 @@ pub fn snapshot_brings_the_members() -> Check {
         "the members are {voters:?}, but candidate 1 requested votes from {asked:?}"
     );
     for (voter, role) in [(3, Role::Candidate), (5, Role::Candidate), (7, Role::Leader)] {
-        peer.hears(msg::grant(voter, 1, 5))?;
+        peer.receive(msg::grant(voter, 1, 5))?;
         ensure!(
             MEMBERS,
             peer.role() == role,
@@ -222,7 +223,7 @@ pub fn snapshot_is_handed_out_once() -> Check {
             ready.committed_entries.is_empty(),
             "the snapshot covers all committed entries, but the Ready returns these for applying: {early}"
         );
-        peer.writes(&ready);
+        peer.persist_ready(&ready);
         peer.core.advance(ready);
     }
     ensure!(
@@ -253,7 +254,7 @@ pub fn snapshot_and_entries_come_together() -> Check {
     let mut peer = follower(&[1], 0)?;
     peer.answer = peer.core.step(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]));
     peer.answer = peer.core.step(msg::append(2, 1, 4, at(10, 3), &[4, 4], 11));
-    peer.round()?;
+    peer.handle_readys()?;
     let (base, log) = (peer.core.storage().durable().base, describe_log(&peer.log()));
     let right = base == at(10, 3) && peer.log() == [at(11, 4), at(12, 4)];
     ensure!(
@@ -273,9 +274,9 @@ pub fn snapshot_and_entries_come_together() -> Check {
     peer.answer = peer.core.step(msg::append(2, 1, 4, at(0, 0), &[1, 1, 1], 0));
     let first = peer.core.ready();
     peer.answer = peer.core.step(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]));
-    peer.writes(&first);
+    peer.persist_ready(&first);
     peer.core.advance(first);
-    peer.round()?;
+    peer.handle_readys()?;
     let (base, log) = (peer.core.storage().durable().base, describe_log(&peer.log()));
     let right = base == at(10, 3) && peer.log().is_empty() && peer.status().last == at(10, 3);
     ensure!(
@@ -285,7 +286,7 @@ pub fn snapshot_and_entries_come_together() -> Check {
          and the log {log}",
         base.index
     );
-    situations::appends_after_snapshots(situations::UNPERSISTED)
+    situations::check_appends_after_snapshots(situations::UNPERSISTED)
 }
 
 /// > A newer snapshot can also arrive and replace it. Neither the new entries nor the newer snapshot may be
@@ -305,13 +306,13 @@ pub fn newer_snapshot_is_not_lost() -> Check {
     ensure!(NEWER, peer.core.has_ready(), "a snapshot arrived, but has_ready() is false");
     let first = peer.core.ready();
     peer.answer = peer.core.step(msg::snapshot(2, 1, 4, at(20, 4), &[1, 2, 3]));
-    peer.writes(&first);
-    let applied = peer.applies(&first);
+    peer.persist_ready(&first);
+    let applied = peer.apply_ready(&first);
     peer.core.advance(first);
     if applied > 0 {
         peer.core.advance_apply(applied);
     }
-    peer.round()?;
+    peer.handle_readys()?;
     let (base, last) = (peer.core.storage().durable().base, peer.status().last);
     ensure!(
         NEWER,
@@ -340,10 +341,10 @@ const RESTARTS: Promise = Promise::new(
 /// votes and vote requests of a peer with only a snapshot, before and after a restart.
 pub fn snapshot_counts_as_log() -> Check {
     let mut peer = follower(&[1], 0)?;
-    peer.hears(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]))?;
+    peer.receive(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]))?;
     for restarted in [false, true] {
         if restarted {
-            peer = peer.restarts()?;
+            peer = peer.restart()?;
         }
         let status = peer.status();
         let right =
@@ -354,11 +355,11 @@ pub fn snapshot_counts_as_log() -> Check {
             "a snapshot at 10@3 (index@term) was installed (restarted since: {restarted}), but the status \
              is {status:?}"
         );
-        peer.sends();
+        peer.take_messages();
         let term = peer.term();
-        peer.hears(msg::vote(3, 1, term + 1, at(9, 3)))?;
-        peer.hears(msg::vote(3, 1, term + 2, at(10, 3)))?;
-        let sent = peer.sends_kind(MsgRequestVoteResponse);
+        peer.receive(msg::vote(3, 1, term + 1, at(9, 3)))?;
+        peer.receive(msg::vote(3, 1, term + 2, at(10, 3)))?;
+        let sent = peer.take_messages_of_type(MsgRequestVoteResponse);
         let granted: Vec<bool> = sent.iter().map(|answer| !answer.reject).collect();
         ensure!(
             RESTARTS,
@@ -366,8 +367,8 @@ pub fn snapshot_counts_as_log() -> Check {
             "candidates with logs up to 9@3 and 10@3 (index@term) requested votes; responses: {}",
             msg::describe_votes(&granted)
         );
-        peer.campaigns()?;
-        let asked = peer.sends_kind(MsgRequestVote);
+        peer.campaign()?;
+        let asked = peer.take_messages_of_type(MsgRequestVote);
         let right = asked.iter().all(|request| (request.index, request.log_term) == (10, 3));
         ensure!(
             RESTARTS,
@@ -376,7 +377,7 @@ pub fn snapshot_counts_as_log() -> Check {
             msg::describe_all(&asked)
         );
     }
-    situations::elections_after_snapshots()
+    situations::check_elections_after_snapshots()
 }
 
 /// > A peer that receives a snapshot in its own or a higher term follows the sender.
@@ -392,11 +393,11 @@ pub fn snapshot_makes_a_follower() -> Check {
     for (leads, term) in [(false, 1), (false, 3), (true, 2)] {
         let mut peer = Setup::raw(1, 3).start()?;
         if leads {
-            peer.wins()?;
+            peer.win_election()?;
         } else {
-            peer.campaigns()?;
+            peer.campaign()?;
         }
-        peer.hears(msg::snapshot(2, 1, term, at(10, 1), &[1, 2, 3]))?;
+        peer.receive(msg::snapshot(2, 1, term, at(10, 1), &[1, 2, 3]))?;
         let status = peer.status();
         let follows =
             status.role == Role::Follower && (status.term, status.leader_id, status.commit) == (term, 2, 10);
@@ -407,5 +408,5 @@ pub fn snapshot_makes_a_follower() -> Check {
             peer.describe()
         );
     }
-    situations::snapshots(situations::CAMPAIGNERS)
+    situations::check_snapshots(situations::CAMPAIGNERS)
 }

@@ -4,7 +4,7 @@ use proto::eraftpb::MessageType::{MsgAppend, MsgAppendResponse, MsgHeartbeat, Ms
 use proto::eraftpb::{ConfState, Message};
 use raft::{Role, SnapshotStatus};
 
-use super::sending::{beats, leader, until_snapshot};
+use super::sending::{leader, reject_until_snapshot, run_heartbeats};
 use crate::unit::fixture::{ELECTION, HEARTBEAT, Mode, Setup};
 use crate::unit::model_follower::ModelFollower;
 use crate::unit::msg::{at, describe_log};
@@ -22,11 +22,11 @@ const STILL_LED: Promise = Promise::new(
 /// snapshot too.
 pub fn snapshot_on_its_way_silences_nobody() -> Check {
     let mut peer = leader()?;
-    until_snapshot(STILL_LED, &mut peer)?;
+    reject_until_snapshot(STILL_LED, &mut peer)?;
     let mut models = [ModelFollower::new(3, &[1; 8])];
-    peer.serves_for(1, &mut models)?;
-    peer.proposes("a")?;
-    peer.serves(&mut models)?;
+    peer.exchange_for(1, &mut models)?;
+    peer.propose("a")?;
+    peer.exchange_with(&mut models)?;
     let last = models[0].last().index;
     ensure!(
         STILL_LED,
@@ -35,7 +35,7 @@ pub fn snapshot_on_its_way_silences_nobody() -> Check {
     );
     for interval in 1..=3 {
         peer.tick(HEARTBEAT)?;
-        let sent = peer.sends();
+        let sent = peer.take_messages();
         let led = sent.iter().any(|message| msg::is(message, MsgHeartbeat) && message.to == 2);
         let all = msg::describe_all(&sent);
         ensure!(
@@ -45,9 +45,9 @@ pub fn snapshot_on_its_way_silences_nobody() -> Check {
         );
     }
     let mut peer = leader()?;
-    until_snapshot(STILL_LED, &mut peer)?;
+    reject_until_snapshot(STILL_LED, &mut peer)?;
     let mut models = [ModelFollower::new(3, &[])];
-    peer.serves_for(4, &mut models)?;
+    peer.exchange_for(4, &mut models)?;
     let last = models[0].last().index;
     ensure!(
         STILL_LED,
@@ -71,10 +71,10 @@ const ALIVE: Promise = Promise::new(
 pub fn follower_that_waits_for_a_snapshot_is_alive() -> Check {
     let setup = Setup::raw(1, 3).mode(Mode::CheckQuorum).compacted(at(5, 1)).log(&[1, 1, 1]);
     let mut peer = setup.start()?;
-    peer.wins()?;
-    until_snapshot(ALIVE, &mut peer)?;
+    peer.win_election()?;
+    reject_until_snapshot(ALIVE, &mut peer)?;
     for interval in 1..=4 * ELECTION / HEARTBEAT {
-        beats(&mut peer, 1)?;
+        run_heartbeats(&mut peer, 1)?;
         let leads = peer.role() == Role::Leader;
         ensure!(
             ALIVE,
@@ -100,7 +100,7 @@ const NO_SECOND: Promise = Promise::new(
 /// and rejections from before the log was compacted.
 pub fn late_answers_bring_no_second_snapshot() -> Check {
     let mut peer = leader()?;
-    until_snapshot(NO_SECOND, &mut peer)?;
+    reject_until_snapshot(NO_SECOND, &mut peer)?;
     let late = [
         msg::append_reject(2, 1, 2, 8, at(3, 1)),
         msg::append_ok(2, 1, 2, 2),
@@ -111,8 +111,8 @@ pub fn late_answers_bring_no_second_snapshot() -> Check {
     ];
     for answer in late {
         let heard = msg::describe(&answer);
-        peer.hears(answer)?;
-        let sent = beats(&mut peer, 1)?;
+        peer.receive(answer)?;
+        let sent = run_heartbeats(&mut peer, 1)?;
         let more = sent.iter().any(|message| msg::is(message, MsgSnapshot) || msg::is(message, MsgAppend));
         let all = msg::describe_all(&sent);
         ensure!(
@@ -138,16 +138,16 @@ const LATE_REPORT: Promise = Promise::new(
 pub fn late_report_changes_nothing() -> Check {
     for status in [SnapshotStatus::Finish, SnapshotStatus::Failure] {
         let mut peer = leader()?;
-        let snapshot = until_snapshot(LATE_REPORT, &mut peer)?;
+        let snapshot = reject_until_snapshot(LATE_REPORT, &mut peer)?;
         let mut models = [ModelFollower::new(2, &[])];
         if let Some(answer) = models[0].answer(&snapshot)? {
-            peer.hears(answer)?;
+            peer.receive(answer)?;
         }
-        peer.serves_for(1, &mut models)?;
+        peer.exchange_for(1, &mut models)?;
         peer.core.report_snapshot(2, status);
-        peer.round()?;
-        peer.proposes("a")?;
-        peer.serves(&mut models)?;
+        peer.handle_readys()?;
+        peer.propose("a")?;
+        peer.exchange_with(&mut models)?;
         let last = models[0].last().index;
         ensure!(
             LATE_REPORT,
@@ -155,12 +155,12 @@ pub fn late_report_changes_nothing() -> Check {
             "follower 2 had 9 entries when the application reported its snapshot as {status:?} and proposed \
              entry 10; without any tick, follower 2 has {last} entries"
         );
-        peer.proposes("b")?;
+        peer.propose("b")?;
         peer.core.report_unreachable(2);
-        peer.round()?;
+        peer.handle_readys()?;
         let before = peer.progress(2);
         peer.core.report_snapshot(2, status);
-        peer.round()?;
+        peer.handle_readys()?;
         ensure!(
             LATE_REPORT,
             peer.progress(2) == before,
@@ -190,9 +190,9 @@ const MEMBERS: Promise = Promise::new(
 /// membership omits it.
 pub fn snapshots_are_for_members() -> Check {
     let mut peer = Setup::raw(1, 3).learners(&[4]).compacted(at(5, 1)).log(&[1, 1, 1]).start()?;
-    peer.wins()?;
+    peer.win_election()?;
     let mut models = [ModelFollower::new(2, &[1; 8]), ModelFollower::new(4, &[])];
-    peer.serves_for(4, &mut models)?;
+    peer.exchange_for(4, &mut models)?;
     let (base, last) = (models[1].base().index, models[1].last());
     let whole = base >= 5 && last == at(9, 2);
     ensure!(
@@ -203,12 +203,12 @@ pub fn snapshots_are_for_members() -> Check {
     );
     for (name, learners, taken) in [("learner", vec![4], true), ("non-member", vec![5], false)] {
         let mut peer = Setup::raw(4, 3).log(&[1, 1]).hard(4, 0, 1).start()?;
-        peer.hears(msg::heartbeat(2, 4, 4, 0))?;
-        peer.sends();
+        peer.receive(msg::heartbeat(2, 4, 4, 0))?;
+        peer.take_messages();
         let before = peer.status().last;
         let members = ConfState { voters: vec![1, 2, 3], learners };
         let snapshot = Some(msg::snapshot_of(at(10, 3), &members));
-        peer.hears(Message { snapshot, ..msg::snapshot(2, 4, 4, at(10, 3), &[]) })?;
+        peer.receive(Message { snapshot, ..msg::snapshot(2, 4, 4, at(10, 3), &[]) })?;
         let (status, known) = (peer.status(), peer.core.conf_state());
         let right = match taken {
             true => status.last == at(10, 3) && known.learners == [4] && known.voters == [1, 2, 3],
@@ -222,7 +222,7 @@ pub fn snapshots_are_for_members() -> Check {
              its log is {log} and its members are {known:?}; state now: {}",
             peer.describe()
         );
-        let sent = peer.sends_kind(MsgAppendResponse);
+        let sent = peer.take_messages_of_type(MsgAppendResponse);
         let told = sent.iter().any(|answer| !answer.reject && answer.index == if taken { 10 } else { 1 });
         ensure!(
             MEMBERS,

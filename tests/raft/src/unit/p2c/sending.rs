@@ -13,44 +13,44 @@ use crate::unit::{Check, Promise, ensure, msg};
 /// of term 1, and its own empty entry at index 9.
 pub(super) fn leader() -> Check<Peer> {
     let mut peer = Setup::raw(1, 3).compacted(at(5, 1)).log(&[1, 1, 1]).start()?;
-    peer.wins()?;
+    peer.win_election()?;
     Ok(peer)
 }
 
 /// Runs `intervals` heartbeat intervals and responds to each heartbeat as peer 2. Returns the other messages
 /// to peer 2.
-pub(super) fn beats(peer: &mut Peer, intervals: u32) -> Check<Vec<Message>> {
+pub(super) fn run_heartbeats(peer: &mut Peer, intervals: u32) -> Check<Vec<Message>> {
     let mut others = Vec::new();
     for _ in 0..intervals * HEARTBEAT {
         peer.tick(1)?;
-        for message in peer.sends() {
+        for message in peer.take_messages() {
             if message.to != 2 {
                 continue;
             }
             if msg::is(&message, MsgHeartbeat) {
                 let context = message.context.clone();
-                peer.hears(Message { context, ..msg::heartbeat_ok(2, 1, peer.term()) })?;
+                peer.receive(Message { context, ..msg::heartbeat_ok(2, 1, peer.term()) })?;
             } else {
                 others.push(message);
             }
         }
     }
-    others.extend(peer.sends().into_iter().filter(|message| message.to == 2));
+    others.extend(peer.take_messages().into_iter().filter(|message| message.to == 2));
     Ok(others)
 }
 
 /// Acts as follower 2 with an empty log, and rejects the appends of the leader `peer` until it sends a
 /// snapshot. Returns the snapshot message. If none comes, fails with a violation of the requirement
 /// `promise`.
-pub(super) fn until_snapshot(promise: Promise, peer: &mut Peer) -> Check<Message> {
+pub(super) fn reject_until_snapshot(promise: Promise, peer: &mut Peer) -> Check<Message> {
     let term = peer.term();
     for _ in 0..60 {
-        for message in beats(peer, 1)? {
+        for message in run_heartbeats(peer, 1)? {
             if msg::is(&message, MsgSnapshot) {
                 return Ok(message);
             }
             if message.index > 0 {
-                peer.hears(msg::append_reject(2, 1, term, message.index, at(0, 0)))?;
+                peer.receive(msg::append_reject(2, 1, term, message.index, at(0, 0)))?;
             }
         }
     }
@@ -73,7 +73,7 @@ const SENDS: Promise = Promise::new(
 /// Checks that a follower with an empty log is sent a snapshot.
 pub fn follower_behind_the_log_gets_a_snapshot() -> Check {
     let mut peer = leader()?;
-    let message = until_snapshot(SENDS, &mut peer)?;
+    let message = reject_until_snapshot(SENDS, &mut peer)?;
     let meta = message.snapshot.clone().unwrap_or_default().metadata.unwrap_or_default();
     let (id, voters) = (at(meta.index, meta.term), meta.conf_state.unwrap_or_default().voters);
     let applied = peer.status().applied;
@@ -94,9 +94,9 @@ pub fn follower_behind_the_log_gets_a_snapshot() -> Check {
     );
     let mut peer = leader()?;
     let mut models = [ModelFollower::new(2, &[]), ModelFollower::new(3, &[1; 8])];
-    peer.serves_for(4, &mut models)?;
-    peer.proposes("a")?;
-    peer.serves_for(2, &mut models)?;
+    peer.exchange_for(4, &mut models)?;
+    peer.propose("a")?;
+    peer.exchange_for(2, &mut models)?;
     let log = describe_log(&models[0].log());
     let whole = models[0].base().index >= 5 && models[0].last() == at(10, 2) && models[0].commit == 10;
     ensure!(
@@ -123,7 +123,7 @@ pub fn follower_within_the_log_gets_entries() -> Check {
     for held in 5..=8 {
         let mut peer = leader()?;
         let mut models = [ModelFollower::new(2, &vec![1; held])];
-        peer.serves_for(3, &mut models)?;
+        peer.exchange_for(3, &mut models)?;
         let snapshots = msg::of_kind(&models[0].heard, MsgSnapshot).len();
         ensure!(
             PREFERS_LOG,
@@ -157,13 +157,13 @@ pub fn busy_storage_is_asked_again() -> Check {
     let mut peer = leader()?;
     peer.core.storage_mut().snapshot_busy = true;
     let mut models = [ModelFollower::new(2, &[])];
-    peer.serves_for(4, &mut models)?;
-    peer.proposes("a")?;
-    peer.serves(&mut models)?;
+    peer.exchange_for(4, &mut models)?;
+    peer.propose("a")?;
+    peer.exchange_with(&mut models)?;
     let sent = msg::of_kind(&models[0].heard, MsgSnapshot).len();
     ensure!(BUSY, sent == 0, "the storage had no snapshot ready, but the leader sent {sent} snapshots");
     peer.core.storage_mut().snapshot_busy = false;
-    peer.serves_for(4, &mut models)?;
+    peer.exchange_for(4, &mut models)?;
     ensure!(
         BUSY,
         models[0].last() == at(10, 2),
@@ -184,9 +184,9 @@ const ONE_AT_A_TIME: Promise = Promise::new(
 /// follower responds to heartbeats.
 pub fn one_snapshot_at_a_time() -> Check {
     let mut peer = leader()?;
-    until_snapshot(ONE_AT_A_TIME, &mut peer)?;
-    peer.proposes("a")?;
-    let more = beats(&mut peer, 8)?;
+    reject_until_snapshot(ONE_AT_A_TIME, &mut peer)?;
+    peer.propose("a")?;
+    let more = run_heartbeats(&mut peer, 8)?;
     let second = more.iter().any(|message| msg::is(message, MsgSnapshot));
     ensure!(
         ONE_AT_A_TIME,
@@ -208,10 +208,10 @@ const FAILED: Promise = Promise::new(
 /// Tests that a leader sends another snapshot after the transport reports the first one as failed.
 pub fn failed_snapshot_is_sent_again() -> Check {
     let mut peer = leader()?;
-    until_snapshot(FAILED, &mut peer)?;
+    reject_until_snapshot(FAILED, &mut peer)?;
     peer.core.report_snapshot(2, SnapshotStatus::Failure);
-    peer.round()?;
-    until_snapshot(FAILED, &mut peer)?;
+    peer.handle_readys()?;
+    reject_until_snapshot(FAILED, &mut peer)?;
     Ok(())
 }
 
@@ -229,19 +229,19 @@ const GOES_ON: Promise = Promise::new(
 pub fn entries_follow_the_snapshot() -> Check {
     for acknowledged in [true, false] {
         let mut peer = leader()?;
-        let snapshot = until_snapshot(GOES_ON, &mut peer)?;
-        peer.proposes("a")?;
-        peer.sends();
+        let snapshot = reject_until_snapshot(GOES_ON, &mut peer)?;
+        peer.propose("a")?;
+        peer.take_messages();
         let mut models = [ModelFollower::new(2, &[])];
         let answer = models[0].answer(&snapshot)?;
         match answer {
-            Some(answer) if acknowledged => peer.hears(answer)?,
+            Some(answer) if acknowledged => peer.receive(answer)?,
             _ => {
                 peer.core.report_snapshot(2, SnapshotStatus::Finish);
-                peer.round()?;
+                peer.handle_readys()?;
             }
         }
-        peer.serves_for(3, &mut models)?;
+        peer.exchange_for(3, &mut models)?;
         let last = models[0].last();
         let name = if acknowledged {
             "follower 2 acknowledged the snapshot"

@@ -30,7 +30,7 @@ fn follower(entries: &[Entry], commit: Index, applied: Index, max_message_bytes:
     peer.answer = peer.core.step(Message { entries: entries.to_vec(), ..append });
     while peer.core.has_ready() {
         let ready = peer.core.ready();
-        peer.writes(&ready);
+        peer.persist_ready(&ready);
         peer.core.advance(ready);
     }
     for entry in entries.iter().filter(|entry| entry.index <= applied) {
@@ -50,7 +50,7 @@ fn entry(index: Index, change: bool, data: Bytes) -> Entry {
     Entry { entry_type: entry_type as i32, term: 1, index, data }
 }
 
-fn ensure_right(mut peer: Peer, change: Index, commit: Index, applied: Index) -> Check {
+fn check_campaign_with_backlog(mut peer: Peer, change: Index, commit: Index, applied: Index) -> Check {
     let waits = (applied + 1..=commit).contains(&change);
     peer.answer = peer.core.campaign();
     let stands = peer.role() == Role::Candidate && peer.term() == 2;
@@ -73,7 +73,7 @@ pub fn change_anywhere_in_the_backlog_counts() -> Check {
             for applied in 0..=commit {
                 for max_message_bytes in [0, 1 << 20] {
                     let peer = follower(&entries, commit, applied, max_message_bytes)?;
-                    ensure_right(peer, change, commit, applied)?;
+                    check_campaign_with_backlog(peer, change, commit, applied)?;
                 }
             }
         }
@@ -82,9 +82,9 @@ pub fn change_anywhere_in_the_backlog_counts() -> Check {
     // every message would then exceed the output limit.
     let megabytes = Bytes::from(vec![b'v'; 3 << 20]);
     let entries: Vec<Entry> = (1..=3).map(|index| entry(index, index == 3, megabytes.clone())).collect();
-    ensure_right(follower(&entries, 3, 0, 1 << 20)?, 3, 3, 0)?;
+    check_campaign_with_backlog(follower(&entries, 3, 0, 1 << 20)?, 3, 3, 0)?;
     snapshot_is_no_backlog()?;
-    unreadable_backlog_is_told()
+    unreadable_backlog_is_reported()
 }
 
 /// Tests that `campaign()` returns no error while a snapshot is persisted but not yet applied. Before it
@@ -94,7 +94,7 @@ fn snapshot_is_no_backlog() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.answer = peer.core.step(msg::snapshot(2, 1, 1, at(10, 1), &[1, 2, 3]));
     let ready = peer.core.ready();
-    peer.writes(&ready);
+    peer.persist_ready(&ready);
     peer.core.advance(ready);
     // The peer may also wait for the host instead of campaigning.
     let answer = peer.core.campaign();
@@ -118,7 +118,7 @@ const TOLD: Promise = Promise::new(
 /// entries. The peer needs to know whether these entries contain a membership change. Two outcomes pass:
 /// `campaign()` returns an error, or the peer campaigns because it already knows that there is no such
 /// change.
-fn unreadable_backlog_is_told() -> Check {
+fn unreadable_backlog_is_reported() -> Check {
     let command = entry(1, false, Bytes::from_static(b"data"));
     let mut peer = follower(&[command], 1, 0, 1 << 20)?;
     peer.core.storage_mut().unreadable = true;

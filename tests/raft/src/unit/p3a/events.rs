@@ -16,16 +16,16 @@ type Event = (&'static str, fn(&mut Peer) -> Check);
 /// Returns peer 1 as the leader of voters 1 to 4 and learner 5, transferring leadership to peer 3. The
 /// leader's last entry has not reached peer 3, and no follower has acknowledged it. That entry is the
 /// membership change `change` if one is given, and otherwise a command.
-fn handing_over(promise: Promise, change: Option<&ConfChange>) -> Check<Peer> {
+fn leader_in_transfer(promise: Promise, change: Option<&ConfChange>) -> Check<Peer> {
     let mut peer = Setup::raw(1, 4).learners(&[5]).leader()?;
     for follower in 2..=5 {
-        peer.hears(msg::append_ok(follower, 1, 1, 1))?;
+        peer.receive(msg::append_ok(follower, 1, 1, 1))?;
     }
     match change {
-        Some(change) => peer.proposes_change(change)?,
-        None => peer.proposes("a")?,
+        Some(change) => peer.propose_conf_change(change)?,
+        None => peer.propose("a")?,
     }
-    wants(&mut peer, 3)?;
+    request_transfer(&mut peer, 3)?;
     let transferee = peer.status().transferee;
     ensure!(
         promise,
@@ -37,16 +37,16 @@ fn handing_over(promise: Promise, change: Option<&ConfChange>) -> Check<Peer> {
 }
 
 /// Asks `peer` to transfer leadership to `target`, as the application would.
-fn wants(peer: &mut Peer, target: PeerId) -> Check {
+fn request_transfer(peer: &mut Peer, target: PeerId) -> Check {
     peer.core.transfer_leader(target);
-    peer.round()
+    peer.handle_readys()
 }
 
 /// Makes the test's leader commit and apply its last log entry during a leader transfer. It delivers
 /// acknowledgements from followers 2 and 4. The transfer target, peer 3, still lacks the entry.
-fn applies(peer: &mut Peer) -> Check {
-    peer.hears(msg::append_ok(2, 1, 1, 2))?;
-    peer.hears(msg::append_ok(4, 1, 1, 2))
+fn commit_and_apply(peer: &mut Peer) -> Check {
+    peer.receive(msg::append_ok(2, 1, 1, 2))?;
+    peer.receive(msg::append_ok(4, 1, 1, 2))
 }
 
 /// > It ends with any of the following events, and with no others:
@@ -67,34 +67,37 @@ const ENDS: Promise = Promise::new(
 /// removal, a request for another target, and a request to transfer to the leader itself.
 pub fn hand_over_ends_with_each_of_its_events() -> Check {
     let events: [(Event, PeerId); 6] = [
-        (("the application requests a transfer to leader 1 itself", |peer| wants(peer, 1)), NONE),
+        (("the application requests a transfer to leader 1 itself", |peer| request_transfer(peer, 1)), NONE),
         (
             ("a follower forwards a request to transfer to leader 1", |peer| {
-                peer.hears(msg::transfer(1, 1, 1))
+                peer.receive(msg::transfer(1, 1, 1))
             }),
             NONE,
         ),
-        (("the application requests a transfer to follower 2", |peer| wants(peer, 2)), 2),
+        (("the application requests a transfer to follower 2", |peer| request_transfer(peer, 2)), 2),
         (
             ("a follower forwards a request to transfer to follower 2", |peer| {
-                peer.hears(msg::transfer(2, 1, 1))
+                peer.receive(msg::transfer(2, 1, 1))
             }),
             2,
         ),
         (("two election timeouts pass", |peer| peer.tick(2 * ELECTION)), NONE),
-        (("follower 2 becomes leader of the next term", |peer| peer.hears(msg::heartbeat(2, 1, 2, 1))), NONE),
+        (
+            ("follower 2 becomes leader of the next term", |peer| peer.receive(msg::heartbeat(2, 1, 2, 1))),
+            NONE,
+        ),
     ];
     for ((what, happens), expected) in events {
-        let mut peer = handing_over(ENDS, None)?;
+        let mut peer = leader_in_transfer(ENDS, None)?;
         happens(&mut peer)?;
-        ensure_handed_to(ENDS, &mut peer, what, expected)?;
+        ensure_transferee(ENDS, &mut peer, what, expected)?;
     }
-    let mut peer = handing_over(ENDS, Some(&msg::remove(3)))?;
-    applies(&mut peer)?;
-    ensure_handed_to(ENDS, &mut peer, "follower 3 is removed", NONE)
+    let mut peer = leader_in_transfer(ENDS, Some(&msg::remove(3)))?;
+    commit_and_apply(&mut peer)?;
+    ensure_transferee(ENDS, &mut peer, "follower 3 is removed", NONE)
 }
 
-fn ensure_handed_to(promise: Promise, peer: &mut Peer, what: &str, expected: PeerId) -> Check {
+fn ensure_transferee(promise: Promise, peer: &mut Peer, what: &str, expected: PeerId) -> Check {
     let status = peer.status();
     let name = format!("follower 3 was the transfer target, and then {what}");
     ensure!(
@@ -103,7 +106,7 @@ fn ensure_handed_to(promise: Promise, peer: &mut Peer, what: &str, expected: Pee
         "{name}; the leader's transfer target is {}",
         status.transferee
     );
-    peer.proposes("b")?;
+    peer.propose("b")?;
     let accepts = expected == NONE && status.role == raft::Role::Leader;
     ensure!(
         promise,
@@ -130,32 +133,32 @@ const GOES_ON: Promise = Promise::new(
 /// rejected proposals or invalid transfer requests.
 pub fn nothing_else_ends_a_hand_over() -> Check {
     let events: [Event; 11] = [
-        ("the application repeats the transfer request", |peer| wants(peer, 3)),
-        ("the application requests a transfer to the learner 5", |peer| wants(peer, 5)),
-        ("the application requests a transfer to the non-member 9", |peer| wants(peer, 9)),
+        ("the application repeats the transfer request", |peer| request_transfer(peer, 3)),
+        ("the application requests a transfer to the learner 5", |peer| request_transfer(peer, 5)),
+        ("the application requests a transfer to the non-member 9", |peer| request_transfer(peer, 9)),
         ("a follower forwards a request to transfer to the learner 5", |peer| {
-            peer.hears(msg::transfer(5, 1, 1))
+            peer.receive(msg::transfer(5, 1, 1))
         }),
-        ("the other followers acknowledge the entry", applies),
-        ("follower 3 acknowledges an earlier append", |peer| peer.hears(msg::append_ok(3, 1, 1, 1))),
-        ("follower 3 rejects an append", |peer| peer.hears(msg::append_reject(3, 1, 1, 1, at(0, 0)))),
-        ("follower 3 responds to a heartbeat", |peer| peer.hears(msg::heartbeat_ok(3, 1, 1))),
-        ("a late vote arrives", |peer| peer.hears(msg::grant(2, 1, 1))),
-        ("a proposal is rejected", |peer| peer.proposes("b")),
+        ("the other followers acknowledge the entry", commit_and_apply),
+        ("follower 3 acknowledges an earlier append", |peer| peer.receive(msg::append_ok(3, 1, 1, 1))),
+        ("follower 3 rejects an append", |peer| peer.receive(msg::append_reject(3, 1, 1, 1, at(0, 0)))),
+        ("follower 3 responds to a heartbeat", |peer| peer.receive(msg::heartbeat_ok(3, 1, 1))),
+        ("a late vote arrives", |peer| peer.receive(msg::grant(2, 1, 1))),
+        ("a proposal is rejected", |peer| peer.propose("b")),
         ("half an election timeout passes", |peer| peer.tick(ELECTION / 2)),
     ];
     for (what, happens) in events {
-        let mut peer = handing_over(GOES_ON, None)?;
+        let mut peer = leader_in_transfer(GOES_ON, None)?;
         happens(&mut peer)?;
-        ensure_handed_to(GOES_ON, &mut peer, what, 3)?;
+        ensure_transferee(GOES_ON, &mut peer, what, 3)?;
     }
     let changes =
         [msg::remove(4), msg::remove(5), msg::remove(9), msg::add(6), msg::add(5), msg::add_learner(6)];
     for change in changes {
-        let mut peer = handing_over(GOES_ON, Some(&change))?;
-        applies(&mut peer)?;
+        let mut peer = leader_in_transfer(GOES_ON, Some(&change))?;
+        commit_and_apply(&mut peer)?;
         let what = format!("the membership change {:?} {} is applied", change.change_type(), change.node_id);
-        ensure_handed_to(GOES_ON, &mut peer, &what, 3)?;
+        ensure_transferee(GOES_ON, &mut peer, &what, 3)?;
     }
     Ok(())
 }
@@ -174,23 +177,23 @@ const FROM_A_SNAPSHOT: Promise = Promise::new(
 /// starts a transfer while a snapshot to the target is in flight. The snapshot either covers the whole log or
 /// is followed by entries.
 pub fn target_on_a_snapshot_is_told_in_the_end() -> Check {
-    [false, true].into_iter().try_for_each(hands_over_by_snapshot)
+    [false, true].into_iter().try_for_each(check_transfer_after_snapshot)
 }
 
-fn hands_over_by_snapshot(whole: bool) -> Check {
+fn check_transfer_after_snapshot(whole: bool) -> Check {
     let mut peer = Setup::raw(1, 3).compacted(at(5, 1)).log(&[1, 1, 1]).start()?;
-    peer.wins()?;
+    peer.win_election()?;
     if whole {
-        peer.hears(msg::append_ok(2, 1, 2, 9))?;
+        peer.receive(msg::append_ok(2, 1, 2, 9))?;
     }
     let mut models = [ModelFollower::new(3, &[])];
     let mut snapshot = None;
     for _ in 0..4 * ELECTION {
-        for message in peer.sends().into_iter().filter(|message| message.to == 3) {
+        for message in peer.take_messages().into_iter().filter(|message| message.to == 3) {
             if msg::is(&message, MsgSnapshot) {
                 snapshot = Some(message);
             } else if let Some(answer) = models[0].answer(&message)? {
-                peer.hears(answer)?;
+                peer.receive(answer)?;
             }
         }
         if snapshot.is_some() {
@@ -203,11 +206,11 @@ fn hands_over_by_snapshot(whole: bool) -> Check {
             "the log begins at index 6, and follower 3 is empty, but it gets no snapshot".to_owned(),
         ));
     };
-    wants(&mut peer, 3)?;
+    request_transfer(&mut peer, 3)?;
     if let Some(answer) = models[0].answer(&snapshot)? {
-        peer.hears(answer)?;
+        peer.receive(answer)?;
     }
-    peer.serves_for(1, &mut models)?;
+    peer.exchange_for(1, &mut models)?;
     let told = !msg::of_kind(&models[0].heard, MsgTimeoutNow).is_empty();
     let last = models[0].last().index;
     ensure!(

@@ -19,8 +19,8 @@ const GROWS: Promise = Promise::new(
 );
 
 /// Proposes one membership change on `leader`, then delivers messages and heartbeats.
-fn change(net: &mut Net, leader: PeerId, change: &proto::eraftpb::ConfChange) -> Check {
-    net.peer(leader).proposes_change(change)?;
+fn change_membership(net: &mut Net, leader: PeerId, change: &proto::eraftpb::ConfChange) -> Check {
+    net.peer(leader).propose_conf_change(change)?;
     let answer = net.peer(leader).answer.clone();
     ensure!(
         GROWS,
@@ -30,10 +30,10 @@ fn change(net: &mut Net, leader: PeerId, change: &proto::eraftpb::ConfChange) ->
         change.node_id
     );
     net.settle()?;
-    net.beats(leader, 4)
+    net.run_heartbeats(leader, 4)
 }
 
-fn members(net: &mut Net, id: PeerId) -> Vec<PeerId> {
+fn voters_of(net: &mut Net, id: PeerId) -> Vec<PeerId> {
     net.peer(id).core.conf_state().voters
 }
 
@@ -48,14 +48,14 @@ pub fn group_changes_peer_by_peer() -> Check {
         for data in ["a", "b"] {
             net.propose(1, data)?;
         }
-        net.beats(1, 1)?;
+        net.run_heartbeats(1, 1)?;
         if compacted {
             let applied = net.peer(1).status().applied;
-            net.peer(1).compacts(applied);
+            net.peer(1).compact(applied);
         }
-        change(&mut net, 1, &msg::add(4))?;
+        change_membership(&mut net, 1, &msg::add(4))?;
         for id in 1..=4 {
-            let known = members(&mut net, id);
+            let known = voters_of(&mut net, id);
             ensure!(
                 GROWS,
                 known == [1, 2, 3, 4],
@@ -64,7 +64,7 @@ pub fn group_changes_peer_by_peer() -> Check {
         }
         net.propose(1, "c")?;
         net.peer(1).core.transfer_leader(4);
-        net.peer(1).round()?;
+        net.peer(1).handle_readys()?;
         net.settle()?;
         ensure!(
             GROWS,
@@ -72,11 +72,11 @@ pub fn group_changes_peer_by_peer() -> Check {
             "member 4 joined, and a transfer to it was requested; state now: {}",
             net.describe()
         );
-        change(&mut net, 4, &msg::remove(1))?;
+        change_membership(&mut net, 4, &msg::remove(1))?;
         net.propose(4, "d")?;
-        net.beats(4, 2)?;
+        net.run_heartbeats(4, 2)?;
         for id in 2..=4 {
-            let known = members(&mut net, id);
+            let known = voters_of(&mut net, id);
             ensure!(
                 GROWS,
                 known == [2, 3, 4],
@@ -120,10 +120,10 @@ const PERSISTS: Promise = Promise::new(
 pub fn membership_survives_a_restart() -> Check {
     let mut net = Net::raw(3)?;
     net.elect(1)?;
-    change(&mut net, 1, &msg::remove(3))?;
+    change_membership(&mut net, 1, &msg::remove(3))?;
     for id in [1, 2] {
         net.restart(id)?;
-        let known = members(&mut net, id);
+        let known = voters_of(&mut net, id);
         ensure!(
             PERSISTS,
             known == [1, 2],
@@ -133,8 +133,8 @@ pub fn membership_survives_a_restart() -> Check {
     net.isolate(3);
     net.elect(2)?;
     net.propose(2, "a")?;
-    net.beats(2, 1)?;
-    let given = net.given(1);
+    net.run_heartbeats(2, 1)?;
+    let given = net.applied_data(1);
     ensure!(PERSISTS, given == ["a"], "the members are 1 and 2; member 1 applied the commands {given:?}");
     Ok(())
 }
@@ -153,8 +153,8 @@ const LEARNS: Promise = Promise::new(
 pub fn learner_gets_the_log_and_does_not_count() -> Check {
     let mut peer = leader(3)?;
     let learner = ConfChange { change_type: ConfChangeType::AddLearnerNode as i32, ..msg::add(4) };
-    peer.proposes_change(&learner)?;
-    peer.hears(msg::append_ok(2, 1, 1, 2))?;
+    peer.propose_conf_change(&learner)?;
+    peer.receive(msg::append_ok(2, 1, 1, 2))?;
     let known = peer.core.conf_state();
     let right = known.voters == [1, 2, 3] && known.learners == [4];
     ensure!(LEARNS, right, "member 4 was added as a learner; the members are {known:?}");
@@ -166,7 +166,7 @@ pub fn learner_gets_the_log_and_does_not_count() -> Check {
          persist"
     );
     let mut models = [ModelFollower::new(4, &[])];
-    peer.serves_for(3, &mut models)?;
+    peer.exchange_for(3, &mut models)?;
     let seen = msg::describe_entries(models[0].entries());
     ensure!(
         LEARNS,
@@ -174,37 +174,37 @@ pub fn learner_gets_the_log_and_does_not_count() -> Check {
         "member 4 has been a learner for 3 heartbeat intervals, but has only the entries {seen}"
     );
     peer.core.transfer_leader(4);
-    peer.round()?;
-    let told = peer.sends_kind(MessageType::MsgTimeoutNow);
+    peer.handle_readys()?;
+    let told = peer.take_messages_of_type(MessageType::MsgTimeoutNow);
     ensure!(
         LEARNS,
         told.is_empty(),
         "a transfer to the learner 4 was requested; the leader sent {}",
         msg::describe_all(&told)
     );
-    peer.proposes("a")?;
+    peer.propose("a")?;
     ensure!(
         LEARNS,
         peer.answer.is_ok(),
         "a transfer to the learner 4 was requested; then a proposal returned {:?}",
         peer.answer
     );
-    peer.hears(msg::append_ok(4, 1, 1, 3))?;
+    peer.receive(msg::append_ok(4, 1, 1, 3))?;
     ensure!(
         LEARNS,
         peer.commit() == 2,
         "only one of the voters 1, 2 and 3, and a learner, have entry 3; state now: {}",
         peer.describe()
     );
-    peer.hears(msg::append_ok(3, 1, 1, 3))?;
+    peer.receive(msg::append_ok(3, 1, 1, 3))?;
     ensure!(
         LEARNS,
         peer.commit() == 3,
         "two of the voters 1, 2 and 3 have entry 3; state now: {}",
         peer.describe()
     );
-    peer.proposes_change(&msg::add(4))?;
-    peer.hears(msg::append_ok(3, 1, 1, 4))?;
+    peer.propose_conf_change(&msg::add(4))?;
+    peer.receive(msg::append_ok(3, 1, 1, 4))?;
     let known = peer.core.conf_state();
     let right = known.voters == [1, 2, 3, 4] && known.learners.is_empty();
     ensure!(LEARNS, right, "the learner 4 was added as a voter; the members are {known:?}");

@@ -4,16 +4,16 @@ use prost::Message as _;
 use proto::eraftpb::{ConfChange, EntryType, MessageType::MsgRequestVote};
 use raft::{PeerId, ProgressStatus, Ready, Role};
 
-use super::{about_to_apply, leader};
+use super::{leader, peer_with_unapplied_change};
 use crate::unit::fixture::{ELECTION, Peer, Setup};
 use crate::unit::model_follower::ModelFollower;
 use crate::unit::{Check, Promise, ensure, msg};
 
 /// Returns whether `peer` sends any message to `other` within two heartbeat intervals.
-fn talks_to(peer: &mut Peer, other: PeerId) -> Check<bool> {
-    peer.sends();
+fn sends_messages_to(peer: &mut Peer, other: PeerId) -> Check<bool> {
+    peer.take_messages();
     peer.tick(6)?;
-    Ok(peer.sends().iter().any(|message| message.to == other))
+    Ok(peer.take_messages().iter().any(|message| message.to == other))
 }
 
 /// > A membership change is a log entry of type `EntryConfChange`, which is replicated and committed like any
@@ -30,7 +30,7 @@ const AN_ENTRY: Promise = Promise::new(
 pub fn change_travels_as_an_entry_of_its_type() -> Check {
     let mut peer = leader(3)?;
     let change = ConfChange { context: "address of 4".into(), ..msg::add(4) };
-    peer.proposes_change(&change)?;
+    peer.propose_conf_change(&change)?;
     ensure!(AN_ENTRY, peer.answer.is_ok(), "the leader rejected the change: {:?}", peer.answer);
     let entry = peer.disk_entries().pop().unwrap_or_default();
     let decoded = ConfChange::decode(entry.data.clone()).unwrap_or_default();
@@ -46,9 +46,9 @@ pub fn change_travels_as_an_entry_of_its_type() -> Check {
     // A leader that waits for the response to an earlier append resumes sending when it hears from the
     // follower.
     for follower in [2, 3] {
-        peer.hears(msg::heartbeat_ok(follower, 1, 1))?;
+        peer.receive(msg::heartbeat_ok(follower, 1, 1))?;
     }
-    let sent = peer.sends();
+    let sent = peer.take_messages();
     for to in [2, 3] {
         let carried = sent.iter().any(|message| message.to == to && message.entries.contains(&entry));
         ensure!(
@@ -58,7 +58,7 @@ pub fn change_travels_as_an_entry_of_its_type() -> Check {
             msg::describe_all(&sent)
         );
     }
-    peer.hears(msg::append_ok(2, 1, 1, 2))?;
+    peer.receive(msg::append_ok(2, 1, 1, 2))?;
     let given = peer.applied.last() == Some(&entry);
     ensure!(
         AN_ENTRY,
@@ -83,16 +83,16 @@ const WHEN_APPLIED: Promise = Promise::new(
 /// after an addition and a removal are applied.
 pub fn change_takes_effect_when_applied() -> Check {
     let mut peer = leader(3)?;
-    peer.proposes_change(&msg::add(4))?;
+    peer.propose_conf_change(&msg::add(4))?;
     let members = peer.core.conf_state().voters;
-    let early = members != [1, 2, 3] || talks_to(&mut peer, 4)?;
+    let early = members != [1, 2, 3] || sends_messages_to(&mut peer, 4)?;
     ensure!(
         WHEN_APPLIED,
         !early,
         "AddNode 4 is not committed, but the members have changed or the new member 4 was sent a message; \
          the members are {members:?}"
     );
-    peer.hears(msg::append_ok(2, 1, 1, 2))?;
+    peer.receive(msg::append_ok(2, 1, 1, 2))?;
     ensure!(
         WHEN_APPLIED,
         peer.commit() == 2,
@@ -102,15 +102,15 @@ pub fn change_takes_effect_when_applied() -> Check {
     let members = peer.core.conf_state().voters;
     ensure!(WHEN_APPLIED, members == [1, 2, 3, 4], "AddNode 4 was applied; the members are {members:?}");
     let mut peer = leader(4)?;
-    peer.proposes_change(&msg::remove(4))?;
-    peer.hears(msg::append_ok(2, 1, 1, 2))?;
+    peer.propose_conf_change(&msg::remove(4))?;
+    peer.receive(msg::append_ok(2, 1, 1, 2))?;
     ensure!(
         WHEN_APPLIED,
         peer.commit() == 1,
         "two of the voters 1 to 4 have entry 2 (RemoveNode 4); state now: {}",
         peer.describe()
     );
-    peer.hears(msg::append_ok(3, 1, 1, 2))?;
+    peer.receive(msg::append_ok(3, 1, 1, 2))?;
     let members = peer.core.conf_state().voters;
     let done = peer.commit() == 2 && members == [1, 2, 3];
     ensure!(
@@ -127,9 +127,9 @@ pub fn change_takes_effect_when_applied() -> Check {
         data: msg::add(4).encode_to_vec().into(),
     };
     let append = msg::append(2, 1, 1, msg::at(0, 0), &[], 0);
-    follower.hears(proto::eraftpb::Message { entries: vec![entry], ..append })?;
+    follower.receive(proto::eraftpb::Message { entries: vec![entry], ..append })?;
     let before = follower.core.conf_state().voters;
-    follower.hears(msg::heartbeat(2, 1, 1, 1))?;
+    follower.receive(msg::heartbeat(2, 1, 1, 1))?;
     let after = follower.core.conf_state().voters;
     let right = before == [1, 2, 3] && after == [1, 2, 3, 4];
     ensure!(
@@ -153,8 +153,8 @@ const JOINS: Promise = Promise::new(
 /// three.
 pub fn new_member_gets_the_log_and_counts() -> Check {
     let mut peer = leader(3)?;
-    peer.proposes_change(&msg::add(4))?;
-    peer.hears(msg::append_ok(2, 1, 1, 2))?;
+    peer.propose_conf_change(&msg::add(4))?;
+    peer.receive(msg::append_ok(2, 1, 1, 2))?;
     let Some(ProgressStatus { matched, next, .. }) = peer.progress(4) else {
         return Err(JOINS.broken(
             "AddNode 4 was applied, but the leader does not track the progress of member 4".to_owned(),
@@ -168,21 +168,21 @@ pub fn new_member_gets_the_log_and_counts() -> Check {
     );
     ensure!(
         JOINS,
-        talks_to(&mut peer, 4)?,
+        sends_messages_to(&mut peer, 4)?,
         "member 4 joined, but was sent nothing for 2 heartbeat intervals"
     );
     let mut models = [ModelFollower::new(4, &[])];
-    peer.serves_for(3, &mut models)?;
+    peer.exchange_for(3, &mut models)?;
     let log = msg::describe_log(&models[0].log());
     ensure!(
         JOINS,
         models[0].entries() == peer.disk_entries(),
         "member 4 joined 3 heartbeat intervals ago, and holds {log}"
     );
-    peer.proposes("a")?;
-    peer.hears(msg::append_ok(2, 1, 1, 3))?;
+    peer.propose("a")?;
+    peer.receive(msg::append_ok(2, 1, 1, 3))?;
     ensure!(JOINS, peer.commit() == 2, "two of four voters have entry 3; state now: {}", peer.describe());
-    peer.hears(msg::append_ok(4, 1, 1, 3))?;
+    peer.receive(msg::append_ok(4, 1, 1, 3))?;
     ensure!(JOINS, peer.commit() == 3, "three of four voters have entry 3; state now: {}", peer.describe());
     Ok(())
 }
@@ -209,8 +209,8 @@ const NO_DEMOTION: Promise = Promise::new(
 pub fn adding_a_member_again_changes_nothing() -> Check {
     let mut peer = leader(3)?;
     let before = peer.progress(2);
-    peer.proposes_change(&msg::add(2))?;
-    peer.hears(msg::append_ok(2, 1, 1, 2))?;
+    peer.propose_conf_change(&msg::add(2))?;
+    peer.receive(msg::append_ok(2, 1, 1, 2))?;
     let (now, members) = (peer.progress(2), peer.core.conf_state().voters);
     ensure!(
         AGAIN,
@@ -224,15 +224,15 @@ pub fn adding_a_member_again_changes_nothing() -> Check {
         "member 2 had the log up to index 2, and was added again; its progress was {before:?}, and is now \
          {now:?}"
     );
-    peer.proposes("a")?;
-    peer.hears(msg::append_ok(3, 1, 1, 3))?;
+    peer.propose("a")?;
+    peer.receive(msg::append_ok(3, 1, 1, 3))?;
     ensure!(
         AGAIN,
         peer.commit() == 3,
         "two of the voters 1, 2 and 3 have entry 3; state now: {}",
         peer.describe()
     );
-    let mut peer = about_to_apply(true)?;
+    let mut peer = peer_with_unapplied_change(true)?;
     let members = peer.core.apply_conf_change(2, &msg::add_learner(2));
     let matched = peer.progress(2).map(|progress| progress.matched);
     let same = members.voters == [1, 2, 3] && members.learners.is_empty() && matched == Some(2);
@@ -259,33 +259,37 @@ const LEAVES: Promise = Promise::new(
 /// delayed responses.
 pub fn removed_member_counts_for_nothing() -> Check {
     let mut peer = leader(3)?;
-    peer.proposes_change(&msg::remove(3))?;
-    peer.hears(msg::append_ok(2, 1, 1, 2))?;
+    peer.propose_conf_change(&msg::remove(3))?;
+    peer.receive(msg::append_ok(2, 1, 1, 2))?;
     let members = peer.core.conf_state().voters;
     ensure!(
         LEAVES,
         members == [1, 2] && peer.progress(3).is_none(),
         "RemoveNode 3 was applied; the members are {members:?}"
     );
-    ensure!(LEAVES, !talks_to(&mut peer, 3)?, "member 3 was removed, but the leader still sends it messages");
-    peer.proposes("a")?;
-    peer.hears(msg::append_ok(3, 1, 1, 3))?;
+    ensure!(
+        LEAVES,
+        !sends_messages_to(&mut peer, 3)?,
+        "member 3 was removed, but the leader still sends it messages"
+    );
+    peer.propose("a")?;
+    peer.receive(msg::append_ok(3, 1, 1, 3))?;
     ensure!(
         LEAVES,
         peer.commit() == 2,
         "only leader 1 and the removed member 3 have entry 3; state now: {}",
         peer.describe()
     );
-    peer.hears(msg::append_ok(2, 1, 1, 3))?;
+    peer.receive(msg::append_ok(2, 1, 1, 3))?;
     ensure!(
         LEAVES,
         peer.commit() == 3,
         "both remaining members, 1 and 2, have entry 3; state now: {}",
         peer.describe()
     );
-    peer.hears(msg::heartbeat(2, 1, 2, 3))?;
-    peer.campaigns()?;
-    let asked = peer.sends_kind(MsgRequestVote);
+    peer.receive(msg::heartbeat(2, 1, 2, 3))?;
+    peer.campaign()?;
+    let asked = peer.take_messages_of_type(MsgRequestVote);
     let only_members = asked.iter().all(|request| request.to == 2);
     ensure!(
         LEAVES,
@@ -293,17 +297,17 @@ pub fn removed_member_counts_for_nothing() -> Check {
         "the members are 1 and 2; the candidate should request only the vote of member 2, but sent {}",
         msg::describe_all(&asked)
     );
-    peer.hears(msg::grant(3, 1, 3))?;
+    peer.receive(msg::grant(3, 1, 3))?;
     ensure!(
         LEAVES,
         peer.role() == Role::Candidate,
         "the removed member 3 granted its vote; state now: {}",
         peer.describe()
     );
-    peer.hears(msg::grant(2, 1, 3))?;
+    peer.receive(msg::grant(2, 1, 3))?;
     ensure!(LEAVES, peer.role() == Role::Leader, "voter 2 granted its vote; state now: {}", peer.describe());
     let mut peer = Setup::raw(1, 1).learners(&[4]).leader()?;
-    peer.proposes_change(&msg::remove(4))?;
+    peer.propose_conf_change(&msg::remove(4))?;
     let members = peer.core.conf_state();
     let gone = members.learners.is_empty() && peer.progress(4).is_none();
     ensure!(LEAVES, gone, "the learner 4 was removed; the members are {members:?}");
@@ -321,10 +325,10 @@ const SMALLER: Promise = Promise::new(
 /// test removes a peer from groups of two and of four.
 pub fn removal_commits_what_the_smaller_group_holds() -> Check {
     let mut peer = leader(2)?;
-    peer.proposes_change(&msg::remove(2))?;
-    peer.proposes("a")?;
+    peer.propose_conf_change(&msg::remove(2))?;
+    peer.propose("a")?;
     ensure!(SMALLER, peer.commit() == 1, "only leader 1 has entries 2 and 3; state now: {}", peer.describe());
-    peer.hears(msg::append_ok(2, 1, 1, 2))?;
+    peer.receive(msg::append_ok(2, 1, 1, 2))?;
     let commit = peer.commit();
     ensure!(
         SMALLER,
@@ -340,10 +344,10 @@ pub fn removal_commits_what_the_smaller_group_holds() -> Check {
         msg::describe_entries(&peer.applied)
     );
     let mut peer = leader(4)?;
-    peer.proposes_change(&msg::remove(4))?;
-    peer.proposes("a")?;
-    peer.hears(msg::append_ok(2, 1, 1, 3))?;
-    peer.hears(msg::append_ok(3, 1, 1, 2))?;
+    peer.propose_conf_change(&msg::remove(4))?;
+    peer.propose("a")?;
+    peer.receive(msg::append_ok(2, 1, 1, 3))?;
+    peer.receive(msg::append_ok(3, 1, 1, 2))?;
     let commit = peer.commit();
     ensure!(
         SMALLER,
@@ -369,13 +373,13 @@ const SELF: Promise = Promise::new(
 pub fn leader_can_remove_itself() -> Check {
     for voters in [1, 3] {
         let mut peer = leader(voters)?;
-        peer.proposes_change(&msg::remove(1))?;
+        peer.propose_conf_change(&msg::remove(1))?;
         if voters == 1 && peer.answer.is_err() {
             // A leader may refuse to remove the last voter.
             continue;
         }
         for follower in 2..=voters {
-            peer.hears(msg::append_ok(follower, 1, 1, 2))?;
+            peer.receive(msg::append_ok(follower, 1, 1, 2))?;
         }
         let members = peer.core.conf_state().voters;
         let expected: Vec<PeerId> = (2..=voters).collect();
@@ -390,9 +394,9 @@ pub fn leader_can_remove_itself() -> Check {
             "leader 1, in a group of {voters} voters, removed itself; state now: {}",
             peer.describe()
         );
-        peer.sends();
+        peer.take_messages();
         peer.tick(5 * ELECTION)?;
-        let asked = peer.sends_kind(MsgRequestVote);
+        let asked = peer.take_messages_of_type(MsgRequestVote);
         let quiet = asked.is_empty() && peer.term() == 1;
         let all = msg::describe_all(&asked);
         ensure!(
@@ -423,19 +427,19 @@ pub fn removed_leader_tells_the_others() -> Check {
     let mut peer = setup.leader()?;
     let term = peer.term();
     for follower in [2, 3] {
-        peer.hears(msg::append_ok(follower, 1, term, 1))?;
+        peer.receive(msg::append_ok(follower, 1, term, 1))?;
     }
-    peer.proposes_change(&msg::remove(1))?;
-    peer.sends();
+    peer.propose_conf_change(&msg::remove(1))?;
+    peer.take_messages();
     peer.answer = peer.core.step(msg::append_ok(2, 1, term, 2));
-    let committed = loses(&mut peer);
+    let committed = handle_ready_dropping_messages(&mut peer);
     // The heartbeat response unblocks a leader that sends one append at a time.
     peer.answer = peer.core.step(msg::heartbeat_ok(2, 1, term));
-    loses(&mut peer);
-    let applied = peer.applies(&committed);
+    handle_ready_dropping_messages(&mut peer);
+    let applied = peer.apply_ready(&committed);
     peer.core.advance_apply(applied);
-    peer.round()?;
-    let sent = peer.sends();
+    peer.handle_readys()?;
+    let sent = peer.take_messages();
     let told = sent.iter().any(|message| message.to == 2 && message.commit == 2);
     ensure!(
         TOLD,
@@ -454,9 +458,9 @@ pub fn removed_leader_tells_the_others() -> Check {
 }
 
 /// Handles one `Ready` of `peer` and returns it, but drops its messages and applies nothing.
-fn loses(peer: &mut Peer) -> Ready {
+fn handle_ready_dropping_messages(peer: &mut Peer) -> Ready {
     let ready = peer.core.ready();
-    peer.writes(&ready);
+    peer.persist_ready(&ready);
     peer.core.advance(ready.clone());
     ready
 }
@@ -474,18 +478,18 @@ const PROMOTED: Promise = Promise::new(
 pub fn promoted_learner_counts_at_once() -> Check {
     let mut peer = Setup::raw(1, 2).learners(&[3]).leader()?;
     for follower in [2, 3] {
-        peer.hears(msg::append_ok(follower, 1, 1, 1))?;
+        peer.receive(msg::append_ok(follower, 1, 1, 1))?;
     }
-    peer.proposes_change(&msg::add(3))?;
-    peer.proposes("a")?;
-    peer.hears(msg::append_ok(3, 1, 1, 3))?;
+    peer.propose_conf_change(&msg::add(3))?;
+    peer.propose("a")?;
+    peer.receive(msg::append_ok(3, 1, 1, 3))?;
     ensure!(
         PROMOTED,
         peer.commit() == 1,
         "leader 1 and the learner 3 have 3 entries, and voter 2 has one; state now: {}",
         peer.describe()
     );
-    peer.hears(msg::append_ok(2, 1, 1, 2))?;
+    peer.receive(msg::append_ok(2, 1, 1, 2))?;
     let (matched, members) =
         (peer.progress(3).map(|progress| progress.matched), peer.core.conf_state().voters);
     ensure!(

@@ -19,28 +19,28 @@ use super::msg;
 fn leader(voters: u64) -> Check<Peer> {
     let mut peer = Setup::raw(1, voters).leader()?;
     for follower in 2..=voters {
-        peer.hears(msg::append_ok(follower, 1, 1, 1))?;
+        peer.receive(msg::append_ok(follower, 1, 1, 1))?;
     }
-    peer.sends();
+    peer.take_messages();
     Ok(peer)
 }
 
 /// Returns a leader of the group {1, 2, 3}, or a follower, with a membership change at index 2. The entry is
 /// committed and was returned for applying, but is not applied yet.
-fn about_to_apply(leads: bool) -> Check<Peer> {
+fn peer_with_unapplied_change(leads: bool) -> Check<Peer> {
     let change = msg::add(4);
     let mut append = msg::append(2, 1, 1, msg::at(0, 0), &[1, 1], 2);
     append.entries[1].set_entry_type(EntryType::EntryConfChange);
     append.entries[1].data = change.encode_to_vec().into();
     let mut peer = if leads { leader(3)? } else { Setup::raw(1, 3).start()? };
     if leads {
-        peer.proposes_change(&change)?;
+        peer.propose_conf_change(&change)?;
     }
     peer.answer = peer.core.step(if leads { msg::append_ok(2, 1, 1, 2) } else { append });
     // An entry may be returned for applying in the `Ready` that persists it, or in a later one.
     for _ in 0..3 {
         let ready = peer.core.ready();
-        peer.writes(&ready);
+        peer.persist_ready(&ready);
         peer.core.advance(ready);
     }
     Ok(peer)

@@ -5,7 +5,7 @@ use proto::eraftpb::MessageType::{MsgPropose, MsgRequestVote};
 use proto::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType, Message};
 use raft::{Error, Index, Role};
 
-use super::{about_to_apply, leader};
+use super::{leader, peer_with_unapplied_change};
 use crate::unit::fixture::{ELECTION, Peer, Setup};
 use crate::unit::msg::at;
 use crate::unit::{Check, Promise, ensure, msg};
@@ -27,12 +27,12 @@ fn unapplied_changes(peer: &Peer, applied: Index) -> Vec<Index> {
 /// Proposes a second membership change to the leader `peer`, and checks that its log gains no such change.
 /// The leader may return an error, or append an entry without effect instead. `applied` is its applied index,
 /// and `when` starts the failure text.
-fn ensure_refused(peer: &mut Peer, applied: Index, when: &str) -> Check {
+fn ensure_second_change_rejected(peer: &mut Peer, applied: Index, when: &str) -> Check {
     let before = unapplied_changes(peer, applied).len();
     peer.answer = peer.core.propose_conf_change(&msg::add(7));
     let ready = peer.core.has_ready().then(|| peer.core.ready());
     if let Some(ready) = ready {
-        peer.writes(&ready);
+        peer.persist_ready(&ready);
         peer.core.advance(ready);
     }
     let changes = unapplied_changes(peer, applied);
@@ -56,7 +56,7 @@ const NAMED: Promise = Promise::new(
 
 /// Checks that if the peer's last proposal failed with `ConfChangePending`, the error names the membership
 /// change at `index`.
-fn ensure_named(peer: &Peer, index: Index) -> Check {
+fn ensure_error_has_pending_index(peer: &Peer, index: Index) -> Check {
     let right = match peer.answer {
         Err(Error::ConfChangePending(named)) => named == index,
         _ => true,
@@ -74,16 +74,16 @@ fn ensure_named(peer: &Peer, index: Index) -> Check {
 /// points: when the first is uncommitted, committed but unapplied, and applied.
 pub fn one_change_at_a_time() -> Check {
     let mut peer = leader(3)?;
-    peer.proposes_change(&msg::add(4))?;
+    peer.propose_conf_change(&msg::add(4))?;
     ensure!(
         ONE_AT_A_TIME,
         peer.answer.is_ok(),
         "no change was pending, but AddNode 4 was rejected: {:?}",
         peer.answer
     );
-    peer.proposes("a")?;
-    ensure_refused(&mut peer, 1, "AddNode 4 is not committed")?;
-    ensure_named(&peer, 2)?;
+    peer.propose("a")?;
+    ensure_second_change_rejected(&mut peer, 1, "AddNode 4 is not committed")?;
+    ensure_error_has_pending_index(&peer, 2)?;
     peer.answer = peer.core.step(msg::append_ok(2, 1, 1, 2));
     let ready = peer.core.ready();
     let handed: Vec<Index> = ready.committed_entries.iter().map(|entry| entry.index).collect();
@@ -92,13 +92,13 @@ pub fn one_change_at_a_time() -> Check {
         handed.contains(&2),
         "AddNode 4 at index 2 is committed; the Ready returned the indexes {handed:?} for applying"
     );
-    peer.writes(&ready);
+    peer.persist_ready(&ready);
     peer.core.advance(ready);
-    ensure_refused(&mut peer, 1, "AddNode 4 is committed, and not applied")?;
+    ensure_second_change_rejected(&mut peer, 1, "AddNode 4 is committed, and not applied")?;
     peer.core.apply_conf_change(2, &msg::add(4));
     peer.core.advance_apply(2);
-    peer.round()?;
-    peer.proposes_change(&msg::remove(3))?;
+    peer.handle_readys()?;
+    peer.propose_conf_change(&msg::remove(3))?;
     let changes = unapplied_changes(&peer, 2);
     let accepted = peer.answer.is_ok() && changes.len() == 1;
     ensure!(
@@ -120,7 +120,7 @@ const INHERITED: Promise = Promise::new(
 
 /// Builds an append from leader 2 of term 1, with the commit index `commit`. Its only entry, at index 1, is a
 /// membership change that adds peer 4.
-fn add_four(commit: Index) -> Message {
+fn append_adding_peer_4(commit: Index) -> Message {
     let data = msg::add(4).encode_to_vec().into();
     let change = Entry { entry_type: EntryType::EntryConfChange as i32, term: 1, index: 1, data };
     Message { entries: vec![change], ..msg::append(2, 1, 1, at(0, 0), &[], commit) }
@@ -130,19 +130,19 @@ fn add_four(commit: Index) -> Message {
 /// test elects a leader whose log has its predecessor's uncommitted membership change.
 pub fn new_leader_waits_for_inherited_changes() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
-    peer.hears(add_four(0))?;
-    peer.wins()?;
-    ensure_refused(&mut peer, 0, "the leader inherited the uncommitted change AddNode 4")?;
-    peer.round()?;
+    peer.receive(append_adding_peer_4(0))?;
+    peer.win_election()?;
+    ensure_second_change_rejected(&mut peer, 0, "the leader inherited the uncommitted change AddNode 4")?;
+    peer.handle_readys()?;
     let last = peer.status().last.index;
-    peer.hears(msg::append_ok(2, 1, 2, last))?;
+    peer.receive(msg::append_ok(2, 1, 2, last))?;
     let members = peer.core.conf_state().voters;
     ensure!(
         INHERITED,
         members == [1, 2, 3, 4],
         "AddNode 4 is committed and applied; the members are {members:?}"
     );
-    peer.proposes_change(&msg::remove(3))?;
+    peer.propose_conf_change(&msg::remove(3))?;
     let changes = unapplied_changes(&peer, last);
     let accepted = peer.answer.is_ok() && changes.len() == 1;
     ensure!(
@@ -178,11 +178,11 @@ pub fn change_among_other_entries_is_pending() -> Check {
     // A leader may refuse changes until an entry of its own is applied.
     let settled = || -> Check<Peer> {
         let mut peer = Setup::bare(1, 3).leader()?;
-        peer.hears(msg::append_ok(2, 1, 1, 1))?;
+        peer.receive(msg::append_ok(2, 1, 1, 1))?;
         Ok(peer)
     };
     let mut peer = settled()?;
-    peer.hears(propose(vec![data.clone(), data.clone(), change(4)]))?;
+    peer.receive(propose(vec![data.clone(), data.clone(), change(4)]))?;
     let changes = unapplied_changes(&peer, 0);
     ensure!(
         AMONG_OTHERS,
@@ -190,15 +190,15 @@ pub fn change_among_other_entries_is_pending() -> Check {
         "AddNode 4 should be at index 4, but the log has membership changes at the indexes {changes:?}"
     );
     for index in [2, 3] {
-        peer.hears(msg::append_ok(2, 1, 1, index))?;
-        ensure_refused(
+        peer.receive(msg::append_ok(2, 1, 1, index))?;
+        ensure_second_change_rejected(
             &mut peer,
             index,
             &format!("AddNode 4 is at index 4, and the applied index is {index}"),
         )?;
     }
     let mut peer = settled()?;
-    peer.hears(propose(vec![change(4), data, change(5)]))?;
+    peer.receive(propose(vec![change(4), data, change(5)]))?;
     let changes = unapplied_changes(&peer, 0);
     ensure!(
         AMONG_OTHERS,
@@ -224,11 +224,11 @@ pub fn only_a_leader_takes_changes() -> Check {
     for candidate in [false, true] {
         let mut peer = Setup::raw(1, 3).log(&[1]).start()?;
         if candidate {
-            peer.campaigns()?;
+            peer.campaign()?;
         } else {
-            peer.hears(msg::heartbeat(2, 1, 1, 0))?;
+            peer.receive(msg::heartbeat(2, 1, 1, 0))?;
         }
-        peer.proposes_change(&msg::add(4))?;
+        peer.propose_conf_change(&msg::add(4))?;
         let (refused, last) = (peer.answer.is_err(), peer.status().last.index);
         ensure!(
             REFUSED,
@@ -265,11 +265,11 @@ pub fn no_campaign_before_a_change_is_applied() -> Check {
     ];
     for ((what, act), unreadable) in acts.into_iter().flat_map(|act| [(act, false), (act, true)]) {
         let mut peer = Setup::raw(1, 3).start()?;
-        peer.answer = peer.core.step(add_four(1));
+        peer.answer = peer.core.step(append_adding_peer_4(1));
         let mut given = Vec::new();
         while peer.core.has_ready() && given.is_empty() {
             let ready = peer.core.ready();
-            peer.writes(&ready);
+            peer.persist_ready(&ready);
             given.extend(ready.committed_entries.iter().map(|entry| entry.index));
             peer.core.advance(ready);
         }
@@ -290,10 +290,10 @@ pub fn no_campaign_before_a_change_is_applied() -> Check {
         );
         peer.core.apply_conf_change(1, &msg::add(4));
         peer.core.advance_apply(1);
-        peer.round()?;
-        peer.sends();
-        peer.campaigns()?;
-        let asked = peer.sends_kind(MsgRequestVote);
+        peer.handle_readys()?;
+        peer.take_messages();
+        peer.campaign()?;
+        let asked = peer.take_messages_of_type(MsgRequestVote);
         let all = (2..=4).all(|voter| asked.iter().any(|request| request.to == voter));
         ensure!(
             KNOWS_ITS_GROUP,
@@ -317,8 +317,8 @@ const TELLS_COMMIT: Promise = Promise::new(
 
 fn vote_requests_carry_the_commit_index() -> Check {
     let mut peer = Setup::raw(1, 3).log(&[1, 2, 3]).applied(2).start()?;
-    peer.campaigns()?;
-    for request in peer.sends_kind(MsgRequestVote) {
+    peer.campaign()?;
+    for request in peer.take_messages_of_type(MsgRequestVote) {
         let Message { commit, commit_term, .. } = request;
         ensure!(
             TELLS_COMMIT,
@@ -342,7 +342,7 @@ const NOBODY: Promise = Promise::new(
 pub fn empty_change_changes_nothing() -> Check {
     for leads in [false, true] {
         for kind in [ConfChangeType::AddNode, ConfChangeType::RemoveNode, ConfChangeType::AddLearnerNode] {
-            let mut peer = about_to_apply(leads)?;
+            let mut peer = peer_with_unapplied_change(leads)?;
             let before = (peer.status(), peer.core.conf_state());
             let empty = ConfChange { change_type: kind as i32, ..ConfChange::default() };
             let told = peer.core.apply_conf_change(2, &empty);

@@ -11,10 +11,10 @@ use crate::unit::fixture::{ELECTION, Peer, Setup};
 use crate::unit::{Check, Promise, ensure, msg, story};
 
 /// Asks `peer` to transfer leadership to `target`, as the application would.
-fn transfer(peer: &mut Peer, target: PeerId) -> Check {
+fn request_transfer(peer: &mut Peer, target: PeerId) -> Check {
     story::note(format!("peer {} is asked to transfer leadership to {target}", peer.id()));
     peer.core.transfer_leader(target);
-    peer.round()
+    peer.handle_readys()
 }
 
 /// > As soon as the transferee is up to date, the leader sends it `MsgTimeoutNow`.
@@ -31,11 +31,11 @@ pub fn caught_up_target_is_told_at_once() -> Check {
     for by_message in [false, true] {
         let mut peer = leader(3)?;
         if by_message {
-            peer.hears(msg::transfer(3, 1, 1))?;
+            peer.receive(msg::transfer(3, 1, 1))?;
         } else {
-            transfer(&mut peer, 3)?;
+            request_transfer(&mut peer, 3)?;
         }
-        let told = peer.sends_kind(MsgTimeoutNow);
+        let told = peer.take_messages_of_type(MsgTimeoutNow);
         let right = !told.is_empty() && told.iter().all(|order| (order.to, order.term) == (3, 1));
         ensure!(
             AT_ONCE,
@@ -67,11 +67,11 @@ const FIRST_THE_LOG: Promise = Promise::new(
 /// leadership to a target that lacks one entry.
 pub fn lagging_target_catches_up_first() -> Check {
     let mut peer = leader(3)?;
-    peer.proposes("a")?;
-    peer.hears(msg::append_ok(2, 1, 1, 2))?;
-    peer.sends();
-    transfer(&mut peer, 3)?;
-    let sent = peer.sends();
+    peer.propose("a")?;
+    peer.receive(msg::append_ok(2, 1, 1, 2))?;
+    peer.take_messages();
+    request_transfer(&mut peer, 3)?;
+    let sent = peer.take_messages();
     let all = msg::describe_all(&sent);
     let early = !msg::of_kind(&sent, MsgTimeoutNow).is_empty();
     ensure!(
@@ -79,17 +79,17 @@ pub fn lagging_target_catches_up_first() -> Check {
         !early,
         "the transfer target 3 is known to have 1 of 2 entries; the leader sent {all}"
     );
-    peer.hears(msg::append_ok(2, 1, 1, 2))?;
-    peer.hears(msg::append_ok(3, 1, 1, 1))?;
-    let early = peer.sends_kind(MsgTimeoutNow);
+    peer.receive(msg::append_ok(2, 1, 1, 2))?;
+    peer.receive(msg::append_ok(3, 1, 1, 1))?;
+    let early = peer.take_messages_of_type(MsgTimeoutNow);
     ensure!(
         FIRST_THE_LOG,
         early.is_empty(),
         "the transfer target still has only 1 of 2 entries; the leader sent {}",
         msg::describe_all(&early)
     );
-    peer.hears(msg::append_ok(3, 1, 1, 2))?;
-    let told = peer.sends_kind(MsgTimeoutNow);
+    peer.receive(msg::append_ok(3, 1, 1, 2))?;
+    let told = peer.take_messages_of_type(MsgTimeoutNow);
     let right = !told.is_empty() && told.iter().all(|message| message.to == 3);
     ensure!(
         FIRST_THE_LOG,
@@ -113,14 +113,14 @@ const NO_PROPOSALS: Promise = Promise::new(
 /// lagging target, and to one that was already sent `MsgTimeoutNow`.
 pub fn no_proposals_during_a_transfer() -> Check {
     let mut peer = leader(3)?;
-    peer.proposes("a")?;
-    peer.hears(msg::append_ok(2, 1, 1, 2))?;
-    transfer(&mut peer, 3)?;
+    peer.propose("a")?;
+    peer.receive(msg::append_ok(2, 1, 1, 2))?;
+    request_transfer(&mut peer, 3)?;
     for caught_up in [false, true] {
         if caught_up {
-            peer.hears(msg::append_ok(3, 1, 1, 2))?;
+            peer.receive(msg::append_ok(3, 1, 1, 2))?;
         }
-        peer.proposes("b")?;
+        peer.propose("b")?;
         let (refused, last) = (peer.answer.is_err(), peer.status().last.index);
         let name = if caught_up {
             "the transfer target 3 was sent MsgTimeoutNow"
@@ -133,7 +133,7 @@ pub fn no_proposals_during_a_transfer() -> Check {
             "{name}; a proposal returned {:?}, and the last index is {last}",
             peer.answer
         );
-        peer.proposes_change(&msg::add(4))?;
+        peer.propose_conf_change(&msg::add(4))?;
         let (refused, last) = (peer.answer.is_err(), peer.status().last.index);
         ensure!(
             NO_PROPOSALS,
@@ -156,12 +156,12 @@ const REPLACED: Promise = Promise::new(
 /// transfer to a lagging peer, then to one that is up to date.
 pub fn second_target_replaces_the_first() -> Check {
     let mut peer = leader(3)?;
-    peer.proposes("a")?;
-    peer.hears(msg::append_ok(2, 1, 1, 2))?;
-    transfer(&mut peer, 3)?;
-    peer.sends();
-    transfer(&mut peer, 2)?;
-    let told = peer.sends_kind(MsgTimeoutNow);
+    peer.propose("a")?;
+    peer.receive(msg::append_ok(2, 1, 1, 2))?;
+    request_transfer(&mut peer, 3)?;
+    peer.take_messages();
+    request_transfer(&mut peer, 2)?;
+    let told = peer.take_messages_of_type(MsgTimeoutNow);
     let right = !told.is_empty() && told.iter().all(|order| order.to == 2);
     ensure!(
         REPLACED,
@@ -170,8 +170,8 @@ pub fn second_target_replaces_the_first() -> Check {
          leader sent {}",
         msg::describe_all(&told)
     );
-    peer.hears(msg::append_ok(3, 1, 1, 2))?;
-    let told = peer.sends_kind(MsgTimeoutNow);
+    peer.receive(msg::append_ok(3, 1, 1, 2))?;
+    let told = peer.take_messages_of_type(MsgTimeoutNow);
     let first = told.iter().any(|message| message.to == 3);
     ensure!(
         REPLACED,
@@ -194,15 +194,15 @@ const NOTHING_TO_DO: Promise = Promise::new(
 pub fn transfer_to_self_or_stranger_does_nothing() -> Check {
     for target in [1, 9, NONE] {
         let mut peer = leader(3)?;
-        transfer(&mut peer, target)?;
-        let told = peer.sends_kind(MsgTimeoutNow);
+        request_transfer(&mut peer, target)?;
+        let told = peer.take_messages_of_type(MsgTimeoutNow);
         ensure!(
             NOTHING_TO_DO,
             told.is_empty(),
             "a transfer to {target} was requested; the leader sent {}",
             msg::describe_all(&told)
         );
-        peer.proposes("a")?;
+        peer.propose("a")?;
         ensure!(
             NOTHING_TO_DO,
             peer.answer.is_ok(),
@@ -253,14 +253,14 @@ pub fn follower_passes_the_request_on() -> Check {
     for target in [1, 3] {
         for by_message in [false, true] {
             let mut peer = Setup::raw(1, 3).hard(4, NONE, 0).start()?;
-            peer.hears(msg::heartbeat(2, 1, 4, 0))?;
-            peer.sends();
+            peer.receive(msg::heartbeat(2, 1, 4, 0))?;
+            peer.take_messages();
             if by_message {
-                peer.hears(msg::transfer(target, 1, 4))?;
+                peer.receive(msg::transfer(target, 1, 4))?;
             } else {
-                transfer(&mut peer, target)?;
+                request_transfer(&mut peer, target)?;
             }
-            let passed = peer.sends_kind(MsgTransferLeader);
+            let passed = peer.take_messages_of_type(MsgTransferLeader);
             let whose = |message: &Message| (message.to, message.from, message.term);
             let right = passed.len() == 1 && whose(&passed[0]) == (2, target, 4);
             ensure!(
@@ -278,12 +278,12 @@ pub fn follower_passes_the_request_on() -> Check {
         }
     }
     let mut peer = Setup::raw(1, 3).hard(4, NONE, 0).start()?;
-    peer.hears(msg::heartbeat(2, 1, 4, 0))?;
+    peer.receive(msg::heartbeat(2, 1, 4, 0))?;
     for _ in 0..10 * ELECTION {
-        transfer(&mut peer, 3)?;
+        request_transfer(&mut peer, 3)?;
         peer.tick(1)?;
     }
-    let campaigns = !peer.sends_kind(MsgRequestVote).is_empty();
+    let campaigns = !peer.take_messages_of_type(MsgRequestVote).is_empty();
     let silence = 10 * ELECTION;
     ensure!(
         NO_RESET,
@@ -293,8 +293,8 @@ pub fn follower_passes_the_request_on() -> Check {
         peer.describe()
     );
     let mut peer = Setup::raw(1, 3).hard(4, NONE, 0).start()?;
-    transfer(&mut peer, 3)?;
-    let sent = peer.sends();
+    request_transfer(&mut peer, 3)?;
+    let sent = peer.take_messages();
     ensure!(
         NO_LEADER,
         sent.is_empty(),
@@ -315,9 +315,9 @@ const CAMPAIGNS: Promise = Promise::new(
 /// right after a heartbeat.
 pub fn timeout_now_starts_a_campaign() -> Check {
     let mut peer = Setup::raw(1, 3).hard(4, NONE, 0).start()?;
-    peer.hears(msg::heartbeat(2, 1, 4, 0))?;
-    peer.sends();
-    peer.hears(msg::timeout_now(2, 1, 4))?;
+    peer.receive(msg::heartbeat(2, 1, 4, 0))?;
+    peer.take_messages();
+    peer.receive(msg::timeout_now(2, 1, 4))?;
     let status = peer.status();
     let stands = status.role == Role::Candidate && (status.term, status.vote) == (5, 1);
     ensure!(
@@ -326,7 +326,7 @@ pub fn timeout_now_starts_a_campaign() -> Check {
         "leader 2 of term 4 sent the follower MsgTimeoutNow; state now: {}",
         peer.describe()
     );
-    let asked = peer.sends_kind(MsgRequestVote);
+    let asked = peer.take_messages_of_type(MsgRequestVote);
     let voters: BTreeSet<PeerId> = asked.iter().map(|request| request.to).collect();
     ensure!(
         CAMPAIGNS,
@@ -348,8 +348,8 @@ const NOT_ANY_MORE: Promise = Promise::new(
 /// `MsgTimeoutNow` with an older term, and to a removed peer.
 pub fn old_or_misdirected_order_is_ignored() -> Check {
     let mut peer = Setup::raw(1, 3).hard(4, NONE, 0).start()?;
-    peer.hears(msg::heartbeat(2, 1, 4, 0))?;
-    peer.hears(msg::timeout_now(3, 1, 3))?;
+    peer.receive(msg::heartbeat(2, 1, 4, 0))?;
+    peer.receive(msg::timeout_now(3, 1, 3))?;
     let follows = peer.role() == Role::Follower && peer.term() == 4 && peer.status().leader_id == 2;
     ensure!(
         NOT_ANY_MORE,
@@ -358,10 +358,10 @@ pub fn old_or_misdirected_order_is_ignored() -> Check {
         peer.describe()
     );
     let mut peer = Setup::raw(1, 3).voters(&[2, 3, 4]).hard(4, NONE, 0).start()?;
-    peer.hears(msg::heartbeat(2, 1, 4, 0))?;
-    peer.sends();
-    peer.hears(msg::timeout_now(2, 1, 4))?;
-    let asked = peer.sends_kind(MsgRequestVote);
+    peer.receive(msg::heartbeat(2, 1, 4, 0))?;
+    peer.take_messages();
+    peer.receive(msg::timeout_now(2, 1, 4))?;
+    let asked = peer.take_messages_of_type(MsgRequestVote);
     let quiet = peer.role() == Role::Follower && peer.term() == 4 && asked.is_empty();
     ensure!(
         NOT_ANY_MORE,

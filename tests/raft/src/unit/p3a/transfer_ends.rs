@@ -23,13 +23,13 @@ const GIVES_UP: Promise = Promise::new(
 pub fn transfer_is_given_up_after_a_while() -> Check {
     for caught_up in [false, true] {
         let mut peer = leader(3)?;
-        peer.proposes("a")?;
+        peer.propose("a")?;
         if caught_up {
-            peer.hears(msg::append_ok(3, 1, 1, 2))?;
+            peer.receive(msg::append_ok(3, 1, 1, 2))?;
         }
-        peer.hears(msg::append_ok(2, 1, 1, 2))?;
+        peer.receive(msg::append_ok(2, 1, 1, 2))?;
         peer.core.transfer_leader(3);
-        peer.round()?;
+        peer.handle_readys()?;
         peer.tick(2 * ELECTION)?;
         ensure!(
             GIVES_UP,
@@ -45,7 +45,7 @@ pub fn transfer_is_given_up_after_a_while() -> Check {
             "a transfer to follower 3, which does not respond, was requested {ticks} ticks ago; the \
              transfer target is {transferee} (0: none)"
         );
-        peer.proposes("b")?;
+        peer.propose("b")?;
         ensure!(
             GIVES_UP,
             peer.answer.is_ok(),
@@ -72,11 +72,11 @@ const FULL_TIME: Promise = Promise::new(
 pub fn hand_over_has_its_full_time() -> Check {
     for late in 0..2 * ELECTION {
         let mut peer = leader(3)?;
-        peer.proposes("a")?;
-        peer.hears(msg::append_ok(2, 1, 1, 2))?;
+        peer.propose("a")?;
+        peer.receive(msg::append_ok(2, 1, 1, 2))?;
         peer.tick(late)?;
         peer.core.transfer_leader(3);
-        peer.round()?;
+        peer.handle_readys()?;
         peer.tick(ELECTION / 2)?;
         let transferee = peer.status().transferee;
         let name = format!(
@@ -84,7 +84,7 @@ pub fn hand_over_has_its_full_time() -> Check {
             ELECTION / 2
         );
         ensure!(FULL_TIME, transferee == 3, "{name}, the transfer target is {transferee} (0: none)");
-        peer.proposes("b")?;
+        peer.propose("b")?;
         ensure!(FULL_TIME, peer.answer.is_err(), "{name}, a proposal returned {:?}", peer.answer);
     }
     Ok(())
@@ -103,13 +103,13 @@ const NO_LONGER: Promise = Promise::new(
 pub fn repeated_request_prolongs_nothing() -> Check {
     for interval in [1, 3] {
         let mut peer = leader(3)?;
-        peer.proposes("a")?;
-        peer.hears(msg::append_ok(2, 1, 1, 2))?;
+        peer.propose("a")?;
+        peer.receive(msg::append_ok(2, 1, 1, 2))?;
         let mut given_up = false;
         for tick in 0..2 * ELECTION {
             if tick % interval == 0 {
                 peer.core.transfer_leader(3);
-                peer.round()?;
+                peer.handle_readys()?;
             }
             peer.tick(1)?;
             given_up |= peer.status().transferee == NONE;
@@ -135,16 +135,16 @@ const TARGET_GONE: Promise = Promise::new(
 /// transfer while the target's removal is pending.
 pub fn transfer_ends_when_the_target_is_removed() -> Check {
     let mut peer = leader(3)?;
-    peer.proposes_change(&msg::remove(3))?;
+    peer.propose_conf_change(&msg::remove(3))?;
     peer.core.transfer_leader(3);
-    peer.round()?;
+    peer.handle_readys()?;
     let transferee = peer.status().transferee;
     ensure!(
         TARGET_GONE,
         transferee == 3,
         "the transfer target 3 is still a member; the leader's Status::transferee is {transferee}"
     );
-    peer.hears(msg::append_ok(2, 1, 1, 2))?;
+    peer.receive(msg::append_ok(2, 1, 1, 2))?;
     let (transferee, members) = (peer.status().transferee, peer.core.conf_state().voters);
     ensure!(
         TARGET_GONE,
@@ -152,7 +152,7 @@ pub fn transfer_ends_when_the_target_is_removed() -> Check {
         "the transfer target 3 was removed; the members are {members:?}, and the leader's \
          Status::transferee is {transferee}"
     );
-    peer.proposes("a")?;
+    peer.propose("a")?;
     ensure!(
         TARGET_GONE,
         peer.answer.is_ok(),
@@ -174,9 +174,9 @@ const FRESH_START: Promise = Promise::new(
 pub fn next_leadership_starts_without_a_transfer() -> Check {
     let mut peer = leader(3)?;
     peer.core.transfer_leader(3);
-    peer.round()?;
-    peer.hears(msg::heartbeat(2, 1, 2, 1))?;
-    peer.wins()?;
+    peer.handle_readys()?;
+    peer.receive(msg::heartbeat(2, 1, 2, 1))?;
+    peer.win_election()?;
     let transferee = peer.status().transferee;
     ensure!(
         FRESH_START,
@@ -184,7 +184,7 @@ pub fn next_leadership_starts_without_a_transfer() -> Check {
         "the leader was re-elected in term 3; it should have no transfer in progress, but its transfer \
          target is {transferee}"
     );
-    peer.proposes("a")?;
+    peer.propose("a")?;
     ensure!(
         FRESH_START,
         peer.answer.is_ok(),
@@ -222,19 +222,19 @@ pub fn leadership_moves_to_the_target() -> Check {
     Mode::ALL
         .into_iter()
         .filter(|&mode| Config::EXTENSIONS || mode == Mode::Plain)
-        .try_for_each(leadership_moves_in)
+        .try_for_each(check_transfer_in_mode)
 }
 
-fn leadership_moves_in(mode: Mode) -> Check {
+fn check_transfer_in_mode(mode: Mode) -> Check {
     let mut net = Net::start((1..=3).map(|id| Setup::raw(id, 3).mode(mode)))?;
     let promise = if mode == Mode::Plain { WORKS } else { OVERRIDES };
     net.elect_in_any_mode(1)?;
     net.propose(1, "a")?;
-    net.beats(1, 1)?;
+    net.run_heartbeats(1, 1)?;
     for (from, to) in [(1, 3), (3, 1), (1, 2)] {
         let term = net.peer(from).term();
         net.peer(from).core.transfer_leader(to);
-        net.peer(from).round()?;
+        net.peer(from).handle_readys()?;
         net.settle()?;
         let moved = net.leaders() == [to] && net.peer(to).term() == term + 1;
         ensure!(
@@ -245,7 +245,7 @@ fn leadership_moves_in(mode: Mode) -> Check {
             net.describe()
         );
         net.propose(to, "b")?;
-        net.beats(to, 1)?;
+        net.run_heartbeats(to, 1)?;
         let transferee = net.peer(to).status().transferee;
         ensure!(
             WORKS,
@@ -258,9 +258,9 @@ fn leadership_moves_in(mode: Mode) -> Check {
     net.propose(2, "c")?;
     net.heal();
     net.peer(1).core.transfer_leader(3);
-    net.peer(1).round()?;
+    net.peer(1).handle_readys()?;
     net.settle()?;
-    net.beats(2, 2)?;
+    net.run_heartbeats(2, 2)?;
     ensure!(
         promise,
         net.leaders() == [3],
@@ -268,9 +268,9 @@ fn leadership_moves_in(mode: Mode) -> Check {
          entry; state now: {}",
         net.describe()
     );
-    net.beats(3, 2)?;
+    net.run_heartbeats(3, 2)?;
     for id in 1..=3 {
-        let given = net.given(id);
+        let given = net.applied_data(id);
         ensure!(WORKS, given == ["a", "b", "b", "b", "c"], "peer {id} applied the commands {given:?}");
     }
     Ok(())
@@ -290,17 +290,17 @@ const NO_LEASE: Promise = Promise::new(
 /// `MsgTimeoutNow` while all followers keep responding to heartbeats.
 pub fn order_to_campaign_ends_the_lease() -> Check {
     let mut peer = Setup::raw(1, 3).mode(Mode::Leases).start()?;
-    peer.wins()?;
+    peer.win_election()?;
     let mut models = [ModelFollower::new(2, &[]), ModelFollower::new(3, &[])];
-    peer.serves_for(2, &mut models)?;
+    peer.exchange_for(2, &mut models)?;
     if peer.core.lease_age().is_none() {
         return Ok(()); // An implementation without leases always passes.
     }
     peer.core.transfer_leader(3);
-    peer.round()?;
+    peer.handle_readys()?;
     for _ in 0..2 * ELECTION {
         peer.tick(1)?;
-        peer.serves(&mut models)?;
+        peer.exchange_with(&mut models)?;
     }
     let status = peer.status();
     let given_up = status.role == Role::Leader && status.transferee == NONE;

@@ -78,7 +78,7 @@ const ONE_VOTE: Promise = Promise::new(
 );
 
 /// Converts a violated rule of the checker into the failure of a unit test.
-fn broken(violation: Violation) -> Fail {
+fn violation_to_failure(violation: Violation) -> Fail {
     let Violation { rule, seen, .. } = violation;
     let promised = format!("{} (rule {})", rule.promised, rule.id);
     Fail { promised, seen, section: rule.section, why: rule.why.to_owned() }
@@ -92,21 +92,21 @@ pub struct Driver {
     pub api: CoreApi,
     pub config: Config,
     /// Whether the state machine has stopped applying entries.
-    lags: bool,
+    is_apply_stopped: bool,
     /// Whether no call has been made since the peer last had no `Ready`.
     pub is_settled: bool,
     /// The `Ready` that was taken, but is not written or advanced yet.
-    taken: Option<Ready>,
+    outstanding_ready: Option<Ready>,
     /// The last index that was returned for applying, or installed from a snapshot.
-    returned: Index,
+    returned_commit_index: Index,
     /// The messages that were sent and that the test has not taken yet.
     pub sent: Vec<Message>,
     /// The number of confirmed reads that the peer has returned.
-    pub reads: usize,
+    pub read_count: usize,
     /// The highest index that the peer has acknowledged in each term.
     pub acknowledged: BTreeMap<Term, Index>,
     /// The terms in which the peer has requested votes.
-    pub campaigns: BTreeSet<Term>,
+    pub campaign_terms: BTreeSet<Term>,
 }
 
 impl Driver {
@@ -126,7 +126,7 @@ impl Driver {
         let setup = check::Setup { voters, election_ticks, heartbeat_ticks, check_quorum, face: api };
         // The invariants need the state of every peer, but only this one is real.
         let mut checker = Checker::new(setup, Layers { invariants: false, ..Layers::ALL });
-        let host = Host::boot(ID, api, &config, disk, &mut checker).map_err(broken)?;
+        let host = Host::boot(ID, api, &config, disk, &mut checker).map_err(violation_to_failure)?;
         let (sent, reads, acknowledged, campaigns) = Default::default();
         let (lags, is_settled, taken, returned) = (false, true, None, 0);
         Ok(Driver {
@@ -134,19 +134,19 @@ impl Driver {
             checker,
             api,
             config,
-            lags,
+            is_apply_stopped: lags,
             is_settled,
-            taken,
-            returned,
+            outstanding_ready: taken,
+            returned_commit_index: returned,
             sent,
-            reads,
+            read_count: reads,
             acknowledged,
-            campaigns,
+            campaign_terms: campaigns,
         })
     }
 
     /// Runs `check` on a copy of the peer. If it passes, its events are removed from the event log.
-    pub fn branch(&self, check: impl FnOnce(&mut Driver) -> Check) -> Check {
+    pub fn check_on_copy(&self, check: impl FnOnce(&mut Driver) -> Check) -> Check {
         story::branch(|| check(&mut self.clone()))
     }
 
@@ -172,7 +172,7 @@ impl Driver {
     }
 
     /// Takes the messages that the peer has sent since the last call.
-    pub fn sends(&mut self) -> Vec<Message> {
+    pub fn take_messages(&mut self) -> Vec<Message> {
         std::mem::take(&mut self.sent)
     }
 
@@ -185,7 +185,7 @@ impl Driver {
     fn call_unlogged(&mut self, input: Input<'_>) -> Check<CallResult> {
         let before = self.status();
         self.is_settled = false;
-        let result = self.host.call(input, &mut self.checker).map_err(broken)?;
+        let result = self.host.call(input, &mut self.checker).map_err(violation_to_failure)?;
         self.check_vote(before.term, before.vote)?;
         Ok(result)
     }
@@ -224,30 +224,30 @@ impl Driver {
         );
         for _ in 0..ticks {
             drop(self.call_unlogged(Input::Tick)?);
-            self.settle()?;
+            self.handle_readys()?;
         }
         Ok(())
     }
 
-    /// Takes the next `Ready`, if there is one. The next [`Driver::settle`] writes and advances it.
+    /// Takes the next `Ready`, if there is one. The next [`Driver::handle_readys`] writes and advances it.
     pub fn take_ready(&mut self) -> Check {
         story::note_at(ID, 0, format!("peer {ID} returns a Ready, which the caller is slow to write"));
-        self.taken = self.host.take_ready(&mut self.checker).map_err(broken)?;
+        self.outstanding_ready = self.host.take_ready(&mut self.checker).map_err(violation_to_failure)?;
         Ok(())
     }
 
     /// Handles `Ready`s until the peer has none.
-    pub fn settle(&mut self) -> Check {
-        if let Some(ready) = self.taken.take() {
+    pub fn handle_readys(&mut self) -> Check {
+        if let Some(ready) = self.outstanding_ready.take() {
             story::note_at(ID, 0, format!("peer {ID} is told that the slow Ready is written"));
-            self.handle(ready)?;
+            self.handle_ready(ready)?;
         }
         for _ in 0..READYS_MAX {
-            match self.host.take_ready(&mut self.checker).map_err(broken)? {
-                Some(ready) => self.handle(ready)?,
+            match self.host.take_ready(&mut self.checker).map_err(violation_to_failure)? {
+                Some(ready) => self.handle_ready(ready)?,
                 None => {
                     self.is_settled = true;
-                    let (returned, commit) = (self.returned, self.status().commit);
+                    let (returned, commit) = (self.returned_commit_index, self.status().commit);
                     ensure!(
                         APPLIES,
                         returned >= commit,
@@ -260,7 +260,7 @@ impl Driver {
         Err(HAS_READY.broken(format!("peer {ID} still has a Ready after {READYS_MAX} in a row")))
     }
 
-    fn handle(&mut self, ready: Ready) -> Check {
+    fn handle_ready(&mut self, ready: Ready) -> Check {
         self.host.write(&ready);
         self.host.sync();
         self.check_committed(&ready.committed_entries)?;
@@ -269,21 +269,21 @@ impl Driver {
                 let index = self.acknowledged.entry(message.term).or_default();
                 *index = message.index.max(*index);
             } else if msg::is(message, MsgRequestVote) {
-                self.campaigns.insert(message.term);
+                self.campaign_terms.insert(message.term);
             } else if msg::is(message, MsgRequestVoteResponse) && !message.reject {
                 self.check_vote(message.term, message.to)?;
             }
         }
-        self.reads += ready.read_states.len();
+        self.read_count += ready.read_states.len();
         self.sent.extend(ready.messages.iter().cloned());
         let installed = ready.snapshot.as_ref().map(|snapshot| crate::disk::snapshot_id(snapshot).index);
         let last = ready.committed_entries.last().map(|entry| entry.index);
-        self.returned = last.or(installed).unwrap_or(self.returned);
+        self.returned_commit_index = last.or(installed).unwrap_or(self.returned_commit_index);
         let committed = ready.committed_entries.clone();
         let written = ready.entries.last().map(|entry| msg::at(entry.index, entry.term));
         let before = self.status().applied;
-        let advance = if self.lags { Host::advance_without_applying } else { Host::advance };
-        advance(&mut self.host, ready, &mut self.checker).map_err(broken)?;
+        let advance = if self.is_apply_stopped { Host::advance_without_applying } else { Host::advance };
+        advance(&mut self.host, ready, &mut self.checker).map_err(violation_to_failure)?;
         let after = self.status().applied;
         ensure!(
             APPLIED,
@@ -301,8 +301,8 @@ impl Driver {
                 msg::describe_log(&tail)
             );
         }
-        if !self.lags && !committed.is_empty() {
-            self.host.apply(&committed, &mut self.checker).map_err(broken)?;
+        if !self.is_apply_stopped && !committed.is_empty() {
+            self.host.apply(&committed, &mut self.checker).map_err(violation_to_failure)?;
             self.host.sync();
         }
         Ok(())
@@ -356,14 +356,14 @@ impl Driver {
     /// Stops the state machine, so that the applied index lags from now on.
     pub fn stop_applying(&mut self) {
         story::note(format!("the state machine of peer {ID} stops applying entries"));
-        self.lags = true;
+        self.is_apply_stopped = true;
     }
 
     /// Compacts the log up to `index`, or up to the applied index if that is lower.
     pub fn compact(&mut self, index: Index) -> Check {
         let index = index.min(self.host.disk().view().applied.index);
         story::note(format!("the log of peer {ID} is compacted up to {index}"));
-        self.host.compact(index, &mut self.checker).map_err(broken)?;
+        self.host.compact(index, &mut self.checker).map_err(violation_to_failure)?;
         self.host.sync();
         Ok(())
     }
@@ -372,14 +372,15 @@ impl Driver {
     pub fn restart(&mut self) -> Check {
         story::note(format!("peer {ID} crashes and restarts from its disk"));
         let (before, disk) = (self.status(), self.host.clone().crash(0));
-        self.returned = disk.view().applied.index;
-        self.host = Host::boot(ID, self.api, &self.config, disk, &mut self.checker).map_err(broken)?;
+        self.returned_commit_index = disk.view().applied.index;
+        self.host =
+            Host::boot(ID, self.api, &self.config, disk, &mut self.checker).map_err(violation_to_failure)?;
         self.check_vote(before.term, before.vote)?;
         if self.api == CoreApi::Raw && self.core().has_ready() {
             let rest = Ready { committed_entries: Vec::new(), ..self.core().clone().ready() };
             ensure!(STARTS_QUIETLY, is_empty(&rest), "the first Ready of peer {ID} also contains {rest:?}");
         }
-        self.settle()
+        self.handle_readys()
     }
 
     /// Checks that `RawNode::step` rejects each local message type, with and without a term.

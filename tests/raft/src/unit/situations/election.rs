@@ -145,11 +145,11 @@ const LEADS_ON: Promise = Promise::new(
 
 /// Delivers `message`, handles all `Ready`s, and checks the peer's term, role and vote. Returns all messages
 /// that the peer has sent, including those that were pending.
-pub fn deliver(peer: &mut Driver, message: &Message) -> Check<Vec<Message>> {
+pub fn deliver_and_check(peer: &mut Driver, message: &Message) -> Check<Vec<Message>> {
     let before = peer.status();
     peer.step(message)?;
-    peer.settle()?;
-    let (after, sent, kind) = (peer.status(), peer.sends(), message.msg_type());
+    peer.handle_readys()?;
+    let (after, sent, kind) = (peer.status(), peer.take_messages(), message.msg_type());
     let seen = || format!("now {}; it sent {}", peer.describe(), msg::describe_all(&sent));
     let responses = || sent.iter().filter(|sent| sent.to == message.from && sent.term == after.term);
     if message.term < before.term {
@@ -199,7 +199,7 @@ fn deserves_vote(voter: &Status, request: &Message) -> bool {
 }
 
 /// Ticks a copy of `peer` at most `ticks` times, and returns the tick at which it campaigns.
-fn campaigns_after(peer: &Driver, ticks: u32) -> Option<u32> {
+fn ticks_until_campaign(peer: &Driver, ticks: u32) -> Option<u32> {
     let (mut core, term) = (peer.core().clone(), peer.status().term);
     (1..=ticks).find(|_| {
         core.tick();
@@ -209,7 +209,7 @@ fn campaigns_after(peer: &Driver, ticks: u32) -> Option<u32> {
 
 /// Delivers each of `messages` one tick before the shortest election timeout, and checks when the peer then
 /// campaigns. The timer of `state` must have just restarted.
-pub fn timers(state: &Driver, messages: &[Message]) -> Check {
+pub fn check_timer_resets(state: &Driver, messages: &[Message]) -> Check {
     if !state.is_voter(ID) {
         return Ok(());
     }
@@ -219,20 +219,20 @@ pub fn timers(state: &Driver, messages: &[Message]) -> Check {
     state.tick(timeout - 1)?;
     ensure!(RESTARTS, state.status().term == before.term, "now {}", state.describe());
     messages.iter().try_for_each(|message| {
-        state.branch(|peer| {
-            let sent = deliver(peer, message)?;
+        state.check_on_copy(|peer| {
+            let sent = deliver_and_check(peer, message)?;
             let after = peer.status();
             let grants = sent.iter().any(|sent| msg::is(sent, MsgRequestVoteResponse) && !sent.reject);
             let is_deposed = before.role == Role::Leader && after.role != Role::Leader;
             if grants || is_deposed || (is_from_leader(message.msg_type()) && message.term >= before.term) {
-                let ticks = campaigns_after(peer, timeout - 1);
+                let ticks = ticks_until_campaign(peer, timeout - 1);
                 ensure!(RESTARTS, ticks.is_none(), "peer {ID} campaigns {} ticks later", ticks.unwrap_or(0));
             } else if after == before && after.role != Role::Leader {
                 // The checker, too, allows two ticks more than the longest timeout.
                 let ticks = timeout + 2;
                 ensure!(
                     RUNS_ON,
-                    campaigns_after(peer, ticks).is_some(),
+                    ticks_until_campaign(peer, ticks).is_some(),
                     "peer {ID} has not campaigned {ticks} ticks later"
                 );
             }
@@ -242,20 +242,20 @@ pub fn timers(state: &Driver, messages: &[Message]) -> Check {
 }
 
 /// Checks that a follower's election timeout varies over the terms that it learns of from heartbeats.
-pub fn timeout_varies() -> Check {
+pub fn check_timeout_varies() -> Check {
     const TERMS: Term = 30;
     let mut peer = Driver::start(CoreApi::Bare, Config::new(ID), Disk::new(&[1, 2, 3]))?;
     let mut timeouts = BTreeSet::new();
     for term in 1..=TERMS {
-        deliver(&mut peer, &msg::heartbeat(2, ID, term, 0))?;
-        timeouts.insert(campaigns_after(&peer, 2 * peer.config.election_ticks + 1));
+        deliver_and_check(&mut peer, &msg::heartbeat(2, ID, term, 0))?;
+        timeouts.insert(ticks_until_campaign(&peer, 2 * peer.config.election_ticks + 1));
     }
     ensure!(DRAWN, timeouts.len() > 1, "peer {ID} had the same election timeout in all {TERMS} terms");
     Ok(())
 }
 
 /// Checks what a peer does on ticks, on `MsgBeat`, and when it is told to campaign.
-pub fn acts_on_its_own(state: &Driver) -> Check {
+pub fn check_ticks_and_local_messages(state: &Driver) -> Check {
     // A peer may wait until its snapshot is reported as applied.
     if state.status().applied + 1 < state.status().first_index {
         return Ok(());
@@ -263,7 +263,7 @@ pub fn acts_on_its_own(state: &Driver) -> Check {
     let (is_leader, is_voter) = (state.is_leader(), state.is_voter(ID));
     let Config { election_ticks, heartbeat_ticks, .. } = state.config;
     if is_leader {
-        state.branch(|peer| {
+        state.check_on_copy(|peer| {
             for _ in 0..2 * election_ticks / heartbeat_ticks {
                 peer.tick(heartbeat_ticks)?;
                 ensure!(LEADS_ON, peer.is_leader(), "now {}", peer.describe());
@@ -273,28 +273,28 @@ pub fn acts_on_its_own(state: &Driver) -> Check {
         })?;
     } else if state.is_settled {
         let ticks = 2 * election_ticks + 1;
-        let campaigns = campaigns_after(state, ticks).is_some();
+        let campaigns = ticks_until_campaign(state, ticks).is_some();
         let verb = if campaigns { "campaigns" } else { "does not campaign" };
         ensure!(TIMES_OUT, campaigns == is_voter, "peer {ID} {verb} within {ticks} ticks");
     }
     // With check-quorum, a peer may have to wait before it campaigns.
     if is_voter && !is_leader && !state.config.check_quorum {
-        state.branch(campaign)?;
+        state.check_on_copy(campaign)?;
     }
     // `RawNode` has no call for `MsgBeat`.
     if state.api == CoreApi::Raw {
         return Ok(());
     }
-    state.branch(|peer| {
+    state.check_on_copy(|peer| {
         peer.step(&msg::local(MsgBeat, ID))?;
-        peer.settle()?;
+        peer.handle_readys()?;
         check_heartbeats(peer, is_leader)
     })
 }
 
 /// Checks that every other member has been sent a heartbeat if `is_due`, and that none has otherwise.
 fn check_heartbeats(peer: &mut Driver, is_due: bool) -> Check {
-    let (sent, ConfState { voters, learners }) = (peer.sends(), peer.core().conf_state());
+    let (sent, ConfState { voters, learners }) = (peer.take_messages(), peer.core().conf_state());
     for member in voters.into_iter().chain(learners).filter(|&member| member != ID) {
         let is_sent = sent.iter().any(|sent| sent.to == member && msg::is(sent, MsgHeartbeat));
         ensure!(BEATS, is_sent == is_due, "{}; it sent {}", peer.describe(), msg::describe_all(&sent));
@@ -306,7 +306,7 @@ fn check_heartbeats(peer: &mut Driver, is_due: bool) -> Check {
 pub fn campaign(peer: &mut Driver) -> Check {
     let term = peer.status().term + 1;
     drop(peer.call("is told to campaign", Input::Campaign)?);
-    peer.settle()?;
+    peer.handle_readys()?;
     let is_asked = |voter: PeerId| {
         voter == ID
             || peer
@@ -320,7 +320,7 @@ pub fn campaign(peer: &mut Driver) -> Check {
 }
 
 /// Makes the peer campaign and win. Leaves its first `Ready` as a leader to be taken.
-pub fn win(peer: &mut Driver) -> Check {
+pub fn win_election(peer: &mut Driver) -> Check {
     campaign(peer).and_then(|()| grant_votes(peer))
 }
 
@@ -339,7 +339,7 @@ pub fn grant_votes(peer: &mut Driver) -> Check {
 /// duplicated.
 pub fn votes_are_counted() -> Check {
     let mut alone = Setup::bare(ID, 1).learners(&[8, 9]).start()?;
-    alone.campaigns()?;
+    alone.campaign()?;
     ensure!(WINS, alone.role() == Role::Leader, "now {}", alone.describe());
     for (size, learners_reject) in (2..=5).flat_map(|size| [(size, false), (size, true)]) {
         let members = ConfState { voters: (1..=size).collect(), learners: vec![8, 9] };
@@ -354,7 +354,7 @@ pub fn votes_are_counted() -> Check {
             let voters = order.into_iter().zip(0..).map(|(from, nth)| (from, nth < rejections));
             for (from, reject) in learners.into_iter().chain(voters) {
                 for _ in 0..2 {
-                    deliver(&mut peer, &Message { reject, ..msg::grant(from, ID, term) })?;
+                    deliver_and_check(&mut peer, &Message { reject, ..msg::grant(from, ID, term) })?;
                 }
             }
             ensure!(WINS, peer.is_leader(), "now {}", peer.describe());

@@ -98,15 +98,15 @@ const READS: Promise = Promise::new(
 );
 
 /// The state of the peer just before a message.
-struct Before {
+struct StateBefore {
     status: Status,
     members: ConfState,
     /// Whether the log had the entry before the append, or the snapshot's last entry.
-    matches: bool,
+    has_matching_entry: bool,
 }
 
 /// Delivers `message`, handles all `Ready`s, and checks what the peer must have done.
-pub fn deliver(peer: &mut Driver, message: &Message) -> Check {
+pub fn deliver_and_check(peer: &mut Driver, message: &Message) -> Check {
     let (status, kind) = (peer.status(), message.msg_type());
     let matches = match kind {
         MsgAppend => peer.core().log_term(message.index) == Some(message.log_term),
@@ -115,8 +115,8 @@ pub fn deliver(peer: &mut Driver, message: &Message) -> Check {
         }
         _ => false,
     };
-    let before = Before { status, members: peer.core().conf_state(), matches };
-    let mut responses = election::deliver(peer, message)?;
+    let before = StateBefore { status, members: peer.core().conf_state(), has_matching_entry: matches };
+    let mut responses = election::deliver_and_check(peer, message)?;
     responses.retain(|sent| msg::is(sent, MsgAppendResponse) && sent.term == message.term);
     match kind {
         _ if message.term < status.term => {}
@@ -136,14 +136,14 @@ fn describe(peer: &Driver, responses: &[Message]) -> String {
     format!("now {}; it responded {}", peer.describe(), msg::describe_all(responses))
 }
 
-fn check_append(peer: &Driver, before: &Before, append: &Message, responses: &[Message]) -> Check {
+fn check_append(peer: &Driver, before: &StateBefore, append: &Message, responses: &[Message]) -> Check {
     let (after, end) = (peer.status(), msg::end_of(append));
     let seen = || describe(peer, responses);
     if append.index < before.status.commit {
         // The follower may ignore the entries of such an append, but must not reject it.
         let rejects = responses.iter().any(|response| response.reject);
         ensure!(ACCEPTS, !rejects && acknowledges(responses, end.min(before.status.commit)), "{}", seen());
-    } else if before.matches {
+    } else if before.has_matching_entry {
         let is_stored =
             append.entries.iter().all(|entry| peer.core().log_term(entry.index) == Some(entry.term));
         ensure!(ACCEPTS, is_stored && acknowledges(responses, end), "{}", seen());
@@ -152,7 +152,7 @@ fn check_append(peer: &Driver, before: &Before, append: &Message, responses: &[M
         let is_unchanged = (after.last, after.commit) == (before.status.last, before.status.commit);
         let rejection = responses.iter().find(|response| response.reject && response.index == append.index);
         let Some(rejection) = rejection.filter(|_| is_unchanged) else { return Err(REJECTS.broken(seen())) };
-        let (hint, shared) = (rejection.reject_hint, history::shared_with(append.term, peer));
+        let (hint, shared) = (rejection.reject_hint, history::last_common_index(append.term, peer));
         // The paper's hint (§5.3) skips all entries of the conflicting term, although some may be shared.
         let term_at = |index| peer.core().log_term(index);
         let skipped = (0..=shared)
@@ -165,7 +165,7 @@ fn check_append(peer: &Driver, before: &Before, append: &Message, responses: &[M
     Ok(())
 }
 
-fn check_snapshot(peer: &Driver, before: &Before, message: &Message, responses: &[Message]) -> Check {
+fn check_snapshot(peer: &Driver, before: &StateBefore, message: &Message, responses: &[Message]) -> Check {
     let (after, id, members) = (peer.status(), msg::snapshot_id(message), peer.core().conf_state());
     let listed = message
         .snapshot
@@ -182,7 +182,7 @@ fn check_snapshot(peer: &Driver, before: &Before, message: &Message, responses: 
             "{}",
             seen()
         );
-    } else if before.matches {
+    } else if before.has_matching_entry {
         ensure!(KEEPS, log == (before.status.last, id.index), "{}", seen());
     } else {
         // The checker compares the membership, in which the order of the peers does not matter.
@@ -214,7 +214,7 @@ pub fn returns_reads(peer: &mut Driver) -> Check {
     }
     let request = msg::read_index(leader_id, ID, term, "a read");
     peer.step(&Message { msg_type: MsgReadIndexResp as i32, index: commit, ..request })?;
-    peer.settle()?;
-    ensure!(READS, peer.reads == 1, "peer {ID} returned {} reads", peer.reads);
+    peer.handle_readys()?;
+    ensure!(READS, peer.read_count == 1, "peer {ID} returned {} reads", peer.read_count);
     Ok(())
 }

@@ -56,20 +56,27 @@ fn leader_of(term: Term) -> PeerId {
 }
 
 /// Returns the last index that the log of `peer` shares with the leader of `term`.
-pub fn shared_with(term: Term, peer: &Driver) -> Index {
+pub fn last_common_index(term: Term, peer: &Driver) -> Index {
     let Some(leader) = LEADERS.iter().find(|leader| leader.term == term) else { return 0 };
-    let is_shared = |index: &Index| peer.core().log_term(*index) == Some(leader.at(*index).term);
+    let is_shared = |index: &Index| peer.core().log_term(*index) == Some(leader.log_id_at(*index).term);
     (1..=leader.log.len() as Index).rev().find(is_shared).unwrap_or(0)
 }
 
 impl Leader {
-    fn at(&self, index: Index) -> LogId {
+    fn log_id_at(&self, index: Index) -> LogId {
         at(index, self.log[..index as usize].last().copied().unwrap_or(0))
     }
 
     /// Builds the append with the entries after `prev`, up to and including `last`.
     pub fn append(&self, prev: Index, last: Index, commit: Index) -> Message {
-        msg::append(self.id, ID, self.term, self.at(prev), &self.log[prev as usize..last as usize], commit)
+        msg::append(
+            self.id,
+            ID,
+            self.term,
+            self.log_id_at(prev),
+            &self.log[prev as usize..last as usize],
+            commit,
+        )
     }
 
     /// Builds the message with the snapshot at `index`. `is_voter` is as for [`members`].
@@ -84,7 +91,7 @@ impl Leader {
         }
         let digest = msg::entries(1, &self.log[..index as usize]).iter().fold(0, chain);
         let data = Bytes::copy_from_slice(&digest.to_be_bytes());
-        let snapshot = Some(Snapshot { data, ..msg::snapshot_of(self.at(index), &members) });
+        let snapshot = Some(Snapshot { data, ..msg::snapshot_of(self.log_id_at(index), &members) });
         Message { snapshot, ..msg::message(MsgSnapshot, self.id, ID, self.term) }
     }
 }
@@ -139,7 +146,8 @@ pub fn votes_and_heartbeats(peer: &Driver) -> Vec<Message> {
     let status = peer.status();
     let ends =
         [status.last.index.saturating_sub(1), status.last.index, peer.core().storage().view().last_index()];
-    let ends_of = |leader: &'static Leader| ends.map(|index| leader.at(index.min(leader.log.len() as Index)));
+    let ends_of =
+        |leader: &'static Leader| ends.map(|index| leader.log_id_at(index.min(leader.log.len() as Index)));
     let mut lasts: Vec<LogId> = leaders(peer).flat_map(ends_of).collect();
     lasts.sort_unstable();
     lasts.dedup();
@@ -154,7 +162,7 @@ pub fn votes_and_heartbeats(peer: &Driver) -> Vec<Message> {
 }
 
 /// Returns a sample of the appends, and all vote requests and heartbeats.
-pub fn some_of_each(peer: &Driver) -> Vec<Message> {
+pub fn sample_messages(peer: &Driver) -> Vec<Message> {
     [some_appends(peer), votes_and_heartbeats(peer)].concat()
 }
 
@@ -169,10 +177,10 @@ pub fn election_messages(peer: &Driver) -> Vec<Message> {
         } else {
             all.push(heartbeat(term, 0));
         }
-        if peer.campaigns.contains(&term) {
+        if peer.campaign_terms.contains(&term) {
             all.push(msg::grant(2, ID, term));
         }
-        if peer.campaigns.first().is_some_and(|&first| first <= term) {
+        if peer.campaign_terms.first().is_some_and(|&first| first <= term) {
             all.push(msg::refuse(7, ID, term));
         }
         // The response to a heartbeat that the peer sent as the leader of an earlier term.

@@ -143,17 +143,17 @@ const LATE_REPORT: Promise = Promise::new(
 pub struct Link {
     acknowledged: Index,
     /// The highest index that an append has covered.
-    covered: Index,
+    highest_sent_index: Index,
     /// The previous index of the latest append, while the leader must be waiting for its response.
-    latest: Option<Index>,
+    probe_index: Option<Index>,
     /// The last index and the size of each append that must still count as in flight.
-    window: Vec<(Index, u64)>,
+    inflight: Vec<(Index, u64)>,
     /// The index of the snapshot in flight.
     pub snapshot: Option<Index>,
     /// Whether the member has acknowledged the latest snapshot.
-    pub has_installed: bool,
+    pub has_installed_snapshot: bool,
     /// Whether the latest snapshot has failed, and no other has been sent.
-    has_failed: bool,
+    has_snapshot_failed: bool,
 }
 
 /// A member other than the leader.
@@ -171,14 +171,14 @@ pub struct Group {
     pub leader: Driver,
     pub members: Vec<Member>,
     /// Whether the leader has reported the state `Replicate`. Only then is it held to its reports of `Probe`.
-    pipelines: bool,
+    is_pipelining: bool,
     /// Whether no response has arrived while the leader had messages pending. Only then is it known what the
     /// leader knew when it created each message.
     is_in_order: bool,
     /// The leader's commit index before its latest input.
     commit: Index,
     /// The member whose messages the event log shows.
-    pub slow: PeerId,
+    pub slow_member: PeerId,
 }
 
 impl Group {
@@ -187,10 +187,10 @@ impl Group {
         Group {
             leader,
             members: models.into_iter().map(member).collect(),
-            pipelines: false,
+            is_pipelining: false,
             is_in_order: true,
             commit: 0,
-            slow,
+            slow_member: slow,
         }
     }
 
@@ -205,18 +205,18 @@ impl Group {
     /// Makes the peer the leader of the next term.
     pub fn elect(&mut self) -> Check {
         self.members.iter_mut().for_each(|member| member.link = Link::default());
-        election::win(&mut self.leader)?;
-        let (sent, status) = (self.settle()?, self.leader.status());
+        election::win_election(&mut self.leader)?;
+        let (sent, status) = (self.handle_readys()?, self.leader.status());
         ensure!(NO_OP, status.last.term == status.term, "now {}", self.leader.describe());
         self.members.iter().try_for_each(|member| self.check_sent(&NO_OP, member.model.id, &sent))
     }
 
     /// Lets one heartbeat interval pass, after which the leader may assume that appends were lost.
-    pub fn beat(&mut self) -> Check {
+    pub fn run_heartbeat_interval(&mut self) -> Check {
         for _ in 0..self.leader.config.heartbeat_ticks {
-            self.members.iter_mut().for_each(|member| member.link.window.clear());
+            self.members.iter_mut().for_each(|member| member.link.inflight.clear());
             self.leader.tick(1)?;
-            self.settle()?;
+            self.handle_readys()?;
         }
         Ok(())
     }
@@ -231,28 +231,28 @@ impl Group {
         if self.leader.propose()?.is_err() {
             return Ok(());
         }
-        let sent = self.settle()?;
+        let sent = self.handle_readys()?;
         due.into_iter().try_for_each(|id| self.check_sent(&SENDS, id, &sent))
     }
 
     pub fn report_unreachable(&mut self, id: PeerId) -> Check {
         let link = &mut self.member(id).link;
-        (link.latest, link.window) = (None, Vec::new());
+        (link.probe_index, link.inflight) = (None, Vec::new());
         drop(
             self.leader
                 .call(&format!("is told that member {id} is unreachable"), Input::ReportUnreachable(id))?,
         );
-        self.settle().map(drop)
+        self.handle_readys().map(drop)
     }
 
     pub fn report_snapshot(&mut self, id: PeerId, status: SnapshotStatus) -> Check {
         let before = self.progress(id);
         let link = &mut self.member(id).link;
-        let (snapshot, is_late) = (link.snapshot.take(), link.has_installed);
-        link.has_failed = snapshot.is_some() && status == SnapshotStatus::Failure;
+        let (snapshot, is_late) = (link.snapshot.take(), link.has_installed_snapshot);
+        link.has_snapshot_failed = snapshot.is_some() && status == SnapshotStatus::Failure;
         let what = format!("is told that the snapshot for member {id} ended with {status:?}");
         drop(self.leader.call(&what, Input::ReportSnapshot(id, status))?);
-        self.settle()?;
+        self.handle_readys()?;
         let after = self.progress(id);
         ensure!(
             LATE_REPORT,
@@ -260,7 +260,7 @@ impl Group {
             "the progress was {before:?}, and is now {after:?}"
         );
         match snapshot {
-            Some(index) if status == SnapshotStatus::Finish => self.check_continues(id, index),
+            Some(index) if status == SnapshotStatus::Finish => self.check_replication_continues(id, index),
             _ => Ok(()),
         }
     }
@@ -269,24 +269,24 @@ impl Group {
     pub fn deliver(&mut self, response: &Message) -> Check {
         let (status, from, was_settled) = (self.leader.status(), response.from, self.leader.is_settled);
         let before = self.progress(from).filter(|_| response.term == status.term);
-        let sent = election::deliver(&mut self.leader, response)?;
+        let sent = election::deliver_and_check(&mut self.leader, response)?;
 
         self.is_in_order &= was_settled;
-        let Some(before) = before else { return self.route(&sent) };
+        let Some(before) = before else { return self.route_messages(&sent) };
         let is_append = msg::is(response, MsgAppendResponse);
         let (accepts, rejects) = (is_append && !response.reject, is_append && response.reject);
         let link = &mut self.member(from).link;
         let old = link.clone();
         if accepts && before.state == ProgressState::Replicate {
-            link.window.retain(|&(last, _)| last > response.index);
+            link.inflight.retain(|&(last, _)| last > response.index);
         } else {
-            link.window.clear();
+            link.inflight.clear();
         }
         if accepts {
             link.acknowledged = link.acknowledged.max(response.index);
-            link.has_installed |= link.snapshot.take_if(|index| *index <= response.index).is_some();
+            link.has_installed_snapshot |= link.snapshot.take_if(|index| *index <= response.index).is_some();
         }
-        self.route(&sent)?;
+        self.route_messages(&sent)?;
         if !was_settled || self.leader.core().storage().snapshot_busy {
             return Ok(());
         }
@@ -309,7 +309,7 @@ impl Group {
         sent: &[Message],
     ) -> Check {
         let status = self.leader.status();
-        if old.has_failed && old.acknowledged + 1 < status.first_index {
+        if old.has_snapshot_failed && old.acknowledged + 1 < status.first_index {
             let is_sent = sent.iter().any(|sent| sent.to == from && msg::is(sent, MsgSnapshot));
             ensure!(RESENDS, is_sent, "peer {ID} sent {}", msg::describe_all(sent));
         }
@@ -336,9 +336,11 @@ impl Group {
         match old.snapshot {
             None if self.progress(*from).is_some_and(is_below_probe) => Ok(()),
             Some(snapshot) if snapshot <= *index && *index + 1 >= status.first_index => {
-                self.check_continues(*from, snapshot)
+                self.check_replication_continues(*from, snapshot)
             }
-            None if *index > old.acknowledged && (old.covered..status.last.index).contains(index) => {
+            None if *index > old.acknowledged
+                && (old.highest_sent_index..status.last.index).contains(index) =>
+            {
                 self.check_sent(&SENDS, *from, sent)
             }
             _ => Ok(()),
@@ -356,9 +358,10 @@ impl Group {
         let is_unchanged = if response.index <= before.matched {
             // A leader that probes from its match index cannot tell this rejection from a current one.
             after.next == before.next && (after.state == before.state || before.state == ProgressState::Probe)
-        } else if self.pipelines && before.state == ProgressState::Probe && response.index >= before.next {
+        } else if self.is_pipelining && before.state == ProgressState::Probe && response.index >= before.next
+        {
             after == before && !(before.paused && replicates_to(response.from, sent))
-        } else if old.latest == Some(response.index) {
+        } else if old.probe_index == Some(response.index) {
             let may_match = |index: &Index| {
                 self.leader.core().log_term(*index).is_none_or(|term| term <= response.log_term)
             };
@@ -369,7 +372,7 @@ impl Group {
                 || after.state != ProgressState::Probe;
             ensure!(
                 RETRIES,
-                is_near || !self.pipelines,
+                is_near || !self.is_pipelining,
                 "the logs may match at index {hinted}, but the progress is {after:?}"
             );
             return self.check_sent(&RETRIES, response.from, sent);
@@ -395,7 +398,7 @@ impl Group {
         Ok(())
     }
 
-    fn check_continues(&self, id: PeerId, snapshot: Index) -> Check {
+    fn check_replication_continues(&self, id: PeerId, snapshot: Index) -> Check {
         let progress = self.progress(id);
         let continues = progress.is_none_or(|now| now.next > snapshot);
         ensure!(
@@ -407,19 +410,19 @@ impl Group {
     }
 
     /// Handles the leader's `Ready`s, and returns the messages that it has sent.
-    pub fn settle(&mut self) -> Check<Vec<Message>> {
-        self.leader.settle()?;
-        let sent = self.leader.sends();
-        self.route(&sent)?;
+    pub fn handle_readys(&mut self) -> Check<Vec<Message>> {
+        self.leader.handle_readys()?;
+        let sent = self.leader.take_messages();
+        self.route_messages(&sent)?;
         Ok(sent)
     }
 
     /// Puts `sent` into the members' inboxes, and checks the messages and the leader's state.
-    fn route(&mut self, sent: &[Message]) -> Check {
+    fn route_messages(&mut self, sent: &[Message]) -> Check {
         let status = self.leader.status();
         for message in sent {
             self.member(message.to).inbox.push(message.clone());
-            if replicates(message) && message.to == self.slow {
+            if is_append_or_snapshot(message) && message.to == self.slow_member {
                 story::note_at(ID, 0, format!("peer {ID} sends {}", msg::describe(message)));
             }
             if self.is_in_order {
@@ -445,7 +448,7 @@ impl Group {
                 model.id,
                 link.acknowledged
             );
-            self.pipelines |= progress.is_some_and(|now| now.state == ProgressState::Replicate);
+            self.is_pipelining |= progress.is_some_and(|now| now.state == ProgressState::Replicate);
             stored.extend(voters.contains(&model.id).then_some(link.acknowledged));
         }
         stored.sort_unstable();
@@ -458,8 +461,8 @@ impl Group {
     /// Checks and records a message of the leader. `first_index` is that of the leader's log.
     fn on_sent(&mut self, message: &Message, first_index: Index) -> Check {
         let config = &self.leader.config;
-        let probes =
-            self.pipelines && self.progress(message.to).is_some_and(|now| now.state == ProgressState::Probe);
+        let probes = self.is_pipelining
+            && self.progress(message.to).is_some_and(|now| now.state == ProgressState::Probe);
         let link = &mut self.members[message.to as usize - 2].link;
         let seen = || format!("peer {ID} sent {}", msg::describe(message));
         let commit = match message.msg_type() {
@@ -473,7 +476,7 @@ impl Group {
             "{}, which should carry the commit index {commit}",
             seen()
         );
-        if !replicates(message) {
+        if !is_append_or_snapshot(message) {
             return Ok(());
         }
         ensure!(WAITS, link.snapshot.is_none(), "{}", seen());
@@ -485,11 +488,16 @@ impl Group {
                 seen()
             );
             let snapshot = Some(msg::snapshot_id(message).index);
-            *link =
-                Link { snapshot, acknowledged: link.acknowledged, covered: link.covered, ..Link::default() };
+            *link = Link {
+                snapshot,
+                acknowledged: link.acknowledged,
+                highest_sent_index: link.highest_sent_index,
+                ..Link::default()
+            };
             return Ok(());
         }
-        (link.latest, link.covered) = (Some(message.index), link.covered.max(msg::end_of(message)));
+        (link.probe_index, link.highest_sent_index) =
+            (Some(message.index), link.highest_sent_index.max(msg::end_of(message)));
         if message.entries.is_empty() {
             return Ok(());
         }
@@ -500,19 +508,19 @@ impl Group {
             "{}, with {bytes} bytes",
             seen()
         );
-        let (count, held) = (link.window.len(), link.window.iter().map(|(_, bytes)| bytes).sum::<u64>());
+        let (count, held) = (link.inflight.len(), link.inflight.iter().map(|(_, bytes)| bytes).sum::<u64>());
         let fits =
             count < if probes { 1 } else { config.max_inflight_messages } && held < config.max_inflight_bytes;
         ensure!(WINDOW, fits, "{}, although {count} appends with {held} bytes were in flight", seen());
-        link.window.push((msg::end_of(message), bytes));
+        link.inflight.push((msg::end_of(message), bytes));
         Ok(())
     }
 }
 
-fn replicates(message: &Message) -> bool {
+fn is_append_or_snapshot(message: &Message) -> bool {
     matches!(message.msg_type(), MsgAppend | MsgSnapshot)
 }
 
 fn replicates_to(id: PeerId, sent: &[Message]) -> bool {
-    sent.iter().any(|message| message.to == id && replicates(message))
+    sent.iter().any(|message| message.to == id && is_append_or_snapshot(message))
 }

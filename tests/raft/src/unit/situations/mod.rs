@@ -31,7 +31,7 @@ use crate::disk::Disk;
 use driver::{Driver, ID};
 use states::{Conditions, Logs};
 
-pub(super) use election::{timeout_varies, votes_are_counted};
+pub(super) use election::{check_timeout_varies, votes_are_counted};
 pub(super) use scripts::{
     commits_in_other_groups, readys_of_a_leader, responses_keep_a_leader, responses_of_a_learner,
     responses_of_a_voter, snapshots_for_a_learner, snapshots_for_a_voter,
@@ -46,103 +46,117 @@ const ALL: [Conditions; 3] = [FOLLOWERS, CAMPAIGNERS, UNPERSISTED];
 type Messages = fn(&Driver) -> Vec<Message>;
 
 /// Delivers each of `messages` to each state, and a second time if it has changed the state.
-fn receive(api: CoreApi, logs: Logs, conditions: &[Conditions], messages: Messages) -> Check {
-    states::each(api, logs, conditions, |state| {
+fn check_messages_in_all_states(
+    api: CoreApi,
+    logs: Logs,
+    conditions: &[Conditions],
+    messages: Messages,
+) -> Check {
+    states::for_each_state(api, logs, conditions, |state| {
         let before = state.status();
         messages(state).iter().try_for_each(|message| {
-            state.branch(|peer| {
-                follower::deliver(peer, message)?;
-                if peer.status() == before { Ok(()) } else { follower::deliver(peer, message) }
+            state.check_on_copy(|peer| {
+                follower::deliver_and_check(peer, message)?;
+                if peer.status() == before { Ok(()) } else { follower::deliver_and_check(peer, message) }
             })
         })
     })
 }
 
 /// Checks the effect of each of `messages` on the election timer of each state.
-fn time(api: CoreApi, logs: Logs, conditions: &[Conditions], messages: Messages) -> Check {
-    states::each(api, logs, conditions, |state| election::timers(state, &messages(state)))
+fn check_timers_in_all_states(
+    api: CoreApi,
+    logs: Logs,
+    conditions: &[Conditions],
+    messages: Messages,
+) -> Check {
+    states::for_each_state(api, logs, conditions, |state| {
+        election::check_timer_resets(state, &messages(state))
+    })
 }
 
 /// Part 2aa: every message of an election.
-pub(super) fn election_messages(conditions: Conditions) -> Check {
-    receive(Bare, Logs::Empty, &[conditions], history::election_messages)
+pub(super) fn check_election_messages(conditions: Conditions) -> Check {
+    check_messages_in_all_states(Bare, Logs::Empty, &[conditions], history::election_messages)
 }
 
 /// Part 2aa: the election timer after every message of an election.
-pub(super) fn election_timers(conditions: Conditions) -> Check {
-    time(Bare, Logs::Empty, &[conditions], history::election_messages)
+pub(super) fn check_election_timers(conditions: Conditions) -> Check {
+    check_timers_in_all_states(Bare, Logs::Empty, &[conditions], history::election_messages)
 }
 
 /// Part 2aa: ticks and local messages.
-pub(super) fn campaigns_and_heartbeats() -> Check {
-    states::each(Bare, Logs::Empty, &SETTLED, election::acts_on_its_own)
+pub(super) fn check_campaigns_and_heartbeats() -> Check {
+    states::for_each_state(Bare, Logs::Empty, &SETTLED, election::check_ticks_and_local_messages)
 }
 
 /// Part 2ab: every append.
-pub(super) fn appends(conditions: Conditions) -> Check {
-    receive(Bare, Logs::Entries, &[conditions], history::appends)
+pub(super) fn check_appends(conditions: Conditions) -> Check {
+    check_messages_in_all_states(Bare, Logs::Entries, &[conditions], history::appends)
 }
 
 /// Part 2ab: the election timer after appends.
-pub(super) fn append_timers() -> Check {
-    time(Bare, Logs::Entries, &SETTLED, history::some_appends)
+pub(super) fn check_append_timers() -> Check {
+    check_timers_in_all_states(Bare, Logs::Entries, &SETTLED, history::some_appends)
 }
 
 /// Part 2ab: vote requests and heartbeats for a peer that has entries.
-pub(super) fn votes_and_heartbeats() -> Check {
-    receive(Bare, Logs::Entries, &ALL, history::votes_and_heartbeats)
+pub(super) fn check_votes_and_heartbeats() -> Check {
+    check_messages_in_all_states(Bare, Logs::Entries, &ALL, history::votes_and_heartbeats)
 }
 
 /// Part 2ab: ticks, local messages and proposals for a peer that has entries.
-pub(super) fn campaigns_and_proposals() -> Check {
-    states::each(Bare, Logs::Entries, &ALL, |state| {
-        state.branch(follower::rejects_proposals)?;
-        election::acts_on_its_own(state)
+pub(super) fn check_campaigns_and_proposals() -> Check {
+    states::for_each_state(Bare, Logs::Entries, &ALL, |state| {
+        state.check_on_copy(follower::rejects_proposals)?;
+        election::check_ticks_and_local_messages(state)
     })
 }
 
 /// Part 2ac: the `Ready`s that follow a message.
-pub(super) fn readys(conditions: Conditions) -> Check {
-    receive(Raw, Logs::Empty, &[conditions], history::election_messages)?;
-    receive(Raw, Logs::Entries, &[conditions], history::some_of_each)
+pub(super) fn check_readys(conditions: Conditions) -> Check {
+    check_messages_in_all_states(Raw, Logs::Empty, &[conditions], history::election_messages)?;
+    check_messages_in_all_states(Raw, Logs::Entries, &[conditions], history::sample_messages)
 }
 
 /// Part 2ac: the `Ready`s of a new group of one, whose first committed entry is empty.
-pub(super) fn readys_of_a_new_group() -> Check {
+pub(super) fn check_readys_of_a_new_group() -> Check {
     let mut peer = Driver::start(Raw, Config::new(ID), Disk::new(&[ID]))?;
     election::campaign(&mut peer)?;
     drop(peer.propose()?);
-    peer.settle()
+    peer.handle_readys()
 }
 
 /// Part 2ac: a read that is confirmed while other work is pending.
-pub(super) fn reads() -> Check {
-    states::each(Raw, Logs::Entries, &[FOLLOWERS, UNPERSISTED], |state| state.branch(follower::returns_reads))
+pub(super) fn check_reads() -> Check {
+    states::for_each_state(Raw, Logs::Entries, &[FOLLOWERS, UNPERSISTED], |state| {
+        state.check_on_copy(follower::returns_reads)
+    })
 }
 
 /// Part 2ac: local message types from the network.
-pub(super) fn local_messages() -> Check {
-    states::each(Raw, Logs::Empty, &SETTLED, Driver::rejects_local_types)
+pub(super) fn check_local_messages() -> Check {
+    states::for_each_state(Raw, Logs::Empty, &SETTLED, Driver::rejects_local_types)
 }
 
 /// Part 2c: every snapshot, as the first one and after another.
-pub(super) fn snapshots(conditions: Conditions) -> Check {
-    receive(Raw, Logs::Entries, &[conditions], history::snapshots)?;
-    receive(Raw, Logs::Snapshots, &[conditions], history::snapshots)
+pub(super) fn check_snapshots(conditions: Conditions) -> Check {
+    check_messages_in_all_states(Raw, Logs::Entries, &[conditions], history::snapshots)?;
+    check_messages_in_all_states(Raw, Logs::Snapshots, &[conditions], history::snapshots)
 }
 
 /// Part 2c: the election timer after snapshots.
-pub(super) fn snapshot_timers() -> Check {
-    time(Raw, Logs::Entries, &SETTLED, history::snapshots)
+pub(super) fn check_snapshot_timers() -> Check {
+    check_timers_in_all_states(Raw, Logs::Entries, &SETTLED, history::snapshots)
 }
 
 /// Part 2c: every append, after a snapshot or a compaction.
-pub(super) fn appends_after_snapshots(conditions: Conditions) -> Check {
-    receive(Raw, Logs::Snapshots, &[conditions], history::appends)
+pub(super) fn check_appends_after_snapshots(conditions: Conditions) -> Check {
+    check_messages_in_all_states(Raw, Logs::Snapshots, &[conditions], history::appends)
 }
 
 /// Part 2c: vote requests, heartbeats and campaigns after a snapshot or a compaction.
-pub(super) fn elections_after_snapshots() -> Check {
-    receive(Raw, Logs::Snapshots, &ALL, history::votes_and_heartbeats)?;
-    states::each(Raw, Logs::Snapshots, &SETTLED, election::acts_on_its_own)
+pub(super) fn check_elections_after_snapshots() -> Check {
+    check_messages_in_all_states(Raw, Logs::Snapshots, &ALL, history::votes_and_heartbeats)?;
+    states::for_each_state(Raw, Logs::Snapshots, &SETTLED, election::check_ticks_and_local_messages)
 }

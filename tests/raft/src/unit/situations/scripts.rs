@@ -119,14 +119,14 @@ impl Run {
         disk.sync();
         let models = [
             ModelFollower::new(2, &log),
-            ModelFollower::poor(3, &[1, 1, 2, 2, 2, 2]),
+            ModelFollower::with_poor_hints(3, &[1, 1, 2, 2, 2, 2]),
             ModelFollower::new(4, &[1]),
         ];
         Ok(Run { group: Group::new(Driver::start(api, config, disk)?, slow, models) })
     }
 
     /// Runs `steps`, and calls `check` with all responses so far after each step that affects the leader.
-    fn play(mut self, steps: &[Step], check: fn(&Run, &[Message]) -> Check) -> Check {
+    fn run_steps(mut self, steps: &[Step], check: fn(&Run, &[Message]) -> Check) -> Check {
         let mut all: Vec<Message> = Vec::new();
         for &step in steps {
             for response in self.step(step)? {
@@ -143,7 +143,7 @@ impl Run {
 
     /// Carries out `step`, and returns the slow member's responses.
     fn step(&mut self, step: Step) -> Check<Vec<Message>> {
-        let (slow, group) = (self.group.slow, &mut self.group);
+        let (slow, group) = (self.group.slow_member, &mut self.group);
         match step {
             Elect => group.elect()?,
             Depose => {
@@ -151,11 +151,11 @@ impl Run {
             }
             Restart => group.leader.restart()?,
             Propose(count) => (0..count).try_for_each(|_| group.propose())?,
-            Beat => group.beat()?,
+            Beat => group.run_heartbeat_interval()?,
             Respond => return self.respond(slow),
             Delay => return self.handle_inbox(slow),
             Exchange => return self.exchange(slow, true),
-            Lose => self.lose(slow),
+            Lose => self.drop_messages_to(slow),
             LoseOneAppend => {
                 story::note(format!("the first append to member {slow} is lost"));
                 let inbox = &mut group.member(slow).inbox;
@@ -188,7 +188,7 @@ impl Run {
         Ok(Vec::new())
     }
 
-    fn lose(&mut self, id: PeerId) {
+    fn drop_messages_to(&mut self, id: PeerId) {
         story::note(format!("the messages to member {id} are lost"));
         self.group.member(id).inbox.clear();
     }
@@ -225,17 +225,17 @@ impl Run {
         )))
     }
 
-    fn branch(&self, check: impl FnOnce(&mut Run) -> Check) -> Check {
+    fn check_on_copy(&self, check: impl FnOnce(&mut Run) -> Check) -> Check {
         story::branch(|| check(&mut self.clone()))
     }
 
     /// Loses all messages to the slow member, and checks that heartbeats alone bring it up to date.
-    fn catch_up(&mut self) -> Check {
-        let slow = self.group.slow;
+    fn check_catch_up(&mut self) -> Check {
+        let slow = self.group.slow_member;
         if !self.group.leader.is_leader() {
             return Ok(());
         }
-        self.lose(slow);
+        self.drop_messages_to(slow);
         if self.group.leader.core().storage().snapshot_busy {
             self.step(Busy(false))?;
         }
@@ -262,26 +262,26 @@ impl Run {
 
 /// Delivers each of `responses` to a copy of `run`, and each possible report about a snapshot.
 fn deliver_late(run: &Run, responses: &[Message]) -> Check {
-    let (slow, term) = (run.group.slow, run.group.leader.status().term);
+    let (slow, term) = (run.group.slow_member, run.group.leader.status().term);
     let before = run.group.progress(slow);
-    run.branch(|run| (0..3).try_for_each(|_| run.group.propose()))?;
-    run.branch(Run::catch_up)?;
+    run.check_on_copy(|run| (0..3).try_for_each(|_| run.group.propose()))?;
+    run.check_on_copy(Run::check_catch_up)?;
     // The leader drops responses of older terms whatever they contain, so the last few are enough.
     let older = responses.iter().rev().filter(|response| response.term < term).take(2);
     for response in responses.iter().filter(|response| response.term >= term).chain(older) {
         let mut is_new = false;
-        run.branch(|run| {
+        run.check_on_copy(|run| {
             run.group.deliver(response)?;
             is_new = run.group.progress(slow) != before;
             if is_new {
                 run.group.deliver(response)?;
                 run.group.propose()?;
-                run.catch_up()?;
+                run.check_catch_up()?;
             }
             Ok(())
         })?;
         if is_new && msg::is(response, MsgAppendResponse) && !response.reject {
-            run.branch(|run| {
+            run.check_on_copy(|run| {
                 drop(run.group.leader.propose()?);
                 run.group.leader.take_ready()?;
                 run.group.deliver(response)
@@ -289,9 +289,11 @@ fn deliver_late(run: &Run, responses: &[Message]) -> Check {
         }
     }
     let link = &run.group.members[slow as usize - 2].link;
-    if link.snapshot.is_some() || link.has_installed {
+    if link.snapshot.is_some() || link.has_installed_snapshot {
         for status in [SnapshotStatus::Finish, SnapshotStatus::Failure] {
-            run.branch(|run| run.group.report_snapshot(slow, status).and_then(|()| run.catch_up()))?;
+            run.check_on_copy(|run| {
+                run.group.report_snapshot(slow, status).and_then(|()| run.check_catch_up())
+            })?;
         }
     }
     Ok(())
@@ -299,7 +301,7 @@ fn deliver_late(run: &Run, responses: &[Message]) -> Check {
 
 /// Checks that each of `responses`, repeated in every heartbeat interval, keeps a copy of the leader in
 /// office.
-fn repeat_each(run: &Run, responses: &[Message]) -> Check {
+fn check_repeated_responses(run: &Run, responses: &[Message]) -> Check {
     let leader = &run.group.leader;
     let (status, Config { election_ticks, heartbeat_ticks, .. }) = (leader.status(), &leader.config);
     let counts =
@@ -326,13 +328,13 @@ fn repeat_each(run: &Run, responses: &[Message]) -> Check {
 }
 
 /// Returns a configuration in which two entries fit into an append, and two appends into the window.
-fn narrow() -> Config {
+fn small_window_config() -> Config {
     Config { max_message_bytes: 7, max_inflight_messages: 2, max_ready_bytes: 7, ..Config::new(ID) }
 }
 
 /// Part 2ab: late responses of a voter that every majority needs.
 pub fn responses_of_a_voter() -> Check {
-    Run::start(CoreApi::Bare, 4, 3, narrow())?.play(APPENDS, deliver_late)
+    Run::start(CoreApi::Bare, 4, 3, small_window_config())?.run_steps(APPENDS, deliver_late)
 }
 
 /// Part 2ab: late responses of a learner, with a window that is limited in bytes, while applying lags.
@@ -340,36 +342,37 @@ pub fn responses_of_a_learner() -> Check {
     let config = Config { max_inflight_bytes: 5, lazy_commit: true, ..Config::new(ID) };
     let mut run = Run::start(CoreApi::Bare, 3, 4, config)?;
     run.group.leader.stop_applying();
-    run.play(APPENDS, deliver_late)
+    run.run_steps(APPENDS, deliver_late)
 }
 
 /// Part 2ab: commits by a sole voter that has learners, and in a group of three voters.
 pub fn commits_in_other_groups() -> Check {
     [(1, 4), (3, 3)].into_iter().try_for_each(|(voters, slow)| {
-        Run::start(CoreApi::Bare, voters, slow, narrow())?.play(APPENDS, |run, _| run.branch(Run::catch_up))
+        Run::start(CoreApi::Bare, voters, slow, small_window_config())?
+            .run_steps(APPENDS, |run, _| run.check_on_copy(Run::check_catch_up))
     })
 }
 
 /// Part 2ab: every response counts for check-quorum, in every state of its sender's progress.
 pub fn responses_keep_a_leader() -> Check {
-    let config = Config { check_quorum: true, is_new: true, ..narrow() };
+    let config = Config { check_quorum: true, is_new: true, ..small_window_config() };
     let first_term = APPENDS.split(|step| matches!(step, Depose)).next().unwrap_or_default();
-    Run::start(CoreApi::Bare, 3, 3, config)?.play(first_term, repeat_each)
+    Run::start(CoreApi::Bare, 3, 3, config)?.run_steps(first_term, check_repeated_responses)
 }
 
 /// Part 2ac: the `Ready`s of a leader that gets late responses while applying lags.
 pub fn readys_of_a_leader() -> Check {
-    let mut run = Run::start(CoreApi::Raw, 3, 3, narrow())?;
+    let mut run = Run::start(CoreApi::Raw, 3, 3, small_window_config())?;
     run.group.leader.stop_applying();
-    run.play(APPENDS, deliver_late)
+    run.run_steps(APPENDS, deliver_late)
 }
 
 /// Part 2c: late responses and reports while a voter needs snapshots.
 pub fn snapshots_for_a_voter() -> Check {
-    Run::start(CoreApi::Raw, 3, 3, narrow())?.play(SNAPSHOTS, deliver_late)
+    Run::start(CoreApi::Raw, 3, 3, small_window_config())?.run_steps(SNAPSHOTS, deliver_late)
 }
 
 /// Part 2c: late responses and reports while a learner needs snapshots.
 pub fn snapshots_for_a_learner() -> Check {
-    Run::start(CoreApi::Raw, 3, 4, narrow())?.play(SNAPSHOTS, deliver_late)
+    Run::start(CoreApi::Raw, 3, 4, small_window_config())?.run_steps(SNAPSHOTS, deliver_late)
 }

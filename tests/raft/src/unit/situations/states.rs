@@ -4,7 +4,7 @@ use proto::eraftpb::Message;
 use raft::{Config, Role};
 
 use super::driver::{Driver, ID};
-use super::election::{campaign, grant_votes, win};
+use super::election::{campaign, grant_votes, win_election};
 use super::history::{self, FOURTH, SECOND, THIRD, heartbeat};
 use crate::core::{CoreApi, Input};
 use crate::disk::Disk;
@@ -66,7 +66,7 @@ pub const UNPERSISTED: Conditions = &[NewLeader, Unpersisted, Writing, Overtaken
 
 impl Condition {
     /// Returns whether a peer that has received `messages` can be in this condition, and differs by it.
-    fn fits(self, logs: Logs, messages: &[Message]) -> bool {
+    fn is_possible(self, logs: Logs, messages: &[Message]) -> bool {
         let last_term = messages.last().map(|last| last.term);
         match self {
             // A campaign erases the differences between the later sequences.
@@ -86,7 +86,7 @@ impl Condition {
 }
 
 /// Returns the sequences of messages that lead to the states.
-fn sequences(logs: Logs, is_voter: bool) -> Vec<Vec<Message>> {
+fn message_sequences(logs: Logs, is_voter: bool) -> Vec<Vec<Message>> {
     let long = || vec![SECOND.append(0, 3, 1), SECOND.append(3, 7, 3)];
     let then = |more: &[Message]| [&long(), more].concat();
     let vote = msg::vote(5, ID, 4, at(0, 0));
@@ -119,10 +119,15 @@ fn sequences(logs: Logs, is_voter: bool) -> Vec<Vec<Message>> {
 }
 
 /// Calls `check` with each state.
-pub fn each(api: CoreApi, logs: Logs, conditions: &[Conditions], check: impl Fn(&Driver) -> Check) -> Check {
+pub fn for_each_state(
+    api: CoreApi,
+    logs: Logs,
+    conditions: &[Conditions],
+    check: impl Fn(&Driver) -> Check,
+) -> Check {
     for condition in conditions.concat() {
-        for (seed, messages) in (10 * condition as u64..).zip(sequences(logs, condition != Learner)) {
-            if condition.fits(logs, &messages) {
+        for (seed, messages) in (10 * condition as u64..).zip(message_sequences(logs, condition != Learner)) {
+            if condition.is_possible(logs, &messages) {
                 let (pre_vote, check_quorum) =
                     (condition == PreCandidate, matches!(condition, PreCandidate | Resigned));
                 // Two entries fit into a `Ready`.
@@ -132,7 +137,7 @@ pub fn each(api: CoreApi, logs: Logs, conditions: &[Conditions], check: impl Fn(
                 let mut peer = Driver::start(api, config, disk)?;
                 receive(&mut peer, logs, condition, &messages)?;
                 change_role(&mut peer, condition)?;
-                peer.sends();
+                peer.take_messages();
                 check(&peer)?;
             }
         }
@@ -147,7 +152,7 @@ fn receive(peer: &mut Driver, logs: Logs, condition: Condition, messages: &[Mess
             (Writing, 1) | (Overtaken, 2) => peer.take_ready()?,
             (Overtaken, 1) => {}
             (Unpersisted, _) if nth > 0 => {}
-            _ => peer.settle()?,
+            _ => peer.handle_readys()?,
         }
         if logs == Logs::Snapshots && nth < 2 && peer.is_settled {
             peer.compact(peer.status().commit)?;
@@ -174,16 +179,16 @@ fn change_role(peer: &mut Driver, condition: Condition) -> Check {
             campaign(peer)?;
             let term = peer.status().term;
             (4..=7).try_for_each(|voter| peer.step(&msg::refuse(voter, ID, term)))?;
-            peer.settle()
+            peer.handle_readys()
         }
         PreCandidate => {
             // A peer that has just heard from a leader does not campaign with check-quorum.
             peer.tick(peer.config.election_ticks)?;
             drop(peer.call("is told to campaign", Input::Campaign)?);
-            peer.settle()
+            peer.handle_readys()
         }
-        Leader => win(peer).and_then(|()| peer.settle()),
-        NewLeader => win(peer).and_then(|()| peer.take_ready()),
+        Leader => win_election(peer).and_then(|()| peer.handle_readys()),
+        NewLeader => win_election(peer).and_then(|()| peer.take_ready()),
         FormerLeader => change_role(peer, Leader).and_then(|()| peer.restart()),
         LeaderAgain => {
             change_role(peer, Leader)?;
