@@ -18,9 +18,9 @@ pub struct Health {
     /// Until this time, requests are rejected with [`RpcError::Unavailable`].
     pub down_until: u64,
     /// Until this time, requests are lost.
-    pub cut_off_until: u64,
+    pub drop_requests_until: u64,
     /// Until this time, responses are lost.
-    pub mute_until: u64,
+    pub drop_responses_until: u64,
 }
 
 /// The regions, the stores' health and the scheduler's state. All times are in virtual microseconds.
@@ -28,11 +28,11 @@ pub struct Cluster {
     /// The regions in key order, each with its leader and the time at which that leader is elected.
     regions: Vec<(Route, u64)>,
     /// The routes that the scheduler returns, each list with the time from which it does.
-    reports: Vec<(u64, Vec<Route>)>,
+    reported_routes: Vec<(u64, Vec<Route>)>,
     /// The health of the scheduler at index 0, and of each store at the index of its id.
     pub health: [Health; STORES as usize + 1],
     /// All timestamps that the scheduler has issued, in order.
-    pub issued: Vec<u64>,
+    pub issued_timestamps: Vec<u64>,
 }
 
 /// Returns the peer of the region `region_id` on the store `store_id`.
@@ -54,30 +54,38 @@ impl Cluster {
         let routes: Vec<Route> =
             (1..).zip(ranges).map(|(id, range)| route(id, range, 1, 1 + id % STORES)).collect();
         let regions = routes.iter().map(|route| (route.clone(), 0)).collect();
-        Cluster { regions, reports: vec![(0, routes)], health: Default::default(), issued: Vec::new() }
+        Cluster {
+            regions,
+            reported_routes: vec![(0, routes)],
+            health: Default::default(),
+            issued_timestamps: Vec::new(),
+        }
     }
 
     /// Returns the latest timestamp, or 0 if none has been issued.
     pub fn last_timestamp(&self) -> u64 {
-        self.issued.last().copied().unwrap_or(0)
+        self.issued_timestamps.last().copied().unwrap_or(0)
     }
 
     /// Issues a timestamp.
-    pub fn timestamp(&mut self, now: u64) -> u64 {
-        self.issued.push(at_ms(now / 1_000).max(self.last_timestamp() + 1));
+    pub fn issue_timestamp(&mut self, now: u64) -> u64 {
+        self.issued_timestamps.push(at_ms(now / 1_000).max(self.last_timestamp() + 1));
         self.last_timestamp()
     }
 
     /// Returns the route for `key` that the scheduler knows.
     pub fn locate(&self, now: u64, key: &[u8]) -> Route {
-        let known =
-            self.reports.iter().rfind(|(from, _)| *from <= now).expect("the first report is at time 0");
+        let known = self
+            .reported_routes
+            .iter()
+            .rfind(|(from, _)| *from <= now)
+            .expect("the first report is at time 0");
         known.1.iter().find(|route| route.contains(key)).expect("the regions cover all keys").clone()
     }
 
     /// Checks that a request for `keys` that was sent along `sent` has reached the leader of the right
     /// region. Returns that region's route.
-    pub fn admit(&self, now: u64, sent: &Route, keys: &[Bytes]) -> Result<Route, RpcError> {
+    pub fn check_route(&self, now: u64, sent: &Route, keys: &[Bytes]) -> Result<Route, RpcError> {
         let region = self.regions.iter().find(|(route, _)| route.region.id == sent.region.id);
         let (route, elected_at) = region.ok_or(RpcError::NotLeader(None))?;
         if now < *elected_at {
@@ -118,7 +126,7 @@ impl Cluster {
             at..=at,
             parts.map(|(id, range)| (route(id, range, version, leader.store_id), elected_at)),
         );
-        self.report(now);
+        self.report_routes(now);
     }
 
     /// Transfers the leadership of each region that satisfies `is_meant` to the store with the next id.
@@ -126,7 +134,7 @@ impl Cluster {
         for (route, _) in self.regions.iter_mut().filter(|(route, _)| is_meant(route)) {
             route.leader = peer(route.region.id, route.leader.store_id % STORES + 1);
         }
-        self.report(now);
+        self.report_routes(now);
     }
 
     /// Starts an election in each region that the failed store `store_id` leads.
@@ -136,11 +144,11 @@ impl Cluster {
         {
             (route.leader, *elected_at) = (peer(route.region.id, store_id % STORES + 1), now + ELECTION_US);
         }
-        self.report(now);
+        self.report_routes(now);
     }
 
-    fn report(&mut self, now: u64) {
-        self.reports
+    fn report_routes(&mut self, now: u64) {
+        self.reported_routes
             .push((now + HEARTBEAT_US, self.regions.iter().map(|(route, _)| route.clone()).collect()));
     }
 }

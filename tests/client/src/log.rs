@@ -25,11 +25,11 @@ pub struct Log {
 
 /// The circumstances of an event that belongs to a transaction.
 #[derive(Default)]
-pub struct Details {
+pub struct TxnEventDetails {
     /// The store and the region at which the event happened, or zeros if it did not happen at a store.
-    pub place: (u64, u64),
+    pub store_and_region: (u64, u64),
     /// The start timestamps of other transactions whose records the event has read or changed.
-    pub others: Vec<u64>,
+    pub other_txns: Vec<u64>,
     /// The records of the keys that the event concerns.
     pub keys: Vec<KeyRecords>,
     /// Whether the event is the end of the transaction.
@@ -43,17 +43,17 @@ impl Log {
     }
 
     /// Records a fault, or another step of the test itself.
-    pub fn fault(&mut self, now: u64, text: String) {
+    pub fn record_fault(&mut self, now: u64, text: String) {
         self.push(now, (0, 0), EventKind::Fault, text);
     }
 
     /// Records an event of the client and the transaction `origin`.
-    pub fn step(&mut self, now: u64, origin: Origin, text: &str, details: Details) {
+    pub fn step(&mut self, now: u64, origin: Origin, text: &str, details: TxnEventDetails) {
         let transaction = if origin.start_ts == 0 { String::new() } else { timestamp(origin.start_ts) };
         let text = if origin.start_ts == 0 { text.to_owned() } else { format!("txn {transaction}: {text}") };
         // The trace viewer recognizes the end of a transaction by an empty list.
         let own = (!details.is_end).then(|| transaction.clone());
-        let affected = own.into_iter().chain(details.others.into_iter().map(timestamp)).collect();
+        let affected = own.into_iter().chain(details.other_txns.into_iter().map(timestamp)).collect();
         let step = TransactionStep {
             client: origin.client as u64,
             transaction,
@@ -61,11 +61,11 @@ impl Log {
             entry: 0,
             keys: details.keys,
         };
-        self.push(now, details.place, EventKind::Transaction(Box::new(step)), text);
+        self.push(now, details.store_and_region, EventKind::Transaction(Box::new(step)), text);
     }
 
     /// Records what the code under test has printed since the last event, as the output of `client`.
-    pub fn output(&mut self, now: u64, client: usize) {
+    pub fn record_output(&mut self, now: u64, client: usize) {
         for line in output::take().into_iter().take(OUTPUT_LINES_MAX - self.output_lines) {
             self.output_lines += 1;
             self.push(now, (0, 0), EventKind::Output, format!("c{client}: {line}"));
@@ -75,7 +75,7 @@ impl Log {
     /// Returns the lines of the event log for the failure that `seen` describes. These are the last events of
     /// the transactions that `seen` names, or of all transactions if it names none, without repeated retries.
     /// Faults and the newest printed lines of the same period are added.
-    pub fn select(&mut self, seen: &str) -> Vec<String> {
+    pub fn select_relevant_lines(&mut self, seen: &str) -> Vec<String> {
         let events = &*self.recorder.events_mut();
         let words: Vec<&str> = seen.split([' ', ',', ';', '(', ')']).collect();
         let is_named = |name: &String| !name.is_empty() && words.contains(&name.as_str());
@@ -107,7 +107,7 @@ impl Log {
         for at in all {
             let count = std::iter::from_fn(|| retries.next_if(|retry| **retry < at)).count();
             lines.extend((count > 0).then(|| format!("... {count} events that repeat earlier ones")));
-            lines.push(line(&events[at]));
+            lines.push(format_line(&events[at]));
         }
         lines
     }
@@ -140,7 +140,7 @@ fn without_retries(events: &[Event], positions: &[usize]) -> Vec<usize> {
     positions.iter().copied().filter(is_kept).collect()
 }
 
-fn line(event: &Event) -> String {
+fn format_line(event: &Event) -> String {
     let (who, marker) = match (&event.kind, step_of(event).map_or(0, |step| step.client)) {
         (EventKind::Output, _) => ("--".to_owned(), output::MARKER),
         (_, 0) => ("--".to_owned(), ""),

@@ -49,7 +49,7 @@ pub struct Origin {
     /// The virtual time at which the current operation was called, in microseconds.
     pub called_at: u64,
     /// The scheduler's latest timestamp when the current operation was called.
-    pub issued_before: u64,
+    pub last_ts_before_call: u64,
 }
 
 impl Origin {
@@ -66,19 +66,19 @@ impl Origin {
 #[derive(Default)]
 struct Txn {
     client: usize,
-    seen: Seen,
+    observed: Seen,
     /// The get or scan that returned each of the values in `seen.reads`.
-    sources: Vec<Operation>,
+    read_sources: Vec<Operation>,
     /// The duration of `begin` in milliseconds. The client knows the age of its start timestamp only to
     /// within this time.
-    begin_ms: u64,
+    begin_duration_ms: u64,
     is_committing: bool,
     primary: Option<Bytes>,
     /// For each key that has been locked: the scheduler's latest timestamp at that moment, and the physical
     /// time at which the lock expires.
     locked: BTreeMap<Bytes, (u64, u64)>,
     /// The commit timestamp at each key at which the transaction has ended, or 0 for a rollback.
-    ends: BTreeMap<Bytes, u64>,
+    commit_ts_by_key: BTreeMap<Bytes, u64>,
     /// Whether another transaction has been in the way of the commit.
     has_met_conflict: bool,
     /// The number of `Commit` requests whose result the client has not learned.
@@ -99,14 +99,14 @@ impl Monitor {
     /// Registers a transaction that a unit test scripts itself.
     pub fn add_scripted(&mut self, start_ts: u64, primary: Bytes, writes: BTreeMap<Bytes, Option<Bytes>>) {
         let seen = Seen { start_ts, writes, ..Seen::default() };
-        self.txns.insert(start_ts, Txn { seen, primary: Some(primary), ..Txn::default() });
+        self.txns.insert(start_ts, Txn { observed: seen, primary: Some(primary), ..Txn::default() });
     }
 
     /// Notes that the client has called `operation`.
     pub fn on_operation(&mut self, origin: Origin, operation: &Operation) {
         let Some(txn) = self.txns.get_mut(&origin.start_ts) else { return };
         match operation {
-            Operation::Write(key, value) => _ = txn.seen.writes.insert(key.clone(), value.clone()),
+            Operation::Write(key, value) => _ = txn.observed.writes.insert(key.clone(), value.clone()),
             Operation::Commit => txn.is_committing = true,
             Operation::Begin | Operation::Get(_) | Operation::Scan { .. } => {}
         }
@@ -159,7 +159,7 @@ impl Monitor {
         // A request is atomic, so it ends the primary key no later than its other keys.
         ends.sort_by_key(|(key, start_ts, _)| self.txns.get(start_ts).is_none_or(|txn| !txn.is_primary(key)));
         for (key, start_ts, commit_ts) in ends {
-            let Some(txn) = self.txns.get_mut(&start_ts).filter(|txn| txn.seen.writes.contains_key(key))
+            let Some(txn) = self.txns.get_mut(&start_ts).filter(|txn| txn.observed.writes.contains_key(key))
             else {
                 continue;
             };
@@ -169,7 +169,7 @@ impl Monitor {
                 txn.has_met_conflict = true;
                 txn.check_foreign_rollback(now, origin, key)?;
             }
-            txn.end(key, commit_ts)?;
+            txn.record_end(key, commit_ts)?;
         }
         Ok(())
     }
@@ -191,23 +191,28 @@ impl Monitor {
         let gives_up = matches!(outcome, Outcome::Failed(Error::Unavailable | Error::Unknown));
         match (operation, outcome, self.txns.get_mut(&origin.start_ts)) {
             (Operation::Begin, Outcome::Began(start_ts), _) => {
-                let is_new = *start_ts > origin.issued_before && !self.txns.contains_key(start_ts);
+                let is_new = *start_ts > origin.last_ts_before_call && !self.txns.contains_key(start_ts);
                 require!(
                     FRESH_START,
                     is_new && issued.binary_search(start_ts).is_ok(),
                     "{}, which the scheduler has not issued for this call: its latest timestamp before the call \
                      was {}",
                     said(),
-                    timestamp(origin.issued_before)
+                    timestamp(origin.last_ts_before_call)
                 );
                 let seen = Seen { start_ts: *start_ts, ..Seen::default() };
                 self.txns.insert(
                     *start_ts,
-                    Txn { client: origin.client, seen, begin_ms: took.div_ceil(1_000), ..Txn::default() },
+                    Txn {
+                        client: origin.client,
+                        observed: seen,
+                        begin_duration_ms: took.div_ceil(1_000),
+                        ..Txn::default()
+                    },
                 );
             }
             (Operation::Get(key), Outcome::Value(found), Some(txn)) => {
-                txn.read(operation, key, found.as_ref())?
+                txn.record_read(operation, key, found.as_ref())?
             }
             (Operation::Scan { start, end, limit }, Outcome::Pairs(pairs), Some(txn)) => {
                 let in_range = |key: &Bytes| key >= start && (end.is_empty() || key < end);
@@ -227,11 +232,11 @@ impl Monitor {
                 // A result that reaches its limit says nothing about the keys after its last one.
                 let is_covered =
                     |key: &Bytes| pairs.len() < *limit || pairs.last().is_some_and(|last| *key <= last.0);
-                let keys = universe.cloned().chain(txn.seen.writes.keys().cloned());
+                let keys = universe.cloned().chain(txn.observed.writes.keys().cloned());
                 let mut reads: BTreeMap<_, _> =
                     keys.filter(|key| in_range(key) && is_covered(key)).map(|key| (key, None)).collect();
                 reads.extend(pairs.iter().map(|(key, value)| (key.clone(), Some(value))));
-                reads.into_iter().try_for_each(|(key, found)| txn.read(operation, &key, found))?;
+                reads.into_iter().try_for_each(|(key, found)| txn.record_read(operation, &key, found))?;
             }
             (Operation::Commit, Outcome::Committed(_) | Outcome::Failed(_), Some(txn)) => {
                 txn.check_outcome(outcome)
@@ -253,9 +258,9 @@ impl Monitor {
 
     /// Checks all reads and commits so far for snapshot isolation.
     pub fn check_history(&self) -> Verdict {
-        let history: Vec<Seen> = self.txns.values().map(|txn| txn.seen.clone()).collect();
+        let history: Vec<Seen> = self.txns.values().map(|txn| txn.observed.clone()).collect();
         let txns = Vec::from_iter(self.txns.values());
-        let source = |txn: usize, read: usize| describe::operation(&txns[txn].sources[read]);
+        let source = |txn: usize, read: usize| describe::operation(&txns[txn].read_sources[read]);
         let (rule, seen) = match isolation::check_with_sources(&history, &source) {
             Ok(()) => return Ok(()),
             Err(Anomaly::WrongRead(seen)) => (&SNAPSHOT_READ, seen),
@@ -268,7 +273,7 @@ impl Monitor {
 
 impl Txn {
     fn name(&self) -> String {
-        format!("txn {}", timestamp(self.seen.start_ts))
+        format!("txn {}", timestamp(self.observed.start_ts))
     }
 
     fn is_primary(&self, key: &Bytes) -> bool {
@@ -276,14 +281,14 @@ impl Txn {
     }
 
     /// Returns the commit timestamp at the primary key, 0 if that is rolled back, or `None` if it is neither.
-    fn decision(&self) -> Option<u64> {
-        self.ends.get(self.primary.as_ref()?).copied()
+    fn primary_commit_ts(&self) -> Option<u64> {
+        self.commit_ts_by_key.get(self.primary.as_ref()?).copied()
     }
 
-    fn read(&mut self, source: &Operation, name: &Bytes, found: Option<&Bytes>) -> Verdict {
-        let Some(own) = self.seen.writes.get(name) else {
-            self.seen.reads.push((name.clone(), found.cloned()));
-            self.sources.push(source.clone());
+    fn record_read(&mut self, source: &Operation, name: &Bytes, found: Option<&Bytes>) -> Verdict {
+        let Some(own) = self.observed.writes.get(name) else {
+            self.observed.reads.push((name.clone(), found.cloned()));
+            self.read_sources.push(source.clone());
             return Ok(());
         };
         let [found_text, own_text] = [found, own.as_ref()].map(describe::value);
@@ -302,13 +307,13 @@ impl Txn {
         let (name, primary) = (self.name(), &prewrite.primary_lock);
         require!(
             PREWRITES,
-            prewrite.start_version == self.seen.start_ts,
+            prewrite.start_version == self.observed.start_ts,
             "{name} sent a prewrite with the start_version {}",
             timestamp(prewrite.start_version)
         );
         require!(
             PREWRITES,
-            self.seen.writes.contains_key(primary),
+            self.observed.writes.contains_key(primary),
             "{name} chose the primary key {}, which it does not write",
             key(primary)
         );
@@ -322,21 +327,21 @@ impl Txn {
         );
         for mutation in &prewrite.mutations {
             let value = (mutation.op() == Op::Put).then(|| mutation.value.clone());
-            let is_last_write = self.seen.writes.get(&mutation.key) == Some(&value);
+            let is_last_write = self.observed.writes.get(&mutation.key) == Some(&value);
             require!(
                 PREWRITES,
                 is_last_write,
                 "{name} prewrote {} as {}, but {}",
                 key(&mutation.key),
                 describe::value(value.as_ref()),
-                self.seen.writes.get(&mutation.key).map_or("never wrote that key".to_owned(), |last| {
+                self.observed.writes.get(&mutation.key).map_or("never wrote that key".to_owned(), |last| {
                     format!("last set it to {}", describe::value(last.as_ref()))
                 })
             );
         }
-        let expiry = physical_ms(self.seen.start_ts).saturating_add(prewrite.lock_ttl);
+        let expiry = physical_ms(self.observed.start_ts).saturating_add(prewrite.lock_ttl);
         // The client and the scheduler each round their clock to milliseconds.
-        let tolerance = self.begin_ms + 2;
+        let tolerance = self.begin_duration_ms + 2;
         let locks = || {
             format!(
                 "{name} prewrote locks with the TTL {} ms, which expire at {expiry} ms",
@@ -365,7 +370,7 @@ impl Txn {
             let primary = key(self.primary.as_deref().unwrap_or_default());
             require!(
                 ATOMIC,
-                self.decision().is_some(),
+                self.primary_commit_ts().is_some(),
                 "{commit}, but its primary key {primary} is not committed"
             );
             return Ok(());
@@ -375,7 +380,7 @@ impl Txn {
             issued.binary_search(&commit_ts).is_ok(),
             "{commit}, a timestamp that the scheduler has not issued"
         );
-        for written in self.seen.writes.keys() {
+        for written in self.observed.writes.keys() {
             let locked = self.locked.get(written);
             require!(ATOMIC, locked.is_some(), "{commit}, but it has not locked {}", key(written));
             let is_later = locked.is_some_and(|(issued_before, _)| commit_ts > *issued_before);
@@ -393,7 +398,7 @@ impl Txn {
                 format!("{commit}, after its commit() had returned Err({error:?})"),
             ));
         }
-        self.seen.commit_ts = commit_ts;
+        self.observed.commit_ts = commit_ts;
         Ok(())
     }
 
@@ -403,7 +408,7 @@ impl Txn {
             let primary = key(self.primary.as_deref().unwrap_or_default());
             require!(
                 LIVE_LOCKS,
-                self.decision().is_some(),
+                self.primary_commit_ts().is_some(),
                 "{rollback}, although its primary key {primary} is not rolled back"
             );
             return Ok(());
@@ -420,11 +425,11 @@ impl Txn {
         Ok(())
     }
 
-    fn end(&mut self, name: &Bytes, commit_ts: u64) -> Verdict {
+    fn record_end(&mut self, name: &Bytes, commit_ts: u64) -> Verdict {
         let state = |ts: u64| {
             if ts == 0 { "rolled back".to_owned() } else { format!("committed at {}", timestamp(ts)) }
         };
-        if let Some((other, ts)) = self.ends.iter().find(|(_, ts)| **ts != commit_ts) {
+        if let Some((other, ts)) = self.commit_ts_by_key.iter().find(|(_, ts)| **ts != commit_ts) {
             let seen = format!(
                 "{} is {} on {}, but {} on {}",
                 self.name(),
@@ -435,16 +440,16 @@ impl Txn {
             );
             return Err(violation(&ATOMIC, seen));
         }
-        self.ends.insert(name.clone(), commit_ts);
+        self.commit_ts_by_key.insert(name.clone(), commit_ts);
         Ok(())
     }
 
     /// Checks the result of `commit`. The error is the fact that contradicts it.
     fn check_outcome(&mut self, outcome: &Outcome) -> Result<(), String> {
-        let commit_ts = self.seen.commit_ts;
+        let commit_ts = self.observed.commit_ts;
         let why = match *outcome {
-            Outcome::Committed(None) if self.seen.writes.is_empty() => return Ok(()),
-            _ if self.seen.writes.is_empty() => "the transaction has written nothing",
+            Outcome::Committed(None) if self.observed.writes.is_empty() => return Ok(()),
+            _ if self.observed.writes.is_empty() => "the transaction has written nothing",
             Outcome::Committed(Some(ts)) if ts == commit_ts && ts > 0 => return Ok(()),
             Outcome::Failed(Error::Unknown) if self.knows_commit => "a store has confirmed the commit",
             Outcome::Failed(Error::Unknown) if self.commits_in_doubt == 0 => {
@@ -477,10 +482,10 @@ mod tests {
         let scan = Operation::Scan { start: "a".into(), end: "z".into(), limit: 5 };
         let writes = BTreeMap::from([(name.clone(), Some("1".into()))]);
         let writer =
-            Txn { seen: Seen { start_ts: 1, commit_ts: 2, writes, ..Seen::default() }, ..Txn::default() };
-        let mut reader = Txn { seen: Seen { start_ts: 3, ..Seen::default() }, ..Txn::default() };
-        reader.read(&Operation::Get(name.clone()), &name, Some(&"1".into())).unwrap();
-        reader.read(&scan, &name, None).unwrap();
+            Txn { observed: Seen { start_ts: 1, commit_ts: 2, writes, ..Seen::default() }, ..Txn::default() };
+        let mut reader = Txn { observed: Seen { start_ts: 3, ..Seen::default() }, ..Txn::default() };
+        reader.record_read(&Operation::Get(name.clone()), &name, Some(&"1".into())).unwrap();
+        reader.record_read(&scan, &name, None).unwrap();
         let monitor = Monitor { txns: BTreeMap::from([(1, writer), (3, reader)]) };
         let seen = monitor.check_history().unwrap_err().seen;
         assert!(seen.contains("read e as nothing in scan(a..z, limit 5), but"), "{seen}");

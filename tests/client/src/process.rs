@@ -79,16 +79,16 @@ pub struct Progress {
 }
 
 /// The marker type that Rust's orphan rule requires for implementations of [`Answer`].
-enum OfClient {}
+enum ClientMarker {}
 
-answers! { OfClient, messages:
+answers! { ClientMarker, messages:
     Peer Region GetRequest ScanRequest PrewriteRequest CommitRequest BatchRollbackRequest
     CheckTxnStatusRequest ResolveLockRequest
 }
 
-answers! { OfClient, structs: Route { region leader } Progress { calls outcome } }
+answers! { ClientMarker, structs: Route { region leader } Progress { calls outcome } }
 
-answers! { OfClient, enums:
+answers! { ClientMarker, enums:
     Error { 0 Conflict 1 Unavailable 2 Unknown }
     Outcome { 0 Began(ts) 1 Value(value) 2 Pairs(pairs) 3 Written 4 Committed(ts) 5 Failed(error) }
     Call { 0 Timestamp 1 Locate(key) 2 Send(route request) 3 Sleep { micros } }
@@ -155,12 +155,12 @@ impl Transport for Mailbox {
 
 /// The objects of the code under test.
 #[derive(Default)]
-struct Objects {
+struct ClientState {
     client: Option<Client>,
     transaction: Option<Transaction>,
 }
 
-impl Objects {
+impl ClientState {
     async fn perform(&mut self, cluster: Cluster, operation: Operation) -> Result<Outcome, Error> {
         let Some(mut txn) = self.transaction.take().filter(|_| !matches!(operation, Operation::Begin)) else {
             let txn = self.client.get_or_insert_with(|| Client::new(cluster)).begin().await?;
@@ -199,8 +199,8 @@ impl Wake for WakeFlag {
 pub struct Process {
     mailbox: Rc<Mailbox>,
     /// The objects under test, while no operation is running.
-    idle: Objects,
-    running: Option<LocalBoxFuture<'static, (Objects, Outcome)>>,
+    idle_state: ClientState,
+    running_operation: Option<LocalBoxFuture<'static, (ClientState, Outcome)>>,
 }
 
 impl Process {
@@ -209,8 +209,8 @@ impl Process {
     pub fn start(&mut self, now: Duration, operation: Operation) -> Progress {
         self.run(now, |process| {
             let (mut objects, cluster) =
-                (std::mem::take(&mut process.idle), Cluster::new(process.mailbox.clone()));
-            process.running = Some(Box::pin(async move {
+                (std::mem::take(&mut process.idle_state), Cluster::new(process.mailbox.clone()));
+            process.running_operation = Some(Box::pin(async move {
                 let outcome = objects.perform(cluster, operation).await.unwrap_or_else(Outcome::Failed);
                 (objects, outcome)
             }));
@@ -234,16 +234,16 @@ impl Process {
             let outcome = self.poll();
             Progress { calls: self.mailbox.new_calls.take(), outcome }
         };
-        evidence::record_or_replay(run, Answer::<OfClient>::write, Answer::<OfClient>::read)
+        evidence::record_or_replay(run, Answer::<ClientMarker>::write, Answer::<ClientMarker>::read)
     }
 
     fn poll(&mut self) -> Option<Outcome> {
         let flag = Arc::new(WakeFlag(AtomicBool::new(true)));
         let waker = Waker::from(flag.clone());
         for _ in (0..POLLS_MAX).take_while(|_| flag.0.swap(false, Ordering::Relaxed)) {
-            let polled = self.running.as_mut()?.poll_unpin(&mut Context::from_waker(&waker));
+            let polled = self.running_operation.as_mut()?.poll_unpin(&mut Context::from_waker(&waker));
             if let Poll::Ready((objects, outcome)) = polled {
-                (self.idle, self.running) = (objects, None);
+                (self.idle_state, self.running_operation) = (objects, None);
                 return Some(outcome);
             }
         }

@@ -123,7 +123,7 @@ impl Records {
 
     fn read(&self, key: &Bytes, ts: u64) -> Result<Option<Bytes>, Box<KeyError>> {
         if let Some(lock) = self.lock.as_ref().filter(|lock| lock.start_ts <= ts) {
-            return Err(locked(key, lock).into());
+            return Err(locked_error(key, lock).into());
         }
         // Commits of one key do not overlap, so their start and commit timestamps have the same order.
         let visible = self.ends.range(..=ts).rev().find_map(|(_, end)| match end {
@@ -145,7 +145,7 @@ fn lock_info(key: &Bytes, lock: &Lock) -> LockInfo {
     }
 }
 
-fn locked(key: &Bytes, lock: &Lock) -> KeyError {
+fn locked_error(key: &Bytes, lock: &Lock) -> KeyError {
     KeyError { locked: Some(lock_info(key, lock)), ..KeyError::default() }
 }
 
@@ -195,7 +195,7 @@ impl Store {
         let (start_ts, primary) = (request.start_version, &request.primary_lock);
         let obstacle = |Mutation { key, .. }: &Mutation| {
             if let Some(lock) = &self.keys[key].lock {
-                return (lock.start_ts != start_ts).then(|| locked(key, lock));
+                return (lock.start_ts != start_ts).then(|| locked_error(key, lock));
             }
             let newest = self.keys[key].writes().map(|(ts, start_ts, _)| (ts, start_ts)).max();
             let (conflict_commit_ts, conflict_ts) = newest.filter(|(ts, _)| *ts >= start_ts)?;
@@ -224,7 +224,7 @@ impl Store {
             let error = KeyError { retryable: "TxnLockNotFound".to_owned(), ..KeyError::default() };
             return CommitResponse { error: Some(error), region_error: None };
         }
-        request.keys.iter().for_each(|key| self.unlock(key, start_ts, request.commit_version));
+        request.keys.iter().for_each(|key| self.resolve_lock(key, start_ts, request.commit_version));
         CommitResponse::default()
     }
 
@@ -233,7 +233,7 @@ impl Store {
             let error = KeyError { abort: "the transaction is committed".to_owned(), ..KeyError::default() };
             return BatchRollbackResponse { error: Some(error), region_error: None };
         }
-        request.keys.iter().for_each(|key| self.end(key, request.start_version, End::RolledBack));
+        request.keys.iter().for_each(|key| self.record_end(key, request.start_version, End::RolledBack));
         BatchRollbackResponse::default()
     }
 
@@ -256,7 +256,7 @@ impl Store {
             }
         }
         if response.action() != Action::NoAction {
-            self.end(key, start_ts, End::RolledBack);
+            self.record_end(key, start_ts, End::RolledBack);
         }
         response
     }
@@ -270,7 +270,7 @@ impl Store {
             true => self.keys.keys().filter(|key| in_region(key)).cloned().collect(),
             false => request.keys.clone(),
         };
-        keys.iter().for_each(|key| self.unlock(key, request.start_version, request.commit_version));
+        keys.iter().for_each(|key| self.resolve_lock(key, request.start_version, request.commit_version));
         ResolveLockResponse::default()
     }
 
@@ -280,15 +280,15 @@ impl Store {
 
     /// Commits the transaction's lock on `key`, or rolls it back if `commit_ts` is 0. Does nothing if the
     /// transaction has no lock there.
-    fn unlock(&mut self, key: &Bytes, start_ts: u64, commit_ts: u64) {
+    fn resolve_lock(&mut self, key: &Bytes, start_ts: u64, commit_ts: u64) {
         if let Some(lock) = self.keys[key].lock_of(start_ts) {
             let end =
                 if commit_ts == 0 { End::RolledBack } else { End::Committed(commit_ts, lock.value.clone()) };
-            self.end(key, start_ts, end);
+            self.record_end(key, start_ts, end);
         }
     }
 
-    fn end(&mut self, key: &Bytes, start_ts: u64, end: End) {
+    fn record_end(&mut self, key: &Bytes, start_ts: u64, end: End) {
         let records = self.keys.entry(key.clone()).or_default();
         records.lock.take_if(|lock| lock.start_ts == start_ts);
         if records.ends.insert(start_ts, end.clone()).is_none() {

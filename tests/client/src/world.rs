@@ -1,7 +1,7 @@
 //! Virtual time and the network between the clients and the model of the cluster.
 //!
 //! A unit test or a simulation drives a [`World`]: it starts operations, and calls [`World::step`] to let
-//! time pass. When a client makes a call, the driver chooses the call's [`Fate`].
+//! time pass. When a client makes a call, the driver chooses the call's [`Delivery`].
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use verdict::KeyRecords;
 
 use crate::cluster::Cluster;
 use crate::describe;
-use crate::log::{Details, Log};
+use crate::log::{Log, TxnEventDetails};
 use crate::monitor::{Monitor, Origin, Verdict, violation};
 use crate::process::{Call, Operation, Outcome, Process, Progress, Reply};
 use crate::rules::RETURNS;
@@ -31,9 +31,9 @@ const OPERATION_CALLS_MAX: u64 = 100_000;
 
 /// What the network does to one call. Delays are in microseconds, and `None` is a loss.
 #[derive(Clone, Copy)]
-pub struct Fate {
-    pub request: Option<u64>,
-    pub response: Option<u64>,
+pub struct Delivery {
+    pub request_delay: Option<u64>,
+    pub response_delay: Option<u64>,
     /// Whether the receiver is overloaded, and rejects the request with [`RpcError::Unavailable`].
     pub is_rejected: bool,
 }
@@ -72,14 +72,14 @@ enum Event {
 struct Message {
     origin: Origin,
     /// The number of crashes of the client before the call.
-    crashes: u64,
+    client_incarnation: u64,
     /// The call's number in its process.
     number: u64,
     call: Call,
     sent_at: u64,
     /// The call's position in its chain of round trips.
     round_trip: u64,
-    fate: Option<Fate>,
+    delivery: Option<Delivery>,
     /// The reply, or `None` if the call times out.
     reply: Option<Reply>,
 }
@@ -88,7 +88,7 @@ struct Message {
 #[derive(Default)]
 pub struct Client {
     process: Process,
-    crashes: u64,
+    crash_count: u64,
     calls_made: u64,
     calls_in_flight: u64,
     pub origin: Origin,
@@ -142,9 +142,9 @@ impl World {
     }
 
     /// Adds a fault, or another step of the test itself, to the event log.
-    pub fn note(&mut self, text: impl FnOnce() -> String) {
+    pub fn log_step(&mut self, text: impl FnOnce() -> String) {
         if let Some(log) = &mut self.log {
-            log.fault(self.now, text());
+            log.record_fault(self.now, text());
         }
     }
 
@@ -157,8 +157,12 @@ impl World {
     pub fn start(&mut self, client: usize, operation: Operation) -> Verdict {
         let state = &mut self.clients[client];
         let start_ts = if matches!(operation, Operation::Begin) { 0 } else { state.origin.start_ts };
-        let origin =
-            Origin { client, start_ts, called_at: self.now, issued_before: self.cluster.last_timestamp() };
+        let origin = Origin {
+            client,
+            start_ts,
+            called_at: self.now,
+            last_ts_before_call: self.cluster.last_timestamp(),
+        };
         (state.origin, state.operation, state.usage) = (origin, Some(operation.clone()), Usage::default());
         self.monitor.on_operation(origin, &operation);
         if let Some(log) = &mut self.log {
@@ -166,7 +170,7 @@ impl World {
                 self.now,
                 origin,
                 &format!("calls {}", describe::operation(&operation)),
-                Details::default(),
+                TxnEventDetails::default(),
             );
         }
         self.run_client(client, |process, clock| process.start(clock, operation))
@@ -174,11 +178,16 @@ impl World {
 
     /// Replaces `client` with a new process. Its requests in flight still arrive.
     pub fn crash(&mut self, client: usize) {
-        let Client { origin, crashes, .. } = self.clients[client];
-        self.clients[client] = Client { crashes: crashes + 1, ..Client::default() };
+        let Client { origin, crash_count: crashes, .. } = self.clients[client];
+        self.clients[client] = Client { crash_count: crashes + 1, ..Client::default() };
         if let Some(log) = &mut self.log {
-            log.output(self.now, client);
-            log.step(self.now, origin, "its client crashes", Details { is_end: true, ..Details::default() });
+            log.record_output(self.now, client);
+            log.step(
+                self.now,
+                origin,
+                "its client crashes",
+                TxnEventDetails { is_end: true, ..TxnEventDetails::default() },
+            );
         }
         self.notices.retain(|notice| match notice {
             Notice::Called { client: of, .. } | Notice::Returned { client: of, .. } => *of != client,
@@ -193,8 +202,8 @@ impl World {
             let Some((at, event)) = self.queue.pop() else { break };
             (self.now, self.event_count) = (at, self.event_count + 1);
             match event {
-                Event::Arrive(message) => self.arrive(message)?,
-                Event::Deliver(message) => self.deliver(message)?,
+                Event::Arrive(message) => self.handle_arrival(message)?,
+                Event::Deliver(message) => self.deliver_reply(message)?,
                 Event::Timer(tag) => self.notices.push_back(Notice::Timer(tag)),
             }
         }
@@ -207,21 +216,21 @@ impl World {
     }
 
     /// Sends the call `message` through the network.
-    pub fn transmit(&mut self, message: usize, fate: Fate) {
-        self.messages[message].fate = Some(fate);
+    pub fn transmit(&mut self, message: usize, fate: Delivery) {
+        self.messages[message].delivery = Some(fate);
         let Message { origin, call, .. } = &self.messages[message];
-        if let Some(delay) = fate.request {
+        if let Some(delay) = fate.request_delay {
             self.queue.push(self.now + delay, Event::Arrive(message));
         }
-        if fate.request.is_none_or(|delay| delay >= TIMEOUT) {
+        if fate.request_delay.is_none_or(|delay| delay >= TIMEOUT) {
             self.queue.push(self.now + TIMEOUT, Event::Deliver(message));
             if let Some(log) = &mut self.log {
-                let what = if fate.request.is_some() { "delayed" } else { "lost" };
+                let what = if fate.request_delay.is_some() { "delayed" } else { "lost" };
                 log.step(
                     self.now,
                     *origin,
                     &format!("{} is {what}", describe::call(call)),
-                    Details::default(),
+                    TxnEventDetails::default(),
                 );
             }
         }
@@ -254,9 +263,9 @@ impl World {
                 before: describe::records(&before.get(key).cloned().unwrap_or_default()),
                 after: describe::records(&self.store.keys[key]),
             };
-            let details = Details {
-                place: (route.leader.store_id, route.region.id),
-                others: locks.chain(ended).collect(),
+            let details = TxnEventDetails {
+                store_and_region: (route.leader.store_id, route.region.id),
+                other_txns: locks.chain(ended).collect(),
                 keys: keys.iter().map(records).collect(),
                 is_end: false,
             };
@@ -268,21 +277,22 @@ impl World {
                 details,
             );
         }
-        self.monitor.on_changes(self.now, origin, &changes, &self.cluster.issued)?;
+        self.monitor.on_changes(self.now, origin, &changes, &self.cluster.issued_timestamps)?;
         Ok(reply)
     }
 
     /// Handles a call at the store or the scheduler, and schedules its reply.
-    fn arrive(&mut self, message: usize) -> Verdict {
-        let Message { origin, sent_at, fate, ref call, .. } = self.messages[message];
+    fn handle_arrival(&mut self, message: usize) -> Verdict {
+        let Message { origin, sent_at, delivery: fate, ref call, .. } = self.messages[message];
         let (call, fate, deadline) =
             (call.clone(), fate.expect("a call arrives after it was sent"), sent_at + TIMEOUT);
         let receiver = if let Call::Send(route, _) = &call { route.leader.store_id } else { 0 };
         let health = usize::try_from(receiver).ok().and_then(|at| self.cluster.health.get(at)).copied();
-        let is_cut_off = health.is_some_and(|health| self.now < health.cut_off_until);
+        let is_cut_off = health.is_some_and(|health| self.now < health.drop_requests_until);
         let is_down = fate.is_rejected || health.is_none_or(|health| self.now < health.down_until);
-        let is_mute = is_cut_off || health.is_some_and(|health| self.now < health.mute_until);
-        let replies_at = fate.response.map(|delay| self.now + delay).filter(|at| *at < deadline && !is_mute);
+        let is_mute = is_cut_off || health.is_some_and(|health| self.now < health.drop_responses_until);
+        let replies_at =
+            fate.response_delay.map(|delay| self.now + delay).filter(|at| *at < deadline && !is_mute);
         let remark = match replies_at {
             _ if self.now >= deadline => " (the request arrives after its timeout)",
             None => " (the response is lost)",
@@ -292,10 +302,10 @@ impl World {
         let reply = match &call {
             _ if is_cut_off => Reply::Failed(RpcError::Timeout),
             _ if is_down => Reply::Failed(RpcError::Unavailable),
-            Call::Timestamp => Reply::Timestamp(self.cluster.timestamp(self.now)),
+            Call::Timestamp => Reply::Timestamp(self.cluster.issue_timestamp(self.now)),
             Call::Locate(key) => Reply::Route(self.cluster.locate(self.now, key)),
             Call::Sleep { .. } => unreachable!("a sleep is not sent"),
-            Call::Send(sent, request) => match self.cluster.admit(self.now, sent, &keys_of(request)) {
+            Call::Send(sent, request) => match self.cluster.check_route(self.now, sent, &keys_of(request)) {
                 Ok(route) => {
                     is_logged = true;
                     self.execute(origin, &route, request, remark)?
@@ -309,7 +319,12 @@ impl World {
             } else {
                 format!("⇒ {}{remark}", describe::reply(&reply))
             };
-            log.step(self.now, origin, &format!("{} {result}", describe::call(&call)), Details::default());
+            log.step(
+                self.now,
+                origin,
+                &format!("{} {result}", describe::call(&call)),
+                TxnEventDetails::default(),
+            );
         }
         // The timeout of a late request has been scheduled already.
         if self.now < deadline {
@@ -320,10 +335,10 @@ impl World {
     }
 
     /// Returns the reply or the timeout of a call to its client.
-    fn deliver(&mut self, message: usize) -> Verdict {
-        let Message { origin, crashes, number, round_trip, .. } = self.messages[message];
+    fn deliver_reply(&mut self, message: usize) -> Verdict {
+        let Message { origin, client_incarnation: crashes, number, round_trip, .. } = self.messages[message];
         let state = &mut self.clients[origin.client];
-        if state.crashes != crashes {
+        if state.crash_count != crashes {
             return Ok(());
         }
         if self.now < state.paused_until {
@@ -336,7 +351,12 @@ impl World {
         }
         let Message { call, reply, .. } = &mut self.messages[message];
         if let Some(log) = self.log.as_mut().filter(|_| reply.is_none()) {
-            log.step(self.now, origin, &format!("{} times out", describe::call(call)), Details::default());
+            log.step(
+                self.now,
+                origin,
+                &format!("{} times out", describe::call(call)),
+                TxnEventDetails::default(),
+            );
         }
         let reply = reply.take().unwrap_or(Reply::Failed(RpcError::Timeout));
         if let Call::Send(_, request) = call {
@@ -353,7 +373,7 @@ impl World {
         let Progress { calls, outcome } = run(&mut self.clients[client].process, clock);
         self.hash = [self.now, client as u64, calls.len() as u64].into_iter().fold(self.hash, rng::fold);
         if let Some(log) = &mut self.log {
-            log.output(self.now, client);
+            log.record_output(self.now, client);
             log.recorder.mark(self.hash);
         }
         calls.into_iter().try_for_each(|call| self.add_call(client, call))?;
@@ -369,13 +389,13 @@ impl World {
         if let Some(log) = self.log.as_mut().filter(|_| outcome != Outcome::Written) {
             let text = format!("{} returns {}", describe::operation(&operation), describe::outcome(&outcome));
             let is_end = matches!(outcome, Outcome::Committed(_) | Outcome::Failed(_));
-            log.step(self.now, state.origin, &text, Details { is_end, ..Details::default() });
+            log.step(self.now, state.origin, &text, TxnEventDetails { is_end, ..TxnEventDetails::default() });
         }
         self.monitor.on_outcome(
             self.now,
             origin,
             (&operation, &outcome),
-            (&self.cluster.issued, self.store.keys.keys()),
+            (&self.cluster.issued_timestamps, self.store.keys.keys()),
         )?;
         self.notices.push_back(Notice::Returned { client, outcome });
         Ok(())
@@ -390,7 +410,7 @@ impl World {
             // A longer sleep exceeds the time limit of the operation in the same way.
             self.queue.push(self.now + micros.min(10 * OPERATION_TIME_MAX), Event::Deliver(message));
             if let Some(log) = &mut self.log {
-                log.step(self.now, origin, &describe::call(&call), Details::default());
+                log.step(self.now, origin, &describe::call(&call), TxnEventDetails::default());
             }
         } else {
             state.usage.calls += 1;
@@ -403,16 +423,16 @@ impl World {
                 .fold(rng::fold(self.hash, route.region.id), |hash, key| rng::fold_bytes(hash, key));
             self.monitor.on_send(self.now, origin, request)?;
         }
-        let (crashes, number) = (state.crashes, state.calls_made);
+        let (crashes, number) = (state.crash_count, state.calls_made);
         (state.calls_made, state.calls_in_flight) = (number + 1, state.calls_in_flight + 1);
         self.messages.push(Message {
             origin,
-            crashes,
+            client_incarnation: crashes,
             number,
             call,
             sent_at: self.now,
             round_trip,
-            fate: None,
+            delivery: None,
             reply,
         });
         Ok(())

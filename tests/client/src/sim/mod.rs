@@ -21,7 +21,7 @@ impl Simulation for ClientTest {
     }
 
     fn draw_plan(&self, seed: u64) -> Plan {
-        plan::draw(self.name, self.profile, seed)
+        plan::draw_plan(self.name, self.profile, seed)
     }
 
     fn play(&self, plan: &Plan, layers: Layers, record: bool) -> Played {

@@ -25,7 +25,7 @@ pub enum Profile {
 }
 
 /// Returns the plan of the simulation `test` for `seed`.
-pub fn draw(test: &str, profile: Profile, seed: u64) -> Plan {
+pub fn draw_plan(test: &str, profile: Profile, seed: u64) -> Plan {
     let rng = &mut Rng::new(seed, rng::name(test));
     let mut knobs = calm_knobs(STORES);
     // Long gaps let locks expire, and short ones make transactions overlap.

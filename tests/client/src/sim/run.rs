@@ -19,7 +19,7 @@ use crate::describe;
 use crate::monitor::{Verdict, violation};
 use crate::process::{Operation, Outcome};
 use crate::rules::{FIRST_WINS, RETURNS, SNAPSHOT_READ};
-use crate::world::{Fate, MILLISECOND, Notice, SECOND, World};
+use crate::world::{Delivery, MILLISECOND, Notice, SECOND, World};
 
 /// The longest delay of a slow message.
 const SLOW_DELAY_MAX: u64 = 6 * SECOND;
@@ -30,13 +30,13 @@ const AUDITOR: usize = CLIENTS as usize + 1;
 #[derive(Default)]
 struct Script {
     /// The transactions that are due.
-    due: VecDeque<TxnAct>,
+    due_transactions: VecDeque<TxnAct>,
     /// The remaining operations of the current transaction.
     operations: VecDeque<Operation>,
     /// The number of calls until the client crashes, or 0 if it does not crash in this transaction.
     calls_until_crash: u64,
     /// The number of calls so far, which selects the random fate of the next one.
-    calls: u64,
+    call_count: u64,
 }
 
 /// The state of one run.
@@ -46,7 +46,7 @@ pub struct Run<'a> {
     world: World,
     scripts: Vec<Script>,
     /// The number of values written so far, which makes each value unique.
-    values: u64,
+    value_count: u64,
 }
 
 fn key(number: u64) -> Bytes {
@@ -56,10 +56,10 @@ fn key(number: u64) -> Bytes {
 impl<'a> Run<'a> {
     pub fn new(plan: &'a Plan, layers: Layers, is_recorded: bool) -> Run<'a> {
         let scripts = (0..=AUDITOR).map(|_| Script::default()).collect();
-        Run { plan, layers, world: World::new(&[], AUDITOR, is_recorded), scripts, values: 0 }
+        Run { plan, layers, world: World::new(&[], AUDITOR, is_recorded), scripts, value_count: 0 }
     }
 
-    fn play(&mut self) -> Verdict {
+    fn run_plan(&mut self) -> Verdict {
         let times = self.plan.operations.iter().map(|timed| timed.at_us);
         for (tag, at) in times.chain(self.plan.faults.iter().map(|timed| timed.at_us)).enumerate() {
             self.world.set_timer(at, tag);
@@ -73,7 +73,7 @@ impl<'a> Run<'a> {
         self.world.now = self.world.now.max(self.world.faults_end).max(expiry_ms * MILLISECOND) + SECOND;
         let scan = Operation::Scan { start: Bytes::new(), end: Bytes::new(), limit: usize::MAX };
         self.scripts[AUDITOR].operations = [Operation::Begin, scan].into();
-        self.advance(AUDITOR)?;
+        self.start_next_operation(AUDITOR)?;
         self.run_until_idle()?;
         self.world.monitor.check_history()
     }
@@ -94,17 +94,17 @@ impl<'a> Run<'a> {
                     if matches!(outcome, Outcome::Failed(_)) {
                         self.scripts[client].operations.clear();
                     }
-                    self.advance(client)?;
+                    self.start_next_operation(client)?;
                 }
                 Notice::Timer(tag) => match self.plan.operations.get(tag).map(|timed| timed.what) {
                     Some(verdict::Operation::Txn(act)) => {
                         let client = act.client.clamp(1, CLIENTS) as usize;
-                        self.scripts[client].due.push_back(act);
-                        self.advance(client)?;
+                        self.scripts[client].due_transactions.push_back(act);
+                        self.start_next_operation(client)?;
                     }
                     Some(verdict::Operation::Region(act)) => self.change_region(act),
                     Some(_) => {}
-                    None => self.inject(self.plan.faults[tag - self.plan.operations.len()].what),
+                    None => self.inject_fault(self.plan.faults[tag - self.plan.operations.len()].what),
                 },
             }
         }
@@ -112,12 +112,12 @@ impl<'a> Run<'a> {
     }
 
     /// Starts the next operation of `client`, if it is idle and has one.
-    fn advance(&mut self, client: usize) -> Verdict {
+    fn start_next_operation(&mut self, client: usize) -> Verdict {
         if self.world.clients[client].operation.is_some() {
             return Ok(());
         }
         if self.scripts[client].operations.is_empty()
-            && let Some(act) = self.scripts[client].due.pop_front()
+            && let Some(act) = self.scripts[client].due_transactions.pop_front()
         {
             self.scripts[client].operations = self.operations_of(act);
             self.scripts[client].calls_until_crash = act.dies_after;
@@ -133,8 +133,8 @@ impl<'a> Run<'a> {
         let mut operations = VecDeque::from([Operation::Begin]);
         operations.extend(members(act.reads).map(|number| Operation::Get(key(number))));
         for number in members(act.writes) {
-            self.values += 1;
-            let value = (act.removes >> number & 1 == 0).then(|| format!("v{}", self.values).into());
+            self.value_count += 1;
+            let value = (act.removes >> number & 1 == 0).then(|| format!("v{}", self.value_count).into());
             operations.push_back(Operation::Write(key(number), value));
         }
         if act.scans {
@@ -151,22 +151,25 @@ impl<'a> Run<'a> {
     /// Sends a call of `client` through the network, and then lets the client crash if that is due.
     fn on_call(&mut self, client: usize, message: usize) -> Verdict {
         let (knobs, noise, script) = (&self.plan.knobs, Noise(self.plan.noise), &mut self.scripts[client]);
-        script.calls += 1;
+        script.call_count += 1;
         let is_faulty = self.world.now < knobs.chaos_ms * MILLISECOND;
         let delay = |direction: u64| {
-            let (entity, nth) = (client as u64, 2 * script.calls + direction);
+            let (entity, nth) = (client as u64, 2 * script.call_count + direction);
             let is_slow = is_faulty && noise.chance(Stream::Copy, entity, nth, knobs.slow_ppm);
             let most = if is_slow { SLOW_DELAY_MAX } else { knobs.delay_max_us };
             let is_lost = is_faulty && noise.chance(Stream::Fate, entity, nth, knobs.loss_ppm);
             (!is_lost).then(|| knobs.delay_min_us + noise.below(Stream::Delay, entity, nth, most))
         };
-        self.world.transmit(message, Fate { request: delay(0), response: delay(1), is_rejected: false });
+        self.world.transmit(
+            message,
+            Delivery { request_delay: delay(0), response_delay: delay(1), is_rejected: false },
+        );
         let is_crash = script.calls_until_crash == 1;
         script.calls_until_crash = script.calls_until_crash.saturating_sub(1);
         if is_crash {
             script.operations.clear();
             self.world.crash(client);
-            self.advance(client)?;
+            self.start_next_operation(client)?;
         }
         Ok(())
     }
@@ -176,14 +179,14 @@ impl<'a> Run<'a> {
         if let RegionChange::Split { place, right_derive, .. } = act.change {
             let key = if place == SplitPlace::Behind { [&key[..], &[0]].concat().into() } else { key };
             world.cluster.split(world.now, &key, right_derive);
-            world.note(|| format!("a region splits at {}", describe::key(&key)));
+            world.log_step(|| format!("a region splits at {}", describe::key(&key)));
         } else {
             world.cluster.transfer_leaders(world.now, |route| route.contains(&key));
-            world.note(|| format!("the region of {} gets a new leader", describe::key(&key)));
+            world.log_step(|| format!("the region of {} gets a new leader", describe::key(&key)));
         }
     }
 
-    fn inject(&mut self, fault: Fault) {
+    fn inject_fault(&mut self, fault: Fault) {
         let (now, world) = (self.world.now, &mut self.world);
         let (stores, ms, what) = match fault {
             Fault::Pause { node, for_ms } => {
@@ -207,7 +210,7 @@ impl<'a> Run<'a> {
         for store in stores.into_iter().filter(|store| *store <= STORES) {
             let health = &mut world.cluster.health[store as usize];
             let end = if matches!(fault, Fault::Partition { .. }) {
-                &mut health.cut_off_until
+                &mut health.drop_requests_until
             } else {
                 &mut health.down_until
             };
@@ -215,13 +218,13 @@ impl<'a> Run<'a> {
             world.cluster.replace_leaders_on(now, store);
         }
         world.faults_end = world.faults_end.max(until);
-        world.note(|| format!("{what} for {ms} ms"));
+        world.log_step(|| format!("{what} for {ms} ms"));
     }
 }
 
 impl simulation::World for Run<'_> {
     fn run(&mut self) -> Result<(), Wrong> {
-        let Err(violation) = self.play() else { return Ok(()) };
+        let Err(violation) = self.run_plan() else { return Ok(()) };
         let is_checked = match violation.rule {
             rule if [SNAPSHOT_READ, FIRST_WINS].contains(rule) => self.layers.relation,
             rule if rule.strength == Strength::Liveness => self.layers.liveness,
@@ -241,7 +244,7 @@ impl simulation::World for Run<'_> {
 
     fn tell_last(&mut self) {
         if let Some(log) = &mut self.world.log {
-            log.output(self.world.now, self.world.last_client);
+            log.record_output(self.world.now, self.world.last_client);
         }
     }
 
@@ -249,8 +252,8 @@ impl simulation::World for Run<'_> {
         let recorder = self.world.log.take().map(|mut log| {
             log.recorder.event_log = match &result {
                 Ok(()) => None,
-                Err(Wrong::Broken(violation)) => Some(log.select(&violation.seen)),
-                Err(Wrong::Panicked(_, place)) => Some(log.select(&place.call)),
+                Err(Wrong::Broken(violation)) => Some(log.select_relevant_lines(&violation.seen)),
+                Err(Wrong::Panicked(_, place)) => Some(log.select_relevant_lines(&place.call)),
             };
             log.recorder
         });

@@ -3,7 +3,7 @@
 use harness::ensure;
 use harness::exact::{Check, Promise};
 
-use super::fixture::{CLIENT, Fault, Fixture, check, expect_success, get, pairs, scan};
+use super::fixture::{CLIENT, Fault, Fixture, expect_success, fault_pairs, get, run_case, scan};
 use crate::describe;
 use crate::process::Operation;
 use crate::world::{MILLISECOND, SECOND};
@@ -54,15 +54,16 @@ const SPLITS: &str = "b c d e f g h";
 const REGIONS: u64 = 8;
 
 /// Returns writes of `value` to three keys in each region.
-fn writes(value: &str) -> String {
+fn writes_in_each_region(value: &str) -> String {
     let keys = ('a'..='h').flat_map(|region| (1..=3).map(move |nth| format!("{region}{nth}={value}")));
     Vec::from_iter(keys).join(" ")
 }
 
 /// Fills the client's region cache, by reading one key of each region.
-fn warm_up(fixture: &mut Fixture) -> Check {
+fn warm_region_cache(fixture: &mut Fixture) -> Check {
     fixture.begin(CLIENT, "")?;
-    ('a'..='h').try_for_each(|region| fixture.succeed(CLIENT, get(&format!("{region}1"))).map(drop))
+    ('a'..='h')
+        .try_for_each(|region| fixture.run_expecting_success(CLIENT, get(&format!("{region}1"))).map(drop))
 }
 
 fn expect_budget(
@@ -72,7 +73,7 @@ fn expect_budget(
     round_trips: u64,
     requests: u64,
 ) -> Check {
-    let (name, used) = (describe::operation(&operation), fixture.succeed(CLIENT, operation)?);
+    let (name, used) = (describe::operation(&operation), fixture.run_expecting_success(CLIENT, operation)?);
     ensure!(
         promise,
         used.round_trips <= round_trips,
@@ -89,8 +90,8 @@ fn expect_budget(
 }
 
 pub fn reads_take_one_round_trip() -> Check {
-    check(SPLITS, &writes("0"), |fixture| {
-        warm_up(fixture)?;
+    run_case(SPLITS, &writes_in_each_region("0"), |fixture| {
+        warm_region_cache(fixture)?;
         expect_budget(&ROUND_TRIPS, fixture, Operation::Begin, 1, 0)?;
         expect_budget(&ROUND_TRIPS, fixture, get("c2"), 1, 1)?;
         expect_budget(&ROUND_TRIPS, fixture, get("h9"), 1, 1)?;
@@ -103,10 +104,10 @@ pub fn reads_take_one_round_trip() -> Check {
 
 pub fn commits_run_in_parallel() -> Check {
     for (writes, regions) in
-        [("c1=1".to_owned(), 1), ("c1=1 c2 c3=1 c4=1".to_owned(), 1), (writes("1"), REGIONS)]
+        [("c1=1".to_owned(), 1), ("c1=1 c2 c3=1 c4=1".to_owned(), 1), (writes_in_each_region("1"), REGIONS)]
     {
-        check(SPLITS, "a1=0", |fixture| {
-            warm_up(fixture)?;
+        run_case(SPLITS, "a1=0", |fixture| {
+            warm_region_cache(fixture)?;
             fixture.begin(CLIENT, &writes)?;
             expect_budget(&ROUND_TRIPS, fixture, Operation::Commit, 5, 2 * regions + 2)
         })?;
@@ -115,13 +116,13 @@ pub fn commits_run_in_parallel() -> Check {
 }
 
 pub fn the_cache_learns_of_changes() -> Check {
-    for faults in pairs([Fault::Split, Fault::TransferLeaders, Fault::Election]) {
-        check(SPLITS, &writes("0"), |fixture| {
-            warm_up(fixture)?;
+    for faults in fault_pairs([Fault::Split, Fault::TransferLeaders, Fault::Election]) {
+        run_case(SPLITS, &writes_in_each_region("0"), |fixture| {
+            warm_region_cache(fixture)?;
             for fault in faults {
-                fixture.arm(&[(0, fault)]);
+                fixture.schedule_faults(&[(0, fault)]);
                 for key in ["c2", "c1", "c3"] {
-                    fixture.succeed(CLIENT, get(key))?;
+                    fixture.run_expecting_success(CLIENT, get(key))?;
                     fixture.wait(SECOND)?;
                 }
                 fixture.begin(CLIENT, "")?;
@@ -141,9 +142,9 @@ pub fn locks_are_resolved_together() -> Check {
         .into_iter()
         .flat_map(|operation| [(operation.clone(), false), (operation, true)])
     {
-        check(SPLITS, "a1=0 c15=0", |fixture| {
-            warm_up(fixture)?;
-            let txn = fixture.script(&format!("a1=1 {locked}"));
+        run_case(SPLITS, "a1=0 c15=0", |fixture| {
+            warm_region_cache(fixture)?;
+            let txn = fixture.begin_scripted(&format!("a1=1 {locked}"));
             fixture.prewrite(&txn, &format!("a1 {locked}"), 1_000)?;
             if is_committed {
                 let commit_ts = fixture.timestamp();
@@ -163,7 +164,7 @@ pub fn locks_are_resolved_together() -> Check {
 /// Waits for the client's `operation`, whose obstacle is removed at the time `cleared_at`, and checks how it
 /// has waited.
 fn expect_backoff(fixture: &mut Fixture, operation: &Operation, cleared_at: u64) -> Check {
-    let Some((returned_at, outcome)) = fixture.finish(CLIENT)? else { return Ok(()) };
+    let Some((returned_at, outcome)) = fixture.await_outcome(CLIENT)? else { return Ok(()) };
     expect_success(operation, &outcome)?;
     let (client, name) = (&fixture.world.clients[CLIENT], describe::operation(operation));
     let (calls, took_ms) = (client.usage.calls, (returned_at - client.origin.called_at) / MILLISECOND);
@@ -176,11 +177,11 @@ fn expect_backoff(fixture: &mut Fixture, operation: &Operation, cleared_at: u64)
 pub fn waiting_backs_off() -> Check {
     for operation in [Operation::Begin, get("a"), scan("a", "b", 1), Operation::Commit] {
         for outage in [4_200 * MILLISECOND, 5_200 * MILLISECOND, 6_600 * MILLISECOND, 8_300 * MILLISECOND] {
-            check("", "a=1", |fixture| {
+            run_case("", "a=1", |fixture| {
                 // The time that the client has waited in the first outage must not count in the second.
                 (0..2).try_for_each(|_| {
                     fixture.begin(CLIENT, if matches!(operation, Operation::Commit) { "a=2" } else { "" })?;
-                    fixture.arm(&[(0, Fault::Outage(outage))]);
+                    fixture.schedule_faults(&[(0, Fault::Outage(outage))]);
                     fixture.start(CLIENT, operation.clone())?;
                     expect_backoff(fixture, &operation, fixture.world.now + outage)
                 })
@@ -188,8 +189,8 @@ pub fn waiting_backs_off() -> Check {
         }
     }
     for operation in [get("a"), scan("a", "b", 1)] {
-        check("", "a=1", |fixture| {
-            let txn = fixture.script("a=2");
+        run_case("", "a=1", |fixture| {
+            let txn = fixture.begin_scripted("a=2");
             fixture.prewrite(&txn, "a", 5_000)?;
             fixture.begin(CLIENT, "")?;
             fixture.start(CLIENT, operation.clone())?;

@@ -4,7 +4,7 @@ use harness::ensure;
 use harness::exact::{Check, Promise};
 use percolator::Error;
 
-use super::fixture::{CLIENT, Fixture, check, get};
+use super::fixture::{CLIENT, Fixture, get, run_case};
 use crate::describe;
 use crate::process::{Operation, Outcome};
 use crate::world::SECOND;
@@ -36,11 +36,11 @@ fn expect_no_locks(fixture: &Fixture) -> Check {
 pub fn commits_write_all_keys() -> Check {
     for splits in ["", "c", "b c d e"] {
         for writes in ["", "a=5", "e", "c= a d=6", "a=5 a=6 b b=7 c=8 c", "a=5 b=6 c=7 d=8 e=9"] {
-            check(splits, "a=1 c=3", |fixture| {
+            run_case(splits, "a=1 c=3", |fixture| {
                 // Different transactions of one client do not share their writes.
                 for writes in [writes, "b=0"] {
                     fixture.begin(CLIENT, writes)?;
-                    fixture.succeed(CLIENT, Operation::Commit)?;
+                    fixture.run_expecting_success(CLIENT, Operation::Commit)?;
                     expect_no_locks(fixture)?;
                 }
                 Ok(())
@@ -53,9 +53,9 @@ pub fn commits_write_all_keys() -> Check {
 pub fn conflicts_abort_the_commit() -> Check {
     for splits in ["", "c", "b c d"] {
         for winner in ["a=9", "b", "c=9", "d=9", "a=9 d=9"] {
-            check(splits, "a=1 b=2", |fixture| {
+            run_case(splits, "a=1 b=2", |fixture| {
                 fixture.begin(CLIENT, "a=5 b=6 c d=8")?;
-                fixture.load(winner)?;
+                fixture.commit_scripted(winner)?;
                 let outcome = fixture.run(CLIENT, Operation::Commit)?;
                 ensure!(
                     CONFLICTS,
@@ -68,24 +68,24 @@ pub fn conflicts_abort_the_commit() -> Check {
         }
     }
     // A key that the transaction has only read causes no conflict.
-    check("b", "a=1 b=2", |fixture| {
+    run_case("b", "a=1 b=2", |fixture| {
         fixture.begin(CLIENT, "b=3")?;
-        fixture.succeed(CLIENT, get("a"))?;
-        fixture.load("a=4")?;
-        fixture.succeed(CLIENT, Operation::Commit).map(drop)
+        fixture.run_expecting_success(CLIENT, get("a"))?;
+        fixture.commit_scripted("a=4")?;
+        fixture.run_expecting_success(CLIENT, Operation::Commit).map(drop)
     })
     .map(drop)
 }
 
 pub fn old_transactions_get_valid_locks() -> Check {
     for age in [0, 4 * SECOND, 40 * SECOND, 3_600 * SECOND] {
-        check("b", "a=1", |fixture| {
+        run_case("b", "a=1", |fixture| {
             // The client is older than its transaction.
             fixture.begin(CLIENT, "")?;
             fixture.wait(100 * SECOND)?;
             fixture.begin(CLIENT, "a=2 b=3")?;
             fixture.wait(age)?;
-            fixture.succeed(CLIENT, Operation::Commit).map(drop)
+            fixture.run_expecting_success(CLIENT, Operation::Commit).map(drop)
         })?;
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use harness::exact::Check;
 
-use super::fixture::{CLIENT, Fault, Fixture, OTHER, PAUSE, check, for_each_call, get, pairs, scan};
+use super::fixture::{CLIENT, Fault, Fixture, OTHER, PAUSE, fault_pairs, for_each_call, get, run_case, scan};
 use crate::process::Operation;
 use crate::world::{MILLISECOND, SECOND};
 
@@ -25,14 +25,14 @@ const TRANSIENT_FAULTS: [Fault; 7] =
 const FOREVER: u64 = 1_000 * SECOND;
 
 /// Returns one operation of each kind that calls the cluster.
-fn operations() -> [Operation; 4] {
+fn sample_operations() -> [Operation; 4] {
     [Operation::Begin, get("b"), scan("", "", 10), Operation::Commit]
 }
 
 /// Prepares `operation`. With `is_locked`, it will have to resolve the locks of a committed transaction.
 fn prepare(fixture: &mut Fixture, operation: &Operation, is_locked: bool) -> Check {
     if is_locked {
-        let txn = fixture.script("d=0 a=0 b=0");
+        let txn = fixture.begin_scripted("d=0 a=0 b=0");
         fixture.prewrite(&txn, "d a b", 1_000)?;
         let commit_ts = fixture.timestamp();
         fixture.commit(&txn, "d", commit_ts)?;
@@ -43,14 +43,14 @@ fn prepare(fixture: &mut Fixture, operation: &Operation, is_locked: bool) -> Che
 /// Checks that every operation succeeds although one of `faults` hits one of its calls.
 fn check_retries(faults: &[Fault]) -> Check {
     for (operation, is_locked) in
-        operations().into_iter().flat_map(|operation| [(operation.clone(), false), (operation, true)])
+        sample_operations().into_iter().flat_map(|operation| [(operation.clone(), false), (operation, true)])
     {
         for fault in faults {
             for_each_call(|nth| {
-                check(SPLITS, DATA, |fixture| {
+                run_case(SPLITS, DATA, |fixture| {
                     prepare(fixture, &operation, is_locked)?;
-                    fixture.arm(&[(nth, *fault)]);
-                    fixture.succeed(CLIENT, operation.clone()).map(drop)
+                    fixture.schedule_faults(&[(nth, *fault)]);
+                    fixture.run_expecting_success(CLIENT, operation.clone()).map(drop)
                 })
             })?;
         }
@@ -65,15 +65,15 @@ pub fn region_errors_are_retried() -> Check {
 
 /// Checks that a client that has met a fault survives the same fault again, in an old transaction.
 fn check_second_operation() -> Check {
-    for operation in operations() {
+    for operation in sample_operations() {
         for fault in [Fault::Reject, Fault::Split, Fault::TransferLeaders, Fault::Election] {
             for_each_call(|nth| {
-                check(SPLITS, DATA, |fixture| {
+                run_case(SPLITS, DATA, |fixture| {
                     (0..2).try_for_each(|_| {
                         prepare(fixture, &operation, false)?;
                         fixture.wait(30 * SECOND)?;
-                        fixture.arm(&[(nth, fault)]);
-                        fixture.succeed(CLIENT, operation.clone()).map(drop)
+                        fixture.schedule_faults(&[(nth, fault)]);
+                        fixture.run_expecting_success(CLIENT, operation.clone()).map(drop)
                     })
                 })
             })?;
@@ -85,12 +85,15 @@ fn check_second_operation() -> Check {
 /// Runs `case` for each call of its operation and each pair of faults. The first fault hits that call, the
 /// second one its retry, and `last` the retry after that. `case` must call its second argument right before
 /// the operation.
-fn check_pairs(last: Option<Fault>, case: impl Fn(&mut Fixture, &dyn Fn(&mut Fixture)) -> Check) -> Check {
-    pairs(TRANSIENT_FAULTS).try_for_each(|[first, second]| {
+fn check_fault_pairs(
+    last: Option<Fault>,
+    case: impl Fn(&mut Fixture, &dyn Fn(&mut Fixture)) -> Check,
+) -> Check {
+    fault_pairs(TRANSIENT_FAULTS).try_for_each(|[first, second]| {
         let later = Vec::from_iter([second].into_iter().chain(last));
         for_each_call(|nth| {
-            check(SPLITS, DATA, |fixture| {
-                case(fixture, &|fixture| fixture.arm_with_retries(nth, first, &later))
+            run_case(SPLITS, DATA, |fixture| {
+                case(fixture, &|fixture| fixture.schedule_faults_with_retries(nth, first, &later))
             })
         })
     })
@@ -99,16 +102,16 @@ fn check_pairs(last: Option<Fault>, case: impl Fn(&mut Fixture, &dyn Fn(&mut Fix
 pub fn lost_messages_are_retried() -> Check {
     check_retries(&LOSSES)?;
     // With the locks, the operations send every type of request except a rollback.
-    for operation in operations() {
-        check_pairs(None, |fixture, arm| {
+    for operation in sample_operations() {
+        check_fault_pairs(None, |fixture, arm| {
             prepare(fixture, &operation, true)?;
             arm(fixture);
-            fixture.succeed(CLIENT, operation.clone()).map(drop)
+            fixture.run_expecting_success(CLIENT, operation.clone()).map(drop)
         })?;
     }
-    check_pairs(None, |fixture, arm| {
+    check_fault_pairs(None, |fixture, arm| {
         prepare(fixture, &Operation::Commit, false)?;
-        fixture.load("d=9")?;
+        fixture.commit_scripted("d=9")?;
         arm(fixture);
         fixture.run(CLIENT, Operation::Commit).map(drop)
     })?;
@@ -116,10 +119,10 @@ pub fn lost_messages_are_retried() -> Check {
     for second in [Fault::Split, Fault::Election, Fault::LoseResponse] {
         for_each_call(|nth| {
             (1..=3).try_fold(false, |any, later| {
-                let is_complete = check(SPLITS, DATA, |fixture| {
+                let is_complete = run_case(SPLITS, DATA, |fixture| {
                     prepare(fixture, &Operation::Commit, false)?;
-                    fixture.arm(&[(nth, Fault::LoseResponse), (nth + later, second)]);
-                    fixture.succeed(CLIENT, Operation::Commit).map(drop)
+                    fixture.schedule_faults(&[(nth, Fault::LoseResponse), (nth + later, second)]);
+                    fixture.run_expecting_success(CLIENT, Operation::Commit).map(drop)
                 })?;
                 Ok(any || is_complete)
             })
@@ -139,12 +142,12 @@ pub fn outages_are_reported_truthfully() -> Check {
             vec![(nth, Fault::DelayRequest(100 * SECOND)), (nth + 1, Fault::Outage(90 * SECOND))],
         ]
     };
-    for operation in operations() {
+    for operation in sample_operations() {
         for_each_call(|nth| {
             outages(nth).into_iter().try_fold(false, |any, faults| {
-                let is_complete = check(SPLITS, DATA, |fixture| {
+                let is_complete = run_case(SPLITS, DATA, |fixture| {
                     prepare(fixture, &operation, false)?;
-                    fixture.arm(&faults);
+                    fixture.schedule_faults(&faults);
                     fixture.run(CLIENT, operation.clone()).map(drop)
                 })?;
                 Ok(any || is_complete)
@@ -152,7 +155,7 @@ pub fn outages_are_reported_truthfully() -> Check {
         })?;
     }
     // No error of a retry removes the doubt about an earlier attempt, and only a timeout creates it.
-    check_pairs(Some(Fault::Outage(FOREVER)), |fixture, arm| {
+    check_fault_pairs(Some(Fault::Outage(FOREVER)), |fixture, arm| {
         prepare(fixture, &Operation::Commit, false)?;
         arm(fixture);
         fixture.run(CLIENT, Operation::Commit).map(drop)
@@ -164,9 +167,9 @@ pub fn outages_are_reported_truthfully() -> Check {
 fn check_partial_outages() -> Check {
     for key in ["a", "c"] {
         for_each_call(|nth| {
-            check(SPLITS, DATA, |fixture| {
+            run_case(SPLITS, DATA, |fixture| {
                 prepare(fixture, &Operation::Commit, false)?;
-                fixture.arm(&[(nth, Fault::LoseResponsesFor(key))]);
+                fixture.schedule_faults(&[(nth, Fault::LoseResponsesFor(key))]);
                 fixture.run(CLIENT, Operation::Commit).map(drop)
             })
         })?;
@@ -177,16 +180,16 @@ fn check_partial_outages() -> Check {
 /// Reads all keys with the second client, in the given order.
 fn read_all(fixture: &mut Fixture, keys: [&str; 4]) -> Check {
     fixture.begin(OTHER, "")?;
-    keys.into_iter().try_for_each(|key| fixture.succeed(OTHER, get(key)).map(drop))
+    keys.into_iter().try_for_each(|key| fixture.run_expecting_success(OTHER, get(key)).map(drop))
 }
 
 pub fn crashes_leave_all_or_nothing() -> Check {
     for keys in [["a", "b", "c", "d"], ["d", "c", "b", "a"]] {
         for delay in [MILLISECOND, 500 * MILLISECOND, 20 * SECOND] {
             for_each_call(|nth| {
-                check(SPLITS, DATA, |fixture| {
+                run_case(SPLITS, DATA, |fixture| {
                     fixture.begin(CLIENT, WRITES)?;
-                    fixture.arm(&[(nth, Fault::DelayRequest(delay)), (nth, Fault::Crash)]);
+                    fixture.schedule_faults(&[(nth, Fault::DelayRequest(delay)), (nth, Fault::Crash)]);
                     fixture.start(CLIENT, Operation::Commit)?;
                     fixture.wait(100 * MILLISECOND)?;
                     read_all(fixture, keys)?;
@@ -203,13 +206,13 @@ pub fn slow_clients_learn_of_their_rollback() -> Check {
     for keys in [["a", "b", "c", "d"], ["d", "c", "b", "a"]] {
         for delay in [MILLISECOND, PAUSE - SECOND] {
             for_each_call(|nth| {
-                check(SPLITS, DATA, |fixture| {
+                run_case(SPLITS, DATA, |fixture| {
                     fixture.begin(CLIENT, WRITES)?;
-                    fixture.arm(&[(nth, Fault::DelayRequest(delay)), (nth, Fault::Pause)]);
+                    fixture.schedule_faults(&[(nth, Fault::DelayRequest(delay)), (nth, Fault::Pause)]);
                     fixture.start(CLIENT, Operation::Commit)?;
                     fixture.wait(PAUSE - 2 * SECOND)?;
                     read_all(fixture, keys)?;
-                    fixture.finish(CLIENT)?;
+                    fixture.await_outcome(CLIENT)?;
                     read_all(fixture, keys)
                 })
             })?;

@@ -17,7 +17,7 @@ use crate::describe;
 use crate::monitor::Origin;
 use crate::process::{Call, Operation, Outcome};
 use crate::store::keys_of;
-use crate::world::{Fate, MILLISECOND, Notice, SECOND, Usage, World};
+use crate::world::{Delivery, MILLISECOND, Notice, SECOND, Usage, World};
 
 /// The client that the scripted faults hit.
 pub const CLIENT: usize = 1;
@@ -27,7 +27,8 @@ pub const OTHER: usize = 2;
 pub const PAUSE: u64 = 8 * SECOND;
 /// The number of an operation's first calls at which a test tries a fault.
 const FAULTY_CALLS_MAX: u64 = 40;
-const HEALTHY: Fate = Fate { request: Some(MILLISECOND), response: Some(MILLISECOND), is_rejected: false };
+const HEALTHY: Delivery =
+    Delivery { request_delay: Some(MILLISECOND), response_delay: Some(MILLISECOND), is_rejected: false };
 
 /// > An operation that meets the lock of a committed, rolled back or expired transaction resolves that lock,
 /// > and continues.
@@ -75,7 +76,7 @@ pub enum Fault {
 }
 
 /// A transaction that a test scripts itself.
-pub struct Scripted {
+pub struct ScriptedTxn {
     pub start_ts: u64,
     primary: Bytes,
     writes: BTreeMap<Bytes, Option<Bytes>>,
@@ -86,7 +87,7 @@ pub struct Fixture {
     pub world: World,
     /// The faults that have not happened yet, each with the number of the call that it hits.
     faults: Vec<(u64, Fault)>,
-    calls: u64,
+    call_count: u64,
     /// The faults for the retries of a call, in order.
     retry_faults: VecDeque<Fault>,
     /// The latest call that a fault has hit.
@@ -126,12 +127,12 @@ fn to_fail(Violation { rule, seen, .. }: Violation) -> Fail {
 /// Runs `case` in a cluster whose regions are divided at the keys in `splits`, and which holds `data` (see
 /// [`parse_writes`]). Then lets delayed requests arrive, and checks the history. Returns whether all faults
 /// of the case have happened.
-pub fn check(splits: &str, data: &str, case: impl Fn(&mut Fixture) -> Check) -> Check<bool> {
+pub fn run_case(splits: &str, data: &str, case: impl Fn(&mut Fixture) -> Check) -> Check<bool> {
     let splits: Vec<Bytes> = splits.split_whitespace().map(bytes).collect();
     let fixture = |is_recorded| Fixture {
         world: World::new(&splits, OTHER, is_recorded),
         faults: Vec::new(),
-        calls: 0,
+        call_count: 0,
         retry_faults: VecDeque::new(),
         faulty_call: None,
         split_count: 0,
@@ -139,8 +140,8 @@ pub fn check(splits: &str, data: &str, case: impl Fn(&mut Fixture) -> Check) -> 
         outcomes: BTreeMap::new(),
     };
     let run = |fixture: &mut Fixture| {
-        fixture.load(data)?;
-        fixture.world.note(|| {
+        fixture.commit_scripted(data)?;
+        fixture.world.log_step(|| {
             format!(
                 "the regions are divided at [{}]",
                 Vec::from_iter(splits.iter().map(|key| describe::key(key))).join(", ")
@@ -158,7 +159,7 @@ pub fn check(splits: &str, data: &str, case: impl Fn(&mut Fixture) -> Check) -> 
     story::forget();
     let mut recorded = fixture(true);
     let result = panics::catch(|| run(&mut recorded));
-    recorded.world.log.iter_mut().flat_map(|log| log.select("")).for_each(story::note);
+    recorded.world.log.iter_mut().flat_map(|log| log.select_relevant_lines("")).for_each(story::note);
     match result {
         Ok(Err(fail)) if recorded.injected.is_empty() => Err(fail),
         Ok(Err(fail)) => {
@@ -190,7 +191,7 @@ pub fn for_each_call(mut case: impl FnMut(u64) -> Check<bool>) -> Check {
 }
 
 /// Returns every ordered pair of `faults`, including each fault with itself.
-pub fn pairs<const N: usize>(faults: [Fault; N]) -> impl Iterator<Item = [Fault; 2]> {
+pub fn fault_pairs<const N: usize>(faults: [Fault; N]) -> impl Iterator<Item = [Fault; 2]> {
     faults.into_iter().flat_map(move |first| faults.map(|second| [first, second]))
 }
 
@@ -206,15 +207,15 @@ fn is_retry(call: &Call, earlier: &Call) -> bool {
 
 impl Fixture {
     /// Schedules `faults`. Their numbers count the calls of [`CLIENT`] from now on, starting at 0.
-    pub fn arm(&mut self, faults: &[(u64, Fault)]) {
-        (self.faults, self.calls) = (faults.to_vec(), 0);
+    pub fn schedule_faults(&mut self, faults: &[(u64, Fault)]) {
+        (self.faults, self.call_count) = (faults.to_vec(), 0);
         (self.retry_faults, self.faulty_call) = (VecDeque::new(), None);
     }
 
-    /// Schedules `first` for the call `nth`, as [`Fixture::arm`] does. Each of the `later` faults hits the
-    /// next retry of that call, if there is one, whichever calls the client makes in between.
-    pub fn arm_with_retries(&mut self, nth: u64, first: Fault, later: &[Fault]) {
-        self.arm(&[(nth, first)]);
+    /// Schedules `first` for the call `nth`, as [`Fixture::schedule_faults`] does. Each of the `later` faults
+    /// hits the next retry of that call, if there is one, whichever calls the client makes in between.
+    pub fn schedule_faults_with_retries(&mut self, nth: u64, first: Fault, later: &[Fault]) {
+        self.schedule_faults(&[(nth, first)]);
         self.retry_faults.extend(later);
     }
 
@@ -226,7 +227,7 @@ impl Fixture {
 
     /// Waits for the operation of `client`, and returns when it has returned and its outcome. Returns `None`
     /// if the client has crashed.
-    pub fn finish(&mut self, client: usize) -> Check<Option<(u64, Outcome)>> {
+    pub fn await_outcome(&mut self, client: usize) -> Check<Option<(u64, Outcome)>> {
         self.run_until(|fixture| fixture.outcomes.contains_key(&client))?;
         Ok(self.outcomes.remove(&client))
     }
@@ -234,11 +235,11 @@ impl Fixture {
     /// Runs `operation`, and returns its outcome.
     pub fn run(&mut self, client: usize, operation: Operation) -> Check<Outcome> {
         self.start(client, operation)?;
-        Ok(self.finish(client)?.expect("the test does not crash this client").1)
+        Ok(self.await_outcome(client)?.expect("the test does not crash this client").1)
     }
 
     /// Runs `operation`, which must succeed, and returns its cost.
-    pub fn succeed(&mut self, client: usize, operation: Operation) -> Check<Usage> {
+    pub fn run_expecting_success(&mut self, client: usize, operation: Operation) -> Check<Usage> {
         let outcome = self.run(client, operation.clone())?;
         expect_success(&operation, &outcome)?;
         Ok(self.world.clients[client].usage)
@@ -246,14 +247,15 @@ impl Fixture {
 
     /// Begins a transaction, and makes `writes` in it (see [`parse_writes`]).
     pub fn begin(&mut self, client: usize, writes: &str) -> Check {
-        self.succeed(client, Operation::Begin)?;
+        self.run_expecting_success(client, Operation::Begin)?;
         self.write(client, writes)
     }
 
     /// Makes `writes` in the transaction of `client` (see [`parse_writes`]).
     pub fn write(&mut self, client: usize, writes: &str) -> Check {
-        parse_writes(writes)
-            .try_for_each(|(key, value)| self.succeed(client, Operation::Write(key, value)).map(drop))
+        parse_writes(writes).try_for_each(|(key, value)| {
+            self.run_expecting_success(client, Operation::Write(key, value)).map(drop)
+        })
     }
 
     /// Lets `micros` microseconds pass.
@@ -285,8 +287,8 @@ impl Fixture {
     }
 
     fn on_call(&mut self, message: usize) {
-        let (mut fate, nth) = (HEALTHY, self.calls);
-        self.calls += 1;
+        let (mut fate, nth) = (HEALTHY, self.call_count);
+        self.call_count += 1;
         let mut faults: Vec<Fault> =
             self.faults.extract_if(.., |(at, _)| *at == nth).map(|(_, fault)| fault).collect();
         let call = self.world.call(message);
@@ -299,13 +301,13 @@ impl Fixture {
         for fault in &faults {
             match *fault {
                 Fault::Reject => fate.is_rejected = true,
-                Fault::LoseRequest => fate.request = None,
-                Fault::LoseResponse => fate.response = None,
-                Fault::DelayRequest(delay) => fate.request = Some(delay),
-                _ => self.inject(*fault),
+                Fault::LoseRequest => fate.request_delay = None,
+                Fault::LoseResponse => fate.response_delay = None,
+                Fault::DelayRequest(delay) => fate.request_delay = Some(delay),
+                _ => self.inject_fault(*fault),
             }
             let text = format!("{} at call {} of the operation", describe_fault(*fault), nth + 1);
-            self.world.note(|| text.clone());
+            self.world.log_step(|| text.clone());
             self.injected.push(text);
         }
         self.world.transmit(message, fate);
@@ -315,7 +317,7 @@ impl Fixture {
     }
 
     /// Applies a fault that concerns more than one message.
-    fn inject(&mut self, fault: Fault) {
+    fn inject_fault(&mut self, fault: Fault) {
         let (now, world) = (self.world.now, &mut self.world);
         let keys: Vec<Bytes> = world.store.keys.keys().cloned().collect();
         match fault {
@@ -332,17 +334,18 @@ impl Fixture {
                 world.cluster.health.iter_mut().for_each(|health| health.down_until = now + micros)
             }
             Fault::Partition(micros) => {
-                world.cluster.health.iter_mut().for_each(|health| health.cut_off_until = now + micros)
+                world.cluster.health.iter_mut().for_each(|health| health.drop_requests_until = now + micros)
             }
             Fault::StoreFails(key, is_silent) => {
                 let store = world.cluster.locate(now, key.as_bytes()).leader.store_id;
                 let health = &mut world.cluster.health[store as usize];
-                *(if is_silent { &mut health.cut_off_until } else { &mut health.down_until }) = u64::MAX;
+                *(if is_silent { &mut health.drop_requests_until } else { &mut health.down_until }) =
+                    u64::MAX;
                 world.cluster.replace_leaders_on(now, store);
             }
             Fault::LoseResponsesFor(key) => {
                 let store = world.cluster.locate(now, key.as_bytes()).leader.store_id;
-                world.cluster.health[store as usize].mute_until = u64::MAX;
+                world.cluster.health[store as usize].drop_responses_until = u64::MAX;
             }
             Fault::Pause => world.clients[CLIENT].paused_until = now + PAUSE,
             _ => {}
@@ -351,19 +354,19 @@ impl Fixture {
     }
 
     /// Starts a scripted transaction with `writes` (see [`parse_writes`]). The first is its primary key.
-    pub fn script(&mut self, writes: &str) -> Scripted {
+    pub fn begin_scripted(&mut self, writes: &str) -> ScriptedTxn {
         let primary = parse_writes(writes).next().map(|(key, _)| key).unwrap_or_default();
-        let txn = Scripted { start_ts: self.timestamp(), primary, writes: parse_writes(writes).collect() };
+        let txn = ScriptedTxn { start_ts: self.timestamp(), primary, writes: parse_writes(writes).collect() };
         self.world.monitor.add_scripted(txn.start_ts, txn.primary.clone(), txn.writes.clone());
         txn
     }
 
     pub fn timestamp(&mut self) -> u64 {
-        self.world.cluster.timestamp(self.world.now)
+        self.world.cluster.issue_timestamp(self.world.now)
     }
 
     /// Prewrites the `keys` of `txn`, with locks that expire in `valid_ms` milliseconds.
-    pub fn prewrite(&mut self, txn: &Scripted, keys: &str, valid_ms: u64) -> Check {
+    pub fn prewrite(&mut self, txn: &ScriptedTxn, keys: &str, valid_ms: u64) -> Check {
         let lock_ttl = self.world.now / MILLISECOND - percolator::physical_ms(txn.start_ts) + valid_ms;
         self.execute(txn, keys, |key| {
             let op = if txn.writes[&key].is_some() { Op::Put } else { Op::Del }.into();
@@ -373,22 +376,22 @@ impl Fixture {
         })
     }
 
-    pub fn commit(&mut self, txn: &Scripted, keys: &str, commit_version: u64) -> Check {
+    pub fn commit(&mut self, txn: &ScriptedTxn, keys: &str, commit_version: u64) -> Check {
         let start_version = txn.start_ts;
         self.execute(txn, keys, |key| {
             CommitRequest { context: None, start_version, keys: vec![key], commit_version }.into()
         })
     }
 
-    pub fn roll_back(&mut self, txn: &Scripted, keys: &str) -> Check {
+    pub fn roll_back(&mut self, txn: &ScriptedTxn, keys: &str) -> Check {
         self.execute(txn, keys, |key| {
             BatchRollbackRequest { context: None, start_version: txn.start_ts, keys: vec![key] }.into()
         })
     }
 
     /// Runs a whole scripted transaction with `writes`, without adding it to the event log.
-    pub fn load(&mut self, writes: &str) -> Check {
-        let (log, txn) = (self.world.log.take(), self.script(writes));
+    pub fn commit_scripted(&mut self, writes: &str) -> Check {
+        let (log, txn) = (self.world.log.take(), self.begin_scripted(writes));
         self.prewrite(&txn, writes, 1_000)?;
         let commit_ts = self.timestamp();
         self.commit(&txn, writes, commit_ts)?;
@@ -396,7 +399,7 @@ impl Fixture {
         let write = |(key, value): (&Bytes, &Option<Bytes>)| {
             format!("{} = {}", describe::key(key), describe::value(value.as_ref()))
         };
-        self.world.note(|| {
+        self.world.log_step(|| {
             format!(
                 "txn {} commits {}",
                 timestamp(txn.start_ts),
@@ -407,7 +410,7 @@ impl Fixture {
     }
 
     /// Executes one request of `txn` for each of `keys`.
-    fn execute(&mut self, txn: &Scripted, keys: &str, request: impl Fn(Bytes) -> Request) -> Check {
+    fn execute(&mut self, txn: &ScriptedTxn, keys: &str, request: impl Fn(Bytes) -> Request) -> Check {
         let origin = Origin { start_ts: txn.start_ts, ..Origin::default() };
         for (key, _) in parse_writes(keys) {
             let route = self.world.cluster.locate(u64::MAX, &key);

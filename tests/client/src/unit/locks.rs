@@ -3,7 +3,7 @@
 use harness::exact::Check;
 use percolator::Error;
 
-use super::fixture::{CLIENT, Fixture, check, expect_success, get, scan};
+use super::fixture::{CLIENT, Fixture, expect_success, get, run_case, scan};
 use crate::process::{Operation, Outcome};
 use crate::world::{MILLISECOND, SECOND};
 
@@ -14,7 +14,7 @@ const WRITES: &str = "n=6 a=7 b d=8";
 const SECONDARIES: &str = "a b d";
 
 /// Returns the operations that meet the other transaction's locks.
-fn operations() -> [Operation; 7] {
+fn conflicting_operations() -> [Operation; 7] {
     [get("a"), get("b"), get("d"), get("n"), scan("", "", 10), scan("b", "", 1), Operation::Commit]
 }
 
@@ -25,7 +25,7 @@ fn begin(fixture: &mut Fixture, operation: &Operation) -> Check {
 
 /// The state in which a crashed client has left its transaction.
 #[derive(Clone, Copy, PartialEq)]
-enum Abandoned {
+enum AbandonedTxn {
     Committed,
     RolledBack,
     Expired,
@@ -33,13 +33,13 @@ enum Abandoned {
 }
 
 pub fn abandoned_locks_are_resolved() -> Check {
-    use Abandoned::*;
+    use AbandonedTxn::*;
     for state in [Committed, RolledBack, Expired, ExpiredWithoutPrimary] {
-        for operation in operations() {
-            check(SPLITS, DATA, |fixture| {
+        for operation in conflicting_operations() {
+            run_case(SPLITS, DATA, |fixture| {
                 // The locks of a finished transaction must be resolved without waiting for their TTL.
                 let valid_ms = if matches!(state, Committed | RolledBack) { 3_600_000 } else { 1_000 };
-                let txn = fixture.script(WRITES);
+                let txn = fixture.begin_scripted(WRITES);
                 fixture.prewrite(
                     &txn,
                     if state == ExpiredWithoutPrimary { SECONDARIES } else { WRITES },
@@ -52,11 +52,11 @@ pub fn abandoned_locks_are_resolved() -> Check {
                     Expired | ExpiredWithoutPrimary => {}
                 }
                 // A second transaction has crashed too, with the opposite outcome in most cases.
-                let second = fixture.script("x=0 e=0");
+                let second = fixture.begin_scripted("x=0 e=0");
                 fixture.prewrite(&second, "x e", 1_000)?;
                 fixture.wait(2 * SECOND)?;
                 begin(fixture, &operation)?;
-                fixture.succeed(CLIENT, operation.clone()).map(drop)
+                fixture.run_expecting_success(CLIENT, operation.clone()).map(drop)
             })?;
         }
     }
@@ -66,10 +66,10 @@ pub fn abandoned_locks_are_resolved() -> Check {
 /// Checks that the client tells apart two transactions that have the same primary key and opposite outcomes.
 fn check_same_primary_key() -> Check {
     for outcomes in [[true, false], [false, true]] {
-        check(SPLITS, DATA, |fixture| {
+        run_case(SPLITS, DATA, |fixture| {
             for (key, is_committed) in ["a", "b"].into_iter().zip(outcomes) {
                 let writes = format!("n=6 {key}=7");
-                let txn = fixture.script(&writes);
+                let txn = fixture.begin_scripted(&writes);
                 fixture.prewrite(&txn, &writes, 1_000)?;
                 if is_committed {
                     let commit_ts = fixture.timestamp();
@@ -78,7 +78,7 @@ fn check_same_primary_key() -> Check {
                     fixture.roll_back(&txn, "n")?;
                 }
                 fixture.begin(CLIENT, "")?;
-                fixture.succeed(CLIENT, get(key))?;
+                fixture.run_expecting_success(CLIENT, get(key))?;
             }
             Ok(())
         })?;
@@ -88,7 +88,7 @@ fn check_same_primary_key() -> Check {
 
 /// The course of a transaction that is alive when the client meets its locks.
 #[derive(Clone, Copy, PartialEq)]
-enum Alive {
+enum LiveTxn {
     /// It has its commit timestamp already, so its writes belong to the client's snapshot.
     CommitsIntoSnapshot,
     CommitsLater,
@@ -102,7 +102,7 @@ enum Alive {
 }
 
 pub fn live_locks_are_left_alone() -> Check {
-    use Alive::*;
+    use LiveTxn::*;
     for state in [
         CommitsIntoSnapshot,
         CommitsLater,
@@ -111,9 +111,9 @@ pub fn live_locks_are_left_alone() -> Check {
         Expires,
         ExpiresWithoutPrimary,
     ] {
-        for operation in operations() {
-            check(SPLITS, DATA, |fixture| {
-                let txn = fixture.script(WRITES);
+        for operation in conflicting_operations() {
+            run_case(SPLITS, DATA, |fixture| {
+                let txn = fixture.begin_scripted(WRITES);
                 fixture.wait(20 * SECOND)?;
                 fixture.prewrite(&txn, SECONDARIES, if state == OnlyPrimaryIsValid { 0 } else { 4_000 })?;
                 if !matches!(state, LocksPrimaryLater | ExpiresWithoutPrimary) {
@@ -129,7 +129,7 @@ pub fn live_locks_are_left_alone() -> Check {
                     let commit_ts = if state == CommitsIntoSnapshot { early_ts } else { fixture.timestamp() };
                     fixture.commit(&txn, "n", commit_ts)?;
                 }
-                match fixture.finish(CLIENT)? {
+                match fixture.await_outcome(CLIENT)? {
                     // A commit need not wait for a live transaction.
                     Some((_, Outcome::Failed(Error::Conflict))) | None => Ok(()),
                     Some((_, outcome)) => expect_success(&operation, &outcome),

@@ -2,19 +2,19 @@
 
 use harness::exact::Check;
 
-use super::fixture::{CLIENT, check, get, scan};
+use super::fixture::{CLIENT, get, run_case, scan};
 
 pub fn gets_read_the_snapshot() -> Check {
     for splits in ["", "b d"] {
-        check(splits, "a=1 b= c=3 d=4", |fixture| {
-            fixture.load("c")?;
+        run_case(splits, "a=1 b= c=3 d=4", |fixture| {
+            fixture.commit_scripted("c")?;
             // The second transaction must see the commit that the first one must not see.
             for later in ["a=5 c=6 d e=7", "b=8"] {
                 fixture.begin(CLIENT, "")?;
-                fixture.load(later)?;
+                fixture.commit_scripted(later)?;
                 ["a", "b", "c", "d", "e"]
                     .into_iter()
-                    .try_for_each(|key| fixture.succeed(CLIENT, get(key)).map(drop))?;
+                    .try_for_each(|key| fixture.run_expecting_success(CLIENT, get(key)).map(drop))?;
             }
             Ok(())
         })?;
@@ -24,15 +24,15 @@ pub fn gets_read_the_snapshot() -> Check {
 
 pub fn gets_read_own_writes() -> Check {
     for writes in ["a=2", "a", "a=", "a=2 a", "a a=2", "a=2 a=3", "b=2", "b=2 b"] {
-        check("b", "a=1", |fixture| {
+        run_case("b", "a=1", |fixture| {
             fixture.begin(CLIENT, "")?;
-            fixture.succeed(CLIENT, get("a"))?;
+            fixture.run_expecting_success(CLIENT, get("a"))?;
             fixture.write(CLIENT, writes)?;
-            fixture.succeed(CLIENT, get("a"))?;
-            fixture.succeed(CLIENT, get("b"))?;
+            fixture.run_expecting_success(CLIENT, get("a"))?;
+            fixture.run_expecting_success(CLIENT, get("b"))?;
             // A transaction that is dropped leaves nothing behind in its client.
             fixture.begin(CLIENT, "")?;
-            fixture.succeed(CLIENT, get("a")).map(drop)
+            fixture.run_expecting_success(CLIENT, get("a")).map(drop)
         })?;
     }
     Ok(())
@@ -43,10 +43,10 @@ fn check_scans(splits: &str, writes: &str) -> Check {
     const BOUNDS: [&str; 6] = ["", "b", "b\0", "c", "e", "g"];
     for (start, end) in BOUNDS.into_iter().flat_map(|start| BOUNDS.map(|end| (start, end))) {
         for limit in [0, 1, 2, 3, (u32::MAX as usize).saturating_add(1), usize::MAX] {
-            check(splits, "a=1 b=2 b\0=3 c= e=5 f=6", |fixture| {
+            run_case(splits, "a=1 b=2 b\0=3 c= e=5 f=6", |fixture| {
                 fixture.begin(CLIENT, writes)?;
-                fixture.load("a=7 d=8 e")?;
-                fixture.succeed(CLIENT, scan(start, end, limit)).map(drop)
+                fixture.commit_scripted("a=7 d=8 e")?;
+                fixture.run_expecting_success(CLIENT, scan(start, end, limit)).map(drop)
             })?;
         }
     }
