@@ -56,7 +56,7 @@ pub fn audit_download(grader: &mut Grader, download: &Download, out: &Path, perc
             );
         }
     }
-    let sample = sample(names.keys().cloned().collect(), percent, &key::random()?);
+    let sample = random_sample(names.keys().cloned().collect(), percent, &key::random()?);
     for name in &sample {
         let (submission, shown) = (names[name], plain(name));
         let Some(grade) = book.grade_for(name, &target) else {
@@ -92,7 +92,7 @@ pub fn audit_download(grader: &mut Grader, download: &Download, out: &Path, perc
 
 /// Returns a random sample of `percent` percent of `names`, and at least one. The string `chance` seeds the
 /// choice.
-fn sample(mut names: Vec<String>, percent: u8, chance: &str) -> Vec<String> {
+fn random_sample(mut names: Vec<String>, percent: u8, chance: &str) -> Vec<String> {
     let count = (names.len() * usize::from(percent.min(100))).div_ceil(100).max(1);
     names.sort_by_key(|name| *blake3::hash(format!("{chance} {name}").as_bytes()).as_bytes());
     names.truncate(count);
@@ -125,10 +125,10 @@ mod tests {
     #[test]
     fn a_sample_has_its_size_and_another_one_each_time() {
         let names: Vec<String> = (0..200).map(|n| format!("student {n:03}")).collect();
-        assert_eq!(sample(names.clone(), 5, "a").len(), 10);
-        assert_ne!(sample(names.clone(), 5, "a"), sample(names.clone(), 5, "b"));
-        assert_eq!(sample(names.clone(), 100, "a"), names);
-        assert_eq!(sample(names[..3].to_vec(), 0, "a").len(), 1, "never nobody");
+        assert_eq!(random_sample(names.clone(), 5, "a").len(), 10);
+        assert_ne!(random_sample(names.clone(), 5, "a"), random_sample(names.clone(), 5, "b"));
+        assert_eq!(random_sample(names.clone(), 100, "a"), names);
+        assert_eq!(random_sample(names[..3].to_vec(), 0, "a").len(), 1, "never nobody");
     }
 
     #[test]

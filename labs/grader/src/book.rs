@@ -14,7 +14,7 @@ const FOLDER: &str = "book";
 /// Adds the built book to the student tree `files`, which comes from the course at `root`. If the book cannot
 /// be built, prints the cause and leaves it out, because a correction to the code must still reach the
 /// students.
-pub fn add_to(root: &Path, files: &mut Files) {
+pub fn add_book_to(root: &Path, files: &mut Files) {
     say("Building the students' book. The first time, this compiles mdBook, which takes a few minutes.");
     match build(root, files) {
         Ok(book) => {
@@ -30,14 +30,16 @@ pub fn add_to(root: &Path, files: &mut Files) {
 fn build(root: &Path, files: &Files) -> Result<Files> {
     let place = tempfile::tempdir()?;
     tree::write(files, place.path(), false)?;
-    let output =
-        Command::new(builder(root)?).current_dir(&place).output().context("cannot run the book's builder")?;
+    let output = Command::new(compile_builder(root)?)
+        .current_dir(&place)
+        .output()
+        .context("cannot run the book's builder")?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim_end());
     tree::files(&place.path().join("target/book"), &[])
 }
 
 /// Compiles the book's builder in the course at `root`, and returns the path of the program.
-fn builder(root: &Path) -> Result<PathBuf> {
+fn compile_builder(root: &Path) -> Result<PathBuf> {
     let mut cargo = Command::new("sh");
     cargo.args(["labs/cargo", "build", "--profile=quick", "-p", "book", "--bin", "book"]);
     cargo.arg("--message-format=json-render-diagnostics").current_dir(root).stderr(Stdio::inherit());

@@ -83,11 +83,11 @@ impl BuildDir {
     pub fn digests_of(&self, prepared: &Prepared) -> Digests {
         let Prepared { assembly, written, release, .. } = prepared;
         // Additions to given files count, too. Otherwise a student could adapt them to known seeds.
-        let source = digest(&written.clone().into_iter().chain(assembly.own.clone()).collect());
+        let source = hash_course_files(&written.clone().into_iter().chain(assembly.own.clone()).collect());
         let all = format!(
             "{source}{}{}{:?}{release:?}",
-            digest(&assembly.files),
-            digest(self.clean()),
+            hash_course_files(&assembly.files),
+            hash_course_files(self.unsolved_files()),
             assembly.notes
         );
         Digests { source, all: blake3::hash(all.as_bytes()).to_hex()[..16].to_owned() }
@@ -106,7 +106,7 @@ impl BuildDir {
 
     /// Returns the files that students edit, as they are handed out before any exercise is solved.
     pub fn handed_out(&self) -> Files {
-        let mut files = self.clean().clone();
+        let mut files = self.unsolved_files().clone();
         files.retain(|file, _| self.preparer.rules.is_students(file));
         files
     }
@@ -117,7 +117,7 @@ impl BuildDir {
     /// The operating system cannot read the submission.
     pub fn written(&self, submission: &Path) -> Result<Files> {
         let mut files = self.preparer.prepare(submission, &[])?.written;
-        files.retain(|file, content| self.clean().get(file) != Some(content));
+        files.retain(|file, content| self.unsolved_files().get(file) != Some(content));
         Ok(files)
     }
 
@@ -149,7 +149,7 @@ impl BuildDir {
     }
 
     /// Returns the course's files as students receive them, with no exercise solved.
-    fn clean(&self) -> &Files {
+    fn unsolved_files(&self) -> &Files {
         self.preparer.rules.files()
     }
 
@@ -163,19 +163,23 @@ impl BuildDir {
     /// # Errors
     /// The skeleton does not compile, so nothing can be graded.
     pub fn judges(&self, suites: &[&str]) -> Result<BTreeMap<String, PathBuf>> {
-        suites.iter().map(|suite| Ok(((*suite).to_owned(), self.judge(&Selection::whole(suite))?))).collect()
+        suites
+            .iter()
+            .map(|suite| Ok(((*suite).to_owned(), self.build_verifier(&Selection::whole(suite))?)))
+            .collect()
     }
 
     /// Does what [`BuildDir::judges`] does, for the tests of `selection`.
-    pub(crate) fn judge(&self, selection: &Selection) -> Result<PathBuf> {
-        self.judge_for(&self.preparer.rules, selection)
+    pub(crate) fn build_verifier(&self, selection: &Selection) -> Result<PathBuf> {
+        self.build_verifier_for(&self.preparer.rules, selection)
     }
 
-    /// Does what [`BuildDir::judge`] does, from the skeleton of `rules`. The tests differ between the levels.
-    pub(crate) fn judge_for(&self, rules: &Rules, selection: &Selection) -> Result<PathBuf> {
+    /// Does what [`BuildDir::build_verifier`] does, from the skeleton of `rules`. The tests differ between
+    /// the levels.
+    pub(crate) fn build_verifier_for(&self, rules: &Rules, selection: &Selection) -> Result<PathBuf> {
         let level = if rules.mark().is_open_level() { "open" } else { "guided" };
         let prefix = format!("judge-{}-{level}-", selection.suite);
-        let digest = &digest(rules.files())[..16];
+        let digest = &hash_course_files(rules.files())[..16];
         let judge = self.folder.join(format!("{prefix}{digest}-{}", selection.id()));
         if judge.exists() {
             return Ok(judge);
@@ -185,7 +189,7 @@ impl BuildDir {
         let Build::Done { worker, .. } = self.compile(|| selection.build(&tree, &[]), is_done)? else {
             bail!("the course does not compile even without a submission: run `make test` to see the errors");
         };
-        self.forget_judges(&prefix, digest)?;
+        self.delete_stale_verifiers(&prefix, digest)?;
         // Install the worker atomically, because a partly written one would fail every submission.
         let fresh = judge.with_extension("fresh");
         std::fs::copy(worker, &fresh)
@@ -208,7 +212,7 @@ impl BuildDir {
         is_well: impl FnOnce(&T) -> bool,
     ) -> Result<T> {
         let mark = self.folder.join("compiling");
-        let caches = [self.tree(), self.first_release()].map(|tree| {
+        let caches = [self.tree(), self.first_release_folder()].map(|tree| {
             ["debug", "quick"].map(|profile| tree.join("target").join(profile).join("incremental"))
         });
         for cache in caches.iter().flatten().filter(|cache| mark.exists() && cache.exists()) {
@@ -234,7 +238,7 @@ impl BuildDir {
 
     /// Does what [`BuildDir::check_builder`] does, for the tests of `selection`.
     pub(crate) fn check_build(&self, selection: &Selection, builder: &[String]) -> Result<()> {
-        tree::write(self.clean(), &self.tree(), true)?;
+        tree::write(self.unsolved_files(), &self.tree(), true)?;
         let built = self.compile(|| selection.build(&self.tree(), builder), is_done)?;
         ensure!(
             is_done(&built),
@@ -244,9 +248,9 @@ impl BuildDir {
         Ok(())
     }
 
-    /// Deletes the cached judges whose names start with `prefix`, and which were built from another version of
-    /// the course than `digest`.
-    fn forget_judges(&self, prefix: &str, digest: &str) -> Result<()> {
+    /// Deletes the cached judges whose names start with `prefix`, and which were built from another version
+    /// of the course than `digest`.
+    fn delete_stale_verifiers(&self, prefix: &str, digest: &str) -> Result<()> {
         let is_old = |file: &Path| {
             let name = file.file_name().and_then(|name| name.to_str());
             name.is_some_and(|name| name.starts_with(prefix) && !name.contains(digest))
@@ -268,10 +272,10 @@ impl BuildDir {
     /// Returns the folder in which `prepared` is built. Submissions of the course's first release get a
     /// separate folder, so that they do not invalidate the cached build of the other submissions.
     pub fn tree_for(&self, prepared: &Prepared) -> PathBuf {
-        if prepared.uses_first_release() { self.first_release() } else { self.tree() }
+        if prepared.uses_first_release() { self.first_release_folder() } else { self.tree() }
     }
 
-    fn first_release(&self) -> PathBuf {
+    fn first_release_folder(&self) -> PathBuf {
         self.folder.join("first-release")
     }
 }
@@ -317,7 +321,7 @@ fn lock(folder: &Path) -> Result<File> {
 /// Returns a hash of the course tree `files`. It leaves out the book and other Markdown files, the file that
 /// names the release, and `course.toml`. A new chapter or a changed weight therefore does not cause all
 /// submissions to be graded again.
-pub(crate) fn digest(files: &Files) -> String {
+pub(crate) fn hash_course_files(files: &Files) -> String {
     let is_text = |file: &Path| {
         file.starts_with("docs")
             || file.extension().is_some_and(|end| end == "md")

@@ -44,7 +44,7 @@ impl Builtin<'_> {
         }
         match here.ancestors().find(|folder| has_solutions(folder)) {
             Some(root) => Ok(root.to_owned()),
-            None => self.cached(&cache_directory()?),
+            None => self.unpacked_folder(&cache_directory()?),
         }
     }
 
@@ -61,7 +61,7 @@ impl Builtin<'_> {
 
     /// Returns the folder below `cache` that holds the unpacked course, and unpacks the archive first if
     /// necessary.
-    fn cached(self, cache: &Path) -> Result<PathBuf> {
+    fn unpacked_folder(self, cache: &Path) -> Result<PathBuf> {
         self.ensure_present()?;
         // Builds of different commits may have the same version.
         let digest = blake3::hash(self.0).to_hex();
@@ -138,15 +138,15 @@ mod tests {
     #[test]
     fn each_course_is_unpacked_once_into_a_private_folder() {
         let (cache, one, other) = (tempfile::tempdir().unwrap(), archive("one"), archive("other"));
-        let root = Builtin(&one).cached(cache.path()).unwrap();
+        let root = Builtin(&one).unpacked_folder(cache.path()).unwrap();
         assert_eq!(root.metadata().unwrap().permissions().mode() & 0o077, 0);
         std::fs::write(root.join("build"), "").unwrap();
         // Simulate a grader that has lost the race to unpack the course.
         Builtin(&one).install(cache.path(), &root).unwrap();
-        assert!(Builtin(&one).cached(cache.path()).unwrap().join("build").exists());
-        let root = Builtin(&other).cached(cache.path()).unwrap();
+        assert!(Builtin(&one).unpacked_folder(cache.path()).unwrap().join("build").exists());
+        let root = Builtin(&other).unpacked_folder(cache.path()).unwrap();
         assert_eq!(std::fs::read(root.join("course.toml")).unwrap(), b"other");
-        assert!(Builtin(&one[..one.len() / 2]).cached(cache.path()).is_err());
+        assert!(Builtin(&one[..one.len() / 2]).unpacked_folder(cache.path()).is_err());
         assert_eq!(cache.path().read_dir().unwrap().count(), 2, "an unfinished folder is left");
     }
 

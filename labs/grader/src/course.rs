@@ -40,12 +40,12 @@ pub fn init(root: &Path, part: &str, level: Level, out: &Path) -> Result<()> {
 /// # Errors
 /// Those of [`init`].
 pub fn init_with_book(root: &Path, part: &str, level: Level, out: &Path) -> Result<()> {
-    create(root, part, level, out, book::add_to)
+    create(root, part, level, out, book::add_book_to)
 }
 
 /// `finish` receives `root` and the student tree before it is written.
 fn create(root: &Path, part: &str, level: Level, out: &Path, finish: fn(&Path, &mut Files)) -> Result<()> {
-    let (mut students, grader) = trees(root, part, level)?;
+    let (mut students, grader) = student_and_grader_trees(root, part, level)?;
     finish(root, &mut students);
     tree::write(&students, &out.join("students"), false)?;
     tree::write(&grader, &out.join("grader"), false)?;
@@ -72,7 +72,7 @@ pub fn publish(root: &Path, part: Option<&str>, out: &Path) -> Result<()> {
 /// # Errors
 /// Those of [`publish`].
 pub fn publish_with_book(root: &Path, part: Option<&str>, out: &Path) -> Result<()> {
-    update(root, part, out, book::add_to)
+    update(root, part, out, book::add_book_to)
 }
 
 /// `finish` receives `root` and the student tree before it is committed.
@@ -100,12 +100,13 @@ fn update(root: &Path, part: Option<&str>, out: &Path, finish: fn(&Path, &mut Fi
     );
     let level = if mark.is_open_level() { Level::Open } else { Level::Guided };
     if !is_course_folder {
-        let (repository, mut files) = (Repository::open(out)?, restamp(root, level, &mark, out)?);
+        let (repository, mut files) =
+            (Repository::open(out)?, regenerate_student_tree(root, level, &mark, out)?);
         finish(root, &mut files);
         return repository.publish(&files);
     }
     let part = part.map_or_else(|| graded_part(&grader), |part| Ok(part.to_owned()))?;
-    let mut files = trees(root, &part, level)?;
+    let mut files = student_and_grader_trees(root, &part, level)?;
     let repositories = (Repository::open(&students)?, Repository::open(&grader)?);
     finish(root, &mut files.0);
     // Publish the grader's tree first, because a grader accepts older student trees but not newer ones.
@@ -124,7 +125,7 @@ fn update(root: &Path, part: Option<&str>, out: &Path, finish: fn(&Path, &mut Fi
 /// Generates an up-to-date version of the student tree in `folder`, and returns its files. It uses the
 /// current course at `root`, with the options that `make lab` originally used: the difficulty level, the
 /// parts whose solutions are included, and whether those solutions are obfuscated.
-fn restamp(root: &Path, level: Level, mark: &Mark, folder: &Path) -> Result<Files> {
+fn regenerate_student_tree(root: &Path, level: Level, mark: &Mark, folder: &Path) -> Result<Files> {
     let stamper = level.stamper(root)?;
     // A `labs/stamped.toml` without a format version does not record whether solved parts are obfuscated.
     let has_seals = || anyhow::Ok(!labs::stamp::seal::parts(folder, stamper.course())?.is_empty());
@@ -138,7 +139,7 @@ fn restamp(root: &Path, level: Level, mark: &Mark, folder: &Path) -> Result<File
 
 /// Returns the files of two copies of the course: the one that students receive, and the one that grades
 /// submissions on a server.
-fn trees(root: &Path, part: &str, level: Level) -> Result<(Files, Files)> {
+fn student_and_grader_trees(root: &Path, part: &str, level: Level) -> Result<(Files, Files)> {
     ensure!(
         root.join(PLATFORMS).is_dir(),
         "{} is not the course's own tree: use the instructor's copy, which has labs/grader/platforms",

@@ -27,16 +27,22 @@ use crate::grading::{Grader, SUBMISSION};
 pub fn grade(grader: &mut Grader, submission: &Path, json: Option<&Path>, outputs: &[Output]) -> Result<u8> {
     let guard = WorkflowCommandsGuard::begin()?;
     grader.turn_to(submission)?;
-    let note = Note { grader, card: Scorecard::new(), done: Mutex::default(), json, outputs };
+    let note = ResultWriter {
+        grader,
+        scorecard: Scorecard::new(),
+        results: Mutex::default(),
+        json_path: json,
+        outputs,
+    };
     note.write_partial()?;
-    let graded = grader.grade(submission, &note).inspect_err(|_| note.discard())?;
-    tell(grader, &graded);
+    let graded = grader.grade(submission, &note).inspect_err(|_| note.delete_outputs())?;
+    print_result(grader, &graded);
     drop(guard);
     note.write(&graded, true)?;
     Ok(graded.status())
 }
 
-fn tell(grader: &Grader, graded: &Graded) {
+fn print_result(grader: &Grader, graded: &Graded) {
     match &graded.broken {
         Some(refused) if refused.crate_name == SUBMISSION => {
             say("The submission is rejected:\n".to_owned());
@@ -55,18 +61,18 @@ fn tell(grader: &Grader, graded: &Graded) {
 }
 
 /// A listener that prints each test's result as grading proceeds, and keeps the result files up to date.
-struct Note<'a> {
+struct ResultWriter<'a> {
     grader: &'a Grader,
-    card: Scorecard,
-    done: Mutex<Vec<TestResult>>,
-    json: Option<&'a Path>,
+    scorecard: Scorecard,
+    results: Mutex<Vec<TestResult>>,
+    json_path: Option<&'a Path>,
     outputs: &'a [Output],
 }
 
-impl Note<'_> {
+impl ResultWriter<'_> {
     fn write(&self, graded: &Graded, is_last: bool) -> Result<()> {
         let json = self.grader.json(graded);
-        if let Some(file) = self.json {
+        if let Some(file) = self.json_path {
             put(file, &json)?;
         }
         // Standard output cannot be overwritten, so it gets only the final result.
@@ -75,37 +81,37 @@ impl Note<'_> {
     }
 
     fn write_partial(&self) -> Result<()> {
-        let tests = lock(&self.done).clone();
+        let tests = lock(&self.results).clone();
         let points = tests.iter().map(|test| test.points).sum();
         self.write(&Graded { points, tests, whole: false, ..self.grader.blank()? }, false)
     }
 
-    fn discard(&self) {
+    fn delete_outputs(&self) {
         let files =
             self.outputs.iter().filter(|output| !output.is_printed()).map(|output| output.file.as_path());
-        for file in self.json.into_iter().chain(files).filter(|file| file.is_file()) {
+        for file in self.json_path.into_iter().chain(files).filter(|file| file.is_file()) {
             // If the file cannot be removed, its contents still say that the result is partial.
             let _ = std::fs::remove_file(file);
         }
     }
 }
 
-impl Watch for Note<'_> {
+impl Watch for ResultWriter<'_> {
     fn begin(&self, part: &Part, tests: &[TestInfo]) {
-        self.card.begin(part, tests);
+        self.scorecard.begin(part, tests);
     }
 
     fn progress(&self, test: &str, done: u64, of: u64) {
-        self.card.progress(test, done, of);
+        self.scorecard.progress(test, done, of);
     }
 
     fn shrinking(&self, done: usize, of: usize) {
-        self.card.shrinking(done, of);
+        self.scorecard.shrinking(done, of);
     }
 
     fn done(&self, result: &TestResult) {
-        self.card.done(result);
-        lock(&self.done).push(result.clone());
+        self.scorecard.done(result);
+        lock(&self.results).push(result.clone());
         // Ignore write errors here. The final write reports them.
         let _ = self.write_partial();
     }

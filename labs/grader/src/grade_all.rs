@@ -56,7 +56,8 @@ pub fn grade_and_compare(
     let target = grader.blank()?.target;
     let mut prints = Fingerprints::open(out, &target)?;
     for other in others {
-        let found = other_class(grader, other, &target).context("in the class to compare with")?;
+        let found =
+            other_class_fingerprints(grader, other, &target).context("in the class to compare with")?;
         prints
             .others
             .extend(found.into_iter().map(|(name, prints)| (format!("{}: {name}", other.display()), prints)));
@@ -74,14 +75,14 @@ pub fn grade_and_compare(
         failed += usize::from(outcome.is_err());
         let is_accepted =
             book.grade_for(&submission.name, &target).is_some_and(|grade| grade.status != Standing::Refused);
-        let own = (outcome.is_ok() && is_accepted).then(|| prints_of(grader, path));
+        let own = (outcome.is_ok() && is_accepted).then(|| fingerprints_of(grader, path));
         prints.own.insert(submission.name.clone(), own.unwrap_or_default());
         outcome.map(|points| points.is_some())
     })?;
     let (graded, rate) = progress.rate();
     drop(progress);
     let pairs = &mut ledger.targets.entry(target.clone()).or_default().similar;
-    prints.compare(solutions(grader)?, &similar::prints(&grader.build_dir.handed_out()), pairs);
+    prints.compare(solution_fingerprints(grader)?, &similar::prints(&grader.build_dir.handed_out()), pairs);
     prints.save(out, &target)?;
     ledger.save(out)?;
     let scores = class::write(out, &book, &ledger, &grader.course, &grader.config)?;
@@ -142,7 +143,7 @@ fn grade(
 }
 
 /// Returns the fingerprints of the code that the student wrote in the submission at `path`.
-fn prints_of(grader: &Grader, path: &Path) -> Prints {
+fn fingerprints_of(grader: &Grader, path: &Path) -> Prints {
     let mut files = grader.build_dir.written(path).unwrap_or_default();
     // The part that is graded may not compile a file that is unsafe to parse.
     files.retain(|file, content| file.to_str().is_some() && check_text(&content.bytes).is_ok());
@@ -150,7 +151,7 @@ fn prints_of(grader: &Grader, path: &Path) -> Prints {
 }
 
 /// Returns the fingerprints in the output folder `other`, or those of the submissions in it.
-fn other_class(grader: &Grader, other: &Path, target: &str) -> Result<BTreeMap<String, Prints>> {
+fn other_class_fingerprints(grader: &Grader, other: &Path, target: &str) -> Result<BTreeMap<String, Prints>> {
     if other.join("grades.csv").is_file() && other.join(class::ledger::FILE).is_file() {
         return Fingerprints::of_other_class(other, target);
     }
@@ -159,14 +160,14 @@ fn other_class(grader: &Grader, other: &Path, target: &str) -> Result<BTreeMap<S
     let progress = progress::Progress::new("reading the other class", all);
     for (submission, path) in download.with_code() {
         progress.update(found.len() as u64, submission.name.clone());
-        found.insert(submission.name.clone(), prints_of(grader, path));
+        found.insert(submission.name.clone(), fingerprints_of(grader, path));
     }
     Ok(found)
 }
 
 /// Returns the fingerprints of the reference solution: students can decode obfuscated parts, and solutions
 /// get shared.
-fn solutions(grader: &Grader) -> Result<Vec<(String, Prints)>> {
+fn solution_fingerprints(grader: &Grader) -> Result<Vec<(String, Prints)>> {
     let parts = grader.course.target(grader.target())?.1.into_iter();
     let ours = parts.filter_map(|part| Some((&part.id, grader.build_dir.solutions().get(&part.id)?)));
     Ok(ours.map(|(id, files)| (format!("the reference solution of {id}"), similar::prints(files))).collect())

@@ -48,9 +48,9 @@ pub struct Grader {
     options: Options,
     sandbox: Sandbox,
     /// The submission that [`Grader::turn_to`] read last: its path, and the source tree to compile for it.
-    current: Option<(PathBuf, Prepared)>,
+    current_submission: Option<(PathBuf, Prepared)>,
     /// The only folder that student code can write to. It is emptied before each submission.
-    scratch: TempDir,
+    scratch_dir: TempDir,
 }
 
 impl Grader {
@@ -88,8 +88,9 @@ impl Grader {
         suites.iter().try_for_each(|suite| build::fetch(root, suite))?;
         let selections: Vec<_> =
             suites.iter().map(|suite| Selection::of_parts(root, suite, &parts, &kinds)).collect();
-        let judges =
-            selections.iter().map(|tests| Ok((tests.suite.clone(), grade::program(build_dir.judge(tests)?))));
+        let judges = selections
+            .iter()
+            .map(|tests| Ok((tests.suite.clone(), grade::program(build_dir.build_verifier(tests)?))));
         let options = Options {
             starter: sandbox.worker_prefix(scratch.path())?,
             builder: sandbox.build_prefix(scratch.path(), &build_dir.tree())?,
@@ -118,8 +119,8 @@ impl Grader {
             selections,
             options,
             sandbox,
-            current: None,
-            scratch,
+            current_submission: None,
+            scratch_dir: scratch,
         })
     }
 
@@ -156,7 +157,7 @@ impl Grader {
         let prepared = self.prepare(submission)?;
         let Digests { source, all } = self.build_dir.digests_of(&prepared);
         self.options.base_seed = self.seeds.base(&source);
-        self.current = Some((submission.to_owned(), prepared));
+        self.current_submission = Some((submission.to_owned(), prepared));
         let ids: Vec<&str> = self.parts()?.iter().map(|part| part.id.as_str()).collect();
         let choices =
             format!("{all}{ids:?}{:?}{}", self.config.dropped_tests, self.config.require_current_tests);
@@ -174,7 +175,7 @@ impl Grader {
         let graded = |prepared: &Prepared| {
             Ok(Graded { release: prepared.release.clone(), ..self.grade_prepared(prepared, watch)? })
         };
-        match &self.current {
+        match &self.current_submission {
             Some((path, prepared)) if path == submission => graded(prepared),
             _ => graded(&self.prepare(submission)?),
         }
@@ -221,7 +222,7 @@ impl Grader {
 
     fn grade_prepared(&self, prepared: &Prepared, watch: &dyn Watch) -> Result<Graded> {
         if prepared.assembly.is_rejected() {
-            return self.reject(&prepared.assembly.notes);
+            return self.rejected_result(&prepared.assembly.notes);
         }
         let mut graded = match prepared.uses_first_release() {
             true => self.grade_first_release(prepared, watch)?,
@@ -257,9 +258,10 @@ impl Grader {
         let rules = self.build_dir.preparer.rules_of(assembly)?;
         if rules.mark().is_open_level() != self.build_dir.preparer.rules.mark().is_open_level() {
             for tests in &self.selections {
-                options
-                    .judges
-                    .insert(tests.suite.clone(), grade::program(self.build_dir.judge_for(rules, tests)?));
+                options.judges.insert(
+                    tests.suite.clone(),
+                    grade::program(self.build_dir.build_verifier_for(rules, tests)?),
+                );
             }
         }
         Ok(options)
@@ -276,7 +278,7 @@ impl Grader {
             let sealed = parts.iter().map(|part| (part.id.clone(), part.points)).collect();
             return Ok(Graded { sealed, notes, ..self.blank()? });
         }
-        self.empty_scratch()?;
+        self.clear_scratch_dir()?;
         let has_compiler_ended =
             |graded: &Graded| graded.broken.as_ref().is_none_or(CompileErrors::has_place);
         let grade = || grade::grade(&tree, &course, &self.target, &options, watch);
@@ -306,7 +308,7 @@ impl Grader {
             )
         };
         if supported.is_empty() || self.config.require_current_tests {
-            return self.reject(&[too_old(Effect::Rejected, &self.parts()?)]);
+            return self.rejected_result(&[too_old(Effect::Rejected, &self.parts()?)]);
         }
         for part in &mut course.parts {
             part.points = self.course.part(&part.id)?.points;
@@ -314,10 +316,10 @@ impl Grader {
         let tree = self.build_dir.tree_for(prepared);
         tree::write(&prepared.assembly.files, &tree, true)?;
         course.suites().iter().try_for_each(|suite| build::fetch(&tree, suite))?;
-        self.empty_scratch()?;
+        self.clear_scratch_dir()?;
         let parts = Some(supported.iter().map(|part| part.id.clone()).collect());
         let options = Options {
-            builder: self.sandbox.build_prefix(self.scratch.path(), &tree)?,
+            builder: self.sandbox.build_prefix(self.scratch_dir.path(), &tree)?,
             // The workers of that release can neither record evidence nor shrink a run within a budget of
             // events.
             judges: Default::default(),
@@ -333,16 +335,16 @@ impl Grader {
 
     /// Removes the folders that killed test processes have left in the scratch folder. They would otherwise
     /// fill the disk while a whole class is graded.
-    fn empty_scratch(&self) -> Result<()> {
-        for left in std::fs::read_dir(self.scratch.path())?.filter_map(Result::ok) {
+    fn clear_scratch_dir(&self) -> Result<()> {
+        for left in std::fs::read_dir(self.scratch_dir.path())?.filter_map(Result::ok) {
             let _ = std::fs::remove_dir_all(left.path());
         }
         Ok(())
     }
 
-    fn reject(&self, notes: &[Note]) -> Result<Graded> {
+    fn rejected_result(&self, notes: &[Note]) -> Result<Graded> {
         let (rejections, notes): (Vec<Note>, Vec<Note>) = notes.iter().cloned().partition(Note::is_rejection);
-        let errors = rejections.into_iter().map(|note| error(note.at, note.message)).collect();
+        let errors = rejections.into_iter().map(|note| compile_error(note.at, note.message)).collect();
         Ok(Graded {
             broken: Some(CompileErrors { crate_name: SUBMISSION.to_owned(), errors }),
             notes,
@@ -351,7 +353,7 @@ impl Grader {
     }
 }
 
-fn error(at: String, message: String) -> CompileError {
+fn compile_error(at: String, message: String) -> CompileError {
     let rendered = if at.is_empty() { message.clone() } else { format!("{at}\n    {message}") };
     CompileError { at, message, rendered }
 }
@@ -367,7 +369,7 @@ fn explain_compile_errors(prepared: &Prepared, notes: &mut Vec<Note>, broken: &m
             "The grader did not use your changes to {places}. If the code compiles on your machine, leaving \
              out these changes is the cause of the following errors."
         );
-        broken.errors.insert(0, error(String::new(), message));
+        broken.errors.insert(0, compile_error(String::new(), message));
     }
     if prepared.is_outdated && !prepared.uses_first_release() {
         let release = prepared.release.as_deref().unwrap_or("unknown");

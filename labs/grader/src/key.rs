@@ -30,8 +30,8 @@ pub enum Seeds {
 /// The course's secret key, which derives hidden seeds and signs results.
 #[derive(Clone)]
 pub struct Key {
-    seeds: [u8; 32],
-    seals: [u8; 32],
+    seed_key: [u8; 32],
+    signing_key: [u8; 32],
 }
 
 impl Seeds {
@@ -41,7 +41,7 @@ impl Seeds {
         match self {
             Seeds::Open(base) => *base,
             Seeds::Hidden(key) => {
-                let hash = blake3::keyed_hash(&key.seeds, source.as_bytes());
+                let hash = blake3::keyed_hash(&key.seed_key, source.as_bytes());
                 let [a, b, c, d, ..] = *hash.as_bytes();
                 // Base seeds have 32 bits. Setting the highest bit keeps them different from 1, the students'
                 // default.
@@ -54,7 +54,7 @@ impl Seeds {
     /// string if there is no key.
     pub fn seal(&self, parts: &[&str]) -> String {
         let Seeds::Hidden(key) = self else { return String::new() };
-        let mut hasher = Hasher::new_keyed(&key.seals);
+        let mut hasher = Hasher::new_keyed(&key.signing_key);
         for part in parts {
             hasher.update(&(part.len() as u64).to_le_bytes()).update(part.as_bytes());
         }
@@ -74,7 +74,7 @@ impl Key {
             "a key must have at least {SECRET_MIN} characters: create one with `grader key FILE`"
         );
         let derive = |what: &str| blake3::derive_key(&format!("tinykv grader 1, {what}"), secret.as_bytes());
-        Ok(Key { seeds: derive("seeds"), seals: derive("seals") })
+        Ok(Key { seed_key: derive("seeds"), signing_key: derive("seals") })
     }
 
     /// Reads the course's secret key from `file`. The grader uses it to sign results and to derive test

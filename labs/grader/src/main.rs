@@ -33,7 +33,7 @@ enum Command {
     /// rejected; 3: the grader failed, or the submission does not exist.
     Grade {
         #[command(flatten)]
-        how: How,
+        how: GraderFlags,
         /// A folder, or a zip or tar archive.
         submission: PathBuf,
         /// Write the result to this file as JSON.
@@ -54,7 +54,7 @@ enum Command {
     /// Status 0: every submission has a result; 3: some have none.
     GradeAll {
         #[command(flatten)]
-        how: How,
+        how: GraderFlags,
         #[command(flatten)]
         input: Input,
         /// The output folder. It keeps the results of earlier runs and of other parts.
@@ -85,7 +85,7 @@ enum Command {
     /// signature is invalid or a result differs.
     Audit {
         #[command(flatten)]
-        how: How,
+        how: GraderFlags,
         #[command(flatten)]
         input: Input,
         /// The folder with the results.
@@ -178,7 +178,7 @@ struct Input {
 
 impl Input {
     /// Finds the submissions. The instructor's own files are left out if they are in the same folder.
-    fn open(&self, how: &How, out: &Path, roster: Option<&Path>) -> Result<Download> {
+    fn open(&self, how: &GraderFlags, out: &Path, roster: Option<&Path>) -> Result<Download> {
         let Some(from) = &self.from else {
             self.submissions.iter().try_for_each(|submission| must_exist(submission))?;
             return Download::of_paths(&self.submissions);
@@ -189,7 +189,7 @@ impl Input {
 }
 
 #[derive(Args)]
-struct How {
+struct GraderFlags {
     /// The part or group of parts to grade, such as `2b` or `course`.
     target: String,
     #[command(flatten)]
@@ -210,7 +210,7 @@ struct How {
     no_jail: bool,
 }
 
-impl How {
+impl GraderFlags {
     fn grader(&self) -> Result<Grader> {
         self.grader_from(Grader::new)
     }

@@ -9,8 +9,8 @@ use labs::report::text::say;
 
 /// Shows which submission and which test are being graded.
 pub struct Progress {
-    all: u64,
-    began: Instant,
+    total: u64,
+    started_at: Instant,
     bar: progress::Progress,
     state: Mutex<State>,
 }
@@ -18,12 +18,12 @@ pub struct Progress {
 #[derive(Default)]
 struct State {
     /// The number of finished submissions, including those that already had a result.
-    done: u64,
+    finished_count: u64,
     /// The number of submissions that this run has graded.
-    graded: u32,
+    graded_count: u32,
     /// The time at which this run finished grading its first submission. Estimates of the remaining time
     /// leave that submission out, because it also builds the shared libraries.
-    first: Option<Instant>,
+    first_graded_at: Option<Instant>,
     name: String,
 }
 
@@ -32,7 +32,7 @@ impl Progress {
     /// submissions.
     pub fn new(all: usize) -> Progress {
         let bar = progress::Progress::new("grading", all as u64).without_timer();
-        Progress { all: all as u64, began: Instant::now(), bar, state: Mutex::default() }
+        Progress { total: all as u64, started_at: Instant::now(), bar, state: Mutex::default() }
     }
 
     /// Shows that grading of the submission `name` has started.
@@ -45,17 +45,24 @@ impl Progress {
     /// which excludes it from the estimate of the remaining time.
     pub fn end(&self, what: &str, graded: bool) {
         let mut state = lock(&self.state);
-        (state.done, state.graded) = (state.done + 1, state.graded + u32::from(graded));
-        let since = state.first.map_or(Duration::ZERO, |first| first.elapsed());
-        let left = progress::time_left(since, state.graded.saturating_sub(1).into(), self.all - state.done);
-        state.first = state.first.or(graded.then(Instant::now));
-        self.bar.suspend(|| say(format!("{}/{}  {}: {what}{left}", state.done, self.all, state.name)));
+        (state.finished_count, state.graded_count) =
+            (state.finished_count + 1, state.graded_count + u32::from(graded));
+        let since = state.first_graded_at.map_or(Duration::ZERO, |first| first.elapsed());
+        let left = progress::time_left(
+            since,
+            state.graded_count.saturating_sub(1).into(),
+            self.total - state.finished_count,
+        );
+        state.first_graded_at = state.first_graded_at.or(graded.then(Instant::now));
+        self.bar.suspend(|| {
+            say(format!("{}/{}  {}: {what}{left}", state.finished_count, self.total, state.name))
+        });
     }
 
     /// Returns the number of graded submissions, and their rate per hour.
     pub fn rate(&self) -> (u32, f64) {
-        let graded = lock(&self.state).graded;
-        (graded, f64::from(graded) / self.began.elapsed().as_secs_f64().max(0.001) * 3600.0)
+        let graded = lock(&self.state).graded_count;
+        (graded, f64::from(graded) / self.started_at.elapsed().as_secs_f64().max(0.001) * 3600.0)
     }
 }
 
@@ -63,6 +70,6 @@ impl Watch for Progress {
     fn progress(&self, test: &str, done: u64, of: u64) {
         let seeds = if of > 0 { format!(", {done} of {of}") } else { String::new() };
         let state = lock(&self.state);
-        self.bar.update(state.done, format!("{}: {test}{seeds}", state.name));
+        self.bar.update(state.finished_count, format!("{}: {test}{seeds}", state.name));
     }
 }

@@ -76,11 +76,13 @@ impl Releases {
     /// release's code for that comparison.
     pub fn identify(&self, submitted: &Sources, current: &Rules) -> Origin {
         let mark = Mark::of(submitted);
-        let is_closer_to = |files: &Files| compare(submitted, files, current.files()).is_gt();
+        let is_closer_to = |files: &Files| compare_resemblance(submitted, files, current.files()).is_gt();
         let release = match &mark {
             Some(Mark { release: Some(release), .. }) => Some(release.as_str()),
             Some(Mark { level: Some(_), .. }) => Some(LAST_WITHOUT_HANDOUT),
-            _ if compare(submitted, self.first.files(), &self.last_without_handout).is_gt() => Some(FIRST),
+            _ if compare_resemblance(submitted, self.first.files(), &self.last_without_handout).is_gt() => {
+                Some(FIRST)
+            }
             _ => is_closer_to(&self.last_without_handout).then_some(LAST_WITHOUT_HANDOUT),
         };
         let own = submitted.get(handout::FILE).and_then(|bytes| handout::unpack(bytes).ok());
@@ -94,7 +96,7 @@ impl Releases {
             release: release.map(|name| name.chars().filter(|c| c.is_ascii_graphic()).take(40).collect()),
             is_open_level: mark
                 .as_ref()
-                .map_or_else(|| self.looks_open(submitted, current), Mark::is_open_level),
+                .map_or_else(|| self.seems_open_level(submitted, current), Mark::is_open_level),
             is_too_new: mark.is_some_and(|mark| mark.format > handout::FORMAT),
             is_exact: own.is_some(),
             base: own.or(stored),
@@ -103,14 +105,14 @@ impl Releases {
 
     /// Returns whether a submission seems to be of the open level, at which students design their own
     /// modules: one of its crate roots lacks modules that the default (guided) level always declares.
-    fn looks_open(&self, submitted: &Sources, current: &Rules) -> bool {
+    fn seems_open_level(&self, submitted: &Sources, current: &Rules) -> bool {
         current.folders().map(|folder| folder.join("lib.rs")).any(|file| {
             let (Some(own), Some(guided)) = (submitted.get(&file), self.last_without_handout.get(&file))
             else {
                 return false;
             };
             let own = String::from_utf8_lossy(own);
-            let modules = lines(&guided.bytes).into_iter().filter(|line| line.starts_with(b"mod "));
+            let modules = distinct_lines(&guided.bytes).into_iter().filter(|line| line.starts_with(b"mod "));
             modules.filter(|line| !own.contains(&*String::from_utf8_lossy(line))).count()
                 >= OPEN_LEVEL_MISSING_MODULES
         })
@@ -119,12 +121,13 @@ impl Releases {
 
 /// Determines which of the releases `one` and `other` a submission resembles more, by comparing how many of
 /// its lines occur only in each.
-fn compare(submitted: &Sources, one: &Files, other: &Files) -> Ordering {
+fn compare_resemblance(submitted: &Sources, one: &Files, other: &Files) -> Ordering {
     let mut counts = (0, 0);
     for (file, bytes) in submitted.iter().filter(|(file, _)| file.extension().is_some_and(|end| end == "rs"))
     {
         let (Some(one), Some(other)) = (one.get(file), other.get(file)) else { continue };
-        let (own, one, other) = (lines(bytes), lines(&one.bytes), lines(&other.bytes));
+        let (own, one, other) =
+            (distinct_lines(bytes), distinct_lines(&one.bytes), distinct_lines(&other.bytes));
         counts.0 += one.difference(&other).filter(|line| own.contains(*line)).count();
         counts.1 += other.difference(&one).filter(|line| own.contains(*line)).count();
     }
@@ -133,6 +136,6 @@ fn compare(submitted: &Sources, one: &Files, other: &Files) -> Ordering {
 
 /// Returns the distinct lines of a text without their indentation. Very short lines such as `}` are left out,
 /// because they occur in every text.
-pub(crate) fn lines(text: &[u8]) -> BTreeSet<&[u8]> {
+pub(crate) fn distinct_lines(text: &[u8]) -> BTreeSet<&[u8]> {
     text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).filter(|line| line.len() > 7).collect()
 }

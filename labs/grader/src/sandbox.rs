@@ -66,7 +66,7 @@ impl Sandbox {
     /// # Errors
     /// Landlock is requested but not available, or the cap is not a number.
     pub fn detect(use_landlock: bool) -> Result<Sandbox> {
-        let (cap, has_seccomp) = (abi_cap()?, syscalls::is_available());
+        let (cap, has_seccomp) = (max_landlock_abi()?, syscalls::is_available());
         if !use_landlock {
             return Ok(Sandbox { level: if has_seccomp { Level::Seccomp } else { Level::Limits } });
         }
@@ -99,7 +99,7 @@ impl Sandbox {
     /// # Errors
     /// The path of this program is unknown.
     pub fn worker_prefix(&self, scratch: &Path) -> Result<Vec<String>> {
-        self.prefix(ARGUMENT, &[scratch])
+        self.command_prefix(ARGUMENT, &[scratch])
     }
 
     /// Returns the command prefix that starts a build of `tree` in the sandbox.
@@ -107,10 +107,10 @@ impl Sandbox {
     /// # Errors
     /// The path of this program is unknown.
     pub fn build_prefix(&self, scratch: &Path, tree: &Path) -> Result<Vec<String>> {
-        self.prefix(BUILD_ARGUMENT, &[scratch, tree])
+        self.command_prefix(BUILD_ARGUMENT, &[scratch, tree])
     }
 
-    fn prefix(&self, argument: &str, directories: &[&Path]) -> Result<Vec<String>> {
+    fn command_prefix(&self, argument: &str, directories: &[&Path]) -> Result<Vec<String>> {
         let program = std::env::current_exe()?.display().to_string();
         let mut prefix = vec![program, argument.to_owned(), format!("{LEVEL_OPTION}{}", self.level)];
         prefix.extend(directories.iter().map(|directory| directory.display().to_string()));
@@ -118,7 +118,7 @@ impl Sandbox {
     }
 }
 
-fn abi_cap() -> Result<u32> {
+fn max_landlock_abi() -> Result<u32> {
     let Some(value) = std::env::var_os(ABI_VARIABLE).filter(|value| !value.is_empty()) else {
         return Ok(u32::MAX);
     };
@@ -150,14 +150,14 @@ pub fn check() -> Result<()> {
 /// Enters the sandbox and executes a test program; see [`ARGUMENT`]. Returns only if that fails.
 pub fn enter(arguments: impl Iterator<Item = OsString>) -> anyhow::Error {
     let mut arguments = arguments.peekable();
-    let Err(error) = take_level(&mut arguments).and_then(|level| launch::worker(level, arguments));
+    let Err(error) = take_level(&mut arguments).and_then(|level| launch::exec_worker(level, arguments));
     error
 }
 
 /// Enters the compiler's sandbox and executes a program; see [`BUILD_ARGUMENT`]. Returns only if that fails.
 pub fn enter_build(arguments: impl Iterator<Item = OsString>) -> anyhow::Error {
     let mut arguments = arguments.peekable();
-    let Err(error) = take_level(&mut arguments).and_then(|level| launch::compiler(level, arguments));
+    let Err(error) = take_level(&mut arguments).and_then(|level| launch::exec_compiler(level, arguments));
     error
 }
 

@@ -75,7 +75,7 @@ pub fn find(text: &str) -> Vec<Shape> {
 struct Finder<'ast> {
     found: Vec<Shape>,
     /// The generic bounds of the `impl` block that encloses the function being visited.
-    outside: Vec<Demand<'ast>>,
+    impl_bounds: Vec<Demand<'ast>>,
 }
 
 /// One generic constraint in a submission, such as `T: Clone + 'static`. The first element is the constrained
@@ -86,13 +86,13 @@ impl Finder<'_> {
     /// Flags `name` if the submission uses it to shadow a standard trait such as `Iterator`. The scan for
     /// compiler exploits trusts those traits and recognizes them only by name, so a custom trait with the
     /// same name could bypass it.
-    fn look_at_name(&mut self, name: &syn::Ident) {
+    fn check_shadowed_name(&mut self, name: &syn::Ident) {
         if HARMLESS.iter().any(|known| name == known) {
-            self.note(NAMESAKE, name);
+            self.record_shape(NAMESAKE, name);
         }
     }
 
-    fn note(&mut self, what: &'static str, node: &(impl ToTokens + Spanned)) {
+    fn record_shape(&mut self, what: &'static str, node: &(impl ToTokens + Spanned)) {
         let (line, text) = (node.span().start().line, node.to_token_stream().to_string());
         self.found.push(Shape { line, what, text });
     }
@@ -100,21 +100,22 @@ impl Finder<'_> {
 
 impl<'ast> Visit<'ast> for Finder<'ast> {
     fn visit_item_trait(&mut self, block: &'ast syn::ItemTrait) {
-        let of_itself = wheres(&block.generics).filter(|(of, _)| of == "Self").flat_map(|(_, bounds)| bounds);
+        let of_itself =
+            where_bounds(&block.generics).filter(|(of, _)| of == "Self").flat_map(|(_, bounds)| bounds);
         let above: Vec<&syn::TypeParamBound> = block.supertraits.iter().chain(of_itself).collect();
         let is_known = |bound: &&syn::TypeParamBound| {
-            name_of(bound).is_none_or(|name| HARMLESS.iter().chain(&ABOVE).any(|known| name == *known))
+            trait_name(bound).is_none_or(|name| HARMLESS.iter().chain(&ABOVE).any(|known| name == *known))
         };
-        if is_for_ever(above.iter().copied()) {
-            self.note(FOR_EVER, &block.supertraits);
+        if has_static_bound(above.iter().copied()) {
+            self.record_shape(FOR_EVER, &block.supertraits);
         }
-        if above.iter().any(|bound| fixes(bound)) {
-            self.note(OBJECT, &block.supertraits);
+        if above.iter().any(|bound| fixes_associated_type(bound)) {
+            self.record_shape(OBJECT, &block.supertraits);
         }
         if !block.generics.params.is_empty() && !above.iter().all(is_known) {
-            self.note(HEIR, &block.ident);
+            self.record_shape(HEIR, &block.ident);
         }
-        self.look_at_name(&block.ident);
+        self.check_shadowed_name(&block.ident);
         visit::visit_item_trait(self, block);
     }
 
@@ -122,43 +123,43 @@ impl<'ast> Visit<'ast> for Finder<'ast> {
         let text = pointer.to_token_stream().to_string();
         let has_inferred = pointer.inputs.iter().any(|input| matches!(input.ty, syn::Type::Infer(_)));
         if has_inferred || text.contains('\'') {
-            self.note(POINTER, pointer);
+            self.record_shape(POINTER, pointer);
         }
         visit::visit_type_fn_ptr(self, pointer);
     }
 
     fn visit_use_rename(&mut self, import: &'ast syn::UseRename) {
-        self.look_at_name(&import.rename);
+        self.check_shadowed_name(&import.rename);
     }
 
     fn visit_type_trait_object(&mut self, object: &'ast syn::TypeTraitObject) {
-        if object.bounds.iter().any(fixes) {
-            self.note(OBJECT, object);
+        if object.bounds.iter().any(fixes_associated_type) {
+            self.record_shape(OBJECT, object);
         }
         visit::visit_type_trait_object(self, object);
     }
 
     fn visit_item_impl(&mut self, block: &'ast syn::ItemImpl) {
-        self.outside = bounds_of(&block.generics);
+        self.impl_bounds = bounds_of(&block.generics);
         visit::visit_item_impl(self, block);
-        self.outside.clear();
+        self.impl_bounds.clear();
     }
 
     fn visit_generics(&mut self, generics: &'ast syn::Generics) {
         // The bounds of one type may be spread over several clauses.
         let mut all: BTreeMap<String, Vec<&syn::TypeParamBound>> = BTreeMap::new();
-        for (of, bounds) in self.outside.iter().cloned().chain(bounds_of(generics)) {
+        for (of, bounds) in self.impl_bounds.iter().cloned().chain(bounds_of(generics)) {
             all.entry(of).or_default().extend(bounds);
         }
-        if all.into_values().any(|bounds| is_for_ever(bounds.into_iter())) {
-            self.note(FOR_EVER, generics);
+        if all.into_values().any(|bounds| has_static_bound(bounds.into_iter())) {
+            self.record_shape(FOR_EVER, generics);
         }
         visit::visit_generics(self, generics);
     }
 
     fn visit_type_impl_trait(&mut self, of: &'ast syn::TypeImplTrait) {
-        if is_for_ever(of.bounds.iter()) {
-            self.note(FOR_EVER, of);
+        if has_static_bound(of.bounds.iter()) {
+            self.record_shape(FOR_EVER, of);
         }
         visit::visit_type_impl_trait(self, of);
     }
@@ -167,14 +168,14 @@ impl<'ast> Visit<'ast> for Finder<'ast> {
     /// `dyn Trait<Item = T>`, which can exploit a soundness bug in rustc. This is the only check that is
     /// applied inside macros, because their tokens cannot be parsed before expansion.
     fn visit_macro(&mut self, of: &'ast syn::Macro) {
-        if has_object(of.tokens.clone()) {
-            self.note(OBJECT, of);
+        if has_trait_object(of.tokens.clone()) {
+            self.record_shape(OBJECT, of);
         }
     }
 }
 
 /// Returns the bounds in the `where` clause of `generics`.
-fn wheres(generics: &syn::Generics) -> impl Iterator<Item = Demand<'_>> {
+fn where_bounds(generics: &syn::Generics) -> impl Iterator<Item = Demand<'_>> {
     let predicates = generics.where_clause.iter().flat_map(|clause| &clause.predicates);
     predicates.filter_map(|predicate| match predicate {
         syn::WherePredicate::Type(of) => {
@@ -186,18 +187,18 @@ fn wheres(generics: &syn::Generics) -> impl Iterator<Item = Demand<'_>> {
 
 fn bounds_of(generics: &syn::Generics) -> Vec<Demand<'_>> {
     let parameters = generics.type_params().map(|of| (of.ident.to_string(), of.bounds.iter().collect()));
-    parameters.chain(wheres(generics)).collect()
+    parameters.chain(where_bounds(generics)).collect()
 }
 
 /// Returns the name of the trait in `bound`, or `None` if it is not a trait bound.
-fn name_of(bound: &syn::TypeParamBound) -> Option<String> {
+fn trait_name(bound: &syn::TypeParamBound) -> Option<String> {
     let syn::TypeParamBound::Trait(bound) = bound else { return None };
     bound.path.segments.last().map(|last| last.ident.to_string())
 }
 
 /// Returns whether `bound` specifies an associated type, as in `Trait<Item = T>`, for a trait that is not a
 /// known standard trait.
-fn fixes(bound: &syn::TypeParamBound) -> bool {
+fn fixes_associated_type(bound: &syn::TypeParamBound) -> bool {
     let syn::TypeParamBound::Trait(bound) = bound else { return false };
     let Some(last) = bound.path.segments.last() else { return false };
     let syn::PathArguments::AngleBracketed(arguments) = &last.arguments else { return false };
@@ -212,9 +213,9 @@ fn fixes(bound: &syn::TypeParamBound) -> bool {
 ///
 /// Ordinary callbacks need `'static`, so they are exempt. A callback has an `Fn`, `FnMut` or `FnOnce` bound,
 /// and no other traits than `Send` and `Sync`.
-fn is_for_ever<'a>(bounds: impl Iterator<Item = &'a syn::TypeParamBound> + Clone) -> bool {
+fn has_static_bound<'a>(bounds: impl Iterator<Item = &'a syn::TypeParamBound> + Clone) -> bool {
     let is_static = |bound: &syn::TypeParamBound| matches!(bound, syn::TypeParamBound::Lifetime(lifetime) if lifetime.ident == "static");
-    let names: Vec<String> = bounds.clone().filter_map(name_of).collect();
+    let names: Vec<String> = bounds.clone().filter_map(trait_name).collect();
     let is_called = names.iter().any(|name| name.starts_with("Fn"));
     let is_plain = names.iter().all(|name| ["Fn", "FnMut", "FnOnce", "Send", "Sync"].contains(&&**name));
     bounds.clone().any(is_static) && !(is_called && is_plain)
@@ -223,11 +224,11 @@ fn is_for_ever<'a>(bounds: impl Iterator<Item = &'a syn::TypeParamBound> + Clone
 /// Returns whether `tokens` appear to contain a trait object that specifies an associated type, such as
 /// `dyn Trait<Item = T>`. Macro tokens cannot be parsed, so this only looks for a `dyn` that is followed by a
 /// `=`.
-fn has_object(tokens: TokenStream) -> bool {
+fn has_trait_object(tokens: TokenStream) -> bool {
     let mut after_dyn = false;
     for token in tokens {
         match token {
-            TokenTree::Group(group) if has_object(group.stream()) => return true,
+            TokenTree::Group(group) if has_trait_object(group.stream()) => return true,
             TokenTree::Ident(word) if word == "dyn" => after_dyn = true,
             TokenTree::Punct(sign) if after_dyn && sign.as_char() == '=' => return true,
             TokenTree::Punct(sign) if sign.as_char() == ';' => after_dyn = false,

@@ -26,7 +26,7 @@ pub struct Fingerprints {
 impl Fingerprints {
     /// Reads the fingerprints for `target` that are stored in the output folder `out`, if there are any.
     pub fn open(out: &Path, target: &str) -> Result<Fingerprints> {
-        let file = file(out, target);
+        let file = fingerprint_path(out, target);
         let read = || anyhow::Ok(serde_json::from_slice(&std::fs::read(&file)?)?);
         let stored = if file.exists() { read() } else { Ok(Fingerprints::default()) };
         stored
@@ -45,7 +45,7 @@ impl Fingerprints {
     }
 
     pub fn save(&self, out: &Path, target: &str) -> Result<()> {
-        let file = file(out, target);
+        let file = fingerprint_path(out, target);
         std::fs::create_dir_all(file.parent().unwrap_or(out))?;
         put(&file, &serde_json::to_string(self)?)
     }
@@ -63,7 +63,7 @@ impl Fingerprints {
     }
 }
 
-fn file(out: &Path, target: &str) -> PathBuf {
+fn fingerprint_path(out: &Path, target: &str) -> PathBuf {
     out.join("fingerprints").join(format!("{}.json", target.replace(['/', '.'], "_")))
 }
 

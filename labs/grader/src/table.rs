@@ -70,14 +70,14 @@ pub fn decode(bytes: &[u8]) -> Result<(String, Option<&'static Encoding>)> {
         [0xfe, 0xff, ..] | [0, ..] => Some(UTF_16BE),
         _ => std::str::from_utf8(bytes).is_ok().then_some(UTF_8),
     };
-    let encoding = known.map_or_else(|| guess(bytes), Ok)?;
+    let encoding = known.map_or_else(|| guess_encoding(bytes), Ok)?;
     let text = encoding.decode_with_bom_removal(bytes).0;
     let text = text.replace(['\u{feff}', '\u{200b}', '\u{1a}'], "").replace("\r\n", "\n").replace('\r', "\n");
     Ok((text, known.is_none().then_some(encoding)))
 }
 
 /// Guesses the encoding of `bytes`, which are not valid UTF-8.
-fn guess(bytes: &[u8]) -> Result<&'static Encoding> {
+fn guess_encoding(bytes: &[u8]) -> Result<&'static Encoding> {
     let lines = bytes.split(|byte| *byte == b'\n').zip(1..).filter(|(line, _)| !line.is_ascii());
     let (valid, invalid): (Vec<_>, Vec<_>) = lines.partition(|(line, _)| std::str::from_utf8(line).is_ok());
     if let Some((_, line)) = invalid.first().filter(|_| valid.len() >= invalid.len()) {
@@ -93,10 +93,10 @@ fn guess(bytes: &[u8]) -> Result<&'static Encoding> {
 /// Returns the header of the table in `text`, and the rows below it. The separator and the header are those
 /// with the highest `score`, which receives a row and the rows below it. Returns `None` if no score is
 /// positive.
-pub fn split(text: &str, score: impl Fn(&Row, &[Row]) -> usize) -> Option<(Row, Vec<Row>)> {
+pub fn split_header_and_rows(text: &str, score: impl Fn(&Row, &[Row]) -> usize) -> Option<(Row, Vec<Row>)> {
     let mut best = (0, Vec::new());
     for delimiter in [b'\t', b';', b',', b'|'] {
-        let mut rows = rows(text, delimiter);
+        let mut rows = parse_rows(text, delimiter);
         let scores = (0..rows.len().min(TITLE_ROWS_MAX)).map(|at| (score(&rows[at], &rows[at + 1..]), at));
         // Among equals, the first row wins.
         if let Some((score, at)) = scores.rev().max_by_key(|(score, _)| *score).filter(|top| top.0 > best.0) {
@@ -136,7 +136,7 @@ pub fn id(cell: &str) -> Result<String> {
 }
 
 /// Splits `text` into rows at `delimiter`. Empty rows and comment lines are left out.
-fn rows(text: &str, delimiter: u8) -> Vec<Row> {
+fn parse_rows(text: &str, delimiter: u8) -> Vec<Row> {
     let mut builder = csv::ReaderBuilder::new();
     builder.delimiter(delimiter).has_headers(false).flexible(true);
     let text = without_padding_before_quotes(text, char::from(delimiter));
@@ -145,7 +145,7 @@ fn rows(text: &str, delimiter: u8) -> Vec<Row> {
         // The reader's position precedes the empty lines that it skipped.
         let (line, byte) = record.position().map_or((1, 0), |at| (at.line() as usize, at.byte() as usize));
         let line = line + text.bytes().skip(byte).take_while(|byte| *byte == b'\n').count();
-        Row { line, cells: record.iter().map(clean).collect() }
+        Row { line, cells: record.iter().map(clean_cell).collect() }
     };
     let is_comment = |row: &Row| row.cells[0].starts_with("# ") && row.cells[0].len() > 2;
     records.map(row).filter(|row| row.cells.iter().any(|cell| !cell.is_empty()) && !is_comment(row)).collect()
@@ -169,7 +169,7 @@ fn without_padding_before_quotes(text: &str, delimiter: char) -> String {
 }
 
 /// Removes padding, and the `="007"` and `'007` with which spreadsheets protect leading zeros.
-fn clean(cell: &str) -> String {
+fn clean_cell(cell: &str) -> String {
     let cell = cell.trim();
     let cell = cell.strip_prefix("=\"").and_then(|rest| rest.strip_suffix('"')).unwrap_or(cell);
     let cell = cell.strip_prefix('\'').filter(|rest| rest.parse::<u64>().is_ok()).unwrap_or(cell);

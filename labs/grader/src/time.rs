@@ -41,14 +41,14 @@ pub struct Time {
 impl Time {
     /// Parses the time of a submission, which must include the time of day.
     pub fn parse(text: &str) -> Result<Time> {
-        let (time, has_clock) = parse(text).with_context(|| unreadable(text))?;
+        let (time, has_clock) = parse(text).with_context(|| parse_error_message(text))?;
         ensure!(has_clock, "`{text}` has no time of day: write it as in 2026-10-05 14:30");
         Ok(time)
     }
 
     /// Parses a deadline. A date alone means the end of that day.
     pub fn parse_deadline(text: &str) -> Result<Time> {
-        let (time, _) = parse(text).with_context(|| unreadable(text))?;
+        let (time, _) = parse(text).with_context(|| parse_error_message(text))?;
         // Spreadsheets add this time to a date that had none.
         ensure!(
             time.civil.time() != jiff::civil::Time::midnight(),
@@ -76,20 +76,20 @@ impl Time {
 
     /// Compares two times. Returns `None` if only one has an offset, and the course's `zone` is unknown.
     pub fn compare(self, other: Time, zone: Option<&TimeZone>) -> Option<Ordering> {
-        let [one, other] = comparable([self, other], zone)?;
+        let [one, other] = comparable_seconds([self, other], zone)?;
         Some(one.cmp(&other))
     }
 
     /// Returns the number of days, rounded up, by which this time is after the minute `due`. Returns `None`
     /// if [`Time::compare`] does.
     pub fn days_after(self, due: Time, zone: Option<&TimeZone>) -> Option<u32> {
-        let [time, due] = comparable([self, due], zone)?.map(|seconds| seconds.div_euclid(60));
+        let [time, due] = comparable_seconds([self, due], zone)?.map(|seconds| seconds.div_euclid(60));
         Some(u32::try_from((time - due).max(0)).unwrap_or(u32::MAX).div_ceil(24 * 60))
     }
 }
 
 /// Returns both times as seconds on one clock.
-fn comparable(times: [Time; 2], zone: Option<&TimeZone>) -> Option<[i64; 2]> {
+fn comparable_seconds(times: [Time; 2], zone: Option<&TimeZone>) -> Option<[i64; 2]> {
     if times[0].offset.is_some() == times[1].offset.is_some() {
         return Some(times.map(Time::seconds));
     }
@@ -103,7 +103,7 @@ fn comparable(times: [Time; 2], zone: Option<&TimeZone>) -> Option<[i64; 2]> {
     Some([local(times[0])?, local(times[1])?])
 }
 
-fn unreadable(text: &str) -> String {
+fn parse_error_message(text: &str) -> String {
     format!("cannot read the time `{text}` (write it as in 2026-10-05 23:59)")
 }
 
@@ -137,7 +137,7 @@ impl TryFrom<String> for Time {
 
 /// A run of digits or of letters, with the punctuation before it.
 struct Token<'a> {
-    before: &'a str,
+    separator: &'a str,
     text: &'a str,
 }
 
@@ -147,14 +147,14 @@ impl Token<'_> {
     }
 }
 
-fn tokens(mut text: &str) -> Vec<Token<'_>> {
+fn tokenize(mut text: &str) -> Vec<Token<'_>> {
     let mut tokens = Vec::new();
     while let Some(start) = text.find(|c: char| c.is_ascii_alphanumeric()) {
         let (before, rest) = text.split_at(start);
         let is_number = rest.starts_with(|c: char| c.is_ascii_digit());
         let end = rest.find(|c: char| !c.is_ascii_alphanumeric() || c.is_ascii_digit() != is_number);
         let (word, rest) = rest.split_at(end.unwrap_or(rest.len()));
-        tokens.push(Token { before, text: word });
+        tokens.push(Token { separator: before, text: word });
         text = rest;
     }
     tokens
@@ -163,7 +163,7 @@ fn tokens(mut text: &str) -> Vec<Token<'_>> {
 /// Parses a date with an optional time of day and offset. Also returns whether it had a time of day.
 fn parse(text: &str) -> Result<(Time, bool)> {
     let text = deunicode::deunicode(text).to_lowercase().replace("a.m", "am").replace("p.m", "pm");
-    let mut tokens = tokens(&text).into_iter();
+    let mut tokens = tokenize(&text).into_iter();
     let (mut numbers, mut month) = (Vec::new(), None);
     while numbers.len() + usize::from(month.is_some()) < 3 {
         let token = tokens.next().context("it needs a year, a month and a day")?;
@@ -178,13 +178,13 @@ fn parse(text: &str) -> Result<(Time, bool)> {
             ensure!(numbers.is_empty() || FILLERS.contains(&token.text), "`{}` is not a month", token.text);
         }
     }
-    let date = date(&numbers, month)?;
-    let (clock, offset) = clock(tokens)?;
+    let date = parse_date(&numbers, month)?;
+    let (clock, offset) = parse_time_of_day(tokens)?;
     let civil = date.to_datetime(clock.unwrap_or(jiff::civil::time(23, 59, 0, 0)));
     Ok((Time { civil, offset }, clock.is_some()))
 }
 
-fn date(numbers: &[Token<'_>], month: Option<i8>) -> Result<Date> {
+fn parse_date(numbers: &[Token<'_>], month: Option<i8>) -> Result<Date> {
     let small = |token: &Token<'_>| token.text.parse::<i8>().ok().context("a day or month is out of range");
     let is_year = |token: &Token<'_>| token.text.len() == 4;
     let (year, month, day) = match (numbers, month) {
@@ -193,7 +193,9 @@ fn date(numbers: &[Token<'_>], month: Option<i8>) -> Result<Date> {
         }
         ([year, month, day], None) if is_year(year) => (year, small(month)?, small(day)?),
         ([first, second, year], None) if is_year(year) => match (small(first)?, small(second)?) {
-            (day, month) if second.before.starts_with('.') || day > 12 || day == month => (year, month, day),
+            (day, month) if second.separator.starts_with('.') || day > 12 || day == month => {
+                (year, month, day)
+            }
             (month, day) if day > 12 => (year, month, day),
             _ => bail!("either the day or the month may come first"),
         },
@@ -203,10 +205,12 @@ fn date(numbers: &[Token<'_>], month: Option<i8>) -> Result<Date> {
 }
 
 /// Parses the time of day and the offset from UTC that follow a date.
-fn clock<'a>(tokens: impl Iterator<Item = Token<'a>>) -> Result<(Option<jiff::civil::Time>, Option<Offset>)> {
+fn parse_time_of_day<'a>(
+    tokens: impl Iterator<Item = Token<'a>>,
+) -> Result<(Option<jiff::civil::Time>, Option<Offset>)> {
     let (mut fields, mut half, mut zone) = (Vec::<&str>::new(), None, None::<(i32, String)>);
     for token in tokens {
-        let sign = token.before.chars().last().filter(|sign| "+-".contains(*sign) && !fields.is_empty());
+        let sign = token.separator.chars().last().filter(|sign| "+-".contains(*sign) && !fields.is_empty());
         match (token.text, &mut zone) {
             ("am" | "pm", _) => half = Some(token.text),
             ("z" | "utc" | "gmt", _) => zone = zone.or(Some((1, String::new()))),

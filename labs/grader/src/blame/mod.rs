@@ -63,8 +63,8 @@ pub fn why(
         part.id
     );
     let tree = grader.lay_out(submission)?;
-    let build = || build_both(root, &tree, course, part, &grader.options().builder);
-    // `build_both` returns `Ok` only after a successful build, so every result leaves a usable cache.
+    let build = || build_switchable(root, &tree, course, part, &grader.options().builder);
+    // `build_switchable` returns `Ok` only after a successful build, so every result leaves a usable cache.
     let (swap, worker) = grader.build_dir.compile(build, |_| true)?;
     let options = Options {
         base_seed: report.base,
@@ -74,7 +74,7 @@ pub fn why(
     };
     let mut passes = |ours: &[usize]| -> Result<bool> {
         let mut program = grade::program(worker.clone()).by(&options.starter);
-        program.env.push((swap::VARIABLE.into(), swap::list(ours)));
+        program.env.push((swap::VARIABLE.into(), swap::encode_selection(ours)));
         let runner = Runner::new(program, course, &options, &|_, _, _| {});
         let infos = runner.list(&part.id)?;
         let info = infos
@@ -89,16 +89,16 @@ pub fn why(
          submission",
         test.name
     );
-    let all = swap.fitting();
+    let all = swap.replaceable_functions();
     if !passes(&all)? {
-        let (name, ours, of) = (&test.name, swap.fitting().len(), swap.functions.len());
+        let (name, ours, of) = (&test.name, swap.replaceable_functions().len(), swap.functions.len());
         say(format!(
             "{name} still fails with the reference versions of {ours} of the {of} functions that students \
              write: check the student's other changes, such as types and helpers"
         ));
         return Ok(1);
     }
-    let ours = smallest(all, &mut passes)?;
+    let ours = minimal_passing_subset(all, &mut passes)?;
     say(format!("{} fails, but passes with the reference version of:", test.name));
     for function in ours.iter().map(|n| &swap.functions[*n]) {
         let (part, _) = course.hole(function).context(
@@ -113,7 +113,7 @@ pub fn why(
 /// Builds the tests of `part` against a modified copy of the submission. In that copy, each function that the
 /// student wrote also contains the reference solution's code. An environment variable selects at run time
 /// which of the two versions runs.
-fn build_both(
+fn build_switchable(
     root: &Path,
     tree: &Path,
     course: &Course,
@@ -130,7 +130,7 @@ fn build_both(
             Build::Broken(errors) => {
                 let places = errors.errors.iter().map(|error| error.at.as_str());
                 ensure!(
-                    swap.leave_out(places),
+                    swap.drop_uncompilable(places),
                     "the submission does not compile: its result file lists the errors"
                 );
             }
@@ -145,7 +145,10 @@ fn build_both(
 
 /// Returns a minimal subset of `all` for which `passes` is true: removing any element makes it false. Assumes
 /// that `all` passes, and that every superset of a passing set passes.
-fn smallest(mut all: Vec<usize>, passes: &mut dyn FnMut(&[usize]) -> Result<bool>) -> Result<Vec<usize>> {
+fn minimal_passing_subset(
+    mut all: Vec<usize>,
+    passes: &mut dyn FnMut(&[usize]) -> Result<bool>,
+) -> Result<Vec<usize>> {
     let mut needed = Vec::new();
     // Invariant: the union of `needed` and `all` passes.
     while !all.is_empty() && !passes(&needed)? {
@@ -174,7 +177,7 @@ mod tests {
                 runs += 1;
                 Ok(needed.iter().all(|n| ours.contains(n)))
             };
-            assert_eq!(smallest((0..100).collect(), &mut passes).unwrap(), needed);
+            assert_eq!(minimal_passing_subset((0..100).collect(), &mut passes).unwrap(), needed);
             assert!(runs < 10 * needed.len(), "{runs} runs for {needed:?}");
         }
     }

@@ -44,7 +44,7 @@ pub struct Swap {
     pieces: Vec<Piece>,
     /// The functions of the reference solution that do not compile inside this submission, and are therefore
     /// not inserted. Each is an index into the field `pieces`, which lists all the code to insert.
-    left_out: BTreeSet<usize>,
+    uncompilable_functions: BTreeSet<usize>,
     /// The student's source files as they were before the grader inserted code of the reference solution, by
     /// path.
     files: BTreeMap<PathBuf, String>,
@@ -58,7 +58,7 @@ struct Piece {
 /// Encodes which functions must run the reference solution instead of the student's code. `ours` holds their
 /// indices. The result has a `1` at each of those indices and a `0` elsewhere. A test process reads it from
 /// the environment variable [`VARIABLE`].
-pub fn list(ours: &[usize]) -> String {
+pub fn encode_selection(ours: &[usize]) -> String {
     let most = ours.iter().max().map_or(0, |most| most + 1);
     (0..most).map(|n| if ours.contains(&n) { '1' } else { '0' }).collect()
 }
@@ -114,8 +114,8 @@ impl Swap {
     /// Returns the indices of the student's functions that the grader can replace with the reference
     /// solution. A function is omitted if the reference solution's body for it does not compile in this
     /// submission.
-    pub fn fitting(&self) -> Vec<usize> {
-        (0..self.functions.len()).filter(|n| !self.left_out.contains(n)).collect()
+    pub fn replaceable_functions(&self) -> Vec<usize> {
+        (0..self.functions.len()).filter(|n| !self.uncompilable_functions.contains(n)).collect()
     }
 
     fn read(&mut self, tree: &Path, file: &Path) -> Result<String> {
@@ -131,14 +131,14 @@ impl Swap {
     /// Returns rewritten copies of the student's source files, by path. In each function that students write,
     /// the reference solution is inserted next to the student's code. A check at run time picks one of the
     /// two, so the grader can try many combinations without recompiling.
-    fn texts(&self) -> Result<BTreeMap<PathBuf, String>> {
+    fn rewritten_sources(&self) -> Result<BTreeMap<PathBuf, String>> {
         let mut texts = BTreeMap::new();
         for (file, text) in &self.files {
             let pieces = self
                 .pieces
                 .iter()
                 .enumerate()
-                .filter(|(n, piece)| piece.file == *file && !self.left_out.contains(n));
+                .filter(|(n, piece)| piece.file == *file && !self.uncompilable_functions.contains(n));
             let edits: Vec<Edit> = pieces.map(|(_, piece)| piece.edit.clone()).collect();
             let mut text = edit::apply(text, &edits)?;
             if file.ends_with("src/lib.rs") {
@@ -156,7 +156,7 @@ impl Swap {
     /// # Errors
     /// The tree cannot be written.
     pub fn write(&self, tree: &Path) -> Result<()> {
-        for (file, text) in self.texts()? {
+        for (file, text) in self.rewritten_sources()? {
             let path = tree.join(&file);
             std::fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
         }
@@ -168,16 +168,16 @@ impl Swap {
     ///
     /// `places` lists the locations of the errors, such as `raft/src/log.rs:12`. Returns `false` if none of
     /// them is in inserted code.
-    pub fn leave_out<'a>(&mut self, places: impl Iterator<Item = &'a str>) -> bool {
-        let Ok(texts) = self.texts() else { return false };
-        let before = self.left_out.len();
+    pub fn drop_uncompilable<'a>(&mut self, places: impl Iterator<Item = &'a str>) -> bool {
+        let Ok(texts) = self.rewritten_sources() else { return false };
+        let before = self.uncompilable_functions.len();
         for place in places {
             let Some((file, line)) = place.rsplit_once(':') else { continue };
             let (Some(text), Ok(line)) = (texts.get(Path::new(file)), line.parse()) else { continue };
             let lines: Vec<&str> = text.lines().take(line).collect();
             let mark = lines.iter().rev().find_map(|line| line.strip_prefix(MARK)?.parse().ok());
-            self.left_out.extend(mark.filter(|n: &usize| *n < self.pieces.len()));
+            self.uncompilable_functions.extend(mark.filter(|n: &usize| *n < self.pieces.len()));
         }
-        self.left_out.len() > before
+        self.uncompilable_functions.len() > before
     }
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::ledger::{Ledger, Record};
 use super::policy::{Correction, Policy, SUBMISSIONS};
-use crate::download::names::split_copy;
+use crate::download::names::split_copy_number;
 use crate::download::{Details, Platform};
 use crate::time::Time;
 
@@ -20,7 +20,7 @@ pub struct Attempt<'a> {
     /// The time of submission, if it is known.
     pub time: Option<Time>,
     /// The row of `submissions.csv` that names the submission's students.
-    pub assigned: Option<&'a Correction>,
+    pub correction: Option<&'a Correction>,
     /// Whether the submission was graded when the order of runs was the documented way to order attempts.
     is_ordered_by_run: bool,
 }
@@ -28,7 +28,11 @@ pub struct Attempt<'a> {
 impl<'a> Attempt<'a> {
     /// Returns the submissions for `target`, without those that are withdrawn or ignored. Also returns a
     /// message for each of the instructor's corrections that applies to none of them.
-    pub fn all(ledger: &'a Ledger, target: &'a str, policy: &'a Policy) -> (Vec<Attempt<'a>>, Vec<String>) {
+    pub fn attempts_for(
+        ledger: &'a Ledger,
+        target: &'a str,
+        policy: &'a Policy,
+    ) -> (Vec<Attempt<'a>>, Vec<String>) {
         let mut corrections = HashMap::<String, Vec<&Correction>>::new();
         let own = || policy.corrections.iter().filter(|row| row.scope.target == target);
         own().for_each(|row| corrections.entry(key(&row.submission)).or_default().push(row));
@@ -57,7 +61,7 @@ impl<'a> Attempt<'a> {
                 record,
                 details,
                 time: rows(name).find_map(|row| row.time).or(platform).or(collected),
-                assigned: rows(name).find(|row| !row.students.is_empty()),
+                correction: rows(name).find(|row| !row.students.is_empty()),
                 is_ordered_by_run: ledger.is_ordered_by_run(record),
             });
         }
@@ -75,7 +79,7 @@ impl<'a> Attempt<'a> {
     }
 
     /// Returns the advice for a submission whose time is needed.
-    pub fn how_to_add_time(&self) -> String {
+    pub fn missing_time_advice(&self) -> String {
         let part = self.target.trim_start_matches("project");
         let source = self.details.and_then(|details| details.sources.first()).unwrap_or(&self.record.source);
         let folder = Path::new(source).file_name().unwrap_or_default().to_string_lossy();
@@ -110,7 +114,7 @@ impl<'a> Attempt<'a> {
         }
         let [one, two] = [&self.record.origin, &other.record.origin];
         let [label, other_label] =
-            [one, two].map(|origin| origin.submitters.first().map(|by| split_copy(&by.label).0));
+            [one, two].map(|origin| origin.submitters.first().map(|by| split_copy_number(&by.label).0));
         let is_same_folder =
             self.details.zip(other.details).is_some_and(|(a, b)| !a.sources.is_disjoint(&b.sources));
         let is_copy = is_same_target && label == other_label && is_same_folder;

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::attempts::{Attempt, latest};
 use super::choice::{Choice, Submissions};
-use super::owners::named;
+use super::owners::students_named_in;
 use super::policy::{Deadline, Due, Override, Policy, SETTINGS, SUBMISSIONS};
 use crate::report::Problem;
 use crate::roster::Student;
@@ -24,9 +24,9 @@ pub struct Column {
 /// One student's points for one part. Unknown values are `None`.
 #[derive(Default)]
 pub struct Cell {
-    pub raw: Option<f64>,
+    pub raw_points: Option<f64>,
     pub penalty: Option<f64>,
-    pub result: Option<f64>,
+    pub final_points: Option<f64>,
     /// The explanation of a penalty or an override, which the student may read.
     pub adjustment: Option<String>,
     /// The index of the assignment whose submission counts.
@@ -35,7 +35,7 @@ pub struct Cell {
     pub remarks: Vec<(Option<Problem>, String)>,
     pub is_overridden: bool,
     /// The index of the deadline that applies, and the number of late days. `None` if no penalty is possible.
-    late: Option<(usize, Result<u32, String>)>,
+    deadline_and_late_days: Option<(usize, Result<u32, String>)>,
 }
 
 /// The overrides and extensions, by student and part.
@@ -52,12 +52,12 @@ impl<'a> Exceptions<'a> {
             format!("{at}: {} already has a row for {part}: remove one", students[n].title())
         };
         for row in &policy.overrides {
-            for n in named(&index, &row.student).context(row.at.clone())? {
+            for n in students_named_in(&index, &row.student).context(row.at.clone())? {
                 ensure!(overrides.insert((n, &*row.part), row).is_none(), twice(&row.at, n, &row.part));
             }
         }
         for row in &policy.extensions {
-            for n in named(&index, &row.student).context(row.at.clone())? {
+            for n in students_named_in(&index, &row.student).context(row.at.clone())? {
                 for part in &row.scope.parts {
                     ensure!(extensions.insert((n, &**part), row.due).is_none(), twice(&row.at, n, part));
                 }
@@ -68,7 +68,7 @@ impl<'a> Exceptions<'a> {
 }
 
 /// Everything that the cells of one student depend on.
-pub struct Term<'a> {
+pub struct StudentContext<'a> {
     pub student: usize,
     pub policy: &'a Policy,
     pub exceptions: &'a Exceptions<'a>,
@@ -76,7 +76,7 @@ pub struct Term<'a> {
     pub targets: Vec<(&'a Submissions<'a>, &'a Choice)>,
 }
 
-impl Term<'_> {
+impl StudentContext<'_> {
     /// Returns the student's cell in each of `columns`.
     pub fn cells(&self, columns: &[Column]) -> Vec<Cell> {
         let mut cells: Vec<Cell> = columns.iter().map(|column| self.cell(column)).collect();
@@ -85,19 +85,19 @@ impl Term<'_> {
     }
 
     fn cell(&self, column: &Column) -> Cell {
-        let mut cell = self.raw(column).unwrap_or_default();
-        cell.result = cell.raw;
-        cell.penalty = cell.raw.map(|_| 0.0);
+        let mut cell = self.raw_cell(column).unwrap_or_default();
+        cell.final_points = cell.raw_points;
+        cell.penalty = cell.raw_points.map(|_| 0.0);
         let Some(row) = self.exceptions.overrides.get(&(self.student, &*column.part)) else { return cell };
         let points = round(if row.is_percent { row.points * column.weight / 100.0 } else { row.points });
         let warning = format!("the override of {points} is more than the part's weight of {}", column.weight);
         Cell {
             penalty: None,
-            result: Some(points),
+            final_points: Some(points),
             adjustment: Some(format!("set by the instructor: {}", row.reason)),
             remarks: Vec::from_iter((points > column.weight).then_some((Some(Problem::Review), warning))),
             is_overridden: true,
-            late: None,
+            deadline_and_late_days: None,
             ..cell
         }
     }
@@ -105,13 +105,13 @@ impl Term<'_> {
     /// Returns the cell without its penalty and result, or `None` if the choice in an assignment is unknown.
     ///
     /// Several assignments can include one part, such as `2a` and `2aa`. The latest submission then counts.
-    fn raw(&self, column: &Column) -> Option<Cell> {
+    fn raw_cell(&self, column: &Column) -> Option<Cell> {
         let mut all = Vec::new();
         for target in &column.targets {
-            all.extend(self.targets[*target].1.counted.as_ref()?.iter().map(|n| (*target, *n)));
+            all.extend(self.targets[*target].1.counted_submissions.as_ref()?.iter().map(|n| (*target, *n)));
         }
         let attempt = |(target, n): (usize, usize)| &self.targets[target].0.attempts[n];
-        let share = |(target, n): (usize, usize)| self.targets[target].0.share(n, &column.part);
+        let share = |(target, n): (usize, usize)| self.targets[target].0.earned_fraction(n, &column.part);
         let unknown = |problem, remark: String| {
             Some(Cell { remarks: vec![(Some(problem), remark)], ..Cell::default() })
         };
@@ -121,7 +121,7 @@ impl Term<'_> {
             let due = deadline.map(|deadline| self.extension(&column.part, deadline).unwrap_or(deadline.due));
             return match due.filter(|due| !due.has_passed(self.policy.zone.as_ref())) {
                 Some(due) => unknown(Problem::Missing, format!("the student has time until {due}")),
-                None => Some(Cell { raw: Some(0.0), ..Cell::default() }),
+                None => Some(Cell { raw_points: Some(0.0), ..Cell::default() }),
             };
         };
         if latest.iter().any(|other| share(*other) != share(counted)) {
@@ -140,8 +140,11 @@ impl Term<'_> {
                 "the submission's result does not include this part; grade it again".into(),
             );
         };
-        let mut cell =
-            Cell { raw: Some(round(earned * column.weight)), target: Some(counted.0), ..Cell::default() };
+        let mut cell = Cell {
+            raw_points: Some(round(earned * column.weight)),
+            target: Some(counted.0),
+            ..Cell::default()
+        };
         if all.iter().any(|other| share(*other) != Some(earned)) {
             cell.remarks.push((
                 None,
@@ -153,7 +156,7 @@ impl Term<'_> {
         let lateness: Option<Vec<_>> =
             equals.map(|other| self.lateness(attempt(*other), &column.part)).collect();
         let rank = |(_, days): &(usize, Result<u32, String>)| (*days != Ok(0), days.clone().ok());
-        cell.late = lateness.and_then(|all| all.into_iter().min_by_key(rank));
+        cell.deadline_and_late_days = lateness.and_then(|all| all.into_iter().min_by_key(rank));
         if attempt(counted).is_late() == Some(true) && self.deadline(&column.part, "").is_none() {
             cell.remarks.push((
                 Some(Problem::Review),
@@ -166,8 +169,12 @@ impl Term<'_> {
     /// Returns the deadline for `part` in a submission for `target`, with its index: that of the target
     /// itself, or else the one that covers the fewest parts.
     fn deadline(&self, part: &str, target: &str) -> Option<(usize, &Deadline)> {
-        let covering =
-            self.policy.deadlines.iter().enumerate().filter(|(_, deadline)| deadline.scope.has(part));
+        let covering = self
+            .policy
+            .deadlines
+            .iter()
+            .enumerate()
+            .filter(|(_, deadline)| deadline.scope.includes_part(part));
         covering.min_by_key(|(_, deadline)| (deadline.scope.target != target, deadline.scope.parts.len()))
     }
 
@@ -194,9 +201,11 @@ impl Term<'_> {
             }),
             (None, Some(false)) => Ok(0),
             (None, Some(true)) => {
-                Err(format!("marked as late, without a time: {}", attempt.how_to_add_time()))
+                Err(format!("marked as late, without a time: {}", attempt.missing_time_advice()))
             }
-            (None, None) => Err(format!("the time of submission is unknown: {}", attempt.how_to_add_time())),
+            (None, None) => {
+                Err(format!("the time of submission is unknown: {}", attempt.missing_time_advice()))
+            }
         };
         Some((index, days))
     }
@@ -206,7 +215,7 @@ impl Term<'_> {
     fn apply_penalties(&self, cells: &mut [Cell]) {
         let mut by_deadline = BTreeMap::<_, Vec<(&mut Cell, Result<u32, String>)>>::new();
         for cell in cells {
-            let Some((index, days)) = cell.late.take() else { continue };
+            let Some((index, days)) = cell.deadline_and_late_days.take() else { continue };
             by_deadline
                 .entry((self.policy.deadlines[index].due.seconds(), index))
                 .or_default()
@@ -230,7 +239,7 @@ impl Term<'_> {
                         cell.penalise(days, days.min(least), self.policy.deadlines[index].percent_per_day)
                     }
                     Err(why) => {
-                        (cell.penalty, cell.result) = (None, None);
+                        (cell.penalty, cell.final_points) = (None, None);
                         cell.remarks.push((Some(Problem::Review), why));
                     }
                 }
@@ -244,9 +253,9 @@ impl Term<'_> {
 impl Cell {
     fn penalise(&mut self, days: u32, free: u32, percent_per_day: f64) {
         let (raw, percent) =
-            (self.raw.unwrap_or_default(), (f64::from(days - free) * percent_per_day).min(100.0));
+            (self.raw_points.unwrap_or_default(), (f64::from(days - free) * percent_per_day).min(100.0));
         let penalty = round(raw * percent / 100.0);
-        (self.penalty, self.result) = (Some(penalty), Some(round(raw - penalty)));
+        (self.penalty, self.final_points) = (Some(penalty), Some(round(raw - penalty)));
         let days = labs::report::text::count(days as usize, "day", "days");
         let free = if free > 0 { format!(" ({free} free)") } else { String::new() };
         self.adjustment = Some(format!("{days} late{free}, which costs {}% of {raw} points", round(percent)));

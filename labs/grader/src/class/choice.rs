@@ -11,7 +11,7 @@ use crate::formats::result::Report;
 use crate::gradebook::{Gradebook, Standing};
 use crate::intake::UNUSED_CODE;
 use crate::prepare::UNREADABLE;
-use crate::report::actions::{failure, reviews};
+use crate::report::actions::{blocking_problem, review_notes};
 use crate::report::{Action, Entry, Problem};
 use crate::roster::Student;
 
@@ -24,9 +24,9 @@ pub struct Submissions<'a> {
     /// The students with the teams that they had for this assignment.
     students: Vec<Student>,
     /// Each student's own submissions.
-    own: Vec<Vec<usize>>,
+    own_submissions: Vec<Vec<usize>>,
     /// For each student, the submissions with code that may be that student's.
-    possible: Vec<Vec<usize>>,
+    possible_submissions: Vec<Vec<usize>>,
     /// The teams in the roster of which a member has submitted code, in lowercase.
     teams_with_code: HashSet<String>,
     /// Whether a submission that may have code has an unknown submitter.
@@ -38,7 +38,7 @@ pub struct Submissions<'a> {
 pub struct Choice {
     /// The latest submission, or several with the same points. `None` if the points are unknown, and empty if
     /// the student has submitted no code.
-    pub counted: Option<Vec<usize>>,
+    pub counted_submissions: Option<Vec<usize>>,
     /// The explanation for the gradebook, if one is needed.
     pub remark: String,
     /// The kind of problem, if the instructor should look at the remark.
@@ -47,7 +47,7 @@ pub struct Choice {
 
 impl Choice {
     fn unknown(problem: Problem, remark: impl Into<String>) -> Choice {
-        Choice { counted: None, remark: remark.into(), problem: Some(problem) }
+        Choice { counted_submissions: None, remark: remark.into(), problem: Some(problem) }
     }
 }
 
@@ -73,7 +73,16 @@ impl<'a> Submissions<'a> {
         }
         teams_with_code.remove("");
         let entries = attempts.iter().map(|attempt| entry(book, attempt)).collect();
-        Submissions { attempts, entries, assignment, students, own, possible, teams_with_code, has_unmatched }
+        Submissions {
+            attempts,
+            entries,
+            assignment,
+            students,
+            own_submissions: own,
+            possible_submissions: possible,
+            teams_with_code,
+            has_unmatched,
+        }
     }
 
     /// Returns the students who get credit for the submission `n`, with their partners.
@@ -88,17 +97,20 @@ impl<'a> Submissions<'a> {
     /// Chooses the submission that determines the grade of `student`.
     pub fn choose(&self, student: usize, policy: &Policy) -> Choice {
         let members = self.assignment.partners[student].iter().chain([&student]);
-        let shared: BTreeSet<usize> = members.flat_map(|member| &self.own[*member]).copied().collect();
+        let shared: BTreeSet<usize> =
+            members.flat_map(|member| &self.own_submissions[*member]).copied().collect();
         let with_code: Vec<usize> =
             shared.iter().copied().filter(|n| self.attempts[*n].record.has_code).collect();
         let latest = latest(&with_code, |n| &self.attempts[n], policy);
-        let own: Vec<usize> = latest.iter().copied().filter(|n| self.own[student].contains(n)).collect();
+        let own: Vec<usize> =
+            latest.iter().copied().filter(|n| self.own_submissions[student].contains(n)).collect();
         let counted = if own.is_empty() { &latest } else { &own };
         let Some(first) = counted.first().copied() else {
-            return self.without_code(student, &shared, policy);
+            return self.choose_without_code(student, &shared, policy);
         };
-        let differ =
-            |all: &[usize]| all.iter().any(|n| points(&self.entries[*n]) != points(&self.entries[all[0]]));
+        let differ = |all: &[usize]| {
+            all.iter().any(|n| points_by_part(&self.entries[*n]) != points_by_part(&self.entries[all[0]]))
+        };
         let names = latest.iter().map(|n| self.attempts[*n].name).collect::<Vec<_>>().join(", ");
         let conflict =
             format!("the submissions {names} have different points, and it is unknown which is the latest");
@@ -108,24 +120,24 @@ impl<'a> Submissions<'a> {
                 format!("{conflict}: give their times in {SUBMISSIONS}"),
             );
         }
-        if let Some(n) = self.possible[student].iter().find(|n| differ(&[first, **n])) {
+        if let Some(n) = self.possible_submissions[student].iter().find(|n| differ(&[first, **n])) {
             let remark =
                 format!("the unmatched submission {} may be this student's too", self.attempts[*n].name);
             return Choice::unknown(Problem::Conflict, remark);
         }
-        if let Some(doubt) = counted.iter().find_map(|n| self.doubt(*n)) {
+        if let Some(doubt) = counted.iter().find_map(|n| self.why_may_deserve_more(*n)) {
             let advice = format!("grade a corrected copy, or enter the points in {OVERRIDES}");
             return Choice::unknown(Problem::Review, format!("{doubt}: {advice}"));
         }
         let remarks = [
-            failure(&self.entries[first]).map(|(problem, _)| problem.title().to_lowercase()),
+            blocking_problem(&self.entries[first]).map(|(problem, _)| problem.title().to_lowercase()),
             own.is_empty().then(|| {
                 format!("the partner's submission {} is used for the grade", self.attempts[first].name)
             }),
             differ(&latest).then_some(conflict),
         ];
         Choice {
-            counted: Some(counted.clone()),
+            counted_submissions: Some(counted.clone()),
             remark: remarks.into_iter().flatten().collect::<Vec<_>>().join(", "),
             problem: differ(&latest).then_some(Problem::Conflict),
         }
@@ -133,7 +145,7 @@ impl<'a> Submissions<'a> {
 
     /// Decides about a student for whom no code was found. `shared` holds the submissions of the student's
     /// team.
-    fn without_code(&self, student: usize, shared: &BTreeSet<usize>, policy: &Policy) -> Choice {
+    fn choose_without_code(&self, student: usize, shared: &BTreeSet<usize>, policy: &Policy) -> Choice {
         let team = &self.students[student].team;
         let remark = if let Some(n) = shared.iter().find(|n| may_have_code(&self.attempts[**n])) {
             let why = &self.attempts[*n].record.remark;
@@ -157,11 +169,15 @@ impl<'a> Submissions<'a> {
         } else {
             "the submission contains no code: it is empty or has only documents"
         };
-        Choice { counted: Some(Vec::new()), remark: remark.to_owned(), problem: Some(Problem::Missing) }
+        Choice {
+            counted_submissions: Some(Vec::new()),
+            remark: remark.to_owned(),
+            problem: Some(Problem::Missing),
+        }
     }
 
     /// Returns the reason why the submission `n` may deserve more points than its result has.
-    fn doubt(&self, n: usize) -> Option<String> {
+    fn why_may_deserve_more(&self, n: usize) -> Option<String> {
         let (attempt, (_, report)) = (&self.attempts[n], self.entries[n].grade()?);
         let is_full = !report.parts.is_empty() && report.parts.iter().all(|part| part.points == part.max);
         // The grades that an earlier release has given stand until the submission is graded again.
@@ -175,7 +191,7 @@ impl<'a> Submissions<'a> {
         let unused = unused
             .map(|note| format!("{} is outside the submitted course tree, and was not graded", note.at));
         let doubt = unused.or(Some(attempt.record.remark.clone()).filter(|remark| !remark.is_empty()));
-        doubt.filter(|_| attempt.assigned.is_none())
+        doubt.filter(|_| attempt.correction.is_none())
     }
 
     /// Returns the problems of each submission, such as a compile error or an unknown submitter. Compile
@@ -193,14 +209,18 @@ impl<'a> Submissions<'a> {
                 )];
             }
             let is_superseded = |student: &usize| {
-                choices[*student].counted.as_ref().is_some_and(|all| !all.is_empty() && !all.contains(&n))
+                choices[*student]
+                    .counted_submissions
+                    .as_ref()
+                    .is_some_and(|all| !all.is_empty() && !all.contains(&n))
             };
             let matters = owners.students.is_empty() || !owners.students.iter().all(is_superseded);
             if attempt.record.has_code {
                 let entry = &self.entries[n];
-                problems
-                    .extend(failure(entry).filter(|(problem, _)| matters || *problem == Problem::NotGraded));
-                problems.extend(reviews(entry).filter(|_| matters));
+                problems.extend(
+                    blocking_problem(entry).filter(|(problem, _)| matters || *problem == Problem::NotGraded),
+                );
+                problems.extend(review_notes(entry).filter(|_| matters));
             }
             let notes = owners.notes.iter().chain([&attempt.record.remark]).filter(|note| !note.is_empty());
             problems.extend(notes.map(|note| (Problem::Review, note.clone())));
@@ -214,7 +234,7 @@ impl<'a> Submissions<'a> {
     }
 
     /// Returns the fraction of the points of `part` that the submission `n` has earned, if it is known.
-    pub fn share(&self, n: usize, part: &str) -> Option<f64> {
+    pub fn earned_fraction(&self, n: usize, part: &str) -> Option<f64> {
         let (grade, report) = self.entries[n].grade()?;
         match report.parts.iter().find(|points| points.part == part) {
             Some(points) => Some(f64::from(points.points) / f64::from(points.max.max(1))),
@@ -241,7 +261,7 @@ fn entry(book: &Gradebook, attempt: &Attempt<'_>) -> Entry {
 
 /// Returns the id and the points of each part in which a submission earned points, for comparing two
 /// submissions. Returns `None` if the submission has no result.
-fn points(entry: &Entry) -> Option<Vec<(&str, u32)>> {
+fn points_by_part(entry: &Entry) -> Option<Vec<(&str, u32)>> {
     let earned = entry.grade()?.1.parts.iter().filter(|part| part.points > 0);
     Some(earned.map(|part| (part.part.as_str(), part.points)).collect())
 }

@@ -25,7 +25,7 @@ const CSS: &str = "body { font: 15px/1.45 system-ui, sans-serif; max-width: 60re
 
 /// Writes the feedback for the assignment with the index `target` below `out`. A student whose points are not
 /// known yet gets none.
-pub fn write(out: &Path, class: &Class, target: usize) -> Result<()> {
+pub fn write_feedback(out: &Path, class: &Class, target: usize) -> Result<()> {
     let (scores, sheet) = (&class.scores, &class.scores.targets[target]);
     let folder = out.join(FOLDER).join(sheet.target.replace(['/', '.'], "_"));
     clear(&folder).with_context(|| format!("cannot write to {}", folder.display()))?;
@@ -39,15 +39,15 @@ pub fn write(out: &Path, class: &Class, target: usize) -> Result<()> {
             table {
                 tr { th { "part" } th { "raw points" } th { "penalty" } th { "result" } th {} }
                 @for (column, cell) in cells() { tr {
-                    td { (column.part) } td { (number(cell.raw)) } td { (number(cell.penalty)) }
-                    td { strong { (number(cell.result)) } " of " (column.weight) }
+                    td { (column.part) } td { (number(cell.raw_points)) } td { (number(cell.penalty)) }
+                    td { strong { (number(cell.final_points)) } " of " (column.weight) }
                     td { (cell.adjustment.as_deref().unwrap_or_default()) }
                 } }
             }
         };
-        let is_final = !columns.is_empty() && cells().all(|(_, cell)| cell.result.is_some());
-        let page =
-            is_final.then(|| page(&format!("{}: {}", sheet.target, row.student.title()), &points, report));
+        let is_final = !columns.is_empty() && cells().all(|(_, cell)| cell.final_points.is_some());
+        let page = is_final
+            .then(|| render_page(&format!("{}: {}", sheet.target, row.student.title()), &points, report));
         if let Some(page) = &page {
             let name: String =
                 row.student.title().chars().map(|c| if c.is_alphanumeric() { c } else { '_' }).collect();
@@ -66,7 +66,8 @@ pub fn write(out: &Path, class: &Class, target: usize) -> Result<()> {
         // All members of a team may see its upload, which must not show one member's extension or override.
         let shared =
             html! { p { "These are the team's results, without late penalties and individual changes." } };
-        let for_team = || pages.iter().any(Option::is_some).then(|| page(&sheet.target, &shared, report));
+        let for_team =
+            || pages.iter().any(Option::is_some).then(|| render_page(&sheet.target, &shared, report));
         let Some(page) = (if pages.len() > 1 { for_team() } else { pages.pop().flatten() }) else { continue };
         let mut content = Content::new(page);
         if path.ends_with(".zip") {
@@ -93,7 +94,7 @@ fn clear(folder: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-fn page(title: &str, points: &Markup, report: Option<&Report>) -> String {
+fn render_page(title: &str, points: &Markup, report: Option<&Report>) -> String {
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -107,14 +108,14 @@ fn page(title: &str, points: &Markup, report: Option<&Report>) -> String {
             body {
                 h1 { (title) }
                 (points)
-                @if let Some(report) = report { (tests(report)) } @else { p { "No submission was graded." } }
+                @if let Some(report) = report { (render_tests(report)) } @else { p { "No submission was graded." } }
             }
         }
     };
     page.into_string()
 }
 
-fn tests(report: &Report) -> Markup {
+fn render_tests(report: &Report) -> Markup {
     html! {
         h2 { "Tests: " (report.points) " of " (report.max) " test points" }
         @if !report.notes.is_empty() { pre { (report.remarks()) } }

@@ -10,7 +10,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 
-use crate::download::names::{shorten, split_copy};
+use crate::download::names::{shorten, split_copy_number};
 use crate::download::{Details, Download, Origin, Platform, Submission};
 use crate::formats::put;
 use crate::gradebook::{Gradebook, VERSION, VERSION_FILE, check_version, plain};
@@ -88,7 +88,7 @@ impl Record {
         let is_comparable = one.platform == two.platform && one.position.is_some() && two.position.is_some();
         let is_copy = || {
             let [one, two] =
-                [one, two].map(|origin| origin.submitters.first().map(|by| split_copy(&by.label).0));
+                [one, two].map(|origin| origin.submitters.first().map(|by| split_copy_number(&by.label).0));
             one == two
         };
         if is_comparable && (one.platform != Platform::Plain || (self.run == other.run && is_copy())) {

@@ -153,7 +153,7 @@ pub fn write(
     let policy = Policy::read(out, course);
     let class = policy.and_then(|policy| Class::compute(book, ledger, course, config, &policy));
     let class = class.context("the gradebook was not updated; correct this, and run `make gradebook`")?;
-    for (file, text) in export::FILES.iter().zip(export::all(&class)?) {
+    for (file, text) in export::FILES.iter().zip(export::export_files(&class)?) {
         put(&out.join(file), &text)?;
     }
     for (n, sheet) in class.scores.targets.iter().enumerate() {
@@ -162,7 +162,7 @@ pub fn write(
         if sheet.target == ledger.latest {
             put(&out.join("index.html"), &page)?;
         }
-        feedback::write(out, &class, n)?;
+        feedback::write_feedback(out, &class, n)?;
     }
     Ok(class.scores)
 }

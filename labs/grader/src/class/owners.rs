@@ -35,15 +35,19 @@ pub struct Assignment {
 }
 
 /// Matches `attempts` to the `students` of a roster.
-pub fn by_roster(students: &[Student], attempts: &[Attempt<'_>], policy: &Policy) -> Result<Assignment> {
+pub fn match_by_roster(
+    students: &[Student],
+    attempts: &[Attempt<'_>],
+    policy: &Policy,
+) -> Result<Assignment> {
     let matcher = Matcher::new(students, submitters(attempts));
     // Two accounts that match one student are two people, so a match by name alone is not enough for them.
     let mut accounts = BTreeMap::<_, BTreeSet<_>>::new();
     let mut matches: Vec<Vec<Match>> = Vec::new();
     for attempt in attempts {
-        let (origin, is_assigned) = (&attempt.record.origin, attempt.assigned.is_some());
+        let (origin, is_assigned) = (&attempt.record.origin, attempt.correction.is_some());
         let found: Vec<Match> =
-            origin.submitters.iter().map(|by| matcher.person_or_team(origin.platform, by)).collect();
+            origin.submitters.iter().map(|by| matcher.match_person_or_team(origin.platform, by)).collect();
         for (found, by) in found.iter().zip(&origin.submitters).filter(|_| !is_assigned) {
             if let ([student], false) = (&found.students[..], by.name.is_empty()) {
                 accounts
@@ -58,7 +62,7 @@ pub fn by_roster(students: &[Student], attempts: &[Attempt<'_>], policy: &Policy
         let (mut owners, origin) = (Owners::default(), &attempt.record.origin);
         for (mut found, by) in matches.into_iter().zip(&origin.submitters) {
             let is_shared = |n: &usize| accounts.get(&(*n, origin.platform)).is_some_and(|all| all.len() > 1);
-            if found.by_name && found.students.iter().any(is_shared) {
+            if found.is_by_name_only && found.students.iter().any(is_shared) {
                 let problem = format!("{} is ambiguous, because several accounts have this name", title(by));
                 found = Match::uncertain(found.students, problem);
             }
@@ -74,12 +78,12 @@ pub fn by_roster(students: &[Student], attempts: &[Attempt<'_>], policy: &Policy
         owners.problems.iter_mut().for_each(|problem| problem.push_str(&advice));
         owners
     };
-    finish(students, attempts, attempts.iter().zip(matches).map(owners).collect(), policy)
+    apply_corrections(students, attempts, attempts.iter().zip(matches).map(owners).collect(), policy)
 }
 
 /// Derives the students from the submitters of all assignments `targets`, and matches the submissions to
 /// them.
-pub fn by_submitters(
+pub fn match_by_submitters(
     targets: &[Vec<Attempt<'_>>],
     policy: &Policy,
 ) -> Result<(Vec<Student>, Vec<Assignment>)> {
@@ -97,8 +101,8 @@ pub fn by_submitters(
             let (mut owners, origin) = (Owners::default(), &attempt.record.origin);
             // A loose report may be anything, such as the assignment's text.
             let is_submission = attempt.record.has_code || !names::is_report(attempt.name);
-            for by in origin.submitters.iter().filter(|_| is_submission && attempt.assigned.is_none()) {
-                let new = student(origin.platform, by, shared_names.contains(&by.name));
+            for by in origin.submitters.iter().filter(|_| is_submission && attempt.correction.is_none()) {
+                let new = student_from_submitter(origin.platform, by, shared_names.contains(&by.name));
                 owners.students.push(*known.entry(format!("{new:?}")).or_insert_with(|| {
                     students.push(new);
                     students.len() - 1
@@ -108,8 +112,10 @@ pub fn by_submitters(
         };
         owners.push(attempts.iter().map(of).collect());
     }
-    let assignments =
-        targets.iter().zip(owners).map(|(attempts, owners)| finish(&students, attempts, owners, policy));
+    let assignments = targets
+        .iter()
+        .zip(owners)
+        .map(|(attempts, owners)| apply_corrections(&students, attempts, owners, policy));
     let assignments = assignments.collect::<Result<_>>()?;
     Ok((students, assignments))
 }
@@ -119,7 +125,7 @@ fn submitters<'a>(attempts: &'a [Attempt<'_>]) -> impl Iterator<Item = &'a Submi
 }
 
 /// Applies the instructor's corrections to `owners`, and forms the teams.
-fn finish(
+fn apply_corrections(
     students: &[Student],
     attempts: &[Attempt<'_>],
     mut owners: Vec<Owners>,
@@ -127,9 +133,9 @@ fn finish(
 ) -> Result<Assignment> {
     let index = Index::new(students);
     for (attempt, owners) in attempts.iter().zip(&mut owners) {
-        if let Some(row) = attempt.assigned {
+        if let Some(row) = attempt.correction {
             *owners = Owners {
-                students: named(&index, &row.students).context(row.at.clone())?,
+                students: students_named_in(&index, &row.students).context(row.at.clone())?,
                 ..Owners::default()
             };
         }
@@ -154,11 +160,12 @@ fn finish(
 }
 
 /// Returns the students whom a cell in one of the instructor's files names: one or more students, or a team.
-pub fn named(index: &Index<'_>, cell: &str) -> Result<Vec<usize>> {
+pub fn students_named_in(index: &Index<'_>, cell: &str) -> Result<Vec<usize>> {
     // A mistyped student id must not select a team that has a number as its name.
     let team = if cell.contains(char::is_alphabetic) { index.by_team(cell) } else { Vec::new() };
-    let people =
-        index.people("student", cell).or_else(|error| if team.is_empty() { Err(error) } else { Ok(team) })?;
+    let people = index
+        .students_named_in("student", cell)
+        .or_else(|error| if team.is_empty() { Err(error) } else { Ok(team) })?;
     ensure!(!people.is_empty(), "`{cell}` names no student: write an id, a login or a name");
     Ok(people)
 }
@@ -166,7 +173,7 @@ pub fn named(index: &Index<'_>, cell: &str) -> Result<Vec<usize>> {
 /// Creates a student record from the submitter `by`. `platform` determines which kind of id the submitter
 /// has. An id that is valid for only one assignment is kept only if it `is_needed` to tell two students
 /// apart.
-fn student(platform: Platform, by: &Submitter, is_needed: bool) -> Student {
+fn student_from_submitter(platform: Platform, by: &Submitter, is_needed: bool) -> Student {
     let Submitter { name, id, login, email, label } = by.clone();
     let temporary_id = if is_needed { id.clone() } else { String::new() };
     let student = Student { name, login, email, ..Student::default() };

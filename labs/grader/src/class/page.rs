@@ -10,17 +10,17 @@ use super::scores::{Scores, Sheet, number};
 use crate::report::actions::actions;
 use crate::report::entry::row_id;
 use crate::report::heat::href;
-use crate::report::page;
+use crate::report::render_page;
 
 /// Renders the instructor's HTML report for the assignment in `sheet`, with the gradebook of the class.
 pub fn render_class(scores: &Scores, sheet: &Sheet) -> String {
     let top = html! {
-        (links(scores, sheet)) (actions(&sheet.actions)) (students(scores, sheet))
+        (render_links(scores, sheet)) (actions(&sheet.actions)) (render_gradebook(scores, sheet))
     };
     let files: HashMap<&str, &String> =
         sheet.entries.iter().map(|entry| &*entry.name).zip(&sheet.files).collect();
     let file = |name: &str| files.get(name).map_or(String::new(), |file| (*file).clone());
-    page(&sheet.target, &sheet.entries, &sheet.similar, &top, &file)
+    render_page(&sheet.target, &sheet.entries, &sheet.similar, &top, &file)
 }
 
 /// Returns the file name of the HTML report for the assignment `target`.
@@ -29,7 +29,7 @@ pub fn page_of(target: &str) -> String {
 }
 
 /// Renders the links to the HTML reports of all graded assignments, and to the CSV files.
-fn links(scores: &Scores, current: &Sheet) -> Markup {
+fn render_links(scores: &Scores, current: &Sheet) -> Markup {
     html! {
         nav {
             @for sheet in &scores.targets {
@@ -42,7 +42,7 @@ fn links(scores: &Scores, current: &Sheet) -> Markup {
 }
 
 /// Renders the gradebook as an HTML table, with links to each student's result for the assignment in `sheet`.
-fn students(scores: &Scores, sheet: &Sheet) -> Markup {
+fn render_gradebook(scores: &Scores, sheet: &Sheet) -> Markup {
     html! {
         section {
             h2 { "Students" }
@@ -61,7 +61,7 @@ fn students(scores: &Scores, sheet: &Sheet) -> Markup {
                                 th { (row.student.title()) " " span.faint { (row.student.id) } }
                                 @for value in &row.values { td.sum { (number(*value)) } }
                                 td.sum { strong { (number(row.total())) } }
-                                td { @if let Some(entry) = counted { (result(sheet, *entry)) } }
+                                td { @if let Some(entry) = counted { (render_result_link(sheet, *entry)) } }
                                 td.faint { (row.remarks.join("; ")) }
                             }
                         }
@@ -78,7 +78,7 @@ fn students(scores: &Scores, sheet: &Sheet) -> Markup {
     }
 }
 
-fn result(sheet: &Sheet, at: usize) -> Markup {
+fn render_result_link(sheet: &Sheet, at: usize) -> Markup {
     let entry = &sheet.entries[at];
     html! {
         @if entry.grade().is_some() {

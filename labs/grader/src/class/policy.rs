@@ -58,7 +58,7 @@ pub struct Scope {
 }
 
 impl Scope {
-    pub fn has(&self, part: &str) -> bool {
+    pub fn includes_part(&self, part: &str) -> bool {
         self.parts.iter().any(|id| id == part)
     }
 }
@@ -139,33 +139,33 @@ impl Policy {
         let (mut policy, mut targets) =
             (Policy { teams, free_late_days, zone, ..Policy::default() }, BTreeSet::new());
         policy.deadlines = read(out, DEADLINES, "part,due,penalty_per_day", 3, |_, [part, due, penalty]| {
-            let scope = scope(course, part)?;
+            let scope = parse_scope(course, part)?;
             ensure!(targets.insert(scope.target.clone()), "{part} has two deadlines: remove one");
             Ok(Deadline {
                 scope,
                 due: Time::parse_deadline(due)?,
-                percent_per_day: percent_per_day(penalty)?,
+                percent_per_day: parse_percent_per_day(penalty)?,
             })
         })?;
         policy.extensions =
             read(out, EXTENSIONS, "student,part,due,days", 2, |at, [student, part, due, days]| {
-                let scope = scope(course, part)?;
+                let scope = parse_scope(course, part)?;
                 ensure!(
                     policy
                         .deadlines
                         .iter()
-                        .any(|deadline| scope.parts.iter().any(|part| deadline.scope.has(part))),
+                        .any(|deadline| scope.parts.iter().any(|part| deadline.scope.includes_part(part))),
                     "{part} has no deadline to extend: add it to {DEADLINES}"
                 );
-                Ok(Extension { at, student: student.to_owned(), scope, due: extended(due, days)? })
+                Ok(Extension { at, student: student.to_owned(), scope, due: parse_extension(due, days)? })
             })?;
         policy.overrides =
             read(out, OVERRIDES, "student,part,points,reason", 4, |at, [student, part, points, reason]| {
-                let parts = scope(course, part)?.parts;
+                let parts = parse_scope(course, part)?.parts;
                 let [part] = &parts[..] else {
                     bail!("{part} has several parts: write one row for each of {}", parts.join(", "))
                 };
-                let (points, is_percent) = amount(points)?;
+                let (points, is_percent) = parse_amount(points)?;
                 Ok(Override {
                     at,
                     student: student.to_owned(),
@@ -180,7 +180,7 @@ impl Policy {
             ensure!(!students.is_empty() || !time.is_empty(), "fill in the column `student` or `submitted`");
             let time = (!time.is_empty()).then(|| Time::parse(time)).transpose()?;
             let (submission, students) = (submission.trim_end_matches('/').to_owned(), students.to_owned());
-            Ok(Correction { at, scope: scope(course, part)?, submission, students, time })
+            Ok(Correction { at, scope: parse_scope(course, part)?, submission, students, time })
         })?;
         Ok(policy)
     }
@@ -226,7 +226,7 @@ fn read<const N: usize, T>(
         let position = |title| header.cells.iter().position(|cell| simplified(cell) == simplified(title));
         titles.split(',').map(position).collect()
     };
-    let found = table::split(&text, |row, _| columns(row).iter().flatten().count());
+    let found = table::split_header_and_rows(&text, |row, _| columns(row).iter().flatten().count());
     let found = found.filter(|(header, _)| columns(header)[..required].iter().all(Option::is_some));
     let (header, rows) = found.with_context(|| format!("{}: the header must be `{titles}`", in_file()))?;
     let columns = columns(&header);
@@ -252,12 +252,12 @@ fn read<const N: usize, T>(
     Ok(converted)
 }
 
-fn scope(course: &Course, cell: &str) -> Result<Scope> {
+fn parse_scope(course: &Course, cell: &str) -> Result<Scope> {
     let (target, parts) = course.target(&plain(&table::id(cell)?).to_lowercase())?;
     Ok(Scope { target, parts: parts.iter().map(|part| part.id.clone()).collect() })
 }
 
-fn extended(due: &str, days: &str) -> Result<Due> {
+fn parse_extension(due: &str, days: &str) -> Result<Due> {
     ensure!(due.is_empty() != days.is_empty(), "fill in either the column `due` or the column `days`");
     if days.is_empty() {
         return Time::parse_deadline(due).map(Due::At);
@@ -267,7 +267,7 @@ fn extended(due: &str, days: &str) -> Result<Due> {
 }
 
 /// Parses a number of 0 or more with a decimal point or comma. Also returns whether it is a percentage.
-fn amount(cell: &str) -> Result<(f64, bool)> {
+fn parse_amount(cell: &str) -> Result<(f64, bool)> {
     let text = cell.trim_end_matches('%').trim_end().replace(',', ".");
     let decimals = text.split_once('.').map_or(0, |(_, decimals)| decimals.len());
     let number = text.parse().ok().filter(|number: &f64| number.is_finite() && decimals <= 2);
@@ -277,8 +277,8 @@ fn amount(cell: &str) -> Result<(f64, bool)> {
     Ok((number, cell.ends_with('%')))
 }
 
-fn percent_per_day(cell: &str) -> Result<f64> {
-    let (number, is_percent) = amount(cell)?;
+fn parse_percent_per_day(cell: &str) -> Result<f64> {
+    let (number, is_percent) = parse_amount(cell)?;
     ensure!(number <= 100.0, "the penalty {cell} is more than 100%");
     // A spreadsheet may save 10% as 0.1.
     ensure!(

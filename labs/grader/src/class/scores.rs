@@ -7,7 +7,7 @@ use labs::config::CourseConfig;
 use labs::manifest::Course;
 
 use super::attempts::Attempt;
-use super::cells::{Cell, Column, Exceptions, Term, round};
+use super::cells::{Cell, Column, Exceptions, StudentContext, round};
 use super::choice::{Choice, Submissions};
 use super::ledger::Ledger;
 use super::owners::{self, Assignment};
@@ -108,19 +108,20 @@ impl Class {
         config: &CourseConfig,
         policy: &Policy,
     ) -> Result<Class> {
-        let (students, targets) = assign(book, ledger, policy)?;
+        let (students, targets) = assign_owners(book, ledger, policy)?;
         let (targets, notes): (Vec<Submissions<'_>>, Vec<Vec<Action>>) = targets.into_iter().unzip();
         let choose = |all: &Submissions<'_>| (0..students.len()).map(|n| all.choose(n, policy)).collect();
         let choices: Vec<Vec<Choice>> = targets.iter().map(choose).collect();
-        let (columns, exceptions) = (columns(ledger, course, config), Exceptions::new(policy, &students)?);
+        let (columns, exceptions) =
+            (graded_columns(ledger, course, config), Exceptions::new(policy, &students)?);
         let cells_of = |student| {
             let targets = targets.iter().zip(choices.iter().map(|choices| &choices[student])).collect();
-            Term { student, policy, exceptions: &exceptions, targets }.cells(&columns)
+            StudentContext { student, policy, exceptions: &exceptions, targets }.cells(&columns)
         };
         let cells: Vec<Vec<Cell>> = (0..students.len()).map(cells_of).collect();
         let row = |(student, cells): (Student, &Vec<Cell>)| Row {
             student,
-            values: cells.iter().map(|cell| cell.result).collect(),
+            values: cells.iter().map(|cell| cell.final_points).collect(),
             remarks: Vec::new(),
         };
         let rows = students.into_iter().zip(&cells).map(row).collect();
@@ -191,7 +192,7 @@ impl Class {
 }
 
 /// Returns the graded parts that have submissions.
-fn columns(ledger: &Ledger, course: &Course, config: &CourseConfig) -> Vec<Column> {
+fn graded_columns(ledger: &Ledger, course: &Course, config: &CourseConfig) -> Vec<Column> {
     let parts = |name: &String| config.target(course, name).map(|(_, parts)| parts).unwrap_or_default();
     let targets: Vec<_> = ledger.targets.keys().map(parts).collect();
     let columns = config.graded_parts(course).map(|part| Column {
@@ -206,19 +207,19 @@ fn columns(ledger: &Ledger, course: &Course, config: &CourseConfig) -> Vec<Colum
 type Matched<'a> = (Submissions<'a>, Vec<Action>);
 
 /// Returns all students, and the submissions of each assignment with their owners.
-fn assign<'a>(
+fn assign_owners<'a>(
     book: &Gradebook,
     ledger: &'a Ledger,
     policy: &'a Policy,
 ) -> Result<(Vec<Student>, Vec<Matched<'a>>)> {
     let review = |who: &str, what| Action { problem: Problem::Review, who: who.to_owned(), what };
-    let all = ledger.targets.keys().map(|target| Attempt::all(ledger, target, policy));
+    let all = ledger.targets.keys().map(|target| Attempt::attempts_for(ledger, target, policy));
     let all = all.map(|(attempts, unused)| {
         (attempts, unused.into_iter().map(|what| review(SUBMISSIONS, what)).collect())
     });
     let (attempts, notes): (Vec<Vec<Attempt<'_>>>, Vec<Vec<Action>>) = all.unzip();
     let Some(roster) = &ledger.roster else {
-        let (students, assignments) = owners::by_submitters(&attempts, policy)?;
+        let (students, assignments) = owners::match_by_submitters(&attempts, policy)?;
         let targets = attempts.into_iter().zip(assignments);
         let targets = targets
             .map(|(attempts, assignment)| Submissions::new(book, attempts, assignment, students.clone()));
@@ -229,9 +230,11 @@ fn assign<'a>(
     for ((target, attempts), mut notes) in ledger.targets.keys().zip(attempts).zip(notes) {
         let former = ledger.former_teams(target).map(|former| roster.with_teams_of(former).students);
         let students = former.clone().unwrap_or_else(|| roster.students.clone());
-        let assignment = owners::by_roster(&students, &attempts, policy)?;
+        let assignment = owners::match_by_roster(&students, &attempts, policy)?;
         let is_same = |now: Assignment| now == assignment;
-        if former.is_some() && !owners::by_roster(&roster.students, &attempts, policy).is_ok_and(is_same) {
+        if former.is_some()
+            && !owners::match_by_roster(&roster.students, &attempts, policy).is_ok_and(is_same)
+        {
             let what = "this assignment keeps the teams of the roster that it was graded with: to change \
                         them, run `grade-all` for it with the roster";
             notes.push(review("the roster", what.to_owned()));
@@ -261,7 +264,8 @@ impl Sheet {
         let (target, actions) = (&ledger.targets[name], submissions.problems(choices));
         let has_code = |n: &usize| submissions.attempts[*n].record.has_code;
         let shown: Vec<usize> = (0..submissions.attempts.len()).filter(has_code).collect();
-        let position = |choice: &Choice| shown.binary_search(choice.counted.as_ref()?.first()?).ok();
+        let position =
+            |choice: &Choice| shown.binary_search(choice.counted_submissions.as_ref()?.first()?).ok();
         let file =
             |n: &usize| book.grade_for(submissions.attempts[*n].name, name).map(|grade| book.file(grade));
         let teams: HashMap<&str, _> =

@@ -31,19 +31,19 @@ pub enum Content {
 
 /// Examines the upload at `path`, whose original file name is `name`. Archives are opened only if
 /// `open_archives` is set, and otherwise count as code.
-pub fn examine(path: &Path, name: &str, open_archives: bool) -> Content {
+pub fn classify_upload(path: &Path, name: &str, open_archives: bool) -> Content {
     if !path.is_dir() {
-        return examine_file(path, name, open_archives);
+        return classify_file(path, name, open_archives);
     }
     // The grader reports the error of a folder that cannot be read.
-    let Ok((files, is_too_deep)) = walk(path) else { return Content::Code };
+    let Ok((files, is_too_deep)) = list_files(path) else { return Content::Code };
     let mut found = if is_too_deep { Content::TooDeep } else { Content::NoCode };
     for file in files.iter().map(|file| path.join(file)) {
-        let name = names::text(file.file_name().unwrap_or_default());
+        let name = names::name_to_string(file.file_name().unwrap_or_default());
         found = found.max(if file.is_symlink() {
             Content::Code
         } else {
-            examine_file(&file, &name, open_archives)
+            classify_file(&file, &name, open_archives)
         });
         if found == Content::Code {
             break;
@@ -52,7 +52,7 @@ pub fn examine(path: &Path, name: &str, open_archives: bool) -> Content {
     found
 }
 
-fn examine_file(path: &Path, name: &str, open_archives: bool) -> Content {
+fn classify_file(path: &Path, name: &str, open_archives: bool) -> Content {
     let mut head = Vec::new();
     // Opening a pipe would block.
     let read = path.is_file().then(|| File::open(path)?.take(TEXT_BYTES_MAX).read_to_end(&mut head));
@@ -76,7 +76,7 @@ fn examine_file(path: &Path, name: &str, open_archives: bool) -> Content {
 
 /// Returns a hash of the file or folder at `path`, which is the same for each copy of it.
 pub fn hash(path: &Path) -> String {
-    let mut files = if path.is_dir() { walk(path).unwrap_or_default().0 } else { vec![PathBuf::new()] };
+    let mut files = if path.is_dir() { list_files(path).unwrap_or_default().0 } else { vec![PathBuf::new()] };
     // Classroom 50 rewrites these files in each clone.
     files.retain(|file| !["result.json", "results.json"].map(Path::new).contains(&&**file));
     let mut hasher = blake3::Hasher::new();
@@ -94,7 +94,7 @@ pub fn hash(path: &Path) -> String {
 
 /// Lists the files below `root`, without hidden files and build output. Also returns whether folders were
 /// left out because of their depth.
-fn walk(root: &Path) -> std::io::Result<(Vec<PathBuf>, bool)> {
+fn list_files(root: &Path) -> std::io::Result<(Vec<PathBuf>, bool)> {
     let (mut files, mut folders, mut is_too_deep) = (Vec::new(), vec![PathBuf::new()], false);
     while let Some(folder) = folders.pop() {
         for entry in std::fs::read_dir(root.join(&folder))? {

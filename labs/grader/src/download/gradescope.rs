@@ -28,17 +28,17 @@ pub fn read(folder: &Path) -> Result<BTreeMap<String, (Origin, Option<Time>)>> {
     let documents =
         YamlLoader::load_from_str(text.trim_start_matches('\u{feff}')).with_context(unreadable)?;
     let submissions = documents.first().and_then(Yaml::as_hash).with_context(unreadable)?;
-    Ok(submissions.iter().map(|(name, about)| (scalar(name), origin(about))).collect())
+    Ok(submissions.iter().map(|(name, about)| (yaml_scalar(name), parse_origin(about))).collect())
 }
 
-fn origin(about: &Yaml) -> (Origin, Option<Time>) {
+fn parse_origin(about: &Yaml) -> (Origin, Option<Time>) {
     let submitter = |person: &Yaml| Submitter {
-        name: scalar(&person[":name"]),
-        id: scalar(&person[":sid"]),
-        email: scalar(&person[":email"]),
+        name: yaml_scalar(&person[":name"]),
+        id: yaml_scalar(&person[":sid"]),
+        email: yaml_scalar(&person[":email"]),
         ..Submitter::default()
     };
-    let time = Time::parse(&scalar(&about[":created_at"])).ok();
+    let time = Time::parse(&yaml_scalar(&about[":created_at"])).ok();
     let origin = Origin {
         platform: Platform::Gradescope,
         position: time.and_then(|time| u64::try_from(time.seconds() - EPOCH_SECONDS).ok()),
@@ -47,7 +47,7 @@ fn origin(about: &Yaml) -> (Origin, Option<Time>) {
     (origin, time)
 }
 
-fn scalar(value: &Yaml) -> String {
+fn yaml_scalar(value: &Yaml) -> String {
     match value {
         Yaml::String(text) | Yaml::Real(text) => text.trim().to_owned(),
         Yaml::Integer(number) => number.to_string(),
@@ -63,6 +63,6 @@ mod tests {
     fn positions_are_those_of_stored_gradebooks() {
         let about = YamlLoader::load_from_str(":created_at: 2028-02-29 23:30:00.123456000 -08:00").unwrap();
         // The 1st of March 2028 is day 740,713, and the time is 07:30 UTC.
-        assert_eq!(origin(&about[0]).0.position, Some((740_713 * 24 + 7) * 3600 + 1800));
+        assert_eq!(parse_origin(&about[0]).0.position, Some((740_713 * 24 + 7) * 3600 + 1800));
     }
 }

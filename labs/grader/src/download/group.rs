@@ -8,12 +8,12 @@ use anyhow::{Context, Result};
 
 use super::content::{self, Content};
 use super::layout::Item;
-use super::names::{self, Parsed, Site};
+use super::names::{self, ParsedName, Site};
 use super::{Details, Download, Origin, Submission, Submitter};
-use crate::releases::lines;
+use crate::releases::distinct_lines;
 
 /// A file or folder in a bulk download, with the fields parsed from the name that the platform gave it.
-pub type Upload = (Parsed, Item);
+pub type Upload = (ParsedName, Item);
 
 impl Download {
     /// Adds one submission for each student in `uploads`.
@@ -22,14 +22,14 @@ impl Download {
         for (parsed, item) in uploads {
             // Attempts whose order is unknown are all graded.
             let is_unordered = parsed.site == Site::Brightspace && parsed.time.is_none();
-            let attempt = is_unordered.then(|| prefix(&parsed, &item).to_owned());
-            let key = (parsed.site, parsed.who.clone(), parsed.id.clone(), attempt);
+            let attempt = is_unordered.then(|| platform_prefix(&parsed, &item).to_owned());
+            let key = (parsed.site, parsed.submitter.clone(), parsed.id.clone(), attempt);
             students.entry(key).or_default().push((parsed, item));
         }
         let heads = students.keys().filter(|key| key.0 == Site::Blackboard).map(|key| key.1.as_str());
-        let title_len = title_len(&heads.collect::<Vec<_>>());
+        let title_len = title_prefix_len(&heads.collect::<Vec<_>>());
         for ((site, who, id, _), mut uploads) in students {
-            uploads.sort_by_key(|(parsed, _)| (parsed.is_late, parsed.position));
+            uploads.sort_by_key(|(parsed, _)| (parsed.is_late, parsed.upload_order));
             let submitter = match site {
                 Site::Blackboard => blackboard_user(&who, title_len, &uploads),
                 _ => Submitter { name: who, id, label: uploads[0].0.label.clone(), ..Submitter::default() },
@@ -43,9 +43,9 @@ impl Download {
         let (mut code, mut content, has_choice) = (Vec::new(), Content::NoCode, uploads.len() > 1);
         let mut details = uploads.last().map(describe).unwrap_or_default();
         for (parsed, item) in uploads {
-            let found = match self.failure(&item.path) {
+            let found = match self.unpack_failure(&item.path) {
                 Some(_) => Content::Code,
-                None => content::examine(&item.path, &parsed.file, has_choice),
+                None => content::classify_upload(&item.path, &parsed.original_name, has_choice),
             };
             content = content.max(found);
             match found {
@@ -56,21 +56,21 @@ impl Download {
         let (superseded, remark) = remove_superseded(&mut code);
         superseded.iter().for_each(|(_, item)| self.skip(&item.name, "a later upload is graded instead"));
         details = code.last().map_or(details, describe);
-        let position = code.last().map(|(parsed, _)| parsed.position).filter(|position| *position > 0);
+        let position = code.last().map(|(parsed, _)| parsed.upload_order).filter(|position| *position > 0);
         let name = match (site, &code[..], position) {
             (Site::Canvas, [(_, item)], _) => item.name.clone(),
-            (Site::Brightspace, [.., (parsed, item)], _) => prefix(parsed, item).to_owned(),
+            (Site::Brightspace, [.., (parsed, item)], _) => platform_prefix(parsed, item).to_owned(),
             (Site::Blackboard, _, time) => format!("{}_attempt_{}", submitter.login, time.unwrap_or(0)),
             (_, _, Some(attachment)) => format!("{}_{}_{attachment}", submitter.name, submitter.id),
             (_, _, None) => format!("{}_{}", submitter.name, submitter.id),
         };
-        let mut error = code.iter().find_map(|(_, item)| self.failure(&item.path));
+        let mut error = code.iter().find_map(|(_, item)| self.unpack_failure(&item.path));
         let path = match &code[..] {
             [] => None,
-            [(parsed, item)] if !names::is_source(&parsed.file) => Some(item.path.clone()),
+            [(parsed, item)] if !names::is_source(&parsed.original_name) => Some(item.path.clone()),
             _ => {
                 let folder = self.temporary_folder()?;
-                error = error.or(gather(&code, &folder).err().map(|error| format!("{error:#}")));
+                error = error.or(copy_uploads(&code, &folder).err().map(|error| format!("{error:#}")));
                 Some(folder)
             }
         };
@@ -82,19 +82,23 @@ impl Download {
 }
 
 /// Returns the part of an upload's name that the platform has added.
-fn prefix<'a>(parsed: &Parsed, item: &'a Item) -> &'a str {
-    item.name.strip_suffix(&parsed.file).unwrap_or(&item.name).trim_end_matches([' ', '-'])
+fn platform_prefix<'a>(parsed: &ParsedName, item: &'a Item) -> &'a str {
+    item.name.strip_suffix(&parsed.original_name).unwrap_or(&item.name).trim_end_matches([' ', '-'])
 }
 
 fn describe((parsed, item): &Upload) -> Details {
-    let (prefix, is_folder) = (prefix(parsed, item), parsed.file.is_empty());
+    let (prefix, is_folder) = (platform_prefix(parsed, item), parsed.original_name.is_empty());
     let path = match parsed.site {
         Site::Moodle | Site::Brightspace if is_folder => Some(format!("{prefix}/feedback.html")),
-        Site::Moodle => Some(format!("{}_{}_assignsubmission_file_feedback.html", parsed.who, parsed.id)),
+        Site::Moodle => {
+            Some(format!("{}_{}_assignsubmission_file_feedback.html", parsed.submitter, parsed.id))
+        }
         Site::Brightspace => Some(format!("{prefix} - feedback.html")),
         // Canvas shows the feedback under the name of the student's file, so an archive must stay one.
-        Site::Canvas if parsed.file.to_lowercase().ends_with(".zip") => Some(format!("{prefix}feedback.zip")),
-        Site::Canvas => (parsed.position > 0).then(|| format!("{prefix}feedback.html")),
+        Site::Canvas if parsed.original_name.to_lowercase().ends_with(".zip") => {
+            Some(format!("{prefix}feedback.zip"))
+        }
+        Site::Canvas => (parsed.upload_order > 0).then(|| format!("{prefix}feedback.html")),
         Site::Blackboard => None,
     };
     let is_late = (parsed.site == Site::Canvas).then_some(parsed.is_late);
@@ -111,7 +115,7 @@ fn describe((parsed, item): &Upload) -> Details {
 fn remove_superseded(code: &mut Vec<Upload>) -> (Vec<Upload>, String) {
     // The files of one attempt share a position, except in Canvas, whose download has only one attempt.
     let attempt = |(parsed, _): &Upload| {
-        (parsed.is_late, Some(parsed.position).filter(|_| parsed.site != Site::Canvas))
+        (parsed.is_late, Some(parsed.upload_order).filter(|_| parsed.site != Site::Canvas))
     };
     let latest = code.last().map(attempt);
     let mut removed: Vec<Upload> = code.extract_if(.., |upload| Some(attempt(upload)) != latest).collect();
@@ -137,13 +141,14 @@ fn remove_superseded(code: &mut Vec<Upload>) -> (Vec<Upload>, String) {
 
 /// Returns the names of the source files that an upload consists of, or `None` if it has an archive or a
 /// folder.
-fn loose_files(parsed: &Parsed, item: &Item) -> Option<Vec<String>> {
+fn loose_files(parsed: &ParsedName, item: &Item) -> Option<Vec<String>> {
     if !item.path.is_dir() {
-        return names::is_rust(&parsed.file).then(|| vec![names::without_upload_number(&parsed.file)]);
+        return names::is_rust(&parsed.original_name)
+            .then(|| vec![names::without_upload_number(&parsed.original_name)]);
     }
     let mut items = super::layout::list(&item.path, &[]).ok()?;
     items.retain(|item| {
-        item.path.is_dir() || content::examine(&item.path, &item.name, false) == Content::Code
+        item.path.is_dir() || content::classify_upload(&item.path, &item.name, false) == Content::Code
     });
     items.into_iter().map(|item| names::is_rust(&item.name).then_some(item.name)).collect()
 }
@@ -151,22 +156,24 @@ fn loose_files(parsed: &Parsed, item: &Item) -> Option<Vec<String>> {
 /// Returns whether Canvas has numbered the upload `new` because it is a later version of `old`. Two source
 /// files of one name, such as `mod.rs`, may instead come from different folders.
 fn is_version_of(old: &Upload, new: &Upload) -> bool {
-    let name = |(parsed, _): &Upload| names::without_upload_number(&parsed.file);
+    let name = |(parsed, _): &Upload| names::without_upload_number(&parsed.original_name);
     let is_alike = || {
         let [old, new] = [old, new].map(|(_, item)| std::fs::read(&item.path).unwrap_or_default());
-        let (old, new) = (lines(&old), lines(&new));
+        let (old, new) = (distinct_lines(&old), distinct_lines(&new));
         old.intersection(&new).count() * 2 >= old.len().min(new.len())
     };
-    old.0.site == Site::Canvas && name(old) == name(new) && (!names::is_rust(&old.0.file) || is_alike())
+    old.0.site == Site::Canvas
+        && name(old) == name(new)
+        && (!names::is_rust(&old.0.original_name) || is_alike())
 }
 
 /// Copies `uploads` into `folder` under their original names.
-fn gather(uploads: &[Upload], folder: &Path) -> Result<()> {
+fn copy_uploads(uploads: &[Upload], folder: &Path) -> Result<()> {
     for (n, (parsed, item)) in uploads.iter().enumerate() {
-        let mut file = folder.join(names::without_upload_number(&parsed.file));
+        let mut file = folder.join(names::without_upload_number(&parsed.original_name));
         if file.exists() {
             std::fs::create_dir(folder.join(n.to_string()))?;
-            file = folder.join(n.to_string()).join(names::without_upload_number(&parsed.file));
+            file = folder.join(n.to_string()).join(names::without_upload_number(&parsed.original_name));
         }
         std::fs::copy(&item.path, file).with_context(|| format!("cannot copy {}", item.name))?;
     }
@@ -175,7 +182,7 @@ fn gather(uploads: &[Upload], folder: &Path) -> Result<()> {
 
 /// Returns the length of the prefix that all file names in a Blackboard download share: the assignment's
 /// title and the underscore after it.
-fn title_len(heads: &[&str]) -> Option<usize> {
+fn title_prefix_len(heads: &[&str]) -> Option<usize> {
     let first = heads.first()?;
     let mut ends = first.rmatch_indices('_').map(|(at, _)| at + 1);
     ends.find(|end| heads.iter().all(|head| head.starts_with(&first[..*end])))
@@ -187,7 +194,7 @@ fn title_len(heads: &[&str]) -> Option<usize> {
 /// submission receipt if `uploads` has one. Otherwise it starts after the first `title_len` bytes of `head`,
 /// or after the last underscore if the title's length is unknown.
 fn blackboard_user(head: &str, title_len: Option<usize>, uploads: &[Upload]) -> Submitter {
-    let mut receipts = uploads.iter().filter(|(parsed, _)| parsed.file.is_empty());
+    let mut receipts = uploads.iter().filter(|(parsed, _)| parsed.original_name.is_empty());
     let named =
         receipts.find_map(|(_, item)| read_receipt(&item.path).filter(|(_, user)| head.ends_with(user)));
     let start = title_len.or(head.rfind('_').map(|at| at + 1)).unwrap_or(0);

@@ -33,7 +33,7 @@ pub fn list(folder: &Path, ignored: &[PathBuf]) -> Result<Vec<Item>> {
         // A folder that contains nothing but the output folder is not a submission either.
         let is_parent = !entry.path().is_symlink() && ignored.iter().any(|own| own.starts_with(&path));
         if !(ignored.contains(&path) || (is_parent && list(&path, ignored)?.is_empty())) {
-            items.push(Item { name: names::text(&entry.file_name()), path: entry.path() });
+            items.push(Item { name: names::name_to_string(&entry.file_name()), path: entry.path() });
         }
     }
     items.sort_by(|one, other| one.name.cmp(&other.name));
@@ -42,7 +42,7 @@ pub fn list(folder: &Path, ignored: &[PathBuf]) -> Result<Vec<Item>> {
 
 /// Returns whether `folder` is a bulk download from a platform such as Canvas, judging by its name and the
 /// names of its entries `items`.
-pub fn is_generated(folder: &Path, items: &[Item]) -> bool {
+pub fn is_platform_download(folder: &Path, items: &[Item]) -> bool {
     classroom_prefix(folder, items).is_some()
         || items.iter().any(|item| item.name == gradescope::FILE || names::parse(&item.name).is_some())
 }
@@ -54,8 +54,8 @@ pub fn only_resembles_canvas(items: &[Item]) -> bool {
     let mut files = BTreeMap::new();
     let parsed = items.iter().filter(|item| item.is_candidate()).filter_map(|item| names::parse(&item.name));
     parsed.filter(|parsed| parsed.site == Site::Canvas).any(|parsed| {
-        let stem = names::stem(&parsed.file).to_owned();
-        *files.entry((parsed.who, parsed.id, parsed.position)).or_insert(stem.clone()) != stem
+        let stem = names::stem(&parsed.original_name).to_owned();
+        *files.entry((parsed.submitter, parsed.id, parsed.upload_order)).or_insert(stem.clone()) != stem
     })
 }
 
@@ -70,7 +70,7 @@ pub fn classroom_prefix(folder: &Path, items: &[Item]) -> Option<String> {
 /// Returns whether `folder` is a single submission, as opposed to a folder with the submissions of a whole
 /// class. It is a single submission if it looks like the course's source tree, or a part of it. `items` lists
 /// the folder's contents.
-pub fn is_tree(folder: &Path, items: &[Item]) -> bool {
+pub fn is_single_submission(folder: &Path, items: &[Item]) -> bool {
     let mut candidates = items.iter().filter(|item| item.is_candidate()).peekable();
     let is_loose = |item: &Item| names::is_source(&item.name) && names::parse(&item.name).is_none();
     ["raft/src", "kv/src", "scheduler/src", "src"].iter().any(|sources| folder.join(sources).is_dir())

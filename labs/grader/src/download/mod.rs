@@ -61,8 +61,8 @@ pub struct Download {
     pub source: String,
     /// The details of each submission, by its name.
     pub(crate) details: BTreeMap<String, Details>,
-    failed: Vec<(PathBuf, String)>,
-    temporary: Vec<TempDir>,
+    unpack_failures: Vec<(PathBuf, String)>,
+    temp_dirs: Vec<TempDir>,
 }
 
 impl Download {
@@ -104,15 +104,16 @@ impl Download {
                 )
             })?
         };
-        let folder = download.find_class(&top, &ignored, WRAPPERS_MAX)?.unwrap_or(top);
+        let folder = download.find_class_folder(&top, &ignored, WRAPPERS_MAX)?.unwrap_or(top);
         let items = layout::list(&folder, &ignored)?;
-        let is_tree =
-            |item: &Item| layout::list(&item.path, &[]).is_ok_and(|all| layout::is_tree(&item.path, &all));
+        let is_tree = |item: &Item| {
+            layout::list(&item.path, &[]).is_ok_and(|all| layout::is_single_submission(&item.path, &all))
+        };
         let is_packed_tree = !source.is_dir()
-            && !layout::is_generated(&folder, &items)
+            && !layout::is_platform_download(&folder, &items)
             && only_candidate(&items).is_some_and(is_tree);
         ensure!(
-            !layout::is_tree(&folder, &items) && !is_packed_tree,
+            !layout::is_single_submission(&folder, &items) && !is_packed_tree,
             "{shown} is one course tree, not a set of submissions: use `grade` for one submission, or give \
              the folder that contains all of them"
         );
@@ -151,27 +152,33 @@ impl Download {
 
     /// Returns the folder that holds the submissions of the class, or `None` if there is none. Descends
     /// through at most `wrappers` folders or archives that only wrap a single entry.
-    fn find_class(&mut self, folder: &Path, ignored: &[PathBuf], wrappers: usize) -> Result<Option<PathBuf>> {
+    fn find_class_folder(
+        &mut self,
+        folder: &Path,
+        ignored: &[PathBuf],
+        wrappers: usize,
+    ) -> Result<Option<PathBuf>> {
         let items = layout::list(folder, ignored)?;
-        if layout::is_tree(folder, &items) {
+        if layout::is_single_submission(folder, &items) {
             return Ok(None);
         }
         // One student's folder may hold logs and pictures besides the code.
         let may_be_submission = |item: &&Item| {
-            item.path.is_dir() || content::examine(&item.path, &item.name, true) == Content::Code
+            item.path.is_dir() || content::classify_upload(&item.path, &item.name, true) == Content::Code
         };
         let mut submissions = items.iter().filter(|item| item.is_candidate()).filter(may_be_submission);
-        if layout::is_generated(folder, &items) || submissions.nth(1).is_some() {
+        if layout::is_platform_download(folder, &items) || submissions.nth(1).is_some() {
             return Ok(Some(folder.to_owned()));
         }
         let Some(only) = only_candidate(&items).filter(|_| wrappers > 0) else { return Ok(None) };
         if only.path.is_dir() {
-            return self.find_class(&only.path, ignored, wrappers - 1);
+            return self.find_class_folder(&only.path, ignored, wrappers - 1);
         }
         // An archive that cannot be unpacked is graded as a submission, and its result names the cause.
         let skipped = self.skipped.len();
         let inside = layout::is_zip(&only.path).then(|| self.unpack(&only.path).ok()).flatten();
-        let found = inside.map_or(Ok(None), |inside| self.find_class(&inside, ignored, wrappers - 1))?;
+        let found =
+            inside.map_or(Ok(None), |inside| self.find_class_folder(&inside, ignored, wrappers - 1))?;
         if found.is_none() {
             self.skipped.truncate(skipped);
         }
@@ -188,12 +195,16 @@ impl Download {
                 self.skip(&item.name, "a hidden or system file");
             } else if let Some(parsed) = names::parse(&item.name).filter(|_| !is_plain) {
                 uploads.push((parsed, item));
-            } else if item.is_candidate() || content::examine(&item.path, &item.name, true) == Content::Code {
+            } else if item.is_candidate()
+                || content::classify_upload(&item.path, &item.name, true) == Content::Code
+            {
                 let login = prefix.as_ref().and_then(|prefix| item.name.strip_prefix(prefix));
                 let plain = || (Origin::plain(login.unwrap_or(&item.name)), None);
                 let (origin, time) = metadata.remove(&item.name).unwrap_or_else(plain);
-                let (error, content) =
-                    (self.failure(&item.path), content::examine(&item.path, &item.name, false));
+                let (error, content) = (
+                    self.unpack_failure(&item.path),
+                    content::classify_upload(&item.path, &item.name, false),
+                );
                 let path = (content >= Content::TooDeep || error.is_some()).then_some(item.path);
                 let submission = Submission { error, ..Submission::new(origin, item.name, path) };
                 self.add(submission, content, Details { time, ..Details::default() });
@@ -224,7 +235,7 @@ impl Download {
     fn add(&mut self, mut submission: Submission, content: Content, mut details: Details) {
         let mut name = names::shorten(&plain(&submission.name));
         while self.details.contains_key(&name) {
-            name = names::shorten(&format!("{name}~{}", names::tag(submission.name.as_bytes())));
+            name = names::shorten(&format!("{name}~{}", names::short_hash(submission.name.as_bytes())));
         }
         match content {
             Content::TooDeep => {
@@ -248,27 +259,27 @@ impl Download {
     }
 
     /// Returns the reason why a file at or below `path` could not be unpacked.
-    fn failure(&self, path: &Path) -> Option<String> {
-        self.failed.iter().find(|(file, _)| file.starts_with(path)).map(|(_, why)| why.clone())
+    fn unpack_failure(&self, path: &Path) -> Option<String> {
+        self.unpack_failures.iter().find(|(file, _)| file.starts_with(path)).map(|(_, why)| why.clone())
     }
 
     fn temporary_folder(&mut self) -> Result<PathBuf> {
         let folder = tempfile::tempdir().context("cannot create a temporary folder")?;
         let path = folder.path().to_owned();
-        self.temporary.push(folder);
+        self.temp_dirs.push(folder);
         Ok(path)
     }
 
     fn unpack(&mut self, archive: &Path) -> Result<PathBuf> {
         say(format!("unpacking {}", plain(&archive.file_name().unwrap_or_default().to_string_lossy())));
         // The folder is named after the archive, because GitHub Classroom's folder name gives the assignment.
-        let name = names::text(archive.file_stem().unwrap_or_default());
+        let name = names::name_to_string(archive.file_stem().unwrap_or_default());
         let folder =
             self.temporary_folder()?.join(if name.ends_with("-submissions") { &name } else { "files" });
         std::fs::create_dir(&folder)?;
         let losses = unpack::unpack(archive, &folder)?;
         self.skipped.extend(losses.skipped);
-        self.failed.extend(losses.failed);
+        self.unpack_failures.extend(losses.failed);
         Ok(folder)
     }
 }
@@ -285,7 +296,7 @@ fn only_candidate(items: &[Item]) -> Option<&Item> {
 pub fn by_name(submissions: &[PathBuf]) -> Result<BTreeMap<String, &Path>> {
     let mut found = BTreeMap::new();
     for submission in submissions {
-        let name = submission.file_name().map(names::text);
+        let name = submission.file_name().map(names::name_to_string);
         let name = name.with_context(|| {
             format!("the submission path {} does not end in a file or folder name", submission.display())
         })?;

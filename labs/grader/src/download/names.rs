@@ -61,53 +61,65 @@ impl Site {
 
 /// The information that a platform encodes in the name of a downloaded file or folder.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Parsed {
+pub struct ParsedName {
     pub site: Site,
     /// The name of the student or team. For Blackboard, the assignment's title followed by the username.
-    pub who: String,
+    pub submitter: String,
     /// The platform's number for the student or team; empty for Blackboard.
     pub id: String,
     /// The team or student id that Brightspace puts before the name.
     pub label: String,
     /// A number that orders a student's uploads: Canvas's attachment id, or a number derived from the time.
     /// It is 0 if the order is unknown.
-    pub position: u64,
+    pub upload_order: u64,
     pub time: Option<Time>,
     /// Whether Canvas has marked the submission as late.
     pub is_late: bool,
     /// The name under which the student uploaded the file. Empty for folders and Blackboard receipts.
-    pub file: String,
+    pub original_name: String,
 }
 
-impl Parsed {
-    fn new(site: Site, who: &str, id: &str, file: &str) -> Parsed {
+impl ParsedName {
+    fn new(site: Site, who: &str, id: &str, file: &str) -> ParsedName {
         let (who, id, label, file) = (who.into(), id.into(), String::new(), file.into());
-        Parsed { site, who, id, label, position: 0, time: None, is_late: false, file }
+        ParsedName {
+            site,
+            submitter: who,
+            id,
+            label,
+            upload_order: 0,
+            time: None,
+            is_late: false,
+            original_name: file,
+        }
     }
 }
 
 /// Extracts the student and other details from the name of a downloaded file or folder. Returns `None` unless
 /// `name` has the format of a [`Site`].
-pub fn parse(name: &str) -> Option<Parsed> {
-    moodle(name).or_else(|| brightspace(name)).or_else(|| blackboard(name)).or_else(|| canvas(name))
+pub fn parse(name: &str) -> Option<ParsedName> {
+    parse_moodle(name)
+        .or_else(|| parse_brightspace(name))
+        .or_else(|| parse_blackboard(name))
+        .or_else(|| parse_canvas(name))
 }
 
 /// Parses `Full Name_123_assignsubmission_file[_[name]]`. A group has its own name and id there. The default
 /// group has no id.
-fn moodle(name: &str) -> Option<Parsed> {
+fn parse_moodle(name: &str) -> Option<ParsedName> {
     let (head, tail) = name.split_once("_assignsubmission_")?;
-    let (who, id) = head.rsplit_once('_').filter(|(_, id)| number(id).is_some()).unwrap_or((head, ""));
+    let (who, id) = head.rsplit_once('_').filter(|(_, id)| parse_number(id).is_some()).unwrap_or((head, ""));
     let file = match tail.split_once('_').unwrap_or((tail, "")) {
         ("file", file) => file,
         _ => "onlinetext.html",
     };
-    Some(Parsed::new(Site::Moodle, who, id, file))
+    Some(ParsedName::new(Site::Moodle, who, id, file))
 }
 
 /// Parses `123-456 - [Team - ]Full Name - Oct 5, 2026 1159 PM[ - name]`.
-fn brightspace(name: &str) -> Option<Parsed> {
+fn parse_brightspace(name: &str) -> Option<ParsedName> {
     let (id, rest) = name.split_once(" - ")?;
-    id.split_once('-').and_then(|(user, assignment)| number(user).and(number(assignment)))?;
+    id.split_once('-').and_then(|(user, assignment)| parse_number(user).and(parse_number(assignment)))?;
     // Some versions leave out the space before a hyphen.
     let parts: Vec<&str> = rest.split("- ").collect();
     let has_year =
@@ -115,44 +127,52 @@ fn brightspace(name: &str) -> Option<Parsed> {
     let at = (1..parts.len()).find(|at| Time::parse(parts[*at]).is_ok());
     let at = at.or_else(|| (1..parts.len()).find(|at| has_year(parts[*at])))?;
     let time = Time::parse(parts[at]).ok();
-    Some(Parsed {
+    Some(ParsedName {
         label: parts[..at - 1].join("- ").trim().to_owned(),
-        position: time.map_or(0, |time| time.seconds().unsigned_abs()),
+        upload_order: time.map_or(0, |time| time.seconds().unsigned_abs()),
         time,
-        ..Parsed::new(Site::Brightspace, parts[at - 1].trim(), id, &parts[at + 1..].join("- "))
+        ..ParsedName::new(Site::Brightspace, parts[at - 1].trim(), id, &parts[at + 1..].join("- "))
     })
 }
 
 /// Parses `Assignment_username_attempt_YYYY-MM-DD-hh-mm-ss[_name]`.
-fn blackboard(name: &str) -> Option<Parsed> {
+fn parse_blackboard(name: &str) -> Option<ParsedName> {
     name.match_indices("_attempt_").find_map(|(at, mark)| {
         let (time, rest) = name[at + mark.len()..].split_at_checked(19)?;
-        let position = number(&time.replace('-', "")).filter(|_| time.matches('-').count() == 5)?;
+        let position = parse_number(&time.replace('-', "")).filter(|_| time.matches('-').count() == 5)?;
         let file = if rest == ".txt" { "" } else { rest.strip_prefix('_').unwrap_or(rest) };
         let time = Time::parse(&time.replace('-', " ")).ok();
-        Some(Parsed { position, time, ..Parsed::new(Site::Blackboard, &name[..at], "", file) })
+        Some(ParsedName {
+            upload_order: position,
+            time,
+            ..ParsedName::new(Site::Blackboard, &name[..at], "", file)
+        })
     })
 }
 
 /// Parses `lastfirst_[LATE_]userid_attachmentid_name`, and `lastfirst_userid_text.html` for text entries.
 /// With anonymous grading, names start with `[LATE_]anon_id`. A team has its own name and the id of one
 /// member.
-fn canvas(name: &str) -> Option<Parsed> {
+fn parse_canvas(name: &str) -> Option<ParsedName> {
     let parts: Vec<&str> = name.split('_').collect();
     let anonymous = match parts[..] {
         ["anon", id, ..] if id.len() == 5 => Some(1),
         ["LATE", "anon", _, ..] => Some(2),
         _ => None,
     };
-    let at = anonymous.or_else(|| (1..parts.len()).find(|at| number(parts[*at]).is_some()))?;
+    let at = anonymous.or_else(|| (1..parts.len()).find(|at| parse_number(parts[*at]).is_some()))?;
     let (position, file) = match &parts[at + 1..] {
         [entry @ ("text.html" | "link.html")] => (0, (*entry).to_owned()),
-        [attachment, file @ ..] if !file.is_empty() => (number(attachment)?, file.join("_")),
+        [attachment, file @ ..] if !file.is_empty() => (parse_number(attachment)?, file.join("_")),
         _ => return None,
     };
     if anonymous.is_some() {
         let id = format!("anon_{}", parts[at]);
-        return Some(Parsed { position, is_late: at == 2, ..Parsed::new(Site::Canvas, "", &id, &file) });
+        return Some(ParsedName {
+            upload_order: position,
+            is_late: at == 2,
+            ..ParsedName::new(Site::Canvas, "", &id, &file)
+        });
     }
     let is_late = at > 1 && parts[at - 1].eq_ignore_ascii_case("late");
     let who = parts[..at - usize::from(is_late)].join("_");
@@ -160,7 +180,11 @@ fn canvas(name: &str) -> Option<Parsed> {
     if ["hw", "lab", "part", "project", "assignment", "tinykv"].contains(&&*who.to_lowercase()) {
         return None;
     }
-    Some(Parsed { position, is_late, ..Parsed::new(Site::Canvas, &who, parts[at], &file) })
+    Some(ParsedName {
+        upload_order: position,
+        is_late,
+        ..ParsedName::new(Site::Canvas, &who, parts[at], &file)
+    })
 }
 
 /// Returns whether the lowercase `word`, without its digits, is usual in the name of an assignment.
@@ -191,17 +215,17 @@ pub fn is_participant_word(word: &str) -> bool {
 
 /// Returns the number in a cell such as `Participant 123` or `Teilnehmer/in123` of Moodle's grading
 /// worksheet.
-pub fn participant(cell: &str) -> Option<&str> {
+pub fn participant_number(cell: &str) -> Option<&str> {
     let word = cell.trim_end_matches(|c: char| c.is_ascii_digit());
     // A student id such as `s123` starts with a few ASCII letters.
     let is_word = is_participant_word(word) || !word.is_ascii() || word.ends_with(' ');
     let is_plain = word.starts_with(char::is_alphabetic)
         && !word.contains(|c: char| c.is_ascii_digit() || ",;\t".contains(c));
-    Some(&cell[word.len()..]).filter(|digits| is_word && is_plain && number(digits).is_some())
+    Some(&cell[word.len()..]).filter(|digits| is_word && is_plain && parse_number(digits).is_some())
 }
 
 /// Parses a decimal number without a sign or leading zeros.
-fn number(text: &str) -> Option<u64> {
+fn parse_number(text: &str) -> Option<u64> {
     text.parse().ok().filter(|_| !text.starts_with(['0', '+']))
 }
 
@@ -254,23 +278,24 @@ pub fn stem(mut name: &str) -> &str {
 }
 
 /// Splits off the number that a browser adds to a second download: `bob (1)` becomes `("bob", 1)`.
-pub fn split_copy(stem: &str) -> (&str, u64) {
+pub fn split_copy_number(stem: &str) -> (&str, u64) {
     let split = stem.strip_suffix(')').and_then(|rest| rest.rsplit_once('('));
-    let split = split.and_then(|(base, copy)| Some((base.trim_end(), number(copy).filter(|n| *n < 100)?)));
+    let split =
+        split.and_then(|(base, copy)| Some((base.trim_end(), parse_number(copy).filter(|n| *n < 100)?)));
     split.unwrap_or((stem, 0))
 }
 
 /// Removes the number that Canvas adds to a second upload: `log-1.rs` becomes `log.rs`.
 pub fn without_upload_number(file: &str) -> String {
     let (name, extension) = file.rsplit_once('.').unwrap_or((file, ""));
-    let split = name.rsplit_once('-').filter(|(_, n)| number(n).is_some());
+    let split = name.rsplit_once('-').filter(|(_, n)| parse_number(n).is_some());
     split.map_or(file.to_owned(), |(name, _)| format!("{name}.{extension}"))
 }
 
 /// Converts a file name to a string. A name that is not valid UTF-8 is converted lossily and prefixed with a
 /// hash of its bytes, so that two such names do not become equal.
-pub fn text(name: &OsStr) -> String {
-    let lossy = || format!("{}~{}", tag(name.as_encoded_bytes()), name.to_string_lossy());
+pub fn name_to_string(name: &OsStr) -> String {
+    let lossy = || format!("{}~{}", short_hash(name.as_encoded_bytes()), name.to_string_lossy());
     name.to_str().map_or_else(lossy, str::to_owned)
 }
 
@@ -281,10 +306,10 @@ pub fn shorten(name: &str) -> String {
     }
     let head = (0..=150).rev().find_map(|end| name.get(..end)).unwrap_or_default();
     let tail = (name.len() - 70..name.len()).find_map(|start| name.get(start..)).unwrap_or_default();
-    format!("{head}~{}~{tail}", tag(name.as_bytes()))
+    format!("{head}~{}~{tail}", short_hash(name.as_bytes()))
 }
 
 /// Returns a short hash of `bytes`, which is added to a name to make it unique.
-pub fn tag(bytes: &[u8]) -> String {
+pub fn short_hash(bytes: &[u8]) -> String {
     blake3::hash(bytes).to_hex()[..8].to_owned()
 }

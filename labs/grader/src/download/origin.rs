@@ -62,7 +62,7 @@ impl Origin {
     /// identifies the student.
     pub fn plain(name: &str) -> Origin {
         let label = names::stem(name).to_owned();
-        let position = Some(names::split_copy(&label).1);
+        let position = Some(names::split_copy_number(&label).1);
         Origin {
             platform: Platform::Plain,
             position,

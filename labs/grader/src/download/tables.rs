@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::path::Path;
 
-use super::names::participant;
+use super::names::participant_number;
 use super::{Download, Platform, Submitter};
 use crate::table::{self, Row, simplified};
 use crate::time::Time;
@@ -15,11 +15,16 @@ impl Download {
         let is_small = file.metadata().is_ok_and(|about| about.is_file() && about.len() <= table::BYTES_MAX);
         let text = is_small.then(|| table::decode(&std::fs::read(file).ok()?).ok()).flatten();
         let Some((text, _)) = text else { return };
-        if let Some((header, rows)) = table::split(&text, |row, _| usize::from(time_column(row).is_some())) {
+        if let Some((header, rows)) =
+            table::split_header_and_rows(&text, |row, _| usize::from(time_column(row).is_some()))
+        {
             self.read_worksheet(time_column(&header).unwrap_or_default(), &rows);
         }
-        let is_scores = |row: &Row| column(row, "datetime").and(column(row, "submissiontag")).is_some();
-        if let Some((header, rows)) = table::split(&text, |row, _| usize::from(is_scores(row))) {
+        let is_scores =
+            |row: &Row| find_column(row, "datetime").and(find_column(row, "submissiontag")).is_some();
+        if let Some((header, rows)) =
+            table::split_header_and_rows(&text, |row, _| usize::from(is_scores(row)))
+        {
             self.read_scores(&header, &rows);
         }
     }
@@ -27,7 +32,7 @@ impl Download {
     fn read_worksheet(&mut self, time_column: usize, rows: &[Row]) {
         let (mut people, mut groups) = (HashMap::new(), HashMap::new());
         for row in rows {
-            people.extend(participant(row.cell(0)).map(|number| (number, row)));
+            people.extend(participant_number(row.cell(0)).map(|number| (number, row)));
             // The group is in one of the columns after the participant and the name.
             groups.extend((2..time_column).map(|n| (simplified(row.cell(n)), row)));
         }
@@ -43,7 +48,7 @@ impl Download {
     /// Reads Classroom 50's table, which has a row for each push and each member of the team.
     fn read_scores(&mut self, header: &Row, rows: &[Row]) {
         let [login, time, tag, url] = ["username", "datetime", "submissiontag", "reviewurl"]
-            .map(|title| column(header, title).unwrap_or(usize::MAX));
+            .map(|title| find_column(header, title).unwrap_or(usize::MAX));
         let mut pushes = HashMap::<String, Vec<&Row>>::new();
         for row in rows {
             // The address is `https://github.com/ORGANISATION/REPOSITORY/...`.
@@ -73,7 +78,7 @@ impl Download {
     }
 }
 
-fn column(header: &Row, title: &str) -> Option<usize> {
+fn find_column(header: &Row, title: &str) -> Option<usize> {
     header.cells.iter().position(|cell| simplified(cell) == title)
 }
 
@@ -83,8 +88,9 @@ fn time_column(header: &Row) -> Option<usize> {
     let start = |n: usize| header.cell(n).split_once(['(', '（']).map(|(start, _)| start);
     let has_twin =
         |n: &usize| start(*n).is_some() && (n + 1..header.cells.len()).any(|m| start(m) == start(*n));
-    let known =
-        ["lastmodifiedsubmission", "zuletztgeandertabgabe"].iter().find_map(|title| column(header, title));
+    let known = ["lastmodifiedsubmission", "zuletztgeandertabgabe"]
+        .iter()
+        .find_map(|title| find_column(header, title));
     known.or_else(|| (0..header.cells.len().min(40)).find(has_twin))
 }
 

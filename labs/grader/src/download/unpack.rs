@@ -24,7 +24,7 @@ const TOTAL_FILES_MAX: usize = 2_000_000;
 
 /// The entries of a zipped bulk download that were skipped or could not be unpacked.
 #[derive(Default)]
-pub struct Losses {
+pub struct UnpackProblems {
     /// Archive entries that were skipped because unpacking them is unsafe, each with the reason.
     pub skipped: Vec<(String, String)>,
     /// Files that could not be unpacked and were left empty, each with the cause.
@@ -32,13 +32,13 @@ pub struct Losses {
 }
 
 /// Unpacks `archive` into the empty folder `into`, without links, `.git` folders and build output.
-pub fn unpack(archive: &Path, into: &Path) -> Result<Losses> {
+pub fn unpack(archive: &Path, into: &Path) -> Result<UnpackProblems> {
     unpack_within(archive, into, STUDENT_BYTES_MAX)
 }
 
-fn unpack_within(archive: &Path, into: &Path, student_bytes_max: u64) -> Result<Losses> {
+fn unpack_within(archive: &Path, into: &Path, student_bytes_max: u64) -> Result<UnpackProblems> {
     let mut zip = ZipArchive::new(io::BufReader::new(File::open(archive)?))?;
-    let mut losses = Losses::default();
+    let mut losses = UnpackProblems::default();
     let mut files = Vec::new();
     for index in 0..zip.len() {
         let name = zip.name_for_index(index).and_then(Result::ok).unwrap_or_default().into_owned();
@@ -51,7 +51,7 @@ fn unpack_within(archive: &Path, into: &Path, student_bytes_max: u64) -> Result<
         }
     }
     ensure!(files.len() <= TOTAL_FILES_MAX, "the download has more than {TOTAL_FILES_MAX} files");
-    let depth = wrapper_depth(&files);
+    let depth = common_prefix_depth(&files);
     let (mut used, mut total) = (BTreeMap::<&str, (u64, usize)>::new(), 0);
     let progress = Progress::new("unpacking", files.len() as u64);
     for (done, (index, path)) in files.iter().enumerate() {
@@ -65,7 +65,7 @@ fn unpack_within(archive: &Path, into: &Path, student_bytes_max: u64) -> Result<
             continue;
         }
         let room = student_bytes_max - *bytes;
-        match create(&file).and_then(|out| copy(zip.by_index(*index)?, out, room)) {
+        match create_file(&file).and_then(|out| copy_limited(zip.by_index(*index)?, out, room)) {
             Ok(written) => (*bytes, total) = (*bytes + written, total + written),
             Err(error) => {
                 // The empty file keeps the student in the listing.
@@ -80,12 +80,12 @@ fn unpack_within(archive: &Path, into: &Path, student_bytes_max: u64) -> Result<
     Ok(losses)
 }
 
-fn create(file: &Path) -> Result<File> {
+fn create_file(file: &Path) -> Result<File> {
     fs::create_dir_all(file.parent().context("the archive entry has no file name")?)?;
     Ok(File::create(file)?)
 }
 
-fn copy(entry: impl Read, mut out: File, room: u64) -> Result<u64> {
+fn copy_limited(entry: impl Read, mut out: File, room: u64) -> Result<u64> {
     let written = io::copy(&mut entry.take(room + 1), &mut out)?;
     ensure!(written <= room, "the submission is larger than {} MiB", STUDENT_BYTES_MAX >> 20);
     Ok(written)
@@ -113,7 +113,7 @@ fn is_unwanted(path: &[String]) -> bool {
 
 /// Returns the number of leading folders that the paths of all `files` have in common. The path component
 /// after those folders identifies the student.
-fn wrapper_depth(files: &[(usize, Vec<String>)]) -> usize {
+fn common_prefix_depth(files: &[(usize, Vec<String>)]) -> usize {
     let Some((_, first)) = files.first() else { return 0 };
     let is_shared = |n: &usize| files.iter().all(|(_, path)| path.len() > n + 1 && path[*n] == first[*n]);
     (0..first.len()).take_while(is_shared).count()

@@ -19,7 +19,7 @@ pub fn render(report: &Report) -> String {
         let (file, line) = error.at.rsplit_once(':').unwrap_or((&error.at, ""));
         let is_line = !line.is_empty() && line.bytes().all(|byte| byte.is_ascii_digit());
         let (file, line) = if is_line { (file, line) } else { (error.at.as_str(), "") };
-        remarks.push(remark(
+        remarks.push(annotation(
             &[("file", file), ("line", line), ("title", "the submission cannot be graded")],
             &error.message,
         ));
@@ -28,12 +28,14 @@ pub fn render(report: &Report) -> String {
     failed.sort_by_key(|test| Reverse(test.max - test.points.min(test.max)));
     for test in failed {
         let title = format!("{}, {}/{} points", test.name, test.points, test.max);
-        remarks
-            .push(remark(&[("title", &title)], &format!("{}\n{}", test.reason(), test.replay(report.base))));
+        remarks.push(annotation(
+            &[("title", &title)],
+            &format!("{}\n{}", test.reason(), test.replay(report.base)),
+        ));
     }
     if remarks.len() > MOST {
         let more = remarks.split_off(MOST - 1).len();
-        remarks.push(remark(
+        remarks.push(annotation(
             &[],
             &format!("{more} more annotations are not shown: see the summary of this job"),
         ));
@@ -41,20 +43,21 @@ pub fn render(report: &Report) -> String {
     remarks.concat()
 }
 
-fn remark(properties: &[(&str, &str)], message: &str) -> String {
+fn annotation(properties: &[(&str, &str)], message: &str) -> String {
     let given = properties.iter().filter(|(_, value)| !value.is_empty());
-    let given: Vec<String> = given.map(|(name, value)| format!("{name}={}", property(value))).collect();
+    let given: Vec<String> =
+        given.map(|(name, value)| format!("{name}={}", escape_property(value))).collect();
     let space = if given.is_empty() { "" } else { " " };
-    format!("::error{space}{}::{}\n", given.join(","), data(&cut(message, 500)))
+    format!("::error{space}{}::{}\n", given.join(","), escape_data(&cut(message, 500)))
 }
 
 /// Escapes text for a GitHub Actions workflow command, in which a line break would start a new command.
-fn data(text: &str) -> String {
+fn escape_data(text: &str) -> String {
     text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A")
 }
 
-fn property(text: &str) -> String {
-    data(text).replace(':', "%3A").replace(',', "%2C")
+fn escape_property(text: &str) -> String {
+    escape_data(text).replace(':', "%3A").replace(',', "%2C")
 }
 
 #[doc(hidden)]
@@ -76,7 +79,7 @@ impl WorkflowCommandsGuard {
             return Ok(WorkflowCommandsGuard(None));
         }
         let word = crate::key::random().context("cannot get random bytes from the operating system")?;
-        say(&format!("::stop-commands::{word}"));
+        print_command(&format!("::stop-commands::{word}"));
         Ok(WorkflowCommandsGuard(Some(word)))
     }
 }
@@ -84,12 +87,12 @@ impl WorkflowCommandsGuard {
 impl Drop for WorkflowCommandsGuard {
     fn drop(&mut self) {
         if let Some(word) = &self.0 {
-            say(&format!("::{word}::"));
+            print_command(&format!("::{word}::"));
         }
     }
 }
 
-fn say(command: &str) {
+fn print_command(command: &str) {
     // If standard output is closed, the runner receives no commands anyway.
     let _ = writeln!(std::io::stdout(), "{command}");
 }

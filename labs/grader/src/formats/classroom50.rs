@@ -26,7 +26,7 @@ pub fn render(report: &Report, environment: &dyn Fn(&str) -> Option<String>) -> 
     };
     let submission = get(&["SUBMISSION_TAG"])?;
     let tests: Vec<Value> = match report.errors.is_empty() {
-        true => report.tests.iter().map(|one| test(one, report.base)).collect(),
+        true => report.tests.iter().map(|one| test_entry(one, report.base)).collect(),
         false => vec![json!({
             "test-name": "build",
             "passed": false,
@@ -41,7 +41,7 @@ pub fn render(report: &Report, environment: &dyn Fn(&str) -> Option<String>) -> 
         "assignment": get(&["ASSIGNMENT"])?,
         "assignment_type": get(&["ASSIGNMENT_TYPE", "MODE"])?,
         "owner": get(&["OWNER", "USERNAME"])?,
-        "datetime": time_of(&submission)?,
+        "datetime": time_from_tag(&submission)?,
         "submission": submission,
         "commit": get(&["COMMIT_URL"])?,
         "release": get(&["RELEASE_URL"])?,
@@ -56,7 +56,7 @@ pub fn render(report: &Report, environment: &dyn Fn(&str) -> Option<String>) -> 
     Ok(format!("{result:#}\n"))
 }
 
-fn test(test: &Test, base: u64) -> Value {
+fn test_entry(test: &Test, base: u64) -> Value {
     json!({
         "test-name": test.name,
         "passed": test.status == Status::Passed,
@@ -67,7 +67,7 @@ fn test(test: &Test, base: u64) -> Value {
 }
 
 /// Extracts the submission time from a tag such as `submit/2026-11-20T10-00-00Z-a1b2c3d`.
-fn time_of(tag: &str) -> Result<String> {
+fn time_from_tag(tag: &str) -> Result<String> {
     let (date, time) = tag
         .strip_prefix("submit/")
         .and_then(|tag| tag.get(..20))

@@ -29,13 +29,13 @@ pub fn render(report: &Report) -> String {
         "test_output_format": "text",
         "test_name_format": "text",
         "stdout_visibility": "hidden",
-        "tests": report.tests.iter().map(|one| test(one, report.base)).collect::<Vec<_>>(),
+        "tests": report.tests.iter().map(|one| test_entry(one, report.base)).collect::<Vec<_>>(),
         "extra_data": { "target": report.target, "base": report.base },
     });
     format!("{result:#}\n")
 }
 
-fn test(test: &Test, base: u64) -> Value {
+fn test_entry(test: &Test, base: u64) -> Value {
     let passed = test.status == Status::Passed;
     json!({
         "name": test.name,

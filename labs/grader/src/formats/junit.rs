@@ -23,14 +23,14 @@ pub fn render(report: &Report) -> String {
                 }
                 (LINE_END)
             }
-            @while let Some(tests) = suites.next() { (suite(tests, report.base)) }
+            @while let Some(tests) = suites.next() { (render_suite(tests, report.base)) }
         }
         (LINE_END)
     };
     page.into_string()
 }
 
-fn suite(tests: &[Test], base: u64) -> Markup {
+fn render_suite(tests: &[Test], base: u64) -> Markup {
     let count = |status: Status| tests.iter().filter(|test| test.status == status).count();
     let name = tests.first().map_or("", Test::part);
     html! {
@@ -40,7 +40,7 @@ fn suite(tests: &[Test], base: u64) -> Markup {
             @for test in tests {
                 testcase classname=(name) name=(test.short()) {
                     properties { property name="points" value=(format!("{}/{}", test.points, test.max)) {} }
-                    (outcome(test, base))
+                    (render_outcome(test, base))
                 }
                 (LINE_END)
             }
@@ -49,7 +49,7 @@ fn suite(tests: &[Test], base: u64) -> Markup {
     }
 }
 
-fn outcome(test: &Test, base: u64) -> Markup {
+fn render_outcome(test: &Test, base: u64) -> Markup {
     let finding = test.failure.as_ref().and_then(|failure| failure.findings.first());
     let rule = finding.map_or("crashed", |finding| &finding.rule);
     html! {

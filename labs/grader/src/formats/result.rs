@@ -179,7 +179,7 @@ impl Report {
         if json::version(&value)? == 1 {
             upgrade_format_1(&mut value);
         }
-        tame(&mut value);
+        sanitize_json(&mut value);
         serde_json::from_value(value).context("the grading result is incomplete or malformed")
     }
 
@@ -280,18 +280,18 @@ impl Test {
 }
 
 /// Sanitizes every string in a JSON value.
-fn tame(value: &mut Value) {
+fn sanitize_json(value: &mut Value) {
     match value {
-        Value::String(text) => *text = plain(text),
-        Value::Array(values) => values.iter_mut().for_each(tame),
-        Value::Object(fields) => fields.values_mut().for_each(tame),
+        Value::String(text) => *text = strip_control_characters(text),
+        Value::Array(values) => values.iter_mut().for_each(sanitize_json),
+        Value::Object(fields) => fields.values_mut().for_each(sanitize_json),
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
 
 /// Returns `text` without escape sequences, bidirectional controls, and control characters other than line
 /// breaks.
-fn plain(text: &str) -> String {
+fn strip_control_characters(text: &str) -> String {
     let is_fine = |c: &char| match c {
         '\n' => true,
         '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}' => false,

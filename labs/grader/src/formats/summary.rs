@@ -15,15 +15,15 @@ const RESERVE: usize = 4 << 10;
 /// Renders the result as at most 1 MiB of Markdown. Explanations that do not fit are omitted, and their
 /// number is stated.
 pub fn render(report: &Report) -> String {
-    let mut page = format!("## {}: {}/{} points\n\n", code(&report.target), report.points, report.max);
+    let mut page = format!("## {}: {}/{} points\n\n", code_span(&report.target), report.points, report.max);
     if !report.notes.is_empty() {
-        let _ = writeln!(page, "{}\n", block(&report.remarks()));
+        let _ = writeln!(page, "{}\n", preformatted_block(&report.remarks()));
     }
     if !report.errors.is_empty() {
         let _ = writeln!(
             page,
             "No tests were run. Fix the following problem and submit again.\n\n{}",
-            block(&report.refusal())
+            preformatted_block(&report.refusal())
         );
         return page;
     }
@@ -35,17 +35,17 @@ pub fn render(report: &Report) -> String {
         let _ = writeln!(
             page,
             "| {} | {} | {}/{} | {} |",
-            mark(test.status),
-            code(&test.name),
+            status_icon(test.status),
+            code_span(&test.name),
             test.points,
             test.max,
-            code(&test.reason())
+            code_span(&test.reason())
         );
     }
     let failed: Vec<&Test> =
         report.tests.iter().filter(|test| test.failure.is_some() || test.died.is_some()).collect();
     for (n, test) in failed.iter().enumerate() {
-        let body = PreEscaped(block(&test.explanation(report.base)));
+        let body = PreEscaped(preformatted_block(&test.explanation(report.base)));
         let more = html! { "\n" details { summary { code { (test.name) } } "\n\n" (body) "\n\n" } "\n" };
         let more = more.into_string();
         if page.len() + more.len() > BYTES_MAX - RESERVE {
@@ -57,7 +57,7 @@ pub fn render(report: &Report) -> String {
     page
 }
 
-fn mark(status: Status) -> &'static str {
+fn status_icon(status: Status) -> &'static str {
     match status {
         Status::Passed => "✅",
         Status::Failed => "❌",
@@ -68,12 +68,12 @@ fn mark(status: Status) -> &'static str {
 
 /// Renders `text` as a single-line code span, replacing the characters that would end the span or a table
 /// cell.
-fn code(text: &str) -> String {
+fn code_span(text: &str) -> String {
     let text = cut(text.trim(), 300).replace('\n', " ").replace('`', "'").replace('|', "¦");
     if text.is_empty() { text } else { format!("`{text}`") }
 }
 
 /// Renders preformatted text. Markdown has no meaning inside a `<pre>` element.
-fn block(text: &str) -> String {
+fn preformatted_block(text: &str) -> String {
     html! { pre { (text.trim_end()) } }.into_string()
 }

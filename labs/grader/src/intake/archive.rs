@@ -52,7 +52,7 @@ const SIGNATURES: [(usize, &[u8], Format); 9] = [
     (0, b"Rar!\x1a\x07", Format::Other("RAR")),
 ];
 
-fn format(head: &[u8]) -> Option<Format> {
+fn detect_format(head: &[u8]) -> Option<Format> {
     let matches =
         |(at, bytes, _): &&(usize, &[u8], _)| head.get(*at..).is_some_and(|rest| rest.starts_with(bytes));
     SIGNATURES.iter().find(matches).map(|(.., format)| *format)
@@ -60,11 +60,11 @@ fn format(head: &[u8]) -> Option<Format> {
 
 /// Returns whether a file that starts with `head` is an archive.
 pub fn is_archive(head: &[u8]) -> bool {
-    format(head).is_some()
+    detect_format(head).is_some()
 }
 
 /// Reads enough of the beginning of a file to detect its format.
-pub fn head(content: &mut dyn Read) -> io::Result<Vec<u8>> {
+pub fn read_head(content: &mut dyn Read) -> io::Result<Vec<u8>> {
     let mut head = Vec::new();
     content.take(512).read_to_end(&mut head)?;
     Ok(head)
@@ -76,14 +76,14 @@ pub fn may_be_archive(name: &Path, head: &[u8]) -> bool {
         name.extension().is_some_and(|end| list.iter().any(|known| end.eq_ignore_ascii_case(known)))
     };
     let is_hidden = name.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
-    !is_hidden && !has_extension(&DOCUMENTS) && (format(head).is_some() || has_extension(&EXTENSIONS))
+    !is_hidden && !has_extension(&DOCUMENTS) && (detect_format(head).is_some() || has_extension(&EXTENSIONS))
 }
 
 impl Listing {
     /// Adds the files of an archive to this listing, as if the archive were a folder at the path `prefix`.
     pub(super) fn add_archive(&mut self, prefix: &Path, mut file: File) -> Result<()> {
         file.rewind()?;
-        let format = format(&head(&mut file)?);
+        let format = detect_format(&read_head(&mut file)?);
         file.rewind()?;
         let file = BufReader::new(file);
         let mut unpacked: Box<dyn Read> = match format {
@@ -106,8 +106,8 @@ impl Listing {
                 )
             }
         };
-        let head = head(&mut unpacked).context(DAMAGED)?;
-        let is_tar = matches!(self::format(&head), Some(Format::Tar));
+        let head = read_head(&mut unpacked).context(DAMAGED)?;
+        let is_tar = matches!(self::detect_format(&head), Some(Format::Tar));
         let mut content = Cursor::new(head).chain(unpacked);
         // Some browsers compress a download a second time.
         if is_tar {
@@ -136,10 +136,10 @@ impl Listing {
 
     fn add_tar(&mut self, prefix: &Path, content: impl Read) -> Result<()> {
         let allowance = Cell::new(HEADER_BYTES_MAX);
-        let mut archive = tar::Archive::new(Limited { content, allowance: &allowance });
+        let mut archive = tar::Archive::new(LimitedReader { content, bytes_left: &allowance });
         for entry in archive.entries()? {
             let mut entry = entry.context(DAMAGED)?;
-            self.count(entry.size().saturating_add(512))?;
+            self.count_unpacked_bytes(entry.size().saturating_add(512))?;
             allowance.set(entry.size() + HEADER_BYTES_MAX);
             let Some(name) = file_name(prefix, &String::from_utf8_lossy(&entry.path_bytes())) else {
                 continue;
@@ -160,26 +160,26 @@ impl Listing {
                 false => error,
             });
         }
-        let head = head(content).context(DAMAGED)?;
-        if self.archives.len() < ARCHIVES_MAX && may_be_archive(name, &head) {
+        let head = read_head(content).context(DAMAGED)?;
+        if self.pending_archives.len() < ARCHIVES_MAX && may_be_archive(name, &head) {
             let mut copy = tempfile::tempfile()?;
-            let left = NESTED_BYTES_MAX.saturating_sub(self.copied);
-            self.copied +=
+            let left = NESTED_BYTES_MAX.saturating_sub(self.copied_bytes);
+            self.copied_bytes +=
                 io::copy(&mut Cursor::new(head).chain(content).take(left), &mut copy).context(DAMAGED)?;
-            ensure!(self.copied < NESTED_BYTES_MAX, too_large(NESTED_BYTES_MAX));
-            self.archives.push((name.to_owned(), copy));
+            ensure!(self.copied_bytes < NESTED_BYTES_MAX, too_large_message(NESTED_BYTES_MAX));
+            self.pending_archives.push((name.to_owned(), copy));
         }
         Ok(())
     }
 
-    fn count(&mut self, bytes: u64) -> Result<()> {
-        self.unpacked = self.unpacked.saturating_add(bytes);
-        ensure!(self.unpacked <= UNPACKED_BYTES_MAX, too_large(UNPACKED_BYTES_MAX));
+    fn count_unpacked_bytes(&mut self, bytes: u64) -> Result<()> {
+        self.unpacked_bytes = self.unpacked_bytes.saturating_add(bytes);
+        ensure!(self.unpacked_bytes <= UNPACKED_BYTES_MAX, too_large_message(UNPACKED_BYTES_MAX));
         Ok(())
     }
 }
 
-fn too_large(limit: u64) -> String {
+fn too_large_message(limit: u64) -> String {
     format!(
         "the archive unpacks to more than {} GiB: submit the archive that `make handin` writes",
         limit >> 30
@@ -198,16 +198,16 @@ fn file_name(prefix: &Path, entry: &str) -> Option<PathBuf> {
 }
 
 /// A reader that fails once more bytes have been read than `allowance` permits.
-struct Limited<'a, R> {
+struct LimitedReader<'a, R> {
     content: R,
-    allowance: &'a Cell<u64>,
+    bytes_left: &'a Cell<u64>,
 }
 
-impl<R: Read> Read for Limited<'_, R> {
+impl<R: Read> Read for LimitedReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.content.read(buffer)?;
-        let left = self.allowance.get().checked_sub(length as u64);
-        self.allowance.set(left.ok_or_else(|| {
+        let left = self.bytes_left.get().checked_sub(length as u64);
+        self.bytes_left.set(left.ok_or_else(|| {
             io::Error::other(
                 "an entry of the archive has an oversized \
                  header: submit the archive that `make handin` writes",

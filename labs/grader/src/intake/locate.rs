@@ -8,7 +8,7 @@ use labs::submission::sources::Sources;
 use labs::submission::{Effect, Note, Rules};
 use labs::syntax::{is_rust, submodule_folder};
 
-use crate::releases::lines;
+use crate::releases::distinct_lines;
 
 /// The threshold for recognizing a file that was submitted without the course's folder structure. The file
 /// counts as the student's version of a course file if it contains at least this percentage of that file's
@@ -21,7 +21,7 @@ pub const UNUSED_CODE: &str = "This file is outside the submitted course tree, a
 
 /// Returns the folders among the submitted files `listed` that may be the root of the student's copy of the
 /// course. Such a folder contains one of the course's source folders, such as `raft/src`.
-pub fn roots(listed: &Sources, rules: &Rules) -> BTreeSet<PathBuf> {
+pub fn candidate_roots(listed: &Sources, rules: &Rules) -> BTreeSet<PathBuf> {
     let sources = listed.files.keys().filter(|file| is_rust(file));
     let roots = sources.filter_map(|file| {
         let has_source = |root: &&Path| file.strip_prefix(root).is_ok_and(|inside| rules.is_source(inside));
@@ -39,10 +39,10 @@ pub fn roots(listed: &Sources, rules: &Rules) -> BTreeSet<PathBuf> {
 ///
 /// # Errors
 /// The submission has two different versions of a source file.
-pub fn tree(listed: &Sources, rules: &Rules) -> Result<Option<(Sources, Vec<Note>)>> {
-    let roots = roots(listed, rules);
+pub fn find_course_tree(listed: &Sources, rules: &Rules) -> Result<Option<(Sources, Vec<Note>)>> {
+    let roots = candidate_roots(listed, rules);
     if roots.is_empty() {
-        return loose_files(listed, rules);
+        return tree_from_loose_files(listed, rules);
     }
     let outer_of = |root: &PathBuf| roots.iter().find(|outer| *outer != root && root.starts_with(outer));
     let (mut tree, mut notes, mut origins) = (Sources::default(), Vec::new(), BTreeMap::<_, &Path>::new());
@@ -52,7 +52,7 @@ pub fn tree(listed: &Sources, rules: &Rules) -> Result<Option<(Sources, Vec<Note
             let Ok(file) = file.strip_prefix(root) else { continue };
             let earlier = tree.files.insert(file.to_owned(), content.clone());
             if rules.is_source(file) && earlier.is_some_and(|earlier| earlier != *content) {
-                bail!(two_trees(origins[file], root));
+                bail!(two_trees_message(origins[file], root));
             }
             origins.insert(file, root);
         }
@@ -64,7 +64,7 @@ pub fn tree(listed: &Sources, rules: &Rules) -> Result<Option<(Sources, Vec<Note
         };
         if listed.iter().any(differs) {
             if listed.get(outer.join("Makefile")).is_none() {
-                bail!(two_trees(outer, inner));
+                bail!(two_trees_message(outer, inner));
             }
             // `make` tests the outer tree, so that one counts. The instructor still sees that there is
             // another.
@@ -79,7 +79,9 @@ pub fn tree(listed: &Sources, rules: &Rules) -> Result<Option<(Sources, Vec<Note
     let beside =
         listed.iter().filter(|(file, _)| is_rust(file) && !roots.iter().any(|root| file.starts_with(root)));
     for (file, bytes) in beside.take(UNUSED_FILES_MAX) {
-        if let Some(place) = counterpart(file, bytes, rules).filter(|place| tree.get(place) != Some(bytes)) {
+        if let Some(place) =
+            guess_course_file(file, bytes, rules).filter(|place| tree.get(place) != Some(bytes))
+        {
             let message = format!("{UNUSED_CODE} It differs from {} in that tree.", place.display());
             notes.push(Note::new(Effect::Review, file, None, message));
         }
@@ -87,7 +89,7 @@ pub fn tree(listed: &Sources, rules: &Rules) -> Result<Option<(Sources, Vec<Note
     Ok(Some((tree, notes)))
 }
 
-fn two_trees(one: &Path, other: &Path) -> String {
+fn two_trees_message(one: &Path, other: &Path) -> String {
     let (one, other) = (describe(one), describe(other));
     format!(
         "the submission contains two different course trees, {one} and {other}: submit only the one to be \
@@ -101,15 +103,18 @@ fn describe(root: &Path) -> String {
 
 /// Builds a course tree from source files that were submitted without the course's folders. The path of each
 /// file is inferred from its name and content.
-fn loose_files(listed: &Sources, rules: &Rules) -> Result<Option<(Sources, Vec<Note>)>> {
+fn tree_from_loose_files(listed: &Sources, rules: &Rules) -> Result<Option<(Sources, Vec<Note>)>> {
     let files: Vec<(&Path, &[u8])> = listed.iter().filter(|(file, _)| is_rust(file)).collect();
-    let place = |file, bytes| in_crate(file, listed, rules).or_else(|| counterpart(file, bytes, rules));
+    let place =
+        |file, bytes| path_in_crate(file, listed, rules).or_else(|| guess_course_file(file, bytes, rules));
     let mut places: BTreeMap<&Path, PathBuf> =
         files.iter().filter_map(|(file, bytes)| Some((*file, place(file, bytes)?))).collect();
     // A new module belongs below the file that declares it, which may itself be new.
     while let Some((file, place)) =
         files.iter().filter(|(file, _)| !places.contains_key(file)).find_map(|(file, _)| {
-            let below = |(parent, place): (&&Path, &PathBuf)| child_module(file, listed.get(parent)?, place);
+            let below = |(parent, place): (&&Path, &PathBuf)| {
+                path_from_mod_declaration(file, listed.get(parent)?, place)
+            };
             Some((*file, places.iter().find_map(below)?))
         })
     {
@@ -137,7 +142,7 @@ fn loose_files(listed: &Sources, rules: &Rules) -> Result<Option<(Sources, Vec<N
 ///
 /// Picks the crate that has the most file names in common with that `src` folder. Returns `None` if there is
 /// a tie, or if no name matches.
-fn in_crate(file: &Path, listed: &Sources, rules: &Rules) -> Option<PathBuf> {
+fn path_in_crate(file: &Path, listed: &Sources, rules: &Rules) -> Option<PathBuf> {
     let source = file.ancestors().find(|folder| folder.ends_with("src"))?;
     let names: Vec<&Path> = listed.iter().filter_map(|(file, _)| file.strip_prefix(source).ok()).collect();
     let known =
@@ -151,14 +156,14 @@ fn in_crate(file: &Path, listed: &Sources, rules: &Rules) -> Option<PathBuf> {
 
 /// Guesses which source file of the course the student edited to produce `file`, by comparing names and
 /// contents. Returns the path of that source file, or `None` if there is no good match.
-fn counterpart(file: &Path, bytes: &[u8], rules: &Rules) -> Option<PathBuf> {
-    let (name, own) = (module_name(file)?, lines(bytes));
+fn guess_course_file(file: &Path, bytes: &[u8], rules: &Rules) -> Option<PathBuf> {
+    let (name, own) = (module_name(file)?, distinct_lines(bytes));
     let is_namesake =
         |known: &Path| rules.is_source(known) && known.file_stem().is_some_and(|stem| *stem == *name);
     let namesakes = rules.files().iter().filter(|(known, _)| is_namesake(known));
     let scored: Vec<(usize, &PathBuf)> = namesakes
         .map(|(known, content)| {
-            let theirs = lines(&content.bytes);
+            let theirs = distinct_lines(&content.bytes);
             (theirs.intersection(&own).count() * 100 / theirs.len().max(1), known)
         })
         .collect();
@@ -170,7 +175,7 @@ fn counterpart(file: &Path, bytes: &[u8], rules: &Rules) -> Option<PathBuf> {
 /// Infers where the submitted `file` belongs in the course tree from a `mod` declaration in another file.
 /// `parent` is the text of that other file, and `place` is its path in the course tree. Returns `None` if
 /// `parent` declares no module with the name of `file`.
-fn child_module(file: &Path, parent: &[u8], place: &Path) -> Option<PathBuf> {
+fn path_from_mod_declaration(file: &Path, parent: &[u8], place: &Path) -> Option<PathBuf> {
     let name = module_name(file)
         .and_then(|name| if name == "mod" { module_name(file.parent()?) } else { Some(name) })?;
     String::from_utf8_lossy(parent)

@@ -31,8 +31,8 @@ const ARCHIVES_MAX: usize = 200;
 /// The submission is damaged, ambiguous or has no source files, or the operating system cannot read it.
 /// [`is_system_error`] tells the last case from the others.
 pub fn open(path: &Path, rules: &Rules) -> Result<(Sources, Vec<Note>)> {
-    let listing = Listing::read(path, &|sources| locate::roots(sources, rules))?;
-    match (locate::tree(&listing.sources, rules)?, listing.failure) {
+    let listing = Listing::read(path, &|sources| locate::candidate_roots(sources, rules))?;
+    match (locate::find_course_tree(&listing.sources, rules)?, listing.failure) {
         (Some(found), None) => Ok(found),
         // The unreadable archive may hold the real work, and the readable files only an old copy.
         (_, Some(error)) => Err(error),
@@ -67,13 +67,13 @@ pub fn is_system_error(error: &anyhow::Error) -> bool {
 struct Listing {
     sources: Sources,
     /// Nested archives that have not been read yet.
-    archives: Vec<(PathBuf, File)>,
+    pending_archives: Vec<(PathBuf, File)>,
     /// Why a nested archive could not be read.
     failure: Option<anyhow::Error>,
     /// Bytes that have been unpacked, including those that were skipped.
-    unpacked: u64,
+    unpacked_bytes: u64,
     /// Bytes of nested archives that have been copied to temporary files.
-    copied: u64,
+    copied_bytes: u64,
 }
 
 impl Listing {
@@ -96,7 +96,7 @@ impl Listing {
         for _ in 0..NESTING_MAX {
             // An archive inside a course tree is a backup or an earlier `make handin`.
             let roots = roots(&listing.sources);
-            for (name, file) in std::mem::take(&mut listing.archives) {
+            for (name, file) in std::mem::take(&mut listing.pending_archives) {
                 if !roots.iter().any(|root| name.starts_with(root)) {
                     let read = listing.add_archive(&name, file);
                     let failure = read.with_context(|| format!("cannot read {}", name.display())).err();
@@ -108,11 +108,12 @@ impl Listing {
     }
 
     fn add_folder(&mut self, root: &Path) -> Result<()> {
-        let archives = &mut self.archives;
+        let archives = &mut self.pending_archives;
         self.sources.add_folder(root, &mut |name| {
             let path = root.join(name);
             let mut file = File::open(&path).with_context(|| format!("cannot open {}", path.display()))?;
-            if archives.len() < ARCHIVES_MAX && archive::may_be_archive(name, &archive::head(&mut file)?) {
+            if archives.len() < ARCHIVES_MAX && archive::may_be_archive(name, &archive::read_head(&mut file)?)
+            {
                 archives.push((name.to_owned(), file));
             }
             Ok(())

@@ -53,7 +53,7 @@ pub struct Action {
 
 /// Returns the problem that kept a submission's tests from running, if any: a grader failure, a rejection or
 /// a compile error.
-pub fn failure(entry: &Entry) -> Option<(Problem, String)> {
+pub fn blocking_problem(entry: &Entry) -> Option<(Problem, String)> {
     let (grade, report) = match &entry.graded {
         Ok(graded) => graded,
         Err(why) => return Some((Problem::NotGraded, why.clone())),
@@ -67,7 +67,7 @@ pub fn failure(entry: &Entry) -> Option<(Problem, String)> {
     }
 }
 
-pub fn reviews(entry: &Entry) -> impl Iterator<Item = (Problem, String)> {
+pub fn review_notes(entry: &Entry) -> impl Iterator<Item = (Problem, String)> {
     let notes = entry.grade().into_iter().flat_map(|(_, report)| &report.notes);
     let reviews = notes.filter(|note| note.effect == "review");
     reviews.map(|note| (Problem::Review, format!("{} {}", note.at, note.message).trim().to_owned()))
@@ -78,7 +78,7 @@ pub fn reviews(entry: &Entry) -> impl Iterator<Item = (Problem, String)> {
 pub fn actions_of(entries: &[Entry]) -> Vec<Action> {
     let mut actions = Vec::new();
     for entry in entries {
-        let problems = failure(entry).into_iter().chain(reviews(entry));
+        let problems = blocking_problem(entry).into_iter().chain(review_notes(entry));
         actions.extend(problems.map(|(problem, what)| Action { problem, who: entry.name.clone(), what }));
     }
     actions

@@ -29,14 +29,15 @@ pub struct Cause {
     pub by: BTreeSet<String>,
     /// How often each wrong behaviour was observed, by its description. Numbers are removed from the
     /// descriptions, so that similar ones are counted together.
-    seen: BTreeMap<String, usize>,
+    observation_counts: BTreeMap<String, usize>,
 }
 
 impl Cause {
     /// Returns the most common descriptions of what the students' code did wrong, among the test failures
     /// that are grouped under this `Cause`. Each description comes with the number of times that it occurred.
     pub fn most_seen(&self) -> Vec<(&str, usize)> {
-        let mut seen: Vec<_> = self.seen.iter().map(|(seen, count)| (seen.as_str(), *count)).collect();
+        let mut seen: Vec<_> =
+            self.observation_counts.iter().map(|(seen, count)| (seen.as_str(), *count)).collect();
         seen.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
         seen.truncate(SEEN_MAX);
         seen
@@ -53,7 +54,7 @@ pub fn key(test: &Test) -> Option<String> {
             Some(test.missing.as_ref().map_or(String::new(), |hole| hole.path.clone()))
         }
         (_, Some(finding)) => Some(format!("{} {}", finding.rule, finding.title)),
-        (..) => Some(alike(test.died.as_deref().unwrap_or_default())),
+        (..) => Some(mask_numbers(test.died.as_deref().unwrap_or_default())),
     }
 }
 
@@ -63,15 +64,15 @@ pub fn causes(entries: &[Entry]) -> Vec<Cause> {
     for entry in entries {
         let Some((_, report)) = entry.grade() else { continue };
         for error in &report.errors {
-            let cause = causes.entry(alike(&error.message)).or_default();
-            cause.title = format!("not graded: {}", alike(&error.message));
-            cause.note(&entry.name, &error.at);
+            let cause = causes.entry(mask_numbers(&error.message)).or_default();
+            cause.title = format!("not graded: {}", mask_numbers(&error.message));
+            cause.add_occurrence(&entry.name, &error.at);
         }
         for test in &report.tests {
             let Some(key) = key(test) else { continue };
             let cause = causes.entry(key).or_default();
             cause.tests.insert(test.name.clone());
-            cause.note(&entry.name, &test.reason());
+            cause.add_occurrence(&entry.name, &test.reason());
             cause.describe(test);
         }
     }
@@ -81,9 +82,9 @@ pub fn causes(entries: &[Entry]) -> Vec<Cause> {
 }
 
 impl Cause {
-    fn note(&mut self, name: &str, seen: &str) {
+    fn add_occurrence(&mut self, name: &str, seen: &str) {
         self.by.insert(name.to_owned());
-        *self.seen.entry(alike(seen)).or_default() += 1;
+        *self.observation_counts.entry(mask_numbers(seen)).or_default() += 1;
     }
 
     fn describe(&mut self, test: &Test) {
@@ -91,13 +92,13 @@ impl Cause {
         self.section = finding.map_or(&test.handout, |finding| &finding.section).clone();
         match finding {
             Some(finding) => (self.title, self.promised) = (finding.title.clone(), finding.promised.clone()),
-            None => self.title = alike(&test.reason()),
+            None => self.title = mask_numbers(&test.reason()),
         }
     }
 }
 
 /// Masks the numbers in `text`, so that messages that differ only in numbers become equal.
-fn alike(text: &str) -> String {
+fn mask_numbers(text: &str) -> String {
     let mut alike = String::new();
     for c in cut(text, 300).chars() {
         match c {
@@ -115,6 +116,6 @@ mod tests {
 
     #[test]
     fn what_differs_in_numbers_only_is_the_same() {
-        assert_eq!(alike("Peers 1 and 22 lead term 317."), "Peers # and # lead term #.");
+        assert_eq!(mask_numbers("Peers 1 and 22 lead term 317."), "Peers # and # lead term #.");
     }
 }

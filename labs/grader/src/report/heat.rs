@@ -11,7 +11,7 @@ use crate::gradebook::file_of;
 struct Column<'a> {
     test: &'a Test,
     /// Number of submissions that passed the test.
-    passed: usize,
+    passed_count: usize,
 }
 
 /// Renders the heat map of test outcomes. Its links assume that the result files are in the same folder as
@@ -40,25 +40,25 @@ pub(super) fn table_with_files(entries: &[Entry], causes: &[Cause], file: &dyn F
                         tr {
                             th.name { "submission" } th.sum { "points" }
                             @for Column { test, .. } in &columns {
-                                th.test class=[begins(&columns, test).then_some("first")] { span title=(test.about) { (test.name) } }
+                                th.test class=[begins_part(&columns, test).then_some("first")] { span title=(test.about) { (test.name) } }
                             }
                         }
                         tr.passed {
                             th.name { "passed by" } th.sum {}
-                            @for Column { passed, test } in &columns {
+                            @for Column { passed_count: passed, test } in &columns {
                                 @let share = percent(*passed as u32, rows.len() as u32);
                                 td style=(format!("--share: {share}%")) title=(format!("{}: {share} %", test.name)) { (share) }
                             }
                         }
                     }
-                    tbody { @for entry in &rows { (row(entry, &file(&entry.name), &columns, causes)) } }
+                    tbody { @for entry in &rows { (render_row(entry, &file(&entry.name), &columns, causes)) } }
                 }
             }
         }
     }
 }
 
-fn row(entry: &Entry, file: &str, columns: &[Column<'_>], causes: &[Cause]) -> Markup {
+fn render_row(entry: &Entry, file: &str, columns: &[Column<'_>], causes: &[Cause]) -> Markup {
     let Some((grade, report)) = entry.grade() else { return html! {} };
     html! {
         tr id=(row_id(&entry.name)) {
@@ -70,14 +70,14 @@ fn row(entry: &Entry, file: &str, columns: &[Column<'_>], causes: &[Cause]) -> M
             @else {
                 @for column in columns {
                     @let test = report.tests.iter().find(|test| test.name == column.test.name);
-                    td { @if let Some(test) = test { (cell(test, causes)) } }
+                    td { @if let Some(test) = test { (render_cell(test, causes)) } }
                 }
             }
         }
     }
 }
 
-fn cell(test: &Test, causes: &[Cause]) -> Markup {
+fn render_cell(test: &Test, causes: &[Cause]) -> Markup {
     let (class, sign) = match test.status {
         Status::Passed => return html! { span.cell.passed title=(test.name) { "·" } },
         Status::Failed => ("cell failed", "×"),
@@ -100,11 +100,11 @@ fn columns<'a>(rows: &[&'a Entry]) -> Vec<Column<'a>> {
         reports().filter(|report| report.tests.iter().any(has)).count()
     };
     let tests = most.map_or(&[][..], |report| &report.tests);
-    tests.iter().map(|test| Column { test, passed: passed(&test.name) }).collect()
+    tests.iter().map(|test| Column { test, passed_count: passed(&test.name) }).collect()
 }
 
 /// Returns whether `test` is the first test of its course part among the heat map's `columns`.
-fn begins(columns: &[Column<'_>], test: &Test) -> bool {
+fn begins_part(columns: &[Column<'_>], test: &Test) -> bool {
     columns
         .iter()
         .find(|column| column.test.part() == test.part())

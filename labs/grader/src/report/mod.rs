@@ -40,12 +40,12 @@ const BARS: u32 = 10;
 /// pairs of similar submissions. The output is deterministic.
 pub fn render(entries: &[Entry], alike: &[Alike]) -> String {
     let target = entries.iter().find_map(Entry::grade).map_or("results", |(grade, _)| &grade.target);
-    page(target, entries, alike, &actions::actions(&actions_of(entries)), &file_of)
+    render_page(target, entries, alike, &actions::actions(&actions_of(entries)), &file_of)
 }
 
 /// Renders the HTML report on the submissions of a class, with the markup `top` at its start. `file` returns
 /// the path of a submission's result file.
-pub(crate) fn page(
+pub(crate) fn render_page(
     target: &str,
     entries: &[Entry],
     alike: &[Alike],
@@ -67,10 +67,10 @@ pub(crate) fn page(
                 header { h1 { (target) } }
                 main {
                     (top)
-                    section { h2 { "Submissions" } (overview(entries)) }
+                    section { h2 { "Submissions" } (render_overview(entries)) }
                     (heat::table_with_files(entries, &causes, file))
-                    (wrong(&causes, entries.len()))
-                    (same(alike))
+                    (render_failure_causes(&causes, entries.len()))
+                    (render_similar_pairs(alike))
                 }
             }
         }
@@ -80,7 +80,7 @@ pub(crate) fn page(
 
 /// Renders the overview section of the instructor's HTML report on a class. It shows the number of
 /// submissions with each outcome, and a histogram of their points.
-fn overview(entries: &[Entry]) -> Markup {
+fn render_overview(entries: &[Entry]) -> Markup {
     let mut shares: Vec<u32> = entries.iter().filter_map(Entry::percent).collect();
     shares.sort_unstable();
     let median = shares.get(shares.len() / 2).copied().unwrap_or(0);
@@ -123,7 +123,7 @@ fn overview(entries: &[Entry]) -> Markup {
 
 /// Renders the report's section on the causes of test failures, most frequent first. `all` is the total
 /// number of submissions.
-fn wrong(causes: &[Cause], all: usize) -> Markup {
+fn render_failure_causes(causes: &[Cause], all: usize) -> Markup {
     html! {
         section {
             h2 { "What went wrong" }
@@ -152,7 +152,7 @@ fn wrong(causes: &[Cause], all: usize) -> Markup {
 }
 
 /// Renders the pairs of similar submissions.
-fn same(alike: &[Alike]) -> Markup {
+fn render_similar_pairs(alike: &[Alike]) -> Markup {
     html! {
         section {
             h2 { "Similar submissions" }

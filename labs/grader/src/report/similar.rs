@@ -65,7 +65,7 @@ pub struct Alike {
 pub fn prints(files: &Files) -> Prints {
     let mut prints = Prints::new();
     for (file, content) in files.iter().filter(|(file, _)| file.extension().is_some_and(|end| end == "rs")) {
-        for (print, line) in winnow(&words(&String::from_utf8_lossy(&content.bytes))) {
+        for (print, line) in winnow(&token_hashes(&String::from_utf8_lossy(&content.bytes))) {
             prints.entry(print).or_insert_with(|| (file.clone(), line));
         }
     }
@@ -113,7 +113,7 @@ pub(crate) fn pairs_with_first(
     found.truncate(most);
     let describe = |(percent, one, other): (usize, usize, usize)| {
         let [(name, prints), (other_name, other_prints)] = [&submissions[one], &submissions[other]];
-        let places = longest(prints, other_prints, &|print| holders.contains_key(print));
+        let places = longest_shared_passage(prints, other_prints, &|print| holders.contains_key(print));
         Alike { names: [name.clone(), other_name.clone()], percent, places }
     };
     found.into_iter().map(describe).collect()
@@ -122,7 +122,7 @@ pub(crate) fn pairs_with_first(
 /// Finds the longest passage of code that two submissions share, and returns its location in each as
 /// `file:first-last`. Its length is measured in lines of the first submission. Only the fingerprints (sampled
 /// hashes of token sequences) for which `counts` returns `true` are compared.
-fn longest(one: &Prints, other: &Prints, counts: &dyn Fn(&u64) -> bool) -> [String; 2] {
+fn longest_shared_passage(one: &Prints, other: &Prints, counts: &dyn Fn(&u64) -> bool) -> [String; 2] {
     let both = one
         .iter()
         .filter(|(print, _)| counts(print))
@@ -169,15 +169,15 @@ fn winnow(words: &[(u64, usize)]) -> Vec<(u64, usize)> {
 }
 
 /// Returns the hash and the line number of each normalized token in `text`.
-fn words(text: &str) -> Vec<(u64, usize)> {
+fn token_hashes(text: &str) -> Vec<(u64, usize)> {
     let mut words = Vec::new();
     if let Ok(tokens) = TokenStream::from_str(text) {
-        collect(tokens, &mut words);
+        collect_token_hashes(tokens, &mut words);
     }
     words
 }
 
-fn collect(tokens: TokenStream, words: &mut Vec<(u64, usize)>) {
+fn collect_token_hashes(tokens: TokenStream, words: &mut Vec<(u64, usize)>) {
     let mut tokens = tokens.into_iter().peekable();
     while let Some(token) = tokens.next() {
         let line = token.span().start().line;
@@ -202,7 +202,7 @@ fn collect(tokens: TokenStream, words: &mut Vec<(u64, usize)>) {
                     Delimiter::None => ("", ""),
                 };
                 push(open);
-                collect(group.stream(), words);
+                collect_token_hashes(group.stream(), words);
                 words.push((hash(close.bytes().map(u64::from)), group.span_close().start().line));
             }
         }

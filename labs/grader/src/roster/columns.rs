@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context, Result, ensure};
 
 use super::Student;
-use crate::download::names::participant;
+use crate::download::names::participant_number;
 use crate::table::{self, Row, simplified};
 
 /// The number of rows whose values decide what an unknown column holds.
@@ -57,17 +57,17 @@ const TITLES: [(Column, &str); 12] = [
     (Column::Role, "role"),
 ];
 
-fn by_title(title: &str) -> Option<Column> {
+fn column_by_title(title: &str) -> Option<Column> {
     let title = simplified(title);
     let known = TITLES.iter().find(|(_, titles)| titles.split(' ').any(|known| known == title));
     known.map(|(column, _)| *column).or(title.starts_with("partner").then_some(Column::Partner))
 }
 
 /// Returns the kind of column in which `cell` is typical, if only one kind has such values.
-fn by_value(cell: &str) -> Option<Column> {
+fn column_by_value(cell: &str) -> Option<Column> {
     let is_address = cell.split_once('@').is_some_and(|(user, _)| !user.is_empty()) && !cell.contains(' ');
     let digits = cell.bytes().filter(u8::is_ascii_digit).count();
-    match participant(cell) {
+    match participant_number(cell) {
         Some(_) => Some(Column::Participant),
         None if is_address && !cell.contains([',', ';', '\t', '|']) => Some(Column::Email),
         None => (digits >= 4 && digits + 1 >= cell.len() && !cell.contains(['.', ','])).then_some(Column::Id),
@@ -83,15 +83,17 @@ pub struct Header {
 impl Header {
     /// Returns the header of the roster `text`, and the rows below it.
     pub fn find(text: &str) -> Result<(Header, Vec<Row>)> {
-        let known = |row: &Row, _: &[Row]| row.cells.iter().filter_map(|cell| by_title(cell)).count();
+        let known = |row: &Row, _: &[Row]| row.cells.iter().filter_map(|cell| column_by_title(cell)).count();
         // A header in another language is the row above the first typical values.
         let foreign = |row: &Row, below: &[Row]| {
-            let is_title = |cell: &String| by_value(cell).is_none();
-            let is_typical = |n: &usize| below.first().is_some_and(|next| by_value(next.cell(*n)).is_some());
+            let is_title = |cell: &String| column_by_value(cell).is_none();
+            let is_typical =
+                |n: &usize| below.first().is_some_and(|next| column_by_value(next.cell(*n)).is_some());
             let typical = (0..row.cells.len()).filter(|n| !row.cell(*n).is_empty()).filter(is_typical);
             if row.cells.iter().all(is_title) { typical.count() } else { 0 }
         };
-        let found = table::split(text, known).or_else(|| table::split(text, foreign));
+        let found =
+            table::split_header_and_rows(text, known).or_else(|| table::split_header_and_rows(text, foreign));
         let found = found.map(|(row, rows)| (Header::new(row.cells, &rows), rows));
         let identifies = |column: &Column| {
             !matches!(column, Column::Section | Column::Team | Column::Partner | Column::Role)
@@ -103,33 +105,38 @@ impl Header {
     }
 
     fn new(titles: Vec<String>, rows: &[Row]) -> Header {
-        let mut header = Header { columns: titles.iter().map(|title| by_title(title)).collect(), titles };
-        let has_name = [Column::Name, Column::First, Column::Last].iter().any(|column| header.has(*column));
+        let mut header =
+            Header { columns: titles.iter().map(|title| column_by_title(title)).collect(), titles };
+        let has_name =
+            [Column::Name, Column::First, Column::Last].iter().any(|column| header.has_column(*column));
         // Names and ids are looked for only in a header whose language is not understood.
-        let has_account = header.has(Column::Login) || header.has(Column::Github);
+        let has_account = header.has_column(Column::Login) || header.has_column(Column::Github);
         let is_foreign = !has_name && (!has_account || !header.titles.iter().all(|title| title.is_ascii()));
         for n in 0..header.columns.len() {
             let values = rows.iter().take(SAMPLE_ROWS).map(|row| row.cell(n)).filter(|cell| !is_blank(cell));
             let values: Vec<&str> = values.collect();
             let most = |is: &dyn Fn(&str) -> bool| values.iter().filter(|v| is(v)).count() * 2 > values.len();
-            let is = |column| !header.has(column) && most(&|cell| by_value(cell) == Some(column));
+            let is =
+                |column| !header.has_column(column) && most(&|cell| column_by_value(cell) == Some(column));
             let is_distinct = BTreeSet::from_iter(&values).len() * 3 >= values.len() * 2;
             let is_name = |cell: &str| {
                 cell.starts_with(|c: char| c.is_alphabetic() && !c.is_lowercase())
                     && !cell.contains(|c: char| c.is_ascii_digit() || c == '@')
             };
-            let may_be_name = is_foreign && is_distinct && most(&is_name) && !header.has(Column::Name);
+            let may_be_name = is_foreign && is_distinct && most(&is_name) && !header.has_column(Column::Name);
             let follows_first = n > 0 && header.columns[n - 1] == Some(Column::First);
-            let is_participant = !header.has(Column::Github) && is(Column::Participant);
+            let is_participant = !header.has_column(Column::Github) && is(Column::Participant);
             header.columns[n] = match header.columns[n] {
                 Some(Column::BareId | Column::Identifier) if is_participant => Some(Column::Participant),
                 Some(known) => Some(known),
                 None if !is_distinct => None,
                 None if n == 0 && is_participant => Some(Column::Participant),
                 None if is(Column::Email) => Some(Column::Email),
-                None if is_foreign && is(Column::Id) && !header.has(Column::BareId) => Some(Column::Id),
+                None if is_foreign && is(Column::Id) && !header.has_column(Column::BareId) => {
+                    Some(Column::Id)
+                }
                 None if may_be_name && follows_first => Some(Column::Last),
-                None if !may_be_name || header.has(Column::First) => None,
+                None if !may_be_name || header.has_column(Column::First) => None,
                 None if most(&|cell| cell.contains(' ')) => Some(Column::Name),
                 None => Some(Column::First),
             };
@@ -137,7 +144,7 @@ impl Header {
         header
     }
 
-    fn has(&self, column: Column) -> bool {
+    fn has_column(&self, column: Column) -> bool {
         self.columns.contains(&Some(column))
     }
 
@@ -153,7 +160,7 @@ impl Header {
 
     /// Parses a roster row as a student. Returns `None` for rows in a platform's export that do not describe
     /// a student.
-    pub fn student(&self, row: &Row) -> Result<Option<Student>> {
+    pub fn parse_student(&self, row: &Row) -> Result<Option<Student>> {
         let cell = |column| self.cells(row, column).next().unwrap_or_default().to_owned();
         row.check_width(self.columns.len())?;
         ensure!(
@@ -168,15 +175,15 @@ impl Header {
             section: cell(Column::Section),
             github: cell(Column::Github),
             team: cell(Column::Team),
-            moodle_id: participant(&cell(Column::Participant)).unwrap_or_default().to_owned(),
+            moodle_id: participant_number(&cell(Column::Participant)).unwrap_or_default().to_owned(),
             ..Student::default()
         };
-        let has_both = self.has(Column::First) && self.has(Column::Last);
+        let has_both = self.has_column(Column::First) && self.has_column(Column::Last);
         if !has_both || student.name.is_empty() {
             student.name = format!("{} {}", student.name, cell(Column::Name)).trim().to_owned();
         }
         let canvas = [Column::Name, Column::BareId, Column::Login, Column::Section].map(Some);
-        let is_canvas = self.has(Column::Id) || self.columns.starts_with(&canvas);
+        let is_canvas = self.has_column(Column::Id) || self.columns.starts_with(&canvas);
         *if is_canvas { &mut student.canvas_id } else { &mut student.id } = table::id(&cell(Column::BareId))?;
         match cell(Column::Identifier) {
             address if address.contains('@') && student.email.is_empty() => student.email = address,

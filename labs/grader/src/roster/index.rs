@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use anyhow::{Result, bail};
 
-use super::student::{Student, without_zeros};
+use super::student::{Student, without_leading_zeros};
 use crate::gradebook::plain;
 use crate::table::{self, simplified, words};
 
@@ -75,7 +75,9 @@ impl<'a> Index<'a> {
     /// Returns the students who have `text` as their id or login, or else as their email address or mailbox.
     pub fn by_account(&self, text: &str) -> Vec<usize> {
         let found = union(self.get(Key::Id, text), self.get(Key::Login, text));
-        or(or(found, || self.get(Key::Email, text)), || self.get(Key::Mailbox, text))
+        or_else_if_empty(or_else_if_empty(found, || self.get(Key::Email, text)), || {
+            self.get(Key::Mailbox, text)
+        })
     }
 
     /// Returns the students whose name has the words of `name`, in any order and with any accents.
@@ -99,14 +101,16 @@ impl<'a> Index<'a> {
 
     /// Returns the students who match `text`, which may be an id, a login, an email address or a name.
     pub fn by_text(&self, text: &str) -> Vec<usize> {
-        or(or(self.by_account(text), || self.get(Key::CanvasId, text)), || self.by_name(text))
+        or_else_if_empty(or_else_if_empty(self.by_account(text), || self.get(Key::CanvasId, text)), || {
+            self.by_name(text)
+        })
     }
 
     /// Returns the members of the team `name`. `Team 7` also finds a team that the roster calls `7`.
     pub fn by_team(&self, name: &str) -> Vec<usize> {
         let key = simplified(name);
         let number = TEAM_WORDS.iter().find_map(|word| key.strip_prefix(word)).unwrap_or_default();
-        let mut members = or(self.get(Key::Team, &key), || self.get(Key::Team, number));
+        let mut members = or_else_if_empty(self.get(Key::Team, &key), || self.get(Key::Team, number));
         // The teams `1-12` and `11-2` have the same key.
         let team = |n: &usize| words(&self.students[*n].team);
         if members.iter().any(|n| team(n) != team(&members[0])) {
@@ -116,7 +120,7 @@ impl<'a> Index<'a> {
     }
 
     /// Returns the one or more students whom `cell` names. `role` is the word for them in an error.
-    pub fn people(&self, role: &str, cell: &str) -> Result<Vec<usize>> {
+    pub fn students_named_in(&self, role: &str, cell: &str) -> Result<Vec<usize>> {
         let mut people = Vec::new();
         for piece in cell.split([';', '|', '&', '/']).flat_map(|piece| piece.split(" and ")) {
             // A comma separates either two people or the parts of one name.
@@ -138,7 +142,7 @@ impl<'a> Index<'a> {
 
 fn normalized(key: Key, text: &str) -> (Key, String) {
     let is_id = matches!(key, Key::Id | Key::CanvasId | Key::MoodleId);
-    (key, if is_id { without_zeros(text) } else { text }.to_lowercase())
+    (key, if is_id { without_leading_zeros(text) } else { text }.to_lowercase())
 }
 
 /// Returns whether `name` has a digit or a word for a team, which the name of a person has not.
@@ -148,7 +152,7 @@ pub fn looks_like_team(name: &str) -> bool {
 }
 
 /// Returns `found`, or the result of `next` if `found` is empty.
-pub fn or(found: Vec<usize>, next: impl FnOnce() -> Vec<usize>) -> Vec<usize> {
+pub fn or_else_if_empty(found: Vec<usize>, next: impl FnOnce() -> Vec<usize>) -> Vec<usize> {
     if found.is_empty() { next() } else { found }
 }
 

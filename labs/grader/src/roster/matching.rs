@@ -3,8 +3,8 @@
 use std::collections::{HashMap, HashSet};
 
 use super::Student;
-use super::index::{Index, Key, looks_like_team, or, union};
-use crate::download::names::{is_assignment_word, is_participant_word, split_copy};
+use super::index::{Index, Key, looks_like_team, or_else_if_empty, union};
+use crate::download::names::{is_assignment_word, is_participant_word, split_copy_number};
 use crate::download::{Platform, Submitter};
 use crate::table::{simplified, words};
 
@@ -30,13 +30,13 @@ pub(crate) struct Match {
     /// A discrepancy that does not make the match uncertain.
     pub note: Option<String>,
     /// Whether only the name has matched.
-    pub by_name: bool,
+    pub is_by_name_only: bool,
 }
 
 impl From<Match> for Found {
     fn from(found: Match) -> Found {
         let students = if found.candidates.len() > 1 { found.candidates } else { found.students };
-        Found { students, by_name: found.by_name }
+        Found { students, by_name: found.is_by_name_only }
     }
 }
 
@@ -71,10 +71,10 @@ impl<'a> Matcher<'a> {
         for by in submitters {
             let (named, numbered) = (index.by_name(&by.name), index.get(Key::Id, &by.id));
             has_other_numbers |= !named.is_empty() && !numbered.iter().any(|n| named.contains(n));
-            let accounts = splits(&by.label).filter(|(_, rest)| {
+            let accounts = prefix_splits(&by.label).filter(|(_, rest)| {
                 !index.get(Key::Login, rest).is_empty() || !index.by_team(rest).is_empty()
             });
-            let people = splits(&by.name).filter(|(_, rest)| !index.by_name(rest).is_empty());
+            let people = prefix_splits(&by.name).filter(|(_, rest)| !index.by_name(rest).is_empty());
             for (prefix, rest) in accounts.chain(people) {
                 shared_prefixes.extend((*prefixes.entry(prefix).or_insert(rest) != rest).then_some(prefix));
             }
@@ -84,8 +84,8 @@ impl<'a> Matcher<'a> {
     }
 
     /// Returns the student or the team that `by` stands for.
-    pub fn person_or_team(&self, platform: Platform, by: &Submitter) -> Match {
-        let (person, team) = (self.person(platform, by), self.team(by));
+    pub fn match_person_or_team(&self, platform: Platform, by: &Submitter) -> Match {
+        let (person, team) = (self.match_person(platform, by), self.match_team(by));
         if team.is_empty() {
             return person;
         }
@@ -102,15 +102,15 @@ impl<'a> Matcher<'a> {
         } else if is_in_team(&namesakes) {
             person
         } else {
-            let others = self.titles(&union(member.clone(), namesakes.clone()));
+            let others = self.student_titles(&union(member.clone(), namesakes.clone()));
             let problem = format!("{} means both a team and {others}, who is not in that team", title(by));
             Match::uncertain(union(team, union(member, namesakes)), problem)
         }
     }
 
     /// Returns the members of the team after which `by` is named.
-    pub fn team(&self, by: &Submitter) -> Vec<usize> {
-        let label = split_copy(&by.label).0;
+    pub fn match_team(&self, by: &Submitter) -> Vec<usize> {
+        let label = split_copy_number(&by.label).0;
         // The number in `handin-2` is not that of a team.
         let ends = self.without_prefix(label).filter(|end| end.contains(char::is_alphabetic));
         let texts = [&*by.name, label, &by.login].into_iter().chain(ends);
@@ -118,7 +118,7 @@ impl<'a> Matcher<'a> {
     }
 
     /// Returns the one student that `by` stands for.
-    pub fn person(&self, platform: Platform, by: &Submitter) -> Match {
+    pub fn match_person(&self, platform: Platform, by: &Submitter) -> Match {
         let (named, numbered) = (self.by_name(platform, by), self.by_id(platform, by));
         let accounts = [self.by_login(platform, by), self.index.by_account(&by.email)];
         let has_account = accounts.iter().any(|found| !found.is_empty());
@@ -129,14 +129,14 @@ impl<'a> Matcher<'a> {
         let common: Vec<usize> =
             all.iter().copied().filter(|n| evidence.iter().all(|e| e.contains(n))).collect();
         let [one] = common[..] else {
-            let problem = format!("{} is ambiguous: it matches {}", title(by), self.titles(&all));
+            let problem = format!("{} is ambiguous: it matches {}", title(by), self.student_titles(&all));
             return Match::uncertain(all, problem);
         };
         let student = &self.index.students[one];
         let is_anonymous = is_participant_word(&by.name) || self.shared_names.contains(&*by.name);
         if named.contains(&one)
             || named.is_empty()
-                && (platform == Platform::Moodle && is_anonymous || may_be(platform, by, student))
+                && (platform == Platform::Moodle && is_anonymous || may_be_same_name(platform, by, student))
         {
             return Match::of(vec![one]);
         }
@@ -157,22 +157,23 @@ impl<'a> Matcher<'a> {
         // The roster's id may be the platform's number, but that is not certain enough to overrule a name.
         let mut numbered = self.index.get(Key::Id, &by.id);
         numbered.retain(|n| {
-            let fits =
-                named.is_empty() && platform == Platform::Canvas && may_be(platform, by, &students[*n]);
+            let fits = named.is_empty()
+                && platform == Platform::Canvas
+                && may_be_same_name(platform, by, &students[*n]);
             !self.has_other_numbers && students[*n].canvas_id.is_empty() && (named.contains(n) || fits)
         });
         if named.is_empty() && platform == Platform::Canvas {
-            numbered = or(numbered, || self.index.by_account(&by.name));
+            numbered = or_else_if_empty(numbered, || self.index.by_account(&by.name));
         }
         let by_name = numbered.is_empty();
-        let found = or(numbered, || named);
+        let found = or_else_if_empty(numbered, || named);
         let problem = match found[..] {
             // Brightspace puts the name of the team before that of the member who submitted.
             [_] if platform == Platform::Plain && !by.name.is_empty() && !by.label.is_empty() => {
                 let problem = format!("`{}` is not in the roster{MAY_BE_TEAM}", by.label);
-                return Match { problem: Some(problem), by_name, ..Match::of(found) };
+                return Match { problem: Some(problem), is_by_name_only: by_name, ..Match::of(found) };
             }
-            [_] => return Match { by_name, ..Match::of(found) },
+            [_] => return Match { is_by_name_only: by_name, ..Match::of(found) },
             [] if by.id.starts_with("anon_") => {
                 "the submission is anonymous: turn off anonymous grading, and download it again".to_owned()
             }
@@ -183,7 +184,7 @@ impl<'a> Matcher<'a> {
             [] => format!("{} is not in the roster: add or correct the student, or the team", title(by)),
             _ => format!("{} is ambiguous, because several students have this name", title(by)),
         };
-        Match { by_name, ..Match::uncertain(found, problem) }
+        Match { is_by_name_only: by_name, ..Match::uncertain(found, problem) }
     }
 
     fn by_id(&self, platform: Platform, by: &Submitter) -> Vec<usize> {
@@ -194,34 +195,42 @@ impl<'a> Matcher<'a> {
                     [Key::MoodleId, Key::FormerMoodleId].map(|key| self.index.get(key, &by.id));
                 let named = self.index.by_name(&by.name);
                 let named = |all: &[usize]| all.iter().copied().filter(|n| named.contains(n)).collect();
-                or(or(or(named(&current), || named(&former)), || current.clone()), || former.clone())
+                or_else_if_empty(
+                    or_else_if_empty(or_else_if_empty(named(&current), || named(&former)), || {
+                        current.clone()
+                    }),
+                    || former.clone(),
+                )
             }
             _ => self.index.get(Key::Id, &by.id),
         }
     }
 
     fn by_login(&self, platform: Platform, by: &Submitter) -> Vec<usize> {
-        let label = split_copy(&by.label).0;
+        let label = split_copy_number(&by.label).0;
         let first = |texts: Vec<&str>| {
             texts.iter().map(|text| self.index.get(Key::Login, text)).find(|found| !found.is_empty())
         };
         // Without Blackboard's receipt, the username may be longer than the file names suggest.
         let has_no_receipt = platform == Platform::Blackboard && by.name.is_empty();
-        let longer =
-            splits(label).map(|(_, rest)| rest).filter(|rest| has_no_receipt && rest.ends_with(&by.login));
+        let longer = prefix_splits(label)
+            .map(|(_, rest)| rest)
+            .filter(|rest| has_no_receipt && rest.ends_with(&by.login));
         let found = first(longer.chain([&*by.login]).collect()).unwrap_or_default();
-        let found = or(or(found, || self.index.by_account(&by.login)), || self.index.by_text(label));
-        or(found, || first(self.without_prefix(label).collect()).unwrap_or_default())
+        let found = or_else_if_empty(or_else_if_empty(found, || self.index.by_account(&by.login)), || {
+            self.index.by_text(label)
+        });
+        or_else_if_empty(found, || first(self.without_prefix(label).collect()).unwrap_or_default())
     }
 
     fn by_name(&self, platform: Platform, by: &Submitter) -> Vec<usize> {
         let mut found = self.index.by_name(&by.name);
         // Older versions of Moodle put the group and a hyphen before the name. `Mary-Jo Li` is not `Jo Li`.
-        for (prefix, rest) in splits(&by.name).filter(|_| platform == Platform::Moodle) {
+        for (prefix, rest) in prefix_splits(&by.name).filter(|_| platform == Platform::Moodle) {
             let is_group = looks_like_team(prefix)
                 || self.shared_prefixes.contains(prefix)
                 || !self.index.by_team(prefix).is_empty();
-            found = or(found, || if is_group { self.index.by_name(rest) } else { Vec::new() });
+            found = or_else_if_empty(found, || if is_group { self.index.by_name(rest) } else { Vec::new() });
         }
         found
     }
@@ -234,12 +243,12 @@ impl<'a> Matcher<'a> {
             [classroom, _] if has_digit(classroom) && !is_assignment_word(classroom) => true,
             words => words.last().is_some_and(|word| has_digit(word) || is_assignment_word(word)),
         };
-        let known = splits(label)
+        let known = prefix_splits(label)
             .filter(move |(head, _)| self.shared_prefixes.contains(head) || names_assignment(head));
         known.map(|(_, rest)| rest)
     }
 
-    fn titles(&self, students: &[usize]) -> String {
+    fn student_titles(&self, students: &[usize]) -> String {
         students.iter().take(5).map(|n| self.index.students[*n].title()).collect::<Vec<_>>().join(" and ")
     }
 }
@@ -248,7 +257,7 @@ impl<'a> Matcher<'a> {
 const MAY_BE_TEAM: &str = ": if that is a team, add a `team` column to the roster";
 
 /// Returns whether the name of `by` may be another spelling of the name of `student`.
-fn may_be(platform: Platform, by: &Submitter, student: &Student) -> bool {
+fn may_be_same_name(platform: Platform, by: &Submitter, student: &Student) -> bool {
     let (own, known) = (words(&by.name), words(&student.name));
     let is_within = |some: &[String], all: &[String]| some.iter().all(|word| all.contains(word));
     let joined = simplified(&by.name);
@@ -263,7 +272,7 @@ fn may_be(platform: Platform, by: &Submitter, student: &Student) -> bool {
 }
 
 /// Splits `text` after each hyphen or underscore.
-fn splits(text: &str) -> impl Iterator<Item = (&str, &str)> {
+fn prefix_splits(text: &str) -> impl Iterator<Item = (&str, &str)> {
     text.match_indices(['-', '_']).map(|(at, _)| text.split_at(at + 1))
 }
 

@@ -53,9 +53,9 @@ impl Roster {
         let (header, rows) = Header::find(text)?;
         let (mut roster, mut sources, mut lines) = (Roster::default(), Vec::<&Row>::new(), HashMap::new());
         for row in &rows {
-            let student = header.student(row).with_context(|| format!("line {}", row.line))?;
+            let student = header.parse_student(row).with_context(|| format!("line {}", row.line))?;
             let Some(student) = student else { continue };
-            for identity in student.identities().into_iter().chain([format!("{student:?}")]) {
+            for identity in student.unique_identifiers().into_iter().chain([format!("{student:?}")]) {
                 if let Some(line) = lines.insert(identity, row.line) {
                     bail!(
                         "line {}: {} has the same id, login or email address as line {line}: remove or \
@@ -77,19 +77,19 @@ impl Roster {
             !sources.is_empty(),
             "the roster lists no students: add one row per student below the header"
         );
-        roster.join_partners(&header, &sources)?;
+        roster.link_partners(&header, &sources)?;
         Ok(roster)
     }
 
     /// Returns the students in the roster who match `submitter`. `platform` determines which kind of id the
     /// submitter has. Each call indexes the whole roster.
     pub fn find(&self, platform: Platform, submitter: &Submitter) -> Found {
-        matching::Matcher::new(&self.students, []).person(platform, submitter).into()
+        matching::Matcher::new(&self.students, []).match_person(platform, submitter).into()
     }
 
     /// Returns the roster indices of a team's members, if `submitter` is named after that team.
     pub fn find_team(&self, submitter: &Submitter) -> Vec<usize> {
-        matching::Matcher::new(&self.students, []).team(submitter)
+        matching::Matcher::new(&self.students, []).match_team(submitter)
     }
 
     /// Copies each student's Moodle participant numbers from the previous roster `former`, so that
@@ -120,24 +120,25 @@ impl Roster {
     fn positions_in(&self, other: &Roster) -> Vec<Option<usize>> {
         let identities = other.students.iter().enumerate();
         let identities: HashMap<String, usize> = identities
-            .flat_map(|(n, student)| student.identities().into_iter().map(move |id| (id, n)))
+            .flat_map(|(n, student)| student.unique_identifiers().into_iter().map(move |id| (id, n)))
             .collect();
         let index = Index::new(&other.students);
         let position = |student: &Student| {
             let by_name = || Some(index.by_name(&student.name)).filter(|all| all.len() == 1)?.pop();
-            student.identities().iter().find_map(|id| identities.get(id).copied()).or_else(by_name)
+            student.unique_identifiers().iter().find_map(|id| identities.get(id).copied()).or_else(by_name)
         };
         self.students.iter().map(position).collect()
     }
 
     /// Fills in each student's partners from the partner columns. `rows` has the CSV row of each student.
-    fn join_partners(&mut self, header: &Header, rows: &[&Row]) -> Result<()> {
+    fn link_partners(&mut self, header: &Header, rows: &[&Row]) -> Result<()> {
         let index = Index::new(&self.students);
         let mut teams: Vec<Vec<usize>> = (0..rows.len()).map(|n| vec![n]).collect();
         for (n, row) in rows.iter().enumerate() {
             let mut team = teams[n].clone();
             for cell in header.cells(row, Column::Partner) {
-                let partners = index.people("partner", cell).with_context(|| format!("line {}", row.line))?;
+                let partners =
+                    index.students_named_in("partner", cell).with_context(|| format!("line {}", row.line))?;
                 team.extend(partners.iter().flat_map(|partner| &teams[*partner]));
             }
             team.sort_unstable();

@@ -41,8 +41,8 @@ impl Student {
     }
 
     /// Returns the texts that no other student may have.
-    pub(super) fn identities(&self) -> Vec<String> {
-        let (id, canvas_id) = (without_zeros(&self.id), without_zeros(&self.canvas_id));
+    pub(super) fn unique_identifiers(&self) -> Vec<String> {
+        let (id, canvas_id) = (without_leading_zeros(&self.id), without_leading_zeros(&self.canvas_id));
         let all = [id, canvas_id, &self.login, &self.email, &self.github].into_iter().enumerate();
         all.filter(|(_, text)| !text.is_empty())
             .map(|(n, text)| format!("{n} {}", text.to_lowercase()))
@@ -51,6 +51,6 @@ impl Student {
 }
 
 /// Removes the leading zeros of an id, as spreadsheets do.
-pub(super) fn without_zeros(id: &str) -> &str {
+pub(super) fn without_leading_zeros(id: &str) -> &str {
     Some(id.trim_start_matches('0')).filter(|rest| !rest.is_empty()).unwrap_or(id)
 }

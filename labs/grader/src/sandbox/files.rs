@@ -21,12 +21,12 @@ const DEVICES: [&str; 3] = ["/dev/null", "/dev/zero", "/dev/urandom"];
 
 /// Returns whether the kernel enforces everything in Landlock ABI `abi`.
 pub fn is_available(abi: u8) -> bool {
-    ruleset(version(abi)).is_ok()
+    ruleset(landlock_abi(abi)).is_ok()
 }
 
 /// Restricts this thread to reading libraries, executing `worker` and writing below `scratch`.
 pub fn restrict_worker(abi: u8, scratch: &Path, worker: &Path) -> Result<()> {
-    let abi = version(abi);
+    let abi = landlock_abi(abi);
     let rules = ruleset(abi)?
         .add_rules(path_beneath_rules(LIBRARIES, AccessFs::from_read(abi)))?
         .add_rules(path_beneath_rules([worker], AccessFs::ReadFile | AccessFs::Execute))?
@@ -38,11 +38,11 @@ pub fn restrict_worker(abi: u8, scratch: &Path, worker: &Path) -> Result<()> {
 /// may read the source folder `tree`, the build tools and third-party crates. It may write below `scratch`
 /// and `tree/target`.
 pub fn restrict_compiler(abi: u8, scratch: &Path, tree: &Path, toolchain: &Path) -> Result<()> {
-    let abi = version(abi);
+    let abi = landlock_abi(abi);
     let mut readable: Vec<PathBuf> = LIBRARIES.iter().chain(&TOOLS).map(PathBuf::from).collect();
     readable.extend([tree, toolchain].map(Path::to_owned));
-    readable.extend(home("RUSTUP_HOME", ".rustup"));
-    if let Some(cargo) = home("CARGO_HOME", ".cargo") {
+    readable.extend(home_directory("RUSTUP_HOME", ".rustup"));
+    if let Some(cargo) = home_directory("CARGO_HOME", ".cargo") {
         readable.extend(CARGO_FILES.iter().chain(&CARGO_CONFIGS).map(|name| cargo.join(name)));
     }
     // Cargo looks for its configuration in every ancestor of the tree.
@@ -55,12 +55,12 @@ pub fn restrict_compiler(abi: u8, scratch: &Path, tree: &Path, toolchain: &Path)
     enforce(rules)
 }
 
-fn home(variable: &str, default: &str) -> Option<PathBuf> {
+fn home_directory(variable: &str, default: &str) -> Option<PathBuf> {
     let default = std::env::var_os("HOME").map(|home| Path::new(&home).join(default));
     std::env::var_os(variable).map(PathBuf::from).or(default)
 }
 
-fn version(abi: u8) -> ABI {
+fn landlock_abi(abi: u8) -> ABI {
     ABI::from(i32::from(abi))
 }
 

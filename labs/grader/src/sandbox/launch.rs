@@ -24,7 +24,7 @@ const COMPILER_LIMITS: &[(Resource, u64)] = &[
 
 /// Executes a test program (worker) in the sandbox. The arguments are the scratch directory, the program and
 /// the program's arguments.
-pub fn worker(level: Level, mut arguments: impl Iterator<Item = OsString>) -> Result<Infallible> {
+pub fn exec_worker(level: Level, mut arguments: impl Iterator<Item = OsString>) -> Result<Infallible> {
     let (Some(scratch), Some(worker)) = (arguments.next(), arguments.next()) else {
         bail!("the sandbox needs a scratch directory and a program");
     };
@@ -41,7 +41,7 @@ pub fn worker(level: Level, mut arguments: impl Iterator<Item = OsString>) -> Re
 /// Enters the sandbox, and replaces this process with the command that compiles a submission. `arguments`
 /// holds, in order: a scratch directory, the source directory to build, the program to run (such as cargo),
 /// and that program's arguments.
-pub fn compiler(level: Level, mut arguments: impl Iterator<Item = OsString>) -> Result<Infallible> {
+pub fn exec_compiler(level: Level, mut arguments: impl Iterator<Item = OsString>) -> Result<Infallible> {
     let (Some(scratch), Some(tree), Some(program)) = (arguments.next(), arguments.next(), arguments.next())
     else {
         bail!(
@@ -61,8 +61,8 @@ pub fn compiler(level: Level, mut arguments: impl Iterator<Item = OsString>) -> 
     // incremental compilation pays. A wrapper such as sccache would compile outside the sandbox.
     build.env_remove("CARGO_TARGET_DIR").env("CARGO_INCREMENTAL", "1").env("RUSTC_WRAPPER", "");
     match level {
-        Level::Landlock(1) => rustc_wrapper::install(&mut build, tree, &toolchain(tree)?)?,
-        Level::Landlock(abi) => files::restrict_compiler(abi, scratch, tree, &toolchain(tree)?)?,
+        Level::Landlock(1) => rustc_wrapper::install(&mut build, tree, &toolchain_directory(tree)?)?,
+        Level::Landlock(abi) => files::restrict_compiler(abi, scratch, tree, &toolchain_directory(tree)?)?,
         Level::Seccomp | Level::Limits => {}
     }
     execute(level, Role::Compiler, build.args(arguments))
@@ -77,14 +77,14 @@ fn execute(level: Level, role: Role, command: &mut Command) -> Result<Infallible
 
 fn command(program: &OsStr, scratch: &Path) -> Command {
     let mut command = Command::new(program);
-    let variables = std::env::vars_os().filter(|(name, _)| is_harmless(&name.to_string_lossy()));
+    let variables = std::env::vars_os().filter(|(name, _)| is_allowed_variable(&name.to_string_lossy()));
     command.env_clear().envs(variables).env("TMPDIR", scratch);
     command
 }
 
 /// Returns whether student code may see an environment variable. CI platforms keep secrets in the
 /// environment.
-fn is_harmless(name: &str) -> bool {
+fn is_allowed_variable(name: &str) -> bool {
     let is_known = ["PATH", "HOME", "LANG", "LC_ALL", "LD_LIBRARY_PATH", "CC", "AR"].contains(&name);
     let is_apple = ["SDKROOT", "DEVELOPER_DIR", "MACOSX_DEPLOYMENT_TARGET"].contains(&name);
     let is_ours = ["CARGO", "RUST", "TINYKV"].iter().any(|start| name.starts_with(start));
@@ -97,7 +97,7 @@ fn create_directory(path: &Path) -> Result<()> {
 }
 
 /// Returns the directory of the toolchain that builds `tree`, which need not belong to rustup or the system.
-fn toolchain(tree: &Path) -> Result<PathBuf> {
+fn toolchain_directory(tree: &Path) -> Result<PathBuf> {
     let output = Command::new("rustc").args(["--print", "sysroot"]).current_dir(tree).output();
     let output = output.context("cannot run rustc")?;
     ensure!(output.status.success(), "rustc failed: {}", String::from_utf8_lossy(&output.stderr));

@@ -49,7 +49,7 @@ fn run(rustc: &OsStr, arguments: &[OsString], tree: &Path, toolchain: &Path) -> 
     // Cargo's queries compile nothing, and it caps lints only for third-party crates, which hold no student
     // code.
     let is_exempt = |word: &OsString| word == "-vV" || word == "--print=cfg" || word == "--cap-lints";
-    if !arguments.iter().any(is_exempt) && !expand(rustc, arguments, tree, toolchain)? {
+    if !arguments.iter().any(is_exempt) && !check_included_files(rustc, arguments, tree, toolchain)? {
         std::process::exit(1);
     }
     Err(Command::new(rustc).args(arguments).exec()).context("cannot run rustc")
@@ -60,7 +60,12 @@ fn run(rustc: &OsStr, arguments: &[OsString], tree: &Path, toolchain: &Path) -> 
 ///
 /// The real compilation follows as a second rustc run, which repeats any warnings. So this run's diagnostics
 /// are shown only if it fails.
-fn expand(rustc: &OsStr, arguments: &[OsString], tree: &Path, toolchain: &Path) -> Result<bool> {
+fn check_included_files(
+    rustc: &OsStr,
+    arguments: &[OsString],
+    tree: &Path,
+    toolchain: &Path,
+) -> Result<bool> {
     let scratch = tempfile::tempdir()?;
     let diagnostics = scratch.path().join("diagnostics");
     let mut first_pass = Command::new(rustc);

@@ -89,20 +89,23 @@ pub fn restrict(role: Role) -> Result<()> {
     rules.extend(if role == Role::Worker { worker_rules()? } else { compiler_rules()? });
     let (otherwise, denied) = (SeccompAction::Allow, SeccompAction::Errno(EPERM as u32));
     let filter = SeccompFilter::new(rules, otherwise, denied, std::env::consts::ARCH.try_into()?)?;
-    let program = [hide_recent_calls(), filter.try_into()?].concat();
+    let program = [deny_recent_syscalls(), filter.try_into()?].concat();
     Ok(seccompiler::apply_filter(&program)?)
 }
 
 fn common_rules() -> Result<Rules> {
-    let mut rules = always(DENIED);
+    let mut rules = unconditional_rules(DENIED);
     for &(call, flags) in OPENS {
         // Landlock checks only the access mode. `O_TRUNC` also works with `O_RDONLY`, and with mode 3, which
         // asks for neither reading nor writing.
-        let truncates = when([(flags, MaskedEq((O_ACCMODE | O_TRUNC) as u64), O_RDONLY | O_TRUNC)])?;
-        rules.insert(call, vec![truncates, when([(flags, MaskedEq(O_ACCMODE as u64), O_ACCMODE)])?]);
+        let truncates = rule_matching([(flags, MaskedEq((O_ACCMODE | O_TRUNC) as u64), O_RDONLY | O_TRUNC)])?;
+        rules.insert(call, vec![truncates, rule_matching([(flags, MaskedEq(O_ACCMODE as u64), O_ACCMODE)])?]);
     }
-    rules.insert(SYS_ioctl, vec![when(IOCTLS.map(|request| (1, Ne, request as c_int)))?]);
-    rules.insert(SYS_fcntl, FCNTLS.iter().map(|&command| when([(1, Eq, command)])).collect::<Result<_>>()?);
+    rules.insert(SYS_ioctl, vec![rule_matching(IOCTLS.map(|request| (1, Ne, request as c_int)))?]);
+    rules.insert(
+        SYS_fcntl,
+        FCNTLS.iter().map(|&command| rule_matching([(1, Eq, command)])).collect::<Result<_>>()?,
+    );
     // Limits may be read, which is a call with a null pointer for the new limit.
     let sets_limit = SeccompCondition::new(2, SeccompCmpArgLen::Qword, Ne, 0)?;
     rules.insert(SYS_prlimit64, vec![SeccompRule::new(vec![sets_limit])?]);
@@ -110,13 +113,13 @@ fn common_rules() -> Result<Rules> {
 }
 
 fn worker_rules() -> Result<Rules> {
-    let mut rules = always(DENIED_TO_WORKERS);
+    let mut rules = unconditional_rules(DENIED_TO_WORKERS);
     // Threads are allowed, and processes are not.
-    rules.insert(SYS_clone, vec![when([(0, MaskedEq(CLONE_THREAD as u64), 0)])?]);
+    rules.insert(SYS_clone, vec![rule_matching([(0, MaskedEq(CLONE_THREAD as u64), 0)])?]);
     // `abort` sends a signal to its own process, whose id stays the same across `exec`.
     let own = c_int::try_from(std::process::id())?;
     for call in [SYS_kill, SYS_tgkill] {
-        rules.insert(call, vec![when([(0, Ne, own)])?]);
+        rules.insert(call, vec![rule_matching([(0, Ne, own)])?]);
     }
     Ok(rules)
 }
@@ -124,18 +127,21 @@ fn worker_rules() -> Result<Rules> {
 fn compiler_rules() -> Result<Rules> {
     Ok(Rules::from([
         // The build script stops a cancelled build by signalling its own process group, 0.
-        (SYS_kill, vec![when([(0, Ne, 0)])?]),
+        (SYS_kill, vec![rule_matching([(0, Ne, 0)])?]),
         // The jobserver in cargo and rustc wakes its helper thread with `SIGUSR1`.
-        (SYS_tgkill, vec![when([(2, Ne, SIGUSR1)])?]),
+        (SYS_tgkill, vec![rule_matching([(2, Ne, SIGUSR1)])?]),
         // Starting a process needs a connected pair. A datagram socket could send to any address.
         (
             SYS_socketpair,
-            vec![when([(1, MaskedEq(0xf), SOCK_DGRAM)])?, when([(1, MaskedEq(0xf), SOCK_RAW)])?],
+            vec![
+                rule_matching([(1, MaskedEq(0xf), SOCK_DGRAM)])?,
+                rule_matching([(1, MaskedEq(0xf), SOCK_RAW)])?,
+            ],
         ),
     ]))
 }
 
-fn always(groups: &[&[c_long]]) -> Rules {
+fn unconditional_rules(groups: &[&[c_long]]) -> Rules {
     groups.concat().into_iter().map(|call| (call, Vec::new())).collect()
 }
 
@@ -144,7 +150,7 @@ fn always(groups: &[&[c_long]]) -> Rules {
 /// Each comparison consists of the position of an `int` argument, an operator, and the value to compare with.
 /// Only the low 32 bits of the argument are compared, because the kernel ignores the rest of an `int`
 /// argument.
-fn when<const N: usize>(comparisons: [(u8, SeccompCmpOp, c_int); N]) -> Result<SeccompRule> {
+fn rule_matching<const N: usize>(comparisons: [(u8, SeccompCmpOp, c_int); N]) -> Result<SeccompRule> {
     let conditions = comparisons.into_iter().map(|(position, operator, value)| {
         SeccompCondition::new(position, SeccompCmpArgLen::Dword, operator, value.cast_unsigned().into())
     });
@@ -156,7 +162,7 @@ fn when<const N: usize>(comparisons: [(u8, SeccompCmpOp, c_int); N]) -> Result<S
 /// Libraries then fall back to the older calls, whose arguments a filter can inspect. This covers `clone3`,
 /// `openat2`, `fchmodat2`, pidfds, io_uring, calls that future kernels add, and the x32 ABI, whose numbers
 /// start at 2^30.
-fn hide_recent_calls() -> BpfProgram {
+fn deny_recent_syscalls() -> BpfProgram {
     let instruction = |code: u32, k: u32, jt, jf| sock_filter { code: code as u16, jt, jf, k };
     vec![
         // Load the call's number. A jump skips `jt` instructions if its test holds, and otherwise `jf`.
