@@ -15,12 +15,12 @@ struct Page {
 }
 
 /// Returns one message for each broken link in the book in `out`.
-pub fn check(out: &Path) -> Result<Vec<String>> {
+pub fn find_broken_links(out: &Path) -> Result<Vec<String>> {
     let pages = read_pages(out)?;
     let mut complaints = Vec::new();
     for (name, page) in &pages {
         for target in &page.targets {
-            if let Some(why) = broken(out, name, target, &pages) {
+            if let Some(why) = why_broken(out, name, target, &pages) {
                 complaints.push(format!("target/book/{}: {target}: {why}", name.display()));
             }
         }
@@ -33,10 +33,10 @@ fn read_pages(out: &Path) -> Result<BTreeMap<PathBuf, Page>> {
     for name in tree::names(out, &[])? {
         if name.extension().is_some_and(|extension| extension == "html") {
             let html = labs::read_text(out.join(&name))?;
-            let mut targets = attributes(&html, "href");
-            targets.extend(attributes(&html, "src"));
+            let mut targets = attribute_values(&html, "href");
+            targets.extend(attribute_values(&html, "src"));
             targets.retain(|target| !target.contains("://") && !target.starts_with("mailto:"));
-            let ids = attributes(&html, "id").into_iter().collect();
+            let ids = attribute_values(&html, "id").into_iter().collect();
             pages.insert(name, Page { ids, targets });
         }
     }
@@ -44,7 +44,7 @@ fn read_pages(out: &Path) -> Result<BTreeMap<PathBuf, Page>> {
 }
 
 /// Returns the value of every attribute `name="..."` in the tags of `html`.
-fn attributes(html: &str, name: &str) -> Vec<String> {
+fn attribute_values(html: &str, name: &str) -> Vec<String> {
     let pattern = format!(" {name}=\"");
     let mut values = Vec::new();
     for (at, _) in html.match_indices(&pattern) {
@@ -57,7 +57,7 @@ fn attributes(html: &str, name: &str) -> Vec<String> {
     values
 }
 
-fn broken(out: &Path, from: &Path, target: &str, pages: &BTreeMap<PathBuf, Page>) -> Option<String> {
+fn why_broken(out: &Path, from: &Path, target: &str, pages: &BTreeMap<PathBuf, Page>) -> Option<String> {
     let (path, fragment) = target.split_once('#').unwrap_or((target, ""));
     let to = if path.is_empty() { from.to_owned() } else { links::resolve(from, path) };
     if !out.join(&to).exists() {

@@ -44,7 +44,7 @@ const THEMES: [(&str, &str); 6] = [
 type Colours = BTreeMap<String, String>;
 
 /// Returns one message for each pair of colours with too little contrast in the book in `out`.
-pub fn check(out: &Path) -> Result<Vec<String>> {
+pub fn check_contrast(out: &Path) -> Result<Vec<String>> {
     let read = |file: &str| {
         fs::read_to_string(out.join(file)).with_context(|| format!("the built book does not contain {file}"))
     };
@@ -53,11 +53,11 @@ pub fn check(out: &Path) -> Result<Vec<String>> {
     let mut complaints = Vec::new();
     for (theme, highlight) in THEMES {
         let mut colours = Colours::new();
-        sheets.iter().for_each(|sheet| colours.extend(variables(sheet, theme)));
-        colours.insert("code".to_owned(), ground_of_code(&read(highlight)?)?);
+        sheets.iter().for_each(|sheet| colours.extend(colour_variables(sheet, theme)));
+        colours.insert("code".to_owned(), code_background(&read(highlight)?)?);
         for (text, grounds) in PAIRS {
             for ground in grounds {
-                let contrast = contrast(colour(&colours, text)?, colour(&colours, ground)?);
+                let contrast = contrast_ratio(parse_colour(&colours, text)?, parse_colour(&colours, ground)?);
                 if contrast < LEAST {
                     complaints.push(format!(
                         "theme {theme}: {text} on {ground} has a contrast ratio of {contrast:.1}, below the \
@@ -71,7 +71,7 @@ pub fn check(out: &Path) -> Result<Vec<String>> {
 }
 
 /// Returns the colour variables that `sheet` sets for `theme`.
-fn variables(sheet: &str, theme: &str) -> Colours {
+fn colour_variables(sheet: &str, theme: &str) -> Colours {
     let mut found = Colours::new();
     let mut is_dark = false;
     for block in sheet.split('}') {
@@ -91,7 +91,7 @@ fn variables(sheet: &str, theme: &str) -> Colours {
     found
 }
 
-fn ground_of_code(sheet: &str) -> Result<String> {
+fn code_background(sheet: &str) -> Result<String> {
     let block = sheet.split(".hljs {").nth(1).context("the highlighting stylesheet has no `.hljs` rule")?;
     let ground = block.split("background:").nth(1).and_then(|rest| rest.split(';').next());
     Ok(ground
@@ -100,7 +100,7 @@ fn ground_of_code(sheet: &str) -> Result<String> {
         .to_owned())
 }
 
-fn colour(colours: &Colours, name: &str) -> Result<[f32; 4]> {
+fn parse_colour(colours: &Colours, name: &str) -> Result<[f32; 4]> {
     let text = colours.get(name).with_context(|| format!("the theme does not define the colour {name}"))?;
     let colour = csscolorparser::parse(text)
         .with_context(|| format!("the theme's colour {name} has the invalid value {text}"))?;
@@ -108,7 +108,7 @@ fn colour(colours: &Colours, name: &str) -> Result<[f32; 4]> {
 }
 
 /// Returns the contrast ratio of two colours as WCAG 2 defines it, between 1 and 21.
-fn contrast(a: [f32; 4], b: [f32; 4]) -> f64 {
+fn contrast_ratio(a: [f32; 4], b: [f32; 4]) -> f64 {
     let luminance = |[red, green, blue, _]: [f32; 4]| {
         0.2126 * f64::from(red) + 0.7152 * f64::from(green) + 0.0722 * f64::from(blue)
     };
@@ -124,7 +124,7 @@ mod tests {
     fn contrast_is_that_of_the_standard() {
         let of = |a: &str, b: &str| {
             let linear = |text: &str| csscolorparser::parse(text).unwrap().to_linear_rgba();
-            (contrast(linear(a), linear(b)) * 10.0).round() / 10.0
+            (contrast_ratio(linear(a), linear(b)) * 10.0).round() / 10.0
         };
         assert_eq!(of("#000", "#fff"), 21.0);
         assert_eq!(of("#777", "#fff"), 4.5);
@@ -135,7 +135,7 @@ mod tests {
     fn later_sheets_win_and_themes_are_kept_apart() {
         let sheet = "/* Themes */\n.light, html:not(.js) { --bg: #fff; --fg: #000; }\n.navy { --bg: #111; }\n\
                      @media (prefers-color-scheme: dark) {\n html:not(.js) { --bg: #222; }\n}\n.rust { --bg: #333; }";
-        let ground = |theme: &str| variables(sheet, theme).get("bg").cloned();
+        let ground = |theme: &str| colour_variables(sheet, theme).get("bg").cloned();
         assert_eq!(ground(".light").as_deref(), Some("#fff"));
         assert_eq!(ground(".navy").as_deref(), Some("#111"));
         assert_eq!(ground("@dark").as_deref(), Some("#222"));

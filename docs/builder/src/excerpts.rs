@@ -24,7 +24,7 @@ const MARK: &str = " <!-- excerpt -->";
 ///
 /// `is_stamped` means that the book is built from a student's copy of the course. Students may restructure
 /// their code, so an excerpt that cannot be found is then omitted instead of being an error.
-pub fn expand(root: &Path, page: &Path, text: &str, is_stamped: bool) -> Result<String> {
+pub fn expand_excerpts(root: &Path, page: &Path, text: &str, is_stamped: bool) -> Result<String> {
     let mut done = String::new();
     for line in text.split_inclusive('\n') {
         let Some(caption) = line.trim_end().strip_suffix(MARK) else {
@@ -56,7 +56,7 @@ fn code_block(root: &Path, page: &Path, caption: &str, is_stamped: bool) -> Resu
         Some(name) => item_range(&source, name)?,
         None => 0..source.len(),
     };
-    if !is_stamped && students_get(root, page)? {
+    if !is_stamped && is_in_student_tree(root, page)? {
         reject_solutions(root, &file, &range)?;
     }
     let code = &source[range];
@@ -70,7 +70,7 @@ fn code_block(root: &Path, page: &Path, caption: &str, is_stamped: bool) -> Resu
 /// Returns the byte range of the lines that define `name`, without its doc comment. `source` must be
 /// formatted by rustfmt, which closes an item at the indentation of its first line.
 fn item_range(source: &str, name: &str) -> Result<Range<usize>> {
-    let line = links::definition(source, name).with_context(|| {
+    let line = links::definition_line(source, name).with_context(|| {
         format!("cannot insert a code excerpt: the file in its link does not define {name}")
     })?;
     let start: usize = source.split_inclusive('\n').take(line - 1).map(str::len).sum();
@@ -84,7 +84,7 @@ fn item_range(source: &str, name: &str) -> Result<Range<usize>> {
     }
     let others = [&source[..start], &source[end..]].concat();
     ensure!(
-        links::definition(&others, name).is_none(),
+        links::definition_line(&others, name).is_none(),
         "{name} is ambiguous in the linked file: write `Type::name`"
     );
     Ok(start..end)
@@ -97,7 +97,7 @@ fn indent_of(text: &str) -> &str {
 
 /// Returns whether students get the book page `page`. They do, unless the `leave_out` list in
 /// `labs/stamp.toml` names it on a line of its own.
-fn students_get(root: &Path, page: &Path) -> Result<bool> {
+fn is_in_student_tree(root: &Path, page: &Path) -> Result<bool> {
     let settings = fs::read_to_string(root.join("labs/stamp.toml")).context("cannot read labs/stamp.toml")?;
     let entry = format!("\"docs/src/{}\",", page.display());
     Ok(!settings.lines().any(|line| line.trim() == entry))
@@ -129,7 +129,7 @@ mod tests {
 
     fn expand_link(page: &str, target: &str, is_stamped: bool) -> Result<String> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-        expand(&root, Path::new(page), &format!("[code](../../{target}){MARK}\n"), is_stamped)
+        expand_excerpts(&root, Path::new(page), &format!("[code](../../{target}){MARK}\n"), is_stamped)
     }
 
     #[test]

@@ -12,7 +12,7 @@ const OPEN: &str = "<!-- generated: ";
 const CLOSE: &str = " -->";
 
 /// Returns `text` with every marker `<!-- generated: what -->` replaced by the generated content.
-pub fn expand(root: &Path, text: &str) -> Result<String> {
+pub fn expand_markers(root: &Path, text: &str) -> Result<String> {
     let mut done = String::new();
     let mut rest = text;
     while let Some(at) = rest.find(OPEN) {
@@ -31,8 +31,8 @@ pub fn expand(root: &Path, text: &str) -> Result<String> {
 fn generate(root: &Path, what: &str) -> Result<String> {
     match what.split_once(' ') {
         Some(("holes", part)) => holes::table(root, &Crates::find(root)?, Course::load(root)?.part(part)?),
-        Some(("file", path)) => Ok(file(root, path)),
-        Some(("summary", path)) => Ok(summary(&file(root, path)).to_owned()),
+        Some(("file", path)) => Ok(generated_file(root, path)),
+        Some(("summary", path)) => Ok(summary(&generated_file(root, path)).to_owned()),
         None if what == "rules" => rules::sections(root),
         _ => bail!(
             "unknown mark `<!-- generated: {what} -->`: use `holes PART`, `rules`, `file PATH` or `summary PATH`"
@@ -47,7 +47,7 @@ fn summary(report: &str) -> &str {
 
 /// Returns the contents of a generated file, such as the one that `make bugs` writes. If the file cannot be
 /// read, returns a Markdown note that says that it does not exist yet.
-fn file(root: &Path, path: &str) -> String {
+fn generated_file(root: &Path, path: &str) -> String {
     let missing = |_| format!("*The generated file `{path}` does not exist yet.*");
     fs::read_to_string(root.join(path)).unwrap_or_else(missing)
 }

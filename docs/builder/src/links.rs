@@ -93,7 +93,7 @@ fn hide_code_spans(line: &str) -> String {
 
 /// Returns the line number (from 1) at which `source` defines `name`: a Rust item, a protobuf message or a
 /// make target. `Type::name` means the function `name` in an `impl` block of `Type`.
-pub fn definition(source: &str, name: &str) -> Option<usize> {
+pub fn definition_line(source: &str, name: &str) -> Option<usize> {
     let (wanted_owner, name) = match name.rsplit_once("::") {
         Some((owner, name)) => (Some(owner), name),
         None => (None, name),

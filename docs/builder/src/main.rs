@@ -69,17 +69,18 @@ fn build(is_thorough: bool) -> Result<()> {
         names.push(name.with_extension("html").display().to_string());
         let page = copy.join("src").join(name);
         let text = labs::read_text(&page)?;
-        let changed = pages::prepare(&root, &copy.join("src"), &page, &text, &mut sources, &mut complaints)?;
+        let changed =
+            pages::preprocess_page(&root, &copy.join("src"), &page, &text, &mut sources, &mut complaints)?;
         fs::write(&page, changed)?;
     }
     search::render_book(&copy)?;
     sources.write(&out)?;
 
-    complaints.extend(check::check(&out)?);
-    complaints.extend(contrast::check(&out)?);
+    complaints.extend(check::find_broken_links(&out)?);
+    complaints.extend(contrast::check_contrast(&out)?);
     if is_thorough {
         names.retain(|name| out.join(name).exists());
-        match phone::check(&out, &names)? {
+        match phone::check_phone_layout(&out, &names)? {
             Some(wide) => complaints.extend(wide),
             None if std::env::var_os("CI").is_some() => bail!("the phone check needs Chromium: install it"),
             None => println!("SKIPPED: the check at phone width, because Chromium is not installed"),

@@ -36,7 +36,7 @@ impl Sources {
     pub fn write(&self, out: &Path) -> Result<()> {
         for file in &self.files {
             let text = labs::read_text(self.root.join(file))?;
-            let page = out.join(page_of(file));
+            let page = out.join(source_page_path(file));
             fs::create_dir_all(
                 page.parent().context("cannot write a source file as HTML: the output path has no folder")?,
             )?;
@@ -47,7 +47,7 @@ impl Sources {
 }
 
 /// Returns the path in the book of the page that shows `file`.
-fn page_of(file: &Path) -> PathBuf {
+fn source_page_path(file: &Path) -> PathBuf {
     // mdBook would take a link that contains `.md` for a link to a chapter, and rewrite it.
     PathBuf::from(format!("code/{}.html", file.display()).replace(".md", "-md"))
 }
@@ -94,7 +94,7 @@ fn source_page(file: &Path, text: &str) -> String {
 ///
 /// The linked source files are added to `sources`. Broken links to them, code blocks that are too wide and
 /// commit hashes are reported in `complaints`.
-pub fn prepare(
+pub fn preprocess_page(
     root: &Path,
     src: &Path,
     page: &Path,
@@ -109,10 +109,11 @@ pub fn prepare(
             .extend(commit_hashes(text).map(|complaint| format!("docs/src/{}:{complaint}", name.display())));
     }
     // The repository's own book is that of the guided level. A student tree has no marks left.
-    let text = generated::expand(root, &passages::select(text, false)?)?;
-    complaints.extend(wide_blocks(&text).map(|complaint| format!("docs/src/{}:{complaint}", name.display())));
+    let text = generated::expand_markers(root, &passages::select(text, false)?)?;
+    complaints
+        .extend(too_wide_lines(&text).map(|complaint| format!("docs/src/{}:{complaint}", name.display())));
     // Excerpts are added after the width check, because their long lines scroll.
-    let text = excerpts::expand(root, name, &text, sources.is_stamped)?;
+    let text = excerpts::expand_excerpts(root, name, &text, sources.is_stamped)?;
     let mut done = String::new();
     let mut copied = 0;
     for link in links::links(&text) {
@@ -123,7 +124,7 @@ pub fn prepare(
                 text[..link.start].rfind("![").context("cannot find the `![` that starts an image link")?;
             let caption = &text[open + 2..link.start - 2];
             done.push_str(&text[copied..open]);
-            done.push_str(&picture(&page.with_file_name("").join(path), caption)?);
+            done.push_str(&svg_figure(&page.with_file_name("").join(path), caption)?);
             copied = end + 1;
         } else if let Some(file) = source_file(name, path).filter(|_| !link.is_external()) {
             done.push_str(&text[copied..link.start]);
@@ -131,14 +132,14 @@ pub fn prepare(
             let target = source_link(&file, fragment, sources);
             let target = target.unwrap_or_else(|complaint| {
                 complaints.push(format!("docs/src/{}:{}: {complaint}", name.display(), link.line));
-                format!("{}", page_of(&file).display())
+                format!("{}", source_page_path(&file).display())
             });
             let _ = write!(done, "{up}{target}");
             copied = end;
         }
     }
     done.push_str(&text[copied..]);
-    Ok(report::unwrap(&done))
+    Ok(report::reports_to_html(&done))
 }
 
 /// Returns a message for each word of `text` that looks like an abbreviated commit hash.
@@ -157,7 +158,7 @@ fn commit_hashes(text: &str) -> impl Iterator<Item = String> {
 
 /// Returns a message for each line of a code block that is too wide for the page. Blocks marked `report`,
 /// which quote terminal output, are exempt because they are rewrapped.
-fn wide_blocks(text: &str) -> impl Iterator<Item = String> {
+fn too_wide_lines(text: &str) -> impl Iterator<Item = String> {
     let (mut is_block, mut is_report) = (false, false);
     text.lines().enumerate().filter_map(move |(number, line)| {
         if let Some(kind) = line.trim_start().strip_prefix("```") {
@@ -196,9 +197,9 @@ fn source_link(file: &Path, fragment: Option<&str>, sources: &mut Sources) -> Re
         return Err(format!("the linked file {} does not exist", file.display()));
     };
     sources.files.insert(file.to_owned());
-    let page = page_of(file);
+    let page = source_page_path(file);
     let Some(name) = fragment else { return Ok(page.display().to_string()) };
-    match links::definition(&text, name) {
+    match links::definition_line(&text, name) {
         Some(line) => Ok(format!("{}#l{line}", page.display())),
         None if sources.is_stamped => Ok(page.display().to_string()),
         None => Err(format!(
@@ -210,7 +211,7 @@ fn source_link(file: &Path, fragment: Option<&str>, sources: &mut Sources) -> Re
 
 /// Returns an HTML figure that contains the SVG image `file` and its `caption`. Blank lines are removed,
 /// because they would end the HTML block in Markdown.
-fn picture(file: &Path, caption: &str) -> Result<String> {
+fn svg_figure(file: &Path, caption: &str) -> Result<String> {
     let svg =
         fs::read_to_string(file).with_context(|| format!("the picture {} does not exist", file.display()))?;
     // No fixed colour is readable on both a light and a dark background.

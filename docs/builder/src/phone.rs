@@ -18,7 +18,7 @@ const BUDGET_MS: u32 = 100_000;
 /// Checks in a headless browser that the book's `pages` fit a phone's screen. `out` is the folder of the
 /// built book. Returns one message for each HTML element that is too wide, or `None` if no browser is
 /// installed.
-pub fn check(out: &Path, pages: &[String]) -> Result<Option<Vec<String>>> {
+pub fn check_phone_layout(out: &Path, pages: &[String]) -> Result<Option<Vec<String>>> {
     let Some(browser) = BROWSERS.into_iter().find(|name| is_installed(name)) else { return Ok(None) };
     let names: Vec<String> = pages.iter().map(|page| format!("{page:?}")).collect();
     let script = include_str!("phone.html")
@@ -26,7 +26,7 @@ pub fn check(out: &Path, pages: &[String]) -> Result<Option<Vec<String>>> {
         .replace("{pages}", &format!("[{}]", names.join(",")));
     let page = out.join("phone.html");
     fs::write(&page, script)?;
-    let seen = look(browser, &page);
+    let seen = render_in_browser(browser, &page);
     fs::remove_file(&page)?;
     let seen = seen?;
     let told: Vec<(&str, &str)> = seen.lines().filter_map(|line| line.split_once('\t')).collect();
@@ -48,7 +48,7 @@ fn is_installed(program: &str) -> bool {
 }
 
 /// Opens `page` in the headless `browser`, lets its script run, and returns the resulting HTML.
-fn look(browser: &str, page: &Path) -> Result<String> {
+fn render_in_browser(browser: &str, page: &Path) -> Result<String> {
     let profile = tempfile::tempdir()?;
     let mut command = Command::new(browser);
     command.args(["--headless", "--disable-gpu", "--no-first-run", "--disable-background-networking"]);

@@ -10,7 +10,7 @@ const CLOSE: &str = "\n```\n";
 const HANGING: usize = 14;
 
 /// Returns the Markdown `text` with each code block that is marked `report` converted to HTML paragraphs.
-pub fn unwrap(text: &str) -> String {
+pub fn reports_to_html(text: &str) -> String {
     let mut done = String::new();
     let mut rest = text;
     while let Some((before, after)) = rest.split_once(OPEN) {
@@ -55,6 +55,6 @@ mod tests {
         let expected = "a\n\n<div class=\"report\">\n<p style=\"--hang: 14ch\">✘ t</p>\n\
                         <p style=\"--hang: 14ch\">  seen        1 &lt; 2 and 3</p>\n\
                         <p style=\"--hang: 17ch\">   4 ms  n1   sends it</p>\n</div>\nb\n";
-        assert_eq!(unwrap(text), expected);
+        assert_eq!(reports_to_html(text), expected);
     }
 }

@@ -28,19 +28,19 @@ fn a_link_knows_where_its_target_stands() {
 fn definitions_are_found_by_name_and_by_owner() {
     let source = "/// fn not_this\nimpl A {\n    pub(crate) fn new() {}\n}\nimpl<S: T> B<S> {\n    pub const fn new() {}\n}\n\
                   pub struct C;\nconst D: u8 = 1;\n// fn e()\nlet f = g();\n";
-    assert_eq!(links::definition(source, "new"), Some(3));
-    assert_eq!(links::definition(source, "A::new"), Some(3));
-    assert_eq!(links::definition(source, "B::new"), Some(6));
-    assert_eq!(links::definition(source, "C"), Some(8));
-    assert_eq!(links::definition(source, "D"), Some(9));
+    assert_eq!(links::definition_line(source, "new"), Some(3));
+    assert_eq!(links::definition_line(source, "A::new"), Some(3));
+    assert_eq!(links::definition_line(source, "B::new"), Some(6));
+    assert_eq!(links::definition_line(source, "C"), Some(8));
+    assert_eq!(links::definition_line(source, "D"), Some(9));
     for absent in ["not_this", "e", "f", "g", "C::new", "S"] {
-        assert_eq!(links::definition(source, absent), None, "{absent}");
+        assert_eq!(links::definition_line(source, absent), None, "{absent}");
     }
 }
 
 #[test]
 fn a_make_target_is_a_definition() {
-    assert_eq!(links::definition("all: docs\n\ndocs:\n\tcargo run\n", "docs"), Some(3));
+    assert_eq!(links::definition_line("all: docs\n\ndocs:\n\tcargo run\n", "docs"), Some(3));
 }
 
 /// Runs the book's preprocessor on a page whose Markdown is `text`. The page is in a temporary project with
@@ -56,7 +56,7 @@ fn prepared(text: &str) -> (String, Vec<String>) {
     let mut complaints = Vec::new();
     let mut sources = pages::Sources::new(&root);
     let page = src.join("page.md");
-    let done = pages::prepare(&root, &src, &page, text, &mut sources, &mut complaints).unwrap();
+    let done = pages::preprocess_page(&root, &src, &page, text, &mut sources, &mut complaints).unwrap();
     fs::remove_dir_all(root).unwrap();
     (done, complaints)
 }
@@ -84,7 +84,7 @@ fn broken_links_of_the_book_are_found() {
                 <a href=\"#here\"></a><a href=\"https://example.com/gone\"></a>";
     fs::write(out.join("a.html"), page).unwrap();
     fs::write(out.join("b/c.html"), "<p id=\"x\"></p><a href=\"../a.html\"></a>").unwrap();
-    let complaints = check::check(&out).unwrap();
+    let complaints = check::find_broken_links(&out).unwrap();
     fs::remove_dir_all(&out).unwrap();
     assert_eq!(complaints.len(), 2, "{complaints:?}");
     assert!(complaints[0].contains("c.html#y: the linked page has no anchor y"), "{complaints:?}");
@@ -93,8 +93,8 @@ fn broken_links_of_the_book_are_found() {
 
 #[test]
 fn an_unknown_mark_is_an_error() {
-    assert!(generated::expand(Path::new("."), "a <!-- generated: nonsense --> b").is_err());
-    assert_eq!(generated::expand(Path::new("."), "plain").unwrap(), "plain");
+    assert!(generated::expand_markers(Path::new("."), "a <!-- generated: nonsense --> b").is_err());
+    assert_eq!(generated::expand_markers(Path::new("."), "plain").unwrap(), "plain");
 }
 
 #[test]
@@ -149,6 +149,7 @@ fn a_commit_hash_is_reported() {
 #[test]
 fn the_summary_of_the_kill_matrix_omits_its_rows() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let summary = generated::expand(&root, "<!-- generated: summary labs/bugs/matrix.md -->").unwrap();
+    let summary =
+        generated::expand_markers(&root, "<!-- generated: summary labs/bugs/matrix.md -->").unwrap();
     assert!(summary.contains("| unit tests |") && !summary.contains("| bug |"), "{summary}");
 }

@@ -35,7 +35,7 @@ fn broken(tree: &Tree, file: &File, link: &links::Link) -> Option<String> {
     } else if target.ends_with(".md") {
         headings(text).iter().any(|heading| heading == fragment)
     } else {
-        links::definition(text, fragment).is_some()
+        links::definition_line(text, fragment).is_some()
     };
     (!found).then(|| format!("{target} has no anchor {fragment}"))
 }
