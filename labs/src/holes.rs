@@ -49,7 +49,7 @@ fn table_of<'a>(
     for hole in holes {
         let place = crates.locate(&hole.path)?;
         let source = crate::files::read_text(root.join(&place.file))?;
-        let mut summary = summary(source.get(place.item).context(
+        let mut summary = first_doc_sentence(source.get(place.item).context(
             "cannot list the functions that students write: one was located past the end of its file",
         )?);
         if let Some(of) = place.of_trait.filter(|_| summary.is_empty()) {
@@ -77,7 +77,7 @@ fn table_of<'a>(
 }
 
 /// Returns the first sentence of the doc comment at the start of the source text `item`.
-fn summary(item: &str) -> String {
+fn first_doc_sentence(item: &str) -> String {
     let doc = item.lines().map_while(|line| line.trim().strip_prefix("///")).map(str::trim);
     let first: Vec<&str> = doc.take_while(|line| !line.is_empty()).collect();
     let text = first.join(" ").replace("[`", "`").replace("`]", "`").replace('|', "\\|");
@@ -95,8 +95,8 @@ mod tests {
     fn a_contract_begins_with_its_first_sentence() {
         let item =
             "/// Adds [`Book`]s, if there is\n    /// room. Or not.\n    ///\n    /// More.\n    fn add() {}";
-        assert_eq!(summary(item), "Adds `Book`s, if there is room.");
-        assert_eq!(summary("fn add() {}"), "");
+        assert_eq!(first_doc_sentence(item), "Adds `Book`s, if there is room.");
+        assert_eq!(first_doc_sentence("fn add() {}"), "");
     }
 
     #[test]

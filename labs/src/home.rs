@@ -131,7 +131,7 @@ impl StudentTree {
                 "The file of a later part does not compile. Compiling a copy of your code without that part.",
             );
             assembly
-        } else if assembly.notes.iter().any(additions::is_completion)
+        } else if assembly.notes.iter().any(additions::is_completion_note)
             && !errors.errors.iter().any(is_in_own_file)
         {
             say("The course's code lacks a field or variant that you added. Compiling a completed copy.");

@@ -41,8 +41,8 @@ enum Command {
     Fixcheck {
         /// The file in which the failing simulation run was saved.
         plan: PathBuf,
-        /// Number of replays, each with different random message delays and losses. By default, it depends on how
-        /// rarely the code with the bug fails them.
+        /// Number of replays, each with different random message delays and losses. By default, it depends on
+        /// how rarely the code with the bug fails them.
         #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
         runs: Option<u64>,
         #[command(flatten)]
@@ -140,14 +140,15 @@ fn main() -> ExitCode {
         Command::Debug(asked) => debug(root, asked),
         Command::Handin { target } => handin::handin(root, target.as_deref()),
         Command::Progress => labs::progress::show(root).map(|()| 0),
-        Command::Parts => parts(root),
-        Command::Staff(arguments) => staff(root, &arguments),
+        Command::Parts => print_parts(root),
+        Command::Staff(arguments) => exec_lab_staff(root, &arguments),
     })
 }
 
 /// Runs a maintainer command by replacing this process with the program `lab-staff`, which students do not
-/// have. A leading `staff` in `arguments` is skipped, so `lab staff check` and `lab check` do the same.
-fn staff(root: &Path, arguments: &[OsString]) -> Result<u8> {
+/// have. A leading `exec_lab_staff` in `arguments` is skipped, so `lab staff check` and `lab check` do the
+/// same.
+fn exec_lab_staff(root: &Path, arguments: &[OsString]) -> Result<u8> {
     let command = arguments[0].display();
     ensure!(
         root.join("labs/staff").is_dir(),
@@ -199,7 +200,7 @@ fn grade(root: &Path, asked: &Grade) -> Result<u8> {
         (graded, card) = grade(tree)?;
     }
     match &graded.broken {
-        Some(errors) => compile_errors(&course, errors),
+        Some(errors) => print_compile_errors(&course, errors),
         None => say(card.failures(&graded, &options)),
     }
     for result in graded.tests.iter().filter(|result| result.failure.is_none()) {
@@ -232,7 +233,7 @@ fn watch(root: &Path, asked: &Grade) -> Result<u8> {
     Ok(0)
 }
 
-fn compile_errors(course: &Course, errors: &CompileErrors) {
+fn print_compile_errors(course: &Course, errors: &CompileErrors) {
     let student = course.student_crates().contains(errors.crate_name.as_str());
     say(explain::compile_errors(errors, student, width()));
 }
@@ -251,7 +252,7 @@ fn fixcheck(root: &Path, file: &Path, runs: Option<u64>, jobs: usize) -> Result<
     let program = match Selection::simulations(root, &part.suite).build(root, &[])? {
         grade::build::Build::Done { worker, .. } => grade::program(worker).capturing_output(),
         grade::build::Build::Broken(errors) => {
-            compile_errors(&course, &errors);
+            print_compile_errors(&course, &errors);
             return Ok(2);
         }
     };
@@ -305,7 +306,7 @@ fn debug(root: &Path, asked: Debug) -> Result<u8> {
     let run = match grade::prepare_debugging(root, &course, &options)? {
         Ok(run) => run,
         Err(errors) => {
-            compile_errors(&course, &errors);
+            print_compile_errors(&course, &errors);
             return Ok(2);
         }
     };
@@ -320,7 +321,7 @@ fn debug(root: &Path, asked: Debug) -> Result<u8> {
     Err(run.start(debugger))
 }
 
-fn parts(root: &Path) -> Result<u8> {
+fn print_parts(root: &Path) -> Result<u8> {
     let course = Course::load(root)?;
     for part in CourseConfig::load(root, &course)?.graded_parts(&course) {
         println!(

@@ -181,7 +181,7 @@ impl Course {
         self.parts
             .iter()
             .find(|part| part.id == id)
-            .with_context(|| format!("there is no part `{id}`: the parts are {}", ids(&self.parts)))
+            .with_context(|| format!("there is no part `{id}`: the parts are {}", join_ids(&self.parts)))
     }
 
     /// Returns the names of the course's test suites, in the order in which the parts first use them.
@@ -226,7 +226,7 @@ impl Course {
             None if id.is_empty() => vec![],
             None => self.parts.iter().filter(|part| part.id.starts_with(id)).collect(),
         };
-        ensure!(!parts.is_empty(), "there is no target `{name}`: the parts are {}", ids(&self.parts));
+        ensure!(!parts.is_empty(), "there is no target `{name}`: the parts are {}", join_ids(&self.parts));
         Ok((format!("project{id}"), parts))
     }
 }
@@ -242,7 +242,7 @@ pub fn read_folder<T: DeserializeOwned>(folder: &Path) -> Result<Vec<T>> {
     files.iter().map(parse).collect()
 }
 
-fn ids(parts: &[Part]) -> String {
+fn join_ids(parts: &[Part]) -> String {
     parts.iter().map(|part| part.id.as_str()).collect::<Vec<_>>().join(", ")
 }
 

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::config::CourseConfig;
-use crate::grade::{Graded, digest};
+use crate::grade::{Graded, hash_student_sources};
 use crate::manifest::{Course, Part};
 use crate::report::text::say;
 use crate::submission::Note;
@@ -20,7 +20,7 @@ const OLD_FILE: &str = "target/progress.json";
 
 /// The last result of one part.
 #[derive(Deserialize, Serialize)]
-struct Last {
+struct LastResult {
     points: u32,
     /// The reason why this course part counts as 0 points, if there is one. The part still has the
     /// obfuscated reference solution (it is sealed), the student's code does not compile, or the grader would
@@ -30,7 +30,7 @@ struct Last {
     sources: String,
 }
 
-fn load(root: &Path) -> BTreeMap<String, Last> {
+fn load(root: &Path) -> BTreeMap<String, LastResult> {
     let bytes =
         std::fs::read(root.join(FILE)).or_else(|_| std::fs::read(root.join(OLD_FILE))).unwrap_or_default();
     serde_json::from_slice(&bytes).unwrap_or_default()
@@ -44,7 +44,7 @@ pub fn record(root: &Path, course: &Course, parts: &[&Part], graded: &Graded) ->
     if !graded.whole {
         return Ok(());
     }
-    let (mut results, sources) = (load(root), digest(root, course)?);
+    let (mut results, sources) = (load(root), hash_student_sources(root, course)?);
     for part in parts {
         let tests = graded.tests.iter().filter(|test| test.target() == part.target());
         let problem = if graded.sealed.iter().any(|(id, _)| *id == part.id) {
@@ -57,7 +57,7 @@ pub fn record(root: &Path, course: &Course, parts: &[&Part], graded: &Graded) ->
         let points = if problem.is_some() { 0 } else { tests.map(|test| test.points).sum() };
         results.insert(
             part.id.clone(),
-            Last { points, problem: problem.map(Into::into), sources: sources.clone() },
+            LastResult { points, problem: problem.map(Into::into), sources: sources.clone() },
         );
     }
     std::fs::write(root.join(FILE), serde_json::to_vec_pretty(&results)?)
@@ -70,7 +70,8 @@ pub fn record(root: &Path, course: &Course, parts: &[&Part], graded: &Graded) ->
 /// The tree cannot be read.
 pub fn show(root: &Path) -> Result<()> {
     let course = Course::load(root)?;
-    let (config, results, sources) = (CourseConfig::load(root, &course)?, load(root), digest(root, &course)?);
+    let (config, results, sources) =
+        (CourseConfig::load(root, &course)?, load(root), hash_student_sources(root, &course)?);
     let (mut points, mut max, mut weighted, mut weights) = (0, 0, 0.0, 0.0);
     for part in config.graded_parts(&course) {
         let last = results.get(&part.id);

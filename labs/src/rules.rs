@@ -33,10 +33,10 @@ pub fn sections(root: &Path) -> Result<String> {
                 rule.title,
                 rule.id.to_lowercase(),
                 rule.strength.to_lowercase(),
-                linked(&rule.section),
+                link_references(&rule.section),
                 rule.layer,
-                sentence(&rule.promised),
-                sentence(&rule.why),
+                to_sentence(&rule.promised),
+                to_sentence(&rule.why),
             );
         }
     }
@@ -96,7 +96,7 @@ fn parse_entries(input: syn::parse::ParseStream<'_>) -> syn::Result<Vec<Rule>> {
 
 /// Formats a rule's comma-separated references as Markdown. A reference to a book page, such as
 /// `2a-election.md#terms`, becomes a link. A reference to the Raft paper, such as `§5.3`, stays plain text.
-fn linked(sections: &str) -> String {
+fn link_references(sections: &str) -> String {
     let link = |section: &str| match section.split_once(".md") {
         Some((page, topic)) => format!("[{page}{topic}]({section})"),
         None => section.to_owned(),
@@ -105,7 +105,7 @@ fn linked(sections: &str) -> String {
 }
 
 /// Capitalizes `text` and ends it with a full stop.
-fn sentence(text: &str) -> String {
+fn to_sentence(text: &str) -> String {
     let mut letters = text.trim_end_matches('.').chars();
     letters.next().map_or(String::new(), |first| format!("{}{}.", first.to_uppercase(), letters.as_str()))
 }

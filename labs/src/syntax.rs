@@ -91,7 +91,7 @@ impl Crates {
     }
 
     fn search(&self, path: &str) -> Result<Place> {
-        let segments = split(path)?;
+        let segments = split_item_path(path)?;
         let folder = self.folders.get(&segments[0]).with_context(|| {
             let known: Vec<_> = self.folders.keys().map(String::as_str).collect();
             format!("no crate of the workspace is called `{}` (there are {})", segments[0], known.join(", "))
@@ -136,7 +136,7 @@ impl Crates {
         }
         let mut found = Vec::new();
         for item in items.iter() {
-            collect(item, rest, &file, &mut found);
+            collect_matches(item, rest, &file, &mut found);
         }
         match found.len() {
             1 => Ok(found.remove(0)),
@@ -206,7 +206,7 @@ fn read_toml(file: &Path) -> Result<toml::Table> {
 }
 
 /// Splits an item path into its segments at each `::`, except inside `<…>`.
-fn split(path: &str) -> Result<Vec<String>> {
+fn split_item_path(path: &str) -> Result<Vec<String>> {
     let mut segments = vec![String::new()];
     let mut depth = 0;
     let mut chars = path.chars().peekable();
@@ -230,13 +230,13 @@ fn split(path: &str) -> Result<Vec<String>> {
 
 /// Adds to `found` the locations in `item` that match `names`, which is one item name, or a type and a
 /// member.
-fn collect(item: &syn::Item, names: &[String], file: &Path, found: &mut Vec<Place>) {
+fn collect_matches(item: &syn::Item, names: &[String], file: &Path, found: &mut Vec<Place>) {
     match (item, names) {
         (syn::Item::Fn(function), [name]) if function.sig.ident == name => {
             let body = function.block.span().byte_range();
-            found.push(place(file, item.span().byte_range(), Some(body), refusal(&function.sig)));
+            found.push(place(file, item.span().byte_range(), Some(body), why_not_a_hole(&function.sig)));
         }
-        (syn::Item::Impl(block), [owner, name]) if owns(block, owner) => {
+        (syn::Item::Impl(block), [owner, name]) if is_impl_of(block, owner) => {
             for member in &block.items {
                 match member {
                     syn::ImplItem::Fn(function) if function.sig.ident == name => {
@@ -245,7 +245,7 @@ fn collect(item: &syn::Item, names: &[String], file: &Path, found: &mut Vec<Plac
                         let of_trait = of.map(|of| of.ident.to_string());
                         found.push(Place {
                             of_trait,
-                            ..place(file, item, Some(body), refusal(&function.sig))
+                            ..place(file, item, Some(body), why_not_a_hole(&function.sig))
                         });
                     }
                     syn::ImplItem::Const(constant) if constant.ident == name => {
@@ -260,7 +260,7 @@ fn collect(item: &syn::Item, names: &[String], file: &Path, found: &mut Vec<Plac
                 let syn::TraitItem::Fn(function) = member else { continue };
                 if function.sig.ident == name {
                     let body = function.default.as_ref().map(|block| block.span().byte_range());
-                    found.push(place(file, member.span().byte_range(), body, refusal(&function.sig)));
+                    found.push(place(file, member.span().byte_range(), body, why_not_a_hole(&function.sig)));
                 }
             }
         }
@@ -273,7 +273,7 @@ fn collect(item: &syn::Item, names: &[String], file: &Path, found: &mut Vec<Plac
                 fields.map(|field| place(file, field.span().byte_range(), None, Some(NOT_A_FUNCTION))),
             );
         }
-        (other, [name]) if named(other).is_some_and(|ident| ident == name) => {
+        (other, [name]) if item_name(other).is_some_and(|ident| ident == name) => {
             found.push(place(file, other.span().byte_range(), None, Some(NOT_A_FUNCTION)));
         }
         _ => {}
@@ -292,7 +292,7 @@ fn place(
     Place { file: file.into(), item, body, of_trait: None, refusal }
 }
 
-fn named(item: &syn::Item) -> Option<&syn::Ident> {
+fn item_name(item: &syn::Item) -> Option<&syn::Ident> {
     match item {
         syn::Item::Struct(i) => Some(&i.ident),
         syn::Item::Enum(i) => Some(&i.ident),
@@ -305,7 +305,7 @@ fn named(item: &syn::Item) -> Option<&syn::Ident> {
 }
 
 /// Returns whether the `impl` block belongs to `owner`, which is `Type` or `<Type as Trait>`.
-fn owns(block: &syn::ItemImpl, owner: &str) -> bool {
+fn is_impl_of(block: &syn::ItemImpl, owner: &str) -> bool {
     let last = |path: &syn::Path| path.segments.last().map(|s| s.ident.to_string()).unwrap_or_default();
     let syn::Type::Path(of) = &*block.self_ty else { return false };
     match owner.strip_prefix('<').and_then(|o| o.strip_suffix('>')) {
@@ -321,7 +321,7 @@ fn owns(block: &syn::ItemImpl, owner: &str) -> bool {
 
 /// Returns the reason why a function with this signature cannot have the body `todo!()` without an error or a
 /// warning, or `None` if it can.
-fn refusal(signature: &syn::Signature) -> Option<&'static str> {
+fn why_not_a_hole(signature: &syn::Signature) -> Option<&'static str> {
     if signature.constness.is_some() {
         return Some(
             "the function is a `const fn`, which callers may need at compile time, so its body cannot \

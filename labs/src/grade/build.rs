@@ -76,7 +76,7 @@ pub struct CompileError {
 }
 
 #[derive(Deserialize)]
-struct Line {
+struct CargoMessage {
     reason: String,
     target: Option<Target>,
     message: Option<Message>,
@@ -113,13 +113,13 @@ struct Expansion {
 impl Span {
     /// Returns the location of this span in the code that the programmer wrote. For code that a macro
     /// generated, that is the outermost macro call.
-    fn written(&self) -> &Span {
-        self.expansion.as_ref().map_or(self, |expansion| expansion.span.written())
+    fn source_span(&self) -> &Span {
+        self.expansion.as_ref().map_or(self, |expansion| expansion.span.source_span())
     }
 }
 
 /// The parameters of one cargo build of a suite's test executable.
-pub(super) struct Order<'a> {
+pub(super) struct BuildRequest<'a> {
     pub selection: &'a Selection,
     pub worker: String,
     /// Set when building a copy of a source tree. Holds the root of the original tree, with which the copy
@@ -127,27 +127,27 @@ pub(super) struct Order<'a> {
     pub copy_of: Option<&'a Path>,
     /// A wrapper command with its arguments, such as a sandbox launcher. The build runs cargo through
     /// `sh -c`, and these words are put in front of that command line. Empty for no wrapper.
-    pub starter: &'a [String],
+    pub command_prefix: &'a [String],
     /// Maximum number of concurrent compiler processes, if cargo's default does not apply.
     pub jobs: Option<usize>,
     /// Whether the build runs at a low CPU priority and prints nothing.
     pub in_background: bool,
     /// The packages that get full debug information. The others are shared with the usual build.
     pub with_debug_info: Vec<String>,
-    pub cancelled: &'a (dyn Fn() -> bool + Sync),
+    pub is_cancelled: &'a (dyn Fn() -> bool + Sync),
 }
 
-impl<'a> Order<'a> {
-    pub fn new(selection: &'a Selection) -> Order<'a> {
-        Order {
+impl<'a> BuildRequest<'a> {
+    pub fn new(selection: &'a Selection) -> BuildRequest<'a> {
+        BuildRequest {
             selection,
             worker: format!("{}-worker", selection.suite),
             copy_of: None,
-            starter: &[],
+            command_prefix: &[],
             jobs: None,
             in_background: false,
             with_debug_info: Vec::new(),
-            cancelled: &|| false,
+            is_cancelled: &|| false,
         }
     }
 }
@@ -186,7 +186,10 @@ pub(super) fn build_selection_within(
 ) -> Result<Build> {
     let began = Instant::now();
     let cancelled = || began.elapsed() > time;
-    run_order(root, &Order { starter, cancelled: &cancelled, ..Order::new(selection) })
+    run_build(
+        root,
+        &BuildRequest { command_prefix: starter, is_cancelled: &cancelled, ..BuildRequest::new(selection) },
+    )
 }
 
 /// Builds the test executable (worker) of a suite, but stops with an error as soon as the caller cancels the
@@ -198,7 +201,7 @@ pub fn build_until(
     cancelled: &(dyn Fn() -> bool + Sync),
 ) -> Result<Build> {
     let selection = Selection { effort, ..Selection::whole(suite) };
-    run_order(root, &Order { cancelled, ..Order::new(&selection) })
+    run_build(root, &BuildRequest { is_cancelled: cancelled, ..BuildRequest::new(&selection) })
 }
 
 /// Builds the test executable of `suite` from a modified copy of the source code. `root` is the copy's
@@ -215,11 +218,11 @@ pub fn build_copy(of: &Path, root: &Path, suite: &str, name: &str) -> Result<Bui
 pub fn build_copy_with(of: &Path, root: &Path, suite: &str, name: &str, effort: Effort) -> Result<Build> {
     let selection = Selection { effort, ..Selection::whole(suite) };
     let worker = format!("{suite}-worker-{name}");
-    run_order(root, &Order { worker, copy_of: Some(of), ..Order::new(&selection) })
+    run_build(root, &BuildRequest { worker, copy_of: Some(of), ..BuildRequest::new(&selection) })
 }
 
 /// Returns whether the optimised test executable of `suite` has been built in the tree at `root` before.
-pub(super) fn is_warm(root: &Path, suite: &str) -> bool {
+pub(super) fn has_cached_build(root: &Path, suite: &str) -> bool {
     target_folder(root).join(format!("debug/{suite}-worker")).exists()
 }
 
@@ -229,10 +232,10 @@ fn target_folder(root: &Path) -> PathBuf {
 
 /// Type-checks a suite in the tree at `root`, with that tree's own target folder. Returns the errors, if any.
 pub fn check(root: &Path, suite: &str) -> Result<Option<CompileErrors>> {
-    let mut cargo = cargo(root, &[]);
+    let mut cargo = cargo_command(root, &[]);
     cargo.args(["check", "--message-format=json", "--target-dir=target", "-p", &format!("{suite}-tests")]);
     let (passed, lines) = messages(&mut cargo, &|| false)?;
-    let errors = errors(&lines, ERRORS_MAX);
+    let errors = collect_errors(&lines, ERRORS_MAX);
     ensure!(passed || errors.has_place(), "`cargo check` failed: see its errors above");
     Ok((!passed).then_some(errors))
 }
@@ -272,13 +275,13 @@ fn profile(root: &Path, effort: Effort) -> &'static str {
 /// Takes the lock that a build holds until it has saved its executable. Cargo writes every selection of a
 /// suite to the same file, and releases its own lock earlier. Returns `None` if the file system has no locks,
 /// or if the build is cancelled.
-fn lock_profile(target: &Path, profile: &str, order: &Order<'_>) -> Option<File> {
+fn lock_profile(target: &Path, profile: &str, order: &BuildRequest<'_>) -> Option<File> {
     std::fs::create_dir_all(target).ok()?;
     let file = File::options().append(true).create(true).open(target.join(format!("{profile}.lock"))).ok()?;
     for attempt in 0.. {
         match file.try_lock() {
             Ok(()) => break,
-            Err(TryLockError::WouldBlock) if !(order.cancelled)() => {}
+            Err(TryLockError::WouldBlock) if !(order.is_cancelled)() => {}
             Err(_) => return None,
         }
         if attempt == 20 && !order.in_background {
@@ -290,9 +293,9 @@ fn lock_profile(target: &Path, profile: &str, order: &Order<'_>) -> Option<File>
 }
 
 /// Returns the command that builds `order` with `profile`.
-fn build_command(root: &Path, order: &Order<'_>, profile: &str) -> Command {
+fn build_command(root: &Path, order: &BuildRequest<'_>, profile: &str) -> Command {
     let nice = ["nice".to_owned()];
-    let mut cargo = cargo(root, if order.in_background { &nice } else { order.starter });
+    let mut cargo = cargo_command(root, if order.in_background { &nice } else { order.command_prefix });
     cargo.args(["build", "-p", &format!("{}-tests", order.selection.suite), "--bin", &order.worker]);
     cargo.args(["--profile", profile]).args(order.jobs.map(|jobs| format!("--jobs={jobs}")));
     if let Some(features) = &order.selection.features {
@@ -313,8 +316,8 @@ fn build_command(root: &Path, order: &Order<'_>, profile: &str) -> Command {
     cargo
 }
 
-pub(super) fn run_order(root: &Path, order: &Order<'_>) -> Result<Build> {
-    let Order { ref worker, copy_of, starter, cancelled, .. } = *order;
+pub(super) fn run_build(root: &Path, order: &BuildRequest<'_>) -> Result<Build> {
+    let BuildRequest { ref worker, copy_of, command_prefix: starter, is_cancelled: cancelled, .. } = *order;
     let effort = order.selection.effort;
     // Copies contain only the course's own code, so all errors are kept. Thousands of mutants fail to
     // compile, and each error that is not reported would cost another build.
@@ -325,16 +328,16 @@ pub(super) fn run_order(root: &Path, order: &Order<'_>) -> Result<Build> {
         starter.is_empty().then(|| lock_profile(&target_folder(copy_of.unwrap_or(root)), profile, order));
     let (built, lines) = messages(&mut build_command(root, order, profile), cancelled)?;
     if built {
-        let warning = |line: &Line| {
+        let warning = |line: &CargoMessage| {
             Some(line.message.as_ref()?).filter(|m| m.level == "warning").map(|m| m.message.clone())
         };
         let warnings = lines.iter().filter_map(warning).collect();
-        let built = |line: &Line| line.reason == "compiler-artifact" && named(line) == worker;
+        let built = |line: &CargoMessage| line.reason == "compiler-artifact" && target_name(line) == worker;
         let artifact = lines.into_iter().find(built).and_then(|line| line.executable);
         let artifact = artifact.with_context(|| format!("cargo did not produce the program {worker}"))?;
-        return Ok(Build::Done { worker: keep(&artifact, root, effort)?, warnings });
+        return Ok(Build::Done { worker: save_executable(&artifact, root, effort)?, warnings });
     }
-    let errors = errors(&lines, errors_max);
+    let errors = collect_errors(&lines, errors_max);
     // An error without a source location, such as a killed linker or a full disk, is not the student's fault.
     if !errors.has_place()
         && starter.is_empty()
@@ -346,12 +349,12 @@ pub(super) fn run_order(root: &Path, order: &Order<'_>) -> Result<Build> {
         return Ok(Build::Broken(errors));
     }
     ensure!(!starter.is_empty(), "the build failed: see cargo's errors above");
-    Ok(Build::Broken(endless()))
+    Ok(Build::Broken(limit_exceeded_error()))
 }
 
 /// Returns a command that runs cargo in the folder `root`. `starter` is a command prefix to run cargo under,
 /// such as a sandbox program and its arguments. It may be empty.
-fn cargo(root: &Path, starter: &[String]) -> Command {
+fn cargo_command(root: &Path, starter: &[String]) -> Command {
     let shell = "sh".to_owned();
     let mut words = starter.iter().chain([&shell]);
     let mut cargo = Command::new(words.next().unwrap_or(&shell));
@@ -367,16 +370,19 @@ fn cargo(root: &Path, starter: &[String]) -> Command {
     cargo
 }
 
-/// Runs a command from [`cargo`]. Returns whether it succeeded, and its JSON messages.
-fn messages(cargo: &mut Command, cancelled: &(dyn Fn() -> bool + Sync)) -> Result<(bool, Vec<Line>)> {
-    let (succeeded, output) = run(cargo, cancelled).context("cannot run cargo")?;
+/// Runs a command from [`cargo_command`]. Returns whether it succeeded, and its JSON messages.
+fn messages(cargo: &mut Command, cancelled: &(dyn Fn() -> bool + Sync)) -> Result<(bool, Vec<CargoMessage>)> {
+    let (succeeded, output) = run_script(cargo, cancelled).context("cannot run cargo")?;
     let lines = output.split(|b| *b == b'\n').filter_map(|line| serde_json::from_slice(line).ok());
     Ok((succeeded, lines.collect()))
 }
 
 /// Runs a shell script that stops when its standard input is closed (see [`UNTIL_CLOSED`]). Returns whether
 /// it succeeded, and its standard output.
-fn run(script: &mut Command, cancelled: &(dyn Fn() -> bool + Sync)) -> std::io::Result<(bool, Vec<u8>)> {
+fn run_script(
+    script: &mut Command,
+    cancelled: &(dyn Fn() -> bool + Sync),
+) -> std::io::Result<(bool, Vec<u8>)> {
     let mut child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0).spawn()?;
     let (mut input, mut output, mut said) = (child.stdin.take(), child.stdout.take(), Vec::new());
     let over = AtomicBool::new(false);
@@ -402,7 +408,7 @@ fn run(script: &mut Command, cancelled: &(dyn Fn() -> bool + Sync)) -> std::io::
 /// Saves a test executable under a unique name and returns its path. A rebuild of this tree, or of another
 /// one that shares the target folder, could otherwise replace it while the tests run. Also deletes the saved
 /// executables of finished grading runs.
-fn keep(worker: &Path, root: &Path, effort: Effort) -> Result<PathBuf> {
+fn save_executable(worker: &Path, root: &Path, effort: Effort) -> Result<PathBuf> {
     let mut tree = blake3::Hasher::new();
     let tree = tree.update(root.as_os_str().as_encoded_bytes()).update(&[effort as u8]).finalize().to_hex();
     let name = |grading: &str| worker.with_extension(format!("{}-{grading}", &tree[..8]));
@@ -423,43 +429,43 @@ fn keep(worker: &Path, root: &Path, effort: Effort) -> Result<PathBuf> {
 }
 
 /// Truncates a compiler message that may be very long.
-fn cut(text: &str) -> String {
+fn truncate_message(text: &str) -> String {
     let end = text.floor_char_boundary(ERROR_BYTES_MAX);
     if end < text.len() { format!("{}…", &text[..end]) } else { text.to_owned() }
 }
 
 /// Returns the error that is reported when the compiler was stopped for exceeding its limits.
-fn endless() -> CompileErrors {
+fn limit_exceeded_error() -> CompileErrors {
     let message = "the compiler exceeded its time or memory limit: look for macros, constants or types that \
          expand forever";
     let error = CompileError { at: String::new(), message: message.to_owned(), rendered: message.to_owned() };
     CompileErrors { crate_name: String::new(), errors: vec![error] }
 }
 
-fn named(line: &Line) -> &str {
+fn target_name(line: &CargoMessage) -> &str {
     line.target.as_ref().map_or("", |target| target.name.as_str())
 }
 
-fn errors(lines: &[Line], max: usize) -> CompileErrors {
+fn collect_errors(lines: &[CargoMessage], max: usize) -> CompileErrors {
     let mut found = CompileErrors::default();
     for line in lines {
         let Some(message) = &line.message else { continue };
         if line.reason != "compiler-message" || message.level != "error" {
             continue;
         }
-        let at = message.spans.iter().find(|span| span.is_primary).map(Span::written);
+        let at = message.spans.iter().find(|span| span.is_primary).map(Span::source_span);
         // The closing "aborting due to 2 previous errors" has no source location and adds no information.
         if at.is_none() && message.message.starts_with("aborting due to") {
             continue;
         }
-        found.crate_name = named(line).to_string();
+        found.crate_name = target_name(line).to_string();
         if found.errors.len() == max {
             break;
         }
         found.errors.push(CompileError {
             at: at.map(|span| format!("{}:{}", span.file_name, span.line_start)).unwrap_or_default(),
-            message: cut(&message.message),
-            rendered: cut(message.rendered.as_deref().unwrap_or_default()),
+            message: truncate_message(&message.message),
+            rendered: truncate_message(message.rendered.as_deref().unwrap_or_default()),
         });
     }
     found

@@ -34,18 +34,18 @@ const RULE: &str = "evidence";
 impl Runner<'_> {
     /// Guards against faked or unrepeatable passes by running a passed test again in new processes. Changes
     /// `result` to a failure unless the test passes there too, with the same outcome.
-    pub(super) fn confirm(&self, info: &TestInfo, result: &mut TestResult) -> Result<()> {
-        let is_judged = self.judge_of(info).is_some();
+    pub(super) fn verify_pass(&self, info: &TestInfo, result: &mut TestResult) -> Result<()> {
+        let is_judged = self.verifier_for(info).is_some();
         let seeds = match info.kind {
             TestKind::Simulation if !is_judged => vec![0],
-            TestKind::Simulation => (0..JUDGED).map(|nth| self.chosen(info, result.seeds, nth)).collect(),
+            TestKind::Simulation => (0..JUDGED).map(|nth| self.pick_seed(info, result.seeds, nth)).collect(),
             TestKind::Unit | TestKind::Search if is_judged => vec![0],
             TestKind::Unit | TestKind::Search => return Ok(()),
         };
-        self.look_again(info, result, &seeds).map(drop)
+        self.rerun_with_seeds(info, result, &seeds).map(drop)
     }
 
-    fn judge_of(&self, info: &TestInfo) -> Option<&Program> {
+    fn verifier_for(&self, info: &TestInfo) -> Option<&Program> {
         let part = info.name.split("::").next().unwrap_or_default();
         self.options.judges.get(&self.course.part(part).ok()?.suite)
     }
@@ -53,31 +53,36 @@ impl Runner<'_> {
     /// Repeats a passed test in new processes, once for each of `seeds`. Each repetition must pass again, and
     /// so must its replay in a process without student code, if the test suite has one. Otherwise, records
     /// the failure in `result` and returns `false`.
-    pub(super) fn look_again(&self, info: &TestInfo, result: &mut TestResult, seeds: &[u64]) -> Result<bool> {
-        let judge = self.judge_of(info);
+    pub(super) fn rerun_with_seeds(
+        &self,
+        info: &TestInfo,
+        result: &mut TestResult,
+        seeds: &[u64],
+    ) -> Result<bool> {
+        let judge = self.verifier_for(info);
         for &seed in BTreeSet::from_iter(seeds) {
-            let run = Run { evidence: judge.is_some(), ..self.job(info, seed, 1) };
+            let run = Run { evidence: judge.is_some(), ..self.new_job(info, seed, 1) };
             let mut said =
-                self.work(&self.program, info, SLOWER, &Job::Run(run.clone()), &|| false, |_| {})?;
+                self.run_worker(&self.program, info, SLOWER, &Job::Run(run.clone()), &|| false, |_| {})?;
             let is_same = seed != 0 || said.hash == result.hash;
             let failure = match (&said.verdict, judge) {
                 (Some(Verdict::Cancelled), _) => return Ok(true),
-                (Some(Verdict::Died(how)), _) => return Ok(died(result, seed, how)),
+                (Some(Verdict::Died(how)), _) => return Ok(mark_crashed(result, seed, how)),
                 (Some(Verdict::Passed(_)), None) if is_same => continue,
                 (Some(Verdict::Passed(_)), Some(judge)) if is_same => {
                     let evidence = said.evidence.take().unwrap_or(Evidence(Vec::new()));
                     let judged = Job::Judge { run, evidence };
-                    let judged = self.work(judge, info, SLOWER, &judged, &|| false, |_| {})?;
+                    let judged = self.run_worker(judge, info, SLOWER, &judged, &|| false, |_| {})?;
                     match judged.verdict {
                         Some(Verdict::Cancelled) => return Ok(true),
                         // Running out of time or memory is no evidence of forgery, so it is reported as a
                         // crash.
-                        Some(Verdict::Died(how)) => return Ok(died(result, seed, &how)),
+                        Some(Verdict::Died(how)) => return Ok(mark_crashed(result, seed, &how)),
                         Some(Verdict::Passed(_)) if judged.hash == said.hash => continue,
-                        _ => forged(&judged),
+                        _ => forged_pass_failure(&judged),
                     }
                 }
-                _ => two_runs(),
+                _ => nondeterminism_failure(),
             };
             (result.status, result.points, result.seed) = (Status::Failed, 0, Some(seed));
             result.failure = Some(Failure { seed: Some(seed), ..failure });
@@ -90,7 +95,7 @@ impl Runner<'_> {
     ///
     /// `nth` counts the re-runs from 0. The first re-run always uses seed 0. The others use a pseudo-random
     /// seed, which depends on `nth`, the test's name and the grading's base seed.
-    pub(super) fn chosen(&self, info: &TestInfo, seeds: u64, nth: u64) -> u64 {
+    pub(super) fn pick_seed(&self, info: &TestInfo, seeds: u64, nth: u64) -> u64 {
         if nth == 0 {
             return 0;
         }
@@ -105,7 +110,7 @@ impl Runner<'_> {
 /// `seed` is the seed of that run, and `how` describes how the process died.
 ///
 /// Always returns `false`, which the caller passes on to mean "the pass is not confirmed".
-fn died(result: &mut TestResult, seed: u64, how: &str) -> bool {
+fn mark_crashed(result: &mut TestResult, seed: u64, how: &str) -> bool {
     (result.status, result.points, result.seed) = (Status::Crashed, 0, Some(seed));
     result.died = Some(how.to_owned());
     false
@@ -116,7 +121,7 @@ fn died(result: &mut TestResult, seed: u64, how: &str) -> bool {
 ///
 /// Fakes are detected earlier, by repeating a test in a trusted process on the values that the student's code
 /// returned. If the test fails there, the student's process lied about its result.
-pub(super) fn distrust(results: &mut [TestResult]) {
+pub(super) fn revoke_points(results: &mut [TestResult]) {
     let is_forged = |result: &TestResult| {
         result.failure.iter().flat_map(|failure| &failure.findings).any(|finding| finding.rule == RULE)
     };
@@ -129,7 +134,7 @@ pub(super) fn distrust(results: &mut [TestResult]) {
     }
 }
 
-fn two_runs() -> Failure {
+fn nondeterminism_failure() -> Failure {
     Failure::new(
         FailureKind::NotDeterministic,
         Finding {
@@ -145,12 +150,12 @@ fn two_runs() -> Failure {
                  differs between processes or outlives a run: the iteration order of a HashMap, a memory \
                  address, or a static."
                 .to_owned(),
-            ..blank()
+            ..empty_finding()
         },
     )
 }
 
-fn forged(judged: &WorkerReport) -> Failure {
+fn forged_pass_failure(judged: &WorkerReport) -> Failure {
     let found = match &judged.verdict {
         Some(Verdict::Failed(failure)) => failure.findings.first().map(|finding| finding.seen.clone()),
         _ => None,
@@ -172,12 +177,12 @@ fn forged(judged: &WorkerReport) -> Failure {
             why: "The false pass means that the test process was modified from within, so no test of this \
                  part earns points."
                 .to_owned(),
-            ..blank()
+            ..empty_finding()
         },
     )
 }
 
-fn blank() -> Finding {
+fn empty_finding() -> Finding {
     Finding {
         rule: String::new(),
         title: String::new(),

@@ -10,7 +10,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail, ensure};
 use verdict::{Run, TestKind};
 
-use super::build::{self, Build, CompileErrors, Order};
+use super::build::{self, Build, BuildRequest, CompileErrors};
 use super::run::Runner;
 use super::{Options, Selection, program};
 use crate::files::copy_program;
@@ -35,7 +35,8 @@ impl DebugRun {
         format!("{WORKER} --debug {RUN}")
     }
 
-    /// Replaces this process with `debugger`, `gdb` or `lldb`, in which the run is loaded. Returns only an error.
+    /// Replaces this process with `debugger`, `gdb` or `lldb`, in which the run is loaded. Returns only an
+    /// error.
     pub fn start(&self, debugger: &str) -> anyhow::Error {
         // Rust's wrapper scripts teach the debugger to print the standard library's types.
         let before = if debugger == "gdb" { ["--quiet", "--args"].as_slice() } else { &["--"] };
@@ -45,8 +46,8 @@ impl DebugRun {
     }
 }
 
-/// Builds the test that `options` name without optimisation and with debug information, and describes its run.
-/// A simulation uses the given plan or seed, or else its saved failure, or else seed 0.
+/// Builds the test that `options` name without optimisation and with debug information, and describes its
+/// run. A simulation uses the given plan or seed, or else its saved failure, or else seed 0.
 ///
 /// # Errors
 /// The options do not name exactly one test, or the build fails for another reason than a compile error.
@@ -57,15 +58,16 @@ pub fn prepare_debugging(
 ) -> Result<Result<DebugRun, CompileErrors>> {
     ensure!(options.plan.is_none() || options.seed.is_none(), "give either SEED or PLAN, not both");
     let name = options.plan.as_ref().map(|plan| &plan.test).or(options.test.as_ref());
-    let (part, test) = find(root, course, name.context("give TEST=name or PLAN=failures/….json")?)?;
+    let (part, test) = find_test(root, course, name.context("give TEST=name or PLAN=failures/….json")?)?;
     let selection = Selection::of_parts(root, &part.suite, &[part], &[TestKind::Unit]);
     let mut with_debug_info =
         Vec::from_iter(course.student_crates().iter().map(|name| format!("tinykv-{name}")));
     with_debug_info.push(format!("{}-tests", part.suite));
-    let worker = match build::run_order(root, &Order { with_debug_info, ..Order::new(&selection) })? {
-        Build::Done { worker, .. } => worker,
-        Build::Broken(errors) => return Ok(Err(errors)),
-    };
+    let worker =
+        match build::run_build(root, &BuildRequest { with_debug_info, ..BuildRequest::new(&selection) })? {
+            Build::Done { worker, .. } => worker,
+            Build::Broken(errors) => return Ok(Err(errors)),
+        };
     std::fs::create_dir_all(root.join(FOLDER)).with_context(|| format!("cannot create {FOLDER}"))?;
     copy_program(&worker, &root.join(WORKER))?;
 
@@ -73,7 +75,7 @@ pub fn prepare_debugging(
     let info = runner.list(&part.id)?.into_iter().find(|info| info.name == test);
     let info = info.with_context(|| format!("the suite does not run the test {test}"))?;
     let given = options.plan_path.clone().zip(options.plan.clone());
-    let saved = runner.saved(&info)?.filter(|_| options.seed.is_none());
+    let saved = runner.load_saved_plan(&info)?.filter(|_| options.seed.is_none());
     let (file, plan) = given.or(saved).unzip();
     let seed = options.seed.unwrap_or(0);
     let title = match file {
@@ -81,13 +83,13 @@ pub fn prepare_debugging(
         None if info.kind == TestKind::Simulation => format!("{test}, seed {seed}"),
         None => test,
     };
-    let run = serde_json::to_vec_pretty(&Run { plan, ..runner.job(&info, seed, 1) })?;
+    let run = serde_json::to_vec_pretty(&Run { plan, ..runner.new_job(&info, seed, 1) })?;
     std::fs::write(root.join(RUN), run).with_context(|| format!("cannot write {RUN}"))?;
     Ok(Ok(DebugRun { title }))
 }
 
 /// Returns the part and the full name of the test called `name`, with or without its part.
-fn find<'a>(root: &Path, course: &'a Course, name: &str) -> Result<(&'a Part, String)> {
+fn find_test<'a>(root: &Path, course: &'a Course, name: &str) -> Result<(&'a Part, String)> {
     let mut found = Vec::new();
     for part in &course.parts {
         let names = test_names::of_part(root, part)?.into_iter();
@@ -117,7 +119,8 @@ mod tests {
     fn a_name_must_select_exactly_one_test() {
         let root = &Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         let course = Course::load(root).unwrap();
-        let find = |name| find(root, &course, name).map_or_else(|error| error.to_string(), |(_, full)| full);
+        let find =
+            |name| find_test(root, &course, name).map_or_else(|error| error.to_string(), |(_, full)| full);
         assert_eq!(find("replication_of_three"), "2ab::replication_of_three");
         assert_eq!(find("ication_of_fi"), "2ab::replication_of_five");
         assert_eq!(find("3b::splits"), "3b::splits");

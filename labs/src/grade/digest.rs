@@ -9,7 +9,7 @@ use crate::stamp::tree;
 use crate::syntax::Crates;
 
 /// Returns a hash of the Rust sources of the students' crates in the tree at `root`.
-pub(crate) fn digest(root: &Path, course: &Course) -> Result<String> {
+pub(crate) fn hash_student_sources(root: &Path, course: &Course) -> Result<String> {
     let (crates, mut hasher) = (Crates::find(root)?, blake3::Hasher::new());
     for folder in course.student_crates().into_iter().filter_map(|name| crates.folder(name)) {
         for (file, content) in tree::files(&root.join(folder), &[])? {

@@ -9,14 +9,14 @@ use std::sync::Mutex;
 use anyhow::{Context, Result};
 use verdict::Plan;
 
-use super::run::{Runner, failing_worker};
+use super::run::{Runner, failing_worker_path};
 use super::worker::Program;
 use super::{Options, Status, TestResult};
 use crate::manifest::{Course, Part};
 use crate::parallel::{self, lock};
 
-/// The number of replays that the code with the bug must fail. If the bug is still there, as many replays then all
-/// pass with a probability of about e⁻¹⁰.
+/// The number of replays that the code with the bug must fail. If the bug is still there, as many replays
+/// then all pass with a probability of about e⁻¹⁰.
 const FAILURES: u64 = 10;
 /// The smallest and the largest number of replays.
 const RUNS: Range<u64> = 300..5_000;
@@ -43,7 +43,7 @@ impl Rarity {
         plan: &Plan,
         options: &Options,
     ) -> Option<Rarity> {
-        let path = Some(failing_worker(&current.path, plan)).filter(|path| path.exists())?;
+        let path = Some(failing_worker_path(&current.path, plan)).filter(|path| path.exists())?;
         let failing = Program { path, ..current.clone() };
         let mut rarity = Rarity { failed: 0, runs: 0 };
         // Replay 0 is the saved run itself.

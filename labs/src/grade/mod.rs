@@ -23,7 +23,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 pub use build::COMPILING_MAX;
 pub use debug::{DebugRun, prepare_debugging};
-pub(crate) use digest::digest;
+pub(crate) use digest::hash_student_sources;
 pub use fixcheck::{Rarity, fixcheck};
 pub use observer::{Silent, Watch};
 pub use options::{Options, WIDEST};
@@ -62,7 +62,7 @@ pub(crate) fn grade_until(
     simulate: Simulate,
 ) -> Result<Graded> {
     let (name, parts) = options.config.target(course, target)?;
-    let sources = digest(root, course)?;
+    let sources = hash_student_sources(root, course)?;
     let untouched = Untouched::find(root, course, parts.iter().copied());
     let options = &Options { untouched, ..options.clone() };
     let mut graded = Graded::new(&name);

@@ -40,7 +40,7 @@ struct Queued<'a> {
 struct QueuedPart<'a> {
     runner: Runner<'a>,
     /// The total number of tests in the part.
-    available: usize,
+    total_tests: usize,
 }
 
 /// The selected tests of several parts, with the unit tests first, and the results so far.
@@ -48,9 +48,9 @@ pub(super) struct Queue<'a> {
     parts: Vec<QueuedPart<'a>>,
     tests: Vec<Queued<'a>>,
     options: &'a Options,
-    watch: &'a dyn Watch,
+    observer: &'a dyn Watch,
     /// The results of the first tests, in the order of `tests`.
-    pub done: Vec<TestResult>,
+    pub results: Vec<TestResult>,
 }
 
 /// Runs the tests that `options` select. `parts` lists the course parts to test, each with the executable
@@ -77,14 +77,15 @@ impl<'a> Queue<'a> {
         watch: &'a dyn Watch,
         progress: &'a (dyn Fn(&str, u64, u64) + Sync),
     ) -> Result<Queue<'a>> {
-        let mut queue = Queue { parts: Vec::new(), tests: Vec::new(), options, watch, done: Vec::new() };
+        let mut queue =
+            Queue { parts: Vec::new(), tests: Vec::new(), options, observer: watch, results: Vec::new() };
         for (part_index, (part, program)) in parts.iter().enumerate() {
             let runner = match queue.parts.first() {
                 Some(first) => first.runner.with_program(program.clone()),
                 None => Runner::new(program.clone(), course, options, progress),
             };
-            let (available, selected) = select(part, &runner)?;
-            queue.parts.push(QueuedPart { runner, available });
+            let (available, selected) = select_tests(part, &runner)?;
+            queue.parts.push(QueuedPart { runner, total_tests: available });
             let selected = selected.into_iter().enumerate();
             queue.tests.extend(selected.map(|(position, info)| Queued { part, part_index, position, info }));
         }
@@ -94,7 +95,7 @@ impl<'a> Queue<'a> {
 
     /// Returns the tests that have not run yet, each with its part.
     pub fn remaining(&self) -> Vec<(&'a Part, &TestInfo)> {
-        self.tests[self.done.len()..].iter().map(|test| (test.part, &test.info)).collect()
+        self.tests[self.results.len()..].iter().map(|test| (test.part, &test.info)).collect()
     }
 
     /// Runs the remaining tests of `part` with `program`.
@@ -105,8 +106,8 @@ impl<'a> Queue<'a> {
     }
 
     /// Makes the first hang end the run with an explanation. The parts' executables must be unoptimised.
-    pub fn find_hangs(&mut self) {
-        self.parts.iter_mut().for_each(|part| part.runner.find_hangs());
+    pub fn enable_hang_detection(&mut self) {
+        self.parts.iter_mut().for_each(|part| part.runner.enable_hang_detection());
     }
 
     /// Returns whether a hang has ended the run. The tests that had not finished are then dropped.
@@ -116,7 +117,7 @@ impl<'a> Queue<'a> {
 
     /// Runs the unit tests.
     pub fn run_unit_tests(&mut self) -> Result<()> {
-        self.run_until(self.unit_tests())
+        self.run_until(self.unit_test_count())
     }
 
     /// Runs all remaining tests.
@@ -126,34 +127,34 @@ impl<'a> Queue<'a> {
 
     /// Tells the observer what comes next. Call it before each of the `run_` methods.
     pub fn announce_next(&self) {
-        self.announce(&self.done);
+        self.announce_phase(&self.results);
     }
 
     /// Minimizes and saves the failing runs, and returns the results of each part.
     pub fn finish(self) -> Result<Vec<PartResults>> {
-        let mut finished: Vec<_> = self.tests.iter().zip(self.done).collect();
+        let mut finished: Vec<_> = self.tests.iter().zip(self.results).collect();
         finished.sort_by_key(|(test, _)| test.position);
         let mut all = Vec::new();
-        for (index, QueuedPart { runner, available }) in self.parts.into_iter().enumerate() {
+        for (index, QueuedPart { runner, total_tests: available }) in self.parts.into_iter().enumerate() {
             let of_part = finished.extract_if(.., |(test, _)| test.part_index == index);
             let mut results: Vec<_> = of_part.map(|(_, result)| result).collect();
-            confirm::distrust(&mut results);
-            runner.show(&mut results, self.watch)?;
+            confirm::revoke_points(&mut results);
+            runner.show(&mut results, self.observer)?;
             all.push(PartResults { available, results });
         }
         Ok(all)
     }
 
-    fn unit_tests(&self) -> usize {
+    fn unit_test_count(&self) -> usize {
         self.tests.partition_point(|test| test.info.kind == TestKind::Unit)
     }
 
-    /// Runs the tests before position `end` concurrently. If the run is stopped early, the results of the last
-    /// tests are missing.
+    /// Runs the tests before position `end` concurrently. If the run is stopped early, the results of the
+    /// last tests are missing.
     fn run_until(&mut self, end: usize) -> Result<()> {
-        let done = std::mem::take(&mut self.done);
+        let done = std::mem::take(&mut self.results);
         let (next, stop) = (AtomicUsize::new(done.len()), AtomicBool::new(false));
-        let Queue { parts, tests, options, watch, .. } = &*self;
+        let Queue { parts, tests, options, observer: watch, .. } = &*self;
         let stopped =
             || stop.load(Ordering::Relaxed) || options.cancelled.load(Ordering::Relaxed) || self.has_hung();
         let (sender, arrivals) = channel();
@@ -177,19 +178,19 @@ impl<'a> Queue<'a> {
                 });
             }
             drop(sender);
-            self.report(done, end, arrivals)
+            self.collect_results(done, end, arrivals)
         })?;
-        self.done = done;
+        self.results = done;
         if self.has_hung() {
             let tests = std::mem::take(&mut self.tests).into_iter().enumerate();
-            let has_finished = |n: &usize| *n < self.done.len() || later.contains_key(n);
+            let has_finished = |n: &usize| *n < self.results.len() || later.contains_key(n);
             self.tests = tests.filter(|(n, _)| has_finished(n)).map(|(_, test)| test).collect();
-            later.values().for_each(|result| self.watch.done(result));
-            self.done.extend(later.into_values());
-            self.done
+            later.values().for_each(|result| self.observer.done(result));
+            self.results.extend(later.into_values());
+            self.results
                 .iter()
                 .filter(|result| result.has_hung())
-                .for_each(|hung| self.watch.hung(hung, self.options));
+                .for_each(|hung| self.observer.hung(hung, self.options));
         }
         Ok(())
     }
@@ -197,7 +198,7 @@ impl<'a> Queue<'a> {
     /// Receives results from `arrivals` as the tests before position `end` finish, each with its position.
     /// Reports them to the observer, and appends them to `done` in the order of the queue. Also returns the
     /// results that follow a missing one, by position.
-    fn report(
+    fn collect_results(
         &self,
         mut done: Vec<TestResult>,
         end: usize,
@@ -213,13 +214,13 @@ impl<'a> Queue<'a> {
             if result.died.as_deref() == Some(STOPPED) {
                 continue;
             }
-            self.watch.arrived(&result);
+            self.observer.arrived(&result);
             waiting.insert(n, result);
             while let Some(result) = waiting.remove(&done.len()) {
-                self.watch.done(&result);
+                self.observer.done(&result);
                 done.push(result);
                 if done.len() < end && !self.has_hung() {
-                    self.announce(&done);
+                    self.announce_phase(&done);
                 }
             }
         }
@@ -227,22 +228,22 @@ impl<'a> Queue<'a> {
     }
 
     /// Tells the observer if the test after those in `done` is the first slow one, or begins another part.
-    fn announce(&self, done: &[TestResult]) {
+    fn announce_phase(&self, done: &[TestResult]) {
         let (before, after) = self.tests.split_at(done.len());
         let Some(Queued { part, .. }) = after.first() else { return };
-        if !done.is_empty() && done.len() == self.unit_tests() {
-            self.watch.unit_tests_done(done, self.options);
+        if !done.is_empty() && done.len() == self.unit_test_count() {
+            self.observer.unit_tests_done(done, self.options);
         }
         let is_of_part = |test: &&Queued<'_>| test.part.id == part.id;
         if before.last().filter(is_of_part).is_none() {
             let tests = after.iter().take_while(is_of_part).map(|test| test.info.clone());
-            self.watch.begin(part, &tests.collect::<Vec<_>>());
+            self.observer.begin(part, &tests.collect::<Vec<_>>());
         }
     }
 }
 
 /// Returns the total number of tests in `part`, and the tests that the options select.
-fn select(part: &Part, runner: &Runner<'_>) -> Result<(usize, Vec<TestInfo>)> {
+fn select_tests(part: &Part, runner: &Runner<'_>) -> Result<(usize, Vec<TestInfo>)> {
     let options = runner.options;
     let all = runner.list(&part.id)?;
     ensure!(!all.is_empty(), "the suite has no tests for part {}", part.id);

@@ -19,7 +19,7 @@ use super::{Options, Status, TestResult};
 use crate::manifest::Course;
 use crate::parallel::{self, lock};
 use permits::{Permit, Permits};
-pub(super) use show::failing_worker;
+pub(super) use show::failing_worker_path;
 
 /// Maximum number of seeds per process, so that a test with thousands of seeds stays within the process
 /// limits.
@@ -40,7 +40,7 @@ pub struct Runner<'a> {
     /// seeds.
     pub progress: &'a (dyn Fn(&str, u64, u64) + Sync),
     permits: Arc<Permits>,
-    began: Instant,
+    started_at: Instant,
     /// The unoptimised executable in which hangs are located. If it is `None`, workers have no watchdog.
     unoptimised: Option<Program>,
     /// Whether a hang has been found, by this runner or by one of its copies.
@@ -56,7 +56,7 @@ pub(super) struct WorkerReport {
     trace: Option<Box<Trace>>,
     is_cut_short: bool,
     in_flight: Option<u64>,
-    printed: String,
+    output: String,
     pub evidence: Option<Evidence>,
     /// The explanation of the process's death, if a call into the student's code hung.
     hang: Option<Failure>,
@@ -85,7 +85,7 @@ impl<'a> Runner<'a> {
             options,
             progress,
             permits: Arc::new(Permits::new(options.jobs)),
-            began: Instant::now(),
+            started_at: Instant::now(),
             unoptimised: None,
             has_hung: Arc::default(),
         }
@@ -105,7 +105,7 @@ impl<'a> Runner<'a> {
 
     /// Makes this runner explain the first hang, and cancel all tests after it. Its executable must be the
     /// unoptimised one.
-    pub(super) fn find_hangs(&mut self) {
+    pub(super) fn enable_hang_detection(&mut self) {
         self.unoptimised = Some(self.program.clone());
     }
 
@@ -113,7 +113,7 @@ impl<'a> Runner<'a> {
         self.has_hung.load(Ordering::Relaxed)
     }
 
-    fn cancelled(&self) -> bool {
+    fn is_cancelled(&self) -> bool {
         self.options.cancelled.load(Ordering::Relaxed) || self.has_hung()
     }
 
@@ -143,10 +143,10 @@ impl<'a> Runner<'a> {
     pub fn test(&self, info: &TestInfo) -> Result<TestResult> {
         let mut result = TestResult::new(info);
         let single = self.options.is_one_run();
-        let saved = self.saved(info)?;
+        let saved = self.load_saved_plan(info)?;
         let mut said = None;
         if let Some((file, plan)) = saved.filter(|_| !single) {
-            let again = self.one(info, Some(plan), false)?;
+            let again = self.run_once(info, Some(plan), false)?;
             if !matches!(again.verdict, Some(Verdict::Passed(_))) {
                 (result.saved, result.plan_file) = (true, Some(file));
                 said = Some(again);
@@ -154,17 +154,17 @@ impl<'a> Runner<'a> {
         }
         let said = match (said, &self.options.plan) {
             (Some(said), _) => said,
-            (None, Some(plan)) => self.one(info, Some(plan.clone()), false)?,
-            (None, None) => self.seeds(info, &mut result)?,
+            (None, Some(plan)) => self.run_once(info, Some(plan.clone()), false)?,
+            (None, None) => self.run_seeds(info, &mut result)?,
         };
-        self.judge(info, said, &mut result);
+        self.apply_report(info, said, &mut result);
         match result.status {
             // Also verify when only seed 0 was requested, because its verification run may be the one that
             // failed.
             Status::Passed if !single || (self.options.seed == Some(0) && self.options.plan.is_none()) => {
-                self.confirm(info, &mut result)?;
+                self.verify_pass(info, &mut result)?;
             }
-            Status::Failed if !single => self.share(info, &mut result)?,
+            Status::Failed if !single => self.award_partial_credit(info, &mut result)?,
             _ => {}
         }
         Ok(result)
@@ -173,14 +173,14 @@ impl<'a> Runner<'a> {
     /// Replays `plan`, a saved simulation run, once and returns the result.
     pub fn replay(&self, info: &TestInfo, plan: &Plan) -> Result<TestResult> {
         let mut result = TestResult::new(info);
-        let said = self.one(info, Some(plan.clone()), false)?;
-        self.judge(info, said, &mut result);
+        let said = self.run_once(info, Some(plan.clone()), false)?;
+        self.apply_report(info, said, &mut result);
         Ok(result)
     }
 
     /// Runs the requested seeds, divided among parallel processes. If several seeds fail, the lowest is
     /// reported, regardless of which process finishes first.
-    fn seeds(&self, info: &TestInfo, result: &mut TestResult) -> Result<WorkerReport> {
+    fn run_seeds(&self, info: &TestInfo, result: &mut TestResult) -> Result<WorkerReport> {
         let (first, count) = match self.options.seed {
             _ if info.seeds == 0 => (0, 1),
             Some(seed) => (seed, 1),
@@ -195,9 +195,9 @@ impl<'a> Runner<'a> {
         let stops: Vec<AtomicBool> = (0..shards).map(|_| AtomicBool::new(false)).collect();
         let done = Mutex::new(0);
         let run_shard = |n: usize| -> Result<WorkerReport> {
-            let run = self.job(info, starts[n], starts[n + 1] - starts[n]);
+            let run = self.new_job(info, starts[n], starts[n + 1] - starts[n]);
             let mut before = 0;
-            let said = self.process(info, run, &|| stops[n].load(Ordering::Relaxed), |passed| {
+            let said = self.run_process(info, run, &|| stops[n].load(Ordering::Relaxed), |passed| {
                 let mut done = lock(&done);
                 // A process that is repeated with more memory counts from 0 again.
                 *done += passed.saturating_sub(before);
@@ -210,17 +210,17 @@ impl<'a> Runner<'a> {
             Ok(said)
         };
         let said = parallel::map(0..stops.len(), stops.len(), run_shard)?;
-        Ok(merge(said, &starts, first))
+        Ok(merge_shard_reports(said, &starts, first))
     }
 
     /// Runs a test once. Replays the saved run `plan` if it is given. Otherwise runs the seed that the
     /// grading options name, or seed 0. If `trace` is set, the run's events are recorded for an HTML diagram.
-    fn one(&self, info: &TestInfo, plan: Option<Plan>, trace: bool) -> Result<WorkerReport> {
-        let job = Run { plan, trace, ..self.job(info, self.options.seed.unwrap_or(0), 1) };
-        self.process(info, job, &|| false, |_| {})
+    fn run_once(&self, info: &TestInfo, plan: Option<Plan>, trace: bool) -> Result<WorkerReport> {
+        let job = Run { plan, trace, ..self.new_job(info, self.options.seed.unwrap_or(0), 1) };
+        self.run_process(info, job, &|| false, |_| {})
     }
 
-    pub(super) fn job(&self, info: &TestInfo, first: u64, count: u64) -> Run {
+    pub(super) fn new_job(&self, info: &TestInfo, first: u64, count: u64) -> Run {
         Run {
             test: info.name.clone(),
             base_seed: self.options.base_seed,
@@ -234,7 +234,7 @@ impl<'a> Runner<'a> {
         }
     }
 
-    fn process(
+    fn run_process(
         &self,
         info: &TestInfo,
         run: Run,
@@ -242,7 +242,7 @@ impl<'a> Runner<'a> {
         passed: impl FnMut(u64),
     ) -> Result<WorkerReport> {
         let share = if info.seeds == 0 { 1 } else { run.count.div_ceil(info.seeds).max(1) };
-        self.work(&self.program, info, share, &Job::Run(run), stop, passed)
+        self.run_worker(&self.program, info, share, &Job::Run(run), stop, passed)
     }
 
     /// Starts `program` as a test process, runs `job` in it, and returns what it reported. The time limit is
@@ -250,7 +250,7 @@ impl<'a> Runner<'a> {
     ///
     /// The process is cancelled when `stop` returns `true`. `passed` is called with the number of finished
     /// seeds whenever the process reports progress.
-    pub(super) fn work(
+    pub(super) fn run_worker(
         &self,
         program: &Program,
         info: &TestInfo,
@@ -261,13 +261,13 @@ impl<'a> Runner<'a> {
     ) -> Result<WorkerReport> {
         let allowed = Duration::from_millis(info.limit_ms * share);
         let mut limits = Limits::lasting(self.options.limit.map_or(allowed, |limit| limit.min(allowed)));
-        let permit = self.permits.take();
-        let stop = &|| stop() || self.cancelled();
+        let permit = self.permits.acquire();
+        let stop = &|| stop() || self.is_cancelled();
         if stop() {
             return Ok(WorkerReport { verdict: Some(Verdict::Cancelled), ..WorkerReport::default() });
         }
         if let Some(time) = self.options.part_time {
-            let left = time.saturating_sub(self.began.elapsed());
+            let left = time.saturating_sub(self.started_at.elapsed());
             if left.is_zero() {
                 let died = format!(
                     "was not started: earlier tests used up the total time limit of {} s",
@@ -285,8 +285,8 @@ impl<'a> Runner<'a> {
         }
     }
 
-    fn judge(&self, info: &TestInfo, said: WorkerReport, result: &mut TestResult) {
-        result.printed = said.printed;
+    fn apply_report(&self, info: &TestInfo, said: WorkerReport, result: &mut TestResult) {
+        result.printed = said.output;
         match said.verdict {
             Some(Verdict::Passed(cost)) => {
                 (result.status, result.points) = (Status::Passed, info.points);
@@ -319,7 +319,7 @@ impl<'a> Runner<'a> {
 
     /// Loads the failing run that an earlier grading saved for this test. A file that cannot be parsed is
     /// assumed to come from an older version, and is ignored.
-    pub(super) fn saved(&self, info: &TestInfo) -> Result<Option<(PathBuf, Plan)>> {
+    pub(super) fn load_saved_plan(&self, info: &TestInfo) -> Result<Option<(PathBuf, Plan)>> {
         let file = self.plan_file(info);
         if !self.options.save || info.seeds == 0 || !file.exists() {
             return Ok(None);
@@ -361,7 +361,7 @@ fn supervise(
     }
     // A replayed plan has no seed.
     said.in_flight = outcome.in_flight.filter(|_| !matches!(job, Job::Run(Run { plan: Some(_), .. })));
-    said.printed = outcome.printed;
+    said.output = outcome.printed;
     Ok(said)
 }
 
@@ -370,7 +370,7 @@ pub fn file_stem(test: &str) -> String {
     test.replace("::", "-")
 }
 
-fn merge(mut shards: Vec<WorkerReport>, starts: &[u64], first: u64) -> WorkerReport {
+fn merge_shard_reports(mut shards: Vec<WorkerReport>, starts: &[u64], first: u64) -> WorkerReport {
     // A hang also cancels the shards before its own.
     if let Some(hung) = shards.iter().position(|said| said.hang.is_some()) {
         return shards.swap_remove(hung);

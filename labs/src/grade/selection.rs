@@ -50,10 +50,10 @@ impl Selection {
     /// Selects all tests of those `parts` that belong to `suite`, in the tree at `root`. The build is
     /// optimised only if a simulation or a search will run, which `kinds` and the parts decide.
     pub fn of_parts(root: &Path, suite: &str, parts: &[&Part], kinds: &[TestKind]) -> Selection {
-        let defined = features(root, suite);
+        let defined = suite_features(root, suite);
         let parts = || parts.iter().filter(|part| part.suite == suite);
         let wanted =
-            parts().map(|part| feature(part)).map(|name| defined.contains_key(&name).then_some(name));
+            parts().map(|part| feature_of_part(part)).map(|name| defined.contains_key(&name).then_some(name));
         let is_slow = kinds.iter().any(|kind| *kind != TestKind::Unit)
             && parts().any(|part| has_simulations(root, part));
         let effort = if is_slow { Effort::Usual } else { Effort::Quick };
@@ -62,7 +62,8 @@ impl Selection {
 
     /// Selects the simulations and searches of `suite`, optimised. All parts of a suite share this build.
     pub fn simulations(root: &Path, suite: &str) -> Selection {
-        let features = features(root, suite).contains_key(SIMULATIONS).then(|| vec![SIMULATIONS.to_owned()]);
+        let features =
+            suite_features(root, suite).contains_key(SIMULATIONS).then(|| vec![SIMULATIONS.to_owned()]);
         Selection { features, ..Selection::whole(suite) }
     }
 
@@ -74,17 +75,17 @@ impl Selection {
 
 /// Returns whether `part` has a simulation or a search. A part without a feature is assumed to have one.
 pub(super) fn has_simulations(root: &Path, part: &Part) -> bool {
-    let features = features(root, &part.suite);
-    let enabled = features.get(&feature(part)).and_then(toml::Value::as_array);
+    let features = suite_features(root, &part.suite);
+    let enabled = features.get(&feature_of_part(part)).and_then(toml::Value::as_array);
     enabled.is_none_or(|enabled| enabled.iter().any(|name| name.as_str() == Some(SIMULATIONS)))
 }
 
-fn feature(part: &Part) -> String {
+fn feature_of_part(part: &Part) -> String {
     format!("part-{}", part.id)
 }
 
 /// Returns the features that `suite` defines. A manifest that cannot be read has none, and cargo reports it.
-fn features(root: &Path, suite: &str) -> toml::Table {
+fn suite_features(root: &Path, suite: &str) -> toml::Table {
     let manifest = std::fs::read(root.join(suite_manifest(suite))).unwrap_or_default();
     let features = toml::from_slice::<toml::Table>(&manifest).unwrap_or_default().remove("features");
     if let Some(toml::Value::Table(features)) = features { features } else { toml::Table::new() }

@@ -11,8 +11,8 @@ use std::sync::atomic::Ordering;
 use anyhow::Result;
 use verdict::{TestInfo, TestKind};
 
-use super::build::{self, CompileErrors, Order};
-use super::digest::digest;
+use super::build::{self, BuildRequest, CompileErrors};
+use super::digest::hash_student_sources;
 use super::programs::{build_suites, launcher};
 use super::queue::Queue;
 use super::selection::has_simulations;
@@ -28,7 +28,7 @@ pub(crate) enum Simulate {
 }
 
 /// Builds and runs the tests of `parts`. Returns their results, or the compile errors. `sources` is the
-/// [`digest`] of the code that `options.untouched` describes.
+/// [`hash_student_sources`] of the code that `options.untouched` describes.
 pub(super) fn run(
     root: &Path,
     parts: &[&Part],
@@ -42,12 +42,16 @@ pub(super) fn run(
     let cancelled = || options.cancelled.load(Ordering::Relaxed);
     let quick = |suite: &str| {
         let selection = Selection::of_parts(root, suite, parts, &[TestKind::Unit]);
-        build::run_order(root, &Order { jobs, cancelled: &cancelled, ..Order::new(&selection) })
+        build::run_build(
+            root,
+            &BuildRequest { jobs, is_cancelled: &cancelled, ..BuildRequest::new(&selection) },
+        )
     };
-    // This build is never cancelled, because killing an optimising compiler can corrupt its incremental cache.
+    // This build is never cancelled, because killing an optimising compiler can corrupt its incremental
+    // cache.
     let optimised = |suite: &str, in_background| {
         let selection = Selection::simulations(root, suite);
-        build::run_order(root, &Order { jobs, in_background, ..Order::new(&selection) })
+        build::run_build(root, &BuildRequest { jobs, in_background, ..BuildRequest::new(&selection) })
     };
     let early =
         if simulate == Simulate::Always { suites_to_build_early(root, parts, options) } else { Vec::new() };
@@ -58,7 +62,7 @@ pub(super) fn run(
         // A first build takes minutes, during which the student may save code. The tests must run that code.
         let programs = loop {
             let built = build_suites(parts, quick)?;
-            let now = digest(root, course)?;
+            let now = hash_student_sources(root, course)?;
             match built {
                 _ if now != sources => sources = now,
                 Ok(programs) => break programs,
@@ -71,18 +75,18 @@ pub(super) fn run(
         let progress = |test: &str, done, of| watch.progress(test, done, of);
         let mut queue = Queue::new(&programs, course, options, watch, &progress)?;
         if options.starter.is_empty() {
-            queue.find_hangs();
+            queue.enable_hang_detection();
         }
         queue.announce_next();
         queue.run_unit_tests()?;
-        let has_failed = queue.done.iter().any(|result| result.status != Status::Passed);
+        let has_failed = queue.results.iter().any(|result| result.status != Status::Passed);
         if cancelled()
             || queue.has_hung()
             || has_failed && (options.stop_early || simulate == Simulate::IfUnitTestsPass)
         {
             return queue.finish().map(Ok);
         }
-        if !queue.done.is_empty() {
+        if !queue.results.is_empty() {
             queue.announce_next();
         }
         let slow = parts_to_optimise(&queue.remaining(), options);
@@ -109,7 +113,7 @@ fn suites_to_build_early<'a>(root: &Path, parts: &[&'a Part], options: &Options)
         options.test.is_none() && options.plan.is_none() && options.kinds.contains(&TestKind::Simulation);
     let is_slow = |part: &&Part| has_simulations(root, part) && options.untouched.is_started(part);
     let mut suites = Part::suites(&parts.iter().copied().filter(is_slow).collect::<Vec<_>>());
-    suites.retain(|suite| runs_all && options.jobs > 1 && build::is_warm(root, suite));
+    suites.retain(|suite| runs_all && options.jobs > 1 && build::has_cached_build(root, suite));
     suites
 }
 

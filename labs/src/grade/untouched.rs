@@ -25,7 +25,7 @@ struct OpenPart {
     all: Option<Missing>,
     /// The unwritten functions that have a placeholder body instead of `todo!`, so that calling them does not
     /// panic.
-    inert: Vec<Missing>,
+    stubbed_functions: Vec<Missing>,
 }
 
 impl Untouched {
@@ -37,11 +37,11 @@ impl Untouched {
         let look = |part: &Part| {
             let missing =
                 |hole: &Hole| Missing { path: hole.path.clone(), handout: course.handout_of(&hole.path) };
-            let mut open = OpenPart { all: part.holes.first().map(missing), inert: Vec::new() };
+            let mut open = OpenPart { all: part.holes.first().map(missing), stubbed_functions: Vec::new() };
             for hole in &part.holes {
-                let body = inside(&crates, &hole.path).unwrap_or_else(|| "touched".into());
+                let body = body_text(&crates, &hole.path).unwrap_or_else(|| "touched".into());
                 match &hole.stub {
-                    Some(stub) if body == stub.trim() => open.inert.push(missing(hole)),
+                    Some(stub) if body == stub.trim() => open.stubbed_functions.push(missing(hole)),
                     _ if body == format!("todo!(\"{}\")", part.label(&hole.path)) => {}
                     _ => open.all = None,
                 }
@@ -72,7 +72,7 @@ impl Untouched {
                 *result = TestResult { status: Status::NotImplemented, missing, ..TestResult::new(&info) };
             }
             (None, Status::Failed) => {
-                result.inert = open.inert.iter().map(|hole| hole.path.clone()).collect();
+                result.inert = open.stubbed_functions.iter().map(|hole| hole.path.clone()).collect();
             }
             (None, Status::Passed | Status::Crashed) => {}
         }
@@ -81,7 +81,7 @@ impl Untouched {
 
 /// Returns the text of a function's body, without its braces and without the comment that tells students to
 /// replace it.
-fn inside(crates: &Crates, path: &str) -> Option<String> {
+fn body_text(crates: &Crates, path: &str) -> Option<String> {
     let body = crates.body(path).ok()?;
     let lines = body.strip_prefix('{')?.strip_suffix('}')?.lines().map(str::trim);
     Some(lines.filter(|line| !line.is_empty() && !line.starts_with("//")).collect::<Vec<_>>().join("\n"))

@@ -21,8 +21,8 @@ use verdict::channel::{Channel, Error, Key};
 use verdict::{Job, Record};
 
 pub use self::limits::Limits;
-use self::limits::{MemoryWatch, Method};
-use self::output::Printed;
+use self::limits::{LimitMethod, MemoryWatch};
+use self::output::CapturedOutput;
 pub use self::program::Program;
 
 /// The outcome of one test process (worker).
@@ -50,7 +50,7 @@ pub enum Ending {
 /// The time that a test process gets to exit after it has sent its final message, [`Record::End`].
 const GRACE: Duration = Duration::from_secs(1);
 
-enum News {
+enum WorkerEvent {
     Record(Box<Record>),
     Closed(Error),
 }
@@ -65,7 +65,7 @@ pub fn run(
     cancelled: &dyn Fn() -> bool,
     on_record: impl FnMut(Record),
 ) -> Result<Outcome> {
-    run_with(Method::NATIVE, program, job, limits, None, cancelled, on_record)
+    run_with(LimitMethod::NATIVE, program, job, limits, None, cancelled, on_record)
 }
 
 /// Does what [`run`] does, but stops the process and returns `None` if it needs more than `share` bytes of
@@ -78,14 +78,14 @@ pub(super) fn run_within_share(
     cancelled: &dyn Fn() -> bool,
     on_record: impl FnMut(Record),
 ) -> Result<Option<Outcome>> {
-    let outcome = run_with(Method::NATIVE, program, job, limits, Some(share), cancelled, on_record)?;
+    let outcome = run_with(LimitMethod::NATIVE, program, job, limits, Some(share), cancelled, on_record)?;
     Ok(Some(outcome).filter(
-        |outcome| !matches!(&outcome.ending, Ending::Died(how) if how.ends_with(&out_of_memory(limits))),
+        |outcome| !matches!(&outcome.ending, Ending::Died(how) if how.ends_with(&out_of_memory_message(limits))),
     ))
 }
 
 fn run_with(
-    method: Method,
+    method: LimitMethod,
     program: &Program,
     job: &Job,
     limits: Limits,
@@ -94,48 +94,49 @@ fn run_with(
     mut on_record: impl FnMut(Record),
 ) -> Result<Outcome> {
     let (ours, theirs) = UnixStream::pair().context("cannot create a socket pair for the test process")?;
-    let printed = Printed::new().context("cannot create a temporary file for the test process's output")?;
+    let printed =
+        CapturedOutput::new().context("cannot create a temporary file for the test process's output")?;
     let mut child = method
         .command(program, limits)
         .args(&program.args)
         .env_clear()
         .envs(program.env.iter().cloned())
         .stdin(Stdio::from(OwnedFd::from(theirs)))
-        .stdout(printed.stream()?)
-        .stderr(printed.stream()?)
+        .stdout(printed.stdio()?)
+        .stderr(printed.stdio()?)
         .process_group(0)
         .spawn()
         .with_context(|| format!("cannot start {}", program.path.display()))?;
-    let guard = Guard(Pid::from_child(&child));
+    let guard = KillOnDrop(Pid::from_child(&child));
     let memory = method.apply(guard.0, limits, share);
     let (sender, news) = channel();
     let reader = std::thread::spawn({
         let (job, key) = (job.clone(), random_key()?);
-        move || listen(ours, key, &job, &sender)
+        move || exchange_with_worker(ours, key, &job, &sender)
     });
     let mut in_flight = None;
-    let ending = watch(&news, limits, memory, cancelled, &printed, |record| {
+    let ending = wait_for_worker(&news, limits, memory, cancelled, &printed, |record| {
         if let Record::Seed(seed) = record {
             in_flight = Some(seed);
         }
         on_record(record);
     });
-    let ending = finish(&mut child, ending, &printed, limits);
+    let ending = fill_in_exit_reason(&mut child, ending, &printed, limits);
     drop(guard);
     let _ = child.wait();
     let _ = reader.join();
     let ending = match ending {
-        Ending::Died(how) => Ending::Died(explain(&how, &printed.text())),
+        Ending::Died(how) => Ending::Died(add_likely_cause(&how, &printed.sanitized_tail())),
         other => other,
     };
-    Ok(Outcome { ending, in_flight, printed: printed.text() })
+    Ok(Outcome { ending, in_flight, printed: printed.sanitized_tail() })
 }
 
 /// A guard that kills the whole process group of a test process when it is dropped, including on an error or
 /// a panic.
-struct Guard(Pid);
+struct KillOnDrop(Pid);
 
-impl Drop for Guard {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         let _ = kill_process_group(self.0, Signal::KILL);
     }
@@ -152,36 +153,36 @@ fn random_key() -> Result<Key> {
 /// Talks to a test process over the socket `stream`. First sends `job`, which tells the process what to run.
 /// Then forwards each message from the process to the channel `news`. The secret `key` authenticates the
 /// messages on the socket.
-fn listen(stream: UnixStream, key: Key, job: &Job, news: &Sender<News>) {
+fn exchange_with_worker(stream: UnixStream, key: Key, job: &Job, news: &Sender<WorkerEvent>) {
     let talk = || -> Result<(), Error> {
         let mut channel = Channel::open(stream, key)?;
         channel.send(job)?;
         loop {
             let record = channel.receive()?;
-            if news.send(News::Record(Box::new(record))).is_err() {
+            if news.send(WorkerEvent::Record(Box::new(record))).is_err() {
                 return Ok(());
             }
         }
     };
     if let Err(error) = talk() {
-        let _ = news.send(News::Closed(error));
+        let _ = news.send(WorkerEvent::Closed(error));
     }
 }
 
 /// Waits until the test process finishes or exceeds a limit. If the process exits without finishing its job,
 /// returns `Ending::Died` with an empty reason. The caller must then derive the reason from the exit status.
-fn watch(
-    news: &Receiver<News>,
+fn wait_for_worker(
+    news: &Receiver<WorkerEvent>,
     limits: Limits,
     mut memory: MemoryWatch,
     cancelled: &dyn Fn() -> bool,
-    printed: &Printed,
+    printed: &CapturedOutput,
     mut on_record: impl FnMut(Record),
 ) -> Ending {
     let started = Instant::now();
     loop {
         match news.recv_timeout(Duration::from_millis(50)) {
-            Ok(News::Record(record)) => match *record {
+            Ok(WorkerEvent::Record(record)) => match *record {
                 Record::End => return Ending::Done,
                 Record::Failed(failure) => on_record(Record::Failed(Box::new(failure.tamed()))),
                 Record::NotImplemented(mut label) => {
@@ -190,14 +191,14 @@ fn watch(
                 }
                 record => on_record(record),
             },
-            Ok(News::Closed(Error::Forged | Error::Body(_))) => {
+            Ok(WorkerEvent::Closed(Error::Forged | Error::Body(_))) => {
                 return Ending::Died(
                     "code other than the test harness wrote to the result channel, the socket on which the \
                      test process reports to the grader"
                         .into(),
                 );
             }
-            Ok(News::Closed(Error::Closed | Error::Io(_))) | Err(RecvTimeoutError::Disconnected) => {
+            Ok(WorkerEvent::Closed(Error::Closed | Error::Io(_))) | Err(RecvTimeoutError::Disconnected) => {
                 return Ending::Died(String::new());
             }
             Err(RecvTimeoutError::Timeout) => {}
@@ -206,10 +207,10 @@ fn watch(
             return Ending::Cancelled;
         }
         if printed.length() > limits.output {
-            return Ending::Died(too_much(limits));
+            return Ending::Died(output_limit_message(limits));
         }
         if memory.is_exceeded() {
-            return Ending::Died(out_of_memory(limits));
+            return Ending::Died(out_of_memory_message(limits));
         }
         if started.elapsed() > limits.wall {
             return Ending::Died(format!(
@@ -225,11 +226,11 @@ pub(super) fn is_over_limit(how: &str) -> bool {
     ["did not finish", "ran out of memory", "printed more than"].iter().any(|start| how.starts_with(start))
 }
 
-fn out_of_memory(limits: Limits) -> String {
+fn out_of_memory_message(limits: Limits) -> String {
     format!("ran out of memory: it used more than {} MiB", limits.memory >> 20)
 }
 
-fn too_much(limits: Limits) -> String {
+fn output_limit_message(limits: Limits) -> String {
     format!("printed more than {} MiB", limits.output >> 20)
 }
 
@@ -239,7 +240,12 @@ fn too_much(limits: Limits) -> String {
 /// Waits briefly for the process `child` to exit. If it keeps running, the reason is that it closed its
 /// socket. If it printed more than `limits` allows, that is the reason. Otherwise the reason comes from its
 /// exit status.
-fn finish(child: &mut Child, ending: Ending, printed: &Printed, limits: Limits) -> Ending {
+fn fill_in_exit_reason(
+    child: &mut Child,
+    ending: Ending,
+    printed: &CapturedOutput,
+    limits: Limits,
+) -> Ending {
     let gone = match &ending {
         Ending::Done => return ending,
         Ending::Died(why) => why.is_empty(),
@@ -261,12 +267,12 @@ fn finish(child: &mut Child, ending: Ending, printed: &Printed, limits: Limits) 
         }
     };
     if printed.length() > limits.output {
-        return Ending::Died(too_much(limits));
+        return Ending::Died(output_limit_message(limits));
     }
-    Ending::Died(in_words(status, limits))
+    Ending::Died(describe_exit_status(status, limits))
 }
 
-fn in_words(status: ExitStatus, limits: Limits) -> String {
+fn describe_exit_status(status: ExitStatus, limits: Limits) -> String {
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("exited early with status {code}"),
         (_, Some(signal)) if signal == Signal::XCPU.as_raw() => {
@@ -285,7 +291,7 @@ fn in_words(status: ExitStatus, limits: Limits) -> String {
 /// Returns `how`, a description of how a test process died, with the likely cause added, such as a stack
 /// overflow. The cause is found by searching `printed`, the output of that process, for error messages of the
 /// Rust runtime. This affects only the report; the test has already failed.
-fn explain(how: &str, printed: &str) -> String {
+fn add_likely_cause(how: &str, printed: &str) -> String {
     let says = |words: &[&str]| words.iter().any(|word| printed.contains(word));
     if says(&["has overflowed its stack"]) {
         format!("died of a stack overflow (look for infinite recursion): {how}")

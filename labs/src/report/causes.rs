@@ -25,11 +25,11 @@ enum Reason<'a> {
 /// Unit tests come before the others, and earlier parts before later ones. Within a part, failures that were
 /// traced back to a basic step come first, unless the student has yet to replace stubs, which may be all that
 /// the step lacks. Otherwise the order of `tests` is kept.
-pub(super) fn group(tests: &[TestResult]) -> Vec<Vec<&TestResult>> {
+pub(super) fn group_by_reason(tests: &[TestResult]) -> Vec<Vec<&TestResult>> {
     let mut failed = Vec::from_iter(tests.iter().filter(|test| test.has_failed()));
     failed.sort_by_cached_key(|test| {
         let part = tests.iter().position(|other| other.target() == test.target());
-        (test.info.kind != TestKind::Unit, part, !is_basic(test) || !test.inert.is_empty())
+        (test.info.kind != TestKind::Unit, part, !failed_in_basic_step(test) || !test.inert.is_empty())
     });
     let mut groups: Vec<Vec<&TestResult>> = Vec::new();
     for test in failed {
@@ -42,7 +42,7 @@ pub(super) fn group(tests: &[TestResult]) -> Vec<Vec<&TestResult>> {
 }
 
 /// Returns whether `test` failed in a basic step (see `harness::basics`). Its own finding is then the second.
-fn is_basic(test: &TestResult) -> bool {
+fn failed_in_basic_step(test: &TestResult) -> bool {
     test.info.kind == TestKind::Unit && findings(test).len() > 1
 }
 
@@ -62,13 +62,13 @@ pub(super) fn is_same(one: &Finding, other: &Finding) -> bool {
 fn reason_of(finding: &Finding) -> Reason<'_> {
     match finding.layer.as_str() {
         UNIT => Reason::Promise(&finding.promised, &finding.section),
-        "panic" => Reason::Panic(panic_place(finding)),
+        "panic" => Reason::Panic(panic_location(finding)),
         _ => Reason::Rule(&finding.rule),
     }
 }
 
 /// Returns the `file.rs:line` in the description of a panic, or the whole description if it has none.
-fn panic_place(finding: &Finding) -> &str {
+fn panic_location(finding: &Finding) -> &str {
     finding.seen.split(' ').find(|word| word.contains(".rs:")).unwrap_or(&finding.seen)
 }
 
@@ -107,7 +107,7 @@ mod tests {
     fn names(tests: &[TestResult]) -> Vec<String> {
         let names =
             |group: Vec<&TestResult>| Vec::from_iter(group.iter().map(|test| &*test.info.name)).join(" ");
-        group(tests).into_iter().map(names).collect()
+        group_by_reason(tests).into_iter().map(names).collect()
     }
 
     #[test]

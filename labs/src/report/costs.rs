@@ -19,24 +19,25 @@ pub fn costs(graded: &Graded) -> Vec<String> {
     }
     let calm = Rate { spent: all.calm.spent * SECOND, ..all.calm };
     let lines = [
-        of_an_entry(&busy),
-        each(calm).map(|n| format!("an idle group exchanged {n} messages per follower and second")),
-        each(all.snapshots)
+        cost_per_entry(&busy),
+        format_rate(calm).map(|n| format!("an idle group exchanged {n} messages per follower and second")),
+        format_rate(all.snapshots)
             .map(|n| format!("a follower that needed compacted entries was sent {n} snapshots on average")),
-        each(all.scanned)
+        format_rate(all.scanned)
             .map(|n| format!("a scan read {n} pairs from storage for each pair that it returned")),
     ];
     lines.into_iter().flatten().collect()
 }
 
-fn of_an_entry(cost: &Cost) -> Option<String> {
+fn cost_per_entry(cost: &Cost) -> Option<String> {
     let counts = [
         (cost.messages, "messages"),
         (cost.copies, "copies sent to followers"),
         (cost.writes, "writes"),
         (cost.syncs, "syncs"),
     ];
-    let told = |(spent, what)| Some(format!("{} {what}", each(Rate { spent, units: cost.committed })?));
+    let told =
+        |(spent, what)| Some(format!("{} {what}", format_rate(Rate { spent, units: cost.committed })?));
     let parts: Vec<String> = counts.into_iter().filter_map(told).collect();
     (!parts.is_empty())
         .then(|| format!("each committed entry cost {}, summed over all peers", parts.join(", ")))
@@ -44,7 +45,7 @@ fn of_an_entry(cost: &Cost) -> Option<String> {
 
 /// Formats a measured ratio, such as snapshots sent per follower, with one decimal place. Returns `None` if
 /// the ratio is below 0.1 or its denominator is 0.
-fn each(rate: Rate) -> Option<String> {
+fn format_rate(rate: Rate) -> Option<String> {
     let tenths = (rate.spent * 10).checked_div(rate.units).filter(|tenths| *tenths > 0)?;
     Some(format!("{}.{}", tenths / 10, tenths % 10))
 }

@@ -19,14 +19,14 @@ pub fn failures(graded: &Graded, options: &Options) -> String {
 
 /// Returns the name and the explanation of the most basic failure among `tests`.
 pub(super) fn first_failure<'a>(tests: &'a [TestResult], options: &Options) -> Option<(&'a str, String)> {
-    let group = causes::group(tests).into_iter().next()?;
-    let text = format!("\n{}{}", failure(group[0], options), same_cause(&group[1..], options.width));
+    let group = causes::group_by_reason(tests).into_iter().next()?;
+    let text = format!("\n{}{}", failure(group[0], options), same_cause_line(&group[1..], options.width));
     Some((&group[0].info.name, text))
 }
 
 /// Does what [`failures`] does, but only refers to the explanations of the tests in `printed`.
 pub(super) fn other_failures(graded: &Graded, options: &Options, printed: &[String]) -> String {
-    let groups = causes::group(&graded.tests);
+    let groups = causes::group_by_reason(&graded.tests);
     let (explained, listed) = groups.split_at(groups.len().min(IN_FULL));
     let mut page = Page::new(options.width);
     for group in explained {
@@ -40,7 +40,7 @@ pub(super) fn other_failures(graded: &Graded, options: &Options, printed: &[Stri
         } else {
             page.text += &failure(first, options);
         }
-        page.text += &same_cause(&others, options.width);
+        page.text += &same_cause_line(&others, options.width);
     }
     if !listed.is_empty() {
         let more = Vec::from_iter(listed.iter().flatten().map(|result| short(&result.info.name)));
@@ -52,7 +52,7 @@ pub(super) fn other_failures(graded: &Graded, options: &Options, printed: &[Stri
 }
 
 /// Returns one line that counts `tests`, and names as many as fit. Returns an empty string if there are none.
-fn same_cause(tests: &[&TestResult], width: usize) -> String {
+fn same_cause_line(tests: &[&TestResult], width: usize) -> String {
     let names = Vec::from_iter(tests.iter().map(|test| short(&test.info.name)));
     let line = |shown: usize| {
         let rest = (shown < names.len()).then_some("…");
@@ -71,7 +71,7 @@ pub fn failure(result: &TestResult, options: &Options) -> String {
     let points = count(result.info.points as usize, "point", "points");
     page.line(&format!("{} {}  {}", paint(BAD, "✘"), paint(STRONG, &result.info.name), paint(FAINT, points)));
     match &result.failure {
-        None => died(&mut page, result),
+        None => write_crash(&mut page, result),
         Some(failure) => {
             match failure.kind {
                 FailureKind::Harness => page.item(
@@ -88,7 +88,7 @@ pub fn failure(result: &TestResult, options: &Options) -> String {
                 FailureKind::Broken | FailureKind::Panicked => {}
             }
             if let Some(cause) = failure.findings.first() {
-                told(&mut page, cause, &result.info.handout);
+                write_finding(&mut page, cause, &result.info.handout);
             }
             // A unit test may fail in the same way as the basic step that it depends on.
             let is_new = |other: &&Finding| {
@@ -112,16 +112,16 @@ pub fn failure(result: &TestResult, options: &Options) -> String {
             "you have not written these functions yet, so they are still the given stubs, which do nothing: ";
         page.item("note", &format!("{what}{}", result.inert.join(", ")));
     }
-    run(&mut page, result);
-    commands(&mut page, result, options);
+    write_failing_run(&mut page, result);
+    write_replay_commands(&mut page, result, options);
     page.text
 }
 
-fn told(page: &mut Page, finding: &Finding, handout: &str) {
+fn write_finding(page: &mut Page, finding: &Finding, handout: &str) {
     page.item("promised", &tame(&finding.promised));
     page.item("seen", &tame(&finding.seen));
     page.item("why", &finding.why);
-    page.item("read", &sections(&finding.section, handout));
+    page.item("read", &reading_list(&finding.section, handout));
     if finding.layer != "exact" && finding.layer != "panic" {
         page.item("rule", &format!("{} {} ({})", finding.rule, finding.title, finding.layer));
     }
@@ -129,10 +129,10 @@ fn told(page: &mut Page, finding: &Finding, handout: &str) {
 
 /// Returns a comma-separated reading list for a student whose code has violated a requirement.
 ///
-/// `named` is the requirement's own list of references. Those that point into the Raft paper, the Raft thesis,
-/// the course book or a doc comment are kept. If none points into the course book, `handout` is added, which is the book
-/// section for the failed test.
-fn sections(named: &str, handout: &str) -> String {
+/// `named` is the requirement's own list of references. Those that point into the Raft paper, the Raft
+/// thesis, the course book or a doc comment are kept. If none points into the course book, `handout` is
+/// added, which is the book section for the failed test.
+fn reading_list(named: &str, handout: &str) -> String {
     let is_place = |part: &&str| [".md", "§", "figure", "::"].iter().any(|mark| part.contains(mark));
     let mut read: Vec<&str> = named.split(", ").filter(is_place).collect();
     if !handout.is_empty() && !read.iter().any(|part| part.contains(".md")) {
@@ -141,7 +141,7 @@ fn sections(named: &str, handout: &str) -> String {
     read.join(", ")
 }
 
-fn died(page: &mut Page, result: &TestResult) {
+fn write_crash(page: &mut Page, result: &TestResult) {
     let how = result.died.as_deref().unwrap_or("ended without reporting a result");
     page.item("seen", &format!("The test's process {how}."));
     if let Some(seed) = result.seed {
@@ -155,7 +155,7 @@ fn died(page: &mut Page, result: &TestResult) {
 }
 
 /// Writes which simulation run failed, and how much smaller it became when it was minimized.
-fn run(page: &mut Page, result: &TestResult) {
+fn write_failing_run(page: &mut Page, result: &TestResult) {
     let Some(failure) = &result.failure else { return };
     if result.saved {
         page.item("run", "replayed from a failure that an earlier run saved; it still fails");
@@ -198,7 +198,7 @@ fn run(page: &mut Page, result: &TestResult) {
 }
 
 /// Writes the commands that reproduce the failure.
-fn commands(page: &mut Page, result: &TestResult, options: &Options) {
+fn write_replay_commands(page: &mut Page, result: &TestResult, options: &Options) {
     let plan = options.plan_path.as_ref().or(result.plan_file.as_ref());
     let seed = result.replay_seed(options);
     page.command("replay", &result.replay(options));
@@ -265,17 +265,20 @@ pub fn compile_errors(errors: &CompileErrors, student: bool, width: usize) -> St
 
 #[cfg(test)]
 mod tests {
-    use super::sections;
+    use super::reading_list;
 
     #[test]
     fn a_rule_points_to_its_own_topic_and_nothing_is_named_twice() {
         let test = "2a-replication.md#simulation";
-        assert_eq!(sections("§5.4.2, 2a-replication.md#commit", test), "§5.4.2, 2a-replication.md#commit");
-        assert_eq!(sections("2b-store.md#apply", "2b-store.md#apply"), "2b-store.md#apply");
         assert_eq!(
-            sections("handout, thesis §4.1", "3a-membership.md#transfer"),
+            reading_list("§5.4.2, 2a-replication.md#commit", test),
+            "§5.4.2, 2a-replication.md#commit"
+        );
+        assert_eq!(reading_list("2b-store.md#apply", "2b-store.md#apply"), "2b-store.md#apply");
+        assert_eq!(
+            reading_list("handout, thesis §4.1", "3a-membership.md#transfer"),
             "thesis §4.1, 3a-membership.md#transfer"
         );
-        assert_eq!(sections("", test), test);
+        assert_eq!(reading_list("", test), test);
     }
 }

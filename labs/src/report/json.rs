@@ -99,11 +99,11 @@ pub fn render(graded: &Graded, options: &Options) -> String {
         sandbox: options.sandbox.as_deref(),
         release: graded.release.as_deref(),
         seeds: options.seeds,
-        parts: parts(graded),
+        parts: points_by_part(graded),
         build: if graded.broken.is_some() { "broken" } else { "done" },
-        errors: graded.broken.iter().flat_map(|broken| &broken.errors).map(plain).collect(),
+        errors: graded.broken.iter().flat_map(|broken| &broken.errors).map(plain_error).collect(),
         notes: &graded.notes,
-        tests: graded.tests.iter().map(test).collect(),
+        tests: graded.tests.iter().map(test_entry).collect(),
     };
     serde_json::to_string_pretty(&report).expect("a report can always be serialized as JSON")
 }
@@ -159,13 +159,13 @@ pub fn version(result: &Value) -> Result<u32> {
 
 /// Returns `error` without colour codes, and without the compiler's notes that a long type name was written
 /// to a file. Those notes are removed because the file's name differs in every build.
-fn plain(error: &CompileError) -> CompileError {
+fn plain_error(error: &CompileError) -> CompileError {
     let rendered = anstream::adapter::strip_str(&error.rendered).to_string();
     let rendered = rendered.split_inclusive('\n').filter(|line| !line.contains(".long-type-")).collect();
     CompileError { rendered, ..error.clone() }
 }
 
-fn parts(graded: &Graded) -> Vec<Points<'_>> {
+fn points_by_part(graded: &Graded) -> Vec<Points<'_>> {
     let sealed = graded.sealed.iter();
     let mut parts: Vec<Points<'_>> =
         sealed.map(|(part, max)| Points { part, points: 0, max: *max, sealed: true }).collect();
@@ -182,7 +182,7 @@ fn parts(graded: &Graded) -> Vec<Points<'_>> {
     parts
 }
 
-fn test(result: &TestResult) -> Test<'_> {
+fn test_entry(result: &TestResult) -> Test<'_> {
     Test {
         name: &result.info.name,
         kind: match result.info.kind {

@@ -1,8 +1,8 @@
 //! The scorecard: one entry for each test, printed as the tests finish. On a student's terminal, the tests of
 //! a topic share one line unless they fail.
 //!
-//! The lines keep the order of the tests, so that grading the same code twice prints the same text to standard
-//! output. Everything that depends on timing goes to standard error.
+//! The lines keep the order of the tests, so that grading the same code twice prints the same text to
+//! standard output. Everything that depends on timing goes to standard error.
 
 use std::io::{IsTerminal, Write};
 use std::sync::{Arc, Mutex, Weak};
@@ -38,20 +38,20 @@ struct State {
     name_width: usize,
     /// Set if the tests of a topic share one line.
     topics: Option<Topics>,
-    first: bool,
-    live: bool,
+    is_first_part: bool,
+    is_live: bool,
     /// Whether a progress line is currently displayed below the scorecard.
-    shown: bool,
+    is_progress_shown: bool,
     /// When a line about the running tests was last printed. If the output is not a terminal, another
     /// progress line is printed once `SILENCE` has passed since then.
-    said: Instant,
+    last_progress_at: Instant,
     /// The running tests, each with its number of finished seeds and its total number of seeds.
     running: Vec<(String, u64, u64)>,
     /// The failed tests whose results cannot be printed yet, because earlier tests are still running. Each
     /// entry is the test's name and the time at which it finished.
-    held: Vec<(String, Instant)>,
+    deferred_failures: Vec<(String, Instant)>,
     /// The names of the failed tests whose reports were printed before the run had ended.
-    explained: Vec<String>,
+    explained_tests: Vec<String>,
 }
 
 impl Scorecard {
@@ -61,18 +61,18 @@ impl Scorecard {
             width: width(),
             name_width: 0,
             topics: None,
-            first: true,
+            is_first_part: true,
             // A terminal with `TERM=dumb` prints ANSI escape sequences literally.
-            live: std::io::stderr().is_terminal()
+            is_live: std::io::stderr().is_terminal()
                 && std::env::var_os("TERM").is_none_or(|term| term != "dumb"),
-            shown: false,
-            said: Instant::now(),
+            is_progress_shown: false,
+            last_progress_at: Instant::now(),
             running: Vec::new(),
-            held: Vec::new(),
-            explained: Vec::new(),
+            deferred_failures: Vec::new(),
+            explained_tests: Vec::new(),
         }));
         let weak = Arc::downgrade(&state);
-        std::thread::spawn(move || keep_talking(&weak));
+        std::thread::spawn(move || refresh_progress_periodically(&weak));
         Scorecard(state)
     }
 
@@ -91,14 +91,14 @@ impl Scorecard {
     /// Returns the explanations of the failures in `graded`, like [`explain::failures`], but without those
     /// that this scorecard has already printed.
     pub fn failures(&self, graded: &Graded, options: &Options) -> String {
-        explain::other_failures(graded, options, &lock(&self.0).explained)
+        explain::other_failures(graded, options, &lock(&self.0).explained_tests)
     }
 
-    fn with(&self, print: impl FnOnce(&mut State)) {
+    fn with_state(&self, print: impl FnOnce(&mut State)) {
         let mut state = lock(&self.0);
         state.clear();
         print(&mut state);
-        state.said = Instant::now();
+        state.last_progress_at = Instant::now();
         let _ = std::io::stdout().flush();
     }
 }
@@ -110,9 +110,9 @@ impl Default for Scorecard {
 }
 
 /// Updates the progress line periodically, until the printer of test results that owns `state` is dropped.
-fn keep_talking(state: &Weak<Mutex<State>>) {
+fn refresh_progress_periodically(state: &Weak<Mutex<State>>) {
     while let Some(state) = state.upgrade() {
-        lock(&state).tell_progress();
+        lock(&state).print_progress();
         drop(state);
         std::thread::sleep(BEAT);
     }
@@ -120,35 +120,35 @@ fn keep_talking(state: &Weak<Mutex<State>>) {
 
 impl State {
     fn clear(&mut self) {
-        if std::mem::take(&mut self.shown) {
+        if std::mem::take(&mut self.is_progress_shown) {
             eprint!("\r\x1b[K");
         }
     }
 
-    fn tell_progress(&mut self) {
-        while self.held.first().is_some_and(|(_, since)| since.elapsed() > HOLD_MAX) {
+    fn print_progress(&mut self) {
+        while self.deferred_failures.first().is_some_and(|(_, since)| since.elapsed() > HOLD_MAX) {
             self.clear();
             eprintln!(
                 "  … the test {} has failed; its report follows once the tests listed before it finish",
-                self.held.remove(0).0
+                self.deferred_failures.remove(0).0
             );
         }
         let Some((test, done, of)) = self.running.last() else { return };
         let seeds = if *of > 0 { format!("  {done} of {of}") } else { String::new() };
         let line = format!("  … {}{seeds}", short(test));
-        if self.live {
+        if self.is_live {
             eprint!("\r\x1b[K{line}");
-            self.shown = true;
-        } else if self.said.elapsed() > SILENCE {
+            self.is_progress_shown = true;
+        } else if self.last_progress_at.elapsed() > SILENCE {
             eprintln!("{line}");
-            self.said = Instant::now();
+            self.last_progress_at = Instant::now();
         }
     }
 }
 
 impl Watch for Scorecard {
     fn begin(&self, part: &Part, tests: &[TestInfo]) {
-        self.with(|state| {
+        self.with_state(|state| {
             if tests.is_empty() {
                 return;
             }
@@ -157,10 +157,10 @@ impl Watch for Scorecard {
             if let Some(topics) = &mut state.topics {
                 *topics = Topics::of(tests);
             }
-            if !std::mem::take(&mut state.first) {
+            if !std::mem::take(&mut state.is_first_part) {
                 say("");
             }
-            say(format!("{}\n", head(part, tests, state.width)));
+            say(format!("{}\n", part_heading(part, tests, state.width)));
         });
     }
 
@@ -174,14 +174,14 @@ impl Watch for Scorecard {
         let mut state = lock(&self.0);
         state.running.retain(|(name, ..)| *name != result.info.name);
         if result.has_failed() {
-            state.held.push((result.info.name.clone(), Instant::now()));
+            state.deferred_failures.push((result.info.name.clone(), Instant::now()));
         }
     }
 
     fn done(&self, result: &TestResult) {
-        self.with(|state| {
+        self.with_state(|state| {
             state.running.retain(|(name, ..)| *name != result.info.name);
-            state.held.retain(|(name, _)| *name != result.info.name);
+            state.deferred_failures.retain(|(name, _)| *name != result.info.name);
             if state.topics.is_none() || result.has_failed() {
                 say(line(result, state.name_width, state.width).trim_end());
             }
@@ -194,8 +194,8 @@ impl Watch for Scorecard {
     /// Explains the most basic failure, so that the student can work on it while the slower tests run.
     fn unit_tests_done(&self, results: &[TestResult], options: &Options) {
         let Some((name, report)) = explain::first_failure(results, options) else { return };
-        self.with(|state| {
-            state.explained.push(name.into());
+        self.with_state(|state| {
+            state.explained_tests.push(name.into());
             say(report);
             say(paint(FAINT, "Start with this failure. The slower tests are running now."));
         });
@@ -203,9 +203,9 @@ impl Watch for Scorecard {
 
     /// Explains the hang at once, because the final report has to wait for a build in the background.
     fn hung(&self, result: &TestResult, options: &Options) {
-        self.with(|state| {
+        self.with_state(|state| {
             state.running.clear();
-            state.explained.push(result.info.name.clone());
+            state.explained_tests.push(result.info.name.clone());
             say(format!("\n{}", explain::failure(result, options)));
             say(paint(FAINT, "The remaining tests were not run, because they may hang too."));
         });
@@ -243,7 +243,7 @@ pub fn total(graded: &Graded) -> String {
     }
 }
 
-fn head(part: &Part, tests: &[TestInfo], width: usize) -> String {
+fn part_heading(part: &Part, tests: &[TestInfo], width: usize) -> String {
     let points: u32 = tests.iter().map(|test| test.points).sum();
     let title = format!("{}: {}", part.target(), part.title);
     let size =
@@ -266,7 +266,7 @@ pub fn line(result: &TestResult, name_width: usize, width: usize) -> String {
         Some(missing) => not_implemented(missing),
         None => result.info.about.clone(),
     };
-    let done = done(result);
+    let done = format_statistics(result);
     let left = 4 + name_width + 9;
     let head = format!("  {} {name:name_width$}  {points:>5}", paint(style, mark));
     let mut page = Page::new(width);
@@ -293,7 +293,7 @@ pub fn line(result: &TestResult, name_width: usize, width: usize) -> String {
 /// Returns the statistics that are printed next to a passed simulation or exhaustive search. They include the
 /// number of runs, and a hash of the first run that shows whether two gradings behaved identically. Returns
 /// an empty string for other tests.
-fn done(result: &TestResult) -> String {
+fn format_statistics(result: &TestResult) -> String {
     if result.status != Status::Passed || result.info.kind == TestKind::Unit {
         return String::new();
     }

@@ -30,12 +30,12 @@ pub fn say(text: impl std::fmt::Display) {
     let locale = ["LC_ALL", "LC_CTYPE", "LANG"].iter().filter_map(|name| std::env::var(name).ok());
     let named = locale.map(|name| name.to_lowercase()).find(|name| !name.is_empty());
     match named {
-        Some(name) if !name.contains("utf") => anstream::println!("{}", in_ascii(&text.to_string())),
+        Some(name) if !name.contains("utf") => anstream::println!("{}", to_ascii(&text.to_string())),
         _ => anstream::println!("{text}"),
     }
 }
 
-fn in_ascii(text: &str) -> String {
+fn to_ascii(text: &str) -> String {
     let plain = |c: char| match c {
         '✔' => "+".into(),
         '✘' => "x".into(),
@@ -161,6 +161,6 @@ mod tests {
 
     #[test]
     fn every_sign_has_a_likeness_in_ascii() {
-        assert_eq!(in_ascii("✔ a … §5.2 ⇒ b → c · ✘"), "+ a ... section 5.2 => b -> c - x");
+        assert_eq!(to_ascii("✔ a … §5.2 ⇒ b → c · ✘"), "+ a ... section 5.2 => b -> c - x");
     }
 }

@@ -1,5 +1,5 @@
-//! Generates a `#[test]` function for each graded test, so that `cargo test`, nextest and editors find it. The
-//! functions call the package `tests/graded`.
+//! Generates a `#[test]` function for each graded test, so that `cargo test`, nextest and editors find it.
+//! The functions call the package `tests/graded`.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -14,9 +14,9 @@ use crate::test_names;
 /// The generated file of a student tree that has a `#[test]` function for each graded test.
 pub const CARGO_TESTS: &str = "tests/graded/tests/graded.rs";
 
-/// Adds [`CARGO_TESTS`] to `files`, with the tests of `parts` that `config` does not drop. With `is_open_level`,
-/// the tests of the optional exercise are marked as ignored.
-pub fn add(
+/// Adds [`CARGO_TESTS`] to `files`, with the tests of `parts` that `config` does not drop. With
+/// `is_open_level`, the tests of the optional exercise are marked as ignored.
+pub fn add_cargo_tests(
     root: &Path,
     config: &CourseConfig,
     parts: &[&Part],

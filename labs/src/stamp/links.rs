@@ -20,7 +20,7 @@ pub fn check_docs(file: &Path, text: &str, gone: &[Edit], dropped: &[&str]) -> R
             continue;
         }
         for link in links(&line) {
-            if let Some(path) = dropped.iter().find(|path| means(&link, path)) {
+            if let Some(path) = dropped.iter().find(|path| may_refer_to(&link, path)) {
                 let number = text[..at].lines().count().max(1);
                 bail!(
                     "{}:{number}: a doc comment links to `{link}`, but the link would break in the starter \
@@ -70,7 +70,7 @@ pub(super) fn links(line: &str) -> Vec<String> {
 
 /// Returns whether a doc link may refer to the item at `path`. The last segments of both must be equal, and
 /// the link's preceding segment, if any, must not name a different type or module.
-pub(super) fn means(link: &str, path: &str) -> bool {
+pub(super) fn may_refer_to(link: &str, path: &str) -> bool {
     let link = link.trim_end_matches("()");
     let (mut link, mut path) = (link.rsplit("::"), path.rsplit("::"));
     if link.next() != path.next() {
@@ -90,7 +90,7 @@ pub fn unlink(file: &Path, text: &str, leave_out: &[String]) -> String {
     let mut lines = text.split_inclusive('\n').peekable();
     while let Some(line) = lines.next() {
         let mut line = line.to_string();
-        for link in links(&line).iter().filter(|link| leads_to(file, link, leave_out)) {
+        for link in links(&line).iter().filter(|link| links_to_omitted_page(file, link, leave_out)) {
             if summary {
                 line.clear();
                 break;
@@ -112,7 +112,7 @@ pub fn unlink(file: &Path, text: &str, leave_out: &[String]) -> String {
     result
 }
 
-fn leads_to(page: &Path, link: &str, leave_out: &[String]) -> bool {
+fn links_to_omitted_page(page: &Path, link: &str, leave_out: &[String]) -> bool {
     let link = link.split('#').next().unwrap_or_default();
     if link.is_empty() || link.contains("://") {
         return false;

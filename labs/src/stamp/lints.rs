@@ -18,7 +18,7 @@ disallowed_types = "deny"
 "#;
 
 /// Returns the workspace's `manifest` with the students' lints.
-pub fn relax(manifest: &str) -> Result<String> {
+pub fn relax_lints(manifest: &str) -> Result<String> {
     ensure!(
         manifest.contains("[workspace.lints.rust]\n"),
         "Cargo.toml has no [workspace.lints.rust] section: add it, so that student trees can allow the \

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The names of the packages that each of the course's own packages depends on.
 pub type Dependencies<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
 
-/// The optional dependencies of third-party crates that a student tree may not need. Each entry has a crate as
-/// the lock file names it, its dependencies, and the crates that enable them. The lock file does not record
-/// features, so a test asks cargo whether this list is right.
+/// The optional dependencies of third-party crates that a student tree may not need. Each entry has a crate
+/// as the lock file names it, its dependencies, and the crates that enable them. The lock file does not
+/// record features, so a test asks cargo whether this list is right.
 const OPTIONAL: &[(&str, &[&str], &[&str])] = &[
     ("getrandom 0.4.3", &["js-sys", "wasm-bindgen"], &["jsonschema", "zip"]),
     ("getrandom 0.4.3", &["rand_core"], &["proptest"]),
@@ -21,36 +21,36 @@ const OPTIONAL: &[(&str, &[&str], &[&str])] = &[
 ];
 
 /// One package of the lock file.
-struct Locked<'a> {
+struct LockedPackage<'a> {
     text: &'a str,
     name: &'a str,
     version: &'a str,
-    ours: bool,
+    is_workspace_member: bool,
     /// The package's dependencies: their names, with versions where a name is ambiguous.
-    needs: Vec<&'a str>,
+    dependencies: Vec<&'a str>,
 }
 
 /// Returns `lock` with only the packages that `members` need. The course's own packages keep only their
 /// `dependencies`.
-pub fn resolve<'a>(
+pub fn prune_lock_file<'a>(
     lock: &str,
     dependencies: &Dependencies<'_>,
     members: impl Iterator<Item = &'a str>,
 ) -> String {
     let (head, packages): (Vec<&str>, Vec<&str>) =
         lock.trim_end().split("\n\n").partition(|block| !block.starts_with("[[package]]"));
-    let mut packages: Vec<Locked<'_>> = packages.into_iter().map(read).collect();
+    let mut packages: Vec<LockedPackage<'_>> = packages.into_iter().map(parse_package).collect();
     for package in &mut packages {
-        if let Some(own) = dependencies.get(package.name).filter(|_| package.ours) {
-            package.needs.retain(|need| own.contains(name_of(need)));
+        if let Some(own) = dependencies.get(package.name).filter(|_| package.is_workspace_member) {
+            package.dependencies.retain(|need| own.contains(name_of(need)));
         }
     }
     let members = BTreeSet::from_iter(members);
     let kept = reachable(&packages, &members);
     for (owner, optional, enablers) in OPTIONAL {
         if !kept.iter().any(|n| enablers.contains(&packages[*n].name)) {
-            for package in packages.iter_mut().filter(|package| meets(package, owner)) {
-                package.needs.retain(|need| !optional.contains(&name_of(need)));
+            for package in packages.iter_mut().filter(|package| satisfies(package, owner)) {
+                package.dependencies.retain(|need| !optional.contains(&name_of(need)));
             }
         }
     }
@@ -61,21 +61,27 @@ pub fn resolve<'a>(
         let line =
             |need: &&str| format!(" \"{}\",\n", if alone(name_of(need)) { name_of(need) } else { need });
         text += &format!("\n\n{}", package.text.split("\ndependencies = [").next().unwrap_or_default());
-        if !package.needs.is_empty() {
-            text += &format!("\ndependencies = [\n{}]", package.needs.iter().map(line).collect::<String>());
+        if !package.dependencies.is_empty() {
+            text += &format!(
+                "\ndependencies = [\n{}]",
+                package.dependencies.iter().map(line).collect::<String>()
+            );
         }
     }
     text + "\n"
 }
 
 /// Returns the positions of the `members` in `packages`, and of all that they depend on.
-fn reachable(packages: &[Locked<'_>], members: &BTreeSet<&str>) -> BTreeSet<usize> {
+fn reachable(packages: &[LockedPackage<'_>], members: &BTreeSet<&str>) -> BTreeSet<usize> {
     let mut kept = BTreeSet::new();
-    let mut todo: Vec<usize> =
-        (0..packages.len()).filter(|n| packages[*n].ours && members.contains(packages[*n].name)).collect();
+    let mut todo: Vec<usize> = (0..packages.len())
+        .filter(|n| packages[*n].is_workspace_member && members.contains(packages[*n].name))
+        .collect();
     while let Some(n) = todo.pop() {
         if kept.insert(n) {
-            let needed = |other: &Locked<'_>| packages[n].needs.iter().any(|need| meets(other, need));
+            let needed = |other: &LockedPackage<'_>| {
+                packages[n].dependencies.iter().any(|need| satisfies(other, need))
+            };
             todo.extend((0..packages.len()).filter(|other| needed(&packages[*other])));
         }
     }
@@ -86,22 +92,22 @@ fn name_of(need: &str) -> &str {
     need.split(' ').next().unwrap_or_default()
 }
 
-fn read(text: &str) -> Locked<'_> {
+fn parse_package(text: &str) -> LockedPackage<'_> {
     let field = |name: &str| {
         let line = text.lines().find(|line| line.starts_with(name)).unwrap_or_default();
         line.split('"').nth(1).unwrap_or_default()
     };
     let needs = text.lines().filter_map(|line| line.strip_prefix(" \"")?.strip_suffix("\","));
-    Locked {
+    LockedPackage {
         text,
         name: field("name"),
         version: field("version"),
-        ours: !text.contains("\nsource = "),
-        needs: needs.collect(),
+        is_workspace_member: !text.contains("\nsource = "),
+        dependencies: needs.collect(),
     }
 }
 
-fn meets(package: &Locked<'_>, need: &str) -> bool {
+fn satisfies(package: &LockedPackage<'_>, need: &str) -> bool {
     let mut words = need.split(' ');
     words.next() == Some(package.name) && words.next().is_none_or(|version| version == package.version)
 }
@@ -123,12 +129,15 @@ mod tests {
         let (one, two, only) =
             (package("both", "1.0.0", from), package("both", "2.0.0", from), package("only", "1.0.0", from));
         let before = lock(&format!("{one}{two}{gone}"), &format!("{needs_1}{only}"));
-        assert_eq!(resolve(&before, &Dependencies::new(), ["kept"].into_iter()), lock(&one, &needs_one));
-        let all = resolve(&before, &Dependencies::new(), ["kept", "gone"].into_iter());
+        assert_eq!(
+            prune_lock_file(&before, &Dependencies::new(), ["kept"].into_iter()),
+            lock(&one, &needs_one)
+        );
+        let all = prune_lock_file(&before, &Dependencies::new(), ["kept", "gone"].into_iter());
         assert_eq!(all, before, "nothing changes if all are there");
         let without_both = Dependencies::from([("kept", BTreeSet::new())]);
         assert_eq!(
-            resolve(&before, &without_both, ["kept"].into_iter()),
+            prune_lock_file(&before, &without_both, ["kept"].into_iter()),
             lock("", &package("kept", "0.1.0", ""))
         );
     }

@@ -100,7 +100,7 @@ pub struct Stamper {
     /// A suffix for the Cargo package versions in the generated starter code, so that cargo can tell
     /// different editions of that code apart. If `None`, the suffix is made from the difficulty level and the
     /// first course part that students must solve.
-    label: Option<String>,
+    version_suffix: Option<String>,
 }
 
 impl Stamper {
@@ -127,7 +127,7 @@ impl Stamper {
             settings,
             level: None,
             is_sealed: false,
-            label: None,
+            version_suffix: None,
         })
     }
 
@@ -136,7 +136,7 @@ impl Stamper {
     /// Use this when generating several editions of the starter code into one folder, one after another.
     /// Because the versions stay the same, cargo can reuse its build results for unchanged code.
     pub fn in_one_place(self, label: &str) -> Stamper {
-        Stamper { label: Some(label.into()), ..self }
+        Stamper { version_suffix: Some(label.into()), ..self }
     }
 
     /// Adds `folder`, which students normally do not get, to the generated student trees. The paths in
@@ -234,11 +234,11 @@ impl Stamper {
             left_out.extend(gone.map(|file| file.display().to_string()));
         }
         self.drop_given_tests(&mut files)?;
-        self.list_holes(solved.into_iter().chain(&open), &mut files)?;
-        self.list_rules(&mut files)?;
+        self.insert_hole_tables(solved.into_iter().chain(&open), &mut files)?;
+        self.insert_rules(&mut files)?;
         let graded =
             Vec::from_iter(parts.iter().copied().filter(|part| self.config.is_graded(&self.course, part)));
-        cargo_tests::add(&self.root, &self.config, &graded, self.level.is_some(), &mut files)?;
+        cargo_tests::add_cargo_tests(&self.root, &self.config, &graded, self.level.is_some(), &mut files)?;
         for (file, content) in
             files.iter_mut().filter(|(file, _)| file.extension().is_some_and(|e| e == "md"))
         {
@@ -266,14 +266,14 @@ impl Stamper {
         let manifest = files
             .get_mut(Path::new("Cargo.toml"))
             .context("cannot generate the starter code: the course's repository has no Cargo.toml")?;
-        let text = lints::relax(std::str::from_utf8(&manifest.bytes)?)?;
-        manifest.bytes = fewer_members(&text, &self.settings.leave_out).into_bytes();
+        let text = lints::relax_lints(std::str::from_utf8(&manifest.bytes)?)?;
+        manifest.bytes = remove_workspace_members(&text, &self.settings.leave_out).into_bytes();
         let first = parts.first().map_or("none", |part| part.id.as_str());
         let level = if self.level.is_some() { "open" } else { "guided" };
         let sealed = if self.is_sealed { "-sealed" } else { "" };
-        let label = self.label.clone().unwrap_or_else(|| format!("from-{first}-{level}{sealed}"));
+        let label = self.version_suffix.clone().unwrap_or_else(|| format!("from-{first}-{level}{sealed}"));
         tree::relabel(files, &label)?;
-        workspace::split(files, &self.course)?;
+        workspace::split_workspace(files, &self.course)?;
         tree::overlay(&self.root.join("labs/overlay"), first, files)?;
         if self.level.is_some() {
             tree::overlay(&self.root.join(level::OVERLAY), first, files)?;
@@ -294,7 +294,11 @@ impl Stamper {
     /// Inserts into the book chapter of each of `parts` a table of the functions that students must write.
     /// The table is put into the Markdown file itself, because students also read these files without
     /// building the book.
-    fn list_holes<'a>(&self, parts: impl Iterator<Item = &'a Part>, files: &mut tree::Files) -> Result<()> {
+    fn insert_hole_tables<'a>(
+        &self,
+        parts: impl Iterator<Item = &'a Part>,
+        files: &mut tree::Files,
+    ) -> Result<()> {
         for part in parts {
             let page = Path::new("docs/src").join(&part.handout);
             let Some(content) = files.get_mut(&page) else { continue };
@@ -308,7 +312,7 @@ impl Stamper {
     }
 
     /// Inserts the checkers' rules into the book's page about them.
-    fn list_rules(&self, files: &mut tree::Files) -> Result<()> {
+    fn insert_rules(&self, files: &mut tree::Files) -> Result<()> {
         let Some(page) = files.get_mut(Path::new("docs/src/rules.md")) else { return Ok(()) };
         let (text, list) = (std::str::from_utf8(&page.bytes)?, rules::sections(&self.root)?);
         page.bytes = text.replace("<!-- generated: rules -->", list.trim_end()).into_bytes();
@@ -461,7 +465,7 @@ fn drop_tests(crates: &Crates, files: &mut tree::Files) -> Result<()> {
 }
 
 /// Removes the packages in `leave_out` from the workspace members of a Cargo manifest.
-fn fewer_members(manifest: &str, leave_out: &[String]) -> String {
+fn remove_workspace_members(manifest: &str, leave_out: &[String]) -> String {
     let Some(start) = manifest.find("members = [") else { return manifest.into() };
     let end = manifest[start..].find(']').map_or(manifest.len(), |at| start + at);
     let mut members = manifest[start..end].to_owned();

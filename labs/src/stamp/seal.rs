@@ -71,16 +71,16 @@ pub fn find(source: &str) -> Vec<(usize, Option<String>)> {
     let mut found = Vec::new();
     // Source that cannot be tokenized does not compile either, so it can be skipped.
     if let (true, Ok(tokens)) = (source.contains(CRATE), TokenStream::from_str(source)) {
-        look(tokens, &mut found);
+        collect_sealed_bodies(tokens, &mut found);
     }
     found
 }
 
-fn look(tokens: TokenStream, found: &mut Vec<(usize, Option<String>)>) {
+fn collect_sealed_bodies(tokens: TokenStream, found: &mut Vec<(usize, Option<String>)>) {
     let tokens: Vec<TokenTree> = tokens.into_iter().collect();
     for (n, token) in tokens.iter().enumerate() {
         match token {
-            TokenTree::Group(group) => look(group.stream(), found),
+            TokenTree::Group(group) => collect_sealed_bodies(group.stream(), found),
             TokenTree::Ident(name) if name.to_string().trim_start_matches("r#") == CRATE => {
                 found.push((name.span().start().line, opened(&tokens[n..])));
             }

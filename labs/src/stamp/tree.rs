@@ -64,7 +64,7 @@ impl Content {
 /// folders with a trailing slash.
 pub fn names(root: &Path, leave_out: &[String]) -> Result<Vec<PathBuf>> {
     let names = if root.join(".git").exists() {
-        tracked(root)?
+        git_tracked_files(root)?
     } else {
         let mut names = Vec::new();
         walk(root, Path::new(""), &mut names)?;
@@ -85,7 +85,7 @@ pub fn names(root: &Path, leave_out: &[String]) -> Result<Vec<PathBuf>> {
     Ok(kept)
 }
 
-fn tracked(root: &Path) -> Result<Vec<PathBuf>> {
+fn git_tracked_files(root: &Path) -> Result<Vec<PathBuf>> {
     let output = Command::new("git")
         .args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"])
         .current_dir(root)

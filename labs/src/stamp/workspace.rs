@@ -16,8 +16,8 @@ use crate::manifest::{Course, suite_manifest};
 
 /// The folder with the manifest and the lock file of the second workspace.
 const PROGRAMS: &str = "labs/programs";
-/// The folders of the packages that grade. With the test suites and their dependencies, they stay in the first
-/// workspace.
+/// The folders of the packages that grade. With the test suites and their dependencies, they stay in the
+/// first workspace.
 const GRADERS: [&str; 3] = ["labs", "labs/grader", "tests/graded"];
 
 /// A member of the course's workspace.
@@ -25,9 +25,9 @@ struct Member {
     folder: PathBuf,
     name: String,
     /// The packages that the library and the programs always depend on.
-    required: BTreeSet<String>,
+    required_dependencies: BTreeSet<String>,
     /// The optional and the development dependencies, which cargo resolves only for a workspace's members.
-    extra: BTreeSet<String>,
+    optional_dependencies: BTreeSet<String>,
 }
 
 /// Removes the test targets and development dependencies from the manifest of the package in `folder`.
@@ -48,7 +48,7 @@ pub fn drop_test_targets(files: &mut Files, folder: &Path) -> Result<()> {
 }
 
 /// Divides the workspace in `files` into two, and writes the manifest and the lock file of each.
-pub fn split(files: &mut Files, course: &Course) -> Result<()> {
+pub fn split_workspace(files: &mut Files, course: &Course) -> Result<()> {
     let (manifest, members) = (read(files, Path::new("Cargo.toml"))?, members(files)?);
     let suites: Vec<PathBuf> = course.suites().into_iter().map(suite_manifest).collect();
     let grades = |member: &&Member| {
@@ -59,7 +59,7 @@ pub fn split(files: &mut Files, course: &Course) -> Result<()> {
     for _ in &members {
         for member in &members {
             if needed.contains(&member.name) {
-                needed.extend(member.required.iter().chain(&member.extra));
+                needed.extend(member.required_dependencies.iter().chain(&member.optional_dependencies));
             }
         }
     }
@@ -67,7 +67,11 @@ pub fn split(files: &mut Files, course: &Course) -> Result<()> {
         members.iter().partition(|member| needed.is_empty() || needed.contains(&member.name));
     let Ok(lock) = read(files, Path::new("Cargo.lock")) else { return Ok(()) };
     let mut write = |folder: &str, manifest: &str, own: &[&Member], up: &str| {
-        let lock = lock::resolve(&lock, &dependencies(&members, own), own.iter().map(|member| &*member.name));
+        let lock = lock::prune_lock_file(
+            &lock,
+            &dependencies(&members, own),
+            own.iter().map(|member| &*member.name),
+        );
         let manifest = without_unknown_profiles(&with_members(manifest, own, up), &lock);
         files.insert(Path::new(folder).join("Cargo.toml"), Content::new(manifest));
         files.insert(Path::new(folder).join("Cargo.lock"), Content::new(lock));
@@ -93,8 +97,9 @@ pub fn split(files: &mut Files, course: &Course) -> Result<()> {
 /// Returns the dependencies of each of the course's packages, in the workspace whose members are `own`.
 fn dependencies<'a>(members: &'a [Member], own: &[&Member]) -> Dependencies<'a> {
     let of = |member: &'a Member| {
-        let extra = member.extra.iter().filter(|_| own.iter().any(|own| own.name == member.name));
-        (member.name.as_str(), member.required.iter().chain(extra).map(String::as_str).collect())
+        let extra =
+            member.optional_dependencies.iter().filter(|_| own.iter().any(|own| own.name == member.name));
+        (member.name.as_str(), member.required_dependencies.iter().chain(extra).map(String::as_str).collect())
     };
     members.iter().map(of).collect()
 }
@@ -108,8 +113,12 @@ fn members(files: &Files) -> Result<Vec<Member>> {
         let manifest = Value::Table(parse(&Path::new(folder).join("Cargo.toml"))?);
         let name = manifest.get("package").and_then(|package| package.get("name")?.as_str());
         let name = name.with_context(|| format!("{folder}/Cargo.toml has no package name"))?.to_owned();
-        let mut member =
-            Member { folder: folder.into(), name, required: BTreeSet::new(), extra: BTreeSet::new() };
+        let mut member = Member {
+            folder: folder.into(),
+            name,
+            required_dependencies: BTreeSet::new(),
+            optional_dependencies: BTreeSet::new(),
+        };
         for table in entries(manifest.get("target")).map(|(_, table)| table).chain([&manifest]) {
             for kind in ["dependencies", "build-dependencies", "dev-dependencies"] {
                 for (key, dependency) in entries(table.get(kind)) {
@@ -117,7 +126,11 @@ fn members(files: &Files) -> Result<Vec<Member>> {
                     let package =
                         [Some(dependency), shared].into_iter().find_map(|of| of?.get("package")?.as_str());
                     let is_extra = kind == "dev-dependencies" || dependency.get("optional").is_some();
-                    let set = if is_extra { &mut member.extra } else { &mut member.required };
+                    let set = if is_extra {
+                        &mut member.optional_dependencies
+                    } else {
+                        &mut member.required_dependencies
+                    };
                     set.insert(package.unwrap_or(key).to_owned());
                 }
             }

@@ -19,7 +19,7 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use syn::punctuated::Punctuated;
 use syn::visit::{self, Visit};
 
-use super::merge::outline::{self, compact};
+use super::merge::outline::{self, compact_tokens};
 use super::modules::is_disabled;
 use super::rules::Rules;
 use super::{Effect, Note};
@@ -33,14 +33,14 @@ const NOTE: &str = "The course's code was completed for your additions to";
 const UNKNOWN: &str = "panic!(\"the course's code received an enum variant that you added\")";
 
 /// A struct or an enum of the course to which the student has added members.
-struct Extended {
+struct ExtendedType {
     name: String,
     file: PathBuf,
     is_enum: bool,
     /// The course's fields or variants.
-    known: BTreeSet<String>,
+    course_members: BTreeSet<String>,
     /// The added fields or variants, by name.
-    added: BTreeMap<String, Member>,
+    added_members: BTreeMap<String, Member>,
 }
 
 /// An added field or variant.
@@ -53,7 +53,10 @@ struct Member {
 
 impl Member {
     fn new(node: &outline::Node) -> Member {
-        let of = node.code.split_once(": ").map_or("", |(_, of)| of.split(" <").next().unwrap_or_default());
+        let of = node
+            .normalized_code
+            .split_once(": ")
+            .map_or("", |(_, of)| of.split(" <").next().unwrap_or_default());
         // `Default::default` cannot be called in a constant, so common types get their value in another way.
         let default = match of.split_whitespace().last().unwrap_or_default() {
             "bool" => "false",
@@ -68,16 +71,21 @@ impl Member {
 }
 
 /// Returns whether `note` says that the course's code was completed.
-pub fn is_completion(note: &Note) -> bool {
+pub fn is_completion_note(note: &Note) -> bool {
     note.message.starts_with(NOTE)
 }
 
 /// Completes the course's code in `files`, the tree to build. `own` holds the files that the student changed,
 /// and `roots` the source folders that are compiled. Returns a note if anything was completed.
-pub fn complete(rules: &Rules, files: &mut Files, own: &Files, roots: &BTreeSet<&Path>) -> Option<Note> {
-    let types: Vec<Extended> = own
+pub fn complete_course_code(
+    rules: &Rules,
+    files: &mut Files,
+    own: &Files,
+    roots: &BTreeSet<&Path>,
+) -> Option<Note> {
+    let types: Vec<ExtendedType> = own
         .keys()
-        .filter_map(|file| extended(file, text(rules.files(), file)?, text(files, file)?))
+        .filter_map(|file| extended_types(file, file_text(rules.files(), file)?, file_text(files, file)?))
         .flatten()
         .collect();
     let is_the_courses = |file: &&PathBuf| {
@@ -88,11 +96,12 @@ pub fn complete(rules: &Rules, files: &mut Files, own: &Files, roots: &BTreeSet<
     let mut constructed = BTreeSet::new();
     for file in files.keys().filter(is_the_courses) {
         // Parsing is slow, and few files use one of the types.
-        let source = text(files, file).unwrap_or_default();
+        let source = file_text(files, file).unwrap_or_default();
         let used: Vec<usize> = (0..types.len()).filter(|n| types[*n].may_be_used_in(source)).collect();
         let Some(syntax) = used.first().and_then(|_| syn::parse_file(source).ok()) else { continue };
         for (n, of) in used.into_iter().map(|n| (n, &types[n])) {
-            let mut uses = Uses { of, edits: Vec::new(), is_constructed: false, in_pattern: false };
+            let mut uses =
+                Uses { extended_type: of, edits: Vec::new(), is_constructed: false, in_pattern: false };
             uses.visit_file(&syntax);
             constructed
                 .extend((uses.is_constructed && file.iter().next() != of.file.iter().next()).then_some(n));
@@ -101,9 +110,9 @@ pub fn complete(rules: &Rules, files: &mut Files, own: &Files, roots: &BTreeSet<
         }
     }
     for of in constructed.into_iter().map(|n| &types[n]) {
-        let source = text(files, &of.file)?;
+        let source = file_text(files, &of.file)?;
         for range in of
-            .added
+            .added_members
             .values()
             .map(|member| &member.visibility)
             .filter(|range| source[(*range).clone()] != *"pub")
@@ -119,7 +128,7 @@ pub fn complete(rules: &Rules, files: &mut Files, own: &Files, roots: &BTreeSet<
         // A `match` on two extended enums needs only one wildcard.
         edits.sort_by_key(|edit| edit.range.start);
         edits.dedup();
-        let completed = edit::apply(text(files, &file)?, &edits).ok()?;
+        let completed = edit::apply(file_text(files, &file)?, &edits).ok()?;
         files.insert(file, Content::new(completed));
     }
     let names: Vec<String> = names.iter().map(|name| format!("`{name}`")).collect();
@@ -131,7 +140,7 @@ pub fn complete(rules: &Rules, files: &mut Files, own: &Files, roots: &BTreeSet<
     (!names.is_empty()).then(|| Note::general(Effect::Assumed, message))
 }
 
-fn text<'a>(files: &'a Files, file: &Path) -> Option<&'a str> {
+fn file_text<'a>(files: &'a Files, file: &Path) -> Option<&'a str> {
     std::str::from_utf8(&files.get(file)?.bytes).ok()
 }
 
@@ -146,7 +155,7 @@ pub(super) fn has_same_types(course: &str, student: &str) -> bool {
 }
 
 /// Returns the types of the course's version of `file` that have more members in the student's version.
-fn extended(file: &Path, course: &str, student: &str) -> Option<Vec<Extended>> {
+fn extended_types(file: &Path, course: &str, student: &str) -> Option<Vec<ExtendedType>> {
     if has_same_types(course, student) {
         return None;
     }
@@ -155,23 +164,31 @@ fn extended(file: &Path, course: &str, student: &str) -> Option<Vec<Extended>> {
         let (keyword, name) =
             node.key.split_once(' ').filter(|(word, _)| ["struct", "enum"].contains(word))?;
         let members = |node: &outline::Node| -> BTreeMap<String, Member> {
-            let enabled = node.nodes().iter().filter(|member| !is_disabled(&member.attributes));
+            let enabled = node.child_nodes().iter().filter(|member| !is_disabled(&member.attributes));
             enabled.map(|member| (member.key.clone(), Member::new(member))).collect()
         };
         let known: BTreeSet<String> = members(node).into_keys().collect();
-        let mut added = members(student.nodes().iter().find(|theirs| theirs.key == node.key)?);
+        let mut added = members(student.child_nodes().iter().find(|theirs| theirs.key == node.key)?);
         added.retain(|name, _| !known.contains(name));
         let (name, file, is_enum) = (name.to_owned(), file.to_owned(), keyword == "enum");
-        (!added.is_empty() && !known.is_empty()).then_some(Extended { name, file, is_enum, known, added })
+        (!added.is_empty() && !known.is_empty()).then_some(ExtendedType {
+            name,
+            file,
+            is_enum,
+            course_members: known,
+            added_members: added,
+        })
     };
-    Some(course.nodes().iter().filter_map(compare).collect())
+    Some(course.child_nodes().iter().filter_map(compare).collect())
 }
 
-impl Extended {
+impl ExtendedType {
     fn may_be_used_in(&self, source: &str) -> bool {
         let has = |name: &String| source.contains(name.as_str());
         match self.is_enum {
-            true => self.known.iter().all(has) || has(&self.name) && self.known.iter().any(has),
+            true => {
+                self.course_members.iter().all(has) || has(&self.name) && self.course_members.iter().any(has)
+            }
             false => source.contains(&format!("{} {{", self.name)),
         }
     }
@@ -183,7 +200,7 @@ impl Extended {
 
 /// A visitor that collects the edits which complete one file for one type.
 struct Uses<'a> {
-    of: &'a Extended,
+    extended_type: &'a ExtendedType,
     edits: Vec<Edit>,
     /// Whether the file has a literal of the struct.
     is_constructed: bool,
@@ -196,7 +213,7 @@ impl Uses<'_> {
         self.edits.push(Edit { range: at..at, text });
     }
 
-    fn end_with_rest(&mut self, brace: &syn::token::Brace, has_comma: bool) {
+    fn append_rest_pattern(&mut self, brace: &syn::token::Brace, has_comma: bool) {
         self.insert(brace.span.close().byte_range().start, if has_comma { ".." } else { ", .." }.to_owned());
     }
 
@@ -206,12 +223,14 @@ impl Uses<'_> {
             let TokenTree::Group(list) = token else { continue };
             let words = list.stream().into_iter().filter(|token| matches!(token, TokenTree::Ident(_)));
             let words: BTreeSet<String> = words.map(|word| word.to_string()).collect();
-            if list.delimiter() == Delimiter::Brace && words == self.of.known {
-                let text = match self.of.is_enum {
+            if list.delimiter() == Delimiter::Brace && words == self.extended_type.course_members {
+                let text = match self.extended_type.is_enum {
                     true => format!(" _ => {UNKNOWN} "),
-                    false => self.of.added.keys().map(|field| format!(" + {field} ")).collect(),
+                    false => {
+                        self.extended_type.added_members.keys().map(|field| format!(" + {field} ")).collect()
+                    }
                 };
-                self.is_constructed |= !self.of.is_enum;
+                self.is_constructed |= !self.extended_type.is_enum;
                 self.insert(list.span_close().byte_range().start, text);
             }
         }
@@ -220,14 +239,22 @@ impl Uses<'_> {
 
 impl<'ast> Visit<'ast> for Uses<'_> {
     fn visit_expr_struct(&mut self, literal: &'ast syn::ExprStruct) {
-        let fields: BTreeSet<String> = literal.fields.iter().map(|field| compact(&field.member)).collect();
-        if !self.of.is_enum && self.of.is_named(&literal.path) && fields.is_subset(&self.of.known) {
-            let is_complete = literal.dot2_token.is_none() && fields == self.of.known;
+        let fields: BTreeSet<String> =
+            literal.fields.iter().map(|field| compact_tokens(&field.member)).collect();
+        if !self.extended_type.is_enum
+            && self.extended_type.is_named(&literal.path)
+            && fields.is_subset(&self.extended_type.course_members)
+        {
+            let is_complete = literal.dot2_token.is_none() && fields == self.extended_type.course_members;
             self.is_constructed |= !self.in_pattern && (is_complete || literal.rest.is_some());
             if is_complete && self.in_pattern {
-                self.end_with_rest(&literal.brace_token, literal.fields.trailing_punct());
+                self.append_rest_pattern(&literal.brace_token, literal.fields.trailing_punct());
             } else if is_complete {
-                let values = self.of.added.iter().map(|(name, field)| format!(" {name}: {},", field.default));
+                let values = self
+                    .extended_type
+                    .added_members
+                    .iter()
+                    .map(|(name, field)| format!(" {name}: {},", field.default));
                 self.insert(literal.brace_token.span.open().byte_range().end, values.collect());
             }
         }
@@ -235,23 +262,31 @@ impl<'ast> Visit<'ast> for Uses<'_> {
     }
 
     fn visit_pat_struct(&mut self, pattern: &'ast syn::PatStruct) {
-        let fields: BTreeSet<String> = pattern.fields.iter().map(|field| compact(&field.member)).collect();
-        if self.of.is_named(&pattern.path) && pattern.rest.is_none() && fields == self.of.known {
-            self.end_with_rest(&pattern.brace_token, pattern.fields.trailing_punct());
+        let fields: BTreeSet<String> =
+            pattern.fields.iter().map(|field| compact_tokens(&field.member)).collect();
+        if self.extended_type.is_named(&pattern.path)
+            && pattern.rest.is_none()
+            && fields == self.extended_type.course_members
+        {
+            self.append_rest_pattern(&pattern.brace_token, pattern.fields.trailing_punct());
         }
         visit::visit_pat_struct(self, pattern);
     }
 
     fn visit_expr_match(&mut self, choice: &'ast syn::ExprMatch) {
-        let paths: Vec<_> = choice.arms.iter().flat_map(|arm| outline::variants(&arm.pat)).collect();
+        let paths: Vec<_> =
+            choice.arms.iter().flat_map(|arm| outline::variants_in_pattern(&arm.pat)).collect();
         let has = |variant: &String| paths.iter().any(|(_, name)| name == variant);
-        let is_named = paths.iter().any(|(of, name)| *of == self.of.name && self.of.known.contains(name));
+        let is_named = paths.iter().any(|(of, name)| {
+            *of == self.extended_type.name && self.extended_type.course_members.contains(name)
+        });
         let has_wildcard = choice.arms.iter().any(|arm| match &arm.pat {
             syn::Pat::Ident(binding) => binding.subpat.is_none() && binding.ident != "None",
             pattern => matches!(pattern, syn::Pat::Wild(_)),
         });
-        let is_on_enum = self.of.is_enum && (is_named || self.of.known.iter().all(has));
-        if is_on_enum && !has_wildcard && !self.of.added.keys().all(has) {
+        let is_on_enum =
+            self.extended_type.is_enum && (is_named || self.extended_type.course_members.iter().all(has));
+        if is_on_enum && !has_wildcard && !self.extended_type.added_members.keys().all(has) {
             let comma = if choice.arms.last().is_some_and(|arm| arm.comma.is_none()) { "," } else { "" };
             let at = choice.brace_token.span.close().byte_range().start;
             self.insert(at, format!("{comma} #[allow(unreachable_patterns)] _ => {UNKNOWN} "));
@@ -260,10 +295,11 @@ impl<'ast> Visit<'ast> for Uses<'_> {
     }
 
     fn visit_local(&mut self, binding: &'ast syn::Local) {
-        let paths = outline::variants(&binding.pat);
+        let paths = outline::variants_in_pattern(&binding.pat);
         let has = |variant: &String| paths.iter().any(|(_, name)| name == variant);
-        let is_exhaustive =
-            self.of.is_enum && self.of.known.iter().all(has) && !self.of.added.keys().all(has);
+        let is_exhaustive = self.extended_type.is_enum
+            && self.extended_type.course_members.iter().all(has)
+            && !self.extended_type.added_members.keys().all(has);
         if is_exhaustive && binding.init.as_ref().is_some_and(|init| init.diverge.is_none()) {
             self.insert(binding.semi_token.span.byte_range().start, format!(" else {{ {UNKNOWN} }}"));
         }

@@ -57,11 +57,12 @@ impl Rules {
         }
         let assemble = || {
             let rules = &self.in_layout_of(submitted, base);
-            let (notes, may_break_build) = others::ignored(rules, base, submitted);
+            let (notes, may_break_build) = others::ignored_file_notes(rules, base, submitted);
             let assembly = Assembly { files: rules.files.clone(), own: Files::new(), notes, may_break_build };
             let (added_fields, scanned) = Default::default();
             let is_open_level = self.mark().is_open_level();
-            Assembler { rules, base, submitted, is_open_level, added_fields, scanned, assembly }.run(&roots)
+            Assembler { rules, base, submitted, is_open_level, added_fields, code_to_scan: scanned, assembly }
+                .run(&roots)
         };
         std::thread::scope(|scope| {
             let thread = scan::parser_thread().spawn_scoped(scope, assemble);
@@ -86,14 +87,14 @@ impl Rules {
         let mut rules = self.clone();
         for (old, new) in layout::MOVES.iter().filter(|(old, _)| is_merged(Path::new(old))) {
             for new in new.iter().map(Path::new).filter(|new| !has(new)) {
-                layout::move_back(&mut rules.files, Path::new(old), new);
-                layout::move_back(&mut rules.untrimmed, Path::new(old), new);
+                layout::restore_old_layout(&mut rules.files, Path::new(old), new);
+                layout::restore_old_layout(&mut rules.untrimmed_files, Path::new(old), new);
             }
         }
-        for file in self.given.iter().filter(|file| is_merged(file)) {
+        for file in self.given_files.iter().filter(|file| is_merged(file)) {
             let older = String::from_utf8_lossy(original(file).or(submitted.get(file)).unwrap_or_default());
-            layout::rename_back(&mut rules.files, file, &older);
-            layout::rename_back(&mut rules.untrimmed, file, &older);
+            layout::restore_old_type_names(&mut rules.files, file, &older);
+            layout::restore_old_type_names(&mut rules.untrimmed_files, file, &older);
         }
         rules
     }
@@ -115,7 +116,7 @@ struct Assembler<'a> {
     added_fields: AddedFields,
     /// The student's code to scan for forbidden constructs: each file with its text, and the line ranges that
     /// go into the graded tree.
-    scanned: Vec<(PathBuf, &'a str, Vec<RangeInclusive<usize>>)>,
+    code_to_scan: Vec<(PathBuf, &'a str, Vec<RangeInclusive<usize>>)>,
     assembly: Assembly,
 }
 
@@ -131,7 +132,7 @@ impl<'a> Assembler<'a> {
             // Parsing is slow, and most files declare no module.
             let may_declare = text.split_whitespace().any(|word| word.ends_with("mod"));
             let tokens = may_declare.then(|| modules::compiled_tokens(&text)).flatten();
-            let modules = modules::declared(tokens.unwrap_or_default(), &folder);
+            let modules = modules::declared_modules(tokens.unwrap_or_default(), &folder);
             texts.push(text);
             for module in modules.into_iter().filter(|module| seen.insert(module.clone())) {
                 let files = vec![module.with_extension("rs"), module.join("mod.rs")];
@@ -141,7 +142,7 @@ impl<'a> Assembler<'a> {
         self.scan(&texts);
         self.report_removed_files(roots);
         let Assembly { files, own, notes, .. } = &mut self.assembly;
-        notes.extend(additions::complete(self.rules, files, own, roots));
+        notes.extend(additions::complete_course_code(self.rules, files, own, roots));
         notes.sort();
         notes.dedup();
         if notes.len() > NOTES_MAX {
@@ -165,7 +166,7 @@ impl<'a> Assembler<'a> {
         for (file, bytes) in files {
             let has_other_types = |text| !additions::has_same_types(text, &String::from_utf8_lossy(bytes));
             let is_changed = self.is_changed_given(file, bytes)
-                || self.base.is_exact && self.current(file).is_some_and(has_other_types);
+                || self.base.is_exact && self.current_text(file).is_some_and(has_other_types);
             let student = is_changed.then(|| scan::check_text(bytes).ok()).flatten();
             if let Some(versions) = student.and_then(|student| self.versions(file, student)) {
                 versions.find_added_fields(&mut self.added_fields);
@@ -184,7 +185,8 @@ impl<'a> Assembler<'a> {
             submitted.files.get(file).or_else(|| Some(alike.next()?.1))
         };
         let present: Vec<_> = files.iter().filter_map(|file| Some((file, find(file)?))).collect();
-        let given = files.iter().find(|file| rules.given.contains(*file) && rules.files.contains_key(*file));
+        let given =
+            files.iter().find(|file| rules.given_files.contains(*file) && rules.files.contains_key(*file));
         let (file, content) = match present[..] {
             [] => return self.add_missing_module(files, given.is_some()),
             [only] => only,
@@ -194,7 +196,7 @@ impl<'a> Assembler<'a> {
                 return self.reject(file, &message);
             }
         };
-        if let Some(text) = self.current(file).filter(|text| content.as_deref() == Ok(text.as_bytes())) {
+        if let Some(text) = self.current_text(file).filter(|text| content.as_deref() == Ok(text.as_bytes())) {
             return Some(text.to_owned());
         }
         let text = match content.as_deref().map_err(String::as_str).and_then(|bytes| scan::check_text(bytes))
@@ -203,9 +205,11 @@ impl<'a> Assembler<'a> {
             Err(message) => return self.reject(file, message),
         };
         match given {
-            Some(given) if self.is_changed_given(given, text.as_bytes()) => self.add_given(given, file, text),
-            Some(given) => self.current(given).map(str::to_owned),
-            None => Some(self.add_own(files, file, text)),
+            Some(given) if self.is_changed_given(given, text.as_bytes()) => {
+                self.add_given_file(given, file, text)
+            }
+            Some(given) => self.current_text(given).map(str::to_owned),
+            None => Some(self.add_student_file(files, file, text)),
         }
     }
 
@@ -228,12 +232,12 @@ impl<'a> Assembler<'a> {
         let handed_out =
             files.iter().find_map(|file| Some((file, scan::check_text(&base.get(file)?.bytes).ok()?)));
         if let Some((file, text)) = handed_out.filter(|_| self.base.is_exact && !is_given) {
-            return Some(self.add_own(files, file, text));
+            return Some(self.add_student_file(files, file, text));
         }
         if let Some((file, text)) = handed_out.filter(|_| self.base.is_exact && self.is_open_level) {
-            return self.add_given(file, file, text);
+            return self.add_given_file(file, file, text);
         }
-        let Some(text) = files.iter().find_map(|file| self.current(file)) else {
+        let Some(text) = files.iter().find_map(|file| self.current_text(file)) else {
             self.assembly.may_break_build = true;
             return None;
         };
@@ -248,7 +252,7 @@ impl<'a> Assembler<'a> {
     /// Adds the student's source `text`, under the path `file`, to the code that the grader will compile.
     /// Returns the text. First removes the course's version of the same module, which may be at any of the
     /// paths `files`.
-    fn add_own(&mut self, files: &[PathBuf], file: &Path, text: &'a str) -> String {
+    fn add_student_file(&mut self, files: &[PathBuf], file: &Path, text: &'a str) -> String {
         files.iter().for_each(|file| drop(self.assembly.files.remove(file)));
         // Seals are located in the syntax tree, so a file with seals must also parse.
         let is_readable = text.parse::<proc_macro2::TokenStream>().is_ok()
@@ -256,7 +260,7 @@ impl<'a> Assembler<'a> {
         let guard = if is_readable { "" } else { UNSCANNED };
         self.assembly.files.insert(file.to_owned(), Content::new(format!("{text}{guard}")));
         self.assembly.own.insert(file.to_owned(), Content::new(text));
-        self.scanned.push((file.to_owned(), text, vec![1..=usize::MAX]));
+        self.code_to_scan.push((file.to_owned(), text, vec![1..=usize::MAX]));
         text.to_owned()
     }
 
@@ -266,14 +270,15 @@ impl<'a> Assembler<'a> {
     ///
     /// `given` is the file's path in the course. `file` and `text` are its path and contents in the
     /// submission.
-    fn add_given(&mut self, given: &Path, file: &Path, text: &'a str) -> Option<String> {
+    fn add_given_file(&mut self, given: &Path, file: &Path, text: &'a str) -> Option<String> {
         // Without the guided version of the file, every item of the student's may have been trimmed.
-        let guided = self.rules.untrimmed.get(given).and_then(|file| std::str::from_utf8(&file.bytes).ok());
+        let guided =
+            self.rules.untrimmed_files.get(given).and_then(|file| std::str::from_utf8(&file.bytes).ok());
         let untrimmed = self.is_open_level.then(|| guided.unwrap_or(text));
         let merged = self.versions(given, text).map(|versions| versions.merge(&self.added_fields, untrimmed));
         let dropped = merged
             .as_ref()
-            .map_or_else(|| vec![(1, "this file".to_owned())], |merged| merged.dropped.clone());
+            .map_or_else(|| vec![(1, "this file".to_owned())], |merged| merged.dropped_changes.clone());
         for (line, item) in dropped {
             let message = format!(
                 "{}, which is given code. The grader uses the course's version. Additions to this file are kept: \
@@ -283,10 +288,10 @@ impl<'a> Assembler<'a> {
             self.assembly.notes.push(Note::new(Effect::Replaced, file, Some(line), message));
             self.assembly.may_break_build = true;
         }
-        let Some(merged) = merged else { return self.current(given).map(str::to_owned) };
+        let Some(merged) = merged else { return self.current_text(given).map(str::to_owned) };
         self.assembly.files.insert(given.to_owned(), Content::new(merged.text.clone()));
         self.assembly.own.insert(given.to_owned(), Content::new(text));
-        self.scanned.push((file.to_owned(), text, merged.kept_lines));
+        self.code_to_scan.push((file.to_owned(), text, merged.kept_lines));
         Some(merged.text)
     }
 
@@ -316,7 +321,7 @@ impl<'a> Assembler<'a> {
         let mut sealable = self.rules.sealable.clone();
         // A function may have been renamed since the tree was sealed.
         manifests(self.submitted.iter()).for_each(|part| sealable.add(&part));
-        for (file, text, lines) in &self.scanned {
+        for (file, text, lines) in &self.code_to_scan {
             let found = scan::scan_file(text, &mutable_types);
             let found = found.into_iter().map(|(line, what)| (line, what.message()));
             let found = found.chain(sealable.check(text, &mutable_types));
@@ -329,18 +334,18 @@ impl<'a> Assembler<'a> {
 
     fn is_changed_given(&self, file: &Path, bytes: &[u8]) -> bool {
         let differs_from = |files: &Files| files.get(file).is_none_or(|content| content.bytes != bytes);
-        self.rules.given.contains(file)
+        self.rules.given_files.contains(file)
             && differs_from(&self.rules.files)
             && (self.is_open_level || differs_from(self.base.files))
     }
 
     fn versions(&self, file: &Path, student: &'a str) -> Option<Versions<'a>> {
-        let current = self.current(file)?;
+        let current = self.current_text(file)?;
         let base = self.base.files.get(file).and_then(|content| scan::check_text(&content.bytes).ok());
         Versions::parse(base.unwrap_or(current), student, current)
     }
 
-    fn current(&self, file: &Path) -> Option<&'a str> {
+    fn current_text(&self, file: &Path) -> Option<&'a str> {
         std::str::from_utf8(&self.rules.files.get(file)?.bytes).ok()
     }
 

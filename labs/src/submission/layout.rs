@@ -67,14 +67,14 @@ const RENAMES: &[(&str, &str)] = &[
 /// Restores an older release's file layout, for grading a submission that is based on that release. The
 /// course has since moved code from the file `old` to the file `new`. This function puts that code into `old`
 /// again, and makes `new` re-export it. Returns `None` if a file is missing.
-pub(super) fn move_back(files: &mut Files, old: &Path, new: &Path) -> Option<()> {
+pub(super) fn restore_old_layout(files: &mut Files, old: &Path, new: &Path) -> Option<()> {
     let (text, moved) = (read(files, old), read(files, new)?);
     let module = old.with_extension("");
     let module = if module.ends_with("mod") { module.parent()? } else { &module };
     if text.is_none() {
-        declare(files, module)?;
+        declare_module(files, module)?;
     }
-    let text = text.map_or_else(|| Some(moved.clone()), |text| join(&text, &moved))?;
+    let text = text.map_or_else(|| Some(moved.clone()), |text| concat_sources(&text, &moved))?;
     let path: Vec<_> =
         module.iter().skip_while(|name| *name != "src").skip(1).flat_map(|it| it.to_str()).collect();
     files.insert(old.to_owned(), Content::new(text));
@@ -85,15 +85,15 @@ pub(super) fn move_back(files: &mut Files, old: &Path, new: &Path) -> Option<()>
 
 /// Gives the types in `file` the names that they had in an earlier course release, so that a student's code
 /// from that release fits in. `older` is the text of the same file in that release.
-pub(super) fn rename_back(files: &mut Files, file: &Path, older: &str) -> Option<()> {
-    let mentions = |text: &str, name: &str| words(text).any(|word| word == name);
+pub(super) fn restore_old_type_names(files: &mut Files, file: &Path, older: &str) -> Option<()> {
+    let mentions = |text: &str, name: &str| split_tokens(text).any(|word| word == name);
     let mut text = read(files, file)?;
     for (old, new) in RENAMES {
         if mentions(&text, new) && mentions(older, old) && !mentions(older, new) {
             // Swapping the names also turns the alias around, so other files still find both.
             let swap =
                 |word| [(*old, *new), (*new, *old)].iter().find(|it| it.0 == word).map_or(word, |it| it.1);
-            text = words(&text).map(swap).collect();
+            text = split_tokens(&text).map(swap).collect();
         }
     }
     files.insert(file.to_owned(), Content::new(text));
@@ -101,7 +101,7 @@ pub(super) fn rename_back(files: &mut Files, file: &Path, older: &str) -> Option
 }
 
 /// Splits a text into identifiers and single other characters.
-fn words(text: &str) -> impl Iterator<Item = &str> {
+fn split_tokens(text: &str) -> impl Iterator<Item = &str> {
     let is_boundary = |c: char| !c.is_alphanumeric() && c != '_';
     text.split_inclusive(is_boundary).flat_map(move |piece| {
         let (word, rest) = piece.split_at(piece.trim_end_matches(is_boundary).len());
@@ -114,7 +114,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 ///
 /// The course has since renamed or moved the module, and left a `use` alias under the old name. The alias is
 /// removed, because it would clash with the declaration.
-fn declare(files: &mut Files, module: &Path) -> Option<()> {
+fn declare_module(files: &mut Files, module: &Path) -> Option<()> {
     let (folder, name) = (module.parent()?, module.file_name()?.to_str()?);
     let parents: [PathBuf; 3] = [folder.join("mod.rs"), folder.with_extension("rs"), folder.join("lib.rs")];
     let (parent, text) = parents.into_iter().find_map(|file| Some((file.clone(), read(files, &file)?)))?;
@@ -127,11 +127,12 @@ fn declare(files: &mut Files, module: &Path) -> Option<()> {
 ///
 /// Removes the imports that would clash. If one file defines a name, the import of that name in the second
 /// file is dropped, and vice versa. A name that both files import is imported once.
-fn join(text: &str, other: &str) -> Option<String> {
+fn concat_sources(text: &str, other: &str) -> Option<String> {
     let (one, two) = (outline::parse(text)?, outline::parse(other)?);
-    let is_own = |node: &&Node| node.kind != Kind::Import || node.code.starts_with("self::");
-    let defined: BTreeSet<&str> = two.nodes().iter().filter(is_own).map(name).collect();
-    let known: BTreeSet<&str> = one.nodes().iter().map(name).filter(|name| !defined.contains(name)).collect();
+    let is_own = |node: &&Node| node.kind != Kind::Import || node.normalized_code.starts_with("self::");
+    let defined: BTreeSet<&str> = two.child_nodes().iter().filter(is_own).map(name).collect();
+    let known: BTreeSet<&str> =
+        one.child_nodes().iter().map(name).filter(|name| !defined.contains(name)).collect();
     let header = two.children.as_ref()?.0;
     let other = without_imports(other, &two, &known)?;
     Some(without_imports(text, &one, &defined)? + &other[header..])
@@ -139,7 +140,7 @@ fn join(text: &str, other: &str) -> Option<String> {
 
 /// Returns the source `text` without its imports of `names`. `file` is the parsed form of `text`.
 fn without_imports(text: &str, file: &Node, names: &BTreeSet<&str>) -> Option<String> {
-    let imports: Vec<&Node> = file.nodes().iter().filter(|node| node.kind == Kind::Import).collect();
+    let imports: Vec<&Node> = file.child_nodes().iter().filter(|node| node.kind == Kind::Import).collect();
     let declarations = imports.chunk_by(|one, other| one.range == other.range);
     let edits = declarations.map(|nodes| {
         let kept = nodes.iter().filter(|node| !names.contains(name(node)));

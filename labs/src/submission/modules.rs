@@ -24,7 +24,7 @@ pub fn compiled_tokens(text: &str) -> Option<TokenStream> {
     if is_disabled(&file.attrs) {
         return Some(TokenStream::new());
     }
-    let mut disabled = Disabled(Vec::new());
+    let mut disabled = DisabledRanges(Vec::new());
     disabled.visit_file(&file);
     Some(remove(tokens, &disabled.0))
 }
@@ -48,9 +48,9 @@ fn remove(tokens: TokenStream, ranges: &[std::ops::Range<usize>]) -> TokenStream
 
 /// A syntax visitor that collects the byte ranges of code that a graded build leaves out, such as
 /// `#[cfg(test)]` items.
-struct Disabled(Vec<std::ops::Range<usize>>);
+struct DisabledRanges(Vec<std::ops::Range<usize>>);
 
-impl Disabled {
+impl DisabledRanges {
     /// Records the byte range of `node` if its `attributes`, such as `#[cfg(test)]`, exclude it from a graded
     /// build. Returns whether they do.
     fn record(&mut self, node: &impl quote::ToTokens, attributes: Vec<Attribute>) -> bool {
@@ -60,7 +60,7 @@ impl Disabled {
     }
 }
 
-impl<'ast> Visit<'ast> for Disabled {
+impl<'ast> Visit<'ast> for DisabledRanges {
     fn visit_item(&mut self, item: &'ast syn::Item) {
         if !self.record(item, outer_attributes(item)) {
             visit::visit_item(self, item);
@@ -95,16 +95,16 @@ pub fn is_disabled(attributes: &[Attribute]) -> bool {
     attributes.iter().any(|attribute| {
         attribute.path().is_ident("test")
             || attribute.path().is_ident("cfg")
-                && attribute.parse_args().is_ok_and(|condition| evaluate(&condition) == Some(false))
+                && attribute.parse_args().is_ok_and(|condition| evaluate_cfg(&condition) == Some(false))
     })
 }
 
 /// Evaluates a `cfg` condition. Returns `None` if the value depends on the machine.
-fn evaluate(condition: &Meta) -> Option<bool> {
+fn evaluate_cfg(condition: &Meta) -> Option<bool> {
     let name = condition.path().get_ident()?.to_string();
     let Meta::List(list) = condition else { return UNSET.contains(&name.as_str()).then_some(false) };
     let operands = list.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated).ok()?;
-    let values: Vec<Option<bool>> = operands.iter().map(evaluate).collect();
+    let values: Vec<Option<bool>> = operands.iter().map(evaluate_cfg).collect();
     let decided_by = |decisive: bool| match values.contains(&Some(decisive)) {
         true => Some(decisive),
         false => (!values.contains(&None)).then_some(!decisive),
@@ -119,7 +119,7 @@ fn evaluate(condition: &Meta) -> Option<bool> {
 
 /// Returns the modules that `tokens` declare with `mod name;`, whose code is in other files. Each is returned
 /// as a file path below `folder`, without an extension.
-pub fn declared(tokens: TokenStream, folder: &Path) -> Vec<PathBuf> {
+pub fn declared_modules(tokens: TokenStream, folder: &Path) -> Vec<PathBuf> {
     let tokens: Vec<TokenTree> = tokens.into_iter().collect();
     let mut modules = Vec::new();
     for (n, token) in tokens.iter().enumerate() {
@@ -132,7 +132,7 @@ pub fn declared(tokens: TokenStream, folder: &Path) -> Vec<PathBuf> {
         match token {
             TokenTree::Punct(sign) if sign.as_char() == ';' => modules.extend(module),
             TokenTree::Group(group) if group.delimiter() != Delimiter::Bracket => {
-                modules.extend(declared(group.stream(), module.as_deref().unwrap_or(folder)));
+                modules.extend(declared_modules(group.stream(), module.as_deref().unwrap_or(folder)));
             }
             _ => {}
         }
@@ -148,7 +148,7 @@ mod tests {
     fn only_compiled_modules_are_declared() {
         let text = "mod a; pub mod r#b; mod c { mod d; #[cfg(test)] mod e; } #[cfg(all(unix, test))] mod f;
                     #[cfg(not(test))] mod g; #[cfg(any(unix, test))] mod h; #[cfg(feature = \"x\")] mod i;";
-        let modules = declared(compiled_tokens(text).unwrap(), Path::new("src"));
+        let modules = declared_modules(compiled_tokens(text).unwrap(), Path::new("src"));
         assert_eq!(modules, ["src/a", "src/b", "src/c/d", "src/g", "src/h"].map(PathBuf::from));
         assert!(compiled_tokens("#![cfg(test)]\nmod a;").unwrap().is_empty());
     }

@@ -13,7 +13,7 @@ const BUILD_FILES: [&str; 5] =
 
 /// Returns a note for each changed or added file outside the students' source folders that the grader
 /// ignores. Also returns whether the student's code may depend on one of these files to compile.
-pub fn ignored(rules: &Rules, base: &Base<'_>, submitted: &Sources) -> (Vec<Note>, bool) {
+pub fn ignored_file_notes(rules: &Rules, base: &Base<'_>, submitted: &Sources) -> (Vec<Note>, bool) {
     let (mut notes, mut may_break_build) = (Vec::new(), false);
     for (file, bytes) in submitted.iter() {
         if rules.is_source(file) || file == Path::new(MARK) || file == Path::new(handout::FILE) {
@@ -28,7 +28,7 @@ pub fn ignored(rules: &Rules, base: &Base<'_>, submitted: &Sources) -> (Vec<Note
         };
         let affects_build = match file.to_str() {
             Some("Cargo.toml") => base.files.get(file).is_none_or(|original| {
-                settings(&original.bytes, &DEPENDENCIES) != settings(bytes, &DEPENDENCIES)
+                toml_settings(&original.bytes, &DEPENDENCIES) != toml_settings(bytes, &DEPENDENCIES)
             }),
             _ => file.ends_with("Cargo.toml") || file.ends_with("build.rs") || is_compiled(file),
         };
@@ -58,12 +58,13 @@ fn is_same(file: &Path, original: &[u8], submitted: &[u8]) -> bool {
     // The version and the members of the workspace depend on how a tree was stamped.
     let tables = [DEPENDENCIES[0], DEPENDENCIES[1], &["workspace", "lints"], &["profile"]];
     original == submitted
-        || file == Path::new("Cargo.toml") && settings(original, &tables) == settings(submitted, &tables)
+        || file == Path::new("Cargo.toml")
+            && toml_settings(original, &tables) == toml_settings(submitted, &tables)
 }
 
 /// Parses `bytes` as TOML, and looks up one value for each entry of `tables`. An entry is a path of keys,
 /// such as `["workspace", "dependencies"]`. A missing value is `None`.
-fn settings(bytes: &[u8], tables: &[&[&str]]) -> Vec<Option<toml::Value>> {
+fn toml_settings(bytes: &[u8], tables: &[&[&str]]) -> Vec<Option<toml::Value>> {
     let root = toml::from_slice::<toml::Table>(bytes).ok().map(toml::Value::Table);
     let lookup = |keys: &&[&str]| keys.iter().try_fold(root.as_ref()?, |value, key| value.get(key)).cloned();
     tables.iter().map(lookup).collect()

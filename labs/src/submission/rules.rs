@@ -21,13 +21,13 @@ pub struct Rules {
     /// The course's complete files, for grading at the harder ("open") difficulty level. The starter code of
     /// that level omits unused items, and these files still have them. Empty at the easier level, or if the
     /// complete files are not available.
-    pub(super) untrimmed: Files,
+    pub(super) untrimmed_files: Files,
     course: Course,
     /// The source folder of each crate that students edit, by crate name.
     folders: BTreeMap<String, PathBuf>,
     /// The source files that the course provides complete, now or in an earlier release, as opposed to those
     /// that students write.
-    pub(super) given: BTreeSet<PathBuf>,
+    pub(super) given_files: BTreeSet<PathBuf>,
     pub(super) sealable: Sealable,
 }
 
@@ -71,9 +71,9 @@ impl Rules {
         let mut sealable = Sealable::default();
         course.parts.iter().for_each(|part| sealable.add(part));
         if let Some(manifest) = files.get_mut(Path::new("Cargo.toml")) {
-            manifest.bytes = for_grading(std::str::from_utf8(&manifest.bytes)?).into_bytes();
+            manifest.bytes = manifest_for_grading(std::str::from_utf8(&manifest.bytes)?).into_bytes();
         }
-        Ok(Rules { files, untrimmed: Files::new(), course, folders, given, sealable })
+        Ok(Rules { files, untrimmed_files: Files::new(), course, folders, given_files: given, sealable })
     }
 
     /// Allows a submission to contain hex-encoded solutions for all functions that `course` lists, including
@@ -93,7 +93,7 @@ impl Rules {
     /// The harder level strips unused helper functions from its files. The complete copy lets the grader tell
     /// a stripped helper from one that the course has moved or deleted.
     pub fn trimmed_from(mut self, guided: &Rules) -> Rules {
-        self.untrimmed = guided.files.clone();
+        self.untrimmed_files = guided.files.clone();
         self
     }
 
@@ -132,7 +132,7 @@ impl Rules {
     /// Returns whether `file` is a source file that students write, so that the grader uses the student's
     /// version unchanged.
     pub fn is_students(&self, file: &Path) -> bool {
-        self.is_source(file) && !self.given.contains(file)
+        self.is_source(file) && !self.given_files.contains(file)
     }
 
     /// Returns the source folders of the students' crates that the tests of `suite` compile.
@@ -166,6 +166,6 @@ fn read_toml(files: &Files, file: &Path) -> Result<toml::Table> {
 /// Adapts the workspace manifest to grading. Denied lints are turned off, because style costs no points;
 /// unsafe code stays forbidden. Debug information is turned off, because it slows the build and no debugger
 /// reads it.
-fn for_grading(manifest: &str) -> String {
+fn manifest_for_grading(manifest: &str) -> String {
     manifest.replace("= \"deny\"", "= \"allow\"").replace("debug = \"line-tables-only\"", "debug = false")
 }

@@ -16,7 +16,7 @@ struct Node {
     term: u64,
     vote: u64,
     commit: u64,
-    durable: u64,
+    durable_index: u64,
     /// The term of each log entry, starting at index 1.
     log: Vec<u64>,
 }
@@ -30,7 +30,7 @@ impl TraceBuilder {
             events: Vec::new(),
             findings: Vec::new(),
         };
-        let node = Node { role: '-', term: 0, vote: 0, commit: 0, durable: 0, log: Vec::new() };
+        let node = Node { role: '-', term: 0, vote: 0, commit: 0, durable_index: 0, log: Vec::new() };
         TraceBuilder { trace, now_us: 0, messages: 0, nodes: vec![node; nodes as usize] }
     }
 
@@ -39,8 +39,8 @@ impl TraceBuilder {
         self
     }
 
-    pub fn note(&mut self, node: u64, kind: EventKind, text: &str) -> &mut TraceBuilder {
-        let quiet = Node { role: '-', term: 0, vote: 0, commit: 0, durable: 0, log: Vec::new() };
+    pub fn add_event(&mut self, node: u64, kind: EventKind, text: &str) -> &mut TraceBuilder {
+        let quiet = Node { role: '-', term: 0, vote: 0, commit: 0, durable_index: 0, log: Vec::new() };
         let state = if node == 0 { &quiet } else { &self.nodes[node as usize - 1] };
         let first = state.log.len().saturating_sub(8);
         let cells = state.log.iter().enumerate().skip(first).map(|(k, term)| (k as u64 + 1, *term));
@@ -54,7 +54,7 @@ impl TraceBuilder {
             vote: state.vote,
             commit: state.commit,
             region: 0,
-            durable: state.durable,
+            durable: state.durable_index,
             last: state.log.len() as u64,
             log: cells.collect(),
         });
@@ -63,14 +63,14 @@ impl TraceBuilder {
 
     pub fn start(&mut self, node: u64) -> &mut TraceBuilder {
         self.nodes[node as usize - 1].role = 'F';
-        self.note(node, EventKind::Start, "starts")
+        self.add_event(node, EventKind::Start, "starts")
     }
 
     pub fn crash(&mut self, node: u64) -> &mut TraceBuilder {
         let state = &mut self.nodes[node as usize - 1];
         state.role = '-';
-        state.log.truncate(state.durable as usize);
-        self.note(node, EventKind::Crash, "crashes; what was not on disk is gone")
+        state.log.truncate(state.durable_index as usize);
+        self.add_event(node, EventKind::Crash, "crashes; what was not on disk is gone")
     }
 
     pub fn role(&mut self, node: u64, role: char, term: u64) -> &mut TraceBuilder {
@@ -90,7 +90,7 @@ impl TraceBuilder {
     pub fn append(&mut self, node: u64, keep: usize, term: u64) -> &mut TraceBuilder {
         let state = &mut self.nodes[node as usize - 1];
         state.log.truncate(keep);
-        state.durable = state.durable.min(keep as u64);
+        state.durable_index = state.durable_index.min(keep as u64);
         state.log.push(term);
         self
     }
@@ -102,24 +102,24 @@ impl TraceBuilder {
 
     pub fn sync(&mut self, node: u64) -> &mut TraceBuilder {
         let state = &mut self.nodes[node as usize - 1];
-        state.durable = state.log.len() as u64;
-        self.note(node, EventKind::Sync, "syncs its disk")
+        state.durable_index = state.log.len() as u64;
+        self.add_event(node, EventKind::Sync, "syncs its disk")
     }
 
     pub fn send(&mut self, from: u64, to: u64, name: &str, text: &str) -> u64 {
         self.messages += 1;
         let kind = EventKind::Send { message: self.messages, to, name: name.to_owned() };
-        self.note(from, kind, &format!("sends {name} to {to}{text}"));
+        self.add_event(from, kind, &format!("sends {name} to {to}{text}"));
         self.messages
     }
 
     pub fn receive(&mut self, message: u64, to: u64, from: u64, name: &str, text: &str) -> &mut TraceBuilder {
         let kind = EventKind::Receive { message, from, name: name.to_owned() };
-        self.note(to, kind, &format!("receives {name} from {from}{text}"))
+        self.add_event(to, kind, &format!("receives {name} from {from}{text}"))
     }
 
     pub fn lose(&mut self, message: u64, to: u64) -> &mut TraceBuilder {
-        self.note(0, EventKind::Lose { message, to }, &format!("the network loses a message to {to}"))
+        self.add_event(0, EventKind::Lose { message, to }, &format!("the network loses a message to {to}"))
     }
 
     pub fn finish(&mut self, findings: Vec<Finding>) -> Trace {
@@ -130,7 +130,11 @@ impl TraceBuilder {
     /// Adds an election to the trace: `node` wins `term` with the vote of `voter`, and its request to `third`
     /// is lost.
     fn elect(&mut self, node: u64, voter: u64, third: u64, term: u64) {
-        self.wait(180_000).role(node, 'C', term).note(node, EventKind::Tick, "election timeout: campaigns");
+        self.wait(180_000).role(node, 'C', term).add_event(
+            node,
+            EventKind::Tick,
+            "election timeout: campaigns",
+        );
         let wanted = self.send(node, voter, "MsgRequestVote", &format!(" (term {term})"));
         let lost = self.send(node, third, "MsgRequestVote", &format!(" (term {term})"));
         self.lose(lost, third).wait(3_000);
@@ -168,25 +172,25 @@ pub fn figure_8() -> Trace {
     t.wait(2_000).append(2, 0, 1).receive(first, 2, 1, "MsgAppend", "; appends 1@1").sync(2);
     let ok = t.send(2, 1, "MsgAppendResponse", " (index 1)");
     t.wait(2_000).commit(1, 1).receive(ok, 1, 2, "MsgAppendResponse", "; commits 1");
-    t.note(1, EventKind::Apply, "applies 1");
+    t.add_event(1, EventKind::Apply, "applies 1");
     t.wait(20_000).heartbeat(1, 2);
     t.wait(20_000).heartbeat(1, 2);
-    t.note(1, EventKind::Client, "a client proposes \"x=1\"").append(1, 1, 1);
+    t.add_event(1, EventKind::Client, "a client proposes \"x=1\"").append(1, 1, 1);
     t.wait(500).sync(1);
     let lost = t.send(1, 2, "MsgAppend", " (2@1, commit 1)");
     t.lose(lost, 2).wait(1_000).crash(1);
-    t.note(0, EventKind::Fault, "partition 1 from 3 begins");
+    t.add_event(0, EventKind::Fault, "partition 1 from 3 begins");
     let keep = t.nodes[0].log.len();
     assert_eq!(keep, 2, "the Figure 8 scenario needs the entry with index 2 and term 1 on disk");
     t.elect(3, 2, 1, 2);
     t.wait(1_000).crash(3).wait(40_000).start(1);
-    t.note(0, EventKind::Fault, "partition 1 from 3 ends");
+    t.add_event(0, EventKind::Fault, "partition 1 from 3 ends");
     t.elect(1, 2, 3, 3);
     let old = t.send(1, 2, "MsgAppend", " (2@1, commit 1)");
     t.wait(3_000).append(2, 1, 1).receive(old, 2, 1, "MsgAppend", "; appends 2@1").sync(2);
     let ok = t.send(2, 1, "MsgAppendResponse", " (index 2)");
     t.wait(3_000).commit(1, 2).receive(ok, 1, 2, "MsgAppendResponse", "; commits 2");
-    t.note(1, EventKind::Violation(0), "R13 broken: leader 1 of term 3 commits 2@1 by counting");
+    t.add_event(1, EventKind::Violation(0), "R13 broken: leader 1 of term 3 commits 2@1 by counting");
     t.wait(1_000).crash(1).wait(30_000).start(3);
     t.elect(3, 2, 1, 4);
     let over = t.send(3, 2, "MsgAppend", " (1@2 2@4, commit 0)");
@@ -210,7 +214,7 @@ fn finding_of_figure_8() -> Finding {
 }
 
 /// Returns an uneventful trace of five nodes with `events` events.
-pub fn long(events: usize) -> Trace {
+pub fn long_trace(events: usize) -> Trace {
     let mut t = TraceBuilder::new("project2ac: steady, seed 7", 5);
     for node in 1..=5 {
         t.start(node);
@@ -219,7 +223,7 @@ pub fn long(events: usize) -> Trace {
     while t.trace.events.len() < events {
         let to = 2 + (t.trace.events.len() as u64 / 2) % 4;
         let keep = t.nodes[0].log.len();
-        t.wait(1_500).append(1, keep, 1).note(1, EventKind::Client, "a client proposes");
+        t.wait(1_500).append(1, keep, 1).add_event(1, EventKind::Client, "a client proposes");
         let message = t.send(1, to, "MsgAppend", "");
         let keep = t.nodes[to as usize - 1].log.len();
         t.wait(1_000).append(to, keep, 1).receive(message, to, 1, "MsgAppend", "");

@@ -44,7 +44,7 @@ const EVENTS_AFTER: usize = 500;
 /// more than 10,000 events, the page shows only 10,000 of them, including the first violation, and says so.
 /// Earlier requests of transactions and changes of regions are shown in addition, again up to 10,000.
 pub fn render(trace: &Trace) -> String {
-    let data = json(trace);
+    let data = script_safe_json(trace);
     let scripts = SCRIPTS.concat();
     format!(
         "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
@@ -57,8 +57,8 @@ pub fn render(trace: &Trace) -> String {
 }
 
 /// Returns the trace as JSON that is safe inside a `<script>` element: `<`, `>` and `&` are escaped.
-fn json(trace: &Trace) -> String {
-    let window = window(trace);
+fn script_safe_json(trace: &Trace) -> String {
+    let window = visible_range(trace);
     let mut kept = earlier_causes(trace, window.start);
     kept.extend(window);
     let events: Vec<&Event> = kept.iter().map(|at| &trace.events[*at]).collect();
@@ -66,7 +66,7 @@ fn json(trace: &Trace) -> String {
         "title": trace.title,
         "replay": trace.replay,
         "nodes": trace.nodes,
-        "before": before(trace, kept.first().copied().unwrap_or(0)),
+        "before": last_events_before(trace, kept.first().copied().unwrap_or(0)),
         "events": events,
         "findings": trace.findings,
         "left_out": trace.events.len() - kept.len(),
@@ -86,7 +86,7 @@ fn earlier_causes(trace: &Trace, first: usize) -> Vec<usize> {
 
 /// Returns, for each node and region, the last event before index `first`, sorted by node and time. These
 /// events give the nodes' initial states in a truncated trace.
-fn before(trace: &Trace, first: usize) -> Vec<&Event> {
+fn last_events_before(trace: &Trace, first: usize) -> Vec<&Event> {
     let mut seen = BTreeSet::new();
     let earlier = trace.events[..first].iter().rev();
     let mut last: Vec<&Event> =
@@ -98,7 +98,7 @@ fn before(trace: &Trace, first: usize) -> Vec<&Event> {
 
 /// Returns the range of events to show: all if they fit, otherwise a window that ends soon after the first
 /// violation or at the end of the trace.
-fn window(trace: &Trace) -> std::ops::Range<usize> {
+fn visible_range(trace: &Trace) -> std::ops::Range<usize> {
     let all = trace.events.len();
     let broken = trace.events.iter().position(|event| matches!(event.kind, EventKind::Violation(_)));
     let end = broken.map_or(all, |at| (at + EVENTS_AFTER).max(EVENTS_MAX).min(all));

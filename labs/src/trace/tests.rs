@@ -3,7 +3,7 @@
 
 use verdict::{Event, EventKind, Trace};
 
-use super::fixture::{TraceBuilder, figure_8, long};
+use super::fixture::{TraceBuilder, figure_8, long_trace};
 use super::{CSS, EVENTS_MAX, SCRIPTS, render};
 
 /// Extracts the trace's JSON from the page.
@@ -50,7 +50,7 @@ fn same_trace_same_page() {
 fn texts_cannot_act_as_markup() {
     let evil = "</script><script>alert(1)</script><img src=x onerror='alert(2)'> & \"quotes\" \u{2028} <!--";
     let mut builder = TraceBuilder::new(evil, 1);
-    builder.start(1).note(1, EventKind::Client, evil);
+    builder.start(1).add_event(1, EventKind::Client, evil);
     let mut trace = builder.finish(figure_8().findings);
     trace.replay = evil.to_owned();
     trace.findings[0].seen = evil.to_owned();
@@ -86,15 +86,15 @@ fn scripts_write_text_never_markup() {
 
 #[test]
 fn long_runs_are_cut_and_say_so() {
-    let data = embedded(&render(&long(EVENTS_MAX + 77)));
+    let data = embedded(&render(&long_trace(EVENTS_MAX + 77)));
     assert_eq!(data["events"].as_array().unwrap().len(), EVENTS_MAX);
     assert_eq!(data["left_out"], 77);
-    assert_eq!(embedded(&render(&long(500)))["left_out"], 0);
+    assert_eq!(embedded(&render(&long_trace(500)))["left_out"], 0);
 }
 
 #[test]
 fn nodes_of_a_cut_run_come_in_as_they_were() {
-    let data = embedded(&render(&long(EVENTS_MAX + 500)));
+    let data = embedded(&render(&long_trace(EVENTS_MAX + 500)));
     let roles: Vec<_> = data["before"].as_array().unwrap().iter().map(|event| &event["role"]).collect();
     assert_eq!(roles, ["L", "F", "F", "F", "F"]);
     assert_eq!(embedded(&render(&figure_8()))["before"], serde_json::json!([]));
@@ -103,7 +103,7 @@ fn nodes_of_a_cut_run_come_in_as_they_were() {
 #[test]
 fn a_cut_run_keeps_its_first_broken_promise() {
     for at in [0, 5_000, EVENTS_MAX, 25_000, 29_999] {
-        let mut trace = long(30_000);
+        let mut trace = long_trace(30_000);
         trace.events[at].kind = EventKind::Violation(0);
         let data = embedded(&render(&trace));
         let kept = data["events"].as_array().unwrap();
@@ -114,7 +114,7 @@ fn a_cut_run_keeps_its_first_broken_promise() {
 
 #[test]
 fn a_truncated_run_keeps_its_early_transactions_and_region_changes() {
-    let mut trace = long(EVENTS_MAX + 500);
+    let mut trace = long_trace(EVENTS_MAX + 500);
     trace.events[20].kind = EventKind::Transaction(Box::default());
     trace.events[30].kind = EventKind::Metadata(Box::default());
     let data = embedded(&render(&trace));
@@ -134,7 +134,7 @@ fn an_empty_trace_is_a_page_too() {
 fn pages_of_any_length_are_whole() {
     let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/trace");
     std::fs::create_dir_all(&dir).unwrap();
-    for (name, trace) in [("figure-8.html", figure_8()), ("long.html", long(EVENTS_MAX))] {
+    for (name, trace) in [("figure-8.html", figure_8()), ("long.html", long_trace(EVENTS_MAX))] {
         let page = render(&trace);
         std::fs::write(dir.join(name), &page).unwrap();
         assert!(page.to_lowercase().starts_with("<!doctype html>") && page.ends_with("</html>\n"), "{name}");

@@ -44,7 +44,7 @@ impl Sources {
     /// Returns whether this in-memory copy of the student's source files is up to date: no file has been
     /// saved, added or deleted since it was read.
     pub fn are_current(&self) -> bool {
-        let now = self.times();
+        let now = self.modification_times();
         now.len() == self.files.len()
             && now.iter().all(|(file, time)| self.files.get(file).is_some_and(|old| old.0 == *time))
     }
@@ -52,7 +52,7 @@ impl Sources {
     /// Rereads the files that have been saved since they were last read, and returns the changes in them.
     pub fn update(&mut self) -> Vec<Edit> {
         let mut edits = Vec::new();
-        let now = self.times();
+        let now = self.modification_times();
         self.files.retain(|file, _| now.contains_key(file));
         for (file, time) in now {
             let old = self.files.get(&file);
@@ -63,7 +63,7 @@ impl Sources {
             let text = std::fs::read_to_string(self.root.join(&file)).unwrap_or_default();
             let old = old.map_or("", |old| &old.1);
             edits.push(Edit {
-                functions: functions(&text, &difference(old, &text)),
+                functions: functions_in_range(&text, &changed_range(old, &text)),
                 module: self.crates.module_of(&file).unwrap_or_default(),
                 file: file.clone(),
             });
@@ -72,7 +72,7 @@ impl Sources {
         edits
     }
 
-    fn times(&self) -> BTreeMap<PathBuf, Option<SystemTime>> {
+    fn modification_times(&self) -> BTreeMap<PathBuf, Option<SystemTime>> {
         let mut times = BTreeMap::new();
         let mut folders: Vec<PathBuf> = self.crates.folders().map(Path::to_owned).collect();
         while let Some(folder) = folders.pop() {
@@ -100,7 +100,7 @@ impl Sources {
 /// Each function that students must write has a section that explains it. For each edited file, returns the
 /// sections of the edited functions. If the student edited only other code in a file, returns the sections of
 /// all functions that students must write in that file.
-pub fn topics(edits: &[Edit], parts: &[&Part]) -> Vec<String> {
+pub fn relevant_sections(edits: &[Edit], parts: &[&Part]) -> Vec<String> {
     let mut topics = Vec::new();
     for edit in edits {
         let holes = parts.iter().flat_map(|part| &part.holes);
@@ -118,7 +118,7 @@ pub fn topics(edits: &[Edit], parts: &[&Part]) -> Vec<String> {
 }
 
 /// Returns the byte range of `new` from the first to the last byte that differs from `old`.
-fn difference(old: &str, new: &str) -> Range<usize> {
+fn changed_range(old: &str, new: &str) -> Range<usize> {
     let (old, new) = (old.as_bytes(), new.as_bytes());
     let start = old.iter().zip(new).take_while(|(a, b)| a == b).count();
     let rest = old.len().min(new.len()) - start;
@@ -127,10 +127,10 @@ fn difference(old: &str, new: &str) -> Range<usize> {
 }
 
 /// Returns the names of the functions that overlap `range`, or nothing if `text` does not currently parse.
-fn functions(text: &str, range: &Range<usize>) -> Vec<String> {
+fn functions_in_range(text: &str, range: &Range<usize>) -> Vec<String> {
     struct Finder<'a>(&'a Range<usize>, Vec<String>);
     impl Finder<'_> {
-        fn note(&mut self, name: &syn::Ident, item: Range<usize>) {
+        fn record_if_overlapping(&mut self, name: &syn::Ident, item: Range<usize>) {
             if item.start <= self.0.end && self.0.start <= item.end {
                 self.1.push(name.to_string());
             }
@@ -138,11 +138,11 @@ fn functions(text: &str, range: &Range<usize>) -> Vec<String> {
     }
     impl<'ast> Visit<'ast> for Finder<'_> {
         fn visit_item_fn(&mut self, item: &'ast syn::ItemFn) {
-            self.note(&item.sig.ident, item.span().byte_range());
+            self.record_if_overlapping(&item.sig.ident, item.span().byte_range());
         }
 
         fn visit_impl_item_fn(&mut self, item: &'ast syn::ImplItemFn) {
-            self.note(&item.sig.ident, item.span().byte_range());
+            self.record_if_overlapping(&item.sig.ident, item.span().byte_range());
         }
     }
     let mut finder = Finder(range, Vec::new());
@@ -160,7 +160,7 @@ mod tests {
         "impl Raft {\n    fn tick(&mut self) {\n        a();\n    }\n\n    fn vote(&self) {}\n}\n";
 
     fn edit(new: &str) -> Edit {
-        let functions = functions(new, &difference(OLD, new));
+        let functions = functions_in_range(new, &changed_range(OLD, new));
         Edit { file: "raft/src/election.rs".into(), module: "raft::election".into(), functions }
     }
 
@@ -178,20 +178,24 @@ mod tests {
     fn an_edit_concerns_the_section_of_its_function() {
         let edited = edit(&OLD.replace("a();", "b();"));
         assert_eq!(edited.functions, ["tick"]);
-        assert_eq!(topics(&[edited], &[&part()]), ["t.md#timers"]);
+        assert_eq!(relevant_sections(&[edited], &[&part()]), ["t.md#timers"]);
     }
 
     #[test]
     fn an_edit_elsewhere_concerns_all_sections_of_its_file() {
         let edited = edit(&format!("use x::y;\n{OLD}"));
-        assert_eq!(topics(&[edited], &[&part()]), ["t.md#timers", "t.md#votes"]);
-        assert_eq!(topics(&[edit("impl Raft {")], &[&part()]), ["t.md#timers", "t.md#votes"], "not Rust yet");
+        assert_eq!(relevant_sections(&[edited], &[&part()]), ["t.md#timers", "t.md#votes"]);
+        assert_eq!(
+            relevant_sections(&[edit("impl Raft {")], &[&part()]),
+            ["t.md#timers", "t.md#votes"],
+            "not Rust yet"
+        );
     }
 
     #[test]
     fn a_difference_is_as_short_as_can_be() {
-        assert_eq!(difference("abcabc", "abcabcabc"), 6..9);
-        assert_eq!(difference("abc", "abc"), 3..3);
-        assert_eq!(difference("abcd", "ad"), 1..1);
+        assert_eq!(changed_range("abcabc", "abcabcabc"), 6..9);
+        assert_eq!(changed_range("abc", "abc"), 3..3);
+        assert_eq!(changed_range("abcd", "ad"), 1..1);
     }
 }

@@ -34,7 +34,7 @@ pub fn watch(root: &Path, course: &Course, target: &str, options: &Options) -> R
     let mut topics = Vec::new();
     loop {
         let options = Options { topics, cancelled: Arc::default(), ..options.clone() };
-        let done = round(root, course, &name, &parts, &options, &sources).unwrap_or_else(|error| {
+        let done = grade_once(root, course, &name, &parts, &options, &sources).unwrap_or_else(|error| {
             say(format!("{error:#}"));
             true
         });
@@ -45,7 +45,7 @@ pub fn watch(root: &Path, course: &Course, target: &str, options: &Options) -> R
             std::thread::sleep(GLANCE);
         }
         let edits = sources.update();
-        topics = edits::topics(&edits, &parts);
+        topics = edits::relevant_sections(&edits, &parts);
         let files: Vec<_> = edits.iter().map(|edit| edit.file.display().to_string()).collect();
         say(paint(FAINT, format!("\n{}  {}", files.join(", "), topics.join(", "))));
     }
@@ -53,7 +53,7 @@ pub fn watch(root: &Path, course: &Course, target: &str, options: &Options) -> R
 
 /// Builds and runs the tests of `parts` once, while it watches `sources` for changes. Returns `false` if the
 /// run was cancelled because the student saved a file.
-fn round(
+fn grade_once(
     root: &Path,
     course: &Course,
     name: &str,

@@ -23,7 +23,7 @@ pub fn check(root: &Path) -> Result<u8> {
     let mut complaints = switchable::complaints(root, &stamper)?;
     complaints.extend(mutants::complaints(root, &stamper)?);
     complaints.extend(matrix::complaints(root, &stamper)?);
-    complaints.extend(ownerless(root, &stamper)?);
+    complaints.extend(unlisted_files(root, &stamper)?);
     for part in &stamper.course().parts {
         complaints.extend(round_trip(root, &stamper, &Open::From(part.id.clone()))?);
     }
@@ -47,7 +47,7 @@ pub fn check(root: &Path) -> Result<u8> {
 /// Reports source files that `labs/parts` does not account for. Each file must either contain a function that
 /// students write, or be in a `restore` list, which makes the grader use the course's version. A submission
 /// could change any other file, and with it the code that the tests rely on.
-fn ownerless(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
+fn unlisted_files(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
     let mut owned = BTreeSet::new();
     for part in &stamper.course().parts {
         owned.extend(part.restore.iter().map(PathBuf::from));
@@ -77,7 +77,7 @@ pub fn round_trip(root: &Path, stamper: &Stamper, open: &Open) -> Result<Vec<Str
     stamper.stamp(open, &out, true)?;
     let parts = stamper.open_parts(open)?;
     let mut stamped = tree::files(&out, &[])?;
-    let filled = fill(stamper, &parts, &out)?;
+    let filled = fill_in_solution(stamper, &parts, &out)?;
     for (file, text) in filled {
         stamped.insert(file, tree::Content::new(text));
     }
@@ -92,7 +92,7 @@ pub fn round_trip(root: &Path, stamper: &Stamper, open: &Open) -> Result<Vec<Str
             continue;
         }
         let expected = match is_rust(file) && stamper.crates().module_of(file).is_some() {
-            true => expected(stamper, &parts, file)?.into_bytes(),
+            true => expected_file(stamper, &parts, file)?.into_bytes(),
             false => std::fs::read(root.join(file)).unwrap_or_default(),
         };
         if expected != content.bytes {
@@ -108,7 +108,7 @@ pub fn round_trip(root: &Path, stamper: &Stamper, open: &Open) -> Result<Vec<Str
 
 /// Fills the reference solution into the starter code in the folder `out`, as a perfect student would. Solves
 /// the functions of the course parts `parts`, and returns the new text of each changed file.
-fn fill(stamper: &Stamper, parts: &[&Part], out: &Path) -> Result<BTreeMap<PathBuf, String>> {
+fn fill_in_solution(stamper: &Stamper, parts: &[&Part], out: &Path) -> Result<BTreeMap<PathBuf, String>> {
     let paths = parts.iter().flat_map(|part| &part.holes).map(|hole| &hole.path);
     let bodies = paths.map(|path| Ok((path.clone(), stamper.crates().body(path)?)));
     planted::hand_written(out, &Crates::find(out)?, &bodies.collect::<Result<_>>()?)
@@ -116,7 +116,7 @@ fn fill(stamper: &Stamper, parts: &[&Part], out: &Path) -> Result<BTreeMap<PathB
 
 /// Returns a file of the reference solution without the helpers and tests that are removed from student
 /// trees.
-fn expected(stamper: &Stamper, parts: &[&Part], file: &Path) -> Result<String> {
+fn expected_file(stamper: &Stamper, parts: &[&Part], file: &Path) -> Result<String> {
     let text = stamper.read(file)?;
     let mut removals = Vec::new();
     for gone in parts.iter().flat_map(|part| &part.drops) {

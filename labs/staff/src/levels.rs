@@ -67,10 +67,10 @@ pub fn open(root: &Path, wanted: &Checkpoints<'_>) -> Result<u8> {
         } else if name == REFERENCE {
             // One check is enough, because all trees are identical once the reference's files are in them.
             stamper.stamp(&Open::From(parts[0].clone()), &out, true)?;
-            put_back(root, &guided, &out)?;
+            restore_reference_files(root, &guided, &out)?;
             examine(&tree, |_| true)?
         } else {
-            core(&tree, name, &parts, &guided_tree)?
+            check_core(&tree, name, &parts, &guided_tree)?
         };
     }
     println!("open level: {}", if bad == 0 { "passed".into() } else { format!("{bad} problems") });
@@ -92,7 +92,7 @@ pub fn cores(root: &Path) -> Result<Vec<String>> {
 
 /// Overwrites the starter code in the folder `out` with the source files of the reference solution. To get
 /// those files, asks the starter code generator `guided` for a version in which all course parts are solved.
-pub(crate) fn put_back(root: &Path, guided: &Stamper, out: &Path) -> Result<()> {
+pub(crate) fn restore_reference_files(root: &Path, guided: &Stamper, out: &Path) -> Result<()> {
     let solved = root.join("target/stamped/solved");
     let all = guided.course().parts.iter().map(|part| part.id.clone()).collect();
     guided.stamp(&Open::AllBut(all), &solved, true)?;
@@ -101,7 +101,7 @@ pub(crate) fn put_back(root: &Path, guided: &Stamper, out: &Path) -> Result<()> 
             .crates()
             .folder(name)
             .context("cannot find the source folder of a crate that students edit")?;
-        lay_over(&solved.join(folder), &out.join(folder))?;
+        copy_files_over(&solved.join(folder), &out.join(folder))?;
     }
     Ok(())
 }
@@ -111,7 +111,7 @@ pub(crate) fn put_back(root: &Path, guided: &Stamper, out: &Path) -> Result<()> 
 ///
 /// First generates starter code that lacks just the parts which this implementation covers. Then copies the
 /// implementation into the starter code, and grades the result.
-fn core(tree: &Examined<'_>, name: &str, parts: &[String], guided: &Stamper) -> Result<usize> {
+fn check_core(tree: &Examined<'_>, name: &str, parts: &[String], guided: &Stamper) -> Result<usize> {
     let Examined { root, out, .. } = *tree;
     let folder = root.join(CORES).join(name);
     let about: Core = toml::from_str(&labs::read_text(folder.join(ABOUT))?)
@@ -121,13 +121,13 @@ fn core(tree: &Examined<'_>, name: &str, parts: &[String], guided: &Stamper) -> 
     let tested = last.map_or(parts, |last| &parts[..=last]);
     let solved = tested.iter().filter(|part| !about.parts.contains(part)).cloned().collect();
     stamper.stamp(&Open::AllBut(solved), out, true)?;
-    lay_over(&folder, out)?;
+    copy_files_over(&folder, out)?;
     let tree = Examined { name: &format!("core `{name}`"), stamper, ..*tree };
     examine_some(&tree, |part| tested.contains(&part.id).then_some(true))
 }
 
 /// Copies the files of the folder `from` into the folder `to`.
-fn lay_over(from: &Path, to: &Path) -> Result<()> {
+fn copy_files_over(from: &Path, to: &Path) -> Result<()> {
     for (name, content) in tree::files(from, &[ABOUT.into()])? {
         let path = to.join(name);
         std::fs::create_dir_all(path.parent().unwrap_or(to))?;

@@ -81,19 +81,19 @@ impl Hit {
 }
 
 impl Row {
-    fn caught(&self) -> bool {
+    fn is_caught(&self) -> bool {
         !self.exact.is_empty() || self.random.is_some() || self.search.is_some()
     }
 
-    fn sure(&self) -> bool {
-        self.caught() && self.bases.is_none_or(|caught| caught >= NEEDED)
+    fn is_caught_reliably(&self) -> bool {
+        self.is_caught() && self.bases.is_none_or(|caught| caught >= NEEDED)
     }
 }
 
 /// The results for the planted bugs tested so far, saved so that an interrupted run can resume. They are
 /// valid for one build only.
 #[derive(Default, Serialize, Deserialize)]
-struct Done {
+struct SavedRows {
     /// The cache key for `rows`, the saved test results of the planted bugs. They are discarded when the key
     /// changes. The key consists of a hash of the test executables, and a flag for whether the run was quick
     /// or used many seeds.
@@ -102,10 +102,10 @@ struct Done {
     rows: BTreeMap<String, Row>,
 }
 
-impl Done {
-    fn load(file: &Path, build: String) -> Done {
-        let known = std::fs::read(file).ok().and_then(|text| serde_json::from_slice::<Done>(&text).ok());
-        known.filter(|done| done.build == build).unwrap_or(Done { build, rows: BTreeMap::new() })
+impl SavedRows {
+    fn load(file: &Path, build: String) -> SavedRows {
+        let known = std::fs::read(file).ok().and_then(|text| serde_json::from_slice::<SavedRows>(&text).ok());
+        known.filter(|done| done.build == build).unwrap_or(SavedRows { build, rows: BTreeMap::new() })
     }
 
     fn save(&self, file: &Path) -> Result<()> {
@@ -126,7 +126,7 @@ pub fn run(root: &Path, only: Option<&str>, sure: bool) -> Result<u8> {
     let bugs: Vec<&Injection> =
         switchable.of(Kind::Bug).filter(|bug| only.is_none_or(|o| bug.id.contains(o))).collect();
     let rows = all_rows(root, &stamper, &switchable, &bugs, sure)?;
-    let table = render(&bugs.iter().zip(&rows).map(|(bug, row)| line(bug, row)).collect::<Vec<_>>());
+    let table = render(&bugs.iter().zip(&rows).map(|(bug, row)| format_row(bug, row)).collect::<Vec<_>>());
     print!("{table}");
     if only.is_none() {
         std::fs::write(root.join(FILE), &table).with_context(|| format!("cannot write {FILE}"))?;
@@ -144,8 +144,8 @@ pub fn add_missing(root: &Path, sure: bool) -> Result<u8> {
         switchable.of(Kind::Bug).filter(|bug| !lines.contains_key(&bug.id)).collect();
     let rows = all_rows(root, &stamper, &switchable, &missing, sure)?;
     for (bug, row) in missing.iter().zip(&rows) {
-        println!("{}", line(bug, row));
-        lines.insert(bug.id.clone(), line(bug, row));
+        println!("{}", format_row(bug, row));
+        lines.insert(bug.id.clone(), format_row(bug, row));
     }
     let lines: Vec<String> = switchable.of(Kind::Bug).filter_map(|bug| lines.remove(&bug.id)).collect();
     std::fs::write(root.join(FILE), render(&lines)).with_context(|| format!("cannot write {FILE}"))?;
@@ -154,7 +154,7 @@ pub fn add_missing(root: &Path, sure: bool) -> Result<u8> {
 
 /// Prints how many of the bugs are caught reliably, and returns the exit status.
 fn summarize(rows: &[Row]) -> u8 {
-    let good = rows.iter().filter(|row| row.sure()).count();
+    let good = rows.iter().filter(|row| row.is_caught_reliably()).count();
     println!("\nbugs: {good}/{} caught", rows.len());
     u8::from(good < rows.len())
 }
@@ -197,13 +197,13 @@ fn all_rows(
     sure: bool,
 ) -> Result<Vec<Row>> {
     let file = root.join("target/bugs.json");
-    let done = Mutex::new(Done::load(&file, format!("{} {sure}", switchable.digest()?)));
+    let done = Mutex::new(SavedRows::load(&file, format!("{} {sure}", switchable.digest()?)));
     let left: Vec<_> = bugs.iter().filter(|bug| !lock(&done).rows.contains_key(&bug.id)).collect();
     let started = AtomicUsize::new(bugs.len() - left.len());
     let progress = Progress::new("planted bugs", bugs.len() as u64);
     parallel::map(left.into_iter(), 2, |bug| {
         started.fetch_add(1, Ordering::Relaxed);
-        let row = row(stamper, switchable, bug, sure).with_context(|| bug.id.clone())?;
+        let row = test_bug(stamper, switchable, bug, sure).with_context(|| bug.id.clone())?;
         let mut done = lock(&done);
         done.rows.insert(bug.id.clone(), row);
         progress.update(started.load(Ordering::Relaxed) as u64, &bug.id);
@@ -213,7 +213,7 @@ fn all_rows(
     Ok(bugs.iter().map(|bug| done.rows[&bug.id].clone()).collect())
 }
 
-fn row(stamper: &Stamper, switchable: &SwitchableBuild, bug: &Injection, sure: bool) -> Result<Row> {
+fn test_bug(stamper: &Stamper, switchable: &SwitchableBuild, bug: &Injection, sure: bool) -> Result<Row> {
     let part = stamper.course().part(&bug.part)?;
     let options =
         |kind| Options { kinds: vec![kind], limit: Some(patience(kind)), jobs: 1, ..Options::bare() };
@@ -289,7 +289,7 @@ fn render(lines: &[String]) -> String {
 }
 
 /// Returns the table row for `bug`.
-fn line(bug: &Injection, row: &Row) -> String {
+fn format_row(bug: &Injection, row: &Row) -> String {
     let cell =
         |hit: &Option<Hit>| hit.as_ref().map_or(MISSED.into(), |hit| format!("{} ({})", hit.by, hit.runs));
     let (by, runs) = match (row.exact.first(), row.random.as_ref().or(row.search.as_ref())) {

@@ -78,7 +78,7 @@ pub fn choice(original: &str, arms: &[(u16, String)]) -> String {
 
 /// Returns the source edits, by file, that replace function bodies. `bodies` maps the path of each function
 /// to its new body.
-fn edits(crates: &Crates, bodies: &BTreeMap<String, String>) -> Result<BTreeMap<PathBuf, Vec<Edit>>> {
+fn body_edits(crates: &Crates, bodies: &BTreeMap<String, String>) -> Result<BTreeMap<PathBuf, Vec<Edit>>> {
     let mut edits: BTreeMap<PathBuf, Vec<Edit>> = BTreeMap::new();
     for (path, text) in bodies {
         let place = crates.locate(path)?;
@@ -96,7 +96,7 @@ pub fn hand_written(
     crates: &Crates,
     bodies: &BTreeMap<String, String>,
 ) -> Result<BTreeMap<PathBuf, String>> {
-    let changed = edits(crates, bodies)?;
+    let changed = body_edits(crates, bodies)?;
     let change = |(file, edits): (PathBuf, Vec<Edit>)| {
         let text = edit::apply(&labs::read_text(folder.join(&file))?, &edits)?;
         Ok((file, text))
@@ -117,7 +117,7 @@ pub fn write(
     folder: &Path,
 ) -> Result<()> {
     let mut files = tree::of_course(root, &[])?;
-    for (file, edits) in &edits(stamper.crates(), bodies)? {
+    for (file, edits) in &body_edits(stamper.crates(), bodies)? {
         let content = files
             .get_mut(file)
             .with_context(|| format!("the source file {} is not among the course's files", file.display()))?;
@@ -137,7 +137,7 @@ pub fn write(
     let manifest = files
         .get_mut(Path::new("Cargo.toml"))
         .context("cannot build with planted bugs: the course's repository has no Cargo.toml")?;
-    manifest.bytes = lenient(std::str::from_utf8(&manifest.bytes)?)?.into_bytes();
+    manifest.bytes = manifest_without_lints(std::str::from_utf8(&manifest.bytes)?)?.into_bytes();
     tree::relabel(&mut files, name)?;
     for suite in stamper.course().suites() {
         let manifest = files
@@ -151,7 +151,7 @@ pub fn write(
 
 /// Returns the Cargo `manifest` with the lints switched off, because planted bugs and mutants need not be
 /// free of warnings.
-fn lenient(manifest: &str) -> Result<String> {
+fn manifest_without_lints(manifest: &str) -> Result<String> {
     let start = manifest
         .find("[workspace.lints.rust]")
         .context("Cargo.toml has no [workspace.lints.rust] section")?;

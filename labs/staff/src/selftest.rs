@@ -71,7 +71,7 @@ pub fn bugs(root: &Path, shard: Shard) -> Result<u8> {
         }
         None => say('✘', &bug.id, &format!("{}  NOT CAUGHT: {}", bug.part, bug.title)),
     };
-    let (tried, missed) = notice(&stamper, &switchable, bugs, tell)?;
+    let (tried, missed) = check_injections_are_caught(&stamper, &switchable, bugs, tell)?;
     println!("bugs: {}/{tried} caught", tried - missed);
     Ok(u8::from(missed > 0))
 }
@@ -80,7 +80,7 @@ pub fn bugs(root: &Path, shard: Shard) -> Result<u8> {
 /// Unit tests run first, because they are quick and catch most bugs. For each injection, calls `tell` with
 /// the first test that fails, if any. Returns the number of injections, and the number of those that no test
 /// caught.
-fn notice(
+fn check_injections_are_caught(
     stamper: &Stamper,
     switchable: &SwitchableBuild,
     injections: Vec<&Injection>,
@@ -214,8 +214,12 @@ pub fn holes(root: &Path, only: Option<&str>) -> Result<u8> {
             &format!("part {} passes its tests although this function is unimplemented", hole.part),
         ),
     };
-    let (tried, missed) =
-        notice(&stamper, &switchable, switchable.of(Kind::Hole).filter(wanted).collect(), tell)?;
+    let (tried, missed) = check_injections_are_caught(
+        &stamper,
+        &switchable,
+        switchable.of(Kind::Hole).filter(wanted).collect(),
+        tell,
+    )?;
     println!(
         "the tests notice a missing implementation for {}/{tried} functions that students must write",
         tried - missed

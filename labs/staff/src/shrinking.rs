@@ -56,7 +56,7 @@ pub(crate) fn check_bugs(
             say('✔', &bug.id, &plan.test);
             return Ok(Some(true));
         };
-        let command = format!("make project{} PLAN={}", part.id, save(root, &bug.id, &plan)?);
+        let command = format!("make project{} PLAN={}", part.id, save_shrunk_plan(root, &bug.id, &plan)?);
         say('✘', &bug.id, &format!("the reference solution fails ({}): {command}", cause(&result)));
         Ok(Some(false))
     })?;
@@ -72,7 +72,7 @@ pub(crate) fn check_bugs(
 }
 
 /// Saves the shrunk `plan` of the planted bug `bug_id`, and returns the file's path relative to `root`.
-fn save(root: &Path, bug_id: &str, plan: &Plan) -> Result<String> {
+fn save_shrunk_plan(root: &Path, bug_id: &str, plan: &Plan) -> Result<String> {
     let file = format!("{FOLDER}/{bug_id}.json");
     std::fs::create_dir_all(root.join(FOLDER)).with_context(|| format!("cannot create {FOLDER}"))?;
     std::fs::write(root.join(&file), serde_json::to_vec_pretty(plan)?)

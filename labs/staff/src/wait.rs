@@ -40,28 +40,31 @@ pub fn measure(root: &Path, part: &str) -> Result<u8> {
     stamper.stamp(&Open::AllBut(solved.map(|part| part.id.clone()).collect()), &tree, true)?;
 
     println!("building {} in the directory {}", part.target(), tree.display());
-    tell(grade(&tree, part)?, "the first build");
-    tell(grade(&tree, part)?, "no edit");
+    print_wait(time_full_grading(&tree, part)?, "the first build");
+    print_wait(time_full_grading(&tree, part)?, "no edit");
     let mut waits = Vec::new();
     for hole in &part.holes {
-        edit(&tree, hole, STATEMENT)?;
-        let wait = grade(&tree, part)?;
-        tell(wait, &hole.path);
+        edit_hole(&tree, hole, STATEMENT)?;
+        let wait = time_full_grading(&tree, part)?;
+        print_wait(wait, &hole.path);
         waits.push(wait);
     }
     let first = part.holes.first().context("the part has no functions for students to write")?;
-    edit(&tree, first, COLLECTION)?;
-    tell(grade(&tree, part)?, "an edit that uses a new collection type");
-    edit(&tree, first, FAILING)?;
-    tell(until_failure(&tree, part)?, "such an edit with a bug, until the first failure is shown");
+    edit_hole(&tree, first, COLLECTION)?;
+    print_wait(time_full_grading(&tree, part)?, "an edit that uses a new collection type");
+    edit_hole(&tree, first, FAILING)?;
+    print_wait(
+        time_to_first_failure(&tree, part)?,
+        "such an edit with a bug, until the first failure is shown",
+    );
     waits.sort();
-    tell(waits[waits.len() / 2], "median over the edited functions");
-    tell(waits[waits.len() - 1], "longest among the edited functions");
+    print_wait(waits[waits.len() / 2], "median over the edited functions");
+    print_wait(waits[waits.len() - 1], "longest among the edited functions");
     Ok(0)
 }
 
 /// Inserts `line` at the start of the body of the function `hole`, in the student tree `tree`.
-fn edit(tree: &Path, hole: &Hole, line: &str) -> Result<()> {
+fn edit_hole(tree: &Path, hole: &Hole, line: &str) -> Result<()> {
     let place = Crates::find(tree)?.locate(&hole.path)?;
     let body = place.body.with_context(|| {
         format!("cannot make the benchmark's edit: the function `{}` has no body", hole.path)
@@ -72,7 +75,7 @@ fn edit(tree: &Path, hole: &Hole, line: &str) -> Result<()> {
     Ok(std::fs::write(file, text)?)
 }
 
-fn make(tree: &Path, part: &Part) -> Command {
+fn make_command(tree: &Path, part: &Part) -> Command {
     let mut make = Command::new("make");
     // A student's `make` would not inherit the variables of the `make` that started this program.
     make.arg(part.target()).current_dir(tree).env_remove("MAKEFLAGS").stdin(Stdio::null());
@@ -80,9 +83,9 @@ fn make(tree: &Path, part: &Part) -> Command {
 }
 
 /// Runs `make` for `part`, and returns the time until it prints a failed test.
-fn until_failure(tree: &Path, part: &Part) -> Result<Duration> {
+fn time_to_first_failure(tree: &Path, part: &Part) -> Result<Duration> {
     let began = Instant::now();
-    let mut make = make(tree, part)
+    let mut make = make_command(tree, part)
         .env("LC_ALL", "C.UTF-8")
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
@@ -99,9 +102,9 @@ fn until_failure(tree: &Path, part: &Part) -> Result<Duration> {
 }
 
 /// Runs `make` for `part` and returns the elapsed time. Fails unless the part gets full points.
-fn grade(tree: &Path, part: &Part) -> Result<Duration> {
+fn time_full_grading(tree: &Path, part: &Part) -> Result<Duration> {
     let began = Instant::now();
-    let made = make(tree, part).output().context("cannot run make")?;
+    let made = make_command(tree, part).output().context("cannot run make")?;
     let said = String::from_utf8_lossy(&[made.stdout, made.stderr].concat()).into_owned();
     ensure!(
         made.status.success(),
@@ -110,6 +113,6 @@ fn grade(tree: &Path, part: &Part) -> Result<Duration> {
     Ok(began.elapsed())
 }
 
-fn tell(wait: Duration, what: &str) {
+fn print_wait(wait: Duration, what: &str) {
     println!("{:6.1} s  {what}", wait.as_secs_f64());
 }

@@ -1,5 +1,5 @@
-//! Explains a run that did not finish, in a student's own grading: finds the call into the student's code that
-//! hangs, its backtrace, and the events before it.
+//! Explains a run that did not finish, in a student's own grading: finds the call into the student's code
+//! that hangs, its backtrace, and the events before it.
 //!
 //! Runs are deterministic, so the run is repeated twice in the unoptimised worker, whose functions are not
 //! inlined. The first repetition locates the call, and the second is interrupted just before it.
@@ -14,8 +14,8 @@ use verdict::{Failure, FailureKind, Hang, Job, Record, Run, TestInfo, TestKind, 
 use super::{Runner, Verdict, WorkerReport};
 use crate::grade::worker::{self, Limits, Program};
 
-/// The factor by which the limit on wall-clock time grows. The watchdog finds blocked workers, so that limit would
-/// only stop correct ones on a loaded machine.
+/// The factor by which the limit on wall-clock time grows. The watchdog finds blocked workers, so that limit
+/// would only stop correct ones on a loaded machine.
 const WALL_FACTOR: u32 = 20;
 /// The number of attempts to get a backtrace. An attempt fails if it interrupts the memory allocator.
 const ATTEMPTS: usize = 3;
@@ -25,8 +25,8 @@ const FRAMES_MAX: usize = 12;
 const PRINTED_LINES: usize = 5;
 
 impl Runner<'_> {
-    /// Runs `job` by calling `start` with a worker that has a watchdog. The first hang that is found is explained in
-    /// the report, and cancels all other tests, because most of them would hang too.
+    /// Runs `job` by calling `start` with a worker that has a watchdog. The first hang that is found is
+    /// explained in the report, and cancels all other tests, because most of them would hang too.
     pub(super) fn run_watched(
         &self,
         (program, unoptimised): (&Program, &Program),
@@ -50,9 +50,9 @@ impl Runner<'_> {
             return Ok(said);
         }
         let first = said.in_flight.filter(|_| info.kind == TestKind::Simulation).unwrap_or(run.first);
-        match self.explain(unoptimised, info, Run { first, count: 1, ..run.clone() }, how)? {
+        match self.explain_hang(unoptimised, info, Run { first, count: 1, ..run.clone() }, how)? {
             Some(failure) => said.hang = Some(Failure { passed_before: first - run.first, ..failure }),
-            None if self.cancelled() => said.verdict = Some(Verdict::Cancelled),
+            None if self.is_cancelled() => said.verdict = Some(Verdict::Cancelled),
             // The watchdog alone fails no test: the hang must recur in the student's code.
             None if hang.is_some() => return start(program, limits),
             None => {}
@@ -62,15 +62,22 @@ impl Runner<'_> {
 
     /// Returns the report of the hang in `run`, whose process has died as `how` says. Returns `None` if the
     /// student's code does not hang in it, or if another test has reported a hang first.
-    fn explain(&self, program: &Program, info: &TestInfo, run: Run, how: &str) -> Result<Option<Failure>> {
+    fn explain_hang(
+        &self,
+        program: &Program,
+        info: &TestInfo,
+        run: Run,
+        how: &str,
+    ) -> Result<Option<Failure>> {
         let job = Job::Run(run);
-        let Some((hang, printed)) = self.locate(program, info, &job)? else { return Ok(None) };
-        let backtrace = backtrace(&hang, &self.course.student_crates());
+        let Some((hang, printed)) = self.locate_slow_call(program, info, &job)? else { return Ok(None) };
+        let backtrace = student_frames(&hang, &self.course.student_crates());
         let is_elsewhere = backtrace.is_empty() && !hang.frames.is_empty();
         if is_elsewhere || self.has_hung.swap(true, Ordering::Relaxed) {
             return Ok(None);
         }
-        let (before, _) = repeat(program, info, &job, Watchdog::InterruptAt(hang.call), &|| false)?;
+        let (before, _) =
+            rerun_with_watchdog(program, info, &job, Watchdog::InterruptAt(hang.call), &|| false)?;
         let before = before.filter(|before| Hang::from_failure(before).is_none());
         let mut seen = format!("The test's process {how}.");
         if let Some(before) = before.as_ref().filter(|before| before.plan.is_some()) {
@@ -88,10 +95,16 @@ impl Runner<'_> {
     }
 
     /// Repeats `job`, and returns its first slow call with the last lines that were printed.
-    fn locate(&self, program: &Program, info: &TestInfo, job: &Job) -> Result<Option<(Hang, String)>> {
+    fn locate_slow_call(
+        &self,
+        program: &Program,
+        info: &TestInfo,
+        job: &Job,
+    ) -> Result<Option<(Hang, String)>> {
         let mut located = None;
         for _ in 0..ATTEMPTS {
-            let (failure, printed) = repeat(program, info, job, Watchdog::Locate, &|| self.cancelled())?;
+            let (failure, printed) =
+                rerun_with_watchdog(program, info, job, Watchdog::Locate, &|| self.is_cancelled())?;
             located = failure.as_ref().and_then(Hang::from_failure).map(|hang| (hang, printed));
             if located.as_ref().is_none_or(|(hang, _)| !hang.frames.is_empty()) {
                 break;
@@ -102,7 +115,7 @@ impl Runner<'_> {
 }
 
 /// Runs `job` with the watchdog's `task`. Returns the failure that the worker reports, and its last output.
-fn repeat(
+fn rerun_with_watchdog(
     program: &Program,
     info: &TestInfo,
     job: &Job,
@@ -119,9 +132,9 @@ fn repeat(
     Ok((failure, outcome.printed))
 }
 
-/// Returns the frames of `hang` that are in the students' `crates`. For a blocked call, the function that they
-/// wait in comes first.
-fn backtrace(hang: &Hang, crates: &BTreeSet<&str>) -> Vec<String> {
+/// Returns the frames of `hang` that are in the students' `crates`. For a blocked call, the function that
+/// they wait in comes first.
+fn student_frames(hang: &Hang, crates: &BTreeSet<&str>) -> Vec<String> {
     let is_students = |frame: &String| {
         frame.trim_start_matches('<').split_once("::").is_some_and(|(name, _)| crates.contains(name))
     };
@@ -169,12 +182,12 @@ mod tests {
         .map(String::from)
         .into();
         let own = ["raft::follower::Raft::handle_append", "raft::raft::Raft::clone"];
-        assert_eq!(backtrace(&hang, &["raft"].into()), own);
+        assert_eq!(student_frames(&hang, &["raft"].into()), own);
         hang.is_blocked = true;
         assert_eq!(
-            backtrace(&hang, &["raft"].into()),
+            student_frames(&hang, &["raft"].into()),
             ["std::sync::poison::mutex::Mutex<T>::lock", own[0], own[1]]
         );
-        assert_eq!(backtrace(&hang, &["kv"].into()), Vec::<String>::new());
+        assert_eq!(student_frames(&hang, &["kv"].into()), Vec::<String>::new());
     }
 }

@@ -1,7 +1,7 @@
 //! Limits the number of concurrent test processes, and their total memory.
 //!
-//! All processes together get the memory that one process may use. A process that exceeds its share is stopped
-//! and repeated alone, so a test's result does not depend on the number of processes.
+//! All processes together get the memory that one process may use. A process that exceeds its share is
+//! stopped and repeated alone, so a test's result does not depend on the number of processes.
 
 use std::sync::{Condvar, Mutex, PoisonError, RwLock};
 
@@ -18,7 +18,7 @@ const SHARES_MAX: u64 = 8;
 pub(super) struct Permits {
     count: usize,
     free: Mutex<usize>,
-    returned: Condvar,
+    released: Condvar,
     /// Held for reading by a process that has a share of the memory, and for writing by one that has all.
     memory: RwLock<()>,
 }
@@ -29,21 +29,21 @@ pub(super) struct Permit<'a>(&'a Permits);
 impl Permits {
     pub fn new(count: usize) -> Permits {
         let count = count.max(1);
-        Permits { count, free: Mutex::new(count), returned: Condvar::new(), memory: RwLock::new(()) }
+        Permits { count, free: Mutex::new(count), released: Condvar::new(), memory: RwLock::new(()) }
     }
 
-    pub fn take(&self) -> Permit<'_> {
+    pub fn acquire(&self) -> Permit<'_> {
         let free = lock(&self.free);
         let mut free =
-            self.returned.wait_while(free, |free| *free == 0).unwrap_or_else(PoisonError::into_inner);
+            self.released.wait_while(free, |free| *free == 0).unwrap_or_else(PoisonError::into_inner);
         *free -= 1;
         Permit(self)
     }
 }
 
 impl Permit<'_> {
-    /// Runs a test process like [`worker::run`]. If it has to be repeated, `on_record` receives the records of
-    /// both runs.
+    /// Runs a test process like [`worker::run`]. If it has to be repeated, `on_record` receives the records
+    /// of both runs.
     pub fn run(
         &self,
         program: &Program,
@@ -70,7 +70,7 @@ impl Permit<'_> {
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
         *lock(&self.0.free) += 1;
-        self.0.returned.notify_one();
+        self.0.released.notify_one();
     }
 }
 
@@ -81,8 +81,8 @@ mod tests {
     use super::*;
     use crate::grade::worker::Ending;
 
-    /// Runs a process that holds 64 MiB for a second, where 256 MiB are allowed in total. Returns how often it
-    /// was started.
+    /// Runs a process that holds 64 MiB for a second, where 256 MiB are allowed in total. Returns how often
+    /// it was started.
     fn starts(jobs: usize) -> usize {
         let log = tempfile::NamedTempFile::new().unwrap();
         let awk = "BEGIN { s = \"x\"; for (i = 0; i < 26; i++) s = s s; system(\"sleep 1\"); exit 7 }";
@@ -90,7 +90,7 @@ mod tests {
         let program = Program { path: "/bin/sh".into(), args: vec!["-c".into(), script], env: vec![] };
         let limits = Limits { memory: 256 << 20, ..Limits::lasting(Duration::from_secs(20)) };
         let job = Job::List { part: "1".into() };
-        let outcome = Permits::new(jobs).take().run(&program, &job, limits, &|| false, drop).unwrap();
+        let outcome = Permits::new(jobs).acquire().run(&program, &job, limits, &|| false, drop).unwrap();
         assert_eq!(outcome.ending, Ending::Died("exited early with status 7".into()));
         std::fs::read(log.path()).unwrap().len()
     }

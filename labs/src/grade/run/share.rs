@@ -13,7 +13,7 @@ impl Runner<'_> {
     ///
     /// Awards nothing if a test process dies, or if fewer than half of the seeds pass. Such a bug is not
     /// rare, and running all remaining seeds could take long.
-    pub(super) fn share(&self, info: &TestInfo, result: &mut TestResult) -> Result<()> {
+    pub(super) fn award_partial_credit(&self, info: &TestInfo, result: &mut TestResult) -> Result<()> {
         let is_asked_for = info
             .name
             .split_once("::")
@@ -28,7 +28,7 @@ impl Runner<'_> {
         };
         let is_rare = |failed: &[u64]| 2 * failed.len() as u64 <= count;
         while next < count && is_rare(&failed) {
-            match self.process(info, self.job(info, next, count - next), &|| false, |_| {})?.verdict {
+            match self.run_process(info, self.new_job(info, next, count - next), &|| false, |_| {})?.verdict {
                 Some(Verdict::Passed(_)) => break,
                 Some(Verdict::Failed(failure)) if failure.seed.is_some_and(|seed| seed >= next) => {
                     next = failure.seed.unwrap_or(next) + 1;
@@ -39,9 +39,9 @@ impl Runner<'_> {
         }
         let passed: Vec<u64> = (1..count).filter(|seed| !failed.contains(seed)).collect();
         let again: Vec<u64> = (1..=2)
-            .filter_map(|nth| passed.get(self.chosen(info, passed.len() as u64, nth) as usize).copied())
+            .filter_map(|nth| passed.get(self.pick_seed(info, passed.len() as u64, nth) as usize).copied())
             .collect();
-        if is_rare(&failed) && self.look_again(info, result, &again)? {
+        if is_rare(&failed) && self.rerun_with_seeds(info, result, &again)? {
             let passed = count - failed.len() as u64;
             result.passed = Some(passed);
             result.points = (u64::from(info.points) * passed / count) as u32;

@@ -23,7 +23,7 @@ impl Runner<'_> {
         for result in results.iter_mut().filter(|result| !result.saved && !self.options.is_one_run()) {
             let Some(plan) = plan_of(result).cloned() else { continue };
             result.found = Some(Size::of(&plan));
-            self.save(result, &plan)?;
+            self.save_plan(result, &plan)?;
         }
         if self.options.shrink_events > 0 {
             // An exhaustive search already reports a run with the fewest possible steps.
@@ -31,8 +31,8 @@ impl Runner<'_> {
                 |result: &&mut TestResult| result.found.is_some() && result.info.kind != TestKind::Search;
             self.shrink_all(results.iter_mut().filter(is_large).collect(), watch)?;
         }
-        for result in results.iter_mut().filter(|result| self.is_drawn(result)) {
-            result.trace_file = self.picture(result)?;
+        for result in results.iter_mut().filter(|result| self.needs_diagram(result)) {
+            result.trace_file = self.write_diagram(result)?;
         }
         Ok(())
     }
@@ -62,19 +62,19 @@ impl Runner<'_> {
         let Some(rule) = findings.first().map(|finding| finding.rule.clone()) else { return Ok(()) };
         let (test, layers) = (result.info.name.clone(), self.options.layers);
         let job = Job::Shrink { test, plan: plan.clone(), rule, events_max, layers };
-        let said = self.work(&self.program, &result.info, 1, &job, &|| false, |_| {})?;
+        let said = self.run_worker(&self.program, &result.info, 1, &job, &|| false, |_| {})?;
         result.cut_short = said.is_cut_short || matches!(said.verdict, Some(Verdict::Died(_)));
         if let Some(Verdict::Failed(smaller)) = said.verdict
             && let Some(small) = &smaller.plan
         {
-            self.save(result, small)?;
+            self.save_plan(result, small)?;
             result.smaller = *small != plan;
             result.failure = Some(Failure { passed_before, ..*smaller });
         }
         Ok(())
     }
 
-    fn save(&self, result: &mut TestResult, plan: &Plan) -> Result<()> {
+    fn save_plan(&self, result: &mut TestResult, plan: &Plan) -> Result<()> {
         if !self.options.save {
             return Ok(());
         }
@@ -83,14 +83,14 @@ impl Runner<'_> {
             .context("cannot create the folder in which failing runs are saved")?;
         std::fs::write(&file, serde_json::to_vec_pretty(plan)?).context("cannot save the failing run")?;
         result.plan_file = Some(file);
-        self.keep_worker(plan);
+        self.keep_failing_worker(plan);
         Ok(())
     }
 
     /// Keeps the worker that fails `plan`, in place of the one that was kept for the same test. Errors are
     /// ignored, because `make fixcheck` also works without it.
-    fn keep_worker(&self, plan: &Plan) {
-        let kept = failing_worker(&self.program.path, plan);
+    fn keep_failing_worker(&self, plan: &Plan) {
+        let kept = failing_worker_path(&self.program.path, plan);
         if let Some(folder) = kept.parent().filter(|_| self.options.starter.is_empty()) {
             let _ = std::fs::remove_dir_all(folder);
             let _ =
@@ -100,20 +100,20 @@ impl Runner<'_> {
 
     /// Returns whether to write an HTML diagram of the run in `result`. If diagrams were requested, one is
     /// written for each failed test, and for a single run that the user selected by its seed or saved file.
-    fn is_drawn(&self, result: &TestResult) -> bool {
+    fn needs_diagram(&self, result: &TestResult) -> bool {
         let is_worth_it =
             result.failure.is_some() || self.options.is_one_run() && result.status == Status::Passed;
         self.options.trace && is_worth_it && result.info.kind != TestKind::Unit
     }
 
-    fn picture(&self, result: &TestResult) -> Result<Option<PathBuf>> {
+    fn write_diagram(&self, result: &TestResult) -> Result<Option<PathBuf>> {
         let (info, plan) = (&result.info, plan_of(result).or(self.options.plan.as_ref()).cloned());
         let said = match (&plan, result.seed) {
             (None, Some(seed)) => {
-                let run = Run { trace: true, ..self.job(info, seed, 1) };
-                self.process(info, run, &|| false, |_| {})?
+                let run = Run { trace: true, ..self.new_job(info, seed, 1) };
+                self.run_process(info, run, &|| false, |_| {})?
             }
-            _ => self.one(info, plan, true)?,
+            _ => self.run_once(info, plan, true)?,
         };
         let Some(mut trace) = said.trace else { return Ok(None) };
         trace.replay = result.replay(self.options);
@@ -125,9 +125,9 @@ impl Runner<'_> {
     }
 }
 
-/// Returns the path at which the worker that first failed `plan` is kept. `worker` is any worker of the same build
-/// profile.
-pub(in crate::grade) fn failing_worker(worker: &Path, plan: &Plan) -> PathBuf {
+/// Returns the path at which the worker that first failed `plan` is kept. `worker` is any worker of the same
+/// build profile.
+pub(in crate::grade) fn failing_worker_path(worker: &Path, plan: &Plan) -> PathBuf {
     let name = |text: &str| blake3::hash(text.as_bytes()).to_hex()[..16].to_owned();
     worker.with_file_name("failing").join(name(&plan.test)).join(name(&format!("{plan:?}")))
 }

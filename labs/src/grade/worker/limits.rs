@@ -38,7 +38,7 @@ impl Limits {
 
 /// The mechanism that limits a test process's CPU time, memory and file size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Method {
+pub enum LimitMethod {
     /// Limits are set by calling `prlimit` on the started process. Only Linux has that call.
     Prlimit,
     /// Limits are set with `ulimit` in the shell that executes the test program. Memory is polled with `ps`
@@ -46,19 +46,20 @@ pub enum Method {
     Portable,
 }
 
-impl Method {
+impl LimitMethod {
     /// The method of enforcing resource limits that this operating system supports.
-    pub const NATIVE: Method = if cfg!(target_os = "linux") { Method::Prlimit } else { Method::Portable };
+    pub const NATIVE: LimitMethod =
+        if cfg!(target_os = "linux") { LimitMethod::Prlimit } else { LimitMethod::Portable };
 
     /// Returns the command that starts `program`. The caller adds the program's arguments. With the
     /// `Portable` method, the command is a shell that first sets `limits` with `ulimit`.
     pub fn command(self, program: &Program, limits: Limits) -> Command {
-        if self == Method::Prlimit {
+        if self == LimitMethod::Prlimit {
             return Command::new(&program.path);
         }
         // A `ulimit` fails if a stricter limit is inherited, which then stays. Files are measured in blocks
         // of 512 bytes; a shell that uses 1024 allows twice the size.
-        let (seconds, blocks) = (cpu_seconds(limits), limits.file / 512);
+        let (seconds, blocks) = (cpu_limit_seconds(limits), limits.file / 512);
         let cpu = format!("ulimit -t {}; ulimit -S -t {seconds}", seconds + 1);
         let script = format!("{{ {cpu}; ulimit -c 0; ulimit -f {blocks}; }} 2>/dev/null; exec \"$0\" \"$@\"");
         let mut shell = Command::new("/bin/sh");
@@ -70,11 +71,11 @@ impl Method {
     /// so no student code has run yet. `share` is a lower limit on its resident memory, in bytes.
     pub fn apply(self, pid: Pid, limits: Limits, share: Option<u64>) -> MemoryWatch {
         #[cfg(target_os = "linux")]
-        if self == Method::Prlimit {
+        if self == LimitMethod::Prlimit {
             set_limits(pid, limits);
         }
-        let bytes_max = share.or((self == Method::Portable).then_some(limits.memory));
-        MemoryWatch { pid, bytes_max, measured: Instant::now() }
+        let bytes_max = share.or((self == LimitMethod::Portable).then_some(limits.memory));
+        MemoryWatch { pid, bytes_max, measured_at: Instant::now() }
     }
 }
 
@@ -83,18 +84,18 @@ pub struct MemoryWatch {
     pid: Pid,
     /// `None` if only the kernel limits the process.
     bytes_max: Option<u64>,
-    measured: Instant,
+    measured_at: Instant,
 }
 
 impl MemoryWatch {
     /// Returns whether the test process uses more resident memory than its limit. Returns `false` without
     /// measuring if the polling interval has not elapsed.
     pub fn is_exceeded(&mut self) -> bool {
-        let Some(bytes_max) = self.bytes_max.filter(|_| self.measured.elapsed() >= POLL_INTERVAL) else {
+        let Some(bytes_max) = self.bytes_max.filter(|_| self.measured_at.elapsed() >= POLL_INTERVAL) else {
             return false;
         };
         let bytes = resident_bytes(self.pid);
-        self.measured = Instant::now();
+        self.measured_at = Instant::now();
         bytes.is_some_and(|bytes| bytes > bytes_max)
     }
 }
@@ -112,7 +113,7 @@ fn resident_bytes(pid: Pid) -> Option<u64> {
 
 /// Returns the soft limit on CPU time, in seconds. At this limit the kernel sends `SIGXCPU`, from which the
 /// grader can tell why the process ended. The hard limit is one second later, and sends `SIGKILL`.
-fn cpu_seconds(limits: Limits) -> u64 {
+fn cpu_limit_seconds(limits: Limits) -> u64 {
     limits.cpu.as_secs() + u64::from(limits.cpu.subsec_nanos() > 0)
 }
 
@@ -123,7 +124,7 @@ fn set_limits(pid: Pid, limits: Limits) {
         // If this fails, the wall-clock limit still applies.
         let _ = prlimit(Some(pid), resource, Rlimit { current: Some(soft), maximum: Some(hard) });
     };
-    set(Resource::Cpu, cpu_seconds(limits), cpu_seconds(limits) + 1);
+    set(Resource::Cpu, cpu_limit_seconds(limits), cpu_limit_seconds(limits) + 1);
     set(Resource::As, limits.memory, limits.memory);
     set(Resource::Core, 0, 0);
     set(Resource::Fsize, limits.file, limits.file);
@@ -137,7 +138,7 @@ mod tests {
     use super::*;
 
     /// Runs a shell script as a worker, with one second of CPU time and 32 MiB of memory.
-    fn ending(method: Method, script: &str) -> Ending {
+    fn ending(method: LimitMethod, script: &str) -> Ending {
         let program = Program { path: "/bin/sh".into(), args: vec!["-c".into(), script.into()], env: vec![] };
         let wall = Duration::from_secs(60);
         let limits = Limits { wall, memory: 32 << 20, ..Limits::lasting(Duration::from_secs(1)) };
@@ -147,7 +148,7 @@ mod tests {
 
     #[test]
     fn an_endless_loop_is_stopped_by_the_cpu_limit() {
-        for method in [Method::Portable, Method::NATIVE] {
+        for method in [LimitMethod::Portable, LimitMethod::NATIVE] {
             let expected =
                 "did not finish within 1 s of CPU time: look for an infinite loop or heavy printing";
             assert_eq!(ending(method, "while :; do :; done"), Ending::Died(expected.into()), "{method:?}");
@@ -158,13 +159,13 @@ mod tests {
     fn polling_stops_a_worker_over_the_memory_limit() {
         let script = "exec awk 'BEGIN { s = \"x\"; for (i = 0; i < 26; i++) s = s s; system(\"sleep 30\") }'";
         let expected = "ran out of memory: it used more than 32 MiB";
-        assert_eq!(ending(Method::Portable, script), Ending::Died(expected.into()));
+        assert_eq!(ending(LimitMethod::Portable, script), Ending::Died(expected.into()));
     }
 
     #[test]
     fn polling_leaves_a_worker_within_its_limits_alone() {
         assert_eq!(
-            ending(Method::Portable, "sleep 1; exit 7"),
+            ending(LimitMethod::Portable, "sleep 1; exit 7"),
             Ending::Died("exited early with status 7".into())
         );
     }

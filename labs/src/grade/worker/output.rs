@@ -13,18 +13,18 @@ use rustix::fs::{OFlags, fcntl_setfl};
 const TAIL_BYTES: u64 = 8 << 10;
 
 /// The output of a test process, in a temporary file that has no name.
-pub struct Printed(File);
+pub struct CapturedOutput(File);
 
-impl Printed {
+impl CapturedOutput {
     /// Creates an empty file.
-    pub fn new() -> io::Result<Printed> {
+    pub fn new() -> io::Result<CapturedOutput> {
         let file = tempfile::tempfile()?;
         fcntl_setfl(&file, OFlags::APPEND)?;
-        Ok(Printed(file))
+        Ok(CapturedOutput(file))
     }
 
     /// Returns a handle of the file, for one output stream of the process.
-    pub fn stream(&self) -> io::Result<File> {
+    pub fn stdio(&self) -> io::Result<File> {
         self.0.try_clone()
     }
 
@@ -34,7 +34,7 @@ impl Printed {
     }
 
     /// Returns the end of the output, without control characters that a terminal would interpret.
-    pub fn text(&self) -> String {
+    pub fn sanitized_tail(&self) -> String {
         let mut tail = vec![0; TAIL_BYTES as usize];
         let read = self.0.read_at(&mut tail, self.length().saturating_sub(TAIL_BYTES)).unwrap_or(0);
         String::from_utf8_lossy(&tail[..read]).chars().filter(|c| *c == '\n' || !c.is_control()).collect()

@@ -6,7 +6,7 @@ const WRITE: &str = "## What you write";
 
 /// Returns `page`, a chapter of the book, without its hints. The text of its section *What you write* is
 /// replaced with the argument `write`.
-pub fn open(page: &str, write: &str) -> String {
+pub fn open_level_chapter(page: &str, write: &str) -> String {
     let mut lines = page.split_inclusive('\n').peekable();
     let mut result = String::with_capacity(page.len());
     while let Some(line) = lines.next() {
@@ -29,7 +29,7 @@ pub fn open(page: &str, write: &str) -> String {
 
 /// Removes the paragraph that begins with `start` from `page`, or the whole section if that paragraph is a
 /// heading. Returns `None` if no paragraph matches.
-pub fn without(page: &str, start: &str) -> Option<String> {
+pub fn without_passage(page: &str, start: &str) -> Option<String> {
     if start.starts_with("///") {
         return without_doc_paragraph(page, start);
     }
@@ -65,12 +65,21 @@ mod tests {
     #[test]
     fn sections_and_paragraphs_go() {
         let page = "# A\n\nOne.\n\nTwo\ntwo.\n\n## B\n\nB.\n\n### C\n\n## D\n";
-        assert_eq!(without(page, "Two").unwrap(), "# A\n\nOne.\n\n## B\n\nB.\n\n### C\n\n## D\n");
-        assert_eq!(without(page, "## B").unwrap(), "# A\n\nOne.\n\nTwo\ntwo.\n\n## D\n");
-        assert_eq!(without(page, "## D").unwrap(), "# A\n\nOne.\n\nTwo\ntwo.\n\n## B\n\nB.\n\n### C\n");
-        assert_eq!(without(page, "Three"), None);
-        assert_eq!(without("//! A\n//!\n//! B\n//!\n//! C\n", "//! B").unwrap(), "//! A\n//!\n//! C\n");
-        assert_eq!(without("  /// A\n  ///\n  /// B\n  /// b\n  fn f", "/// B").unwrap(), "  /// A\n  fn f");
+        assert_eq!(without_passage(page, "Two").unwrap(), "# A\n\nOne.\n\n## B\n\nB.\n\n### C\n\n## D\n");
+        assert_eq!(without_passage(page, "## B").unwrap(), "# A\n\nOne.\n\nTwo\ntwo.\n\n## D\n");
+        assert_eq!(
+            without_passage(page, "## D").unwrap(),
+            "# A\n\nOne.\n\nTwo\ntwo.\n\n## B\n\nB.\n\n### C\n"
+        );
+        assert_eq!(without_passage(page, "Three"), None);
+        assert_eq!(
+            without_passage("//! A\n//!\n//! B\n//!\n//! C\n", "//! B").unwrap(),
+            "//! A\n//!\n//! C\n"
+        );
+        assert_eq!(
+            without_passage("  /// A\n  ///\n  /// B\n  /// b\n  fn f", "/// B").unwrap(),
+            "  /// A\n  fn f"
+        );
     }
 
     #[test]
@@ -80,6 +89,6 @@ mod tests {
                     <details><summary>Hint 2: a pointer</summary>\n\nH.\n</details>\n\n## Next\n";
         let expected = "# A\n\n## What you write\n\nAll.\n\n## Timers\n\nText.\n\n<details><summary><b>Predict.</b> Q?</summary>\n\n\
                         A.\n</details>\n\n## Next\n";
-        assert_eq!(open(page, "All."), expected);
+        assert_eq!(open_level_chapter(page, "All."), expected);
     }
 }

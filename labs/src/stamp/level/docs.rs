@@ -3,14 +3,19 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use crate::stamp::links::{links, means};
+use crate::stamp::links::{links, may_refer_to};
 
 /// Removes references to deleted code from the doc comments in `text`, the source of `file`, and returns the
 /// new source.
 ///
 /// `gone` lists the paths of the deleted items. Links to them become plain text. `modules` lists the paths of
 /// the deleted files, without extensions. Their names are removed from tables that list files.
-pub fn forget(file: &Path, text: &str, gone: &[&str], modules: &BTreeSet<PathBuf>) -> String {
+pub fn remove_stale_references(
+    file: &Path,
+    text: &str,
+    gone: &[&str],
+    modules: &BTreeSet<PathBuf>,
+) -> String {
     let folder = file.parent().unwrap_or(file);
     let is_gone = |name: &str| modules.contains(&folder.join(name.trim_end_matches(".rs")));
     let mut result = String::with_capacity(text.len());
@@ -18,10 +23,10 @@ pub fn forget(file: &Path, text: &str, gone: &[&str], modules: &BTreeSet<PathBuf
         let bare = line.trim_start();
         if !bare.starts_with("///") && !bare.starts_with("//!") {
             result.push_str(line);
-        } else if let Some(row) = row(line, &is_gone) {
+        } else if let Some(row) = clean_table_row(line, &is_gone) {
             result.push_str(&row);
         } else {
-            result.push_str(&words(line, gone));
+            result.push_str(&clean_doc_line(line, gone));
         }
     }
     result
@@ -29,7 +34,7 @@ pub fn forget(file: &Path, text: &str, gone: &[&str], modules: &BTreeSet<PathBuf
 
 /// Removes the names of deleted files from the first cell of a Markdown table row in a doc comment. Returns
 /// an empty string if no file remains, and `None` if the line is not a row that lists files.
-fn row(line: &str, is_gone: &dyn Fn(&str) -> bool) -> Option<String> {
+fn clean_table_row(line: &str, is_gone: &dyn Fn(&str) -> bool) -> Option<String> {
     let (head, rest) = line.split_once("| ")?;
     let (cell, rest) = rest.split_once(" |")?;
     let files: Vec<&str> = cell.split(", ").map(|name| name.trim_matches('`')).collect();
@@ -41,9 +46,9 @@ fn row(line: &str, is_gone: &dyn Fn(&str) -> bool) -> Option<String> {
     Some(if left.is_empty() { String::new() } else { format!("{head}| {} |{rest}", left.join(", ")) })
 }
 
-fn words(line: &str, gone: &[&str]) -> String {
+fn clean_doc_line(line: &str, gone: &[&str]) -> String {
     let mut line = line.to_owned();
-    for link in links(&line).iter().filter(|link| gone.iter().any(|path| means(link, path))) {
+    for link in links(&line).iter().filter(|link| gone.iter().any(|path| may_refer_to(link, path))) {
         line = line.replace(&format!("[`{link}`]"), &format!("`{link}`"));
         if let Some(end) = line.find(&format!("]({link})"))
             && let Some(start) = line[..end].rfind('[')
@@ -62,7 +67,7 @@ mod tests {
     fn docs_forget_what_went() {
         let text = "//! | `a.rs`, `b.rs` | x |\n//! | `a.rs` | y |\n/// See [`A::f`] and [g](A::f), [`B::f`].\nfn h() {}\n";
         let modules = BTreeSet::from([PathBuf::from("src/a")]);
-        let seen = forget(Path::new("src/lib.rs"), text, &["x::A::f"], &modules);
+        let seen = remove_stale_references(Path::new("src/lib.rs"), text, &["x::A::f"], &modules);
         assert_eq!(seen, "//! | `b.rs` | x |\n/// See `A::f` and g, [`B::f`].\nfn h() {}\n");
     }
 }

@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 use super::items::{self, Item, Share};
 use super::names::Names;
-use super::remains::Remains;
+use super::remains::KeptItems;
 use super::{docs, trim};
 use crate::manifest::Part;
 use crate::stamp::tree::Files;
@@ -67,7 +67,7 @@ impl<'a> Domain<'a> {
     /// Returns how much of `file` the student must write: all of it, some function bodies, or nothing.
     /// Returns `None` if the file is simply copied into the starter code, without being checked for code to
     /// remove.
-    pub fn share(&self, file: &Path) -> Option<Share> {
+    pub fn student_share_of(&self, file: &Path) -> Option<Share> {
         let has_holes = self.holes.contains(file);
         let is_given = |whole: &Whole| whole.given.iter().any(|given| Path::new(given) == file);
         match self.wholes.iter().find(|whole| file.starts_with(&whole.files)) {
@@ -90,7 +90,7 @@ impl<'a> Domain<'a> {
                 continue;
             }
             let text = std::str::from_utf8(&content.bytes)?;
-            match (self.crates.module_of(file), self.share(file)) {
+            match (self.crates.module_of(file), self.student_share_of(file)) {
                 (Some(module), Some(share)) => mine.extend(items::read(file, &module, text, share)?),
                 (module, _) => {
                     // The trailing slash keeps a folder's name from colliding with a crate's name.
@@ -109,7 +109,7 @@ impl<'a> Domain<'a> {
     ///
     /// In a file that the student designs from scratch, the remaining functions lose their bodies. The
     /// callback `body` maps the path of such a function to its placeholder body.
-    pub fn trim(&self, files: &mut Files, remains: &Remains, body: &dyn Fn(&str) -> String) -> Result<()> {
+    pub fn trim(&self, files: &mut Files, remains: &KeptItems, body: &dyn Fn(&str) -> String) -> Result<()> {
         let mut of_file: BTreeMap<&Path, Vec<(&Item, bool)>> = BTreeMap::new();
         for (item, stays) in remains.all() {
             of_file.entry(&item.file).or_default().push((item, stays));
@@ -117,20 +117,20 @@ impl<'a> Domain<'a> {
         let mut gone = BTreeSet::new();
         for (file, items) in &of_file {
             if items.iter().any(|(_, stays)| *stays) {
-                change(files, file, |text| trim::items(text, items, body))?;
+                rewrite_file(files, file, |text| trim::remove_items(text, items, body))?;
             } else {
                 files.remove(*file);
                 gone.insert(file.with_extension(""));
             }
         }
-        let paths = remains.gone_paths();
+        let paths = remains.removed_paths();
         let is_source = |file: &&PathBuf| is_rust(file) && self.crates.module_of(file).is_some();
         let own: Vec<PathBuf> = files.keys().filter(is_source).cloned().collect();
         for file in own {
-            change(files, &file, |text| {
-                let text = self.imports(&file, text, remains, &gone)?;
-                let text = trim::modules(&text, &modules_of(&file, &gone))?;
-                Ok(docs::forget(&file, &text, &paths, &gone))
+            rewrite_file(files, &file, |text| {
+                let text = self.clean_imports(&file, text, remains, &gone)?;
+                let text = trim::remove_module_declarations(&text, &removed_submodules(&file, &gone))?;
+                Ok(docs::remove_stale_references(&file, &text, &paths, &gone))
             })?;
         }
         Ok(())
@@ -139,27 +139,28 @@ impl<'a> Domain<'a> {
     /// Cleans up the `use` declarations in `text`, the source of `file`, and returns the new source. An
     /// import is deleted if the item that it names has been left out of the starter code. In a file that the
     /// student designs from scratch, unused imports are deleted too.
-    fn imports(
+    fn clean_imports(
         &self,
         file: &Path,
         text: &str,
-        remains: &Remains,
+        remains: &KeptItems,
         gone: &BTreeSet<PathBuf>,
     ) -> Result<String> {
         let module = self.crates.module_of(file).unwrap_or_default();
         let own = module.split("::").next().unwrap_or_default();
         let is_module = |name: &str| gone.iter().any(|module| module.ends_with(name));
-        trim::imports(text, &|import, names| {
-            let is_gone =
-                import.own && (remains.is_gone(own, import.from, import.name) || is_module(import.name));
-            let is_needed =
-                import.public || self.share(file) != Some(Share::Whole) || names.word(import.alias);
+        trim::filter_imports(text, &|import, names| {
+            let is_gone = import.is_same_crate
+                && (remains.is_removed(own, import.parent_segment, import.name) || is_module(import.name));
+            let is_needed = import.public
+                || self.student_share_of(file) != Some(Share::Whole)
+                || names.uses_word(import.alias);
             !is_gone && is_needed
         })
     }
 }
 
-fn change(files: &mut Files, file: &Path, how: impl FnOnce(&str) -> Result<String>) -> Result<()> {
+fn rewrite_file(files: &mut Files, file: &Path, how: impl FnOnce(&str) -> Result<String>) -> Result<()> {
     let Some(content) = files.get_mut(file) else { return Ok(()) };
     let changed = how(std::str::from_utf8(&content.bytes)?).with_context(|| format!("{}", file.display()))?;
     content.bytes = changed.into_bytes();
@@ -167,7 +168,7 @@ fn change(files: &mut Files, file: &Path, how: impl FnOnce(&str) -> Result<Strin
 }
 
 /// Returns the names of the submodules of `file` whose files are in `gone`.
-fn modules_of(file: &Path, gone: &BTreeSet<PathBuf>) -> Vec<String> {
+fn removed_submodules(file: &Path, gone: &BTreeSet<PathBuf>) -> Vec<String> {
     let folder = submodule_folder(file);
     let below = gone.iter().filter(|module| module.parent() == Some(&folder));
     below.filter_map(|module| Some(module.file_name()?.to_str()?.to_owned())).collect()

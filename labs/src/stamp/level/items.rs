@@ -75,7 +75,7 @@ pub struct Item {
 pub fn read(file: &Path, module: &str, text: &str, share: Share) -> Result<Vec<Item>> {
     let parsed = syn::parse_file(text).with_context(|| format!("cannot parse {}", file.display()))?;
     let mut reader = Reader { file, module, text, share, items: Vec::new() };
-    parsed.items.iter().for_each(|item| reader.item(item));
+    parsed.items.iter().for_each(|item| reader.add_item(item));
     Ok(reader.items)
 }
 
@@ -88,18 +88,18 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn item(&mut self, item: &syn::Item) {
+    fn add_item(&mut self, item: &syn::Item) {
         use syn::Item::*;
         let range = item.span().byte_range();
         let (name, vis) = match item {
             Use(_) | ExternCrate(_) => return,
             Mod(i) if i.content.is_none() => return,
-            Struct(i) => return self.structure(i, range),
-            Impl(i) => return self.implementation(i, range),
+            Struct(i) => return self.add_struct(i, range),
+            Impl(i) => return self.add_impl(i, range),
             Fn(i) => {
                 let names = self.names_of_function(range.clone(), &i.block);
                 self.push(Kind::Free, ("", &i.sig.ident.to_string()), is_public(&i.vis), range, names);
-                return self.function(&i.sig.ident, &i.block);
+                return self.add_function(&i.sig.ident, &i.block);
             }
             Mod(i) => (&i.ident, &i.vis),
             Enum(i) => (&i.ident, &i.vis),
@@ -108,36 +108,36 @@ impl Reader<'_> {
             Const(i) => (&i.ident, &i.vis),
             Static(i) => (&i.ident, &i.vis),
             // Macros and other rare items are not analysed; they are treated like trait implementations.
-            _ => return self.push(Kind::Implementation, ("", ""), true, range.clone(), self.names(range)),
+            _ => return self.push(Kind::Implementation, ("", ""), true, range.clone(), self.names_in(range)),
         };
-        self.push(Kind::Free, ("", &name.to_string()), is_public(vis), range.clone(), self.names(range));
+        self.push(Kind::Free, ("", &name.to_string()), is_public(vis), range.clone(), self.names_in(range));
     }
 
-    fn structure(&mut self, item: &syn::ItemStruct, range: Range<usize>) {
+    fn add_struct(&mut self, item: &syn::ItemStruct, range: Range<usize>) {
         let owner = item.ident.to_string();
         let public = is_public(&item.vis);
         let syn::Fields::Named(fields) = &item.fields else {
-            return self.push(Kind::Free, ("", &owner), public, range.clone(), self.names(range));
+            return self.push(Kind::Free, ("", &owner), public, range.clone(), self.names_in(range));
         };
         let head = range.start..fields.brace_token.span.open().byte_range().start;
-        self.push(Kind::Free, ("", &owner), public, range, self.names(head));
+        self.push(Kind::Free, ("", &owner), public, range, self.names_in(head));
         if let Some(last) = self.items.last_mut() {
-            last.parameters = parameters(&item.generics);
+            last.parameters = generic_parameters(&item.generics);
         }
         for field in &fields.named {
             let name = field.ident.as_ref().map(ToString::to_string).unwrap_or_default();
-            let names = self.names(field.ty.span().byte_range());
+            let names = self.names_in(field.ty.span().byte_range());
             self.push(Kind::Field, (&owner, &name), is_public(&field.vis), field.span().byte_range(), names);
         }
     }
 
-    fn implementation(&mut self, item: &syn::ItemImpl, range: Range<usize>) {
+    fn add_impl(&mut self, item: &syn::ItemImpl, range: Range<usize>) {
         let owner = match &*item.self_ty {
             syn::Type::Path(of) => of.path.segments.last().map(|s| s.ident.to_string()).unwrap_or_default(),
             _ => String::new(),
         };
         if item.trait_.is_some() {
-            let mut names = self.names(range.start..item.brace_token.span.open().byte_range().start);
+            let mut names = self.names_in(range.start..item.brace_token.span.open().byte_range().start);
             item.items.iter().for_each(|member| names.add(&self.names_of_member(member)));
             self.push(Kind::Implementation, (&owner, ""), true, range, names);
             return item.items.iter().for_each(|member| self.function_of(member));
@@ -154,7 +154,7 @@ impl Reader<'_> {
         }
     }
 
-    fn names(&self, range: Range<usize>) -> Names {
+    fn names_in(&self, range: Range<usize>) -> Names {
         Names::of(&self.text[range])
     }
 
@@ -162,24 +162,24 @@ impl Reader<'_> {
         let range = member.span().byte_range();
         match member {
             syn::ImplItem::Fn(function) => self.names_of_function(range, &function.block),
-            _ => self.names(range),
+            _ => self.names_in(range),
         }
     }
 
     fn names_of_function(&self, range: Range<usize>, body: &syn::Block) -> Names {
         let signature = range.start..body.span().byte_range().start;
-        self.names(if self.share == Share::Whole { signature } else { range })
+        self.names_in(if self.share == Share::Whole { signature } else { range })
     }
 
     fn function_of(&mut self, member: &syn::ImplItem) {
         if let syn::ImplItem::Fn(function) = member {
-            self.function(&function.sig.ident, &function.block);
+            self.add_function(&function.sig.ident, &function.block);
         }
     }
 
     /// Adds the function `name` to the last entry of `self.items`, which is the Rust item that defines it.
     /// Records the function's full path and the byte range of its `body`.
-    fn function(&mut self, name: &syn::Ident, body: &syn::Block) {
+    fn add_function(&mut self, name: &syn::Ident, body: &syn::Block) {
         let Some(item) = self.items.last_mut() else { return };
         let owner = if item.owner.is_empty() { String::new() } else { format!("{}::", item.owner) };
         item.functions.push((format!("{}::{owner}{name}", self.module), body.span().byte_range()));
@@ -214,7 +214,7 @@ impl Reader<'_> {
     }
 }
 
-fn parameters(generics: &syn::Generics) -> Vec<String> {
+fn generic_parameters(generics: &syn::Generics) -> Vec<String> {
     let name = |parameter: &syn::GenericParam| match parameter {
         syn::GenericParam::Lifetime(of) => Some(of.lifetime.ident.to_string()),
         syn::GenericParam::Type(of) => Some(of.ident.to_string()),

@@ -16,9 +16,9 @@
 //! # Paragraphs of doc comments that are false at this level, identified by their first words. Markdown pages
 //! # mark such passages themselves (see `passages`).
 //! untrue = [{ file = "raft/src/lib.rs", start = "//! Each" }]
-//! switch = ["raft::config::Config::EXTENSIONS"] # boolean constants that have the opposite value at this level
-//! guided = ["2c-store"]             # parts that stay as in the guided level
-//! keep = ["kv::…::Peer::wake"]      # items to keep although only the reference solution uses them
+//! switch = ["raft::config::Config::EXTENSIONS"] # boolean constants that have the opposite value at this
+//! level guided = ["2c-store"]             # parts that stay as in the guided level keep =
+//! ["kv::…::Peer::wake"]      # items to keep although only the reference solution uses them
 //!
 //! [[whole]]                         # files that students design from scratch
 //! part = "2aa"                      # the entry applies while this part is open
@@ -52,7 +52,7 @@ use crate::syntax::Crates;
 use domain::{Domain, Passage, Whole};
 use items::Share;
 use names::Names;
-use remains::Remains;
+use remains::KeptItems;
 
 /// The path of the file that configures the open level, at which students get only the interfaces and design
 /// the rest.
@@ -126,13 +126,13 @@ impl OpenLevel {
         let students = crates.only(&course.student_crates());
         let domain = Domain::new(&students, &free, &wholes)?;
         let (mine, mut others) = domain.read(files)?;
-        self.keep_for(&guided, crates, &mut others)?;
+        self.keep_helpers_for(&guided, crates, &mut others)?;
         let holes = guided.iter().flat_map(|part| &part.holes).map(|hole| &hole.path);
         let keep =
             wholes.iter().flat_map(|whole| &whole.keep).chain(&self.keep).chain(holes).cloned().collect();
-        let remains = Remains::decide(mine, others, keep);
+        let remains = KeptItems::decide(mine, others, keep);
 
-        let written = self.written(course, crates, open, &remains)?;
+        let written = self.holes_to_write(course, crates, open, &remains)?;
         let mut bodies = BTreeMap::new();
         for (id, hole) in &written {
             bodies.insert(hole.path.as_str(), hole_body(course.part(id)?, hole)?);
@@ -141,8 +141,8 @@ impl OpenLevel {
 
         let mut parts: Vec<Part> = guided.into_iter().cloned().collect();
         for part in free {
-            let part = manifest(part, &domain, &written, files);
-            self.chapter(&part, files)?;
+            let part = student_manifest(part, &domain, &written, files);
+            self.rewrite_chapter(&part, files)?;
             let text = toml::to_string(&part).with_context(|| format!("part {}", part.id))?;
             let text = format!("# Part {}: {}, as the open level has it.\n{text}", part.id, part.title);
             files.insert(format!("labs/parts/{}.toml", part.id).into(), Content::new(text));
@@ -153,12 +153,12 @@ impl OpenLevel {
             let content = files.get_mut(Path::new(file)).with_context(|| {
                 format!("the configuration file {FILE} names the file {file}, which does not exist")
             })?;
-            let text = chapter::without(std::str::from_utf8(&content.bytes)?, start);
+            let text = chapter::without_passage(std::str::from_utf8(&content.bytes)?, start);
             let missing = || format!("{FILE}: no passage of {file} begins with `{start}`");
             content.bytes = text.with_context(missing)?.into_bytes();
         }
         for path in &self.switch {
-            switch(crates, path, files).with_context(|| format!("in `switch` of {FILE}"))?;
+            negate_constant(crates, path, files).with_context(|| format!("in `switch` of {FILE}"))?;
         }
         Ok(parts)
     }
@@ -170,7 +170,12 @@ impl OpenLevel {
     /// removed. This function adds the identifiers in the reference solutions of those parts.
     ///
     /// Also checks that all items listed in `labs/levels/open.toml` exist.
-    fn keep_for(&self, guided: &[&Part], crates: &Crates, said: &mut BTreeMap<String, Names>) -> Result<()> {
+    fn keep_helpers_for(
+        &self,
+        guided: &[&Part],
+        crates: &Crates,
+        said: &mut BTreeMap<String, Names>,
+    ) -> Result<()> {
         for hole in guided.iter().flat_map(|part| &part.holes) {
             let own = hole.path.split("::").next().unwrap_or_default();
             said.entry(own.to_owned()).or_default().add(&Names::of(&crates.body(&hole.path)?));
@@ -187,12 +192,12 @@ impl OpenLevel {
     ///
     /// `open` lists the parts that are handed out unsolved. `remains` says which functions the starter code
     /// still declares. Functions that were removed entirely are not returned.
-    fn written(
+    fn holes_to_write(
         &self,
         course: &Course,
         crates: &Crates,
         open: &[&Part],
-        remains: &Remains,
+        remains: &KeptItems,
     ) -> Result<Written> {
         let mut owners = BTreeMap::new();
         for part in open.iter().rev() {
@@ -227,18 +232,18 @@ impl OpenLevel {
 
     /// Rewrites the book chapter of `part` for students who design the internals themselves: removes its
     /// hints, and replaces the section *What you write*.
-    fn chapter(&self, part: &Part, files: &mut Files) -> Result<()> {
+    fn rewrite_chapter(&self, part: &Part, files: &mut Files) -> Result<()> {
         let page = Path::new("docs/src").join(&part.handout);
         let Some(content) = files.get_mut(&page) else { return Ok(()) };
         let write = if part.holes.is_empty() { &self.write_all } else { &self.write };
         let text = std::str::from_utf8(&content.bytes)?;
-        content.bytes = chapter::open(text, &write.replace("{{part}}", &part.id)).into_bytes();
+        content.bytes = chapter::open_level_chapter(text, &write.replace("{{part}}", &part.id)).into_bytes();
         Ok(())
     }
 }
 
 /// Negates the boolean constant at `path`.
-fn switch(crates: &Crates, path: &str, files: &mut Files) -> Result<()> {
+fn negate_constant(crates: &Crates, path: &str, files: &mut Files) -> Result<()> {
     let name = path.rsplit("::").next().unwrap_or(path);
     let content = files.get_mut(&crates.locate(path)?.file);
     let content = content.with_context(|| format!("student trees do not have the file of `{path}`"))?;
@@ -256,11 +261,11 @@ fn switch(crates: &Crates, path: &str, files: &mut Files) -> Result<()> {
 /// The manifest's `restore` list names the files that the grader resets to the course's version. Files that
 /// the student designs from scratch are taken off that list, because resetting them would discard the
 /// student's work.
-fn manifest(part: &Part, domain: &Domain<'_>, written: &[(String, Hole)], files: &Files) -> Part {
+fn student_manifest(part: &Part, domain: &Domain<'_>, written: &[(String, Hole)], files: &Files) -> Part {
     let holes = written.iter().filter(|(id, _)| *id == part.id).map(|(_, hole)| hole.clone());
     let is_ours = |file: &&String| {
         files.contains_key(Path::new(file.as_str()))
-            && domain.share(Path::new(file.as_str())) != Some(Share::Whole)
+            && domain.student_share_of(Path::new(file.as_str())) != Some(Share::Whole)
     };
     let restore = part.restore.iter().filter(is_ours).cloned().collect();
     Part { holes: holes.collect(), drops: Vec::new(), restore, ..part.clone() }

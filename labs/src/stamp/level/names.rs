@@ -33,13 +33,13 @@ impl Names {
 
     /// Returns whether the scanned source code uses `name` on its own, as it would a free function, a type or
     /// a constant. A use as a field or method does not count.
-    pub fn word(&self, name: &str) -> bool {
+    pub fn uses_word(&self, name: &str) -> bool {
         self.words.contains(name)
     }
 
     /// Returns whether the scanned source code appears to call the method `owner::name`. Types are not
     /// resolved, so `x.name()` counts for any `x`.
-    pub fn method(&self, owner: &str, name: &str) -> bool {
+    pub fn uses_method(&self, owner: &str, name: &str) -> bool {
         let owners = [owner, "Self", ""];
         self.members.contains(&format!(".{name}()"))
             || owners.iter().any(|owner| self.members.contains(&format!("{owner}::{name}")))
@@ -47,7 +47,7 @@ impl Names {
 
     /// Returns whether the source code from which these names were collected reads, writes or initialises a
     /// struct field called `name`.
-    pub fn field(&self, name: &str) -> bool {
+    pub fn uses_field(&self, name: &str) -> bool {
         self.members.contains(&format!(".{name}"))
     }
 
@@ -61,7 +61,7 @@ impl Names {
             match token {
                 _ if imports => {}
                 TokenTree::Ident(name) => self.read_name(&tokens, at, &name.to_string()),
-                TokenTree::Literal(text) => self.read_captured(&text.to_string()),
+                TokenTree::Literal(text) => self.read_format_captures(&text.to_string()),
                 TokenTree::Group(group) => {
                     let braces = group.delimiter() == Delimiter::Brace && at > 0 && is_type(&tokens[at - 1]);
                     if braces && at > 1 && is_word(&tokens[at - 2], "enum") {
@@ -131,7 +131,7 @@ impl Names {
     }
 
     /// Collects the variables that a format string captures, as in `"{name} is here"`.
-    fn read_captured(&mut self, literal: &str) {
+    fn read_format_captures(&mut self, literal: &str) {
         for part in literal.split('{').skip(1) {
             let end = part.find(|c: char| !(c.is_alphanumeric() || c == '_')).unwrap_or(part.len());
             self.words.insert(part[..end].to_owned());
@@ -159,16 +159,16 @@ mod tests {
     fn names_are_told_apart_by_where_they_stand() {
         let source = "use x::Y; fn f(a: &A) { a.call(); a.list.push(1..end); B::make(); S { set: 1, short }; log!(\"{LIMIT} x\") }";
         let names = Names::of(source);
-        assert!(names.method("A", "call") && !names.field("call") && !names.word("call"));
-        assert!(names.field("list") && names.method("X", "push"));
-        assert!(names.method("B", "make") && !names.method("C", "make"));
-        assert!(names.field("set") && names.field("short"));
+        assert!(names.uses_method("A", "call") && !names.uses_field("call") && !names.uses_word("call"));
+        assert!(names.uses_field("list") && names.uses_method("X", "push"));
+        assert!(names.uses_method("B", "make") && !names.uses_method("C", "make"));
+        assert!(names.uses_field("set") && names.uses_field("short"));
         assert!(
-            names.word("end")
-                && names.word("LIMIT")
-                && names.word("A")
-                && !names.word("f")
-                && !names.word("Y")
+            names.uses_word("end")
+                && names.uses_word("LIMIT")
+                && names.uses_word("A")
+                && !names.uses_word("f")
+                && !names.uses_word("Y")
         );
     }
 }

@@ -9,35 +9,35 @@ use super::names::Names;
 /// The decision, for each item (function, type, field and so on) in the reference solution's files, whether
 /// it stays in the starter code that students receive.
 #[derive(Debug, Default)]
-pub struct Remains {
+pub struct KeptItems {
     items: Vec<Item>,
-    stays: Vec<bool>,
+    is_kept: Vec<bool>,
     /// The Rust paths of the items that are never removed from the starter code.
     ///
     /// Listing a type has one more effect if students write its file from scratch: the type's public
     /// functions stay too, if other starter code calls them.
-    keep: BTreeSet<String>,
+    always_kept: BTreeSet<String>,
     /// For each crate, the identifiers that are still used in the starter code. The definitions of these
     /// identifiers must not be removed.
-    said: BTreeMap<String, Names>,
+    used_names: BTreeMap<String, Names>,
 }
 
-impl Remains {
+impl KeptItems {
     /// Decides which `items` (functions, types and so on) of the reference solution stay in the starter code
     /// that students receive. An item stays if `keep` lists its path, or if code that stays uses it.
     ///
     /// All code outside `items` stays. `others` holds the identifiers used in that outside code, for each
     /// crate.
-    pub fn decide(items: Vec<Item>, others: BTreeMap<String, Names>, keep: BTreeSet<String>) -> Remains {
+    pub fn decide(items: Vec<Item>, others: BTreeMap<String, Names>, keep: BTreeSet<String>) -> KeptItems {
         let stays = vec![false; items.len()];
-        let mut remains = Remains { items, stays, keep, said: others };
-        while remains.spread() || remains.hold_parameters() {}
+        let mut remains = KeptItems { items, is_kept: stays, always_kept: keep, used_names: others };
+        while remains.mark_reachable() || remains.keep_type_parameter_users() {}
         remains
     }
 
     /// Returns each item (function, type, field and so on), with `true` if it stays in the starter code.
     pub fn all(&self) -> impl Iterator<Item = (&Item, bool)> {
-        self.items.iter().zip(self.stays.iter().copied())
+        self.items.iter().zip(self.is_kept.iter().copied())
     }
 
     /// Returns whether the import `use from::name` refers to an item that was removed from the starter code.
@@ -45,7 +45,7 @@ impl Remains {
     ///
     /// Items are matched by name, so there may be several matches. Returns `true` if there is at least one,
     /// and all were removed. If `from` is `crate`, `self` or `super`, every module of the crate is searched.
-    pub fn is_gone(&self, of: &str, from: &str, name: &str) -> bool {
+    pub fn is_removed(&self, of: &str, from: &str, name: &str) -> bool {
         let is_meant = |item: &Item| {
             let is_below = ["crate", "self", "super"].contains(&from)
                 || item.path.rsplit("::").skip(1).any(|module| module == from);
@@ -57,84 +57,85 @@ impl Remains {
 
     /// Returns the paths, such as `raft::log::RaftLog::term`, of all items that are removed from the starter
     /// code.
-    pub fn gone_paths(&self) -> Vec<&str> {
+    pub fn removed_paths(&self) -> Vec<&str> {
         self.all().filter(|(_, stays)| !stays).map(|(item, _)| item.path.as_str()).collect()
     }
 
     /// Runs one round of the reachability analysis: marks each item as kept if code that is already kept
     /// refers to it. Returns whether it marked any new item.
-    fn spread(&mut self) -> bool {
+    fn mark_reachable(&mut self) -> bool {
         let mut found = false;
         for at in 0..self.items.len() {
-            if !self.stays[at] && self.is_needed(&self.items[at]) {
-                self.add(at);
+            if !self.is_kept[at] && self.is_needed(&self.items[at]) {
+                self.mark_kept(at);
                 found = true;
             }
         }
         found
     }
 
-    fn add(&mut self, at: usize) {
-        self.stays[at] = true;
+    fn mark_kept(&mut self, at: usize) {
+        self.is_kept[at] = true;
         let item = &self.items[at];
-        self.said.entry(crate_of(item).to_owned()).or_default().add(&item.names);
+        self.used_names.entry(crate_of(item).to_owned()).or_default().add(&item.names);
     }
 
     /// Prevents "unused type parameter" errors in the starter code. Removing a struct's fields can leave one
     /// of its generic parameters unused. In that case, this function puts back one field that uses the
     /// parameter. Returns whether it put back any field.
-    fn hold_parameters(&mut self) -> bool {
+    fn keep_type_parameter_users(&mut self) -> bool {
         let mut needed = Vec::new();
         for (owner, _) in self.all().filter(|(_, stays)| *stays) {
             for parameter in &owner.parameters {
                 let is_user = |item: &Item| {
                     let is_field =
                         item.kind == Kind::Field && item.owner == owner.name && item.file == owner.file;
-                    is_field && item.names.word(parameter)
+                    is_field && item.names.uses_word(parameter)
                 };
                 let users: Vec<usize> =
                     (0..self.items.len()).filter(|&at| is_user(&self.items[at])).collect();
-                if !users.iter().any(|&at| self.stays[at]) {
+                if !users.iter().any(|&at| self.is_kept[at]) {
                     needed.extend(users.first());
                 }
             }
         }
-        needed.iter().for_each(|&at| self.add(at));
+        needed.iter().for_each(|&at| self.mark_kept(at));
         !needed.is_empty()
     }
 
     fn is_needed(&self, item: &Item) -> bool {
-        let own = self.said.get(crate_of(item));
-        let others = || self.said.iter().filter(|(name, _)| *name != crate_of(item)).map(|(_, names)| names);
+        let own = self.used_names.get(crate_of(item));
+        let others =
+            || self.used_names.iter().filter(|(name, _)| *name != crate_of(item)).map(|(_, names)| names);
         let named = |by: &dyn Fn(&Names) -> bool| own.is_some_and(by) || (item.public && others().any(by));
         if item.kind != Kind::Free && !self.has_owner(item) {
             return false;
         }
-        let listed = |path: &str| self.keep.contains(path);
+        let listed = |path: &str| self.always_kept.contains(path);
         match (item.kind, item.share) {
             _ if listed(&item.path) => true,
             (Kind::Implementation, _) => true,
             (Kind::Free, Share::Whole) => {
                 let of_it = format!("{}::", item.path);
-                self.keep.iter().any(|path| path.starts_with(&of_it))
-                    || (item.functions.is_empty() && own.is_some_and(|names| names.word(&item.name)))
+                self.always_kept.iter().any(|path| path.starts_with(&of_it))
+                    || (item.functions.is_empty() && own.is_some_and(|names| names.uses_word(&item.name)))
             }
             (Kind::Member, Share::Whole) => {
                 let of_listed = item.path.rsplit_once("::").is_some_and(|(owner, _)| listed(owner));
-                item.public && of_listed && named(&|names| names.method(&item.owner, &item.name))
+                item.public && of_listed && named(&|names| names.uses_method(&item.owner, &item.name))
             }
             (Kind::Field, Share::Whole) => false,
             (_, Share::Given) if item.public => true,
-            (Kind::Free, _) => named(&|names| names.word(&item.name)),
-            (Kind::Member, _) => named(&|names| names.method(&item.owner, &item.name)),
-            (Kind::Field, _) => item.public || named(&|names| names.field(&item.name)),
+            (Kind::Free, _) => named(&|names| names.uses_word(&item.name)),
+            (Kind::Member, _) => named(&|names| names.uses_method(&item.owner, &item.name)),
+            (Kind::Field, _) => item.public || named(&|names| names.uses_field(&item.name)),
         }
     }
 
     /// Returns `false` if `item` is a member, such as a method, of a type that is removed from the starter
     /// code. Returns `true` otherwise, even if the type's definition is not found.
     fn has_owner(&self, item: &Item) -> bool {
-        !self.is_gone(crate_of(item), "crate", &item.owner)
+        !self.is_removed(crate_of(item), "crate", &item.owner)
     }
 }
 

@@ -15,7 +15,7 @@ use crate::stamp::edit::{self, Edit};
 ///
 /// If the student designs this file from scratch, the remaining functions lose their bodies. The callback
 /// `body` maps the path of such a function to its placeholder body.
-pub fn items(text: &str, of_file: &[(&Item, bool)], body: &dyn Fn(&str) -> String) -> Result<String> {
+pub fn remove_items(text: &str, of_file: &[(&Item, bool)], body: &dyn Fn(&str) -> String) -> Result<String> {
     let mut changes: Vec<(Range<usize>, Change)> = Vec::new();
     let parsed = syn::parse_file(text)?;
     let stays = |range: &Range<usize>| of_file.iter().any(|(item, stays)| *stays && item.range == *range);
@@ -35,7 +35,7 @@ pub fn items(text: &str, of_file: &[(&Item, bool)], body: &dyn Fn(&str) -> Strin
             syn::Item::Use(_) | syn::Item::ExternCrate(_) => {}
             syn::Item::Mod(module) if module.content.is_none() => {}
             _ if !stays(&range) => changes.push((range, Change::Remove)),
-            syn::Item::Struct(structure) => changes.extend(fields(text, structure, of_file)),
+            syn::Item::Struct(structure) => changes.extend(remove_fields(text, structure, of_file)),
             _ => {}
         }
     }
@@ -64,7 +64,11 @@ enum Change {
 /// Returns the text edits for a struct that stays in the student tree but loses some of its fields. The edits
 /// also shorten its doc comment to the first paragraph, because later paragraphs describe the reference
 /// implementation.
-fn fields(text: &str, item: &syn::ItemStruct, of_file: &[(&Item, bool)]) -> Vec<(Range<usize>, Change)> {
+fn remove_fields(
+    text: &str,
+    item: &syn::ItemStruct,
+    of_file: &[(&Item, bool)],
+) -> Vec<(Range<usize>, Change)> {
     let syn::Fields::Named(named) = &item.fields else { return Vec::new() };
     let owner = item.ident.to_string();
     let all = || of_file.iter().filter(|(field, _)| field.kind == Kind::Field && field.owner == owner);
@@ -114,16 +118,16 @@ pub struct Import<'a> {
     /// The item's name in the module that it is imported from.
     pub name: &'a str,
     /// The path segment just before the imported name, such as `b` in `use a::b::C`. Empty if there is none.
-    pub from: &'a str,
+    pub parent_segment: &'a str,
     /// Whether the item is imported from the same crate.
-    pub own: bool,
+    pub is_same_crate: bool,
     /// Whether the import is a re-export.
     pub public: bool,
 }
 
 /// Returns `text` without the imports for which `keep` returns false. `keep` also receives the names that the
 /// rest of the file uses.
-pub fn imports(text: &str, keep: &dyn Fn(&Import<'_>, &Names) -> bool) -> Result<String> {
+pub fn filter_imports(text: &str, keep: &dyn Fn(&Import<'_>, &Names) -> bool) -> Result<String> {
     let parsed = syn::parse_file(text)?;
     let names = Names::of(text);
     let mut text = text.to_owned();
@@ -139,16 +143,17 @@ pub fn imports(text: &str, keep: &dyn Fn(&Import<'_>, &Names) -> bool) -> Result
             _ => false,
         };
         let public = !matches!(import.vis, syn::Visibility::Inherited);
-        let keep =
-            |alias: &str, name: &str, from: &str| keep(&Import { alias, name, from, own, public }, &names);
+        let keep = |alias: &str, name: &str, from: &str| {
+            keep(&Import { alias, name, parent_segment: from, is_same_crate: own, public }, &names)
+        };
         let range = item.span().byte_range();
         let tree = import.tree.span().byte_range();
-        let edit = match left(&import.tree, "", &keep) {
+        let edit = match filter_use_tree(&import.tree, "", &keep) {
             None => Edit::removal(&text, range),
             Some(left) if without_blanks(&left) == without_blanks(&text[tree.clone()]) => continue,
             Some(left) => {
                 let head = text[range.start..tree.start].to_owned();
-                Edit { range, text: wrapped(&format!("{head}{left};")) }
+                Edit { range, text: wrap_import(&format!("{head}{left};")) }
             }
         };
         text = edit::apply(&text, &[edit])?;
@@ -161,11 +166,15 @@ pub fn imports(text: &str, keep: &dyn Fn(&Import<'_>, &Names) -> bool) -> Result
 ///
 /// An import remains if `keep` returns `true` for its local name, its original name and the path segment
 /// before it.
-fn left(tree: &syn::UseTree, above: &str, keep: &dyn Fn(&str, &str, &str) -> bool) -> Option<String> {
+fn filter_use_tree(
+    tree: &syn::UseTree,
+    above: &str,
+    keep: &dyn Fn(&str, &str, &str) -> bool,
+) -> Option<String> {
     match tree {
         syn::UseTree::Path(path) => {
             let name = path.ident.to_string();
-            let inside = left(&path.tree, &name, keep)?;
+            let inside = filter_use_tree(&path.tree, &name, keep)?;
             Some(if inside == "self" { name } else { format!("{name}::{inside}") })
         }
         syn::UseTree::Name(name) => {
@@ -180,7 +189,7 @@ fn left(tree: &syn::UseTree, above: &str, keep: &dyn Fn(&str, &str, &str) -> boo
         syn::UseTree::Glob(_) => Some("*".into()),
         syn::UseTree::Group(group) => {
             let mut inside: Vec<String> =
-                group.items.iter().filter_map(|tree| left(tree, above, keep)).collect();
+                group.items.iter().filter_map(|tree| filter_use_tree(tree, above, keep)).collect();
             match inside.len() {
                 0 | 1 => inside.pop(),
                 _ => Some(format!("{{{}}}", inside.join(", "))),
@@ -195,7 +204,7 @@ fn without_blanks(text: &str) -> String {
 }
 
 /// Formats an import that ends in one braced list as rustfmt would.
-fn wrapped(import: &str) -> String {
+fn wrap_import(import: &str) -> String {
     const WIDTH: usize = 110;
     let Some((head, list)) = import.split_once('{').filter(|_| import.len() > WIDTH) else {
         return import.into();
@@ -213,7 +222,7 @@ fn wrapped(import: &str) -> String {
 }
 
 /// Returns `text` without the declarations of the modules in `gone`.
-pub fn modules(text: &str, gone: &[String]) -> Result<String> {
+pub fn remove_module_declarations(text: &str, gone: &[String]) -> Result<String> {
     let parsed = syn::parse_file(text)?;
     let mut text = text.to_owned();
     for item in parsed.items.iter().rev() {

@@ -5,7 +5,7 @@ use std::ops::Range;
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 
-use super::outline::{variants, without_layout};
+use super::outline::{variants_in_pattern, without_layout};
 use crate::stamp::edit::{self, Edit};
 
 /// Returns whether the source text `function` equals the normalized code `original`, apart from `match` arms
@@ -13,7 +13,7 @@ use crate::stamp::edit::{self, Edit};
 /// variant.
 pub fn only_adds_arms(function: &str, original: &str, is_added: &dyn Fn(&str, &str) -> bool) -> bool {
     let Ok(syntax) = syn::parse_str::<syn::ImplItemFn>(function) else { return false };
-    let mut finder = Finder { is_added, additions: Vec::new(), wildcards: Vec::new() };
+    let mut finder = AddedArmFinder { is_added, additions: Vec::new(), wildcards: Vec::new() };
     finder.visit_impl_item_fn(&syntax);
     let is_original_without = |wildcard: Option<&Range<usize>>| {
         let removed = finder.additions.iter().chain(wildcard);
@@ -25,7 +25,7 @@ pub fn only_adds_arms(function: &str, original: &str, is_added: &dyn Fn(&str, &s
     is_original_without(None) || finder.wildcards.iter().map(Some).any(is_original_without)
 }
 
-struct Finder<'a> {
+struct AddedArmFinder<'a> {
     is_added: &'a dyn Fn(&str, &str) -> bool,
     /// The byte ranges of the arms and alternatives for added variants.
     additions: Vec<Range<usize>>,
@@ -34,29 +34,31 @@ struct Finder<'a> {
     wildcards: Vec<Range<usize>>,
 }
 
-impl Finder<'_> {
+impl AddedArmFinder<'_> {
     /// Returns whether `pattern` matches only values that contain an added variant.
-    fn needs_added(&self, pattern: &syn::Pat) -> bool {
+    fn needs_added_variant(&self, pattern: &syn::Pat) -> bool {
         match pattern {
-            syn::Pat::Or(or) => or.cases.iter().all(|case| self.needs_added(case)),
-            syn::Pat::Guard(guarded) => self.needs_added(&guarded.pat),
-            syn::Pat::Reference(reference) => self.needs_added(&reference.pat),
-            syn::Pat::Tuple(tuple) => tuple.elems.iter().any(|element| self.needs_added(element)),
-            syn::Pat::TupleStruct(tuple) if tuple.elems.iter().any(|element| self.needs_added(element)) => {
+            syn::Pat::Or(or) => or.cases.iter().all(|case| self.needs_added_variant(case)),
+            syn::Pat::Guard(guarded) => self.needs_added_variant(&guarded.pat),
+            syn::Pat::Reference(reference) => self.needs_added_variant(&reference.pat),
+            syn::Pat::Tuple(tuple) => tuple.elems.iter().any(|element| self.needs_added_variant(element)),
+            syn::Pat::TupleStruct(tuple)
+                if tuple.elems.iter().any(|element| self.needs_added_variant(element)) =>
+            {
                 true
             }
             syn::Pat::Ident(binding) => {
-                binding.subpat.as_ref().is_some_and(|(_, inner)| self.needs_added(inner))
+                binding.subpat.as_ref().is_some_and(|(_, inner)| self.needs_added_variant(inner))
             }
             syn::Pat::Path(_) | syn::Pat::Struct(_) | syn::Pat::TupleStruct(_) => {
-                variants(pattern).first().is_some_and(|(of, variant)| (self.is_added)(of, variant))
+                variants_in_pattern(pattern).first().is_some_and(|(of, variant)| (self.is_added)(of, variant))
             }
             _ => false,
         }
     }
 }
 
-impl<'ast> Visit<'ast> for Finder<'_> {
+impl<'ast> Visit<'ast> for AddedArmFinder<'_> {
     fn visit_expr_match(&mut self, choice: &'ast syn::ExprMatch) {
         let wildcard = choice.arms.last().filter(|arm| matches!(arm.pat, syn::Pat::Wild(_)));
         self.wildcards.extend(wildcard.map(|arm| arm.span().byte_range()));
@@ -64,7 +66,7 @@ impl<'ast> Visit<'ast> for Finder<'_> {
     }
 
     fn visit_arm(&mut self, arm: &'ast syn::Arm) {
-        match self.needs_added(&arm.pat) {
+        match self.needs_added_variant(&arm.pat) {
             true => self.additions.push(arm.span().byte_range()),
             false => visit::visit_arm(self, arm),
         }
@@ -72,11 +74,13 @@ impl<'ast> Visit<'ast> for Finder<'_> {
 
     fn visit_pat_or(&mut self, or: &'ast syn::PatOr) {
         let ranges: Vec<_> = or.cases.iter().map(|case| case.span().byte_range()).collect();
-        let Some(first_old) = or.cases.iter().position(|case| !self.needs_added(case)) else { return };
+        let Some(first_old) = or.cases.iter().position(|case| !self.needs_added_variant(case)) else {
+            return;
+        };
         // Each alternative is removed together with one `|`.
         self.additions.push(ranges[0].start..ranges[first_old].start);
         for (n, case) in or.cases.iter().enumerate().skip(first_old + 1) {
-            self.additions.extend(self.needs_added(case).then(|| ranges[n - 1].end..ranges[n].end));
+            self.additions.extend(self.needs_added_variant(case).then(|| ranges[n - 1].end..ranges[n].end));
         }
     }
 }

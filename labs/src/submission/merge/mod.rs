@@ -17,7 +17,7 @@ pub mod outline;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 
-use outline::{Kind, Node, compact};
+use outline::{Kind, Node, compact_tokens};
 use syn::spanned::Spanned;
 
 use super::modules::is_disabled;
@@ -51,7 +51,7 @@ pub struct Merged {
     pub kept_lines: Vec<RangeInclusive<usize>>,
     /// The student's changes that were left out when the student's file was merged with the course's version.
     /// Each entry is a line number in the student's file and the name of the changed item.
-    pub dropped: Vec<(usize, String)>,
+    pub dropped_changes: Vec<(usize, String)>,
 }
 
 impl<'a> Versions<'a> {
@@ -66,15 +66,18 @@ impl<'a> Versions<'a> {
 
     /// Records the fields and variants that the student has added to the types of this file.
     pub fn find_added_fields(&self, added: &mut AddedFields) {
-        for node in self.student.nodes() {
+        for node in self.student.child_nodes() {
             let Some(name) = node.key.strip_prefix("struct ").or(node.key.strip_prefix("enum ")) else {
                 continue;
             };
-            let known =
-                children(&[self.base.nodes(), self.current.nodes()].map(|nodes| named(nodes, node)).concat());
+            let known = children(
+                &[self.base.child_nodes(), self.current.child_nodes()]
+                    .map(|nodes| nodes_like(nodes, node))
+                    .concat(),
+            );
             let is_new =
                 |field: &&Node| !known.is_empty() && known.iter().all(|known| known.key != field.key);
-            for field in node.nodes().iter().filter(is_new) {
+            for field in node.child_nodes().iter().filter(is_new) {
                 added.entry(name.to_owned()).or_default().insert(field.key.clone());
             }
         }
@@ -94,7 +97,7 @@ impl<'a> Versions<'a> {
         let Merger { edits, mut merged, .. } = merger;
         merged.text = edit::apply(self.texts[2], &edits).unwrap_or_else(|_| {
             // Edits overlap only if the student's version defines the same item twice.
-            merged.dropped.push((1, "this file".to_owned()));
+            merged.dropped_changes.push((1, "this file".to_owned()));
             self.texts[2].to_owned()
         });
         merged
@@ -103,12 +106,16 @@ impl<'a> Versions<'a> {
 
 /// Returns those of `nodes` that have the same kind and name as `like`, such as `fn tick`. There can be
 /// several, for example if a type has more than one `impl` block.
-fn named<'a>(nodes: impl IntoIterator<Item = &'a Node>, like: &Node) -> Vec<&'a Node> {
+fn nodes_like<'a>(nodes: impl IntoIterator<Item = &'a Node>, like: &Node) -> Vec<&'a Node> {
     nodes.into_iter().filter(|node| node.key == like.key).collect()
 }
 
 fn children<'a>(parents: &[&'a Node]) -> Vec<&'a Node> {
-    parents.iter().flat_map(|parent| parent.nodes()).filter(|node| !is_disabled(&node.attributes)).collect()
+    parents
+        .iter()
+        .flat_map(|parent| parent.child_nodes())
+        .filter(|node| !is_disabled(&node.attributes))
+        .collect()
 }
 
 struct Merger<'a> {
@@ -134,7 +141,8 @@ impl Merger<'_> {
     fn merge_node(&mut self, base: &[&Node], student: &[&Node], current: &[&Node], untrimmed: &[&Node]) {
         let (ours, theirs) = (current[0], student[0]);
         let original = base.first().copied().unwrap_or(ours);
-        let is_changed = !base.iter().chain(current).any(|known| known.code == theirs.code);
+        let is_changed =
+            !base.iter().chain(current).any(|known| known.normalized_code == theirs.normalized_code);
         if theirs.kind == Kind::Import {
             // All names of a declaration share one visibility, so a change cannot be applied to one of them.
             if is_changed || !base.is_empty() && self.visibility(1, theirs) != self.visibility(0, original) {
@@ -184,7 +192,7 @@ impl Merger<'_> {
         let (mut previous_end, mut merged) = (None, BTreeSet::new());
         for node in &theirs {
             let [in_base, in_student, in_current, in_untrimmed] =
-                [&base, &theirs, &ours, &untrimmed].map(|nodes| named(nodes.clone(), node));
+                [&base, &theirs, &ours, &untrimmed].map(|nodes| nodes_like(nodes.clone(), node));
             if let Some(same) = in_current.first() {
                 previous_end = Some(same.range.end);
                 if merged.insert(&node.key) {
@@ -202,19 +210,20 @@ impl Merger<'_> {
                 self.drop_change(node);
             }
         }
-        let line = self.line(student[0].range.start);
+        let line = self.line_of_offset(student[0].range.start);
         for node in ours.iter().filter(|node| node.kind != Kind::Import) {
-            if named(theirs.clone(), node).is_empty() && !named(base.clone(), node).is_empty() {
-                self.merged.dropped.push((line, format!("`{}`", node.key)));
+            if nodes_like(theirs.clone(), node).is_empty() && !nodes_like(base.clone(), node).is_empty() {
+                self.merged.dropped_changes.push((line, format!("`{}`", node.key)));
             }
         }
     }
 
     fn merge_attributes(&mut self, original: &Node, theirs: &Node, ours: &Node) {
         for attribute in &theirs.attributes {
-            let name = compact(attribute.path());
-            let is_known =
-                |node: &Node| node.attributes.iter().any(|known| compact(known) == compact(attribute));
+            let name = compact_tokens(attribute.path());
+            let is_known = |node: &Node| {
+                node.attributes.iter().any(|known| compact_tokens(known) == compact_tokens(attribute))
+            };
             if ["doc", "derive"].contains(&name.as_str()) || is_known(original) || is_known(ours) {
                 continue;
             }
@@ -222,7 +231,9 @@ impl Merger<'_> {
             if HARMLESS_ATTRIBUTES.contains(&name.as_str()) {
                 self.insert(ours.range.start, format!("{}\n", &self.texts[1][range.clone()]), &range);
             } else if !name.starts_with("rustfmt") && !["deny", "forbid"].contains(&name.as_str()) {
-                self.merged.dropped.push((self.line(range.start), format!("the attribute `{name}`")));
+                self.merged
+                    .dropped_changes
+                    .push((self.line_of_offset(range.start), format!("the attribute `{name}`")));
             }
         }
         let (before, after, mut derives) = (original.derives(), theirs.derives(), ours.derives());
@@ -234,7 +245,9 @@ impl Merger<'_> {
             if REPLACEABLE_DERIVES.contains(&removed.as_str()) {
                 derives.remove(removed);
             } else {
-                self.merged.dropped.push((self.line(theirs.range.start), format!("`derive({removed})`")));
+                self.merged
+                    .dropped_changes
+                    .push((self.line_of_offset(theirs.range.start), format!("`derive({removed})`")));
             }
         }
         let text = format!("#[derive({})]\n", Vec::from_iter(derives).join(", "));
@@ -256,8 +269,8 @@ impl Merger<'_> {
         };
         let function = &self.texts[1][theirs.visibility.end..theirs.range.end];
         let is_kept = !self.added_fields.is_empty()
-            && original.code == ours.code
-            && arms::only_adds_arms(function, &original.code, &is_added);
+            && original.normalized_code == ours.normalized_code
+            && arms::only_adds_arms(function, &original.normalized_code, &is_added);
         if is_kept {
             self.replace(theirs, ours);
         }
@@ -269,7 +282,7 @@ impl Merger<'_> {
         let range = theirs.visibility.start..theirs.range.end;
         let text = self.texts[1][range.clone()].to_owned();
         self.edits.push(Edit { range: ours.visibility.start..ours.range.end, text });
-        self.keep(&range);
+        self.record_kept_lines(&range);
     }
 
     /// Keeps a student's edit to a course-provided function that constructs a struct, if the student added
@@ -283,12 +296,12 @@ impl Merger<'_> {
         let added_fields = self.added_fields;
         let is_field = |name: &String| !name.starts_with(char::is_uppercase);
         let is_extended = |literal: &&outline::Literal| {
-            added_fields.get(&literal.of).is_some_and(|added| added.iter().any(is_field))
+            added_fields.get(&literal.struct_name).is_some_and(|added| added.iter().any(is_field))
         };
         if !ours.literals.iter().any(|literal| is_extended(&literal)) {
             return false;
         }
-        if original.code == ours.code {
+        if original.normalized_code == ours.normalized_code {
             self.replace(theirs, ours);
             return true;
         }
@@ -296,7 +309,8 @@ impl Merger<'_> {
         let pairs = ours.literals.iter().filter(is_extended).zip(theirs.literals.iter().filter(is_extended));
         let mut initializers = Vec::new();
         for (ours, theirs) in pairs {
-            for (_, range) in theirs.fields.iter().filter(|(name, _)| added_fields[&theirs.of].contains(name))
+            for (_, range) in
+                theirs.fields.iter().filter(|(name, _)| added_fields[&theirs.struct_name].contains(name))
             {
                 self.insert(ours.start, format!(" {},", &self.texts[1][range.clone()]), range);
                 initializers.push(Edit { range: range.clone(), text: String::new() });
@@ -305,7 +319,7 @@ impl Merger<'_> {
         let outside = [0..theirs.visibility.end, theirs.range.end..self.texts[1].len()];
         initializers.extend(outside.map(|range| Edit { range, text: String::new() }));
         let rest = edit::apply(self.texts[1], &initializers).ok().and_then(|rest| rest.parse().ok());
-        if rest.is_none_or(|rest| outline::without_layout(rest) != original.code) {
+        if rest.is_none_or(|rest| outline::without_layout(rest) != original.normalized_code) {
             self.drop_change(theirs);
         }
         true
@@ -323,20 +337,24 @@ impl Merger<'_> {
     /// `kept_lines`, the list of the student's lines that end up in the merged file.
     fn insert(&mut self, at: usize, text: String, source: &Range<usize>) {
         self.edits.push(Edit { range: at..at, text });
-        self.keep(source);
+        self.record_kept_lines(source);
     }
 
-    fn keep(&mut self, source: &Range<usize>) {
-        self.merged.kept_lines.push(self.line(source.start)..=self.line(source.end));
+    fn record_kept_lines(&mut self, source: &Range<usize>) {
+        self.merged.kept_lines.push(self.line_of_offset(source.start)..=self.line_of_offset(source.end));
     }
 
     fn drop_change(&mut self, node: &Node) {
-        let name = if node.key == node.code { "a macro call".to_owned() } else { format!("`{}`", node.key) };
-        self.merged.dropped.push((self.line(node.visibility.start), name));
+        let name = if node.key == node.normalized_code {
+            "a macro call".to_owned()
+        } else {
+            format!("`{}`", node.key)
+        };
+        self.merged.dropped_changes.push((self.line_of_offset(node.visibility.start), name));
     }
 
     /// Returns the line number of a byte offset in the student's version of the file.
-    fn line(&self, offset: usize) -> usize {
+    fn line_of_offset(&self, offset: usize) -> usize {
         self.texts[1][..offset].matches('\n').count() + 1
     }
 }
@@ -362,11 +380,11 @@ impl Peer {
         let (versions, mut added) = (Versions::parse(BASE, student, current).unwrap(), AddedFields::new());
         versions.find_added_fields(&mut added);
         let merged = versions.merge(&added, None);
-        (tokens(&merged.text), merged.dropped)
+        (tokens(&merged.text), merged.dropped_changes)
     }
 
     fn tokens(text: &str) -> String {
-        compact(&syn::parse_file(text).unwrap_or_else(|error| panic!("{error}:\n{text}")))
+        compact_tokens(&syn::parse_file(text).unwrap_or_else(|error| panic!("{error}:\n{text}")))
     }
 
     #[test]

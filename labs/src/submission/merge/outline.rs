@@ -44,7 +44,7 @@ pub struct Node {
     /// The source text of this item, normalized so that versions that differ only in formatting compare
     /// equal. It starts after any `pub` modifier, and omits nested items, such as the methods of an `impl`
     /// block.
-    pub code: String,
+    pub normalized_code: String,
     /// If the node has nested nodes in braces, as an `impl` block does: the byte offset after the opening
     /// brace, and those nodes.
     pub children: Option<(usize, Vec<Node>)>,
@@ -57,7 +57,7 @@ pub struct Node {
 pub struct Literal {
     /// The name of the struct that this literal constructs or this pattern matches, such as `Point` in
     /// `Point { x, y }`.
-    pub of: String,
+    pub struct_name: String,
     /// The byte offset in the source file just after the `{` of this struct literal or pattern.
     pub start: usize,
     /// The name of each field in this struct literal or pattern, with the field's byte range in the source
@@ -76,7 +76,7 @@ pub fn parse(text: &str) -> Option<Node> {
 
 impl Node {
     /// Returns the child nodes.
-    pub fn nodes(&self) -> &[Node] {
+    pub fn child_nodes(&self) -> &[Node] {
         self.children.as_ref().map_or(&[], |(_, nodes)| nodes)
     }
 
@@ -85,7 +85,7 @@ impl Node {
         let lists = self.attributes.iter().filter(|attribute| attribute.path().is_ident("derive"));
         let paths =
             lists.flat_map(|list| list.parse_args_with(Punctuated::<syn::Path, Token![,]>::parse_terminated));
-        paths.flatten().map(|path| compact(&path)).collect()
+        paths.flatten().map(|path| compact_tokens(&path)).collect()
     }
 }
 
@@ -110,14 +110,15 @@ impl Outline<'_> {
             let node = self.node(Kind::Item, Some(key), item);
             let header = self.0[node.visibility.end..brace.span.open().byte_range().start].parse();
             let children = Some((brace.span.open().byte_range().end, nodes));
-            Node { code: without_layout(header.unwrap_or_default()), children, ..node }
+            Node { normalized_code: without_layout(header.unwrap_or_default()), children, ..node }
         };
         match item {
             syn::Item::Mod(syn::ItemMod { ident, content: Some((brace, items)), .. }) => {
                 parent(format!("mod {ident}"), brace, self.items(items))
             }
             syn::Item::Struct(syn::ItemStruct { ident, fields: syn::Fields::Named(fields), .. }) => {
-                let field = |field: &syn::Field| self.node(Kind::Field, Some(compact(&field.ident)), field);
+                let field =
+                    |field: &syn::Field| self.node(Kind::Field, Some(compact_tokens(&field.ident)), field);
                 parent(
                     format!("struct {ident}"),
                     &fields.brace_token,
@@ -125,8 +126,9 @@ impl Outline<'_> {
                 )
             }
             syn::Item::Enum(syn::ItemEnum { ident, brace_token, variants, .. }) => {
-                let variant =
-                    |variant: &syn::Variant| self.node(Kind::Field, Some(compact(&variant.ident)), variant);
+                let variant = |variant: &syn::Variant| {
+                    self.node(Kind::Field, Some(compact_tokens(&variant.ident)), variant)
+                };
                 parent(format!("enum {ident}"), brace_token, variants.iter().map(variant).collect())
             }
             syn::Item::Trait(syn::ItemTrait { ident, brace_token, items, .. }) => {
@@ -134,14 +136,17 @@ impl Outline<'_> {
                 parent(format!("trait {ident}"), brace_token, members.collect())
             }
             syn::Item::Impl(block) => {
-                let own_type = compact(&block.self_ty);
+                let own_type = compact_tokens(&block.self_ty);
                 let members = block.items.iter().map(|member| Node {
                     literals: Literals::find(&own_type, |finder| finder.visit_impl_item(member)),
                     ..self.node(Kind::Item, None, member)
                 });
-                let of =
-                    block.trait_.as_ref().map_or(String::new(), |(of, _)| format!("{} for ", compact(of)));
-                let (generics, bounds) = (compact(&block.generics), compact(&block.generics.where_clause));
+                let of = block
+                    .trait_
+                    .as_ref()
+                    .map_or(String::new(), |(of, _)| format!("{} for ", compact_tokens(of)));
+                let (generics, bounds) =
+                    (compact_tokens(&block.generics), compact_tokens(&block.generics.where_clause));
                 let key = format!("impl{generics} {of}{own_type} {bounds}");
                 parent(key.trim_end().to_owned(), &block.brace_token, members.collect())
             }
@@ -154,7 +159,7 @@ impl Outline<'_> {
 
     /// Adds one node for each name that `declaration` imports.
     fn imports(&self, declaration: &syn::ItemUse, nodes: &mut Vec<Node>) {
-        let mut trees = vec![(compact(&declaration.leading_colon), &declaration.tree)];
+        let mut trees = vec![(compact_tokens(&declaration.leading_colon), &declaration.tree)];
         while let Some((prefix, tree)) = trees.pop() {
             let path = match tree {
                 syn::UseTree::Path(path) => {
@@ -171,7 +176,7 @@ impl Outline<'_> {
             let name = path.rsplit([':', ' ']).next().filter(|name| !["*", "_"].contains(name));
             let node = self.node(Kind::Import, Some(format!("use {}", name.unwrap_or(&path))), declaration);
             let head = &self.0[node.range.start..node.visibility.end];
-            nodes.push(Node { text: format!("{head} use {path};"), code: path, ..node });
+            nodes.push(Node { text: format!("{head} use {path};"), normalized_code: path, ..node });
         }
     }
 
@@ -196,7 +201,17 @@ impl Outline<'_> {
         let code = without_layout(rest.clone());
         let key = key.or_else(|| name(rest)).unwrap_or_else(|| code.clone());
         let text = self.0[range.clone()].to_owned();
-        Node { kind, key, range, text, attributes, visibility, code, children: None, literals: Vec::new() }
+        Node {
+            kind,
+            key,
+            range,
+            text,
+            attributes,
+            visibility,
+            normalized_code: code,
+            children: None,
+            literals: Vec::new(),
+        }
     }
 }
 
@@ -210,7 +225,7 @@ fn name(tokens: TokenStream) -> Option<String> {
 }
 
 /// Returns the last two segments of each path in `pattern`, such as `("Role", "Leader")`.
-pub fn variants(pattern: &syn::Pat) -> Vec<(String, String)> {
+pub fn variants_in_pattern(pattern: &syn::Pat) -> Vec<(String, String)> {
     struct Paths(Vec<(String, String)>);
     impl Visit<'_> for Paths {
         fn visit_path(&mut self, path: &syn::Path) {
@@ -228,7 +243,7 @@ pub fn variants(pattern: &syn::Pat) -> Vec<(String, String)> {
 }
 
 /// Returns the tokens of `syntax` without spaces.
-pub fn compact(syntax: &impl ToTokens) -> String {
+pub fn compact_tokens(syntax: &impl ToTokens) -> String {
     syntax.to_token_stream().to_string().replace(' ', "")
 }
 
@@ -265,13 +280,14 @@ impl Literals<'_> {
     fn add(&mut self, path: &syn::Path, brace: &syn::token::Brace, fields: Vec<(String, Range<usize>)>) {
         let name = path.segments.last().map(|last| last.ident.to_string()).unwrap_or_default();
         let of = if name == "Self" { self.own_type.to_owned() } else { name };
-        self.found.push(Literal { of, start: brace.span.open().byte_range().end, fields });
+        self.found.push(Literal { struct_name: of, start: brace.span.open().byte_range().end, fields });
     }
 }
 
 impl<'ast> Visit<'ast> for Literals<'_> {
     fn visit_expr_struct(&mut self, literal: &'ast syn::ExprStruct) {
-        let fields = literal.fields.iter().map(|field| (compact(&field.member), field.span().byte_range()));
+        let fields =
+            literal.fields.iter().map(|field| (compact_tokens(&field.member), field.span().byte_range()));
         self.add(&literal.path, &literal.brace_token, fields.collect());
         visit::visit_expr_struct(self, literal);
     }
@@ -279,7 +295,7 @@ impl<'ast> Visit<'ast> for Literals<'_> {
     fn visit_pat_struct(&mut self, pattern: &'ast syn::PatStruct) {
         if pattern.rest.is_none() {
             let fields =
-                pattern.fields.iter().map(|field| (compact(&field.member), field.span().byte_range()));
+                pattern.fields.iter().map(|field| (compact_tokens(&field.member), field.span().byte_range()));
             self.add(&pattern.path, &pattern.brace_token, fields.collect());
         }
         visit::visit_pat_struct(self, pattern);

@@ -88,7 +88,7 @@ impl Scanner<'_> {
                     }
                 }
                 TokenTree::Ident(_) => {
-                    self.found.extend(by_name(&tokens, n).map(|what| (tokens.line(n), what)))
+                    self.found.extend(forbidden_by_name(&tokens, n).map(|what| (tokens.line(n), what)))
                 }
                 TokenTree::Punct(_) | TokenTree::Literal(_) => {}
             }
@@ -127,7 +127,7 @@ impl Scanner<'_> {
 
 /// Returns the kind of forbidden construct that the identifier at token index `n` starts, or `None` if it is
 /// allowed.
-fn by_name(tokens: &Tokens, n: usize) -> Option<Forbidden> {
+fn forbidden_by_name(tokens: &Tokens, n: usize) -> Option<Forbidden> {
     let name = tokens.name(n);
     let arguments = tokens.group(n + 2).filter(|_| tokens.is(n + 1, "!"));
     let is_assertion = |n: usize| ASSERTIONS.contains(&tokens.name(n).as_str());

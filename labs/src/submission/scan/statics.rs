@@ -60,7 +60,7 @@ impl<'a> MutableTypes<'a> {
                 .for_each(|tokens| definitions.add(tokens));
             definitions
         });
-        !has_macro && !definitions.reach_mutable(identifiers(&tokens.0[n + 2..end]))
+        !has_macro && !definitions.reaches_mutable_type(identifiers(&tokens.0[n + 2..end]))
     }
 }
 
@@ -112,7 +112,7 @@ impl Definitions {
         self.0.entry(name).or_default().extend(parts);
     }
 
-    fn reach_mutable(&self, mut names: Vec<String>) -> bool {
+    fn reaches_mutable_type(&self, mut names: Vec<String>) -> bool {
         let mut seen = BTreeSet::new();
         while let Some(name) = names.pop() {
             if MUTABLE.contains(&name.as_str()) || name.starts_with("Atomic") {

@@ -1,7 +1,7 @@
 //! The files on which each step of `make test-full` depends.
 //!
-//! A step depends on every file of the course, except those of the areas below that it does not read. When you
-//! add a step, add it to the readers of the areas that it uses.
+//! A step depends on every file of the course, except those of the areas below that it does not read. When
+//! you add a step, add it to the readers of the areas that it uses.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use crate::{matrix, mutants};
 struct Area {
     /// Files and folders.
     paths: &'static [&'static str],
-    readers: &'static [&'static str],
+    dependent_steps: &'static [&'static str],
 }
 
 /// The steps that build the servers.
@@ -35,13 +35,13 @@ const SWITCHABLE: &[&str] =
 
 /// The first area that contains a file decides. Markdown files outside all areas are read by no step.
 const AREAS: &[Area] = &[
-    Area { paths: &["docs/src/grading.md"], readers: &["guide"] },
-    Area { paths: &["docs/src/installation.md"], readers: &["install-check"] },
-    Area { paths: &["docs/src/security.md"], readers: &["compat"] },
-    Area { paths: &[matrix::FILE], readers: &["shrinking"] },
-    Area { paths: &["docs/builder"], readers: &["guided", "sealed", "open"] },
-    Area { paths: &["docs", mutants::table::FILE, ".ci"], readers: &[] },
-    Area { paths: &["kv/server/tests/integration"], readers: &["upgrades", "faults"] },
+    Area { paths: &["docs/src/grading.md"], dependent_steps: &["guide"] },
+    Area { paths: &["docs/src/installation.md"], dependent_steps: &["install-check"] },
+    Area { paths: &["docs/src/security.md"], dependent_steps: &["compat"] },
+    Area { paths: &[matrix::FILE], dependent_steps: &["shrinking"] },
+    Area { paths: &["docs/builder"], dependent_steps: &["guided", "sealed", "open"] },
+    Area { paths: &["docs", mutants::table::FILE, ".ci"], dependent_steps: &[] },
+    Area { paths: &["kv/server/tests/integration"], dependent_steps: &["upgrades", "faults"] },
     // `make test` runs these tests. The rolling upgrade borrows one of their fixtures.
     Area {
         paths: &[
@@ -53,19 +53,19 @@ const AREAS: &[Area] = &[
             "labs/grader/tests/integration",
             "tests/tidy",
         ],
-        readers: &["upgrades"],
+        dependent_steps: &["upgrades"],
     },
     Area {
         paths: &["kv/client", "kv/runtime", "kv/server", "kv/tools", "scheduler/server", "proto/rpc"],
-        readers: SERVERS,
+        dependent_steps: SERVERS,
     },
-    Area { paths: &["labs/grader"], readers: GRADER },
-    Area { paths: &["labs/bugs", "labs/variants"], readers: SWITCHABLE },
-    Area { paths: &["labs/mutants"], readers: &["mutants"] },
-    Area { paths: &["labs/cores"], readers: &["open"] },
-    Area { paths: &["labs/packaging"], readers: &["install-check"] },
-    Area { paths: &["tests/releases"], readers: &["api", "upgrades"] },
-    Area { paths: &["tests/compat"], readers: &["compat"] },
+    Area { paths: &["labs/grader"], dependent_steps: GRADER },
+    Area { paths: &["labs/bugs", "labs/variants"], dependent_steps: SWITCHABLE },
+    Area { paths: &["labs/mutants"], dependent_steps: &["mutants"] },
+    Area { paths: &["labs/cores"], dependent_steps: &["open"] },
+    Area { paths: &["labs/packaging"], dependent_steps: &["install-check"] },
+    Area { paths: &["tests/releases"], dependent_steps: &["api", "upgrades"] },
+    Area { paths: &["tests/compat"], dependent_steps: &["compat"] },
 ];
 
 /// Returns whether the result of the step `name` can depend on `file`.
@@ -74,7 +74,7 @@ pub(super) fn is_input(name: &str, file: &Path) -> bool {
         name.strip_prefix(reader).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
     };
     match AREAS.iter().find(|area| area.paths.iter().any(|path| file.starts_with(path))) {
-        Some(area) => area.readers.iter().any(is_reader),
+        Some(area) => area.dependent_steps.iter().any(is_reader),
         None => file.extension().is_none_or(|end| end != "md"),
     }
 }

@@ -59,10 +59,13 @@ pub fn test(root: &Path) -> Result<u8> {
     Ok(runner.summarize(&outcomes))
 }
 
-/// Runs the steps of `make test-full` that have not yet passed with their current inputs, and returns the exit status.
+/// Runs the steps of `make test-full` that have not yet passed with their current inputs, and returns the
+/// exit status.
 pub fn test_full(root: &Path, options: &FullOptions) -> Result<u8> {
-    let chosen =
-        choose(if options.exhaustive { steps::exhaustive(root)? } else { steps::full(root)? }, options)?;
+    let chosen = select_steps(
+        if options.exhaustive { steps::exhaustive_steps(root)? } else { steps::full(root)? },
+        options,
+    )?;
     let passed = Passed::open(root)?;
     if options.list {
         for step in &chosen {
@@ -72,13 +75,13 @@ pub fn test_full(root: &Path, options: &FullOptions) -> Result<u8> {
         return Ok(0);
     }
     let runner = Runner::new(root, "test-full")?;
-    let outcomes = resume(&runner, &passed, &chosen)?;
+    let outcomes = run_pending_steps(&runner, &passed, &chosen)?;
     Ok(runner.summarize(&outcomes))
 }
 
 /// Returns the steps of `make test-full` that `options` select. Fails if there are none, so that a mistyped
 /// filter does not look like a successful run.
-fn choose(all: Vec<Step>, options: &FullOptions) -> Result<Vec<Step>> {
+fn select_steps(all: Vec<Step>, options: &FullOptions) -> Result<Vec<Step>> {
     let count = all.len();
     // The name `guide` must not also select the many slow steps whose names start with `guided-`.
     let is_name = all.iter().any(|step| step.name == options.only);
@@ -94,7 +97,7 @@ fn choose(all: Vec<Step>, options: &FullOptions) -> Result<Vec<Step>> {
 }
 
 /// Runs each step that has not passed yet. A failed step does not stop the others.
-fn resume(runner: &Runner, passed: &Passed, steps: &[Step]) -> Result<Vec<Outcome>> {
+fn run_pending_steps(runner: &Runner, passed: &Passed, steps: &[Step]) -> Result<Vec<Outcome>> {
     let (done, left): (Vec<&Step>, Vec<&Step>) = steps.iter().partition(|step| passed.contains(step));
     println!(
         "skipping {} of {} test steps, which have passed and whose inputs have not changed",

@@ -46,14 +46,14 @@ pub struct Outcome {
 pub struct Runner {
     root: PathBuf,
     target: &'static str,
-    began: Instant,
+    started_at: Instant,
 }
 
 impl Runner {
     /// Creates a runner for the steps of a make target, such as `test-full`. The steps' logs go to a folder
     /// of that name, such as `target/test-full/`, below `root`.
     pub fn new(root: &Path, target: &'static str) -> Result<Runner> {
-        let runner = Runner { root: root.into(), target, began: Instant::now() };
+        let runner = Runner { root: root.into(), target, started_at: Instant::now() };
         let logs = root.join("target").join(target);
         fs::create_dir_all(&logs).with_context(|| format!("cannot create {}", logs.display()))?;
         println!("Running `make {target}`. Each test step writes its log to the folder target/{target}/");
@@ -62,7 +62,7 @@ impl Runner {
 
     /// Runs a step to its end. Returns an error only if the step cannot be started.
     pub fn run(&self, step: &Step) -> Result<Outcome> {
-        let path = self.root.join(self.log(step));
+        let path = self.root.join(self.log_path(step));
         let log = File::create(&path).with_context(|| format!("cannot write {}", path.display()))?;
         let mut shell = Command::new("sh");
         shell.args(["-c", &step.command]).current_dir(&self.root);
@@ -84,7 +84,7 @@ impl Runner {
         };
         progress.finish();
         let mark = if status.success() { '✔' } else { '✘' };
-        println!("  {mark} {}, {}", step.name, minutes(began.elapsed()));
+        println!("  {mark} {}, {}", step.name, format_duration(began.elapsed()));
         Ok(Outcome { step: step.clone(), passed: status.success() })
     }
 
@@ -95,13 +95,13 @@ impl Runner {
         let failed: Vec<&Step> = outcomes.iter().filter(|o| !o.passed).map(|o| &o.step).collect();
         for step in &failed {
             println!("\nThe step {} failed. To repeat it, run: {}", step.name, step.command);
-            println!("The end of {}:\n{}", self.log(step).display(), self.last_lines(step, LINES_SHOWN));
+            println!("The end of {}:\n{}", self.log_path(step).display(), self.last_lines(step, LINES_SHOWN));
             // A failed test is rarely the last to run, and CI systems often keep only this summary.
-            for message in panics(&self.read_log(step)) {
+            for message in panic_messages(&self.read_log(step)) {
                 println!("\nThe log of the step {} contains this panic:\n{message}", step.name);
             }
         }
-        let time = minutes(self.began.elapsed());
+        let time = format_duration(self.started_at.elapsed());
         if failed.is_empty() {
             println!("make {}: passed in {time}", self.target);
         } else {
@@ -116,12 +116,13 @@ impl Runner {
     }
 
     /// Returns the path of a step's log, relative to the root.
-    fn log(&self, step: &Step) -> PathBuf {
+    fn log_path(&self, step: &Step) -> PathBuf {
         format!("target/{}/{}.log", self.target, step.name).into()
     }
 
     fn read_log(&self, step: &Step) -> String {
-        String::from_utf8_lossy(&fs::read(self.root.join(self.log(step))).unwrap_or_default()).into_owned()
+        String::from_utf8_lossy(&fs::read(self.root.join(self.log_path(step))).unwrap_or_default())
+            .into_owned()
     }
 
     /// Returns the last `count` non-empty lines that the shell command of `step` wrote to its log file.
@@ -133,7 +134,7 @@ impl Runner {
 }
 
 /// Returns the first lines of each panic message in `log`. The first line names the test and its source line.
-pub(super) fn panics(log: &str) -> Vec<String> {
+pub(super) fn panic_messages(log: &str) -> Vec<String> {
     let lines: Vec<&str> = log.lines().collect();
     let is_start = |line: &str| line.starts_with("thread '") && line.contains(" panicked at ");
     let message = |start: usize| {
@@ -143,6 +144,6 @@ pub(super) fn panics(log: &str) -> Vec<String> {
     (0..lines.len()).filter(|index| is_start(lines[*index])).map(message).collect()
 }
 
-fn minutes(time: Duration) -> String {
+fn format_duration(time: Duration) -> String {
     format!("{} min {:02} s", time.as_secs() / 60, time.as_secs() % 60)
 }

@@ -87,7 +87,7 @@ pub fn full(root: &Path) -> Result<Vec<Step>> {
 }
 
 /// Returns the steps of `make test-full FLAGS=--exhaustive`, which take no samples.
-pub(super) fn exhaustive(root: &Path) -> Result<Vec<Step>> {
+pub(super) fn exhaustive_steps(root: &Path) -> Result<Vec<Step>> {
     let parts: Vec<String> = Course::load(root)?.parts.into_iter().map(|part| part.id).collect();
     let make = |target: &str| Step::new(target, format!("make -s {target}"));
     let selftest = |name: String, arguments: &str| Step::new(name, format!("{STAFF} selftest {arguments}"));

@@ -20,7 +20,7 @@ fn tree() -> tempfile::TempDir {
 /// Returns the exit status and the names of the commands that ran.
 fn run(root: &Path, steps: &[Step]) -> (u8, Vec<String>) {
     let runner = Runner::new(root, "test-full").unwrap();
-    let outcomes = resume(&runner, &Passed::open(root).unwrap(), steps).unwrap();
+    let outcomes = run_pending_steps(&runner, &Passed::open(root).unwrap(), steps).unwrap();
     (runner.summarize(&outcomes), outcomes.into_iter().map(|outcome| outcome.step.name).collect())
 }
 
@@ -49,7 +49,7 @@ fn a_step_is_not_recorded_if_the_tree_changes_while_it_runs() {
 fn the_panic_of_a_failed_test_is_found_among_later_output() {
     let panic = "thread 'opens' (7) panicked at tests/formats.rs:9:5:\nthe port is in use";
     let log = format!("running 2 tests\n\n{panic}\n\nfailures:\n{}", "test result: ok\n".repeat(100));
-    assert_eq!(super::runner::panics(&log), [panic]);
+    assert_eq!(super::runner::panic_messages(&log), [panic]);
 }
 
 #[test]
@@ -60,19 +60,19 @@ fn the_shards_together_have_every_step_once() {
     names.dedup();
     assert_eq!(names.len(), all.len(), "two steps would share a log and a record");
     for count in [1, 2, 7] {
-        let shard = |index| choose(all.clone(), &options(&format!("{index}/{count}"), "")).unwrap();
+        let shard = |index| select_steps(all.clone(), &options(&format!("{index}/{count}"), "")).unwrap();
         let mut found: Vec<String> = (1..=count).flat_map(shard).map(|step| step.name).collect();
         found.sort();
         assert_eq!(found, names);
     }
-    assert!(choose(all, &options("1/1", "no such step")).is_err());
+    assert!(select_steps(all, &options("1/1", "no such step")).is_err());
 }
 
 #[test]
 fn the_name_of_a_step_selects_only_that_step() {
     let names = |only| -> Vec<String> {
         let all = Vec::from(["guided-1", "guided-2aa", "guide"].map(|name| Step::new(name, "true")));
-        choose(all, &options("1/1", only)).unwrap().into_iter().map(|step| step.name).collect()
+        select_steps(all, &options("1/1", only)).unwrap().into_iter().map(|step| step.name).collect()
     };
     assert_eq!(names("guide"), ["guide"]);
     assert_eq!(names("guided"), ["guided-1", "guided-2aa"]);

@@ -13,14 +13,14 @@ use labs::grade::build::{Build, CompileErrors, build_copy};
 use labs::stamp::Stamper;
 
 /// Returns the path of the cache file that lists the mutants of `suite` that do not compile.
-fn list(root: &Path, suite: &str) -> PathBuf {
+fn refused_list_path(root: &Path, suite: &str) -> PathBuf {
     root.join(format!("target/mutants-{suite}-refused.json"))
 }
 
 /// Returns the mutants of `suite` that failed to compile in earlier runs. Each is identified by its
 /// `Mutant::key`.
 pub fn refused(root: &Path, suite: &str) -> BTreeSet<String> {
-    let known = std::fs::read(list(root, suite)).ok();
+    let known = std::fs::read(refused_list_path(root, suite)).ok();
     known.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
 }
 
@@ -57,9 +57,9 @@ pub fn build(
         match build_copy(root, &folder, suite, &name)? {
             Build::Done { worker, .. } => return Ok(worker),
             Build::Broken(errors) => {
-                let numbers = guilty(&folder, &errors)?;
+                let numbers = mutants_with_errors(&folder, &errors)?;
                 refused.extend(mutants.iter().filter(|m| numbers.contains(&m.number)).map(Mutant::key));
-                std::fs::write(list(root, suite), serde_json::to_vec(&refused)?)
+                std::fs::write(refused_list_path(root, suite), serde_json::to_vec(&refused)?)
                     .context("cannot save the list of mutants that do not compile")?;
             }
         }
@@ -67,7 +67,7 @@ pub fn build(
 }
 
 /// Returns the numbers of the mutants that contain compile errors.
-fn guilty(folder: &Path, errors: &CompileErrors) -> Result<BTreeSet<u16>> {
+fn mutants_with_errors(folder: &Path, errors: &CompileErrors) -> Result<BTreeSet<u16>> {
     let mut texts: BTreeMap<&str, String> = BTreeMap::new();
     let mut numbers = BTreeSet::new();
     for error in &errors.errors {

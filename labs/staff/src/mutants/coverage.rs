@@ -58,31 +58,31 @@ impl Watched {
             stamper.course().parts.iter().filter(|part| part.suite == suite).flat_map(|part| &part.holes)
         {
             let text = planted::body(stamper, &hole.path)?;
-            let body = watch(&hole.path, &text, &mut watched.places)?;
+            let body = instrument(&hole.path, &text, &mut watched.places)?;
             watched.bodies.insert(hole.path.clone(), body);
         }
         Ok(watched)
     }
 }
 
-fn watch(path: &str, text: &str, places: &mut Vec<Place>) -> Result<String> {
-    let mut watch = Watch { path, text, places, edits: Vec::new() };
+fn instrument(path: &str, text: &str, places: &mut Vec<Place>) -> Result<String> {
+    let mut watch = Instrumenter { path, text, places, edits: Vec::new() };
     watch.visit_block(&syn::parse_str(text)?);
     edit::apply(text, &watch.edits)
 }
 
-struct Watch<'a> {
+struct Instrumenter<'a> {
     path: &'a str,
     text: &'a str,
     places: &'a mut Vec<Place>,
     edits: Vec<Edit>,
 }
 
-impl Watch<'_> {
+impl Instrumenter<'_> {
     /// Registers the byte range `code` of a function body as a coverage point. `until` is the byte offset at
     /// which the enclosing block ends. Returns a Rust statement to insert before `code`, which records at run
     /// time that this point was reached.
-    fn place(&mut self, code: Range<usize>, until: usize) -> String {
+    fn add_coverage_point(&mut self, code: Range<usize>, until: usize) -> String {
         let text = self.text[code.clone()].lines().next().unwrap_or_default().trim().to_owned();
         self.places.push(Place { path: self.path.into(), text, at: code.start, until });
         format!("crate::planted::enter({});", self.places.len() - 1)
@@ -98,23 +98,23 @@ impl Watch<'_> {
     fn value(&mut self, value: &Expr) {
         if !matches!(value, Expr::Block(_)) {
             let range = value.span().byte_range();
-            let note = self.place(range.clone(), range.end);
+            let note = self.add_coverage_point(range.clone(), range.end);
             self.insert(range.start, format!("{{ {note} "));
             self.insert(range.end, " }".into());
         }
     }
 }
 
-impl<'ast> Visit<'ast> for Watch<'_> {
+impl<'ast> Visit<'ast> for Instrumenter<'_> {
     fn visit_block(&mut self, block: &'ast syn::Block) {
         let range = block.span().byte_range();
         if block.stmts.is_empty() {
-            let note = self.place(range.clone(), range.end);
+            let note = self.add_coverage_point(range.clone(), range.end);
             self.insert(range.start + 1, note);
         }
         for statement in block.stmts.iter().filter(|statement| !matches!(statement, syn::Stmt::Item(_))) {
             let code = statement.span().byte_range();
-            let note = self.place(code.clone(), range.end);
+            let note = self.add_coverage_point(code.clone(), range.end);
             self.insert(code.start, format!("{note} "));
         }
         visit::visit_block(self, block);
@@ -214,7 +214,7 @@ mod tests {
     fn statements_arms_and_closures_note_that_they_were_entered() {
         let text = "{ let a = b.map(|x| x + 1); match a { 1 => {} 2 => c(), _ => { return; } } }";
         let mut places = Vec::new();
-        let watched = watch("f", text, &mut places).unwrap();
+        let watched = instrument("f", text, &mut places).unwrap();
         let expected = "{ E0 let a = b.map(|x| { E2 x + 1 }); E1 match a { 1 => {E3} 2 => { E4 c() }, _ => { E5 return; } } }";
         let notes =
             |text: &str| text.replace("crate::planted::enter(", "E").replace(");", "").replace(' ', "");

@@ -19,7 +19,7 @@ use labs::stamp::Stamper;
 /// The kinds of test, from the fastest to the slowest.
 const KINDS: [TestKind; 3] = [TestKind::Unit, TestKind::Search, TestKind::Simulation];
 
-fn kinds(exact: bool) -> &'static [TestKind] {
+fn test_kinds(exact: bool) -> &'static [TestKind] {
     if exact { &KINDS[..1] } else { &KINDS }
 }
 
@@ -55,7 +55,7 @@ impl MutantResult {
     /// required kind of test. The flag `exact` means "unit tests only". Without it, simulations and
     /// exhaustive searches are required too.
     fn is_final(&self, exact: bool) -> bool {
-        self.killed.is_some() || kinds(exact).iter().all(|kind| self.passed.contains(kind))
+        self.killed.is_some() || test_kinds(exact).iter().all(|kind| self.passed.contains(kind))
     }
 }
 
@@ -64,7 +64,7 @@ impl MutantResult {
 pub struct Fates {
     file: PathBuf,
     by_key: BTreeMap<String, MutantResult>,
-    saved: Instant,
+    saved_at: Instant,
 }
 
 impl Fates {
@@ -72,7 +72,7 @@ impl Fates {
     pub fn load(root: &Path, suite: &str) -> Fates {
         let file = root.join(format!("target/mutants-{suite}.json"));
         let known = std::fs::read(&file).ok().and_then(|text| serde_json::from_slice(&text).ok());
-        Fates { file, by_key: known.unwrap_or_default(), saved: Instant::now() }
+        Fates { file, by_key: known.unwrap_or_default(), saved_at: Instant::now() }
     }
 
     /// Returns the saved test results of `mutant`, if it has been tested. The code or the tests may have
@@ -84,13 +84,13 @@ impl Fates {
     /// Records the results of a mutant. Saves the file if the last save was more than two seconds ago.
     pub fn set(&mut self, mutant: &Mutant, fate: MutantResult) -> Result<()> {
         self.by_key.insert(mutant.key(), fate);
-        if self.saved.elapsed() > Duration::from_secs(2) { self.save() } else { Ok(()) }
+        if self.saved_at.elapsed() > Duration::from_secs(2) { self.save() } else { Ok(()) }
     }
 
     /// Writes the test results of all mutants to `target/mutants-<suite>.json`, so that a later run can reuse
     /// them.
     pub fn save(&mut self) -> Result<()> {
-        self.saved = Instant::now();
+        self.saved_at = Instant::now();
         std::fs::write(&self.file, serde_json::to_vec(&self.by_key)?)
             .with_context(|| format!("cannot write {}", self.file.display()))
     }
@@ -136,7 +136,7 @@ impl MutantRunner<'_> {
         if let Some(known) = known.filter(|known| known.build == self.build) {
             fate.passed = known.passed.clone();
         }
-        for &kind in kinds(self.exact) {
+        for &kind in test_kinds(self.exact) {
             if fate.killed.is_none() && !fate.passed.contains(&kind) {
                 fate.killed = self.first_failure(self.part, program, kind, None)?;
                 if fate.killed.is_none() && (self.seeds.is_none() || kind != TestKind::Simulation) {

@@ -82,13 +82,13 @@ impl Wanted {
     }
 
     /// Returns whether the options select every mutant of every part.
-    fn is_all(&self) -> bool {
-        self.is_whole() && self.part.is_none() && self.shard.is_all()
+    fn selects_all(&self) -> bool {
+        self.covers_selected_parts() && self.part.is_none() && self.shard.is_all()
     }
 
     /// Returns whether this run tests every mutant of the selected course parts and shard. That is the case
     /// unless `--only`, `--survivors`, `--known` or `--coverage` is given.
-    fn is_whole(&self) -> bool {
+    fn covers_selected_parts(&self) -> bool {
         self.only.is_empty() && !self.survivors && !self.known && !self.coverage
     }
 }
@@ -105,7 +105,7 @@ impl Wanted {
 pub fn run(root: &Path, wanted: &Wanted) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let all = mutant::all(root, &stamper)?;
-    let (legal, mut complaints) = listed(root, &stamper, &all)?;
+    let (legal, mut complaints) = read_legal_mutants(root, &stamper, &all)?;
     let parts = wanted.parts(&stamper)?;
     let mut rows = Vec::new();
     for suite in stamper.course().suites() {
@@ -123,7 +123,7 @@ pub fn run(root: &Path, wanted: &Wanted) -> Result<u8> {
         let mutants: Vec<Mutant> =
             all.iter().enumerate().filter(is_wanted).map(|(_, mutant)| mutant.clone()).collect();
         if !mutants.is_empty() || wanted.coverage {
-            let trial = Trial::new(root, &stamper, suite, &legal, wanted)?;
+            let trial = MutationRun::new(root, &stamper, suite, &legal, wanted)?;
             rows.extend(trial.run(mutants, &mut fates, &mut complaints)?);
         }
     }
@@ -131,7 +131,7 @@ pub fn run(root: &Path, wanted: &Wanted) -> Result<u8> {
     let open: usize = rows.iter().map(|row| row.open).sum();
     // With `--seeds 0`, a simulation might still kill the survivors, so the table would be wrong.
     let is_final = wanted.seeds != Some(0) || open == 0;
-    if wanted.is_all() && is_final {
+    if wanted.selects_all() && is_final {
         table::write(root, &rows)?;
     }
     print!("{}", table::render(&rows));
@@ -140,13 +140,17 @@ pub fn run(root: &Path, wanted: &Wanted) -> Result<u8> {
 
 /// Reports entries in `labs/mutants` that match no mutant of the reference.
 pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
-    Ok(listed(root, stamper, &mutant::all(root, stamper)?)?.1)
+    Ok(read_legal_mutants(root, stamper, &mutant::all(root, stamper)?)?.1)
 }
 
 /// Reads `labs/mutants`, which lists the mutants whose change is harmless, so that no test should catch them.
 /// Returns a map from each such mutant's key to the reason why it is harmless, and a message for each invalid
 /// entry.
-fn listed(root: &Path, stamper: &Stamper, all: &[Mutant]) -> Result<(BTreeMap<String, String>, Vec<String>)> {
+fn read_legal_mutants(
+    root: &Path,
+    stamper: &Stamper,
+    all: &[Mutant],
+) -> Result<(BTreeMap<String, String>, Vec<String>)> {
     let (mut legal, mut complaints) = (BTreeMap::new(), Vec::new());
     for part in &stamper.course().parts {
         for entry in List::read(root, &part.id)?.mutants {
@@ -172,37 +176,45 @@ fn listed(root: &Path, stamper: &Stamper, all: &[Mutant]) -> Result<(BTreeMap<St
 }
 
 /// One mutation testing run over the mutants of one test suite.
-struct Trial<'a> {
+struct MutationRun<'a> {
     root: &'a Path,
     stamper: &'a Stamper,
     suite: &'a str,
-    legal: &'a BTreeMap<String, String>,
+    legal_mutants: &'a BTreeMap<String, String>,
     /// The code coverage records, one for each course part being measured. Each says which code the part's
     /// tests have entered.
-    entered: Vec<Entered<'a>>,
+    coverage: Vec<Entered<'a>>,
     /// A hash of this test suite's executable without any mutations. It is saved with each mutant's test
     /// results, to tell whether they are out of date.
-    build: String,
-    wanted: &'a Wanted,
+    build_hash: String,
+    options: &'a Wanted,
 }
 
-impl<'a> Trial<'a> {
+impl<'a> MutationRun<'a> {
     fn new(
         root: &'a Path,
         stamper: &'a Stamper,
         suite: &'a str,
         legal: &'a BTreeMap<String, String>,
         wanted: &'a Wanted,
-    ) -> Result<Trial<'a>> {
+    ) -> Result<MutationRun<'a>> {
         let build = match wanted.known {
             true => String::new(),
-            false => digest(root, suite)?,
+            false => baseline_build_hash(root, suite)?,
         };
         let parts = wanted.parts(stamper)?.into_iter().enumerate();
         let parts = parts.filter(|(n, part)| part.suite == suite && wanted.shard.contains(*n));
-        let asked = wanted.coverage || wanted.is_whole();
+        let asked = wanted.coverage || wanted.covers_selected_parts();
         let entered = parts.filter(|_| asked).map(|(_, part)| Entered::new(root, part, &build)).collect();
-        Ok(Trial { root, stamper, suite, legal, entered, build, wanted })
+        Ok(MutationRun {
+            root,
+            stamper,
+            suite,
+            legal_mutants: legal,
+            coverage: entered,
+            build_hash: build,
+            options: wanted,
+        })
     }
 
     fn run(
@@ -212,18 +224,18 @@ impl<'a> Trial<'a> {
         complaints: &mut Vec<String>,
     ) -> Result<Vec<Row>> {
         let watched = Watched::new(self.stamper, self.suite)?;
-        let is_done = self.wanted.known || !mutants.iter().any(|mutant| self.is_open(fates, mutant));
-        if !is_done || self.entered.iter().any(|entered| !entered.is_known()) {
+        let is_done = self.options.known || !mutants.iter().any(|mutant| self.needs_testing(fates, mutant));
+        if !is_done || self.coverage.iter().any(|entered| !entered.is_known()) {
             let worker = build::build(self.root, self.stamper, self.suite, &watched, &mut mutants)?;
-            for entered in self.entered.iter().filter(|entered| !entered.is_known()) {
+            for entered in self.coverage.iter().filter(|entered| !entered.is_known()) {
                 eprintln!("  {}: measuring code coverage", entered.part.id);
                 entered.run(self.stamper, program(worker.clone()))?;
             }
-            self.judge_all(&worker, &mutants, fates)?;
+            self.test_pending_mutants(&worker, &mutants, fates)?;
         }
-        complaints.extend(mutants.iter().filter_map(|mutant| self.complaint(fates, mutant)));
-        let mut rows = table::rows(self.stamper, &mutants, fates, self.legal);
-        for entered in &self.entered {
+        complaints.extend(mutants.iter().filter_map(|mutant| self.unexpected_result(fates, mutant)));
+        let mut rows = table::rows(self.stamper, &mutants, fates, self.legal_mutants);
+        for entered in &self.coverage {
             let (count, mut missing) = entered.missing(&watched.places)?;
             let id = &entered.part.id;
             let known = missing.len();
@@ -248,22 +260,22 @@ impl<'a> Trial<'a> {
         Ok(rows)
     }
 
-    fn judge(&self, mutant: &Mutant) -> Result<MutantRunner<'_>> {
+    fn runner_for(&self, mutant: &Mutant) -> Result<MutantRunner<'_>> {
         // A legal mutant passes every test, which takes long. In a shard, only the unit tests check it.
-        let is_listed = self.legal.contains_key(&mutant.key());
-        let exact = self.wanted.seeds == Some(0) || (is_listed && !self.wanted.shard.is_all());
+        let is_listed = self.legal_mutants.contains_key(&mutant.key());
+        let exact = self.options.seeds == Some(0) || (is_listed && !self.options.shard.is_all());
         Ok(MutantRunner {
             stamper: self.stamper,
             part: self.stamper.course().part(&mutant.part)?,
-            build: &self.build,
+            build: &self.build_hash,
             topic: self.stamper.course().handout_of(&mutant.path),
             exact,
-            seeds: self.wanted.seeds.filter(|_| is_listed),
+            seeds: self.options.seeds.filter(|_| is_listed),
         })
     }
 
-    fn is_open(&self, fates: &Fates, mutant: &Mutant) -> bool {
-        self.judge(mutant).is_ok_and(|judge| judge.is_needed(fates.get(mutant)))
+    fn needs_testing(&self, fates: &Fates, mutant: &Mutant) -> bool {
+        self.runner_for(mutant).is_ok_and(|judge| judge.is_needed(fates.get(mutant)))
     }
 
     /// Returns a message if the result of `mutant` is unexpected. There are two such cases:
@@ -271,9 +283,9 @@ impl<'a> Trial<'a> {
     /// - A test caught the mutant, although `labs/mutants` lists it as correct code.
     /// - The mutant passed all tests, but is not listed there. The message then contains an entry to add to
     ///   the list.
-    fn complaint(&self, fates: &Fates, mutant: &Mutant) -> Option<String> {
+    fn unexpected_result(&self, fates: &Fates, mutant: &Mutant) -> Option<String> {
         let killed = fates.get(mutant).and_then(|fate| fate.killed.as_ref());
-        match (self.legal.get(&mutant.key()), killed) {
+        match (self.legal_mutants.get(&mutant.key()), killed) {
             (Some(_), Some(kill)) => Some(format!(
                 "{}: the mutant `{}` is listed as a correct implementation in labs/mutants, but fails the \
                  test {} ({})",
@@ -288,15 +300,15 @@ impl<'a> Trial<'a> {
     }
 
     /// Tests every mutant that has no final result yet, on two threads.
-    fn judge_all(&self, worker: &Path, mutants: &[Mutant], fates: &mut Fates) -> Result<()> {
-        let open: Vec<&Mutant> = mutants.iter().filter(|mutant| self.is_open(fates, mutant)).collect();
+    fn test_pending_mutants(&self, worker: &Path, mutants: &[Mutant], fates: &mut Fates) -> Result<()> {
+        let open: Vec<&Mutant> = mutants.iter().filter(|mutant| self.needs_testing(fates, mutant)).collect();
         let (all, began) = (open.len() as u64, Instant::now());
         let progress = Progress::new(self.suite, all);
         let shared = Mutex::new((fates, 0, 0));
         parallel::map(open.into_iter(), 2, |mutant| {
             let known = lock(&shared).0.get(mutant).cloned();
             let alive = planted::alive(program(worker.into()), mutant.number);
-            let fate = self.judge(mutant)?.run(&alive, known.as_ref())?;
+            let fate = self.runner_for(mutant)?.run(&alive, known.as_ref())?;
             let (fates, done, survivors) = &mut *lock(&shared);
             (*done, *survivors) = (*done + 1, *survivors + u64::from(fate.killed.is_none()));
             let left = time_left(began.elapsed(), *done, all - *done);
@@ -308,7 +320,7 @@ impl<'a> Trial<'a> {
 }
 
 /// Builds the suite's test executable without mutants, and returns its hash.
-fn digest(root: &Path, suite: &str) -> Result<String> {
+fn baseline_build_hash(root: &Path, suite: &str) -> Result<String> {
     match build_reference(root, suite)? {
         Build::Done { worker, .. } => Ok(blake3::hash(&std::fs::read(worker)?).to_hex()[..16].to_owned()),
         Build::Broken(_) => bail!("the reference solution does not compile"),

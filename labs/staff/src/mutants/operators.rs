@@ -29,9 +29,9 @@ struct Body<'a> {
     text: &'a str,
     /// The early `return` statement that a mutation can insert into this function body. It returns the
     /// default value of the return type, as in `return Ok(Default::default());`.
-    nothing: &'static str,
+    early_return: &'static str,
     /// The variables and fields that the function being mutated uses, in source order.
-    places: Vec<&'a str>,
+    variables: Vec<&'a str>,
     /// The offsets of the expressions that are statements, whose values are discarded.
     statements: BTreeSet<usize>,
 }
@@ -45,15 +45,15 @@ const ON_EXPR: [(&str, OnExpr); 13] = [
     ("operand left out", omit_operand),
     ("condition negated", negate),
     ("bound", shift_bound),
-    ("one off", one_off),
+    ("one off", off_by_one),
     ("and, or", swap_and_or),
-    ("exchanged", exchange),
-    ("another of its type", another_place),
+    ("exchanged", swap_operands),
+    ("another of its type", swap_variable),
     ("field defaulted", default_field),
     ("argument defaulted", default_argument),
     ("arm like another", repeat_arm),
-    ("loop run once", run_once),
-    ("branch always taken", always),
+    ("loop run once", run_loop_once),
+    ("branch always taken", make_condition_true),
 ];
 
 /// The mutation operators that apply to blocks, each with its name.
@@ -63,15 +63,15 @@ const ON_BLOCK: [(&str, OnBlock); 2] =
 /// Returns all distinct mutations of `text`, the body of a function with this `signature`.
 pub fn changes(text: &str, signature: &syn::Signature) -> syn::Result<Vec<Change>> {
     let block: syn::Block = syn::parse_str(text)?;
-    let mut places = Places { text, found: Vec::new(), statements: BTreeSet::new() };
+    let mut places = VariableCollector { text, found: Vec::new(), statements: BTreeSet::new() };
     places.visit_block(&block);
     let nothing = match &signature.output {
         syn::ReturnType::Default => "return;",
         syn::ReturnType::Type(_, of) if is_result(of) => "return Ok(Default::default());",
         syn::ReturnType::Type(..) => "return Default::default();",
     };
-    let body = Body { text, nothing, places: places.found, statements: places.statements };
-    let mut walk = Walk { body: &body, found: Vec::new(), in_closure: false };
+    let body = Body { text, early_return: nothing, variables: places.found, statements: places.statements };
+    let mut walk = MutationCollector { body: &body, found: Vec::new(), in_closure: false };
     walk.visit_block(&block);
     let mut seen = BTreeSet::from([text.to_owned()]);
     walk.found.retain(|change| {
@@ -86,19 +86,19 @@ fn is_result(of: &syn::Type) -> bool {
     matches!(of, syn::Type::Path(path) if path.path.segments.last().is_some_and(|last| last.ident == "Result"))
 }
 
-struct Walk<'a> {
+struct MutationCollector<'a> {
     body: &'a Body<'a>,
     found: Vec<Change>,
     in_closure: bool,
 }
 
-impl Walk<'_> {
+impl MutationCollector<'_> {
     fn add(&mut self, operator: &'static str, edits: Vec<Edit>) {
         self.found.extend(edits.into_iter().map(|edit| Change { operator, edit }));
     }
 }
 
-impl<'ast> Visit<'ast> for Walk<'_> {
+impl<'ast> Visit<'ast> for MutationCollector<'_> {
     fn visit_block(&mut self, block: &'ast syn::Block) {
         for (name, operator) in ON_BLOCK {
             // Inside a closure, `return` would leave only the closure.
@@ -123,13 +123,13 @@ impl<'ast> Visit<'ast> for Walk<'_> {
 }
 
 /// Collects the variables and fields that a body uses.
-struct Places<'a> {
+struct VariableCollector<'a> {
     text: &'a str,
     found: Vec<&'a str>,
     statements: BTreeSet<usize>,
 }
 
-impl<'ast> Visit<'ast> for Places<'_> {
+impl<'ast> Visit<'ast> for VariableCollector<'_> {
     fn visit_stmt(&mut self, statement: &'ast Stmt) {
         if let Stmt::Expr(expr, Some(_)) = statement {
             self.statements.insert(range(expr).start);
@@ -138,7 +138,7 @@ impl<'ast> Visit<'ast> for Places<'_> {
     }
 
     fn visit_expr(&mut self, expr: &'ast Expr) {
-        if is_place(expr) {
+        if is_variable_or_field(expr) {
             self.found.push(&self.text[range(expr)]);
         } else {
             visit::visit_expr(self, expr);
@@ -153,9 +153,9 @@ impl<'ast> Visit<'ast> for Places<'_> {
 }
 
 /// Returns whether `expr` is a variable or a field of a variable.
-fn is_place(expr: &Expr) -> bool {
+fn is_variable_or_field(expr: &Expr) -> bool {
     match expr {
-        Expr::Field(field) => is_place(&field.base),
+        Expr::Field(field) => is_variable_or_field(&field.base),
         Expr::Path(path) => path.path.get_ident().is_some_and(|name| {
             name.to_string().starts_with(|first: char| first.is_lowercase() || first == '_')
         }),
@@ -168,18 +168,18 @@ fn range(node: &impl Spanned) -> Range<usize> {
 }
 
 impl Body<'_> {
-    fn of(&self, node: &impl Spanned) -> &str {
+    fn text_of(&self, node: &impl Spanned) -> &str {
         &self.text[range(node)]
     }
 
-    fn put(&self, node: &impl Spanned, text: impl Into<String>) -> Edit {
+    fn replace_node(&self, node: &impl Spanned, text: impl Into<String>) -> Edit {
         Edit { range: range(node), text: text.into() }
     }
 }
 
 /// Returns whether the expression `text` is already a default value, so that replacing it with one would
 /// change nothing.
-fn is_nothing(text: &str) -> bool {
+fn is_default_value(text: &str) -> bool {
     ["", "0", "false", "None", "NONE", "()", "Ok(())", "Ok(None)", "Ok(false)", "Vec::new()", "Bytes::new()"]
         .contains(&text)
         || text.ends_with("::default()")
@@ -212,7 +212,7 @@ fn omit_call(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
             if !body.statements.contains(&range(expr).start)
                 && !FORMS.iter().any(|form| call.method == form) =>
         {
-            vec![body.put(expr, body.of(&call.receiver))]
+            vec![body.replace_node(expr, body.text_of(&call.receiver))]
         }
         _ => vec![],
     }
@@ -224,7 +224,7 @@ fn omit_statement(body: &Body<'_>, block: &syn::Block) -> Vec<Edit> {
         Stmt::Expr(..) => true,
         Stmt::Local(_) | Stmt::Item(_) | Stmt::Macro(_) => false,
     };
-    block.stmts.iter().filter(omits).map(|statement| body.put(statement, "")).collect()
+    block.stmts.iter().filter(omits).map(|statement| body.replace_node(statement, "")).collect()
 }
 
 fn return_early(body: &Body<'_>, block: &syn::Block) -> Vec<Edit> {
@@ -236,14 +236,16 @@ fn return_early(body: &Body<'_>, block: &syn::Block) -> Vec<Edit> {
         let same = match expr {
             // Another operator already changes literals.
             Expr::Lit(_) => true,
-            Expr::Return(given) => is_nothing(given.expr.as_ref().map_or("", |value| body.of(value))),
-            _ if end.is_none() && is_nothing(body.of(expr)) => true,
+            Expr::Return(given) => {
+                is_default_value(given.expr.as_ref().map_or("", |value| body.text_of(value)))
+            }
+            _ if end.is_none() && is_default_value(body.text_of(expr)) => true,
             // Without a value, returning before the last statement is the same as deleting it.
-            _ => n == last && is_body && body.nothing == "return;",
+            _ => n == last && is_body && body.early_return == "return;",
         };
         if !same {
             let at = range(statement).start;
-            edits.push(Edit { range: at..at, text: format!("{} ", body.nothing) });
+            edits.push(Edit { range: at..at, text: format!("{} ", body.early_return) });
         }
     }
     edits
@@ -258,7 +260,7 @@ fn is_chain(expr: &Expr) -> bool {
 }
 
 /// Returns the guard of a match arm.
-fn guard(arm: &syn::Arm) -> Option<&Expr> {
+fn arm_guard(arm: &syn::Arm) -> Option<&Expr> {
     match &arm.pat {
         syn::Pat::Guard(pattern) => Some(&pattern.guard),
         _ => None,
@@ -266,33 +268,37 @@ fn guard(arm: &syn::Arm) -> Option<&Expr> {
 }
 
 /// Returns the edit that negates `condition`.
-fn negated(body: &Body<'_>, condition: &Expr) -> Option<Edit> {
+fn negation_edit(body: &Body<'_>, condition: &Expr) -> Option<Edit> {
     if is_chain(condition) {
         return None;
     }
     Some(match condition {
-        Expr::Unary(not) if matches!(not.op, syn::UnOp::Not(_)) => body.put(condition, body.of(&not.expr)),
-        Expr::Binary(pair) if matches!(pair.op, BinOp::Eq(_)) => body.put(&pair.op, "!="),
-        Expr::Binary(pair) if matches!(pair.op, BinOp::Ne(_)) => body.put(&pair.op, "=="),
-        _ => body.put(condition, format!("!({})", body.of(condition))),
+        Expr::Unary(not) if matches!(not.op, syn::UnOp::Not(_)) => {
+            body.replace_node(condition, body.text_of(&not.expr))
+        }
+        Expr::Binary(pair) if matches!(pair.op, BinOp::Eq(_)) => body.replace_node(&pair.op, "!="),
+        Expr::Binary(pair) if matches!(pair.op, BinOp::Ne(_)) => body.replace_node(&pair.op, "=="),
+        _ => body.replace_node(condition, format!("!({})", body.text_of(condition))),
     })
 }
 
 fn negate(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     let found: Vec<Option<Edit>> = match expr {
-        Expr::If(branch) => vec![negated(body, &branch.cond)],
-        Expr::While(turn) => vec![negated(body, &turn.cond)],
+        Expr::If(branch) => vec![negation_edit(body, &branch.cond)],
+        Expr::While(turn) => vec![negation_edit(body, &turn.cond)],
         Expr::Match(choice) => {
-            choice.arms.iter().filter_map(guard).map(|guard| negated(body, guard)).collect()
+            choice.arms.iter().filter_map(arm_guard).map(|guard| negation_edit(body, guard)).collect()
         }
         Expr::Binary(pair) => match pair.op {
-            BinOp::And(_) | BinOp::Or(_) => vec![negated(body, &pair.left), negated(body, &pair.right)],
-            BinOp::Eq(_) | BinOp::Ne(_) => vec![negated(body, expr)],
+            BinOp::And(_) | BinOp::Or(_) => {
+                vec![negation_edit(body, &pair.left), negation_edit(body, &pair.right)]
+            }
+            BinOp::Eq(_) | BinOp::Ne(_) => vec![negation_edit(body, expr)],
             _ => vec![],
         },
-        Expr::Unary(_) => vec![negated(body, expr).filter(|edit| !edit.text.starts_with('!'))],
+        Expr::Unary(_) => vec![negation_edit(body, expr).filter(|edit| !edit.text.starts_with('!'))],
         Expr::Lit(literal) => match &literal.lit {
-            syn::Lit::Bool(value) => vec![Some(body.put(expr, (!value.value).to_string()))],
+            syn::Lit::Bool(value) => vec![Some(body.replace_node(expr, (!value.value).to_string()))],
             _ => vec![],
         },
         _ => vec![],
@@ -300,12 +306,12 @@ fn negate(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     found.into_iter().flatten().collect()
 }
 
-fn always(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
+fn make_condition_true(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     match expr {
-        Expr::If(branch) if !is_chain(&branch.cond) => vec![body.put(&branch.cond, "true")],
+        Expr::If(branch) if !is_chain(&branch.cond) => vec![body.replace_node(&branch.cond, "true")],
         Expr::Match(choice) => {
-            let guards = choice.arms.iter().filter_map(guard).filter(|guard| !is_chain(guard));
-            guards.map(|guard| body.put(guard, "true")).collect()
+            let guards = choice.arms.iter().filter_map(arm_guard).filter(|guard| !is_chain(guard));
+            guards.map(|guard| body.replace_node(guard, "true")).collect()
         }
         _ => vec![],
     }
@@ -314,7 +320,10 @@ fn always(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
 fn omit_operand(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     match expr {
         Expr::Binary(pair) => {
-            vec![body.put(expr, body.of(&pair.left)), body.put(expr, body.of(&pair.right))]
+            vec![
+                body.replace_node(expr, body.text_of(&pair.left)),
+                body.replace_node(expr, body.text_of(&pair.right)),
+            ]
         }
         _ => vec![],
     }
@@ -323,8 +332,8 @@ fn omit_operand(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
 fn swap_and_or(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     match expr {
         Expr::Binary(pair) => match pair.op {
-            BinOp::And(_) => vec![body.put(&pair.op, "||")],
-            BinOp::Or(_) => vec![body.put(&pair.op, "&&")],
+            BinOp::And(_) => vec![body.replace_node(&pair.op, "||")],
+            BinOp::Or(_) => vec![body.replace_node(&pair.op, "&&")],
             _ => vec![],
         },
         _ => vec![],
@@ -334,15 +343,15 @@ fn swap_and_or(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
 fn shift_bound(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     match expr {
         Expr::Binary(pair) => match pair.op {
-            BinOp::Lt(_) => vec![body.put(&pair.op, "<=")],
-            BinOp::Le(_) => vec![body.put(&pair.op, "<")],
-            BinOp::Gt(_) => vec![body.put(&pair.op, ">=")],
-            BinOp::Ge(_) => vec![body.put(&pair.op, ">")],
+            BinOp::Lt(_) => vec![body.replace_node(&pair.op, "<=")],
+            BinOp::Le(_) => vec![body.replace_node(&pair.op, "<")],
+            BinOp::Gt(_) => vec![body.replace_node(&pair.op, ">=")],
+            BinOp::Ge(_) => vec![body.replace_node(&pair.op, ">")],
             _ => vec![],
         },
         Expr::Range(span) if span.end.is_some() => match span.limits {
-            syn::RangeLimits::HalfOpen(_) => vec![body.put(&span.limits, "..=")],
-            syn::RangeLimits::Closed(_) => vec![body.put(&span.limits, "..")],
+            syn::RangeLimits::HalfOpen(_) => vec![body.replace_node(&span.limits, "..=")],
+            syn::RangeLimits::Closed(_) => vec![body.replace_node(&span.limits, "..")],
         },
         _ => vec![],
     }
@@ -350,14 +359,16 @@ fn shift_bound(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
 
 /// Returns off-by-one mutations: edits that add 1 to, or subtract 1 from, numeric literals, arguments,
 /// assigned values and range bounds.
-fn one_off(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
-    let more = |value: &Expr| is_place(value).then(|| body.put(value, format!("{} + 1", body.of(value))));
+fn off_by_one(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
+    let more = |value: &Expr| {
+        is_variable_or_field(value).then(|| body.replace_node(value, format!("{} + 1", body.text_of(value))))
+    };
     match expr {
         Expr::Lit(literal) => {
             let syn::Lit::Int(number) = &literal.lit else { return vec![] };
             let Ok(value) = number.base10_parse::<u64>() else { return vec![] };
             let around = [value.checked_add(1), value.checked_sub(1)];
-            let put = |near: u64| body.put(expr, format!("{near}{}", number.suffix()));
+            let put = |near: u64| body.replace_node(expr, format!("{near}{}", number.suffix()));
             around.into_iter().flatten().map(put).collect()
         }
         Expr::Call(call) => call.args.iter().filter_map(more).collect(),
@@ -371,10 +382,10 @@ fn one_off(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
 }
 
 /// Swaps adjacent arguments, or the operands of an operator that is not commutative.
-fn exchange(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
+fn swap_operands(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     let swap = |a: &Expr, b: &Expr| {
         let between = &body.text[range(a).end..range(b).start];
-        let text = format!("{}{between}{}", body.of(b), body.of(a));
+        let text = format!("{}{between}{}", body.text_of(b), body.text_of(a));
         Edit { range: range(a).start..range(b).end, text }
     };
     let neighbours = |arguments: &syn::punctuated::Punctuated<Expr, syn::Token![,]>| {
@@ -397,7 +408,7 @@ fn exchange(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
 /// Returns mutations that make `expr` use the wrong variable or field. Each swaps one operand for another
 /// variable or field from the same function `body`. The candidates are the two variables or fields used just
 /// before the operand, and the two used just after it.
-fn another_place(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
+fn swap_variable(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     let sites: Vec<&Expr> = match expr {
         Expr::Call(call) => call.args.iter().collect(),
         Expr::MethodCall(call) => call.args.iter().collect(),
@@ -409,11 +420,11 @@ fn another_place(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
         _ => vec![],
     };
     let mut edits = Vec::new();
-    for site in sites.into_iter().filter(|site| is_place(site)) {
-        let own = body.of(site);
+    for site in sites.into_iter().filter(|site| is_variable_or_field(site)) {
+        let own = body.text_of(site);
         let offset = |place: &&str| place.as_ptr() as usize - body.text.as_ptr() as usize;
-        let at = body.places.partition_point(|place| offset(place) < range(site).start);
-        let (before, after) = body.places.split_at(at);
+        let at = body.variables.partition_point(|place| offset(place) < range(site).start);
+        let (before, after) = body.variables.split_at(at);
         let mut near: Vec<&str> = Vec::new();
         for side in [before.iter().rev().collect::<Vec<_>>(), after.iter().collect()] {
             let others: Vec<&str> =
@@ -427,16 +438,17 @@ fn another_place(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
                     .take(2),
             );
         }
-        edits.extend(near.into_iter().map(|place| body.put(site, place)));
+        edits.extend(near.into_iter().map(|place| body.replace_node(site, place)));
     }
     edits
 }
 
 fn default_field(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     let Expr::Struct(literal) = expr else { return vec![] };
-    let says = |field: &&syn::FieldValue| !is_nothing(body.of(&field.expr));
-    let put =
-        |field: &syn::FieldValue| body.put(field, format!("{}: Default::default()", body.of(&field.member)));
+    let says = |field: &&syn::FieldValue| !is_default_value(body.text_of(&field.expr));
+    let put = |field: &syn::FieldValue| {
+        body.replace_node(field, format!("{}: Default::default()", body.text_of(&field.member)))
+    };
     literal.fields.iter().filter(says).map(put).collect()
 }
 
@@ -450,9 +462,9 @@ fn default_argument(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     };
     let says = |argument: &&Expr| {
         !matches!(argument, Expr::Lit(_) | Expr::Closure(_) | Expr::Reference(_) | Expr::Macro(_))
-            && !is_nothing(body.of(*argument))
+            && !is_default_value(body.text_of(*argument))
     };
-    arguments.iter().filter(says).map(|argument| body.put(argument, "Default::default()")).collect()
+    arguments.iter().filter(says).map(|argument| body.replace_node(argument, "Default::default()")).collect()
 }
 
 /// Returns mutations of the `match` expression `expr`. Each replaces the body of one arm with a different
@@ -462,10 +474,10 @@ fn repeat_arm(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
         Expr::Match(choice) => {
             let other = |n: usize, arm: &syn::Arm| {
                 let others = choice.arms.iter().cycle().skip(n + 1).take(choice.arms.len() - 1);
-                let own = body.of(&arm.body);
+                let own = body.text_of(&arm.body);
                 let others: BTreeSet<&str> =
-                    others.map(|other| body.of(&other.body)).filter(|text| *text != own).collect();
-                others.into_iter().map(|text| body.put(&arm.body, text)).collect::<Vec<_>>()
+                    others.map(|other| body.text_of(&other.body)).filter(|text| *text != own).collect();
+                others.into_iter().map(|text| body.replace_node(&arm.body, text)).collect::<Vec<_>>()
             };
             choice.arms.iter().enumerate().flat_map(|(n, arm)| other(n, arm)).collect()
         }
@@ -473,7 +485,7 @@ fn repeat_arm(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     }
 }
 
-fn run_once(_: &Body<'_>, expr: &Expr) -> Vec<Edit> {
+fn run_loop_once(_: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     let turn = match expr {
         Expr::ForLoop(turn) => &turn.body,
         Expr::While(turn) => &turn.body,

@@ -18,8 +18,8 @@ struct Function {
     path: String,
     name: String,
     /// Whether the function is a trait method. Its callers cannot be found by name.
-    of_trait: bool,
-    mentions: BTreeSet<String>,
+    is_trait_method: bool,
+    mentioned_names: BTreeSet<String>,
 }
 
 /// Selects the functions for mutation testing. Returns a map from each function's Rust path to the id of its
@@ -39,12 +39,15 @@ pub fn owned(root: &Path, stamper: &Stamper) -> Result<BTreeMap<String, String>>
     let is_unique = |name: &str| functions.iter().filter(|f| f.name == name).count() == 1;
     let mut callers: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for function in &functions {
-        for name in function.mentions.iter().filter(|name| **name != function.name) {
+        for name in function.mentioned_names.iter().filter(|name| **name != function.name) {
             callers.entry(name).or_default().push(&function.path);
         }
     }
     let is_ours = |f: &&Function| {
-        !f.of_trait && written.contains(&f.file) && !restored(&f.file) && callers.contains_key(&*f.name)
+        !f.is_trait_method
+            && written.contains(&f.file)
+            && !restored(&f.file)
+            && callers.contains_key(&*f.name)
     };
     let candidates: Vec<&Function> =
         functions.iter().filter(is_ours).filter(|f| is_unique(&f.name)).collect();
@@ -91,8 +94,8 @@ fn collect(items: &[syn::Item], file: &str, module: &str, found: &mut Vec<Functi
             file: file.into(),
             path,
             name: name.to_string(),
-            of_trait,
-            mentions: mentions.0,
+            is_trait_method: of_trait,
+            mentioned_names: mentions.0,
         });
     };
     for item in items {

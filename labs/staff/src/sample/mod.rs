@@ -73,22 +73,22 @@ pub struct TreeKind {
 /// Runs the short self-test `what` in the tree at `root`, and returns the exit status.
 pub fn run(root: &Path, what: Sample) -> Result<u8> {
     let problems = match what {
-        Sample::Course { workers } => return course(root, &workers),
+        Sample::Course { workers } => return grade_course(root, &workers),
         Sample::Shrinking { part } => {
             let caught = matrix::caught_by_simulations(root)?;
             return shrinking::check_bugs(root, &|id| caught.contains(id), Some(&part), SHRINKING_SEEDS);
         }
-        Sample::Features => trees::features(root)?,
+        Sample::Features => trees::check_features(root)?,
         Sample::Variants { part } => variants::check(root, &part)?,
         Sample::Trees { kind } => trees::check_all(root, kind)?,
-        Sample::Checkpoints => trees::checkpoints(root)?,
-        Sample::Tree { from, kind } => trees::build_one(root, from.as_deref(), kind)?,
+        Sample::Checkpoints => trees::grade_checkpoints(root)?,
+        Sample::Tree { from, kind } => trees::build_and_grade(root, from.as_deref(), kind)?,
     };
     println!("{problems} problems found");
     Ok(u8::from(problems > 0))
 }
 
-fn course(root: &Path, workers: &Path) -> Result<u8> {
+fn grade_course(root: &Path, workers: &Path) -> Result<u8> {
     let (course, options) = (Course::load(root)?, Options::bare());
     let worker = |suite: &str| grade::program(root.join(workers).join(format!("{suite}-worker")));
     let programs: Vec<_> = course.parts.iter().map(|part| (part, worker(&part.suite))).collect();

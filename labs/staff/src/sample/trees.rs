@@ -22,16 +22,16 @@ impl TreeKind {
 }
 
 /// The options for a tree whose code the full gradings have already tested. Searches cannot be shortened.
-fn one_seed() -> Options {
+fn one_seed_options() -> Options {
     Options { seeds: Some(1), kinds: vec![TestKind::Unit, TestKind::Simulation], ..Options::bare() }
 }
 
-fn folder(root: &Path) -> PathBuf {
+fn tree_folder(root: &Path) -> PathBuf {
     root.join("target/stamped/tree")
 }
 
 /// Type-checks each suite with the features of each part, and with only its simulations.
-pub(super) fn features(root: &Path) -> Result<usize> {
+pub(super) fn check_features(root: &Path) -> Result<usize> {
     let (course, mut problems) = (Course::load(root)?, 0);
     for suite in course.suites() {
         let manifest = labs::read_text(root.join(labs::manifest::suite_manifest(suite)))?;
@@ -47,10 +47,10 @@ pub(super) fn features(root: &Path) -> Result<usize> {
     Ok(problems)
 }
 
-/// Type-checks the tree that starts at each part, and the tree in which all parts are solved. The first one is
-/// also checked with its servers.
+/// Type-checks the tree that starts at each part, and the tree in which all parts are solved. The first one
+/// is also checked with its servers.
 pub(super) fn check_all(root: &Path, kind: TreeKind) -> Result<usize> {
-    let (stamper, out, mut problems) = (kind.stamper(root)?, folder(root), 0);
+    let (stamper, out, mut problems) = (kind.stamper(root)?, tree_folder(root), 0);
     let ids: Vec<String> = stamper.course().parts.iter().map(|part| part.id.clone()).collect();
     for solved in 0..=ids.len() {
         let name = ids.get(solved).map_or("all solved".into(), |id| format!("from {id}"));
@@ -64,7 +64,8 @@ pub(super) fn check_all(root: &Path, kind: TreeKind) -> Result<usize> {
     Ok(problems)
 }
 
-/// Runs `cargo check` in `tree`, with the target folder of `root`. Any output, such as a warning, is a problem.
+/// Runs `cargo check` in `tree`, with the target folder of `root`. Any output, such as a warning, is a
+/// problem.
 fn type_check(root: &Path, tree: &Path, arguments: &[&str], name: &str) -> Result<usize> {
     let target = root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into()));
     let mut cargo = Command::new("cargo");
@@ -80,8 +81,8 @@ fn type_check(root: &Path, tree: &Path, arguments: &[&str], name: &str) -> Resul
 }
 
 /// Grades the switchable build with the holes open from each part on.
-pub(super) fn checkpoints(root: &Path) -> Result<usize> {
-    let (stamper, out, mut problems) = (Stamper::new(root)?.in_one_place("stamped"), folder(root), 0);
+pub(super) fn grade_checkpoints(root: &Path) -> Result<usize> {
+    let (stamper, out, mut problems) = (Stamper::new(root)?.in_one_place("stamped"), tree_folder(root), 0);
     let switchable = SwitchableBuild::open(root, &stamper)?;
     for first in &stamper.course().parts {
         // The tree is not built. It shows which functions are untouched, as a student's would.
@@ -89,19 +90,20 @@ pub(super) fn checkpoints(root: &Path) -> Result<usize> {
         let tree =
             Examined { root, stamper: &stamper, out: &out, name: &format!("from {}", first.id), seeds: None };
         let program = |part: &Part| switchable.open_from(first, part);
-        problems += examine_with(&tree, program, &[], one_seed(), |part| Some(part.order < first.order))?;
+        problems +=
+            examine_with(&tree, program, &[], one_seed_options(), |part| Some(part.order < first.order))?;
     }
     Ok(problems)
 }
 
 /// Builds and grades the tree that starts at the part `from`, or the tree with the whole reference solution.
-pub(super) fn build_one(root: &Path, from: Option<&str>, kind: TreeKind) -> Result<usize> {
-    let (stamper, out) = (kind.stamper(root)?, folder(root));
+pub(super) fn build_and_grade(root: &Path, from: Option<&str>, kind: TreeKind) -> Result<usize> {
+    let (stamper, out) = (kind.stamper(root)?, tree_folder(root));
     let first = from.map(|id| stamper.course().part(id)).transpose()?;
     let is_solved = |part: &Part| first.is_none_or(|first| part.order < first.order);
     if first.is_none() && kind.level == Level::Open {
         stamper.stamp(&Open::AllBut(Vec::new()), &out, true)?;
-        levels::put_back(root, &Stamper::new(root)?, &out)?;
+        levels::restore_reference_files(root, &Stamper::new(root)?, &out)?;
     } else {
         let solved = stamper.course().parts.iter().filter(|part| is_solved(part));
         stamper.stamp(&Open::AllBut(solved.map(|part| part.id.clone()).collect()), &out, true)?;
@@ -113,7 +115,7 @@ pub(super) fn build_one(root: &Path, from: Option<&str>, kind: TreeKind) -> Resu
         &tree,
         |part| grade::program(workers[&part.suite].clone()),
         &warnings,
-        one_seed(),
+        one_seed_options(),
         |part| Some(is_solved(part)),
     )
 }

@@ -19,12 +19,12 @@ pub fn complaints(course: &Course, reference: &Files, tree: &Stamped) -> Vec<Str
     for name in course.student_crates() {
         let Some(folder) = tree.crates.folder(name) else { continue };
         let here = present(folder);
-        lacking.insert(name, &(&names(reference, folder, &definitions) - &here) - &of_messages);
+        lacking.insert(name, &(&names(reference, folder, &defined_names) - &here) - &of_messages);
         anywhere.extend(here);
     }
     let mut complaints = Vec::new();
     for file in tree.files.keys() {
-        let own = subject(course, tree, file).and_then(|name| lacking.get(name.as_str()));
+        let own = subject_crate(course, tree, file).and_then(|name| lacking.get(name.as_str()));
         let is_page = file.extension().is_some_and(|extension| extension == "md");
         if !is_page && own.is_none() {
             continue;
@@ -37,7 +37,7 @@ pub fn complaints(course: &Course, reference: &Files, tree: &Stamped) -> Vec<Str
         let lines = tree.text(file).unwrap_or_default().lines().zip(1..);
         for (line, number) in lines.filter(|(line, _)| is_page || is_comment(line)) {
             let found: BTreeSet<&str> =
-                mentioned(line).filter(is_lacking).chain(dead_links(line, tree)).collect();
+                mentioned_names(line).filter(is_lacking).chain(dead_links(line, tree)).collect();
             complaints.extend(found.into_iter().map(|name| {
                 format!(
                     "{} (line {number} at the {} level) names `{name}`, which that tree lacks: reword the passage, \
@@ -53,7 +53,7 @@ pub fn complaints(course: &Course, reference: &Files, tree: &Stamped) -> Vec<Str
 
 /// Returns the crate that `file` is about, if students edit it: the crate of a source file, or the one that
 /// has the holes of a chapter.
-fn subject(course: &Course, tree: &Stamped, file: &Path) -> Option<String> {
+fn subject_crate(course: &Course, tree: &Stamped, file: &Path) -> Option<String> {
     let path = tree.crates.module_of(file).filter(|_| is_rust(file)).or_else(|| {
         let part = course.parts.iter().find(|part| file == Path::new("docs/src").join(&part.handout))?;
         Some(part.holes.first()?.path.clone())
@@ -61,7 +61,8 @@ fn subject(course: &Course, tree: &Stamped, file: &Path) -> Option<String> {
     path.split("::").next().map(str::to_owned)
 }
 
-/// Returns the items that a line links to, as in `(../../raft/src/raft.rs#Raft::tick)`, but that their file lacks.
+/// Returns the items that a line links to, as in `(../../raft/src/raft.rs#Raft::tick)`, but that their file
+/// lacks.
 fn dead_links<'a>(line: &'a str, tree: &Stamped) -> impl Iterator<Item = &'a str> {
     line.split("](../../").skip(1).filter_map(|rest| {
         let (file, item) = rest.split(')').next()?.split_once('#')?;
@@ -84,7 +85,7 @@ fn names(files: &Files, folder: &Path, find: &dyn Fn(&str) -> Vec<&str>) -> BTre
 }
 
 /// Returns the item or field that a line of code defines.
-fn definitions(line: &str) -> Vec<&str> {
+fn defined_names(line: &str) -> Vec<&str> {
     const KEYWORDS: [&str; 7] = ["fn", "struct", "enum", "trait", "type", "const", "static"];
     let words: Vec<&str> = words(line).filter(|word| !["pub", "crate", "super"].contains(word)).collect();
     match words[..] {
@@ -96,7 +97,7 @@ fn definitions(line: &str) -> Vec<&str> {
 }
 
 /// Returns the identifiers and file names in the code spans of a line.
-fn mentioned(line: &str) -> impl Iterator<Item = &str> {
+fn mentioned_names(line: &str) -> impl Iterator<Item = &str> {
     let spans = line.split('`').skip(1).step_by(2);
     spans.flat_map(|span| match span.ends_with(".rs") {
         true => Vec::from_iter(span.rsplit('/').next()),

@@ -22,7 +22,7 @@ const QUOTATION_BYTES_MIN: usize = 15;
 #[derive(Debug, PartialEq)]
 struct Promise {
     line: usize,
-    places: Vec<String>,
+    cited_sections: Vec<String>,
     quotations: Vec<String>,
 }
 
@@ -36,8 +36,8 @@ pub fn complaints(course: &Course, trees: &[Stamped]) -> Result<Vec<String>> {
         }
         for promise in parse(source).with_context(|| format!("cannot parse {}", file.display()))? {
             count += 1;
-            let problem = later_chapter(course, file, &promise)
-                .or_else(|| trees.iter().find_map(|tree| unsupported(&promise, tree)));
+            let problem = check_cites_no_later_chapter(course, file, &promise)
+                .or_else(|| trees.iter().find_map(|tree| why_unsupported(&promise, tree)));
             complaints
                 .extend(problem.map(|problem| format!("{}:{}: {problem}", file.display(), promise.line)));
         }
@@ -49,7 +49,7 @@ pub fn complaints(course: &Course, trees: &[Stamped]) -> Result<Vec<String>> {
 }
 
 /// Reports a promise that cites the chapter of a part after the last one whose tests are in `file`.
-fn later_chapter(course: &Course, file: &Path, promise: &Promise) -> Option<String> {
+fn check_cites_no_later_chapter(course: &Course, file: &Path, promise: &Promise) -> Option<String> {
     let (_, below) = file.to_str()?.split_once("/unit/p")?;
     let id = below.split(['/', '.']).next()?;
     let parts = course.parts.iter().filter(|part| part.id.starts_with(id));
@@ -57,28 +57,29 @@ fn later_chapter(course: &Course, file: &Path, promise: &Promise) -> Option<Stri
         .filter(|part| file.starts_with(format!("tests/{}", part.suite)))
         .map(|part| part.order)
         .max()?;
-    let is_cited = |page: &str| promise.places.iter().any(|place| place.split('#').next() == Some(page));
+    let is_cited =
+        |page: &str| promise.cited_sections.iter().any(|place| place.split('#').next() == Some(page));
     let later = course.parts.iter().find(|part| part.order > last && is_cited(&part.handout))?;
     Some(format!("the promise cites {}, which students read only after this test's part", later.handout))
 }
 
 /// Returns the reason why the text of `tree` does not state `promise`, if there is one.
-fn unsupported(promise: &Promise, tree: &Stamped) -> Option<String> {
+fn why_unsupported(promise: &Promise, tree: &Stamped) -> Option<String> {
     let level = tree.level;
     if promise.quotations.is_empty() {
         return Some("the promise quotes nothing: add `/// > ` and the sentence that states it".to_owned());
     }
     let mut texts = Vec::new();
-    for place in promise.places.iter().filter(|place| place.contains(".md") || place.contains("::")) {
+    for place in promise.cited_sections.iter().filter(|place| place.contains(".md") || place.contains("::")) {
         match text_of(place, tree) {
-            Some(text) => texts.push(plain(&text)),
+            Some(text) => texts.push(strip_markup(&text)),
             None => return Some(format!("the promise cites {place}, which the {level} level lacks")),
         }
     }
     let is_found = |quotation: &str| {
         quotation.len() >= QUOTATION_BYTES_MIN && texts.iter().any(|text| text.contains(quotation))
     };
-    let missing = promise.quotations.iter().find(|quotation| !is_found(&plain(quotation)))?;
+    let missing = promise.quotations.iter().find(|quotation| !is_found(&strip_markup(quotation)))?;
     Some(format!(
         "at the {level} level, no place that the promise names has the sentence \"{missing}\": correct the \
          quotation or the place, or relax the check"
@@ -121,7 +122,7 @@ fn slug(heading: &str) -> String {
 }
 
 /// Removes line breaks, emphasis and link targets, which a quotation need not repeat.
-fn plain(text: &str) -> String {
+fn strip_markup(text: &str) -> String {
     let mut pieces = text.split("](");
     let first = pieces.next().into_iter();
     let text: String =
@@ -130,21 +131,22 @@ fn plain(text: &str) -> String {
 }
 
 fn parse(source: &str) -> Result<Vec<Promise>> {
-    let mut finder = Finder::default();
+    let mut finder = PromiseFinder::default();
     finder.visit_file(&syn::parse_file(source)?);
     Ok(finder.promises)
 }
 
 #[derive(Default)]
-struct Finder {
+struct PromiseFinder {
     promises: Vec<Promise>,
     /// The quotations in the doc comment of the constant that is being visited.
     quotations: Vec<String>,
 }
 
-impl Visit<'_> for Finder {
+impl Visit<'_> for PromiseFinder {
     fn visit_item_const(&mut self, constant: &syn::ItemConst) {
-        let line = |attribute: &syn::Attribute| literal(&attribute.meta.require_name_value().ok()?.value);
+        let line =
+            |attribute: &syn::Attribute| string_literal(&attribute.meta.require_name_value().ok()?.value);
         let lines: Vec<String> = constant.attrs.iter().filter_map(line).collect();
         let quoted: Vec<Option<&str>> = lines.iter().map(|line| line.strip_prefix(" > ")).collect();
         let paragraphs = quoted.split(Option::is_none).filter(|lines| !lines.is_empty());
@@ -164,12 +166,12 @@ impl Visit<'_> for Finder {
                 .take(2)
                 .map(|name| name.ident.to_string())
                 .eq(["new", "Promise"])
-            && call.args.iter().any(|argument| literal(argument).is_some())
+            && call.args.iter().any(|argument| string_literal(argument).is_some())
         {
-            let places = call.args.first().and_then(literal).unwrap_or_default();
+            let places = call.args.first().and_then(string_literal).unwrap_or_default();
             self.promises.push(Promise {
                 line: call.span().start().line,
-                places: places.split(", ").map(str::to_owned).collect(),
+                cited_sections: places.split(", ").map(str::to_owned).collect(),
                 quotations: self.quotations.clone(),
             });
         }
@@ -177,7 +179,7 @@ impl Visit<'_> for Finder {
     }
 }
 
-fn literal(expression: &syn::Expr) -> Option<String> {
+fn string_literal(expression: &syn::Expr) -> Option<String> {
     match expression {
         syn::Expr::Lit(syn::ExprLit { lit: syn::Lit::Str(text), .. }) => Some(text.value()),
         _ => None,
@@ -205,7 +207,7 @@ mod tests {
     fn a_promise_needs_its_sentences_in_the_places_that_it_names() {
         let files = [("docs/src/a.md".into(), Content::new(PAGE))].into();
         let tree = Stamped { level: "open", files, crates: Crates::find(root()).unwrap() };
-        let problem = |doc, places| unsupported(&promise(doc, places), &tree).unwrap_or_default();
+        let problem = |doc, places| why_unsupported(&promise(doc, places), &tree).unwrap_or_default();
         assert_eq!(problem("/// > A peer grants one\n/// > vote per term.", "§5.2, a.md#votes"), "");
         assert!(problem("/// No quotation.", "a.md#votes").contains("quotes nothing"));
         assert!(problem("/// > Only a hint says this.", "a.md#votes").contains("no place"));
@@ -222,7 +224,9 @@ mod tests {
     #[test]
     fn a_promise_cannot_cite_a_later_part() {
         let course = Course::load(root()).unwrap();
-        let is_later = |file, place| later_chapter(&course, Path::new(file), &promise("", place)).is_some();
+        let is_later = |file, place| {
+            check_cites_no_later_chapter(&course, Path::new(file), &promise("", place)).is_some()
+        };
         assert!(is_later("tests/raft/src/unit/p2aa/votes.rs", "3a-membership.md#a"));
         assert!(is_later("tests/raft/src/unit/p2c/behind.rs", "2c-store.md#a"));
         assert!(!is_later("tests/cluster/src/unit/p2c/apply.rs", "2c-store.md#a"));
