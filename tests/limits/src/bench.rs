@@ -16,9 +16,9 @@ use tokio::runtime::Handle;
 use tools::local::{LocalCluster, LocalStore, Programs};
 use tools::regions::Regions;
 
-use crate::direct::Direct;
+use crate::direct::DirectClient;
 use crate::figures::megabytes;
-use crate::logs::{Logs, Saved};
+use crate::logs::{Logs, SaveLogsOnDrop};
 use crate::table::Rows;
 
 /// The number of stores in a cluster.
@@ -35,12 +35,12 @@ pub struct Bench {
     /// The executables from which a scenario starts its stores and its scheduler.
     pub programs: Programs,
     /// The parent of the clusters' directories.
-    pub data: PathBuf,
+    pub data_dir: PathBuf,
     /// The factor by which data sizes and durations are scaled. The full size is 1.
     pub scale: f64,
     /// The number of regions that the cluster should have in scenarios that need only one. Such a scenario
     /// still writes to one region, and the extra regions stay idle.
-    pub regions: u64,
+    pub region_count: u64,
     /// The display that shows the user which step of a scenario is running.
     pub progress: Progress,
     /// Collects the server logs of the current scenario.
@@ -49,25 +49,25 @@ pub struct Bench {
 
 impl Bench {
     /// Returns the count `whole` multiplied by the `--scale` factor, but at least 1.
-    pub fn count(&self, whole: u64) -> u64 {
+    pub fn scaled_count(&self, whole: u64) -> u64 {
         ((whole as f64 * self.scale) as u64).max(1)
     }
 
     /// Returns the duration `whole` multiplied by the `--scale` factor, but at least `least`.
-    pub fn time(&self, whole: Duration, least: Duration) -> Duration {
+    pub fn scaled_duration(&self, whole: Duration, least: Duration) -> Duration {
         whole.mul_f64(self.scale).max(least)
     }
 
     /// Creates an empty temporary directory.
-    pub fn directory(&self) -> Result<TempDir> {
-        let made = tempfile::Builder::new().prefix("limits-").tempdir_in(&self.data);
-        made.with_context(|| format!("cannot create a directory in {}", self.data.display()))
+    pub fn create_temp_dir(&self) -> Result<TempDir> {
+        let made = tempfile::Builder::new().prefix("limits-").tempdir_in(&self.data_dir);
+        made.with_context(|| format!("cannot create a directory in {}", self.data_dir.display()))
     }
 
     /// Starts a new cluster in a temporary directory. Automatic splits are off, so all keys that a scenario
     /// writes stay in the first region.
-    pub fn cluster(&self) -> Result<Cluster> {
-        let directory = self.directory()?;
+    pub fn start_cluster(&self) -> Result<Cluster> {
+        let directory = self.create_temp_dir()?;
         let cluster = Cluster::start(self, self.programs.clone(), directory.path())?;
         Ok(Cluster { _directory: Some(directory), ..cluster })
     }
@@ -79,7 +79,7 @@ pub struct Cluster {
     /// The display that shows the user which step of a scenario is running.
     pub progress: Progress,
     // Dropped after the processes, and before their directory.
-    _logs: Saved,
+    _logs: SaveLogsOnDrop,
     _directory: Option<TempDir>,
 }
 
@@ -89,7 +89,7 @@ impl Cluster {
     /// empty.
     pub fn start(bench: &Bench, programs: Programs, directory: &Path) -> Result<Cluster> {
         let cluster = Cluster::start_with(bench, programs, directory, ONE_REGION)?;
-        tokio::task::block_in_place(|| Handle::current().block_on(cluster.split_into(bench.regions)))?;
+        tokio::task::block_in_place(|| Handle::current().block_on(cluster.split_into(bench.region_count)))?;
         Ok(cluster)
     }
 
@@ -98,7 +98,7 @@ impl Cluster {
         let file = directory.join("store.toml");
         std::fs::write(&file, config).with_context(|| format!("cannot write {}", file.display()))?;
         let file = file.display().to_string();
-        let (progress, logs) = (bench.progress.clone(), bench.logs.of(directory));
+        let (progress, logs) = (bench.progress.clone(), bench.logs.save_on_drop(directory));
         progress.step("starting a scheduler and three stores");
         let processes =
             LocalCluster::start(programs, directory, STORES, &["--loglevel", "info", "--config", &file])?;
@@ -112,7 +112,7 @@ impl Cluster {
         // A split at a key that is not encoded would make the cluster reject transactions.
         let boundary = |n: u64| encode_key(format!("\x7f{n:04}").as_bytes()).into();
         let keys: Vec<Bytes> = (1..count).map(boundary).collect();
-        let mut regions = Regions::new(Pd::connect(&self.scheduler()).await?, TIMEOUT);
+        let mut regions = Regions::new(Pd::connect(&self.scheduler_address()).await?, TIMEOUT);
         regions.split(&keys).await?;
         let began = Instant::now();
         loop {
@@ -142,7 +142,7 @@ impl Cluster {
     }
 
     /// Address of the scheduler.
-    pub fn scheduler(&self) -> String {
+    pub fn scheduler_address(&self) -> String {
         self.processes.scheduler.to_string()
     }
 
@@ -175,7 +175,7 @@ impl Cluster {
     }
 
     /// Describes the stores that have exited by themselves. Returns an empty string if none has.
-    pub fn ended(&mut self) -> Result<String> {
+    pub fn describe_exited_stores(&mut self) -> Result<String> {
         let mut ended = Vec::new();
         for place in 0..STORES {
             if let Some(status) = self.processes.store_exit_status(place)? {
@@ -187,13 +187,13 @@ impl Cluster {
 
     /// Returns a new client of the cluster, which finds the current leader by itself.
     pub async fn client(&self, options: Options) -> Result<Client> {
-        Ok(Client::connect(&self.scheduler(), options).await?)
+        Ok(Client::connect(&self.scheduler_address(), options).await?)
     }
 
     /// Returns the index of the store that leads the first region. The scheduler's information may be stale,
     /// so this waits until the store that it names responds and has the highest term of all stores.
     pub async fn leader(&self) -> Result<usize> {
-        let (began, mut pd) = (Instant::now(), Pd::connect(&self.scheduler()).await?);
+        let (began, mut pd) = (Instant::now(), Pd::connect(&self.scheduler_address()).await?);
         while began.elapsed() < TIMEOUT {
             let info = pd.region_at(b"").await?;
             let terms: Vec<_> = (0..STORES).map(|place| self.term_in(place, info.region.id).ok()).collect();
@@ -209,7 +209,7 @@ impl Cluster {
 
     /// Returns the Raft term of the first region's leader.
     pub async fn term(&self) -> Result<u64> {
-        let region_id = Pd::connect(&self.scheduler()).await?.region_at(b"").await?.region.id;
+        let region_id = Pd::connect(&self.scheduler_address()).await?.region_at(b"").await?.region.id;
         self.term_in(self.leader().await?, region_id)
     }
 
@@ -218,19 +218,19 @@ impl Cluster {
     }
 
     /// Opens a connection to the store with the index `place`, for requests without retries.
-    pub async fn direct(&self, place: usize) -> Result<Direct> {
-        let region = Pd::connect(&self.scheduler()).await?.region_at(b"").await?.region;
-        Direct::connect(&self.store(place).addr.to_string(), &region, place as u64 + 1).await
+    pub async fn connect_directly(&self, place: usize) -> Result<DirectClient> {
+        let region = Pd::connect(&self.scheduler_address()).await?.region_at(b"").await?.region;
+        DirectClient::connect(&self.store(place).addr.to_string(), &region, place as u64 + 1).await
     }
 
     /// Opens a connection to the store that leads the first region, for requests without retries.
-    pub async fn direct_to_leader(&self) -> Result<Direct> {
-        self.direct(self.leader().await?).await
+    pub async fn direct_to_leader(&self) -> Result<DirectClient> {
+        self.connect_directly(self.leader().await?).await
     }
 
     /// Waits until all stores have reached the leader's current applied index. The cluster must be otherwise
     /// idle.
-    pub async fn level(&self) -> Result<()> {
+    pub async fn wait_until_caught_up(&self) -> Result<()> {
         self.progress.step("waiting until all stores have caught up");
         let goal = self.store(self.leader().await?).applied_index_sum()?;
         let began = Instant::now();
@@ -249,13 +249,13 @@ impl Cluster {
     }
 
     /// Starts measuring the memory growth of all stores.
-    pub fn growth(&self) -> Result<Vec<MemoryGrowth>> {
+    pub fn track_memory_growth(&self) -> Result<Vec<MemoryGrowth>> {
         (0..STORES).map(|place| MemoryGrowth::start(self.pid(place)?)).collect()
     }
 }
 
 /// Returns the largest memory growth of any store, in MB.
-pub fn most_grown(growth: &[MemoryGrowth]) -> Result<f64> {
+pub fn max_growth_mb(growth: &[MemoryGrowth]) -> Result<f64> {
     let bytes = growth.iter().map(MemoryGrowth::bytes).collect::<Result<Vec<_>>>()?;
     Ok(megabytes(bytes.into_iter().max().unwrap_or(0)))
 }

@@ -24,7 +24,7 @@ const ANSWER_BYTES_MAX: usize = 2 << 30;
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
     /// A region error, such as a different leader or an overloaded store. The request had no effect.
-    #[error("{}: {}", kind(.0), .0.message)]
+    #[error("{}: {}", region_error_kind(.0), .0.message)]
     Region(Box<errorpb::Error>),
     /// The store rejected the request with this error message, rather than with a region error.
     #[error("rejected: {0}")]
@@ -35,7 +35,7 @@ pub enum Failure {
 }
 
 /// Returns the protocol's name for the kind of a region error, if it is one that the scenarios distinguish.
-fn kind(error: &errorpb::Error) -> &'static str {
+fn region_error_kind(error: &errorpb::Error) -> &'static str {
     match error {
         errorpb::Error { disk_full: Some(_), .. } => "DiskFull",
         errorpb::Error { server_is_busy: Some(_), .. } => "ServerIsBusy",
@@ -53,14 +53,14 @@ impl Failure {
 
 /// A connection to one store, with the region and peer to which its requests are addressed. Cheap to clone.
 #[derive(Clone)]
-pub struct Direct {
+pub struct DirectClient {
     tikv: TikvClient<Channel>,
     context: Context,
 }
 
-impl Direct {
+impl DirectClient {
     /// A new connection to the store `store_id` at `address`.
-    pub async fn connect(address: &str, region: &metapb::Region, store_id: u64) -> Result<Direct> {
+    pub async fn connect(address: &str, region: &metapb::Region, store_id: u64) -> Result<DirectClient> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
         let channel = endpoint.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true).connect().await?;
         let tikv = TikvClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
@@ -70,7 +70,7 @@ impl Direct {
             peer: region.peers.iter().copied().find(|peer| peer.store_id == store_id),
             ..Context::default()
         };
-        Ok(Direct { tikv, context })
+        Ok(DirectClient { tikv, context })
     }
 
     /// Returns the underlying gRPC client, for RPCs that have no method here.
@@ -86,43 +86,43 @@ impl Direct {
     /// Sets `key`, and waits at most `timeout` for the response.
     pub async fn put(&mut self, key: Bytes, value: Bytes, timeout: Duration) -> Result<(), Failure> {
         let request = RawPutRequest { context: self.context(), key, value, ..Default::default() };
-        let answer = self.tikv.raw_put(within(request, timeout)).await?.into_inner();
-        verdict(answer.region_error, answer.error)
+        let answer = self.tikv.raw_put(with_timeout(request, timeout)).await?.into_inner();
+        to_result(answer.region_error, answer.error)
     }
 
     /// The value of `key`; empty if there is none.
     pub async fn get(&mut self, key: Bytes, timeout: Duration) -> Result<Bytes, Failure> {
         let request = RawGetRequest { context: self.context(), key, ..Default::default() };
-        let answer = self.tikv.raw_get(within(request, timeout)).await?.into_inner();
-        verdict(answer.region_error, answer.error)?;
+        let answer = self.tikv.raw_get(with_timeout(request, timeout)).await?.into_inner();
+        to_result(answer.region_error, answer.error)?;
         Ok(answer.value)
     }
 
     /// Sets many keys at once.
     pub async fn batch_put(&mut self, pairs: Vec<KvPair>, timeout: Duration) -> Result<(), Failure> {
         let request = RawBatchPutRequest { context: self.context(), pairs, ..Default::default() };
-        let answer = self.tikv.raw_batch_put(within(request, timeout)).await?.into_inner();
-        verdict(answer.region_error, answer.error)
+        let answer = self.tikv.raw_batch_put(with_timeout(request, timeout)).await?.into_inner();
+        to_result(answer.region_error, answer.error)
     }
 
     /// Reads many keys in one request.
     pub async fn batch_get(&mut self, keys: Vec<Bytes>, timeout: Duration) -> Result<Vec<KvPair>, Failure> {
         let request = RawBatchGetRequest { context: self.context(), keys, ..Default::default() };
-        let answer = self.tikv.raw_batch_get(within(request, timeout)).await?.into_inner();
-        verdict(answer.region_error, String::new())?;
+        let answer = self.tikv.raw_batch_get(with_timeout(request, timeout)).await?.into_inner();
+        to_result(answer.region_error, String::new())?;
         Ok(answer.pairs)
     }
 
     /// Runs the raw scan `request`, and returns the key-value pairs that it finds.
     pub async fn scan(&mut self, request: RawScanRequest, timeout: Duration) -> Result<Vec<KvPair>, Failure> {
         let request = RawScanRequest { context: self.context(), ..request };
-        let answer = self.tikv.raw_scan(within(request, timeout)).await?.into_inner();
-        verdict(answer.region_error, String::new())?;
+        let answer = self.tikv.raw_scan(with_timeout(request, timeout)).await?.into_inner();
+        to_result(answer.region_error, String::new())?;
         Ok(answer.kvs)
     }
 
     /// Opens a `BatchCommands` stream, on which the official Go client sends its requests.
-    pub async fn stream(&mut self) -> Result<CommandStream, Failure> {
+    pub async fn open_batch_stream(&mut self) -> Result<CommandStream, Failure> {
         let (requests, receiver) = mpsc::channel(1);
         let responses = self.tikv.batch_commands(ReceiverStream::new(receiver)).await?.into_inner();
         Ok(CommandStream { requests, responses, context: self.context })
@@ -136,8 +136,8 @@ impl Direct {
             end_key: end,
             ..Default::default()
         };
-        let answer = self.tikv.raw_delete_range(within(request, timeout)).await?.into_inner();
-        verdict(answer.region_error, answer.error)
+        let answer = self.tikv.raw_delete_range(with_timeout(request, timeout)).await?.into_inner();
+        to_result(answer.region_error, answer.error)
     }
 }
 
@@ -164,20 +164,20 @@ impl CommandStream {
         match (response.refusal, response.cmd) {
             (Some(refusal), _) => Err(Status::new(refusal.code.into(), refusal.message).into()),
             (None, Some(Answer::RawScan(answer))) => {
-                verdict(answer.region_error, String::new()).map(|()| answer.kvs)
+                to_result(answer.region_error, String::new()).map(|()| answer.kvs)
             }
             (None, _) => Err(Status::internal("the response to a scan has the wrong type").into()),
         }
     }
 }
 
-fn within<T>(request: T, timeout: Duration) -> Request<T> {
+fn with_timeout<T>(request: T, timeout: Duration) -> Request<T> {
     let mut request = Request::new(request);
     request.set_timeout(timeout);
     request
 }
 
-fn verdict(region_error: Option<errorpb::Error>, error: String) -> Result<(), Failure> {
+fn to_result(region_error: Option<errorpb::Error>, error: String) -> Result<(), Failure> {
     match region_error {
         Some(error) => Err(Failure::Region(Box::new(error))),
         None if error.is_empty() => Ok(()),

@@ -12,7 +12,7 @@ use proto::kvrpcpb::{KvPair, RawScanRequest};
 use tokio::task::JoinSet;
 
 use crate::bench::Cluster;
-use crate::direct::{Direct, Failure};
+use crate::direct::{DirectClient, Failure};
 use crate::figures::megabytes;
 
 /// The total size of the values in one request while loading data, in bytes.
@@ -35,7 +35,7 @@ pub fn key(prefix: &str, number: u64) -> Bytes {
 }
 
 /// Returns the exclusive end of the range of all keys that start with `prefix`. The prefix must end with `/`.
-pub fn end(prefix: &str) -> Bytes {
+pub fn prefix_end(prefix: &str) -> Bytes {
     prefix.replace('/', "0").into()
 }
 
@@ -68,7 +68,7 @@ pub async fn fill(cluster: &Cluster, prefix: &'static str, count: u64, bytes: us
 /// Writes `count` keys that start with `prefix`, each with a value of `bytes` bytes, over `direct`, an
 /// existing connection to the leader. Fails if that store loses leadership.
 pub async fn fill_through(
-    direct: &Direct,
+    direct: &DirectClient,
     progress: &Progress,
     prefix: &'static str,
     count: u64,
@@ -83,7 +83,7 @@ pub async fn fill_through(
 /// Returns the number at which to resume: all earlier keys are written. This is `numbers.end` if none is
 /// left.
 async fn fill_from(
-    direct: &Direct,
+    direct: &DirectClient,
     progress: &Progress,
     prefix: &'static str,
     numbers: Range<u64>,
@@ -104,7 +104,7 @@ async fn fill_from(
                 }
                 let numbers = from..count.min(from + per_batch);
                 let pair = |n| KvPair { key: key(prefix, n), value: value(n, bytes), error: None };
-                if !put_patiently(&mut direct, numbers.map(pair).collect()).await? {
+                if !put_with_retries(&mut direct, numbers.map(pair).collect()).await? {
                     return Ok(from);
                 }
                 progress.detail(format!("{:.0} MB", megabytes(from * bytes as u64)));
@@ -116,7 +116,7 @@ async fn fill_from(
 
 /// Writes `pairs`, retrying failures. The write is idempotent. Returns `false` if the store is not the
 /// leader.
-async fn put_patiently(direct: &mut Direct, pairs: Vec<KvPair>) -> Result<bool> {
+async fn put_with_retries(direct: &mut DirectClient, pairs: Vec<KvPair>) -> Result<bool> {
     let began = Instant::now();
     loop {
         match direct.batch_put(pairs.clone(), TIMEOUT).await {
@@ -129,27 +129,27 @@ async fn put_patiently(direct: &mut Direct, pairs: Vec<KvPair>) -> Result<bool> 
 }
 
 /// Returns whether no key starts with `prefix`.
-pub async fn is_empty(direct: &mut Direct, prefix: &str) -> Result<bool, Failure> {
-    Ok(direct.scan(keys_only(prefix.to_owned().into(), prefix, 1), TIMEOUT).await?.is_empty())
+pub async fn is_empty(direct: &mut DirectClient, prefix: &str) -> Result<bool, Failure> {
+    Ok(direct.scan(keys_only_scan(prefix.to_owned().into(), prefix, 1), TIMEOUT).await?.is_empty())
 }
 
 /// Returns the number of keys that start with `prefix`.
-pub async fn count(direct: &mut Direct, prefix: &str) -> Result<u64, Failure> {
+pub async fn count_keys(direct: &mut DirectClient, prefix: &str) -> Result<u64, Failure> {
     let (mut from, mut count) = (Bytes::from(prefix.to_owned()), 0);
     loop {
-        let found = direct.scan(keys_only(from.clone(), prefix, COUNTED_AT_ONCE), TIMEOUT).await?;
+        let found = direct.scan(keys_only_scan(from.clone(), prefix, COUNTED_AT_ONCE), TIMEOUT).await?;
         let Some(last) = found.last() else { return Ok(count) };
         count += found.len() as u64;
-        from = after(&last.key);
+        from = next_key(&last.key);
     }
 }
 
-fn keys_only(start_key: Bytes, prefix: &str, limit: u32) -> RawScanRequest {
-    RawScanRequest { start_key, end_key: end(prefix), limit, key_only: true, ..Default::default() }
+fn keys_only_scan(start_key: Bytes, prefix: &str, limit: u32) -> RawScanRequest {
+    RawScanRequest { start_key, end_key: prefix_end(prefix), limit, key_only: true, ..Default::default() }
 }
 
 /// Returns the smallest key after `key`.
-pub fn after(key: &[u8]) -> Bytes {
+pub fn next_key(key: &[u8]) -> Bytes {
     [key, &[0]].concat().into()
 }
 
@@ -161,7 +161,7 @@ mod tests {
     fn all_keys_below_a_prefix_lie_in_its_range() {
         for number in [0, 1, 999_999_999] {
             let key = key("range/", number);
-            assert!(key.as_ref() > b"range/".as_slice() && key < end("range/"));
+            assert!(key.as_ref() > b"range/".as_slice() && key < prefix_end("range/"));
         }
         assert!(key("range/", 99) < key("range/", 100));
         assert!(key("probe/", 1).as_ref() < b"range/".as_slice());

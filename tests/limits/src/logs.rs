@@ -12,7 +12,7 @@ pub struct Logs(TempDir);
 
 /// A guard that copies a cluster's server logs to the scenario's log directory when dropped. Drop it after
 /// the cluster's processes and before their directory.
-pub struct Saved {
+pub struct SaveLogsOnDrop {
     from: PathBuf,
     to: PathBuf,
 }
@@ -24,9 +24,9 @@ impl Logs {
     }
 
     /// Returns a guard that collects the logs in `directory` when it is dropped.
-    pub fn of(&self, directory: &Path) -> Saved {
+    pub fn save_on_drop(&self, directory: &Path) -> SaveLogsOnDrop {
         let name = directory.file_name().unwrap_or_default();
-        Saved { from: directory.to_owned(), to: self.0.path().join(name) }
+        SaveLogsOnDrop { from: directory.to_owned(), to: self.0.path().join(name) }
     }
 
     /// Keeps the logs permanently, and returns their directory.
@@ -35,7 +35,7 @@ impl Logs {
     }
 }
 
-impl Saved {
+impl SaveLogsOnDrop {
     fn copy(&self) -> Result<()> {
         fs::create_dir_all(&self.to)?;
         for entry in fs::read_dir(&self.from)? {
@@ -50,7 +50,7 @@ impl Saved {
     }
 }
 
-impl Drop for Saved {
+impl Drop for SaveLogsOnDrop {
     fn drop(&mut self) {
         if let Err(error) = self.copy() {
             eprintln!("limits: cannot copy the servers' log files out of {}: {error}", self.from.display());
@@ -71,7 +71,7 @@ mod tests {
             fs::write(cluster.path().join("store1.log"), "why").unwrap();
             fs::create_dir(cluster.path().join("store1")).unwrap();
             let name = cluster.path().file_name().unwrap().to_owned();
-            drop(logs.of(cluster.path()));
+            drop(logs.save_on_drop(cluster.path()));
             drop(cluster);
             if is_kept {
                 let saved = logs.keep().join(name);

@@ -100,7 +100,7 @@ async fn main() -> ExitCode {
     // A signal must also stop the cluster and unmount its disks.
     let outcome = tokio::select! {
         outcome = run(flags) => outcome,
-        error = stopped() => Err(error),
+        error = wait_for_stop_signal() => Err(error),
     };
     match outcome {
         Ok(true) => ExitCode::SUCCESS,
@@ -113,7 +113,7 @@ async fn main() -> ExitCode {
 }
 
 /// Waits for a signal that stops this program.
-async fn stopped() -> anyhow::Error {
+async fn wait_for_stop_signal() -> anyhow::Error {
     let Ok(mut terminate) = signal(SignalKind::terminate()) else { return std::future::pending().await };
     tokio::select! {
         _ = tokio::signal::ctrl_c() => anyhow!("stopped by Ctrl-C"),
@@ -131,20 +131,20 @@ async fn run(flags: Flags) -> Result<bool> {
     let scenarios = if flags.only.is_empty() { Scenario::by_default() } else { flags.only };
     let (mut rows, mut kept) = (Rows::default(), Vec::new());
     for scenario in scenarios {
-        rows.begin(&scenario.name());
+        rows.begin_scenario(&scenario.name());
         progress.step(scenario.name());
         let bench = Bench {
             programs: programs.clone(),
-            data: data.clone(),
+            data_dir: data.clone(),
             scale: flags.scale,
-            regions: flags.regions,
+            region_count: flags.regions,
             progress: progress.clone(),
             logs: Logs::begin(&data, &scenario.name())?,
         };
         if let Err(error) = scenario.run(&bench, &mut rows).await {
             rows.check("the scenario runs to completion", format!("{error:#}"), false);
         }
-        if !rows.scenario_holds() {
+        if !rows.has_scenario_passed() {
             kept.push(format!("the logs of {} are in {}", scenario.name(), bench.logs.keep().display()));
         }
     }
@@ -158,5 +158,5 @@ async fn run(flags: Flags) -> Result<bool> {
             flags.scale
         );
     }
-    Ok(rows.hold())
+    Ok(rows.all_passed())
 }

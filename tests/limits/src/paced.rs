@@ -20,13 +20,13 @@ pub struct Pace {
     /// The number of clients.
     pub clients: u64,
     /// The interval between one client's requests.
-    pub every: Duration,
+    pub interval: Duration,
     /// Whether the clients write instead of read.
     pub is_put: bool,
     /// The prefix of the clients' keys.
     pub prefix: &'static str,
     /// The number of distinct keys.
-    pub keys: u64,
+    pub key_count: u64,
     /// The length of a value, in bytes.
     pub value_bytes: usize,
 }
@@ -45,10 +45,10 @@ const FINISH: Duration = Duration::from_secs(30);
 const fn probe(is_put: bool) -> Pace {
     Pace {
         clients: 1,
-        every: Duration::from_millis(10),
+        interval: Duration::from_millis(10),
         is_put,
         prefix: PROBE_PREFIX,
-        keys: PROBE_KEYS,
+        key_count: PROBE_KEYS,
         value_bytes: 64,
     }
 }
@@ -58,9 +58,9 @@ const fn probe(is_put: bool) -> Pace {
 pub struct Sample {
     /// The time at which the request was scheduled to be sent, counted from the start of the clients. Each
     /// client schedules its requests at a fixed rate.
-    pub due: Duration,
+    pub scheduled_at: Duration,
     /// The request's latency, measured from its scheduled send time (`due`) until the response.
-    pub took: Duration,
+    pub latency: Duration,
     /// Whether the request succeeded.
     pub is_ok: bool,
     /// The size of the request's value, in bytes.
@@ -68,15 +68,15 @@ pub struct Sample {
 }
 
 /// A set of running open-loop clients, which send requests at a fixed rate.
-pub struct Paced {
-    began: Instant,
+pub struct OpenLoopClients {
+    started_at: Instant,
     stop_micros: Arc<AtomicU64>,
     clients: JoinSet<Vec<Sample>>,
 }
 
-impl Paced {
+impl OpenLoopClients {
     /// Starts a group of fixed-rate clients for each of the workloads `paces`.
-    pub async fn start(cluster: &Cluster, paces: &[Pace]) -> Result<Paced> {
+    pub async fn start(cluster: &Cluster, paces: &[Pace]) -> Result<OpenLoopClients> {
         let mut clients = Vec::new();
         for pace in paces {
             for number in 0..pace.clients {
@@ -84,14 +84,14 @@ impl Paced {
             }
         }
         let (began, stop_micros) = (Instant::now(), Arc::new(AtomicU64::new(u64::MAX)));
-        let start = |(client, pace, number)| work(client, pace, number, began, stop_micros.clone());
+        let start = |(client, pace, number)| run_client(client, pace, number, began, stop_micros.clone());
         let clients = clients.into_iter().map(start).collect();
-        Ok(Paced { began, stop_micros, clients })
+        Ok(OpenLoopClients { started_at: began, stop_micros, clients })
     }
 
     /// Returns the time since the clients started.
     pub fn now(&self) -> Duration {
-        self.began.elapsed()
+        self.started_at.elapsed()
     }
 
     /// Stops the clients, and returns all samples. Requests that are already due get 30 more seconds, then
@@ -102,7 +102,7 @@ impl Paced {
     }
 }
 
-async fn work(
+async fn run_client(
     mut client: Client,
     pace: Pace,
     number: u64,
@@ -111,7 +111,7 @@ async fn work(
 ) -> Vec<Sample> {
     let mut samples = Vec::new();
     for turn in 0_u64.. {
-        let due = pace.every * turn as u32;
+        let due = pace.interval * turn as u32;
         if let Some(wait) = due.checked_sub(began.elapsed()) {
             tokio::time::sleep(wait).await;
         }
@@ -121,7 +121,7 @@ async fn work(
         }
         let is_too_late = began.elapsed().saturating_sub(stop) > FINISH;
         // A prime step visits all keys, and no two neighbours in a row.
-        let key = key(pace.prefix, (turn * pace.clients + number).wrapping_mul(7919) % pace.keys);
+        let key = key(pace.prefix, (turn * pace.clients + number).wrapping_mul(7919) % pace.key_count);
         let is_ok = if is_too_late {
             false
         } else if pace.is_put {
@@ -130,7 +130,7 @@ async fn work(
             client.get("", &key).await.is_ok()
         };
         let bytes = if pace.is_put { pace.value_bytes } else { 0 };
-        samples.push(Sample { due, took: began.elapsed() - due, is_ok, bytes });
+        samples.push(Sample { scheduled_at: due, latency: began.elapsed() - due, is_ok, bytes });
     }
     samples
 }
@@ -142,7 +142,7 @@ impl Samples {
     /// Returns the measurements of the requests that were scheduled to be sent at or after `from` and before
     /// `to`.
     pub fn between(&self, from: Duration, to: Duration) -> Samples {
-        Samples(self.0.iter().copied().filter(|sample| (from..to).contains(&sample.due)).collect())
+        Samples(self.0.iter().copied().filter(|sample| (from..to).contains(&sample.scheduled_at)).collect())
     }
 
     /// Records a check of the requirement `must`, which holds if no request failed. `what` names the
@@ -154,11 +154,11 @@ impl Samples {
 
     /// Returns the 99th percentile of the latency in milliseconds, including failed requests.
     pub fn p99_ms(&self) -> f64 {
-        milliseconds(quantile(self.0.iter().map(|sample| sample.took).collect(), 0.99))
+        milliseconds(quantile(self.0.iter().map(|sample| sample.latency).collect(), 0.99))
     }
 
     /// Returns how many bytes of values the clients have written. Failed requests do not count.
-    pub fn written(&self) -> u64 {
+    pub fn bytes_written(&self) -> u64 {
         self.0.iter().filter(|sample| sample.is_ok).map(|sample| sample.bytes as u64).sum()
     }
 }

@@ -8,7 +8,7 @@ pub struct Row {
     /// The name of the test scenario to which this row of the result table belongs.
     pub scenario: String,
     /// The text of the requirement that was checked.
-    pub must: String,
+    pub requirement: String,
     /// The measured value, as it is printed in the table of results.
     pub measured: String,
     /// Whether the requirement holds.
@@ -35,7 +35,7 @@ pub struct Rows {
 
 impl Rows {
     /// Starts a new scenario: the rows that are added from now on belong to `scenario`.
-    pub fn begin(&mut self, scenario: &str) {
+    pub fn begin_scenario(&mut self, scenario: &str) {
         self.scenario = scenario.to_owned();
     }
 
@@ -47,20 +47,20 @@ impl Rows {
 
     /// Records a check of the requirement `must`. `against` describes the violations that were found, so the
     /// check passes if it is empty.
-    pub fn nothing(&mut self, must: impl Into<String>, against: &str) {
+    pub fn check_no_violations(&mut self, must: impl Into<String>, against: &str) {
         self.check(must, if against.is_empty() { "no violations" } else { against }, against.is_empty());
     }
 
     /// Records a check that `measured` is at most `limit`, both in `unit`.
-    pub fn at_most(&mut self, what: &str, limit: f64, measured: f64, unit: &str) {
-        let must = format!("{what}: at most {} {unit}", figure(limit));
-        self.check(must, format!("{} {unit}", figure(measured)), measured <= limit);
+    pub fn check_at_most(&mut self, what: &str, limit: f64, measured: f64, unit: &str) {
+        let must = format!("{what}: at most {} {unit}", format_value(limit));
+        self.check(must, format!("{} {unit}", format_value(measured)), measured <= limit);
     }
 
     /// Records a check that `measured` is at least `limit`, both in `unit`.
-    pub fn at_least(&mut self, what: &str, limit: f64, measured: f64, unit: &str) {
-        let must = format!("{what}: at least {} {unit}", figure(limit));
-        self.check(must, format!("{} {unit}", figure(measured)), measured >= limit);
+    pub fn check_at_least(&mut self, what: &str, limit: f64, measured: f64, unit: &str) {
+        let must = format!("{what}: at least {} {unit}", format_value(limit));
+        self.check(must, format!("{} {unit}", format_value(measured)), measured >= limit);
     }
 
     /// Records a check that cannot run on this machine.
@@ -69,25 +69,25 @@ impl Rows {
     }
 
     /// Returns whether the run has passed: the result table has at least one row, and no row is a failure.
-    pub fn hold(&self) -> bool {
+    pub fn all_passed(&self) -> bool {
         !self.rows.is_empty() && self.rows.iter().all(|row| row.verdict != Verdict::Fails)
     }
 
     /// Returns whether the scenario that is running now has had no failed check so far.
-    pub fn scenario_holds(&self) -> bool {
+    pub fn has_scenario_passed(&self) -> bool {
         self.rows.iter().all(|row| row.scenario != self.scenario || row.verdict != Verdict::Fails)
     }
 
     fn push(&mut self, must: String, measured: String, verdict: Verdict) {
-        let row = Row { scenario: self.scenario.clone(), must, measured, verdict };
-        println!("  {}: {} [{}]", row.must, row.measured, row.verdict);
+        let row = Row { scenario: self.scenario.clone(), requirement: must, measured, verdict };
+        println!("  {}: {} [{}]", row.requirement, row.measured, row.verdict);
         self.rows.push(row);
     }
 }
 
 /// Formats a measured value for the result table: with two decimals if it is a fraction below 10, and
 /// otherwise as a whole number.
-fn figure(value: f64) -> String {
+fn format_value(value: f64) -> String {
     if value.fract() == 0.0 || value >= 10.0 { format!("{value:.0}") } else { format!("{value:.2}") }
 }
 
@@ -108,7 +108,7 @@ impl fmt::Display for Rows {
         let head = ["scenario", "requirement", "measured", "ok?"].map(str::to_owned);
         let body = self.rows.iter().map(|row| {
             let measured = row.measured.lines().next().unwrap_or_default();
-            [row.scenario.clone(), row.must.clone(), measured.to_owned(), row.verdict.to_string()]
+            [row.scenario.clone(), row.requirement.clone(), measured.to_owned(), row.verdict.to_string()]
         });
         let lines: Vec<[String; 4]> = std::iter::once(head).chain(body).collect();
         let width = |column: usize| lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0);
@@ -133,7 +133,7 @@ mod tests {
 
     fn rows() -> Rows {
         let mut rows = Rows::default();
-        rows.begin("scan");
+        rows.begin_scenario("scan");
         rows
     }
 
@@ -141,45 +141,45 @@ mod tests {
     fn limits_are_the_last_good_figures() {
         for (limit, measured, holds) in [(64.0, 64.0, true), (64.0, 64.5, false), (0.5, 0.51, false)] {
             let mut rows = rows();
-            rows.at_most("memory", limit, measured, "MB");
-            assert_eq!(rows.hold(), holds, "{measured} of at most {limit}");
+            rows.check_at_most("memory", limit, measured, "MB");
+            assert_eq!(rows.all_passed(), holds, "{measured} of at most {limit}");
         }
         for (limit, measured, holds) in [(5.0, 5.0, true), (5.0, 4.9, false)] {
             let mut rows = rows();
-            rows.at_least("writes", limit, measured, "MB/s");
-            assert_eq!(rows.hold(), holds, "{measured} of at least {limit}");
+            rows.check_at_least("writes", limit, measured, "MB/s");
+            assert_eq!(rows.all_passed(), holds, "{measured} of at least {limit}");
         }
     }
 
     #[test]
     fn one_bad_row_is_enough_and_no_row_is_no_proof() {
-        assert!(!rows().hold());
+        assert!(!rows().all_passed());
         let mut rows = rows();
         rows.check("it serves", "yes", true);
-        rows.nothing("no store has stopped", "");
+        rows.check_no_violations("no store has stopped", "");
         rows.skip("it mounts", "no right to");
-        assert!(rows.hold());
+        assert!(rows.all_passed());
         rows.check("it ends", "never", false);
         rows.check("it serves", "yes", true);
-        assert!(!rows.hold() && !rows.scenario_holds());
-        rows.begin("sigterm");
-        assert!(!rows.hold() && rows.scenario_holds());
+        assert!(!rows.all_passed() && !rows.has_scenario_passed());
+        rows.begin_scenario("sigterm");
+        assert!(!rows.all_passed() && rows.has_scenario_passed());
         rows = self::rows();
-        rows.nothing("no store has stopped", "store 2 ended");
-        assert!(!rows.hold());
+        rows.check_no_violations("no store has stopped", "store 2 ended");
+        assert!(!rows.all_passed());
     }
 
     #[test]
     fn not_a_number_is_not_within_a_limit() {
         let mut rows = rows();
-        rows.at_most("memory", 64.0, f64::NAN, "MB");
-        assert!(!rows.hold());
+        rows.check_at_most("memory", 64.0, f64::NAN, "MB");
+        assert!(!rows.all_passed());
     }
 
     #[test]
     fn the_table_has_straight_columns_and_the_first_line_of_errors() {
         let mut rows = rows();
-        rows.at_most("memory", 64.0, 3700.4, "MB");
+        rows.check_at_most("memory", 64.0, 3700.4, "MB");
         rows.check("it runs to its end", "store 1 ended:\nits log", false);
         let text = rows.to_string();
         let lines: Vec<_> = text.lines().take(3).collect();

@@ -16,25 +16,25 @@ use crate::load::value;
 /// The record of the writes that a scenario's writing clients have sent: which were acknowledged, rejected or
 /// failed, and which have an unknown outcome.
 #[derive(Clone, Debug, Default)]
-pub struct Account {
+pub struct WriteOutcomes {
     /// The time of each acknowledgement of a write, relative to the start of the writers.
-    pub acknowledged: Vec<Duration>,
+    pub ack_times: Vec<Duration>,
     /// The last acknowledged write of each writing client, indexed by the client's number. It consists of the
     /// key and the seed from which the value was generated.
-    pub last: BTreeMap<usize, (Bytes, u64)>,
+    pub last_acknowledged: BTreeMap<usize, (Bytes, u64)>,
     /// The errors of writes whose outcome is unknown.
-    pub unknown: Vec<String>,
+    pub unknown_errors: Vec<String>,
     /// The errors of writes that were rejected and had no effect.
-    pub refused: Vec<String>,
+    pub rejected_errors: Vec<String>,
     /// The last errors of writes that failed on every attempt and had no effect.
-    pub failed: Vec<String>,
+    pub failed_errors: Vec<String>,
 }
 
 /// A set of running closed-loop writers.
 pub struct Writers {
-    began: Instant,
+    started_at: Instant,
     stop: Arc<AtomicBool>,
-    account: Arc<Mutex<Account>>,
+    outcomes: Arc<Mutex<WriteOutcomes>>,
     writers: JoinSet<()>,
 }
 
@@ -47,40 +47,43 @@ impl Writers {
             clients.push(cluster.client(options).await?);
         }
         let (began, stop, account) = (Instant::now(), Arc::default(), Arc::default());
-        let mut running = Writers { began, stop, account, writers: JoinSet::new() };
+        let mut running = Writers { started_at: began, stop, outcomes: account, writers: JoinSet::new() };
         for (number, client) in clients.into_iter().enumerate() {
-            let (stop, account) = (running.stop.clone(), running.account.clone());
-            running.writers.spawn(work(client, number, bytes, began, stop, account));
+            let (stop, account) = (running.stop.clone(), running.outcomes.clone());
+            running.writers.spawn(run_writer(client, number, bytes, began, stop, account));
         }
         Ok(running)
     }
 
     /// Returns the time since this group of writing clients was started.
     pub fn now(&self) -> Duration {
-        self.began.elapsed()
+        self.started_at.elapsed()
     }
 
     /// Returns the number of writes that were acknowledged so far, and the number that ended with an error.
     pub fn counts(&self) -> (usize, usize) {
-        let account = self.account.lock().expect("writers do not panic");
-        (account.acknowledged.len(), account.unknown.len() + account.refused.len() + account.failed.len())
+        let account = self.outcomes.lock().expect("writers do not panic");
+        (
+            account.ack_times.len(),
+            account.unknown_errors.len() + account.rejected_errors.len() + account.failed_errors.len(),
+        )
     }
 
     /// Stops the writers after their current writes, and returns all outcomes.
-    pub async fn stop(self) -> Account {
+    pub async fn stop(self) -> WriteOutcomes {
         self.stop.store(true, Ordering::SeqCst);
         self.writers.join_all().await;
-        std::mem::take(&mut *self.account.lock().expect("writers do not panic"))
+        std::mem::take(&mut *self.outcomes.lock().expect("writers do not panic"))
     }
 }
 
-async fn work(
+async fn run_writer(
     mut client: Client,
     number: usize,
     bytes: usize,
     began: Instant,
     stop: Arc<AtomicBool>,
-    account: Arc<Mutex<Account>>,
+    account: Arc<Mutex<WriteOutcomes>>,
 ) {
     for turn in 0_u64.. {
         if stop.load(Ordering::SeqCst) {
@@ -91,12 +94,12 @@ async fn work(
         let mut account = account.lock().expect("writers do not panic");
         match outcome {
             Ok(()) => {
-                account.acknowledged.push(began.elapsed());
-                account.last.insert(number, (key, seed));
+                account.ack_times.push(began.elapsed());
+                account.last_acknowledged.insert(number, (key, seed));
             }
-            Err(Error::Unknown(why)) => account.unknown.push(why),
-            Err(Error::Refused(why)) => account.refused.push(why),
-            Err(error @ Error::Timeout { .. }) => account.failed.push(error.to_string()),
+            Err(Error::Unknown(why)) => account.unknown_errors.push(why),
+            Err(Error::Refused(why)) => account.rejected_errors.push(why),
+            Err(error @ Error::Timeout { .. }) => account.failed_errors.push(error.to_string()),
         }
     }
 }
@@ -105,13 +108,13 @@ fn seed(number: usize, turn: u64) -> u64 {
     (number as u64 + 1) << 32 | turn
 }
 
-impl Account {
+impl WriteOutcomes {
     /// Checks that no writer's last acknowledged write was lost, by reading each such key through `client`.
     /// `bytes` is the size of the written values. Returns a comma-separated list of the keys whose value is
     /// missing or wrong. The string is empty if nothing was lost.
-    pub async fn lost(&self, client: &mut Client, bytes: usize) -> Result<String> {
+    pub async fn find_lost_writes(&self, client: &mut Client, bytes: usize) -> Result<String> {
         let mut lost = Vec::new();
-        for (number, (key, seed)) in &self.last {
+        for (number, (key, seed)) in &self.last_acknowledged {
             if client.get("", key).await? != Some(value(*seed, bytes)) {
                 lost.push(format!("writer {number}: {}", key.escape_ascii()));
             }

@@ -21,9 +21,9 @@ use rpc::streams::stream_of;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::bench::{Bench, Cluster};
-use crate::direct::Direct;
+use crate::direct::DirectClient;
 use crate::load;
-use crate::paced::{PROBES, Paced};
+use crate::paced::{OpenLoopClients, PROBES};
 use crate::table::Rows;
 
 /// The number of clients in each of two groups that stop responding without closing their connections. The
@@ -52,11 +52,11 @@ const LET_IN: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
-    let mut cluster = bench.cluster()?;
+    let mut cluster = bench.start_cluster()?;
     load::fill(&cluster, PREFIX, PAIRS, VALUE_BYTES).await?;
-    cluster.level().await?;
+    cluster.wait_until_caught_up().await?;
     let leader = cluster.leader().await?;
-    let mut pd = Pd::connect(&cluster.scheduler()).await?;
+    let mut pd = Pd::connect(&cluster.scheduler_address()).await?;
     let (cluster_id, region) = (pd.cluster_id(), pd.region_at(b"").await?.region);
     let target = Target {
         address: cluster.store(leader).addr.to_string(),
@@ -65,10 +65,10 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         region,
     };
 
-    let probes = Paced::start(&cluster, &PROBES).await?;
+    let probes = OpenLoopClients::start(&cluster, &PROBES).await?;
     let before = open_descriptors(cluster.pid(leader)?)?;
     cluster.progress.step(format!("{} clients connect and then stop responding", 2 * CLIENTS));
-    let absent = Absent::start(target.clone())?;
+    let absent = StalledClients::start(target.clone())?;
     let with = open_descriptors(cluster.pid(leader)?)?;
     let held = with.saturating_sub(before);
     rows.check(
@@ -77,7 +77,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         held >= CLIENTS,
     );
 
-    let (freed, let_in) = wait(&cluster, leader, &target, before).await?;
+    let (freed, let_in) = wait_until_freed(&cluster, leader, &target, before).await?;
     let in_words = |time: Option<Duration>| match time {
         Some(time) => format!("after {:.0} s", time.as_secs_f64()),
         None => format!("not within {} s", GIVE_UP.as_secs()),
@@ -104,14 +104,14 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     }
     let samples = probes.stop().await;
     samples.check_none_failed(rows, "other clients are served meanwhile", "requests");
-    rows.nothing("no store has stopped", &cluster.ended()?);
+    rows.check_no_violations("no store has stopped", &cluster.describe_exited_stores()?);
     Ok(())
 }
 
 /// Waits until the store has freed the file descriptors and the slots for incoming snapshots that
 /// unresponsive clients were holding. Returns two times: until the descriptors were closed, and until a slot
 /// was free, so that the store accepted a new snapshot. A time is `None` if the wait timed out.
-async fn wait(
+async fn wait_until_freed(
     cluster: &Cluster,
     leader: usize,
     target: &Target,
@@ -131,7 +131,7 @@ async fn wait(
         }
         if let_in.is_none() {
             tries += 1;
-            let direct = Direct::connect(&target.address, &target.region, target.store).await?;
+            let direct = DirectClient::connect(&target.address, &target.region, target.store).await?;
             if begin_snapshot(direct, target, tries).await {
                 let_in = Some(began.elapsed());
             }
@@ -151,17 +151,17 @@ struct Target {
 
 /// A set of test clients that have stopped responding but keep their connections open, as if their machine
 /// had lost power. Dropping this value closes the connections.
-struct Absent {
+struct StalledClients {
     /// The number of snapshots that the store accepted.
     snapshots: u64,
     // The thread ends when this is dropped, and takes its runtime along.
     _end: mpsc::Sender<()>,
 }
 
-impl Absent {
+impl StalledClients {
     /// Starts clients that connect, send requests and then go silent, as after a power loss. Their Tokio
     /// runtime stops running, so their connections stay open but never respond.
-    fn start(target: Target) -> Result<Absent> {
+    fn start(target: Target) -> Result<StalledClients> {
         let ((ready, is_ready), (end, is_end)) = (mpsc::channel(), mpsc::channel());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         std::thread::spawn(move || {
@@ -175,49 +175,49 @@ impl Absent {
             .recv()
             .context("the clients' thread exited unexpectedly")?
             .map_err(anyhow::Error::msg)?;
-        Ok(Absent { snapshots, _end: end })
+        Ok(StalledClients { snapshots, _end: end })
     }
 }
 
 /// Test clients that have sent their requests to a store. The scenario next makes them stop responding, to
 /// imitate a power loss. Their connections stay open for as long as this value exists.
-struct Begun {
+struct StartedClients {
     snapshots: u64,
-    _clients: Vec<Direct>,
+    _clients: Vec<DirectClient>,
 }
 
-async fn begin(target: &Target) -> Result<Begun> {
+async fn begin(target: &Target) -> Result<StartedClients> {
     let (mut clients, mut snapshots) = (Vec::new(), 0);
     for number in 0..SNAPSHOTS {
-        let direct = Direct::connect(&target.address, &target.region, target.store).await?;
+        let direct = DirectClient::connect(&target.address, &target.region, target.store).await?;
         snapshots += u64::from(begin_snapshot(direct.clone(), target, number).await);
         clients.push(direct);
     }
     for _ in 0..2 * CLIENTS {
-        let mut direct = Direct::connect(&target.address, &target.region, target.store).await?;
+        let mut direct = DirectClient::connect(&target.address, &target.region, target.store).await?;
         direct.get(Bytes::from_static(b"any"), TIMEOUT).await?;
         clients.push(direct);
     }
     // Half of the clients request four megabytes, and never read the response.
     for direct in clients.iter().rev().take(CLIENTS) {
-        let (mut direct, request) = (direct.clone(), unread());
+        let (mut direct, request) = (direct.clone(), unread_scan_request());
         tokio::spawn(async move { direct.scan(request, TIMEOUT).await });
     }
     for _ in 0..10 {
         tokio::task::yield_now().await;
     }
-    Ok(Begun { snapshots, _clients: clients })
+    Ok(StartedClients { snapshots, _clients: clients })
 }
 
-fn unread() -> RawScanRequest {
-    let (start_key, end_key) = (Bytes::from_static(PREFIX.as_bytes()), load::end(PREFIX));
+fn unread_scan_request() -> RawScanRequest {
+    let (start_key, end_key) = (Bytes::from_static(PREFIX.as_bytes()), load::prefix_end(PREFIX));
     RawScanRequest { start_key, end_key, limit: PAIRS as u32, ..Default::default() }
 }
 
 /// Opens a snapshot stream to the store, sends the first message, and then sends nothing more. Returns
 /// whether the store accepted the stream. A background task keeps an accepted stream open, so it closes when
 /// the caller's Tokio runtime shuts down.
-async fn begin_snapshot(mut direct: Direct, target: &Target, number: u64) -> bool {
+async fn begin_snapshot(mut direct: DirectClient, target: &Target, number: u64) -> bool {
     let (chunks, receiver) = tokio::sync::mpsc::channel(1);
     let first = SnapshotChunk { message: Some(snapshot_message(target, number)), data: Bytes::new() };
     // The channel has capacity for one chunk.

@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 
 use crate::bench::{Bench, Cluster};
 use crate::figures::megabytes;
-use crate::load::{end, key, value};
+use crate::load::{key, prefix_end, value};
 use crate::table::Rows;
 
 /// The number of keys of each kind in the data that is backed up. The scenario writes this many raw keys and
@@ -36,23 +36,26 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
-    let keys = bench.count(KEYS);
+    let keys = bench.scaled_count(KEYS);
     let size = format!("{:.0} MB", megabytes(2 * keys * VALUE_BYTES as u64));
-    let backup = bench.directory()?;
+    let backup = bench.create_temp_dir()?;
     {
-        let directory = bench.directory()?;
+        let directory = bench.create_temp_dir()?;
         let source = Cluster::start_with(bench, bench.programs.clone(), directory.path(), "")?;
         bench.progress.step(format!("loading {size}"));
-        for_each_batch(&source, keys, load).await?;
-        let copied = measure(bench, rows, &source, "backup", backup.path(), &size).await?;
+        for_each_batch(&source, keys, load_batch).await?;
+        let copied = measure_command(bench, rows, &source, "backup", backup.path(), &size).await?;
         rows.check("the backup has every key once", format!("{copied} keys"), copied == 2 * keys);
     }
-    let directory = bench.directory()?;
+    let directory = bench.create_temp_dir()?;
     let target = Cluster::start_with(bench, bench.programs.clone(), directory.path(), "")?;
-    measure(bench, rows, &target, "restore", backup.path(), &size).await?;
+    measure_command(bench, rows, &target, "restore", backup.path(), &size).await?;
     bench.progress.step("comparing the contents");
-    let difference = for_each_batch(&target, keys, compare).await.err();
-    rows.nothing("every key has its value", &difference.map_or(String::new(), |error| format!("{error:#}")));
+    let difference = for_each_batch(&target, keys, verify_batch).await.err();
+    rows.check_no_violations(
+        "every key has its value",
+        &difference.map_or(String::new(), |error| format!("{error:#}")),
+    );
     Ok(())
 }
 
@@ -61,7 +64,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
 ///
 /// The program's duration and peak memory are added to the result table `rows`. `size` is the amount of data
 /// as text, for the labels in that table.
-async fn measure(
+async fn measure_command(
     bench: &Bench,
     rows: &mut Rows,
     cluster: &Cluster,
@@ -72,7 +75,13 @@ async fn measure(
     bench.progress.step(format!("tinykv-ctl {command}"));
     let program = bench.programs.store.with_file_name("tinykv-ctl");
     let mut ctl = Command::new(&program);
-    ctl.args(["--json", "--scheduler", &cluster.scheduler(), "--timeout", &TIMEOUT.as_secs().to_string()]);
+    ctl.args([
+        "--json",
+        "--scheduler",
+        &cluster.scheduler_address(),
+        "--timeout",
+        &TIMEOUT.as_secs().to_string(),
+    ]);
     ctl.arg(command).arg(directory).stdout(Stdio::piped());
     let began = Instant::now();
     let mut child = ctl.spawn().with_context(|| format!("cannot start {}", program.display()))?;
@@ -85,7 +94,12 @@ async fn measure(
     let (time, output) = (began.elapsed(), child.wait_with_output()?);
     ensure!(output.status.success(), "tinykv-ctl {command} failed with {}", output.status);
     rows.check(format!("{command} of {size} succeeds"), format!("{:.1} s", time.as_secs_f64()), true);
-    rows.at_most(&format!("{command}: peak memory of tinykv-ctl"), MEMORY_MB_MAX, megabytes(memory), "MB");
+    rows.check_at_most(
+        &format!("{command}: peak memory of tinykv-ctl"),
+        MEMORY_MB_MAX,
+        megabytes(memory),
+        "MB",
+    );
     let summary: serde_json::Value = serde_json::from_slice(&output.stdout)?;
     let count = |field: &str| {
         summary[field]
@@ -117,18 +131,18 @@ where
     workers.join_all().await.into_iter().collect()
 }
 
-fn pairs(prefix: &str, numbers: Range<u64>) -> Vec<(Bytes, Bytes)> {
+fn expected_pairs(prefix: &str, numbers: Range<u64>) -> Vec<(Bytes, Bytes)> {
     let seed = |number: u64| 2 * number + u64::from(prefix == TXN);
     numbers.map(|number| (key(prefix, number), value(2 * seed(number), VALUE_BYTES))).collect()
 }
 
-async fn load(mut client: Client, numbers: Range<u64>) -> Result<Client> {
+async fn load_batch(mut client: Client, numbers: Range<u64>) -> Result<Client> {
     let mut txn = Transaction::begin(&mut client).await?;
-    for (key, value) in pairs(TXN, numbers.clone()) {
+    for (key, value) in expected_pairs(TXN, numbers.clone()) {
         txn.put(key, value);
     }
     txn.commit().await?.tidy(&mut client).await;
-    let (mut left, mut attempts) = (&pairs(RAW, numbers)[..], 0);
+    let (mut left, mut attempts) = (&expected_pairs(RAW, numbers)[..], 0);
     while let Some((first, _)) = left.first() {
         let region_end = client.region_end(first).await.unwrap_or_default();
         let count = left.partition_point(|(key, _)| region_end.is_empty() || *key < region_end);
@@ -147,11 +161,11 @@ async fn load(mut client: Client, numbers: Range<u64>) -> Result<Client> {
     Ok(client)
 }
 
-async fn compare(mut client: Client, numbers: Range<u64>) -> Result<Client> {
-    let expected = pairs(RAW, numbers.clone());
-    let found = client.scan("default", &expected[0].0, &end(RAW), expected.len() as u32).await?;
+async fn verify_batch(mut client: Client, numbers: Range<u64>) -> Result<Client> {
+    let expected = expected_pairs(RAW, numbers.clone());
+    let found = client.scan("default", &expected[0].0, &prefix_end(RAW), expected.len() as u32).await?;
     ensure!(found == expected, "the raw keys with the numbers {numbers:?} do not have the expected values");
-    let (keys, values): (Vec<_>, Vec<_>) = pairs(TXN, numbers.clone()).into_iter().unzip();
+    let (keys, values): (Vec<_>, Vec<_>) = expected_pairs(TXN, numbers.clone()).into_iter().unzip();
     let found = Transaction::begin(&mut client).await?.get_all(&keys).await?;
     ensure!(
         found.into_iter().eq(values.into_iter().map(Some)),

@@ -29,7 +29,7 @@ const SETTLE: Duration = Duration::from_secs(3);
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
-    let mut cluster = bench.cluster()?;
+    let mut cluster = bench.start_cluster()?;
     cluster.leader().await?;
     pause(&cluster.progress, "settling", SETTLE).await;
     let before = cluster.term().await?;
@@ -38,7 +38,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     }
     let options = Options { timeout: TIMEOUT, attempt_timeout: TIMEOUT, ..Options::default() };
     let writers = Writers::start(&cluster, WRITERS, VALUE_BYTES, options).await?;
-    let time = bench.time(TIME, TIME_MIN);
+    let time = bench.scaled_duration(TIME, TIME_MIN);
     pause(&cluster.progress, "48 clients write 7 MB each", time).await;
     let end = writers.now();
     cluster.progress.step("waiting for the last writes");
@@ -56,22 +56,22 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     );
     let part = end / PARTS;
     let done = (0..PARTS)
-        .map(|n| account.acknowledged.iter().filter(|at| (part * n..part * (n + 1)).contains(*at)).count());
+        .map(|n| account.ack_times.iter().filter(|at| (part * n..part * (n + 1)).contains(*at)).count());
     let done: Vec<usize> = done.collect();
-    let others = account.unknown.len() + account.refused.len() + account.failed.len();
+    let others = account.unknown_errors.len() + account.rejected_errors.len() + account.failed_errors.len();
     rows.check(
         "writes succeed in each quarter of the run",
         format!("successful writes per quarter: {done:?}; {others} writes failed"),
         done.iter().all(|count| *count > 0),
     );
-    let ended = cluster.ended()?;
+    let ended = cluster.describe_exited_stores()?;
     if ended.is_empty() {
         let peaks =
             (0..STORES).map(|place| peak_memory_bytes(cluster.pid(place)?)).collect::<Result<Vec<_>>>()?;
         let most = megabytes(peaks.into_iter().max().unwrap_or(0));
         rows.check("no store has stopped", format!("at most {most:.0} MB of memory"), true);
     } else {
-        rows.nothing("no store has stopped", &ended);
+        rows.check_no_violations("no store has stopped", &ended);
     }
     Ok(())
 }

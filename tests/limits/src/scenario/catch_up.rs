@@ -15,7 +15,7 @@ use runtime::disk;
 use crate::bench::{Bench, Cluster, STORES, pause};
 use crate::figures::megabytes;
 use crate::load;
-use crate::paced::{Pace, Paced};
+use crate::paced::{OpenLoopClients, Pace};
 use crate::table::Rows;
 
 /// The size of the region, in bytes.
@@ -51,37 +51,42 @@ enum Absence {
 }
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
-    let mut cluster = bench.cluster()?;
-    let keys = bench.count(REGION_BYTES / VALUE_BYTES as u64);
+    let mut cluster = bench.start_cluster()?;
+    let keys = bench.scaled_count(REGION_BYTES / VALUE_BYTES as u64);
     load::fill(&cluster, PREFIX, keys, VALUE_BYTES).await?;
-    cluster.level().await?;
+    cluster.wait_until_caught_up().await?;
     let every = VALUE_BYTES as f64 * WRITERS as f64 / (WRITTEN_MB_PER_SECOND * 1e6);
     let pace = Pace {
         clients: WRITERS,
-        every: Duration::from_secs_f64(every),
+        interval: Duration::from_secs_f64(every),
         is_put: true,
         prefix: PREFIX,
-        keys,
+        key_count: keys,
         value_bytes: VALUE_BYTES,
     };
     for absence in [Absence::Killed, Absence::Stopped] {
-        let writers = Paced::start(&cluster, &[pace]).await?;
-        let came_back = come_back(&mut cluster, absence, keys * VALUE_BYTES as u64, rows).await;
+        let writers = OpenLoopClients::start(&cluster, &[pace]).await?;
+        let came_back = check_follower_returns(&mut cluster, absence, keys * VALUE_BYTES as u64, rows).await;
         let time = writers.now();
-        let written = megabytes(writers.stop().await.between(Duration::ZERO, time).written());
+        let written = megabytes(writers.stop().await.between(Duration::ZERO, time).bytes_written());
         came_back?;
-        rows.at_least(
+        rows.check_at_least(
             &format!("{}: write rate during outage and catch-up", absence.name()),
             WRITTEN_MB_PER_SECOND * WRITTEN_SHARE,
             written / time.as_secs_f64(),
             "MB/s",
         );
-        cluster.level().await?;
+        cluster.wait_until_caught_up().await?;
     }
     Ok(())
 }
 
-async fn come_back(cluster: &mut Cluster, absence: Absence, data: u64, rows: &mut Rows) -> Result<()> {
+async fn check_follower_returns(
+    cluster: &mut Cluster,
+    absence: Absence,
+    data: u64,
+    rows: &mut Rows,
+) -> Result<()> {
     let leader = cluster.leader().await?;
     let follower = (leader + 1) % STORES;
     let name = absence.name();
@@ -101,17 +106,17 @@ async fn come_back(cluster: &mut Cluster, absence: Absence, data: u64, rows: &mu
             signal(cluster.pid(follower)?, Signal::CONT)?;
         }
     }
-    let (took, directory) = catch_up(cluster, follower, began).await?;
+    let (took, directory) = wait_for_catch_up(cluster, follower, began).await?;
     let times = directory as f64 / data as f64;
-    rows.at_most(&format!("{name}: time to catch up"), CAUGHT_UP_SECONDS, took.as_secs_f64(), "s");
+    rows.check_at_most(&format!("{name}: time to catch up"), CAUGHT_UP_SECONDS, took.as_secs_f64(), "s");
     let own = megabytes(peak_memory_bytes(cluster.pid(follower)?)?);
-    rows.at_most(&format!("{name}: peak memory of the follower"), MEMORY_MB, own, "MB");
+    rows.check_at_most(&format!("{name}: peak memory of the follower"), MEMORY_MB, own, "MB");
     let mut others = 0.0_f64;
     for place in (0..STORES).filter(|place| *place != follower) {
         others = others.max(megabytes(peak_memory_bytes(cluster.pid(place)?)?));
     }
-    rows.at_most(&format!("{name}: peak memory of the other stores"), MEMORY_MB, others, "MB");
-    rows.at_most(
+    rows.check_at_most(&format!("{name}: peak memory of the other stores"), MEMORY_MB, others, "MB");
+    rows.check_at_most(
         &format!("{name}: size of the follower's directory"),
         DIRECTORY_TIMES_DATA,
         times,
@@ -123,12 +128,16 @@ async fn come_back(cluster: &mut Cluster, absence: Absence, data: u64, rows: &mu
 /// Waits until the follower has caught up, by polling the applied indexes of the follower and the leader. The
 /// follower has caught up when it reaches the index that the leader had one poll earlier. Returns how long
 /// that took, and the peak size of the follower's directory.
-async fn catch_up(cluster: &mut Cluster, follower: usize, began: Instant) -> Result<(Duration, u64)> {
+async fn wait_for_catch_up(
+    cluster: &mut Cluster,
+    follower: usize,
+    began: Instant,
+) -> Result<(Duration, u64)> {
     cluster.progress.step("the follower has returned");
     let (mut goal, mut largest) = (u64::MAX, 0);
     loop {
         largest = largest.max(disk::used(cluster.path(follower)));
-        let ended = cluster.ended()?;
+        let ended = cluster.describe_exited_stores()?;
         ensure!(ended.is_empty(), "{ended}");
         // A busy store may not return its metrics in time.
         let has = cluster.store(follower).applied_index_sum().unwrap_or(0);

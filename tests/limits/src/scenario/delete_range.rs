@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 
-use crate::bench::{Bench, Cluster, most_grown, pause};
-use crate::direct::{Direct, Failure};
+use crate::bench::{Bench, Cluster, max_growth_mb, pause};
+use crate::direct::{DirectClient, Failure};
 use crate::load;
-use crate::paced::{PROBE_KEYS, PROBE_PREFIX, PROBES, Paced};
+use crate::paced::{OpenLoopClients, PROBE_KEYS, PROBE_PREFIX, PROBES};
 use crate::table::Rows;
 
 /// The number of keys in the scenario's first range deletion, during which other clients measure their
@@ -48,52 +48,52 @@ const PAUSE: Duration = Duration::from_millis(200);
 const LOOK_AGAIN: Duration = Duration::from_millis(2);
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
-    let mut cluster = bench.cluster()?;
-    let keys = bench.count(KEYS);
+    let mut cluster = bench.start_cluster()?;
+    let keys = bench.scaled_count(KEYS);
     load::fill(&cluster, KEPT, KEPT_KEYS, VALUE_BYTES).await?;
     load::fill(&cluster, PROBE_PREFIX, PROBE_KEYS, 64).await?;
     load::fill(&cluster, FIRST, keys, VALUE_BYTES).await?;
-    cluster.level().await?;
-    under_probes(&cluster, rows).await?;
+    cluster.wait_until_caught_up().await?;
+    delete_under_load(&cluster, rows).await?;
     load::fill(&cluster, SECOND, keys / AGAIN, VALUE_BYTES).await?;
-    cluster.level().await?;
-    under_kill(&mut cluster, load::key(SECOND, keys / AGAIN / BEFORE_KILL), rows).await
+    cluster.wait_until_caught_up().await?;
+    delete_while_killing_leader(&mut cluster, load::key(SECOND, keys / AGAIN / BEFORE_KILL), rows).await
 }
 
 /// Runs the scenario's first range deletion, while other clients send requests and measure their latency.
 /// Adds the results to the table `rows`.
-async fn under_probes(cluster: &Cluster, rows: &mut Rows) -> Result<()> {
-    let probes = Paced::start(cluster, &PROBES).await?;
+async fn delete_under_load(cluster: &Cluster, rows: &mut Rows) -> Result<()> {
+    let probes = OpenLoopClients::start(cluster, &PROBES).await?;
     pause(&cluster.progress, "measuring other requests without a deletion", BEFORE).await;
-    let growth = cluster.growth()?;
+    let growth = cluster.track_memory_growth()?;
     let from = probes.now();
     cluster.progress.step("one request deletes the whole range");
     let deleted = delete(cluster, FIRST).await;
     let to = probes.now();
-    let grown = most_grown(&growth);
+    let grown = max_growth_mb(&growth);
     let samples = probes.stop().await;
     deleted?;
     let (before, during) = (samples.between(Duration::ZERO, from), samples.between(from, to));
     rows.check("the range is empty afterwards", format!("after {:.1} s", (to - from).as_secs_f64()), true);
-    rows.at_most(
+    rows.check_at_most(
         &format!("p99 latency of other requests ({:.0} ms before the deletion)", before.p99_ms()),
         P99_MS,
         during.p99_ms(),
         "ms",
     );
     during.check_none_failed(rows, "no other request fails", "requests");
-    rows.at_most("memory growth of each store", MEMORY_MB, grown?, "MB");
+    rows.check_at_most("memory growth of each store", MEMORY_MB, grown?, "MB");
     Ok(())
 }
 
 /// Runs the scenario's second range deletion, and kills the leader in the middle of it. `early` is a key near
 /// the start of the range. The leader is killed as soon as that key has been deleted.
-async fn under_kill(cluster: &mut Cluster, early: Bytes, rows: &mut Rows) -> Result<()> {
+async fn delete_while_killing_leader(cluster: &mut Cluster, early: Bytes, rows: &mut Rows) -> Result<()> {
     cluster.progress.step("one request deletes a part of the range, and the leader is killed meanwhile");
     let leader = cluster.leader().await?;
-    let mut direct = cluster.direct(leader).await?;
+    let mut direct = cluster.connect_directly(leader).await?;
     let mut looking = direct.clone();
-    let deleting = tokio::spawn(async move { ask(&mut direct, SECOND).await });
+    let deleting = tokio::spawn(async move { send_delete_range(&mut direct, SECOND).await });
     while !deleting.is_finished() && !looking.get(early.clone(), TIMEOUT).await?.is_empty() {
         tokio::time::sleep(LOOK_AGAIN).await;
     }
@@ -113,17 +113,17 @@ async fn under_kill(cluster: &mut Cluster, early: Bytes, rows: &mut Rows) -> Res
         Ok(()) => rows.skip(must, "the request finished before the kill"),
         Err(why) => rows.check(must, format!("{later} (the interrupted request failed with: {why})"), true),
     }
-    cluster.level().await?;
+    cluster.wait_until_caught_up().await?;
     let mut direct = cluster.direct_to_leader().await?;
     let (kept, probes) =
-        (load::count(&mut direct, KEPT).await?, load::count(&mut direct, PROBE_PREFIX).await?);
+        (load::count_keys(&mut direct, KEPT).await?, load::count_keys(&mut direct, PROBE_PREFIX).await?);
     let all = KEPT_KEYS + PROBE_KEYS;
     rows.check(
         "after kill -9: all other keys remain",
         format!("{} of {all}", kept + probes),
         kept + probes == all,
     );
-    rows.nothing("no store has stopped", &cluster.ended()?);
+    rows.check_no_violations("no store has stopped", &cluster.describe_exited_stores()?);
     Ok(())
 }
 
@@ -133,7 +133,7 @@ async fn delete(cluster: &Cluster, prefix: &str) -> Result<()> {
     let began = Instant::now();
     while began.elapsed() < GIVE_UP {
         if let Ok(mut direct) = cluster.direct_to_leader().await {
-            let Err(why) = ask(&mut direct, prefix).await else {
+            let Err(why) = send_delete_range(&mut direct, prefix).await else {
                 ensure!(load::is_empty(&mut direct, prefix).await?, "keys with the prefix {prefix} remain");
                 return Ok(());
             };
@@ -144,6 +144,6 @@ async fn delete(cluster: &Cluster, prefix: &str) -> Result<()> {
     bail!("the keys with the prefix {prefix} were not deleted within {GIVE_UP:?}")
 }
 
-async fn ask(direct: &mut Direct, prefix: &str) -> Result<(), Failure> {
-    direct.delete_range(Bytes::from(prefix.to_owned()), load::end(prefix), TIMEOUT).await
+async fn send_delete_range(direct: &mut DirectClient, prefix: &str) -> Result<(), Failure> {
+    direct.delete_range(Bytes::from(prefix.to_owned()), load::prefix_end(prefix), TIMEOUT).await
 }

@@ -24,10 +24,10 @@ use tools::local::LocalCluster;
 use tools::regions::Regions;
 
 use crate::bench::{Bench, mount_or_skip};
-use crate::direct::Direct;
+use crate::direct::DirectClient;
 use crate::figures::megabytes;
 use crate::load;
-use crate::logs::Saved;
+use crate::logs::SaveLogsOnDrop;
 use crate::table::Rows;
 
 const KEYS: u64 = 4000;
@@ -56,20 +56,20 @@ const SAFE_POINT_KNOWN: Duration = Duration::from_secs(12);
 
 /// A way to delete data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Way {
+enum DeleteMethod {
     PointDeletes,
     RangeDelete,
     GarbageCollection,
     RegionsMove,
 }
 
-impl Way {
+impl DeleteMethod {
     fn name(self) -> &'static str {
         match self {
-            Way::PointDeletes => "point deletes",
-            Way::RangeDelete => "range delete, then kill -9",
-            Way::GarbageCollection => "MVCC garbage collection",
-            Way::RegionsMove => "regions move away",
+            DeleteMethod::PointDeletes => "point deletes",
+            DeleteMethod::RangeDelete => "range delete, then kill -9",
+            DeleteMethod::GarbageCollection => "MVCC garbage collection",
+            DeleteMethod::RegionsMove => "regions move away",
         }
     }
 }
@@ -77,18 +77,23 @@ impl Way {
 /// A cluster on which one way of deleting data is tested. Fields are dropped in order, so the processes end
 /// before their directory is deleted.
 struct Trial {
-    way: Way,
+    method: DeleteMethod,
     cluster: LocalCluster,
     client: Client,
     /// The largest size of the first store's directory so far, and the task that measures it.
     peak: (Arc<AtomicU64>, JoinHandle<()>),
-    _logs: Saved,
+    _logs: SaveLogsOnDrop,
     _directory: TempDir,
 }
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
-    let (keys, mut trials) = (bench.count(KEYS), Vec::new());
-    for way in [Way::RegionsMove, Way::GarbageCollection, Way::RangeDelete, Way::PointDeletes] {
+    let (keys, mut trials) = (bench.scaled_count(KEYS), Vec::new());
+    for way in [
+        DeleteMethod::RegionsMove,
+        DeleteMethod::GarbageCollection,
+        DeleteMethod::RangeDelete,
+        DeleteMethod::PointDeletes,
+    ] {
         bench.progress.step(format!("{}: writing {keys} keys of {VALUE_BYTES} bytes", way.name()));
         let mut trial = Trial::start(bench, way).await?;
         trial.fill(keys).await?;
@@ -96,9 +101,9 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     }
     let mut waits = Vec::new();
     for trial in &mut trials {
-        bench.progress.step(trial.way.name());
+        bench.progress.step(trial.method.name());
         trial.delete(keys).await?;
-        waits.push(tokio::spawn(shrink(trial.path(), trial.peak.0.clone())));
+        waits.push(tokio::spawn(wait_until_shrunk(trial.path(), trial.peak.0.clone())));
     }
     bench.progress.step("waiting for the directories to shrink");
     for (trial, wait) in trials.iter_mut().zip(waits) {
@@ -108,7 +113,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         rows.check(
             format!(
                 "{}: the directory shrinks below a quarter of its peak within {} s",
-                trial.way.name(),
+                trial.method.name(),
                 SHRINKS_WITHIN.as_secs()
             ),
             format!("{when}; peak {peak:.0} MB, finally {last:.0} MB"),
@@ -116,15 +121,15 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         );
     }
     drop(trials);
-    leave_full_disk(bench, rows).await
+    check_full_disk_recovery(bench, rows).await
 }
 
 /// Checks that a store recovers from a full disk. Fills a small disk and deletes every second key. The store
 /// must then accept new keys that amount to a quarter of the original data.
-async fn leave_full_disk(bench: &Bench, rows: &mut Rows) -> Result<()> {
+async fn check_full_disk_recovery(bench: &Bench, rows: &mut Rows) -> Result<()> {
     let must = "full disk, every second key deleted: new writes of a quarter of the data succeed";
-    let directory = bench.directory()?;
-    let _logs = bench.logs.of(directory.path());
+    let directory = bench.create_temp_dir()?;
+    let _logs = bench.logs.save_on_drop(directory.path());
     let path = directory.path().join("store1");
     let Some(_disk) = mount_or_skip(&path, SMALL_DISK_MIB, rows, must)? else { return Ok(()) };
     let mut cluster = LocalCluster::start(bench.programs.clone(), directory.path(), 1, &[])?;
@@ -173,7 +178,7 @@ async fn leave_full_disk(bench: &Bench, rows: &mut Rows) -> Result<()> {
 
 /// Waits until the directory `path` is below a quarter of its `peak` size and has stopped shrinking. Returns
 /// the time that it took to get below a quarter, if that was within `SHRINKS_WITHIN`, and its final size.
-async fn shrink(path: PathBuf, peak: Arc<AtomicU64>) -> (Option<Duration>, u64) {
+async fn wait_until_shrunk(path: PathBuf, peak: Arc<AtomicU64>) -> (Option<Duration>, u64) {
     let (began, mut took) = (Instant::now(), None);
     let (mut bytes, mut since) = (disk::used(&path), Instant::now());
     while began.elapsed() < SHRINKS_WITHIN && (took.is_none() || since.elapsed() < STEADY_FOR) {
@@ -190,9 +195,9 @@ async fn shrink(path: PathBuf, peak: Arc<AtomicU64>) -> (Option<Duration>, u64) 
 }
 
 impl Trial {
-    async fn start(bench: &Bench, way: Way) -> Result<Trial> {
-        let directory = bench.directory()?;
-        let logs = bench.logs.of(directory.path());
+    async fn start(bench: &Bench, way: DeleteMethod) -> Result<Trial> {
+        let directory = bench.create_temp_dir()?;
+        let logs = bench.logs.save_on_drop(directory.path());
         let cluster = LocalCluster::start(bench.programs.clone(), directory.path(), 1, &[])?;
         let client =
             Client::connect(&cluster.scheduler, Options { timeout: PATIENCE, ..Options::default() }).await?;
@@ -204,7 +209,14 @@ impl Trial {
                 tokio::time::sleep(MEASURE_EVERY).await;
             }
         });
-        Ok(Trial { way, cluster, client, peak: (peak, measuring), _logs: logs, _directory: directory })
+        Ok(Trial {
+            method: way,
+            cluster,
+            client,
+            peak: (peak, measuring),
+            _logs: logs,
+            _directory: directory,
+        })
     }
 
     fn path(&self) -> PathBuf {
@@ -214,8 +226,8 @@ impl Trial {
     async fn fill(&mut self, keys: u64) -> Result<()> {
         // The databases do not compress, so all keys can have the same value.
         let value = load::value(1, VALUE_BYTES);
-        if self.way == Way::GarbageCollection {
-            return self.transact(keys, Some(value)).await;
+        if self.method == DeleteMethod::GarbageCollection {
+            return self.write_in_transactions(keys, Some(value)).await;
         }
         for number in 0..keys {
             self.client.put("", &load::key(PREFIX, number), &value).await?;
@@ -225,7 +237,7 @@ impl Trial {
 
     /// Writes `value` to the keys numbered `0..keys`, or deletes them if `value` is `None`. Each transaction
     /// covers `TXN_KEYS` keys.
-    async fn transact(&mut self, keys: u64, value: Option<Bytes>) -> Result<()> {
+    async fn write_in_transactions(&mut self, keys: u64, value: Option<Bytes>) -> Result<()> {
         for first in (0..keys).step_by(TXN_KEYS) {
             let mut txn = Transaction::begin(&mut self.client).await?;
             txn.set_lock_ttl(PATIENCE.as_millis() as u64);
@@ -241,16 +253,16 @@ impl Trial {
     }
 
     async fn delete(&mut self, keys: u64) -> Result<()> {
-        match self.way {
-            Way::PointDeletes => {
+        match self.method {
+            DeleteMethod::PointDeletes => {
                 for number in 0..keys {
                     self.client.delete("", &load::key(PREFIX, number)).await?;
                 }
                 Ok(())
             }
-            Way::RangeDelete => self.delete_range_and_restart().await,
-            Way::GarbageCollection => self.delete_and_expire(keys).await,
-            Way::RegionsMove => self.move_regions().await,
+            DeleteMethod::RangeDelete => self.delete_range_and_restart().await,
+            DeleteMethod::GarbageCollection => self.delete_and_expire(keys).await,
+            DeleteMethod::RegionsMove => self.move_regions().await,
         }
     }
 
@@ -263,7 +275,7 @@ impl Trial {
             is_deleted = true;
             for info in self.client.pd().all_regions().await? {
                 let (start, end) = (info.region.start_key.clone(), info.region.end_key.clone());
-                let mut direct = Direct::connect(&address, &info.region, 1).await?;
+                let mut direct = DirectClient::connect(&address, &info.region, 1).await?;
                 is_deleted &= direct.delete_range(start, end, PATIENCE).await.is_ok();
             }
         }
@@ -274,7 +286,7 @@ impl Trial {
     /// Deletes the keys, and advances the GC safe point instead of waiting for `version_life_ms`. The safe
     /// point is advanced twice, because a store collects garbage only up to the previous safe point.
     async fn delete_and_expire(&mut self, keys: u64) -> Result<()> {
-        self.transact(keys, None).await?;
+        self.write_in_transactions(keys, None).await?;
         for pause in [SAFE_POINT_KNOWN, Duration::ZERO] {
             let now = self.client.pd().timestamp().await?;
             self.client.pd().update_gc_safe_point(now).await?;

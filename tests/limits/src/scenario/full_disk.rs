@@ -15,7 +15,7 @@ use runtime::disk;
 use crate::bench::{Bench, Cluster, STORES, mount_or_skip, pause};
 use crate::figures::{megabytes, milliseconds};
 use crate::load::{key, value};
-use crate::paced::{PROBES, Paced};
+use crate::paced::{OpenLoopClients, PROBES};
 use crate::table::Rows;
 use crate::writers::{Writers, most_frequent};
 
@@ -48,7 +48,7 @@ const READ_P99_MS: f64 = 200.0;
 const WRITES_BACK: Duration = Duration::from_secs(30);
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
-    let directory = bench.directory()?;
+    let directory = bench.create_temp_dir()?;
     let mut disks = Vec::new();
     for place in 1..STORES {
         let path = directory.path().join(format!("store{}", place + 1));
@@ -62,10 +62,10 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
 }
 
 async fn fill_up(cluster: &mut Cluster, disks: &[SmallDisk], rows: &mut Rows) -> Result<()> {
-    make_first_lead(cluster).await?;
-    write_until_refused(cluster, rows).await?;
-    refusals_and_reads(cluster, rows).await?;
-    rows.nothing("no store has stopped", &cluster.ended()?);
+    make_first_store_leader(cluster).await?;
+    write_until_rejected(cluster, rows).await?;
+    check_rejections_and_reads(cluster, rows).await?;
+    rows.check_no_violations("no store has stopped", &cluster.describe_exited_stores()?);
     for disk in disks {
         disk.resize(LARGER_DISK_MIB)?;
     }
@@ -96,23 +96,23 @@ async fn fill_up(cluster: &mut Cluster, disks: &[SmallDisk], rows: &mut Rows) ->
 ///
 /// The function kills and restarts the current leader until the first store happens to win an election. It
 /// does not stop the leader gracefully, because the resulting change of leader would not last.
-async fn make_first_lead(cluster: &mut Cluster) -> Result<()> {
+async fn make_first_store_leader(cluster: &mut Cluster) -> Result<()> {
     for _ in 0..KILLS_MAX {
         let leader = cluster.leader().await?;
         if leader == 0 {
-            return cluster.level().await;
+            return cluster.wait_until_caught_up().await;
         }
         cluster.progress.step("moving leadership to another store");
         cluster.kill(leader)?;
         cluster.leader().await?;
         cluster.restart(leader)?;
-        cluster.level().await?;
+        cluster.wait_until_caught_up().await?;
     }
     ensure!(cluster.leader().await? == 0, "the store with the large disk did not become leader");
     Ok(())
 }
 
-async fn write_until_refused(cluster: &Cluster, rows: &mut Rows) -> Result<()> {
+async fn write_until_rejected(cluster: &Cluster, rows: &mut Rows) -> Result<()> {
     cluster.progress.step("the disks of the followers fill up");
     let options = Options { timeout: TIMEOUT, ..Options::default() };
     let writers = Writers::start(cluster, WRITERS, VALUE_BYTES, options).await?;
@@ -131,25 +131,25 @@ async fn write_until_refused(cluster: &Cluster, rows: &mut Rows) -> Result<()> {
     }
     let is_refused = since.elapsed() >= REFUSED_FOR;
     let account = writers.stop().await;
-    let why = most_frequent(&account.failed).map(|(why, _)| why).unwrap_or_default();
+    let why = most_frequent(&account.failed_errors).map(|(why, _)| why).unwrap_or_default();
     rows.check(
         "writes are eventually rejected",
-        format!("{} failed: {why}", account.failed.len()),
+        format!("{} failed: {why}", account.failed_errors.len()),
         is_refused,
     );
-    let why = most_frequent(&account.unknown).map(|(why, _)| format!(": {why}")).unwrap_or_default();
+    let why = most_frequent(&account.unknown_errors).map(|(why, _)| format!(": {why}")).unwrap_or_default();
     rows.check(
         "no write has an unknown outcome",
-        format!("{}{why}", account.unknown.len()),
-        account.unknown.is_empty(),
+        format!("{}{why}", account.unknown_errors.len()),
+        account.unknown_errors.is_empty(),
     );
     Ok(())
 }
 
-async fn refusals_and_reads(cluster: &mut Cluster, rows: &mut Rows) -> Result<()> {
+async fn check_rejections_and_reads(cluster: &mut Cluster, rows: &mut Rows) -> Result<()> {
     cluster.progress.step("sending writes one at a time");
     // This store should be the leader, and it is the only one with free space.
-    let mut direct = cluster.direct(0).await?;
+    let mut direct = cluster.connect_directly(0).await?;
     let (mut refused, mut slowest, mut others) = (0, Duration::ZERO, Vec::new());
     for number in 0..REFUSALS {
         // Three errors of another kind are enough for the report.
@@ -170,16 +170,16 @@ async fn refusals_and_reads(cluster: &mut Cluster, rows: &mut Rows) -> Result<()
         format!("{refused} of {REFUSALS}{why}"),
         refused == REFUSALS,
     );
-    rows.at_most(
+    rows.check_at_most(
         "longest response time of a write while the disks are full",
         REFUSED_MS,
         milliseconds(slowest),
         "ms",
     );
-    let reads = Paced::start(cluster, &PROBES[1..]).await?;
+    let reads = OpenLoopClients::start(cluster, &PROBES[1..]).await?;
     pause(&cluster.progress, "reads", READ_FOR).await;
     let samples = reads.stop().await;
     samples.check_none_failed(rows, "reads keep succeeding", "reads");
-    rows.at_most("p99 of reads", READ_P99_MS, samples.p99_ms(), "ms");
+    rows.check_at_most("p99 of reads", READ_P99_MS, samples.p99_ms(), "ms");
     Ok(())
 }

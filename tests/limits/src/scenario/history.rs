@@ -93,19 +93,19 @@ struct Range {
 }
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
-    let mut cluster = bench.cluster()?;
+    let mut cluster = bench.start_cluster()?;
     let mut client = cluster.client(Options::default()).await?;
     cluster.progress.step("writing the histories");
     let mut writers = JoinSet::new();
     for (history, _) in HISTORIES {
         for factor in [1, GROWTH] {
-            let sizes = (bench.count(RECORDS) * factor, bench.count(KEYS) * factor);
+            let sizes = (bench.scaled_count(RECORDS) * factor, bench.scaled_count(KEYS) * factor);
             writers.spawn(write(client.clone(), format!("{history:?}/{factor:02}/"), history, sizes));
         }
     }
     let mut ranges = writers.join_all().await.into_iter().collect::<Result<Vec<Range>>>()?;
     ranges.sort_by(|a, b| a.prefix.cmp(&b.prefix));
-    cluster.level().await?;
+    cluster.wait_until_caught_up().await?;
 
     for (history, name) in HISTORIES {
         cluster.progress.step(format!("reading after {name}"));
@@ -115,8 +115,8 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         for (read, read_name) in READS {
             let (mut short, mut long) = (Vec::new(), Vec::new());
             for _ in 0..ROUNDS {
-                short.push(latency(&mut client, pair[0], read).await?);
-                long.push(latency(&mut client, pair[1], read).await?);
+                short.push(measure_latency(&mut client, pair[0], read).await?);
+                long.push(measure_latency(&mut client, pair[1], read).await?);
             }
             let [short, long] = [short, long].map(|times| milliseconds(quantile(times, 0.5)));
             if long / short > worst.0 {
@@ -126,7 +126,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         let must = format!("slowdown of any read with {GROWTH} times the {name}: at most {SLOWDOWN_MAX}");
         rows.check(must, format!("{:.2} ({})", worst.0, worst.1), worst.0 <= SLOWDOWN_MAX);
     }
-    rows.nothing("no store has stopped", &cluster.ended()?);
+    rows.check_no_violations("no store has stopped", &cluster.describe_exited_stores()?);
     Ok(())
 }
 
@@ -145,7 +145,7 @@ async fn write(
         (0..count).map(|number| load::key(&format!("{prefix}{letter}"), number)).collect()
     };
     let (result, around) = (named('m', RESULT_KEYS), [named('a', keys), named('z', keys)].concat());
-    transact(&mut client, Op::Put, &result).await?;
+    run_transaction(&mut client, Op::Put, &result).await?;
     let before = client.pd().timestamp().await?;
     let (ops, keys) = match history {
         History::OlderVersions | History::NewerVersions => (vec![Op::Put; records as usize], result),
@@ -159,7 +159,7 @@ async fn write(
             if history == History::Locks {
                 prewrite(&mut client, op, keys).await?;
             } else {
-                transact(&mut client, op, keys).await?;
+                run_transaction(&mut client, op, keys).await?;
             }
         }
     }
@@ -188,7 +188,7 @@ async fn prewrite(client: &mut Client, op: Op, keys: &[Bytes]) -> Result<u64> {
 /// Runs a transaction that leaves an MVCC write record of the kind `op` on each of `keys`. The transaction
 /// prewrites the keys, and then commits or rolls back. Like any real transaction, it therefore also leaves a
 /// tombstone in the storage engine for each lock that it removes.
-async fn transact(client: &mut Client, op: Op, keys: &[Bytes]) -> Result<()> {
+async fn run_transaction(client: &mut Client, op: Op, keys: &[Bytes]) -> Result<()> {
     let start_version = prewrite(client, if op == Op::Rollback { Op::Put } else { op }, keys).await?;
     let keys = keys.to_vec();
     let error = if op == Op::Rollback {
@@ -203,7 +203,7 @@ async fn transact(client: &mut Client, op: Op, keys: &[Bytes]) -> Result<()> {
 
 /// Sends the get or scan `read` for the keys in the middle of `range`, checks the response, and returns the
 /// latency. A scan has no end key, so only its limit stops it before the neighbouring keys.
-async fn latency(client: &mut Client, range: &Range, read: Read) -> Result<Duration> {
+async fn measure_latency(client: &mut Client, range: &Range, read: Read) -> Result<Duration> {
     let (result, version, began) = (format!("{}m", range.prefix), range.ts, Instant::now());
     match read {
         Read::Get => {

@@ -17,10 +17,10 @@ use launcher::usage::open_descriptors;
 use tools::local::Programs;
 
 use crate::bench::{Bench, Cluster};
-use crate::direct::Direct;
+use crate::direct::DirectClient;
 use crate::figures::milliseconds;
 use crate::load;
-use crate::paced::{PROBES, Paced};
+use crate::paced::{OpenLoopClients, PROBES};
 use crate::table::Rows;
 
 const DESCRIPTORS: usize = 256;
@@ -38,7 +38,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The kinds of idle connections.
 #[derive(Clone, Copy)]
-enum Idlers {
+enum IdleKind {
     /// Client connections that send one request to the store and then stay idle.
     Clients,
     /// Connections that have never sent any data.
@@ -50,27 +50,27 @@ enum Idlers {
 /// The idle connections, which close when this is dropped. The store may have closed them earlier.
 #[derive(Default)]
 struct IdleConnections {
-    clients: Vec<Direct>,
+    clients: Vec<DirectClient>,
     sockets: Vec<TcpStream>,
 }
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
-    let directory = bench.directory()?;
+    let directory = bench.create_temp_dir()?;
     let store = with_few_descriptors(&bench.programs.store, directory.path())?;
     let programs = Programs { store, ..bench.programs.clone() };
     let mut cluster = Cluster::start(bench, programs, directory.path())?;
     let idlers =
-        [(Idlers::Clients, "clients"), (Idlers::Silent, "silent"), (Idlers::StatusPage, "status page")];
+        [(IdleKind::Clients, "clients"), (IdleKind::Silent, "silent"), (IdleKind::StatusPage, "status page")];
     for (idlers, name) in idlers {
         let leader = cluster.leader().await?;
-        let direct = cluster.direct(leader).await?;
-        let probes = Paced::start(&cluster, &PROBES).await?;
+        let direct = cluster.connect_directly(leader).await?;
+        let probes = OpenLoopClients::start(&cluster, &PROBES).await?;
         cluster.progress.step(format!("{CONNECTIONS} idle connections: {name}"));
-        let held = hold(&cluster, leader, idlers).await;
+        let held = open_idle_connections(&cluster, leader, idlers).await;
         let open = open_descriptors(cluster.pid(leader)?).unwrap_or(0);
         cluster.progress.detail(format!("{open} descriptors open"));
-        let served = new_clients(&cluster, leader).await;
-        let count = bench.count(WRITTEN_PAIRS);
+        let served = time_new_clients(&cluster, leader).await;
+        let count = bench.scaled_count(WRITTEN_PAIRS);
         let written = load::fill_through(&direct, &cluster.progress, "filling/", count, VALUE_BYTES).await;
         let old = probes.stop().await;
         drop(held);
@@ -85,9 +85,12 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
             count == NEW_CLIENTS && milliseconds(slowest) <= SERVED_MS,
         );
         old.check_none_failed(rows, &format!("{name}: existing clients are still served"), "requests");
-        let ended = cluster.ended()?;
+        let ended = cluster.describe_exited_stores()?;
         let why = written.err().map(|why| why.to_string()).unwrap_or_default();
-        rows.nothing(format!("{name}: no store stops, and files can be opened"), &format!("{ended}{why}"));
+        rows.check_no_violations(
+            format!("{name}: no store stops, and files can be opened"),
+            &format!("{ended}{why}"),
+        );
         if !ended.is_empty() {
             break;
         }
@@ -105,14 +108,16 @@ fn with_few_descriptors(store: &Path, directory: &Path) -> Result<std::path::Pat
 
 /// Opens up to `CONNECTIONS` idle connections of the kind `idlers` to the store with index `leader`, which
 /// may reject some. Returns those that were opened.
-async fn hold(cluster: &Cluster, leader: usize, idlers: Idlers) -> IdleConnections {
+async fn open_idle_connections(cluster: &Cluster, leader: usize, idlers: IdleKind) -> IdleConnections {
     let store = cluster.store(leader);
     let mut held = IdleConnections::default();
     for number in 0..CONNECTIONS {
         cluster.progress.detail(format!("{number}"));
         match idlers {
-            Idlers::Clients => {
-                let Ok(Ok(mut direct)) = tokio::time::timeout(TIMEOUT, cluster.direct(leader)).await else {
+            IdleKind::Clients => {
+                let Ok(Ok(mut direct)) =
+                    tokio::time::timeout(TIMEOUT, cluster.connect_directly(leader)).await
+                else {
                     // The next connection would time out too.
                     return held;
                 };
@@ -122,8 +127,8 @@ async fn hold(cluster: &Cluster, leader: usize, idlers: Idlers) -> IdleConnectio
                     return held;
                 }
             }
-            Idlers::Silent => held.sockets.extend(connect(store.addr)),
-            Idlers::StatusPage => held.sockets.extend(connect(store.status_addr)),
+            IdleKind::Silent => held.sockets.extend(connect(store.addr)),
+            IdleKind::StatusPage => held.sockets.extend(connect(store.status_addr)),
         }
     }
     held
@@ -135,13 +140,13 @@ fn connect(address: SocketAddr) -> Option<TcpStream> {
 
 /// Connects `NEW_CLIENTS` clients, one after another, to the store with index `leader`. Returns the time that
 /// each needed to connect, write and read, or `None` if it was not served. Stops after three failures.
-async fn new_clients(cluster: &Cluster, leader: usize) -> Vec<Option<Duration>> {
+async fn time_new_clients(cluster: &Cluster, leader: usize) -> Vec<Option<Duration>> {
     let mut served = Vec::new();
     for number in 0..NEW_CLIENTS {
         cluster.progress.detail(format!("new client {number}"));
         let began = Instant::now();
         let service = async {
-            let mut direct = cluster.direct(leader).await.ok()?;
+            let mut direct = cluster.connect_directly(leader).await.ok()?;
             let key = load::key("new/", number as u64);
             direct.put(key.clone(), Bytes::from_static(b"value"), TIMEOUT).await.ok()?;
             direct.get(key, TIMEOUT).await.ok()

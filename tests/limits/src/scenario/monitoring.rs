@@ -75,16 +75,17 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         bail!("cannot run the monitoring scenario: the path of the scheduler's executable is unknown")
     };
     let programs = Programs { scheduler: Scheduler::Elected(scheduler.clone()), ..bench.programs.clone() };
-    let directory = bench.directory()?;
+    let directory = bench.create_temp_dir()?;
     let mut cluster = Cluster::start_with(bench, programs, directory.path(), "")?;
     let watcher = Watcher::start(bench, &cluster, directory.path())?;
-    watch_healthy(bench, &cluster, &watcher, rows).await?;
+    check_no_false_alarms(bench, &cluster, &watcher, rows).await?;
     for (place, outage) in OUTAGES.iter().enumerate() {
         cluster.progress.step(outage.name);
         cluster.kill(place)?;
         let (killed, mut shown) = (Instant::now(), [None; 3]);
         while shown.contains(&None) && killed.elapsed() < TIMEOUT {
-            let (alerts, leader) = (watcher.alerts()?, Pd::connect(&cluster.scheduler()).await?.leader());
+            let (alerts, leader) =
+                (watcher.alerts()?, Pd::connect(&cluster.scheduler_address()).await?.leader());
             let signs = [
                 http_get(leader.parse()?, "/")?.contains(outage.headline),
                 watcher.status()?.0 == Some(outage.exit_status),
@@ -97,7 +98,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         }
         for (what, time) in ["the page shows", "status shows", "the alerts show"].into_iter().zip(shown) {
             let seconds = time.unwrap_or(TIMEOUT).as_secs_f64();
-            rows.at_most(&format!("{what} {} within", outage.name), SHOWN_SECONDS, seconds, "s");
+            rows.check_at_most(&format!("{what} {} within", outage.name), SHOWN_SECONDS, seconds, "s");
         }
     }
     Ok(())
@@ -105,12 +106,17 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
 
 /// Checks that a healthy cluster raises no false alarms: no Prometheus alert fires, and `tinykv-ctl status`
 /// succeeds. The cluster is watched first during writes and region splits, and then while idle.
-async fn watch_healthy(bench: &Bench, cluster: &Cluster, watcher: &Watcher, rows: &mut Rows) -> Result<()> {
+async fn check_no_false_alarms(
+    bench: &Bench,
+    cluster: &Cluster,
+    watcher: &Watcher,
+    rows: &mut Rows,
+) -> Result<()> {
     let is_healthy = || watcher.status().ok().filter(|(status, _)| *status == Some(0)).ok_or(());
     launcher::retry(TIMEOUT, POLL, is_healthy).ok().context("the new cluster does not become healthy")?;
     cluster.progress.step("a healthy cluster under writes, splits and rebalancing");
     let writers = Writers::start(cluster, 4, 128, Options::default()).await?;
-    let mut regions = Regions::new(Pd::connect(&cluster.scheduler()).await?, TIMEOUT);
+    let mut regions = Regions::new(Pd::connect(&cluster.scheduler_address()).await?, TIMEOUT);
     let (mut alerts, mut complaints, began) = (BTreeSet::new(), BTreeSet::new(), Instant::now());
     let mut check = || -> Result<()> {
         alerts.extend(watcher.alerts()?);
@@ -122,21 +128,21 @@ async fn watch_healthy(bench: &Bench, cluster: &Cluster, watcher: &Watcher, rows
         regions.split(&[Bytes::from(format!("writer/{number:03}"))]).await?;
         check()?;
     }
-    while began.elapsed() < bench.time(BUSY, POLL) {
+    while began.elapsed() < bench.scaled_duration(BUSY, POLL) {
         check()?;
         tokio::time::sleep(POLL).await;
     }
     writers.stop().await;
     cluster.progress.step("a healthy, idle cluster");
     let began = Instant::now();
-    while began.elapsed() < bench.time(IDLE, Duration::from_secs(15)) {
+    while began.elapsed() < bench.scaled_duration(IDLE, Duration::from_secs(15)) {
         check()?;
         tokio::time::sleep(POLL).await;
     }
     let targets = watcher.query("up==1")?.len();
     rows.check("Prometheus scrapes 3 schedulers and 3 stores", format!("{targets} targets"), targets == 6);
-    rows.nothing("a healthy cluster raises no alert", &Vec::from_iter(alerts).join(", "));
-    rows.nothing(
+    rows.check_no_violations("a healthy cluster raises no alert", &Vec::from_iter(alerts).join(", "));
+    rows.check_no_violations(
         "`tinykv-ctl status` reports a healthy cluster as healthy",
         &Vec::from_iter(complaints).join(", "),
     );
@@ -156,7 +162,7 @@ impl Watcher {
     /// Starts Prometheus with the shipped configuration, in which only the targets are replaced.
     fn start(bench: &Bench, cluster: &Cluster, directory: &Path) -> Result<Watcher> {
         let stores = Vec::from_iter((0..STORES).map(|place| cluster.store(place).status_addr.to_string()));
-        let mut targets = [cluster.scheduler(), stores.join(",")].into_iter();
+        let mut targets = [cluster.scheduler_address(), stores.join(",")].into_iter();
         let retarget = |line: &str| match line.split_once("targets:") {
             Some((indent, _)) => {
                 format!(
@@ -181,7 +187,7 @@ impl Watcher {
             |_: &Process| http_get(address, "/-/ready").ok().filter(|text| text.contains("is Ready"));
         prometheus.wait_for("Prometheus to be ready", is_ready)?;
         let ctl = bench.programs.store.with_file_name("tinykv-ctl");
-        Ok(Watcher { _prometheus: prometheus, address, ctl, scheduler: cluster.scheduler() })
+        Ok(Watcher { _prometheus: prometheus, address, ctl, scheduler: cluster.scheduler_address() })
     }
 
     /// Returns the series that a PromQL expression yields now.

@@ -1,8 +1,8 @@
 //! Measures many regions on three stores with default settings: the cost of a request, the cost of idle
 //! regions, and the effect of splits on other clients.
 //!
-//! The scenario `regions` ([`run`]) goes up to 1,000 regions. The scenario `idle-regions` ([`run_idle`]) waits
-//! for the periodic consistency checks to begin, and then goes up to 10,000 regions.
+//! The scenario `regions` ([`run`]) goes up to 1,000 regions. The scenario `idle-regions` ([`run_idle`])
+//! waits for the periodic consistency checks to begin, and then goes up to 10,000 regions.
 //!
 //! Requests to different regions cannot be batched into the same Raft messages, so they cost more than
 //! requests to one region. With 100 regions, little batching is left. The cost with 1,000 regions is
@@ -25,8 +25,8 @@ use tools::regions::Regions;
 
 use crate::bench::{Bench, Cluster, STORES, pause};
 use crate::figures::{megabytes, milliseconds};
-use crate::load::{end, key, value};
-use crate::paced::{PROBE_PREFIX, PROBES, Paced};
+use crate::load::{key, prefix_end, value};
+use crate::paced::{OpenLoopClients, PROBE_PREFIX, PROBES};
 use crate::table::Rows;
 
 /// The prefix of the keys that are spread over many regions.
@@ -66,9 +66,9 @@ const AT_ONCE: usize = 500;
 const TIMEOUT: Duration = Duration::from_secs(300);
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
-    let directory = bench.directory()?;
+    let directory = bench.create_temp_dir()?;
     let mut cluster = Cluster::start_with(bench, bench.programs.clone(), directory.path(), "")?;
-    under_split(&cluster, rows).await?;
+    measure_during_splits(&cluster, rows).await?;
     let mut costs = Vec::new();
     for count in COUNTS {
         split_into(&cluster, count).await?;
@@ -81,41 +81,46 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         bail!("the constant COUNTS must list at least two numbers of regions to compare")
     };
     let what = format!("CPU cost of a put in {many} regions, relative to {few}");
-    rows.at_most(&what, COST_MAX, spread.put.micros / baseline.put.micros, "times");
-    draw(&costs)?;
-    settle(&cluster).await?;
-    idle(&cluster, IDLE[0], rows).await?;
-    rows.nothing("no store has stopped", &cluster.ended()?);
+    rows.check_at_most(&what, COST_MAX, spread.put.cpu_micros / baseline.put.cpu_micros, "times");
+    draw_chart(&costs)?;
+    wait_until_quiet(&cluster).await?;
+    check_idle_cpu(&cluster, IDLE[0], rows).await?;
+    rows.check_no_violations("no store has stopped", &cluster.describe_exited_stores()?);
     Ok(())
 }
 
 pub async fn run_idle(bench: &Bench, rows: &mut Rows) -> Result<()> {
-    let directory = bench.directory()?;
+    let directory = bench.create_temp_dir()?;
     let mut cluster = Cluster::start_with(bench, bench.programs.clone(), directory.path(), "")?;
     let started = Instant::now();
     let alone = Costs::measure(&cluster, UNSPLIT).await?;
     for (count, percent_max) in IDLE {
         split_into(&cluster, count).await?;
-        let left = bench.time(CHECKS_BEGIN, Duration::ZERO).saturating_sub(started.elapsed());
+        let left = bench.scaled_duration(CHECKS_BEGIN, Duration::ZERO).saturating_sub(started.elapsed());
         pause(&cluster.progress, "waiting for the consistency checks to begin", left).await;
-        idle(&cluster, (count, percent_max), rows).await?;
+        check_idle_cpu(&cluster, (count, percent_max), rows).await?;
         let beside = Costs::measure(&cluster, UNSPLIT).await?;
         for (request, alone, beside) in [("put", alone.put, beside.put), ("get", alone.get, beside.get)] {
             let what = format!("CPU cost of a {request} beside {count} idle regions, relative to {alone}");
-            rows.at_most(&what, COST_MAX, beside.micros / alone.micros, "times");
+            rows.check_at_most(&what, COST_MAX, beside.cpu_micros / alone.cpu_micros, "times");
         }
     }
-    let served = restart(&mut cluster).await?;
-    rows.at_most(&format!("restart time of a store with {} regions", IDLE[1].0), START_MAX_S, served, "s");
-    rows.nothing("no store has stopped", &cluster.ended()?);
+    let served = measure_restart(&mut cluster).await?;
+    rows.check_at_most(
+        &format!("restart time of a store with {} regions", IDLE[1].0),
+        START_MAX_S,
+        served,
+        "s",
+    );
+    rows.check_no_violations("no store has stopped", &cluster.describe_exited_stores()?);
     Ok(())
 }
 
 /// Measures the latency of reads and writes while their region is split repeatedly.
-async fn under_split(cluster: &Cluster, rows: &mut Rows) -> Result<()> {
+async fn measure_during_splits(cluster: &Cluster, rows: &mut Rows) -> Result<()> {
     // Wait for the first election, so that it does not distort the baseline.
     cluster.client(Options::default()).await?.get("", PROBE_PREFIX.as_bytes()).await?;
-    let probes = Paced::start(cluster, &PROBES).await?;
+    let probes = OpenLoopClients::start(cluster, &PROBES).await?;
     pause(&cluster.progress, "measuring requests without splits", WORK).await;
     let from = probes.now();
     cluster.progress.step("splitting the regions under load");
@@ -129,13 +134,13 @@ async fn under_split(cluster: &Cluster, rows: &mut Rows) -> Result<()> {
     let (before, during) = (samples.between(Duration::ZERO, from), samples.between(from, to));
     let what =
         format!("p99 latency of requests while regions split ({:.0} ms before the splits)", before.p99_ms());
-    rows.at_most(&what, SPLIT_P99_MS, during.p99_ms(), "ms");
+    rows.check_at_most(&what, SPLIT_P99_MS, during.p99_ms(), "ms");
     during.check_none_failed(rows, "no request fails during the splits", "requests");
     Ok(())
 }
 
 async fn regions(cluster: &Cluster) -> Result<Regions> {
-    Ok(Regions::new(Pd::connect(&cluster.scheduler()).await?, TIMEOUT))
+    Ok(Regions::new(Pd::connect(&cluster.scheduler_address()).await?, TIMEOUT))
 }
 
 /// Splits regions until the keys that start with [`PREFIX`] are spread evenly over `count` regions. Then
@@ -163,14 +168,14 @@ async fn split_into(cluster: &Cluster, count: u64) -> Result<()> {
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    settle(cluster).await
+    wait_until_quiet(cluster).await
 }
 
 /// The resources that all stores together have used.
 #[derive(Clone, Copy)]
 struct Cost {
     /// CPU time, in microseconds.
-    micros: f64,
+    cpu_micros: f64,
     /// The number of Raft messages that the stores sent. It is fractional when it is an average per client
     /// request.
     messages: f64,
@@ -178,7 +183,7 @@ struct Cost {
 
 impl fmt::Display for Cost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:.0} µs and {:.1} Raft messages", self.micros, self.messages)
+        write!(f, "{:.0} µs and {:.1} Raft messages", self.cpu_micros, self.messages)
     }
 }
 
@@ -193,44 +198,48 @@ impl Costs {
     /// Measures the stores' average CPU time and number of Raft messages per put and per get. The requests
     /// use the keys that start with `prefix`.
     async fn measure(cluster: &Cluster, prefix: &'static str) -> Result<Costs> {
-        Ok(Costs { put: cost(cluster, prefix, true).await?, get: cost(cluster, prefix, false).await? })
+        Ok(Costs {
+            put: measure_cost(cluster, prefix, true).await?,
+            get: measure_cost(cluster, prefix, false).await?,
+        })
     }
 }
 
-async fn cost(cluster: &Cluster, prefix: &'static str, is_put: bool) -> Result<Cost> {
+async fn measure_cost(cluster: &Cluster, prefix: &'static str, is_put: bool) -> Result<Cost> {
     let mut first = cluster.client(Options::default()).await?;
     // The scan fills the client's region cache, which its clones then use.
-    first.scan("", prefix.as_bytes(), &end(prefix), 10_240).await?;
+    first.scan("", prefix.as_bytes(), &prefix_end(prefix), 10_240).await?;
     cluster.progress.step(if is_put { "puts" } else { "gets" });
     let (stop, done) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
     let mut clients = JoinSet::new();
     for number in 0..CLIENTS as u64 {
-        clients.spawn(work(first.clone(), number, prefix, is_put, stop.clone(), done.clone()));
+        clients.spawn(run_client(first.clone(), number, prefix, is_put, stop.clone(), done.clone()));
     }
     tokio::time::sleep(WORK / 3).await;
-    let (count, before) = (done.load(Ordering::Relaxed), spent(cluster)?);
+    let (count, before) = (done.load(Ordering::Relaxed), resources_used(cluster)?);
     tokio::time::sleep(WORK).await;
-    let (count, after) = (done.load(Ordering::Relaxed) - count, spent(cluster)?);
+    let (count, after) = (done.load(Ordering::Relaxed) - count, resources_used(cluster)?);
     stop.store(true, Ordering::Relaxed);
     while let Some(ended) = clients.join_next().await {
         ended??;
     }
     let each = |all: f64| all / count.max(1) as f64;
-    let (micros, messages) = (each(after.micros - before.micros), each(after.messages - before.messages));
+    let (micros, messages) =
+        (each(after.cpu_micros - before.cpu_micros), each(after.messages - before.messages));
     cluster
         .progress
         .step(format!("{} requests per second, {micros:.0} µs of CPU time each", count / WORK.as_secs()));
-    Ok(Cost { micros, messages })
+    Ok(Cost { cpu_micros: micros, messages })
 }
 
 /// Returns the resources that the stores have used since they started.
-fn spent(cluster: &Cluster) -> Result<Cost> {
+fn resources_used(cluster: &Cluster) -> Result<Cost> {
     let time = (0..STORES).map(|place| cpu_time(cluster.pid(place)?)).sum::<Result<Duration>>()?;
     let sent = (0..STORES).map(|place| cluster.store(place).metric_sum("tinykv_raft_messages_sent_total"));
-    Ok(Cost { micros: time.as_secs_f64() * 1e6, messages: sent.sum::<Result<u64>>()? as f64 })
+    Ok(Cost { cpu_micros: time.as_secs_f64() * 1e6, messages: sent.sum::<Result<u64>>()? as f64 })
 }
 
-async fn work(
+async fn run_client(
     mut client: Client,
     number: u64,
     prefix: &'static str,
@@ -254,13 +263,13 @@ async fn work(
 }
 
 /// Waits until the balancer has stopped moving leaders, and nearly all regions hibernate.
-async fn settle(cluster: &Cluster) -> Result<()> {
+async fn wait_until_quiet(cluster: &Cluster) -> Result<()> {
     const STEP: Duration = Duration::from_secs(2);
     cluster.progress.step("waiting for the balancer to finish, and for the regions to hibernate");
-    let (began, mut before) = (Instant::now(), spent(cluster)?.messages);
+    let (began, mut before) = (Instant::now(), resources_used(cluster)?.messages);
     loop {
         tokio::time::sleep(STEP).await;
-        let sent = spent(cluster)?.messages;
+        let sent = resources_used(cluster)?.messages;
         let rate = (sent - std::mem::replace(&mut before, sent)) / STEP.as_secs_f64();
         if rate < SETTLED_MESSAGES_MAX {
             return Ok(());
@@ -275,7 +284,7 @@ async fn settle(cluster: &Cluster) -> Result<()> {
 /// Measures each store's CPU usage while the cluster gets no requests. Checks that it is at most
 /// `percent_max` percent of one core. `count` is the number of regions in the cluster, and is used to label
 /// the results in `rows`.
-async fn idle(cluster: &Cluster, (count, percent_max): (u64, f64), rows: &mut Rows) -> Result<()> {
+async fn check_idle_cpu(cluster: &Cluster, (count, percent_max): (u64, f64), rows: &mut Rows) -> Result<()> {
     let before = (0..STORES).map(|place| cpu_time(cluster.pid(place)?)).collect::<Result<Vec<Duration>>>()?;
     pause(&cluster.progress, &format!("{count} idle regions"), WATCH).await;
     let mut most = 0.0_f64;
@@ -283,26 +292,26 @@ async fn idle(cluster: &Cluster, (count, percent_max): (u64, f64), rows: &mut Ro
         most = most.max((cpu_time(cluster.pid(place)?)? - before).as_secs_f64() / WATCH.as_secs_f64());
     }
     let what = format!("{count} idle regions: CPU usage of a store");
-    rows.at_most(&what, percent_max, most * 100.0, "%");
+    rows.check_at_most(&what, percent_max, most * 100.0, "%");
     let memory = megabytes(resident_bytes(cluster.pid(0)?)?);
     rows.check(format!("{count} idle regions: memory of a store"), format!("{memory:.0} MB"), true);
     Ok(())
 }
 
-async fn restart(cluster: &mut Cluster) -> Result<f64> {
+async fn measure_restart(cluster: &mut Cluster) -> Result<f64> {
     cluster.progress.step("killing and restarting a store");
     cluster.kill(0)?;
     Ok(milliseconds(cluster.restart(0)?) / 1000.0)
 }
 
 /// Draws a bar chart of the microseconds per put and per get, by the number of regions.
-fn draw(costs: &[(u64, Costs)]) -> Result<()> {
+fn draw_chart(costs: &[(u64, Costs)]) -> Result<()> {
     let highest =
-        costs.iter().flat_map(|(_, costs)| [costs.put.micros, costs.get.micros]).fold(1.0, f64::max);
+        costs.iter().flat_map(|(_, costs)| [costs.put.cpu_micros, costs.get.cpu_micros]).fold(1.0, f64::max);
     let mut bars = String::new();
     for (n, (count, Costs { put, get })) in costs.iter().enumerate() {
         let left = 60 + n * 130;
-        for (place, micros, colour) in [(0, put.micros, "#3b6ea8"), (45, get.micros, "#c9822b")] {
+        for (place, micros, colour) in [(0, put.cpu_micros, "#3b6ea8"), (45, get.cpu_micros, "#c9822b")] {
             let height = micros / highest * 160.0;
             let (x, y) = (left + place, 200.0 - height);
             writeln!(bars, r#"<rect x="{x}" y="{y:.0}" width="40" height="{height:.0}" fill="{colour}"/>"#)?;

@@ -16,7 +16,7 @@ use futures_util::future::try_join_all;
 use launcher::usage::MemoryGrowth;
 use proto::kvrpcpb::{KvPair, RawScanRequest};
 
-use crate::bench::{Bench, Cluster, most_grown};
+use crate::bench::{Bench, Cluster, max_growth_mb};
 use crate::direct::{CommandStream, Failure};
 use crate::figures::megabytes;
 use crate::load;
@@ -34,8 +34,8 @@ const SCANS: usize = 4;
 /// The data sets that are scanned with the fixed page sizes of the official TiKV clients. The `--scale`
 /// option does not change their size.
 const FIXED_PAGES: [Data; 2] = [
-    Data { prefix: "medium/", count: 300, value_bytes: 40 << 10, page: Some(256) },
-    Data { prefix: "small/", count: 2 * 10_240, value_bytes: 4 << 10, page: Some(10_240) },
+    Data { prefix: "medium/", count: 300, value_bytes: 40 << 10, page_size: Some(256) },
+    Data { prefix: "small/", count: 2 * 10_240, value_bytes: 4 << 10, page_size: Some(10_240) },
 ];
 
 /// The most that a store's memory may grow while it holds responses, in MB. The configuration reference says
@@ -56,16 +56,16 @@ struct Data {
     count: u64,
     value_bytes: usize,
     /// A fixed number of pairs per request. Without one, a client asks for as many as the store allows.
-    page: Option<u32>,
+    page_size: Option<u32>,
 }
 
 impl Data {
     /// Builds the scan for the first page.
     fn scan(self) -> RawScanRequest {
-        let limit = self.page.unwrap_or(self.count as u32);
+        let limit = self.page_size.unwrap_or(self.count as u32);
         RawScanRequest {
             start_key: self.prefix.into(),
-            end_key: load::end(self.prefix),
+            end_key: load::prefix_end(self.prefix),
             limit,
             ..Default::default()
         }
@@ -82,67 +82,67 @@ enum Transport {
 }
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
-    let mut cluster = bench.cluster()?;
-    let keys = bench.count(KEYS);
-    let large = Data { prefix: PREFIX, count: keys, value_bytes: VALUE_BYTES, page: None };
+    let mut cluster = bench.start_cluster()?;
+    let keys = bench.scaled_count(KEYS);
+    let large = Data { prefix: PREFIX, count: keys, value_bytes: VALUE_BYTES, page_size: None };
     for data in FIXED_PAGES.into_iter().chain([large]) {
         load::fill(&cluster, data.prefix, data.count, data.value_bytes).await?;
     }
-    cluster.level().await?;
+    cluster.wait_until_caught_up().await?;
     // Fill the engine's cache first, so that its growth is not attributed to a response.
     cluster.progress.step("reading all data once, in small responses");
-    read_all(&cluster, Data { page: Some(WARM_UP_PAIRS), ..large }, Transport::Calls).await?;
+    read_all(&cluster, Data { page_size: Some(WARM_UP_PAIRS), ..large }, Transport::Calls).await?;
 
     // A trial could reuse memory that an earlier one left in the allocator, so all trials share this
     // baseline.
-    let growth = cluster.growth()?;
+    let growth = cluster.track_memory_growth()?;
     let mut direct = cluster.direct_to_leader().await?;
     cluster.progress.step("a scan");
-    let answer = in_words(&direct.scan(large.scan(), TIMEOUT).await);
-    grown(&format!("a scan ({answer})"), MEMORY_MB, &growth, rows)?;
+    let answer = describe_response(&direct.scan(large.scan(), TIMEOUT).await);
+    check_memory_growth(&format!("a scan ({answer})"), MEMORY_MB, &growth, rows)?;
 
     let mut direct = cluster.direct_to_leader().await?;
     cluster.progress.step("a reverse scan");
-    let answer = in_words(&direct.scan(backward(large), TIMEOUT).await);
-    grown(&format!("a reverse scan ({answer})"), MEMORY_MB, &growth, rows)?;
+    let answer = describe_response(&direct.scan(reverse_scan_request(large), TIMEOUT).await);
+    check_memory_growth(&format!("a reverse scan ({answer})"), MEMORY_MB, &growth, rows)?;
 
     let mut direct = cluster.direct_to_leader().await?;
     cluster.progress.step("a batch get of all keys");
     let named = (0..keys).map(|number| load::key(PREFIX, number)).collect();
-    let answer = in_words(&direct.batch_get(named, TIMEOUT).await);
-    grown(&format!("a batch get ({answer})"), MEMORY_MB, &growth, rows)?;
+    let answer = describe_response(&direct.batch_get(named, TIMEOUT).await);
+    check_memory_growth(&format!("a batch get ({answer})"), MEMORY_MB, &growth, rows)?;
 
     cluster.progress.step(format!("{SCANS} scans at once"));
-    let answered = at_once(&cluster, large).await?;
+    let answered = scan_concurrently(&cluster, large).await?;
     let what = format!("{SCANS} concurrent scans ({answered} succeeded)");
-    grown(&what, MEMORY_MB, &growth, rows)?;
+    check_memory_growth(&what, MEMORY_MB, &growth, rows)?;
 
     let mut direct = cluster.direct_to_leader().await?;
     cluster.progress.step("a scan without values");
     let found = direct.scan(RawScanRequest { key_only: true, ..large.scan() }, TIMEOUT).await?.len();
-    grown(&format!("a scan without values ({found} keys received)"), MEMORY_MB, &growth, rows)?;
+    check_memory_growth(&format!("a scan without values ({found} keys received)"), MEMORY_MB, &growth, rows)?;
 
     for transport in [Transport::Calls, Transport::Stream] {
-        page(&cluster, large, (1, transport), &growth, rows).await?;
+        check_paged_scans(&cluster, large, (1, transport), &growth, rows).await?;
         for data in FIXED_PAGES {
-            page(&cluster, data, (1, transport), &growth, rows).await?;
-            page(&cluster, data, (SCANS, transport), &growth, rows).await?;
+            check_paged_scans(&cluster, data, (1, transport), &growth, rows).await?;
+            check_paged_scans(&cluster, data, (SCANS, transport), &growth, rows).await?;
         }
     }
-    rows.nothing("no store has stopped", &cluster.ended()?);
+    rows.check_no_violations("no store has stopped", &cluster.describe_exited_stores()?);
     Ok(())
 }
 
 /// Checks that no store's peak memory has grown by more than `limit` MB, adds the result to `rows`, and
 /// resets the peaks.
-fn grown(what: &str, limit: f64, growth: &[MemoryGrowth], rows: &mut Rows) -> Result<()> {
-    rows.at_most(&format!("{what}: memory growth"), limit, most_grown(growth)?, "MB");
+fn check_memory_growth(what: &str, limit: f64, growth: &[MemoryGrowth], rows: &mut Rows) -> Result<()> {
+    rows.check_at_most(&format!("{what}: memory growth"), limit, max_growth_mb(growth)?, "MB");
     growth.iter().try_for_each(MemoryGrowth::reset_peak)
 }
 
 /// Builds a request that scans `data` in descending key order. In a reverse scan, the start key is the upper
 /// bound.
-fn backward(data: Data) -> RawScanRequest {
+fn reverse_scan_request(data: Data) -> RawScanRequest {
     let forward = data.scan();
     RawScanRequest {
         start_key: forward.end_key.clone(),
@@ -154,7 +154,7 @@ fn backward(data: Data) -> RawScanRequest {
 
 /// Summarizes a response for the result table, as the megabytes received or the kind of error. The store's
 /// error text is left out, because it may be long.
-fn in_words(answer: &Result<Vec<KvPair>, Failure>) -> String {
+fn describe_response(answer: &Result<Vec<KvPair>, Failure>) -> String {
     match answer {
         Ok(pairs) => {
             let bytes: usize = pairs.iter().map(|pair| pair.key.len() + pair.value.len()).sum();
@@ -166,7 +166,7 @@ fn in_words(answer: &Result<Vec<KvPair>, Failure>) -> String {
 }
 
 /// Sends `SCANS` concurrent scans of `data` to the leader, and returns how many succeeded.
-async fn at_once(cluster: &Cluster, data: Data) -> Result<usize> {
+async fn scan_concurrently(cluster: &Cluster, data: Data) -> Result<usize> {
     let direct = cluster.direct_to_leader().await?;
     let mut scans = tokio::task::JoinSet::new();
     for _ in 0..SCANS {
@@ -180,7 +180,7 @@ async fn at_once(cluster: &Cluster, data: Data) -> Result<usize> {
 /// Lets `clients` clients scan all of `data`, page by page and at the same time. Checks that each receives
 /// every pair, and that the stores' memory growth, which `growth` tracks, stays within its limit. Adds the
 /// results to `rows`.
-async fn page(
+async fn check_paged_scans(
     cluster: &Cluster,
     data: Data,
     (clients, transport): (usize, Transport),
@@ -200,13 +200,13 @@ async fn page(
     let responses: u64 = read.iter().map(|read| read.responses).sum();
     let measured = format!("{found} pairs, {responses} responses");
     rows.check(format!("{what}: all are read"), measured, read.iter().all(|read| read.pairs == count));
-    grown(&what, MEMORY_MB, growth, rows)
+    check_memory_growth(&what, MEMORY_MB, growth, rows)
 }
 
 /// The numbers of key-value pairs and of responses that one client received while it scanned a whole data set
 /// page by page.
 #[derive(Default)]
-struct Read {
+struct ScanCounts {
     pairs: u64,
     responses: u64,
     /// The client's `BatchCommands` stream, if it uses one. The stream stays open until all clients are done.
@@ -217,13 +217,13 @@ struct Read {
 /// Scans the whole data set `data`, page by page. Each request continues after the last key of the previous
 /// response, and is retried while the store is busy. If the store rejects a page, the page size is halved. If
 /// `data` has a fixed page size, a rejection is an error instead.
-async fn read_all(cluster: &Cluster, data: Data, transport: Transport) -> Result<Read> {
+async fn read_all(cluster: &Cluster, data: Data, transport: Transport) -> Result<ScanCounts> {
     let mut direct = cluster.direct_to_leader().await?;
     let mut request = data.scan();
-    let (began, mut read) = (Instant::now(), Read::default());
+    let (began, mut read) = (Instant::now(), ScanCounts::default());
     loop {
         if transport == Transport::Stream && read.stream.is_none() {
-            read.stream = Some(direct.stream().await?);
+            read.stream = Some(direct.open_batch_stream().await?);
         }
         let answer = match &mut read.stream {
             Some(stream) => stream.scan(request.clone(), TIMEOUT).await,
@@ -233,7 +233,7 @@ async fn read_all(cluster: &Cluster, data: Data, transport: Transport) -> Result
             Ok(pairs) => {
                 let Some(last) = pairs.last() else { return Ok(read) };
                 (read.pairs, read.responses) = (read.pairs + pairs.len() as u64, read.responses + 1);
-                request.start_key = load::after(&last.key);
+                request.start_key = load::next_key(&last.key);
             }
             Err(why @ Failure::Region(_)) => {
                 ensure!(began.elapsed() < GIVE_UP, "cannot read all data within {GIVE_UP:?}: {why}");
@@ -245,7 +245,7 @@ async fn read_all(cluster: &Cluster, data: Data, transport: Transport) -> Result
             }
             Err(why) => {
                 let limit = request.limit;
-                ensure!(data.page.is_none() && limit > 1, "a scan of {limit} pairs was rejected: {why}");
+                ensure!(data.page_size.is_none() && limit > 1, "a scan of {limit} pairs was rejected: {why}");
                 request.limit /= 2;
             }
         }

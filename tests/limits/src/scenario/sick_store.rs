@@ -19,7 +19,7 @@ use launcher::{Signal, SmallDisk};
 use tokio::task::JoinSet;
 
 use crate::bench::{Bench, Cluster, STORES, mount_or_skip, pause};
-use crate::direct::{Direct, Failure};
+use crate::direct::{DirectClient, Failure};
 use crate::figures::longest_gap;
 use crate::table::Rows;
 
@@ -59,17 +59,17 @@ enum Fault {
 #[derive(Default)]
 struct Record {
     /// The time of each acknowledged write.
-    acknowledged: Vec<Duration>,
+    ack_times: Vec<Duration>,
     /// The indexes of the stores that acknowledged writes, in order and without consecutive repetitions.
     leaders: Vec<usize>,
     /// The number of writes that failed.
-    failed: usize,
+    failed_count: usize,
 }
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     use Fault::{Frozen, Full, Killed, Stopped};
     for (name, fault) in [("killed", Killed), ("stopped", Stopped), ("frozen", Frozen), ("disk full", Full)] {
-        let directory = bench.directory()?;
+        let directory = bench.create_temp_dir()?;
         let path = directory.path().join(format!("store{}", SICK + 1));
         let must = "disk full: regions stay writable";
         let disk = if fault == Full { mount_or_skip(&path, DISK_MIB[0], rows, must)? } else { None };
@@ -78,10 +78,10 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         }
         let mut cluster = Cluster::start_with(bench, bench.programs.clone(), directory.path(), "")?;
         cluster.split_into(REGIONS).await?;
-        let (records, watched) = write_through(bench, &mut cluster, fault, disk.as_ref()).await?;
+        let (records, watched) = write_during_fault(bench, &mut cluster, fault, disk.as_ref()).await?;
         report(rows, name, fault, &records, watched);
         if fault == Full {
-            evacuate(&mut cluster, rows).await?;
+            replace_store(&mut cluster, rows).await?;
         }
     }
     Ok(())
@@ -89,18 +89,19 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
 
 /// Injects `fault` while clients write to every region. Returns the results of each region's writer, and the
 /// duration of the writing.
-async fn write_through(
+async fn write_during_fault(
     bench: &Bench,
     cluster: &mut Cluster,
     fault: Fault,
     disk: Option<&SmallDisk>,
 ) -> Result<(Vec<Record>, Duration)> {
-    let (regions, mut targets) = (Pd::connect(&cluster.scheduler()).await?.all_regions().await?, Vec::new());
+    let (regions, mut targets) =
+        (Pd::connect(&cluster.scheduler_address()).await?.all_regions().await?, Vec::new());
     for info in regions {
         let mut stores = Vec::new();
         for place in 0..STORES {
             let address = cluster.store(place).addr.to_string();
-            stores.push(Direct::connect(&address, &info.region, place as u64 + 1).await?);
+            stores.push(DirectClient::connect(&address, &info.region, place as u64 + 1).await?);
         }
         targets.push((stores, info));
     }
@@ -115,8 +116,12 @@ async fn write_through(
         Fault::Frozen => launcher::signal(cluster.pid(SICK)?, Signal::STOP)?,
         Fault::Full => disk.map_or(Ok(()), |disk| disk.resize(DISK_MIB[1]))?,
     }
-    pause(&cluster.progress, "writing while one store is faulty", bench.time(WATCH, Duration::from_secs(8)))
-        .await;
+    pause(
+        &cluster.progress,
+        "writing while one store is faulty",
+        bench.scaled_duration(WATCH, Duration::from_secs(8)),
+    )
+    .await;
     is_over.store(true, Ordering::Relaxed);
     let watched = began.elapsed();
     Ok((writers.join_all().await, watched))
@@ -125,7 +130,7 @@ async fn write_through(
 /// Writes to the region `info` until the flag `is_over` is set, and returns the outcomes, timed from `began`.
 /// After a failed write, it tries the leader that the error names, or else the next store.
 async fn write(
-    mut stores: Vec<Direct>,
+    mut stores: Vec<DirectClient>,
     info: RegionInfo,
     began: Instant,
     is_over: Arc<AtomicBool>,
@@ -137,13 +142,13 @@ async fn write(
     while !is_over.load(Ordering::Relaxed) {
         match stores[place].put(key.clone(), Bytes::from_static(b"value"), WRITE_TIMEOUT).await {
             Ok(()) => {
-                record.acknowledged.push(began.elapsed());
+                record.ack_times.push(began.elapsed());
                 record.leaders.extend((record.leaders.last() != Some(&place)).then_some(place));
                 has_timed_out = [false; STORES];
                 tokio::time::sleep(EVERY).await;
             }
             Err(failure) => {
-                record.failed += 1;
+                record.failed_count += 1;
                 has_timed_out[place] |= matches!(failure, Failure::Status(_));
                 let named = match failure {
                     Failure::Region(error) => error.not_leader.and_then(|redirect| redirect.leader),
@@ -163,13 +168,13 @@ async fn write(
 }
 
 fn report(rows: &mut Rows, name: &str, fault: Fault, records: &[Record], watched: Duration) {
-    let outage = |record: &Record| longest_gap(&record.acknowledged, Duration::ZERO, watched).as_secs_f64();
+    let outage = |record: &Record| longest_gap(&record.ack_times, Duration::ZERO, watched).as_secs_f64();
     let (lost, others): (Vec<&Record>, Vec<&Record>) =
         records.iter().partition(|record| record.leaders.first().is_none_or(|place| *place == SICK));
     let (kept, moved): (Vec<&Record>, Vec<&Record>) =
         others.into_iter().partition(|record| record.leaders.len() == 1);
-    let failed: usize = kept.iter().map(|record| record.failed).sum();
-    let written: usize = kept.iter().map(|record| record.acknowledged.len()).sum();
+    let failed: usize = kept.iter().map(|record| record.failed_count).sum();
+    let written: usize = kept.iter().map(|record| record.ack_times.len()).sum();
     rows.check(
         format!("{name}: regions that keep their leader reject no write"),
         format!("{failed} of {} writes failed, in {} regions", failed + written, kept.len()),
@@ -180,7 +185,7 @@ fn report(rows: &mut Rows, name: &str, fault: Fault, records: &[Record], watched
         [("that it led", lost, limit), ("that the balancer moves", moved, TRANSFER_S)]
     {
         if let Some(longest) = records.iter().copied().map(outage).reduce(f64::max) {
-            rows.at_most(
+            rows.check_at_most(
                 &format!("{name}: longest outage of the {} regions {what}", records.len()),
                 limit,
                 longest,
@@ -191,18 +196,18 @@ fn report(rows: &mut Rows, name: &str, fault: Fault, records: &[Record], watched
 }
 
 /// Adds a store, and waits until it has taken over all replicas of the store whose disk is full.
-async fn evacuate(cluster: &mut Cluster, rows: &mut Rows) -> Result<()> {
+async fn replace_store(cluster: &mut Cluster, rows: &mut Rows) -> Result<()> {
     cluster.progress.step("a fourth store joins");
     cluster.add_store()?;
     let began = Instant::now();
     let is_on_sick =
         |info: &RegionInfo| info.region.peers.iter().any(|peer| peer.store_id == SICK as u64 + 1);
-    let mut pd = Pd::connect(&cluster.scheduler()).await?;
+    let mut pd = Pd::connect(&cluster.scheduler_address()).await?;
     while pd.all_regions().await?.iter().any(is_on_sick) && began.elapsed() < TIMEOUT {
         tokio::time::sleep(EVERY).await;
     }
     let what = "disk full: time to move all of the store's replicas to a new store";
-    rows.at_most(what, TIMEOUT.as_secs_f64() / 2.0, began.elapsed().as_secs_f64(), "s");
-    rows.nothing("disk full: no store has stopped", &cluster.ended()?);
+    rows.check_at_most(what, TIMEOUT.as_secs_f64() / 2.0, began.elapsed().as_secs_f64(), "s");
+    rows.check_no_violations("disk full: no store has stopped", &cluster.describe_exited_stores()?);
     Ok(())
 }

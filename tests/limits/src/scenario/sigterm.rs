@@ -29,10 +29,10 @@ const GAP_MS: f64 = 500.0;
 const ENDED_SECONDS: f64 = 5.0;
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
-    let mut cluster = bench.cluster()?;
+    let mut cluster = bench.start_cluster()?;
     cluster.leader().await?;
     let writers = Writers::start(&cluster, WRITERS, VALUE_BYTES, Options::default()).await?;
-    let times = bench.count(TIMES).max(2);
+    let times = bench.scaled_count(TIMES).max(2);
     let (mut signals, mut slowest, mut clean) = (Vec::new(), Duration::ZERO, 0);
     for number in 1..=times {
         pause(&cluster.progress, "writing", SETTLE).await;
@@ -43,31 +43,31 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         (slowest, clean) = (slowest.max(took), clean + u64::from(is_clean));
         tokio::time::sleep(LOOK.saturating_sub(took)).await;
         cluster.restart(leader)?;
-        cluster.level().await?;
+        cluster.wait_until_caught_up().await?;
     }
     cluster.progress.step("waiting for the last writes");
     let account = writers.stop().await;
-    let gaps = signals.iter().map(|at| longest_gap(&account.acknowledged, *at, *at + LOOK));
+    let gaps = signals.iter().map(|at| longest_gap(&account.ack_times, *at, *at + LOOK));
     let gaps: Vec<f64> = gaps.map(milliseconds).collect();
     let longest = gaps.iter().copied().fold(0.0, f64::max);
-    rows.at_most("time until writes resume", GAP_MS, longest, "ms");
-    let why = most_frequent(&account.unknown);
+    rows.check_at_most("time until writes resume", GAP_MS, longest, "ms");
+    let why = most_frequent(&account.unknown_errors);
     rows.check(
         "no write has an unknown outcome",
         format!(
             "{} unknown outcomes and {} acknowledged writes in {times} shutdowns{}",
-            account.unknown.len(),
-            account.acknowledged.len(),
+            account.unknown_errors.len(),
+            account.ack_times.len(),
             why.map(|(why, _)| format!(": {why}")).unwrap_or_default()
         ),
-        account.unknown.is_empty(),
+        account.unknown_errors.is_empty(),
     );
-    let others: Vec<String> = [account.refused.clone(), account.failed.clone()].concat();
+    let others: Vec<String> = [account.rejected_errors.clone(), account.failed_errors.clone()].concat();
     let why = most_frequent(&others).map(|(why, _)| format!(": {why}")).unwrap_or_default();
     rows.check("no write is rejected", format!("{} rejected{why}", others.len()), others.is_empty());
-    rows.at_most("time for a store to exit", ENDED_SECONDS, slowest.as_secs_f64(), "s");
+    rows.check_at_most("time for a store to exit", ENDED_SECONDS, slowest.as_secs_f64(), "s");
     rows.check("a store exits with status 0 after SIGTERM", format!("{clean} of {times}"), clean == times);
-    let lost = account.lost(&mut cluster.client(Options::default()).await?, VALUE_BYTES).await?;
-    rows.nothing("no acknowledged write is lost", &lost);
+    let lost = account.find_lost_writes(&mut cluster.client(Options::default()).await?, VALUE_BYTES).await?;
+    rows.check_no_violations("no acknowledged write is lost", &lost);
     Ok(())
 }
