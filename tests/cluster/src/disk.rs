@@ -51,22 +51,22 @@ impl Read for Image {
     }
 
     fn range(&self, cf: Cf, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> Result<Iter<'_>> {
-        Ok(Walk::over(self.0[cf as usize].clone(), lower, upper))
+        Ok(RangeIter::boxed(self.0[cf as usize].clone(), lower, upper))
     }
 }
 
 /// A double-ended iterator over a snapshot of a key range. It prefetches key-value pairs in batches that
 /// double in size, because each batch needs a costly seek.
-struct Walk {
-    family: Arc<Family>,
+struct RangeIter {
+    cf_data: Arc<Family>,
     /// The lower bound of the part of the key range that the iterator has not fetched yet.
     lower: Bound<Bytes>,
     upper: Bound<Bytes>,
     /// The key-value pairs that the iterator has prefetched from the start of its key range and not yet
     /// returned, in key order.
-    front: VecDeque<Pair>,
+    prefetched: VecDeque<Pair>,
     /// The number of pairs to fetch next.
-    fetch: usize,
+    prefetch_count: usize,
 }
 
 type Pair = (Bytes, Bytes);
@@ -74,50 +74,50 @@ type Pair = (Bytes, Bytes);
 /// The maximum number of pairs fetched at once.
 const FETCH_MOST: usize = 256;
 
-impl Walk {
-    fn over(family: Arc<Family>, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> Iter<'static> {
+impl RangeIter {
+    fn boxed(family: Arc<Family>, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> Iter<'static> {
         let owned = |bound: Bound<&[u8]>| bound.map(Bytes::copy_from_slice);
         let (lower, upper) = (owned(lower), owned(upper));
-        Box::new(Walk { family, lower, upper, front: VecDeque::new(), fetch: 1 })
+        Box::new(RangeIter { cf_data: family, lower, upper, prefetched: VecDeque::new(), prefetch_count: 1 })
     }
 
-    fn rest(&self) -> Option<std::collections::btree_map::Range<'_, Bytes, Bytes>> {
+    fn remaining_range(&self) -> Option<std::collections::btree_map::Range<'_, Bytes, Bytes>> {
         fn borrowed(bound: &Bound<Bytes>) -> Bound<&[u8]> {
             bound.as_ref().map(|key| &key[..])
         }
         let (lower, upper) = (borrowed(&self.lower), borrowed(&self.upper));
         // `BTreeMap::range` panics if the bounds are reversed.
         let empty = is_empty_range(lower, upper);
-        (!empty).then(|| self.family.range::<[u8], _>((lower, upper)))
+        (!empty).then(|| self.cf_data.range::<[u8], _>((lower, upper)))
     }
 
-    fn fetch(&mut self) {
-        let pairs = self.rest().into_iter().flatten().take(self.fetch);
+    fn prefetch(&mut self) {
+        let pairs = self.remaining_range().into_iter().flatten().take(self.prefetch_count);
         let pairs: VecDeque<Pair> = pairs.map(|(key, value)| (key.clone(), value.clone())).collect();
         if let Some((key, _)) = pairs.back() {
             self.lower = Bound::Excluded(key.clone());
         }
-        self.front = pairs;
-        self.fetch = (2 * self.fetch).min(FETCH_MOST);
+        self.prefetched = pairs;
+        self.prefetch_count = (2 * self.prefetch_count).min(FETCH_MOST);
     }
 }
 
-impl Iterator for Walk {
+impl Iterator for RangeIter {
     type Item = Result<Pair>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.front.is_empty() {
-            self.fetch();
+        if self.prefetched.is_empty() {
+            self.prefetch();
         }
-        self.front.pop_front().map(Ok)
+        self.prefetched.pop_front().map(Ok)
     }
 }
 
-impl DoubleEndedIterator for Walk {
+impl DoubleEndedIterator for RangeIter {
     fn next_back(&mut self) -> Option<Self::Item> {
-        let last = self.rest().and_then(|mut rest| rest.next_back());
+        let last = self.remaining_range().and_then(|mut rest| rest.next_back());
         let Some((key, value)) = last.map(|(key, value)| (key.clone(), value.clone())) else {
-            return self.front.pop_back().map(Ok);
+            return self.prefetched.pop_back().map(Ok);
         };
         self.upper = Bound::Excluded(key.clone());
         Some(Ok((key, value)))
@@ -161,30 +161,30 @@ pub struct Disk {
     /// The contents that survive a power loss.
     pub(crate) synced: Image,
     /// The batches written since the last sync, oldest first.
-    pub(crate) tail: Vec<WriteBatch>,
+    pub(crate) unsynced_batches: Vec<WriteBatch>,
 }
 
 impl Disk {
     /// Returns the number of unsynced batches.
     pub fn unsynced(&self) -> usize {
-        self.tail.len()
+        self.unsynced_batches.len()
     }
 
     /// Simulates a power loss in which only the first `keep` unsynced batches survive.
     pub fn lose_power(&mut self, keep: usize) {
-        self.tail.truncate(keep);
+        self.unsynced_batches.truncate(keep);
         self.sync();
     }
 
     /// Returns the contents that a restarted process would find, including the unsynced batches.
     pub fn image(&self) -> Image {
         let mut image = self.synced.clone();
-        self.tail.iter().for_each(|batch| image.write(batch));
+        self.unsynced_batches.iter().for_each(|batch| image.write(batch));
         image
     }
 
     fn sync(&mut self) {
-        for batch in self.tail.drain(..) {
+        for batch in self.unsynced_batches.drain(..) {
             self.synced.write(&batch);
         }
     }
@@ -200,7 +200,7 @@ struct State {
     disk: Disk,
     /// The key-value pairs that a read of this simulated database returns, including writes that have not
     /// been fsynced yet.
-    live: Image,
+    visible_image: Image,
     /// Whether an earlier write or sync has failed.
     poisoned: bool,
 }
@@ -209,7 +209,7 @@ impl SimEngine {
     /// Opens an engine on `disk`.
     pub fn open(disk: Disk, gate: Arc<dyn Gate>) -> SimEngine {
         let live = disk.image();
-        SimEngine { state: Mutex::new(State { disk, live, poisoned: false }), gate }
+        SimEngine { state: Mutex::new(State { disk, visible_image: live, poisoned: false }), gate }
     }
 
     /// Returns a copy of the disk, including its unsynced batches.
@@ -219,7 +219,7 @@ impl SimEngine {
 
     /// Returns the contents that readers see now.
     pub fn image(&self) -> Image {
-        self.lock().live.clone()
+        self.lock().visible_image.clone()
     }
 
     /// Returns the contents that are certain to survive a power loss.
@@ -232,7 +232,7 @@ impl SimEngine {
         self.lock().disk.unsynced()
     }
 
-    fn healthy(&self) -> Result<MutexGuard<'_, State>> {
+    fn lock_unless_poisoned(&self) -> Result<MutexGuard<'_, State>> {
         let state = self.lock();
         if state.poisoned { Err(Error::Poisoned) } else { Ok(state) }
     }
@@ -244,65 +244,65 @@ impl SimEngine {
 
 impl Read for SimEngine {
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>> {
-        self.healthy()?.live.get(cf, key)
+        self.lock_unless_poisoned()?.visible_image.get(cf, key)
     }
 
     fn range(&self, cf: Cf, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> Result<Iter<'_>> {
-        let family = self.healthy()?.live.0[cf as usize].clone();
-        Ok(Walk::over(family, lower, upper))
+        let family = self.lock_unless_poisoned()?.visible_image.0[cf as usize].clone();
+        Ok(RangeIter::boxed(family, lower, upper))
     }
 }
 
 impl Engine for SimEngine {
     fn write(&self, batch: WriteBatch) -> Result<()> {
-        let mut state = self.healthy()?;
+        let mut state = self.lock_unless_poisoned()?;
         check_keys(&batch)?;
         if batch.is_empty() {
             return Ok(());
         }
         if !self.gate.has_room(&batch) {
-            return Err(fail(&mut state, &*self.gate, std::io::ErrorKind::StorageFull.into()));
+            return Err(poison(&mut state, &*self.gate, std::io::ErrorKind::StorageFull.into()));
         }
         match self.gate.before_write() {
             Passage::Open => {
-                state.live.write(&batch);
+                state.visible_image.write(&batch);
                 self.gate.on_write(&batch);
-                state.disk.tail.push(batch);
+                state.disk.unsynced_batches.push(batch);
                 Ok(())
             }
             Passage::Shut => {
-                state.live.write(&batch);
+                state.visible_image.write(&batch);
                 Ok(())
             }
-            Passage::Fails => Err(fail(&mut state, &*self.gate, broken())),
+            Passage::Fails => Err(poison(&mut state, &*self.gate, simulated_io_error())),
         }
     }
 
     fn sync(&self) -> Result<()> {
-        let mut state = self.healthy()?;
-        match self.gate.before_sync(state.disk.tail.len()) {
+        let mut state = self.lock_unless_poisoned()?;
+        match self.gate.before_sync(state.disk.unsynced_batches.len()) {
             Passage::Open => {
                 state.disk.sync();
                 self.gate.on_sync();
                 Ok(())
             }
             Passage::Shut => Ok(()),
-            Passage::Fails => Err(fail(&mut state, &*self.gate, broken())),
+            Passage::Fails => Err(poison(&mut state, &*self.gate, simulated_io_error())),
         }
     }
 
     fn snapshot(&self) -> Snapshot {
-        match self.healthy() {
-            Ok(state) => Arc::new(state.live.clone()),
-            Err(_) => Arc::new(Broken),
+        match self.lock_unless_poisoned() {
+            Ok(state) => Arc::new(state.visible_image.clone()),
+            Err(_) => Arc::new(FailedSnapshot),
         }
     }
 }
 
 /// The snapshot of a failed engine. Every read returns an error.
-struct Broken;
+struct FailedSnapshot;
 
-impl Read for Broken {
+impl Read for FailedSnapshot {
     fn get(&self, _: Cf, _: &[u8]) -> Result<Option<Bytes>> {
         Err(Error::Poisoned)
     }
@@ -320,13 +320,13 @@ fn check_keys(batch: &WriteBatch) -> Result<()> {
     Ok(())
 }
 
-fn fail(state: &mut State, gate: &dyn Gate, why: std::io::Error) -> Error {
+fn poison(state: &mut State, gate: &dyn Gate, why: std::io::Error) -> Error {
     state.poisoned = true;
     gate.on_failure();
     Error::Io(why)
 }
 
-fn broken() -> std::io::Error {
+fn simulated_io_error() -> std::io::Error {
     std::io::Error::other("input/output error (simulated)")
 }
 

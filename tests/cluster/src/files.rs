@@ -35,7 +35,7 @@ pub struct Directory(Arc<Mutex<Contents>>);
 
 #[derive(Debug, Default)]
 struct Contents {
-    named: BTreeMap<String, Entry>,
+    files: BTreeMap<String, Entry>,
     /// The files deleted since the last power loss, which may reappear after the next one.
     deleted: BTreeMap<String, Entry>,
 }
@@ -52,7 +52,7 @@ struct Entry {
 struct Data {
     bytes: Vec<u8>,
     /// The length of the durable prefix of `bytes`.
-    synced: usize,
+    synced_len: usize,
 }
 
 impl Directory {
@@ -63,27 +63,27 @@ impl Directory {
         let deleted = std::mem::take(&mut contents.deleted);
         for (name, entry) in deleted {
             if draw(2) == 0 {
-                contents.named.entry(name).or_insert(entry);
+                contents.files.entry(name).or_insert(entry);
             }
         }
-        contents.named.retain(|_, entry| entry.renamed || draw(2) == 0);
-        for entry in contents.named.values() {
+        contents.files.retain(|_, entry| entry.renamed || draw(2) == 0);
+        for entry in contents.files.values() {
             let mut data = lock(&entry.data);
-            let unsynced = (data.bytes.len() - data.synced) as u64;
-            let keep = data.synced + draw(unsynced + 1) as usize;
+            let unsynced = (data.bytes.len() - data.synced_len) as u64;
+            let keep = data.synced_len + draw(unsynced + 1) as usize;
             data.bytes.truncate(keep);
-            data.synced = keep;
+            data.synced_len = keep;
         }
     }
 
     /// Returns the number of files.
     pub fn len(&self) -> usize {
-        lock(&self.0).named.len()
+        lock(&self.0).files.len()
     }
 
     /// Returns the total size of all files, in bytes.
     pub fn bytes(&self) -> u64 {
-        lock(&self.0).named.values().map(|entry| lock(&entry.data).bytes.len() as u64).sum()
+        lock(&self.0).files.values().map(|entry| lock(&entry.data).bytes.len() as u64).sum()
     }
 
     /// Returns whether the directory has no files.
@@ -106,11 +106,11 @@ impl SimFiles {
 
     /// Returns whether the next change to a file or the directory takes effect. No change does once the store
     /// has crashed.
-    fn change(&self) -> io::Result<bool> {
+    fn admit_change(&self) -> io::Result<bool> {
         match self.gate.before_change() {
             Passage::Open => Ok(true),
             Passage::Shut => Ok(false),
-            Passage::Fails => Err(broken()),
+            Passage::Fails => Err(simulated_io_error()),
         }
     }
 
@@ -126,16 +126,16 @@ impl SnapFiles for SimFiles {
 
     fn create(&self, name: &str) -> io::Result<Box<dyn SnapFile>> {
         let data = Arc::<Mutex<Data>>::default();
-        if self.change()? {
+        if self.admit_change()? {
             let entry = Entry { data: data.clone(), renamed: false };
-            self.contents().named.insert(name.to_owned(), entry);
+            self.contents().files.insert(name.to_owned(), entry);
         }
         Ok(Box::new(Writer { data, gate: self.gate.clone() }))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn Read + Send>> {
         let contents = self.contents();
-        let entry = contents.named.get(name).ok_or(io::ErrorKind::NotFound)?;
+        let entry = contents.files.get(name).ok_or(io::ErrorKind::NotFound)?;
         let bytes = lock(&entry.data).bytes.clone();
         drop(contents);
         let file = parse(name);
@@ -146,23 +146,23 @@ impl SnapFiles for SimFiles {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        if !self.change()? {
+        if !self.admit_change()? {
             return Ok(());
         }
         let mut contents = self.contents();
-        let entry = contents.named.remove(from).ok_or(io::ErrorKind::NotFound)?;
+        let entry = contents.files.remove(from).ok_or(io::ErrorKind::NotFound)?;
         let renamed = true;
         contents.deleted.remove(to);
-        contents.named.insert(to.to_owned(), Entry { renamed, ..entry });
+        contents.files.insert(to.to_owned(), Entry { renamed, ..entry });
         Ok(())
     }
 
     fn delete(&self, name: &str) -> io::Result<()> {
-        if !self.change()? {
+        if !self.admit_change()? {
             return Ok(());
         }
         let mut contents = self.contents();
-        let Some(entry) = contents.named.remove(name) else { return Ok(()) };
+        let Some(entry) = contents.files.remove(name) else { return Ok(()) };
         contents.deleted.insert(name.to_owned(), entry);
         drop(contents);
         if let Some(file) = parse(name) {
@@ -174,7 +174,7 @@ impl SnapFiles for SimFiles {
     fn list(&self) -> io::Result<Vec<(String, u64)>> {
         let contents = self.contents();
         let size = |entry: &Entry| lock(&entry.data).bytes.len() as u64;
-        Ok(contents.named.iter().map(|(name, entry)| (name.clone(), size(entry))).collect())
+        Ok(contents.files.iter().map(|(name, entry)| (name.clone(), size(entry))).collect())
     }
 }
 
@@ -191,7 +191,7 @@ impl SnapFile for Writer {
         match self.gate.before_change() {
             Passage::Open => lock(&self.data).bytes.extend_from_slice(data),
             Passage::Shut => {}
-            Passage::Fails => return Err(broken()),
+            Passage::Fails => return Err(simulated_io_error()),
         }
         Ok(())
     }
@@ -200,10 +200,10 @@ impl SnapFile for Writer {
         match self.gate.before_change() {
             Passage::Open => {
                 let mut data = lock(&self.data);
-                data.synced = data.bytes.len();
+                data.synced_len = data.bytes.len();
             }
             Passage::Shut => {}
-            Passage::Fails => return Err(broken()),
+            Passage::Fails => return Err(simulated_io_error()),
         }
         Ok(())
     }
@@ -243,7 +243,7 @@ fn parse(name: &str) -> Option<SnapshotFile> {
     Some(SnapshotFile { region_id, term, index, received })
 }
 
-fn broken() -> io::Error {
+fn simulated_io_error() -> io::Error {
     io::Error::other("input/output error (simulated)")
 }
 

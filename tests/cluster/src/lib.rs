@@ -11,8 +11,9 @@
 //!          └── disk, files   simulated storage that separates synced from unsynced writes
 //! ```
 
-#[cfg(feature = "simulations")]
 pub mod check;
+#[cfg(feature = "simulations")]
+mod compat;
 #[cfg(feature = "simulations")]
 mod config;
 pub mod disk;

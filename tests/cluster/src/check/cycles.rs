@@ -5,8 +5,8 @@
 //!
 //! | edge | from | to |
 //! |---|---|---|
-//! | `depends` (dependency) | the writer of a version | its readers, and the writer of the next version |
-//! | `overtakes` (anti-dependency) | a reader of a version | the writer of the next version |
+//! | `dependencies` | the writer of a version | its readers, and the writer of the next version |
+//! | `anti_dependencies` | a reader of a version | the writer of the next version |
 //!
 //! Snapshot isolation allows exactly the histories in which each cycle has two edges of the second kind in a
 //! row (Adya, *Weak Consistency*, 1999; Cerone and Gotsman, *Analysing Snapshot Isolation*, JACM 2018). Lists
@@ -39,23 +39,23 @@ pub struct Appender {
 /// # Errors
 /// A violation of the rule [`SNAPSHOT_READ`].
 pub fn check(history: &[Appender]) -> Verdict {
-    let lists = lists(history)?;
+    let lists = longest_lists(history)?;
     let failed: BTreeSet<u64> = history.iter().filter(|txn| txn.has_failed).map(|txn| txn.name).collect();
     for (key, list) in &lists {
         if let Some(name) = list.iter().find(|name| failed.contains(*name)) {
             let key = key.escape_ascii();
-            return broken(format!(
+            return snapshot_read_violation(format!(
                 "{key} contains the write of transaction {name}, whose client was told that it had no effect"
             ));
         }
     }
-    let graph = Graph::new(history, &lists);
-    match graph.cycle() {
+    let graph = DependencyGraph::new(history, &lists);
+    match graph.find_cycle() {
         None => Ok(()),
         Some(cycle) => {
             let names: Vec<String> = cycle.iter().map(u64::to_string).collect();
             let steps = cycle.iter().zip(cycle.iter().cycle().skip(1));
-            broken(format!(
+            snapshot_read_violation(format!(
                 "the transactions {} form a dependency cycle: each must precede the next, and the last \
                  must precede the first. {}",
                 names.join(", "),
@@ -65,19 +65,19 @@ pub fn check(history: &[Appender]) -> Verdict {
     }
 }
 
-fn broken<T>(seen: String) -> Result<T, Violation> {
+fn snapshot_read_violation<T>(seen: String) -> Result<T, Violation> {
     Err(Violation { rule: &SNAPSHOT_READ, node: 0, seen })
 }
 
 /// Returns the longest list of transaction ids that was read from each key, and checks that every other read
 /// of that key is a prefix of it.
-fn lists(history: &[Appender]) -> Result<BTreeMap<&Bytes, &[u64]>, Violation> {
+fn longest_lists(history: &[Appender]) -> Result<BTreeMap<&Bytes, &[u64]>, Violation> {
     let mut longest: BTreeMap<&Bytes, &[u64]> = BTreeMap::new();
     for (key, list) in history.iter().flat_map(|txn| &txn.reads) {
         let known = longest.entry(key).or_default();
         let (short, long) = if list.len() > known.len() { (*known, &list[..]) } else { (&list[..], *known) };
         if !long.starts_with(short) {
-            return broken(format!(
+            return snapshot_read_violation(format!(
                 "{} was read as both {short:?} and {long:?}, and neither is a prefix of the other",
                 key.escape_ascii()
             ));
@@ -86,7 +86,7 @@ fn lists(history: &[Appender]) -> Result<BTreeMap<&Bytes, &[u64]>, Violation> {
     }
     for (key, list) in &longest {
         if list.iter().collect::<BTreeSet<_>>().len() < list.len() {
-            return broken(format!(
+            return snapshot_read_violation(format!(
                 "the list stored under {} contains the same transaction id twice: {list:?}",
                 key.escape_ascii()
             ));
@@ -97,30 +97,30 @@ fn lists(history: &[Appender]) -> Result<BTreeMap<&Bytes, &[u64]>, Violation> {
 
 /// The dependency graph of transactions.
 #[derive(Default)]
-struct Graph {
-    depends: BTreeMap<u64, BTreeSet<u64>>,
-    overtakes: BTreeMap<u64, BTreeSet<u64>>,
+struct DependencyGraph {
+    dependencies: BTreeMap<u64, BTreeSet<u64>>,
+    anti_dependencies: BTreeMap<u64, BTreeSet<u64>>,
 }
 
-impl Graph {
-    fn new(history: &[Appender], lists: &BTreeMap<&Bytes, &[u64]>) -> Graph {
-        let mut graph = Graph::default();
+impl DependencyGraph {
+    fn new(history: &[Appender], lists: &BTreeMap<&Bytes, &[u64]>) -> DependencyGraph {
+        let mut graph = DependencyGraph::default();
         let add = |edges: &mut BTreeMap<u64, BTreeSet<u64>>, from: u64, to: u64| {
             if from != to {
                 edges.entry(from).or_default().insert(to);
             }
         };
         for list in lists.values() {
-            list.windows(2).for_each(|pair| add(&mut graph.depends, pair[0], pair[1]));
+            list.windows(2).for_each(|pair| add(&mut graph.dependencies, pair[0], pair[1]));
         }
         for txn in history.iter().filter(|txn| !txn.has_failed) {
             for (key, list) in &txn.reads {
                 if let Some(writer) = list.last() {
-                    add(&mut graph.depends, *writer, txn.name);
+                    add(&mut graph.dependencies, *writer, txn.name);
                 }
                 let next = lists.get(key).and_then(|whole| whole.get(list.len()));
                 if let Some(next) = next {
-                    add(&mut graph.overtakes, txn.name, *next);
+                    add(&mut graph.anti_dependencies, txn.name, *next);
                 }
             }
         }
@@ -135,17 +135,18 @@ impl Graph {
     ///
     /// Snapshot isolation allows a cycle only if it has two anti-dependency edges in a row. These steps never
     /// produce two in a row, so every cycle that they form is a violation.
-    fn next(&self, from: u64) -> BTreeSet<u64> {
-        let direct = self.depends.get(&from).into_iter().flatten().copied();
+    fn successors(&self, from: u64) -> BTreeSet<u64> {
+        let direct = self.dependencies.get(&from).into_iter().flatten().copied();
         let further =
-            direct.clone().flat_map(|name| self.overtakes.get(&name).into_iter().flatten().copied());
+            direct.clone().flat_map(|name| self.anti_dependencies.get(&name).into_iter().flatten().copied());
         direct.chain(further).collect()
     }
 
     /// Describes why `to` is a successor of `from`.
     fn describe_step(&self, from: u64, to: u64) -> String {
-        let direct = self.depends.get(&from).cloned().unwrap_or_default();
-        let misses = |name: &&u64| self.overtakes.get(name).is_some_and(|missed| missed.contains(&to));
+        let direct = self.dependencies.get(&from).cloned().unwrap_or_default();
+        let misses =
+            |name: &&u64| self.anti_dependencies.get(name).is_some_and(|missed| missed.contains(&to));
         match direct.iter().find(misses).filter(|_| !direct.contains(&to)) {
             Some(reader) => format!("Transaction {reader} saw a write of {from}, but missed one of {to}"),
             None => format!("Transaction {to} saw a write of {from}"),
@@ -154,11 +155,11 @@ impl Graph {
 
     /// Searches the graph of dependencies between transactions for a cycle that snapshot isolation forbids.
     /// Returns the ids of the transactions on the cycle, or `None` if there is none.
-    fn cycle(&self) -> Option<Vec<u64>> {
+    fn find_cycle(&self) -> Option<Vec<u64>> {
         let mut over = BTreeSet::new();
-        for start in self.depends.keys() {
+        for start in self.dependencies.keys() {
             // The depth-first search path, with the successors of each node that remain to be visited.
-            let mut way = vec![(*start, self.next(*start))];
+            let mut way = vec![(*start, self.successors(*start))];
             while let Some((name, next)) = way.last_mut() {
                 let Some(to) = next.pop_first() else {
                     over.insert(*name);
@@ -169,7 +170,7 @@ impl Graph {
                     return Some(way[at..].iter().map(|(name, _)| *name).collect());
                 }
                 if !over.contains(&to) {
-                    way.push((to, self.next(to)));
+                    way.push((to, self.successors(to)));
                 }
             }
         }

@@ -7,7 +7,7 @@ use proto::metapb::{Region, RegionEpoch};
 use proto::raft_cmdpb::RaftCmdRequest;
 use raft::{Index, Term};
 
-use super::lineage::Descent;
+use super::lineage::AdminOutcome;
 use super::model::{Digest, Model};
 use super::observe::{CommandId, Micros};
 
@@ -38,9 +38,9 @@ pub struct Committed {
 
 /// The cluster-wide history of one region: its committed entries, data, metadata, leaders and votes.
 #[derive(Debug, Default)]
-pub struct Group {
+pub struct RegionHistory {
     /// The log index just before the first entry that the checker tracks for this region.
-    pub base: Index,
+    pub base_index: Index,
     /// The term of the entry at `base`, the index just before the first entry that the checker tracks.
     pub base_term: Term,
     /// A hash of the region's initial key-value data. A region created by a split inherits that data from its
@@ -52,10 +52,10 @@ pub struct Group {
     /// The checker's reference copy of the region's data, built by applying the committed entries.
     pub model: Model,
     /// Each version of the region's metadata, with the index from which it applies.
-    regions: Vec<(Index, Region)>,
+    region_versions: Vec<(Index, Region)>,
     /// The hash of the log up to each entry seen so far, by the entry's index and term. Used to check Log
     /// Matching.
-    prefixes: BTreeMap<(Index, Term), u64>,
+    prefix_digests: BTreeMap<(Index, Term), u64>,
     /// The store that was seen to lead in each term.
     leaders: BTreeMap<Term, u64>,
     /// Maps a voter and a term to the candidate for which the voter has sent a vote in that term.
@@ -64,44 +64,49 @@ pub struct Group {
     epochs: BTreeMap<(u64, u64), Region>,
     /// The highest log index whose effects a successful response has shown to a client. Later reads must not
     /// return older data.
-    pub shown: Index,
+    pub max_observed_index: Index,
 }
 
 /// The initial value of the hash that is chained over a region's log entries: the hash before the first
 /// entry.
 const BASE_CHAIN: u64 = 0x5163_c4b8_0e4f_13d7;
 
-impl Group {
+impl RegionHistory {
     /// Returns the history of an empty region whose log starts after `base`.
-    pub fn new(base: Index, base_term: Term, region: Region) -> Group {
-        let mut group = Group { base, base_term, shown: base, ..Group::default() };
-        group.note_epoch(&region);
-        group.regions.push((base, region));
+    pub fn new(base: Index, base_term: Term, region: Region) -> RegionHistory {
+        let mut group = RegionHistory {
+            base_index: base,
+            base_term,
+            max_observed_index: base,
+            ..RegionHistory::default()
+        };
+        group.record_epoch(&region);
+        group.region_versions.push((base, region));
         group
     }
 
     /// Returns the region's metadata as of the last committed entry.
     pub fn region(&self) -> &Region {
-        &self.regions.last().expect("a region's history starts with its initial metadata").1
+        &self.region_versions.last().expect("a region's history starts with its initial metadata").1
     }
 
     /// Returns the region's metadata from before its last membership change, if there was one.
-    pub fn region_with_other_members(&self) -> Option<&Region> {
+    pub fn region_before_last_conf_change(&self) -> Option<&Region> {
         let conf_ver = |region: &Region| region.region_epoch.unwrap_or_default().conf_ver;
         let now = conf_ver(self.region());
-        self.regions.iter().rev().map(|(_, region)| region).find(|region| conf_ver(region) != now)
+        self.region_versions.iter().rev().map(|(_, region)| region).find(|region| conf_ver(region) != now)
     }
 
     /// Returns the region's metadata as of `index`.
     pub fn region_at(&self, index: Index) -> &Region {
-        let count = self.regions.partition_point(|&(since, _)| since <= index);
-        &self.regions[count.saturating_sub(1)].1
+        let count = self.region_versions.partition_point(|&(since, _)| since <= index);
+        &self.region_versions[count.saturating_sub(1)].1
     }
 
     /// Returns every version of the region's metadata that was current at some log index in `from..=to`.
     pub fn regions_within(&self, from: Index, to: Index) -> impl Iterator<Item = &Region> {
-        let first = self.regions.partition_point(|&(since, _)| since <= from).saturating_sub(1);
-        self.regions[first..]
+        let first = self.region_versions.partition_point(|&(since, _)| since <= from).saturating_sub(1);
+        self.region_versions[first..]
             .iter()
             .take_while(move |&&(since, _)| since <= to.max(from))
             .map(|(_, region)| region)
@@ -109,26 +114,26 @@ impl Group {
 
     /// Records that the region's metadata is `region` from `index` on.
     pub fn set_region(&mut self, index: Index, region: Region) {
-        self.regions.push((index, region));
+        self.region_versions.push((index, region));
     }
 
     /// Updates the checker's record of this region for the membership change or split at log index `index`.
     /// `descent` holds the region's new metadata, and the regions that a split creates. Returns a new record
     /// for each created region, with its share of the data.
-    pub fn follow(&mut self, index: Index, descent: Descent) -> Vec<Group> {
-        let Descent { region, born } = descent;
+    pub fn apply_admin_command(&mut self, index: Index, descent: AdminOutcome) -> Vec<RegionHistory> {
+        let AdminOutcome { region, new_regions: born } = descent;
         self.set_region(index, region);
         let mut start = |part: Region| {
             let model = self.model.split_off(index, &part, RAFT_INIT_LOG_INDEX);
-            let empty = Group::new(RAFT_INIT_LOG_INDEX, RAFT_INIT_LOG_TERM, part);
-            Group { base_digest: model.digest(), model, ..empty }
+            let empty = RegionHistory::new(RAFT_INIT_LOG_INDEX, RAFT_INIT_LOG_TERM, part);
+            RegionHistory { base_digest: model.digest(), model, ..empty }
         };
         born.into_iter().map(&mut start).collect()
     }
 
     /// Returns the highest committed index.
     pub fn commit(&self) -> Index {
-        self.base + self.log.len() as Index
+        self.base_index + self.log.len() as Index
     }
 
     /// Returns all committed entries.
@@ -137,27 +142,31 @@ impl Group {
     }
 
     /// Returns the committed entry at `index`.
-    pub fn committed(&self, index: Index) -> Option<&Committed> {
-        self.log.get(index.checked_sub(self.base + 1)? as usize)
+    pub fn committed_entry(&self, index: Index) -> Option<&Committed> {
+        self.log.get(index.checked_sub(self.base_index + 1)? as usize)
     }
 
     /// Returns the term of the committed entry at `index`. This also works for `self.base`, the index just
     /// before the first entry that the checker tracks.
     pub fn term(&self, index: Index) -> Option<Term> {
-        if index == self.base { Some(self.base_term) } else { self.committed(index).map(|entry| entry.term) }
+        if index == self.base_index {
+            Some(self.base_term)
+        } else {
+            self.committed_entry(index).map(|entry| entry.term)
+        }
     }
 
     /// Returns the hash of the region's data after the entry at `index` is applied.
     pub fn digest_at(&self, index: Index) -> Option<Digest> {
-        if index == self.base {
+        if index == self.base_index {
             Some(self.base_digest)
         } else {
-            self.committed(index).map(|entry| entry.digest)
+            self.committed_entry(index).map(|entry| entry.digest)
         }
     }
 
     /// Returns the highest index that was committed in a term before `term`.
-    pub fn commit_before(&self, term: Term) -> Index {
+    pub fn commit_before_term(&self, term: Term) -> Index {
         let later = self.log.iter().rev().take_while(|entry| entry.commit_term >= term).count();
         self.commit() - later as Index
     }
@@ -170,21 +179,21 @@ impl Group {
 
     /// Returns the hash of the log up to the entry with this index and term, if a store was seen to hold that
     /// entry.
-    pub fn prefix(&self, index: Index, term: Term) -> Option<u64> {
-        if index == self.base {
+    pub fn prefix_digest(&self, index: Index, term: Term) -> Option<u64> {
+        if index == self.base_index {
             return Some(BASE_CHAIN);
         }
-        self.prefixes.get(&(index, term)).copied()
+        self.prefix_digests.get(&(index, term)).copied()
     }
 
     /// Records the hash of the log up to the entry with this index and term. Returns false if a different
     /// hash was recorded for that entry before, which violates Log Matching.
-    pub fn note_prefix(&mut self, index: Index, term: Term, chain: u64) -> bool {
-        *self.prefixes.entry((index, term)).or_insert(chain) == chain
+    pub fn record_prefix_digest(&mut self, index: Index, term: Term, chain: u64) -> bool {
+        *self.prefix_digests.entry((index, term)).or_insert(chain) == chain
     }
 
     /// Records the leader of `term`. Returns the previously seen leader if it differs.
-    pub fn note_leader(&mut self, term: Term, store: u64) -> Option<u64> {
+    pub fn record_leader(&mut self, term: Term, store: u64) -> Option<u64> {
         Some(*self.leaders.entry(term).or_insert(store)).filter(|&other| other != store)
     }
 
@@ -194,13 +203,13 @@ impl Group {
     }
 
     /// Records a vote. Returns the candidate of the voter's earlier vote in `term` if it differs.
-    pub fn note_vote(&mut self, voter: u64, term: Term, candidate: u64) -> Option<u64> {
+    pub fn record_vote(&mut self, voter: u64, term: Term, candidate: u64) -> Option<u64> {
         Some(*self.votes.entry((voter, term)).or_insert(candidate)).filter(|&other| other != candidate)
     }
 
     /// Records the region's metadata under its epoch. Returns the metadata previously seen with that epoch if
     /// it differs.
-    pub fn note_epoch(&mut self, region: &Region) -> Option<Region> {
+    pub fn record_epoch(&mut self, region: &Region) -> Option<Region> {
         let RegionEpoch { conf_ver, version } = region.region_epoch.unwrap_or_default();
         let mut region = region.clone();
         region.peers.sort_unstable_by_key(|peer| peer.id);
@@ -217,21 +226,21 @@ pub struct Command {
     /// The id of the command's region.
     pub region_id: u64,
     /// The time at which the store received the command.
-    pub at: Micros,
+    pub received_at: Micros,
     /// The oldest state that the command may read, as a log index. Returning data from before that index
     /// would be a stale read.
-    pub fresh: Index,
+    pub min_read_index: Index,
     /// Whether the command only reads.
-    pub reads: bool,
+    pub is_read_only: bool,
     /// The command itself.
     pub request: RaftCmdRequest,
     /// The command's outcome, or `None` while it is pending.
-    pub end: Option<End>,
+    pub outcome: Option<CommandOutcome>,
 }
 
 /// The outcome of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum End {
+pub enum CommandOutcome {
     /// The command succeeded.
     Done,
     /// The command failed with the named error, which guarantees that it has no effect.
@@ -243,11 +252,11 @@ pub enum End {
 /// The checker's record of the whole cluster, which no single store knows: region histories, client commands
 /// and removed peers.
 #[derive(Debug, Default)]
-pub struct Ghost {
+pub struct ClusterHistory {
     /// The history of each region, by region id.
-    pub groups: BTreeMap<u64, Group>,
+    pub regions: BTreeMap<u64, RegionHistory>,
     /// The region and log index at which each command took effect.
-    pub places: BTreeMap<CommandId, (u64, Index)>,
+    pub applied_positions: BTreeMap<CommandId, (u64, Index)>,
     /// Commands, by id.
     pub commands: BTreeMap<CommandId, Command>,
     /// Maps a store id and a region id to the id of that region's peer that was last removed from that store.
@@ -256,8 +265,8 @@ pub struct Ghost {
     /// The removed peers that have been fully destroyed: their store has written a tombstone, and has also
     /// deleted their apply state. The key is a store id and a region id. The value is the id of the latest
     /// such peer.
-    pub buried: BTreeMap<(u64, u64), u64>,
+    pub destroyed_peers: BTreeMap<(u64, u64), u64>,
     /// The store and region of each command whose callback a running store dropped. Dropping a callback is
     /// legal only if the command's peer is then destroyed.
-    pub dropped: BTreeMap<CommandId, (u64, u64)>,
+    pub dropped_callbacks: BTreeMap<CommandId, (u64, u64)>,
 }

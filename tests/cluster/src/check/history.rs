@@ -177,7 +177,7 @@ impl History {
 
 /// Formats `bytes` as text (`k3`) if they are printable, and as hexadecimal otherwise. Shows at most 24
 /// bytes.
-pub(super) fn text(bytes: &[u8]) -> String {
+pub(super) fn format_bytes(bytes: &[u8]) -> String {
     const SHOWN: usize = 24;
     let shown = &bytes[..bytes.len().min(SHOWN)];
     let more = if bytes.len() > SHOWN { "…" } else { "" };
@@ -190,15 +190,15 @@ pub(super) fn text(bytes: &[u8]) -> String {
 }
 
 /// Formats a value, or `nothing` for an absent one.
-pub(super) fn value_text(value: Option<&[u8]>) -> String {
-    value.map_or("nothing".to_owned(), text)
+pub(super) fn format_value(value: Option<&[u8]>) -> String {
+    value.map_or("nothing".to_owned(), format_bytes)
 }
 
 impl fmt::Display for DataKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.cf {
-            Cf::Default => f.write_str(&text(&self.key)),
-            cf => write!(f, "{}:{}", cf.name(), text(&self.key)),
+            Cf::Default => f.write_str(&format_bytes(&self.key)),
+            cf => write!(f, "{}:{}", cf.name(), format_bytes(&self.key)),
         }
     }
 }
@@ -207,19 +207,19 @@ impl fmt::Display for Call {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Call::Get { key } => write!(f, "get {key}"),
-            Call::Put { key, value } => write!(f, "put {key} = {}", text(value)),
+            Call::Put { key, value } => write!(f, "put {key} = {}", format_bytes(value)),
             Call::Delete { key } => write!(f, "delete {key}"),
             Call::Cas { key, expected, value } => {
                 write!(
                     f,
                     "compare-and-swap {key} from {} to {}",
-                    value_text(expected.as_deref()),
-                    text(value)
+                    format_value(expected.as_deref()),
+                    format_bytes(value)
                 )
             }
             Call::Scan(Range { start, end, limit, reverse, .. }) => {
-                let end = if end.is_empty() { "the end".to_owned() } else { text(end) };
-                let start = if start.is_empty() { "the start".to_owned() } else { text(start) };
+                let end = if end.is_empty() { "the end".to_owned() } else { format_bytes(end) };
+                let start = if start.is_empty() { "the start".to_owned() } else { format_bytes(start) };
                 let order = if *reverse { " backwards" } else { "" };
                 write!(f, "scan from {start} to {end}{order}, at most {limit} pairs")
             }
@@ -230,15 +230,17 @@ impl fmt::Display for Call {
 impl fmt::Display for Answer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Answer::Value(value) => f.write_str(&value_text(value.as_deref())),
+            Answer::Value(value) => f.write_str(&format_value(value.as_deref())),
             Answer::Done => f.write_str("done"),
             Answer::Swapped { done, previous } => {
                 let done = if *done { "swapped" } else { "not swapped" };
-                write!(f, "{done}, the value was {}", value_text(previous.as_deref()))
+                write!(f, "{done}, the value was {}", format_value(previous.as_deref()))
             }
             Answer::Pairs(pairs) => {
-                let pairs: Vec<String> =
-                    pairs.iter().map(|(key, value)| format!("{}={}", text(key), text(value))).collect();
+                let pairs: Vec<String> = pairs
+                    .iter()
+                    .map(|(key, value)| format!("{}={}", format_bytes(key), format_bytes(value)))
+                    .collect();
                 write!(f, "[{}]", pairs.join(" "))
             }
         }
@@ -248,16 +250,16 @@ impl fmt::Display for Answer {
 impl fmt::Display for Operation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Operation { client, call, invoked, returned, outcome } = self;
-        write!(f, "client {client}: {call}, sent at {}, ", milliseconds(*invoked))?;
+        write!(f, "client {client}: {call}, sent at {}, ", format_time(*invoked))?;
         match outcome {
-            Outcome::Ok(answer) => write!(f, "returned at {}: {answer}", milliseconds(*returned)),
-            Outcome::Failed => write!(f, "rejected at {}", milliseconds(*returned)),
+            Outcome::Ok(answer) => write!(f, "returned at {}: {answer}", format_time(*returned)),
+            Outcome::Failed => write!(f, "rejected at {}", format_time(*returned)),
             Outcome::Unknown => f.write_str("outcome unknown"),
         }
     }
 }
 
 /// Formats a simulated time, as in `12.345 ms`.
-pub(super) fn milliseconds(at: Micros) -> String {
+pub(super) fn format_time(at: Micros) -> String {
     format!("{}.{:03} ms", at / 1000, at % 1000)
 }

@@ -7,34 +7,35 @@ use proto::raft_cmdpb::{AdminCmdType, ChangePeerRequest, RaftCmdRequest, SplitRe
 
 /// A region after a command, and the regions that were split off from it.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Descent {
+pub struct AdminOutcome {
     /// The region that the command was applied to.
     pub region: Region,
     /// The regions that the command split off.
-    pub born: Vec<Region>,
+    pub new_regions: Vec<Region>,
 }
 
 /// Returns whether `request` is a membership change or a split.
-pub fn concerns_region(request: &RaftCmdRequest) -> bool {
+pub fn changes_region(request: &RaftCmdRequest) -> bool {
     let kind = request.admin_request.as_ref().map(|admin| admin.cmd_type());
     matches!(kind, Some(AdminCmdType::ChangePeer | AdminCmdType::Split | AdminCmdType::BatchSplit))
 }
 
 /// Returns the result of applying `request` to `region`, or `None` if the request is invalid or does not
 /// change the region.
-pub fn descend(region: &Region, request: &RaftCmdRequest) -> Option<Descent> {
+pub fn apply_admin_request(region: &Region, request: &RaftCmdRequest) -> Option<AdminOutcome> {
     let admin = request.admin_request.as_ref()?;
     match admin.cmd_type() {
-        AdminCmdType::ChangePeer => {
-            Some(Descent { region: change_peer(region, admin.change_peer.as_ref()?)?, born: Vec::new() })
-        }
+        AdminCmdType::ChangePeer => Some(AdminOutcome {
+            region: change_peer(region, admin.change_peer.as_ref()?)?,
+            new_regions: Vec::new(),
+        }),
         AdminCmdType::Split => {
             let split = admin.split.as_ref()?;
-            divide(region, std::slice::from_ref(split), split.right_derive)
+            split_region(region, std::slice::from_ref(split), split.right_derive)
         }
         AdminCmdType::BatchSplit => {
             let splits = admin.splits.as_ref()?;
-            divide(region, &splits.requests, splits.right_derive)
+            split_region(region, &splits.requests, splits.right_derive)
         }
         _ => None,
     }
@@ -70,7 +71,7 @@ fn change_peer(region: &Region, change: &ChangePeerRequest) -> Option<Region> {
 /// Splits `region` at each key in `cuts`, and increases the `version` of all parts by the number of new
 /// regions. The original region keeps the last part if `right_derive` is set, and otherwise the first.
 /// Returns `None` if the split is invalid.
-fn divide(region: &Region, cuts: &[SplitRequest], right_derive: bool) -> Option<Descent> {
+fn split_region(region: &Region, cuts: &[SplitRequest], right_derive: bool) -> Option<AdminOutcome> {
     let mut edges = vec![region.start_key.clone()];
     edges.extend(cuts.iter().map(|cut| cut.split_key.clone()));
     let is_before_end = |key: &[u8]| region.end_key.is_empty() || key < &region.end_key[..];
@@ -97,7 +98,7 @@ fn divide(region: &Region, cuts: &[SplitRequest], right_derive: bool) -> Option<
         part.id = cut.new_region_id;
         part.peers.iter_mut().zip(&cut.new_peer_ids).for_each(|(peer, id)| peer.id = *id);
     }
-    Some(Descent { region: old, born: parts })
+    Some(AdminOutcome { region: old, new_regions: parts })
 }
 
 #[cfg(test)]
@@ -122,7 +123,7 @@ mod tests {
         let cmd_type = AdminCmdType::ChangePeer.into();
         let admin_request = Some(AdminRequest { cmd_type, change_peer, ..AdminRequest::default() });
         let request = RaftCmdRequest { admin_request, ..RaftCmdRequest::default() };
-        let Descent { region, born } = descend(&region(), &request)?;
+        let AdminOutcome { region, new_regions: born } = apply_admin_request(&region(), &request)?;
         assert_eq!((region.region_epoch.unwrap().conf_ver, born.len()), (4, 0));
         Some(region.peers)
     }
@@ -145,7 +146,7 @@ mod tests {
         }
     }
 
-    fn split(keys: &[&'static str], right_derive: bool) -> Option<Descent> {
+    fn split(keys: &[&'static str], right_derive: bool) -> Option<AdminOutcome> {
         let cut = |(n, key): (usize, &&'static str)| {
             let id = 2 + n as u64;
             let new_peer_ids = vec![id * 10 + 1, id * 10 + 2];
@@ -155,13 +156,13 @@ mod tests {
         let splits = Some(BatchSplitRequest { requests, right_derive });
         let cmd_type = AdminCmdType::BatchSplit.into();
         let admin_request = Some(AdminRequest { cmd_type, splits, ..AdminRequest::default() });
-        descend(&region(), &RaftCmdRequest { admin_request, ..RaftCmdRequest::default() })
+        apply_admin_request(&region(), &RaftCmdRequest { admin_request, ..RaftCmdRequest::default() })
     }
 
     #[test]
     fn a_range_is_cut_in_parts_of_one_version() {
         let ranges = |right_derive: bool| {
-            let Descent { region, born } = split(&["d", "m"], right_derive).unwrap();
+            let AdminOutcome { region, new_regions: born } = split(&["d", "m"], right_derive).unwrap();
             assert!(born.iter().all(|part| part.region_epoch == region.region_epoch));
             assert_eq!(region.region_epoch.unwrap().version, 7);
             let range = |part: &Region| (part.id, part.start_key.clone(), part.end_key.clone());

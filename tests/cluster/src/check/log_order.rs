@@ -18,8 +18,8 @@ use bytes::Bytes;
 use kv::engine::Cf;
 use raft::Index;
 
-use super::ghost::{Committed, Group};
-use super::history::{Answer, Call, DataKey, History, Operation, Outcome, Range, milliseconds, value_text};
+use super::ghost::{Committed, RegionHistory};
+use super::history::{Answer, Call, DataKey, History, Operation, Outcome, Range, format_time, format_value};
 use super::model::data_key;
 use super::observe::Micros;
 use super::rules::{LOG_EXPLAINS, WRITTEN_ONCE};
@@ -56,7 +56,7 @@ pub enum Change {
 
 /// Returns the committed entries that changed data, in the order in which they were first applied. `groups`
 /// holds the history of each region.
-pub(super) fn applied<'a>(groups: impl Iterator<Item = &'a Group>) -> Vec<Applied> {
+pub(super) fn data_changing_entries<'a>(groups: impl Iterator<Item = &'a RegionHistory>) -> Vec<Applied> {
     let entries = groups.flat_map(|group| group.log()).map(changes_of);
     let mut log: Vec<Applied> = entries.filter(|entry| !entry.changes.is_empty()).collect();
     log.sort_by_key(|entry| entry.at);
@@ -90,7 +90,7 @@ pub(super) fn changes_of(entry: &Committed) -> Applied {
 /// A response that the log does not explain (rule H1), or a write that is in the log too often, not at all,
 /// or at the wrong time (rule H2). The violation describes both what the client saw and what the log holds.
 pub fn check(history: &History, log: &[Applied]) -> Verdict {
-    let replay = Replay::of(history, log);
+    let replay = Replay::new(history, log);
     let places = match_writes(history, log)?;
     let mut events: Vec<(Micros, bool, usize)> = Vec::new();
     for (number, operation) in history.operations.iter().enumerate() {
@@ -99,20 +99,20 @@ pub fn check(history: &History, log: &[Applied]) -> Verdict {
     }
     // At equal times, requests sort before responses, so such operations count as concurrent.
     events.sort_unstable();
-    let mut shown = Shown::of(log);
+    let mut shown = ObservedPrefix::new(log);
     let mut known = vec![0; history.operations.len()];
     for (_, is_answer, number) in events {
         let operation = &history.operations[number];
         if !is_answer {
-            known[number] = shown.to(&operation.call);
+            known[number] = shown.min_prefix_for(&operation.call);
             continue;
         }
         let Outcome::Ok(answer) = &operation.outcome else { continue };
         let place = match places[number] {
-            Some(place) => replay.swap(operation, answer, place).map(|()| place)?,
-            None => replay.read(operation, answer, known[number])?,
+            Some(place) => replay.check_swap(operation, answer, place).map(|()| place)?,
+            None => replay.find_read_position(operation, answer, known[number])?,
         };
-        shown.note(&operation.call, place);
+        shown.record_observation(&operation.call, place);
     }
     Ok(())
 }
@@ -120,10 +120,10 @@ pub fn check(history: &History, log: &[Applied]) -> Verdict {
 /// Tracks the longest prefix of the log whose effects clients have already seen in responses. A read that
 /// starts later and sees only a shorter prefix is stale.
 #[derive(Default)]
-struct Shown<'a> {
+struct ObservedPrefix<'a> {
     /// The length of the longest log prefix that a client has seen: some response reflected this many applied
     /// entries. A later read that reflects fewer may be stale.
-    most: usize,
+    max_len: usize,
     /// Whether the log has entries of several regions. Normally, a read must be at least as recent as every
     /// earlier response. Entries of different regions have no common order, so with several regions a read is
     /// compared only with earlier responses about the same keys.
@@ -132,16 +132,16 @@ struct Shown<'a> {
     scans: Vec<(&'a Range, usize)>,
 }
 
-impl<'a> Shown<'a> {
-    fn of(log: &[Applied]) -> Shown<'a> {
+impl<'a> ObservedPrefix<'a> {
+    fn new(log: &[Applied]) -> ObservedPrefix<'a> {
         let has_regions = log.iter().any(|entry| entry.region_id != log[0].region_id);
-        Shown { has_regions, ..Shown::default() }
+        ObservedPrefix { has_regions, ..ObservedPrefix::default() }
     }
 
     /// Records that a client has seen the effects of the first `place` log entries, in the response to its
     /// request `call`. Later reads must not return older data.
-    fn note(&mut self, call: &'a Call, place: usize) {
-        self.most = self.most.max(place);
+    fn record_observation(&mut self, call: &'a Call, place: usize) {
+        self.max_len = self.max_len.max(place);
         match call.keys() {
             _ if !self.has_regions => {}
             Ok(key) => {
@@ -155,9 +155,9 @@ impl<'a> Shown<'a> {
     /// Returns the minimum number of log entries that the result of the read `call` must reflect. Clients
     /// have already seen the effects of that many entries in earlier responses, so a result that reflects
     /// fewer is stale.
-    fn to(&self, call: &Call) -> usize {
+    fn min_prefix_for(&self, call: &Call) -> usize {
         if !self.has_regions {
-            return self.most;
+            return self.max_len;
         }
         let scans = |sees: &dyn Fn(&Range) -> bool| {
             let those = self.scans.iter().filter(|(range, _)| sees(range));
@@ -186,7 +186,7 @@ struct Replay<'a> {
 }
 
 impl<'a> Replay<'a> {
-    fn of(history: &History, log: &'a [Applied]) -> Replay<'a> {
+    fn new(history: &History, log: &'a [Applied]) -> Replay<'a> {
         let initial =
             history.initial.iter().map(|(key, value)| (key.clone(), vec![(0, Some(value.clone()))]));
         let mut versions: BTreeMap<DataKey, Vec<(usize, Option<Bytes>)>> = initial.collect();
@@ -213,16 +213,16 @@ impl<'a> Replay<'a> {
         Replay { log, versions }
     }
 
-    fn version(&self, key: &DataKey, place: usize) -> Option<&(usize, Option<Bytes>)> {
+    fn version_at(&self, key: &DataKey, place: usize) -> Option<&(usize, Option<Bytes>)> {
         let versions = self.versions.get(key)?;
         versions[..versions.partition_point(|&(since, _)| since <= place)].last()
     }
 
     fn value(&self, key: &DataKey, place: usize) -> Option<&Bytes> {
-        self.version(key, place)?.1.as_ref()
+        self.version_at(key, place)?.1.as_ref()
     }
 
-    fn scan(&self, range: &Range, place: usize) -> Vec<(Bytes, Bytes)> {
+    fn scan_at(&self, range: &Range, place: usize) -> Vec<(Bytes, Bytes)> {
         let first = DataKey { cf: range.cf, key: range.start.clone() };
         let keys = self.versions.range(first..).map(|(key, _)| key).take_while(|key| range.contains(key));
         let pair = |key: &DataKey| Some((key.key.clone(), self.value(key, place)?.clone()));
@@ -236,7 +236,7 @@ impl<'a> Replay<'a> {
 
     /// Checks that a compare-and-swap found its expected value. `place` is the one-based position of its
     /// entry in the log. Other writes always pass.
-    fn swap(&self, operation: &Operation, answer: &Answer, place: usize) -> Verdict {
+    fn check_swap(&self, operation: &Operation, answer: &Answer, place: usize) -> Verdict {
         let (Call::Cas { key, expected, .. }, Answer::Swapped { previous, .. }) = (&operation.call, answer)
         else {
             return Ok(());
@@ -246,8 +246,8 @@ impl<'a> Replay<'a> {
             return Ok(());
         }
         let entry = &self.log[place - 1];
-        let found = value_text(found.map(|value| &value[..]));
-        Err(explains(format!(
+        let found = format_value(found.map(|value| &value[..]));
+        Err(log_mismatch_violation(format!(
             "{operation}. The log has this operation at index {} of region {}, and just before that entry \
              {key} was {found}",
             entry.index, entry.region_id
@@ -257,24 +257,32 @@ impl<'a> Replay<'a> {
     /// Finds the point in the log at which the data equals `answer`, the result of the read `operation`.
     /// Returns the number of entries applied at that point, and the lowest number if several match. `known`
     /// is the minimum: clients had already seen that many entries, so an earlier match is a stale read.
-    fn read(&self, operation: &Operation, answer: &Answer, known: usize) -> Result<usize, Violation> {
+    fn find_read_position(
+        &self,
+        operation: &Operation,
+        answer: &Answer,
+        known: usize,
+    ) -> Result<usize, Violation> {
         let fits = |place: usize| match (&operation.call, answer) {
             (Call::Get { key }, Answer::Value(value)) => self.value(key, place) == value.as_ref(),
             (Call::Cas { key, expected, .. }, Answer::Swapped { done: false, previous }) => {
                 self.value(key, place) == previous.as_ref() && previous != expected
             }
-            (Call::Scan(range), Answer::Pairs(pairs)) => self.scan(range, place) == *pairs,
+            (Call::Scan(range), Answer::Pairs(pairs)) => self.scan_at(range, place) == *pairs,
             _ => false,
         };
         let last = self.log.partition_point(|entry| entry.at <= operation.returned);
         (known..=last).find(|&place| fits(place)).ok_or_else(|| {
             let earlier = (0..known).rev().find(|&place| fits(place));
             let later = (last + 1..=self.log.len()).find(|&place| fits(place));
-            explains(format!("{operation}. {}", self.tell(operation, known, last, earlier, later)))
+            log_mismatch_violation(format!(
+                "{operation}. {}",
+                self.describe_wrong_read(operation, known, last, earlier, later)
+            ))
         })
     }
 
-    fn tell(
+    fn describe_wrong_read(
         &self,
         operation: &Operation,
         known: usize,
@@ -287,9 +295,9 @@ impl<'a> Replay<'a> {
             None => "the start".to_owned(),
         };
         let now = match &operation.call {
-            Call::Get { key } | Call::Cas { key, .. } => self.tell_value(key, last, operation),
+            Call::Get { key } | Call::Cas { key, .. } => self.describe_value_at(key, last, operation),
             Call::Scan(range) => {
-                let pairs = Answer::Pairs(self.scan(range, last));
+                let pairs = Answer::Pairs(self.scan_at(range, last));
                 format!("As of {}, the log results in: {pairs}", at(last))
             }
             _ => String::new(),
@@ -312,17 +320,17 @@ impl<'a> Replay<'a> {
         }
     }
 
-    fn tell_value(&self, key: &DataKey, place: usize, operation: &Operation) -> String {
-        let Some((since, value)) = self.version(key, place) else {
+    fn describe_value_at(&self, key: &DataKey, place: usize, operation: &Operation) -> String {
+        let Some((since, value)) = self.version_at(key, place) else {
             return format!("The log never sets {key}");
         };
-        let value = value_text(value.as_deref());
+        let value = format_value(value.as_deref());
         let Some(entry) = since.checked_sub(1).map(|since| &self.log[since]) else {
             return format!("{key} was {value} from the start");
         };
         let when = match operation.invoked.checked_sub(entry.at) {
-            Some(before) => format!("{} before this request", milliseconds(before)),
-            None => format!("{} after this request", milliseconds(entry.at - operation.invoked)),
+            Some(before) => format!("{} before this request", format_time(before)),
+            None => format!("{} after this request", format_time(entry.at - operation.invoked)),
         };
         format!(
             "The log has {key} = {value} since index {} of region {}, applied {when}",
@@ -345,7 +353,7 @@ fn match_writes(history: &History, log: &[Applied]) -> Result<Vec<Option<usize>>
     }
     let mut asked: BTreeMap<(&DataKey, Option<&Bytes>), Vec<usize>> = BTreeMap::new();
     for (number, operation) in history.operations.iter().enumerate() {
-        if let Some(write) = write(operation) {
+        if let Some(write) = written_pair(operation) {
             asked.entry(write).or_default().push(number);
         }
     }
@@ -365,7 +373,7 @@ fn match_writes(history: &History, log: &[Applied]) -> Result<Vec<Option<usize>>
             let Some((at, number)) =
                 open.map(|(at, &number)| (at, number)).min_by_key(|&(_, number)| deadline(number))
             else {
-                return Err(unasked(history, write, entry));
+                return Err(unrequested_write_violation(history, write, entry));
             };
             waiting.remove(at);
             places[number] = Some(place);
@@ -373,10 +381,12 @@ fn match_writes(history: &History, log: &[Applied]) -> Result<Vec<Option<usize>>
     }
     let is_missing = |number: &usize| {
         let operation = &history.operations[*number];
-        write(operation).is_some() && matches!(operation.outcome, Outcome::Ok(_)) && places[*number].is_none()
+        written_pair(operation).is_some()
+            && matches!(operation.outcome, Outcome::Ok(_))
+            && places[*number].is_none()
     };
     match (0..places.len()).find(is_missing) {
-        Some(number) => Err(once(format!(
+        Some(number) => Err(duplicate_write_violation(format!(
             "{}. No log entry applied between the request and its response contains this write: the write is \
              lost",
             history.operations[number]
@@ -386,7 +396,7 @@ fn match_writes(history: &History, log: &[Applied]) -> Result<Vec<Option<usize>>
 }
 
 /// Returns the key and value that an operation wrote or may have written.
-fn write(operation: &Operation) -> Option<(&DataKey, Option<&Bytes>)> {
+fn written_pair(operation: &Operation) -> Option<(&DataKey, Option<&Bytes>)> {
     match (&operation.call, &operation.outcome) {
         (_, Outcome::Failed) | (Call::Cas { .. }, Outcome::Ok(Answer::Swapped { done: false, .. })) => None,
         (Call::Put { key, value } | Call::Cas { key, value, .. }, _) => Some((key, Some(value))),
@@ -395,7 +405,11 @@ fn write(operation: &Operation) -> Option<(&DataKey, Option<&Bytes>)> {
     }
 }
 
-fn unasked(history: &History, (key, value): (&DataKey, Option<&Bytes>), entry: &Applied) -> Violation {
+fn unrequested_write_violation(
+    history: &History,
+    (key, value): (&DataKey, Option<&Bytes>),
+    entry: &Applied,
+) -> Violation {
     let asks = |operation: &&Operation| match &operation.call {
         Call::Put { key: at, value: to } | Call::Cas { key: at, value: to, .. } => {
             at == key && Some(to) == value
@@ -413,21 +427,21 @@ fn unasked(history: &History, (key, value): (&DataKey, Option<&Bytes>), entry: &
         (None, None) => "no client requested it".to_owned(),
     };
     let what = match value {
-        Some(value) => format!("{key} = {}", value_text(Some(value))),
+        Some(value) => format!("{key} = {}", format_value(Some(value))),
         None => format!("the deletion of {key}"),
     };
-    once(format!(
+    duplicate_write_violation(format!(
         "The log has {what} at index {} of region {}, applied at {}, and {why}",
         entry.index,
         entry.region_id,
-        milliseconds(entry.at)
+        format_time(entry.at)
     ))
 }
 
-fn explains(seen: String) -> Violation {
+fn log_mismatch_violation(seen: String) -> Violation {
     Violation { rule: &LOG_EXPLAINS, node: 0, seen }
 }
 
-fn once(seen: String) -> Violation {
+fn duplicate_write_violation(seen: String) -> Violation {
     Violation { rule: &WRITTEN_ONCE, node: 0, seen }
 }

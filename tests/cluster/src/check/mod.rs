@@ -92,13 +92,13 @@ impl Checker {
 
     /// Returns the highest index of a region that any store has applied.
     pub fn committed(&self, region_id: u64) -> Index {
-        self.world.ghost.groups.get(&region_id).map_or(0, |group| group.commit())
+        self.world.history.regions.get(&region_id).map_or(0, |group| group.commit())
     }
 
     /// Returns the entries applied so far, in the order in which any store first applied them. This is the
     /// input of [`log_order::check`].
     pub fn log(&self) -> Vec<log_order::Applied> {
-        log_order::applied(self.world.ghost.groups.values())
+        log_order::data_changing_entries(self.world.history.regions.values())
     }
 
     /// Sets the current simulated time.
@@ -109,18 +109,18 @@ impl Checker {
     /// Checks that the two databases of `store` are consistent when it is about to start or restart. Each
     /// region's Raft log must agree with its applied state, and its data must match its applied index.
     pub fn on_open(&mut self, store: StoreId, raft: &dyn Read, kv: &dyn Read) {
-        self.judge(|world| invariant::restart::on_open(world, store, raft, kv));
+        self.run_check(|world| invariant::restart::check_recovered_store(world, store, raft, kv));
     }
 
     /// Records that `store` has crashed, been killed or shut down. Its pending commands are lost.
     pub fn on_stop(&mut self, store: StoreId) {
-        self.record(|world| world.stop(store));
+        self.update_unless_violated(|world| world.mark_stopped(store));
     }
 
     /// Checks a `batch` that `store` has written. The batch is visible but not yet durable.
     pub fn on_write(&mut self, store: StoreId, db: Db, batch: &WriteBatch) {
-        self.judge(|world| {
-            invariant::fail_stop::on_write(world, store, db)?;
+        self.run_check(|world| {
+            invariant::fail_stop::check_no_write_after_failure(world, store, db)?;
             match db {
                 Db::Raft => invariant::on_raft_write(world, store, batch),
                 Db::Kv => invariant::on_kv_write(world, store, batch),
@@ -130,71 +130,71 @@ impl Checker {
 
     /// Records that everything `store` has written to `db` is now durable.
     pub fn on_sync(&mut self, store: StoreId, db: Db) {
-        self.record(|world| world.store(store).sync(db));
+        self.update_unless_violated(|world| world.store(store).sync(db));
     }
 
     /// Records that a write or sync on `db` has returned an error to `store`.
     pub fn on_engine_failure(&mut self, store: StoreId, db: Db) {
-        self.record(|world| world.store(store).failed = Some(db));
+        self.update_unless_violated(|world| world.store(store).failed_db = Some(db));
     }
 
     /// Checks a `message` that `store` passes to its transport.
     pub fn on_send(&mut self, store: StoreId, message: &RaftMessage) {
-        self.judge(|world| invariant::on_send(world, store, message));
+        self.run_check(|world| invariant::on_send(world, store, message));
     }
 
     /// Records that `store` has received the command `id`. The id is also in the command's header (see
     /// [`observe::stamp`]).
     pub fn on_command(&mut self, store: StoreId, id: CommandId, request: &RaftCmdRequest) {
-        self.record(|world| invariant::answer::on_command(world, store, id, request));
+        self.update_unless_violated(|world| invariant::answer::record_command(world, store, id, request));
     }
 
     /// Checks the response of `store` to the command `id`. If the store dropped the command's callback
     /// without responding, checks that this was allowed.
     pub fn on_answer(&mut self, store: StoreId, id: CommandId, result: Result<&CmdResult, Dropped>) {
-        self.judge(|world| invariant::answer::on_answer(world, store, id, result));
+        self.run_check(|world| invariant::answer::check_response(world, store, id, result));
     }
 
     /// Records that `store` opens, closes or deletes a snapshot file, and checks that it deletes no file that
     /// is still needed.
     pub fn on_snapshot_file(&mut self, store: StoreId, file: SnapshotFile, event: FileEvent) {
-        self.judge(|world| invariant::snapshot_file::on_event(world, store, file, event));
+        self.run_check(|world| invariant::snapshot_file::check_file_event(world, store, file, event));
     }
 
     /// Records that `store` abandons a region's proposals because the region has had no leader for a long
     /// time.
     pub fn on_deserted(&mut self, store: StoreId, region_id: u64) {
         let now = self.world.now;
-        self.world.store(store).deserted.insert(region_id, now);
+        self.world.store(store).proposals_abandoned_at.insert(region_id, now);
     }
 
     /// Checks the Raft status that a peer on `store` reports. Each term may have only one leader, and the
     /// peer's term, commit index and applied index must never decrease.
     pub fn on_peer(&mut self, store: StoreId, status: &PeerStatus) {
-        self.judge(|world| invariant::peer::on_peer(world, store, status));
+        self.run_check(|world| invariant::peer::check_peer_status(world, store, status));
     }
 
     /// Checks that `membership`, the voters and learners of a peer's Raft core, agrees with the region in the
     /// peer's `status`. Both must be from the same moment, at which the peer has finished its `Ready`.
     pub fn on_raft_membership(&mut self, store: StoreId, status: &PeerStatus, membership: &ConfState) {
-        self.judge(|_| invariant::membership::check(store, status, membership));
+        self.run_check(|_| invariant::membership::check_membership(store, status, membership));
     }
 
     /// Runs the final checks. Call it when the faults have long ended and nothing is in flight.
     pub fn end_of_run(&mut self) {
-        self.judge(|world| {
-            invariant::answer::at_end(world)?;
-            invariant::life::at_end(world)
+        self.run_check(|world| {
+            invariant::answer::check_all_commands_answered(world)?;
+            invariant::life::check_removed_peers_cleaned_up(world)
         });
     }
 
-    fn record(&mut self, update: impl FnOnce(&mut World)) {
+    fn update_unless_violated(&mut self, update: impl FnOnce(&mut World)) {
         if self.violation.is_none() {
             update(&mut self.world);
         }
     }
 
-    fn judge(&mut self, check: impl FnOnce(&mut World) -> Verdict) {
+    fn run_check(&mut self, check: impl FnOnce(&mut World) -> Verdict) {
         if self.violation.is_none() {
             self.violation = check(&mut self.world).err();
         }

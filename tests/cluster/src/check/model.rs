@@ -10,7 +10,7 @@ use proto::metapb::Region;
 use proto::raft_cmdpb::{AdminCmdType, CmdType, RaftCmdRequest, Request};
 use raft::Index;
 
-use super::history::{DataKey, value_text};
+use super::history::{DataKey, format_value};
 
 /// A hash of a set of key-value pairs: the sum of the hashes of the pairs. Equal data has equal hashes, in
 /// whatever order it was written.
@@ -41,7 +41,7 @@ impl Model {
     }
 
     /// Returns the value of `key` as of `index`.
-    pub fn at(&self, key: &DataKey, index: Index) -> Option<&Bytes> {
+    pub fn value_at(&self, key: &DataKey, index: Index) -> Option<&Bytes> {
         let versions = self.versions.get(key)?;
         let count = versions.partition_point(|&(since, _)| since <= index);
         versions[..count].last()?.1.as_ref()
@@ -51,13 +51,13 @@ impl Model {
     /// of `index`.
     pub fn describe_difference(&self, index: Index, found: &BTreeMap<DataKey, Digest>) -> String {
         let differs = |key: &&DataKey| {
-            self.at(key, index).map(|value| pair_digest(key, value)) != found.get(key).copied()
+            self.value_at(key, index).map(|value| pair_digest(key, value)) != found.get(key).copied()
         };
         let Some(key) = self.versions.keys().chain(found.keys()).filter(differs).min() else {
             return "no single key differs".to_owned();
         };
-        let expected = match self.at(key, index) {
-            Some(value) => format!("{key} should be {}", value_text(Some(value))),
+        let expected = match self.value_at(key, index) {
+            Some(value) => format!("{key} should be {}", format_value(Some(value))),
             None => format!("{key} should be absent"),
         };
         let Some(digest) = found.get(key) else { return format!("{expected}, but is absent") };
@@ -65,7 +65,7 @@ impl Model {
         let mut values = versions.filter_map(|(since, value)| Some((since, value.as_ref()?)));
         match values.rfind(|(_, value)| pair_digest(key, value) == *digest) {
             Some((since, value)) => {
-                format!("{expected}, but is {}, its value as of index {since}", value_text(Some(value)))
+                format!("{expected}, but is {}, its value as of index {since}", format_value(Some(value)))
             }
             None => format!("{expected}, but has a value that no applied entry has given it"),
         }
@@ -74,7 +74,8 @@ impl Model {
     /// Applies the command at `index`. Returns whether it takes effect, which requires that its epoch matches
     /// `region` and that all its keys are in range.
     pub fn apply(&mut self, index: Index, request: &RaftCmdRequest, region: &Region) -> bool {
-        if !is_current(request, region) || !request.requests.iter().all(|request| is_within(request, region))
+        if !has_current_epoch(request, region)
+            || !request.requests.iter().all(|request| is_within_region(request, region))
         {
             return false;
         }
@@ -91,12 +92,12 @@ impl Model {
         let moved: Vec<(DataKey, Bytes)> = self
             .versions
             .iter()
-            .filter(|(key, _)| holds(part, &key.key))
+            .filter(|(key, _)| contains_key(part, &key.key))
             .filter_map(|(key, versions)| Some((key.clone(), versions.last()?.1.clone()?)))
             .collect();
         for (key, value) in moved {
-            self.set(index, key.clone(), None);
-            born.set(base, key, Some(value));
+            self.set_value(index, key.clone(), None);
+            born.set_value(base, key, Some(value));
         }
         born
     }
@@ -105,11 +106,11 @@ impl Model {
         if let Some(put) = &request.put
             && let Some(key) = data_key(&put.cf, &put.key)
         {
-            self.set(index, key, Some(put.value.clone()));
+            self.set_value(index, key, Some(put.value.clone()));
         } else if let Some(delete) = &request.delete
             && let Some(key) = data_key(&delete.cf, &delete.key)
         {
-            self.set(index, key, None);
+            self.set_value(index, key, None);
         } else if let Some(range) = &request.delete_range
             && let Some(first) = data_key(&range.cf, &range.start_key)
         {
@@ -121,11 +122,11 @@ impl Model {
                 .map(|(key, _)| key.clone())
                 .take_while(is_before_end)
                 .collect();
-            keys.into_iter().for_each(|key| self.set(index, key, None));
+            keys.into_iter().for_each(|key| self.set_value(index, key, None));
         }
     }
 
-    fn set(&mut self, index: Index, key: DataKey, value: Option<Bytes>) {
+    fn set_value(&mut self, index: Index, key: DataKey, value: Option<Bytes>) {
         let old = self.versions.get(&key).and_then(|versions| versions.last()?.1.clone());
         if let Some(old) = old {
             self.digest = self.digest.wrapping_sub(pair_digest(&key, &old));
@@ -147,7 +148,7 @@ pub fn data_key(cf: &str, key: &Bytes) -> Option<DataKey> {
 
 /// Returns whether the epoch of `request` matches `region`. The type of the command determines whether
 /// `version`, `conf_ver`, both or neither are compared.
-fn is_current(request: &RaftCmdRequest, region: &Region) -> bool {
+fn has_current_epoch(request: &RaftCmdRequest, region: &Region) -> bool {
     let (version, conf_ver) = match request.admin_request.as_ref().map(|admin| admin.cmd_type()) {
         None => (true, false),
         Some(
@@ -165,13 +166,13 @@ fn is_current(request: &RaftCmdRequest, region: &Region) -> bool {
 }
 
 /// Returns whether `key` is in the range of `region`.
-pub fn holds(region: &Region, key: &Bytes) -> bool {
+pub fn contains_key(region: &Region, key: &Bytes) -> bool {
     *key >= region.start_key && (region.end_key.is_empty() || *key < region.end_key)
 }
 
-fn is_within(request: &Request, region: &Region) -> bool {
+fn is_within_region(request: &Request, region: &Region) -> bool {
     let is_before_end = |key: &Bytes| region.end_key.is_empty() || *key < region.end_key;
-    let holds = |key: &Bytes| holds(region, key);
+    let holds = |key: &Bytes| contains_key(region, key);
     match request.cmd_type() {
         CmdType::Put => request.put.as_ref().is_none_or(|put| holds(&put.key)),
         CmdType::Delete => request.delete.as_ref().is_none_or(|delete| holds(&delete.key)),

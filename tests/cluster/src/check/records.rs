@@ -36,7 +36,7 @@ pub(crate) struct Records {
     pub writes: BTreeMap<u64, Write>,
     /// The start timestamps under which this key has a value in the default column family. A value is stored
     /// there if it is too long to fit into its lock or write record.
-    pub values: BTreeSet<u64>,
+    pub value_start_timestamps: BTreeSet<u64>,
 }
 
 /// The outcome of each transaction, by start timestamp. The value is the commit timestamp, or the start
@@ -73,7 +73,9 @@ pub fn check<'a>(log: impl IntoIterator<Item = &'a Applied>, one_phase: bool) ->
                 .ok_or_else(|| broken(&key, "the record cannot be decoded"))?;
         }
         for (key, before) in before {
-            keys[&key].check_step_from(&before, &mut ends, one_phase).map_err(|what| broken(&key, &what))?;
+            keys[&key]
+                .check_transition_from(&before, &mut ends, one_phase)
+                .map_err(|what| broken(&key, &what))?;
         }
     }
     Ok(())
@@ -94,15 +96,22 @@ impl Records {
             (Cf::Lock, value) => self.lock = value.map(Lock::decode).transpose().ok()?,
             (Cf::Write, Some(value)) => _ = self.writes.insert(ts, Write::decode(value).ok()?),
             (Cf::Write, None) => _ = self.writes.remove(&ts),
-            (_, Some(_)) => _ = self.values.insert(ts),
-            (_, None) => _ = self.values.remove(&ts),
+            (_, Some(_)) => _ = self.value_start_timestamps.insert(ts),
+            (_, None) => _ = self.value_start_timestamps.remove(&ts),
         }
         Some(())
     }
 
-    fn check_step_from(&self, before: &Records, ends: &mut Ends, one_phase: bool) -> Result<(), String> {
-        let (held, holds) = (before.holder(), self.holder());
-        if let Some((start_ts, end)) = holds.and_then(|start_ts| Some((start_ts, self.end_of(start_ts)?))) {
+    fn check_transition_from(
+        &self,
+        before: &Records,
+        ends: &mut Ends,
+        one_phase: bool,
+    ) -> Result<(), String> {
+        let (held, holds) = (before.lock_start_ts(), self.lock_start_ts());
+        if let Some((start_ts, end)) =
+            holds.and_then(|start_ts| Some((start_ts, self.commit_or_rollback_ts(start_ts)?)))
+        {
             return Err(format!(
                 "transaction {start_ts} holds a lock although it has already ended on this key, with the \
                  write record at timestamp {end}"
@@ -119,7 +128,7 @@ impl Records {
             ));
         }
         if let Some(start_ts) = held.filter(|_| holds != held && !(was_pessimistic && holds.is_none())) {
-            let Some(end) = self.end_of(start_ts) else {
+            let Some(end) = self.commit_or_rollback_ts(start_ts) else {
                 return Err(format!(
                     "the lock of transaction {start_ts} was removed without a commit or rollback record"
                 ));
@@ -142,7 +151,7 @@ impl Records {
             if kind == Kind::Rollback && before.writes.get(ts).is_some_and(is_same) {
                 continue;
             }
-            let own = || before.end_of(start_ts).map(|end| (end, start_ts));
+            let own = || before.commit_or_rollback_ts(start_ts).map(|end| (end, start_ts));
             if let Some((old_ts, owner)) = before.writes.get(ts).map(|old| (*ts, old.start_ts)).or_else(own) {
                 return Err(format!(
                     "a write record of transaction {start_ts} is added at timestamp {ts}, but the key \
@@ -170,7 +179,7 @@ impl Records {
         let written = self.writes.values().map(|write| (write.start_ts, write.kind, &write.short_value));
         let long = locked.chain(written).filter(|(_, kind, short)| *kind == Kind::Put && short.is_none());
         let named: BTreeSet<u64> = long.map(|(start_ts, ..)| start_ts).collect();
-        match named.symmetric_difference(&self.values).next() {
+        match named.symmetric_difference(&self.value_start_timestamps).next() {
             Some(start_ts) if named.contains(start_ts) => {
                 Err(format!("the long value of transaction {start_ts} is missing"))
             }
@@ -181,12 +190,12 @@ impl Records {
         }
     }
 
-    fn holder(&self) -> Option<u64> {
+    fn lock_start_ts(&self) -> Option<u64> {
         self.lock.as_ref().map(|lock| lock.ts)
     }
 
     /// Returns the timestamp of the commit or rollback record of the transaction `start_ts`, if there is one.
-    fn end_of(&self, start_ts: u64) -> Option<u64> {
+    fn commit_or_rollback_ts(&self, start_ts: u64) -> Option<u64> {
         self.writes.range(start_ts..).find(|(_, write)| write.start_ts == start_ts).map(|(ts, _)| *ts)
     }
 }

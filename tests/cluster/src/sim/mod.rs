@@ -47,13 +47,13 @@ use self::faults::bootstrap::Cut;
 use self::faults::restores::Restores;
 use self::faults::strays::Strays;
 use self::recording::Recording;
-use self::scenarios::checks::acts::Acts;
+use self::scenarios::checks::acts::Phases;
 use self::workloads::client::Clients;
 use self::workloads::txn_client::TxnClients;
 use self::world::event::{Event, TxnClientEvent};
 use self::world::net::Net;
 use self::world::scheduler::Scheduler;
-use self::world::seam::{Seam, Shared};
+use self::world::seam::{IoHooks, Shared};
 use self::world::store::{Store, first_region};
 use self::world::transfer::Transfer;
 use crate::check::Checker;
@@ -73,12 +73,12 @@ struct World<'a> {
     /// The network and its messages in flight.
     net: Net,
     /// A sample of old messages that may be delivered again.
-    strays: Strays,
+    old_messages: Strays,
     /// The snapshot transfers, by number; `None` once a transfer has ended.
     transfers: Vec<Option<Transfer>>,
     /// The number of steps, such as the delivery of a chunk, that all snapshot transfers have taken so far.
     /// An increase counts as progress of the cluster.
-    pieces: u64,
+    transfer_step_count: u64,
     /// The stores, by position: store `id` is at index `id - 1`.
     stores: Vec<Store>,
     /// The initial state of the first region. Without a scheduler, it is the only region.
@@ -90,7 +90,7 @@ struct World<'a> {
     /// fault.
     restores: Option<Restores>,
     /// The number of times that a peer has been started or destroyed so far.
-    comings_and_goings: u64,
+    peer_start_and_destroy_count: u64,
     /// The state shared with the stores' I/O hooks, including the checker.
     shared: Arc<Mutex<Shared>>,
     /// The clients of the raw (non-transactional) key-value API.
@@ -98,7 +98,7 @@ struct World<'a> {
     /// The transaction clients.
     txn_clients: TxnClients,
     /// The run's current phase, such as fault injection or recovery, and the state needed to advance it.
-    acts: Acts,
+    phases: Phases,
     /// The number of messages sent in the current second of virtual time, for detecting message storms.
     messages: Messages,
     /// Digest of all events so far.
@@ -111,12 +111,12 @@ struct World<'a> {
     /// The state needed to describe regions and transactions. It stays empty unless `recorder` is set.
     recording: Recording,
     /// The store whose code is currently running, and the call that it is in. A panic report names both.
-    doing: Place,
+    current_call: Place,
     /// Whether the simulation slows down the stores' pollers and workers with random delays. It becomes
     /// `false` when the run's fault injection phase ends.
-    slow_machines: bool,
+    has_slow_threads: bool,
     /// The number of disk operations of each store at the time when the faults ended.
-    disk_calls: Vec<u64>,
+    disk_op_counts: Vec<u64>,
     /// The point at which every store's first bootstrap is interrupted by a power loss, if any.
     bootstrap_cut: Option<Cut>,
 }
@@ -142,26 +142,26 @@ impl<'a> World<'a> {
             now: 0,
             queue: Queue::default(),
             net: Net::new(noise, LinkConditions::of(&plan.knobs), plan.knobs.store.beyond.held_bytes_max > 0),
-            strays: Strays::default(),
+            old_messages: Strays::default(),
             transfers: Vec::new(),
-            pieces: 0,
+            transfer_step_count: 0,
             stores: Vec::new(),
             region: first.unwrap_or_else(|| first_region(nodes)),
             scheduler,
-            restores: Restores::of(plan),
-            comings_and_goings: 0,
+            restores: Restores::for_plan(plan),
+            peer_start_and_destroy_count: 0,
             shared,
             clients: Clients::new(plan),
             txn_clients: TxnClients::new(plan),
-            acts: Acts::new(&plan.knobs),
+            phases: Phases::new(&plan.knobs),
             messages: Messages::default(),
             hash: rng::fold(0, nodes),
             cost: Cost { runs: 1, ..Cost::default() },
             recorder: None,
             recording: Recording::default(),
-            doing: Place::default(),
-            slow_machines: true,
-            disk_calls: Vec::new(),
+            current_call: Place::default(),
+            has_slow_threads: true,
+            disk_op_counts: Vec::new(),
             bootstrap_cut: None,
         }
     }
@@ -171,20 +171,20 @@ impl<'a> World<'a> {
     /// # Errors
     /// The rule violation or panic that ended the run.
     fn run(&mut self) -> Result<(), Wrong> {
-        let played = self.play();
-        self.cost.messages = self.net.count;
+        let played = self.run_event_loop();
+        self.cost.messages = self.net.sent_count;
         self.cost.ticks = self.now / TICK_US;
         (self.cost.writes, self.cost.syncs) = {
-            let shared = self.shared();
-            (shared.writes, shared.syncs)
+            let shared = self.lock_shared();
+            (shared.writes, shared.sync_count)
         };
         let commits: BTreeMap<u64, u64> =
-            self.statuses().map(|peer| (peer.region.id, peer.raft.commit)).collect();
+            self.all_peer_statuses().map(|peer| (peer.region.id, peer.raft.commit)).collect();
         self.cost.committed = commits.values().sum();
         played
     }
 
-    fn play(&mut self) -> Result<(), Wrong> {
+    fn run_event_loop(&mut self) -> Result<(), Wrong> {
         for id in 1..=self.plan.knobs.nodes {
             self.add_store(id);
         }
@@ -197,13 +197,13 @@ impl<'a> World<'a> {
         for client in 0..self.clients.all.len() {
             self.queue.push(1, Event::Ask { client });
         }
-        self.expect_beyond();
+        self.schedule_operations_and_demands();
         self.queue.push(self.plan.knobs.chaos_ms * 1_000, Event::Watch);
-        while !self.acts.is_over() {
+        while !self.phases.is_over() {
             let Some((at, event)) = self.queue.pop() else { break };
             self.now = at;
             self.cost.events += 1;
-            self.check_events()?;
+            self.check_event_limit()?;
             self.dispatch(event)?;
         }
         Ok(())
@@ -212,7 +212,7 @@ impl<'a> World<'a> {
     /// Fills the event queue at the start of a run. Queues the admin operations and liveness checks that the
     /// run's plan lists. Also starts the recurring activities: transaction clients, region heartbeats and
     /// memory checks.
-    fn expect_beyond(&mut self) {
+    fn schedule_operations_and_demands(&mut self) {
         for (index, operation) in self.plan.operations.iter().enumerate() {
             if !matches!(operation.what, Operation::Client(_) | Operation::Txn(_)) {
                 self.queue.push(operation.at_us, Event::Operation { index });
@@ -236,7 +236,7 @@ impl<'a> World<'a> {
     fn add_store(&mut self, id: u64) {
         let store = self.stores.len();
         let Clock { tick_us, first_us } = Clock::of(id, &self.plan.knobs, self.noise);
-        let disks = self.first_disks(id);
+        let disks = self.initial_disks(id);
         let percent = self.plan.knobs.store.beyond.clock_percent.get(store);
         let clock_us = percent.map_or(tick_us, |percent| TICK_US * percent / 100);
         self.stores.push(Store { id, disks: Some(disks), tick_us, clock_us, ..Store::default() });
@@ -245,7 +245,7 @@ impl<'a> World<'a> {
 
     /// Handles `event`, or defers it if its store is paused.
     fn dispatch(&mut self, event: Event) -> Result<(), Wrong> {
-        if let Some(i) = self.meets_paused(event) {
+        if let Some(i) = self.paused_receiver(event) {
             self.stores[i].backlog.push(event);
             return Ok(());
         }
@@ -253,12 +253,12 @@ impl<'a> World<'a> {
             Event::Tick { store } => self.on_tick(store),
             Event::Work { store, life, duty } => self.on_work(store, life, duty),
             Event::Deliver { slot } => self.on_deliver(slot),
-            Event::Piece { transfer } => self.on_piece(transfer),
+            Event::Piece { transfer } => self.on_snapshot_chunk(transfer),
             Event::Report { store, life, region, peer, what } => {
-                self.on_report(store, life, (region, peer), what)
+                self.on_transport_report(store, life, (region, peer), what)
             }
-            Event::Ask { client } => self.on_ask(client),
-            Event::Arrive { attempt } => self.on_arrive(attempt),
+            Event::Ask { client } => self.on_client_ready(client),
+            Event::Arrive { attempt } => self.on_request_arrived(attempt),
             Event::Answer { attempt } => self.on_answer(attempt),
             Event::TxnClient { txn_client, what } => self.on_bell(txn_client, what),
             Event::Timeout { client, request } => {
@@ -266,26 +266,26 @@ impl<'a> World<'a> {
                 Ok(())
             }
             Event::Fault { index } => self.on_fault(index),
-            Event::End(what) => self.on_end(what),
-            Event::Finish { store, life, round } => self.on_finish(store, life, round),
+            Event::End(what) => self.on_fault_end(what),
+            Event::Finish { store, life, round } => self.finish_paused_round(store, life, round),
             Event::Operation { index } => self.on_operation(index),
-            Event::Demand { index } => self.on_demand(index),
-            Event::Weigh => self.on_weigh(),
-            Event::SchedulerMsg { slot } => self.on_word(slot),
+            Event::Demand { index } => self.check_liveness_demand(index),
+            Event::Weigh => self.check_memory_usage(),
+            Event::SchedulerMsg { slot } => self.on_scheduler_msg(slot),
             Event::Heartbeat { store } => {
                 self.on_heartbeat(store);
                 Ok(())
             }
-            Event::Watch => self.on_watch(),
+            Event::Watch => self.on_phase_check(),
         }
     }
 
     /// Returns the index of the store that would handle `event`, if that store is paused. The caller then
     /// postpones the event until the store resumes. Returns `None` for ticks, because a paused process misses
     /// its ticks.
-    fn meets_paused(&self, event: Event) -> Option<usize> {
+    fn paused_receiver(&self, event: Event) -> Option<usize> {
         let store = match event {
-            Event::Deliver { slot } => self.net.ends(slot).1,
+            Event::Deliver { slot } => self.net.endpoints(slot).1,
             Event::Piece { transfer } => self.transfers[transfer].as_ref()?.to(),
             Event::Work { store, .. } | Event::Report { store, .. } | Event::Finish { store, .. } => store,
             Event::Arrive { attempt } => self.clients.store_of(attempt),
@@ -293,11 +293,11 @@ impl<'a> World<'a> {
             Event::SchedulerMsg { slot } => self.scheduler.as_ref()?.receiver(slot)?,
             _ => return None,
         };
-        self.stores.get(store).is_some_and(|store| store.paused > 0).then_some(store)
+        self.stores.get(store).is_some_and(|store| store.pause_count > 0).then_some(store)
     }
 
     /// Handles the events that were deferred while store `i` was paused.
-    fn catch_up(&mut self, i: usize) -> Result<(), Wrong> {
+    fn handle_backlog(&mut self, i: usize) -> Result<(), Wrong> {
         for event in std::mem::take(&mut self.stores[i].backlog) {
             self.dispatch(event)?;
         }
@@ -305,49 +305,49 @@ impl<'a> World<'a> {
     }
 
     /// Locks the state shared with the stores' I/O hooks.
-    fn shared(&self) -> MutexGuard<'_, Shared> {
+    fn lock_shared(&self) -> MutexGuard<'_, Shared> {
         self.shared.lock().expect("no code under test runs under this lock")
     }
 
     /// Returns the hooks that intercept the disk and network operations of store `i`. They are valid only
     /// until the store crashes or restarts.
-    fn seam(&self, i: usize) -> Seam {
-        Seam::new(self.shared.clone(), i, self.stores[i].life)
+    fn io_hooks(&self, i: usize) -> IoHooks {
+        IoHooks::new(self.shared.clone(), i, self.stores[i].incarnation)
     }
 
     /// Returns the status of the peer of `region` on store `i`, if the store is running.
-    fn status_in(&self, i: usize, region: u64) -> Option<PeerStatus> {
+    fn peer_status(&self, i: usize, region: u64) -> Option<PeerStatus> {
         if !self.stores[i].is_up() {
             return None;
         }
-        self.shared().stores[i].peers.get(&region).cloned()
+        self.lock_shared().stores[i].peer_statuses.get(&region).cloned()
     }
 
     /// Returns the status of all peers on store `i`, in region order. Empty if the store is down.
-    fn peers(&self, i: usize) -> Vec<PeerStatus> {
+    fn peer_statuses(&self, i: usize) -> Vec<PeerStatus> {
         if !self.stores[i].is_up() {
             return Vec::new();
         }
-        self.shared().stores[i].peers.values().cloned().collect()
+        self.lock_shared().stores[i].peer_statuses.values().cloned().collect()
     }
 
     /// Returns the sum of the applied indexes that the peers of store `i` have reported.
-    fn applied(&self, i: usize) -> u64 {
-        self.shared().stores[i].peers.values().map(|peer| peer.apply_state.applied_index).sum()
+    fn applied_index_sum(&self, i: usize) -> u64 {
+        self.lock_shared().stores[i].peer_statuses.values().map(|peer| peer.apply_state.applied_index).sum()
     }
 
     /// Returns the status of all peers on running stores.
-    fn statuses(&self) -> impl Iterator<Item = PeerStatus> + '_ {
-        (0..self.stores.len()).flat_map(|i| self.peers(i))
+    fn all_peer_statuses(&self) -> impl Iterator<Item = PeerStatus> + '_ {
+        (0..self.stores.len()).flat_map(|i| self.peer_statuses(i))
     }
 
     /// Returns, for each region, the highest term that has a leader, and the index of that leader's store.
     /// Leaders on paused stores are included.
     fn leaders(&self) -> BTreeMap<u64, (u64, usize)> {
-        let shared = self.shared();
+        let shared = self.lock_shared();
         let mut leaders = BTreeMap::new();
         for i in (0..self.stores.len()).filter(|i| self.stores[*i].is_up()) {
-            for (region, peer) in &shared.stores[i].peers {
+            for (region, peer) in &shared.stores[i].peer_statuses {
                 let best = leaders.get(region).map_or(0, |(term, _)| *term);
                 if peer.raft.role == Role::Leader && peer.raft.term >= best {
                     leaders.insert(*region, (peer.raft.term, i));
@@ -368,11 +368,11 @@ impl<'a> World<'a> {
 
     /// Mixes an event at store `i`, and the resulting status of the store's peers, into the hash that
     /// identifies the run's execution. `kind` and `detail` are numbers that tell events apart in that hash.
-    fn fold_event(&mut self, i: usize, kind: u64, detail: u64) {
+    fn hash_event(&mut self, i: usize, kind: u64, detail: u64) {
         let mut hash = rng::fold(self.hash, self.now);
         hash = rng::fold(hash, kind << 32 | i as u64);
         hash = rng::fold(hash, detail);
-        for status in self.shared().stores[i].peers.values() {
+        for status in self.lock_shared().stores[i].peer_statuses.values() {
             let raft = &status.raft;
             let role = match raft.role {
                 Role::Follower => 1,

@@ -54,7 +54,7 @@ impl Client {
         Ok(Client { cluster: call(|| Cluster::start(config).map(Tested::new))?, written: BTreeMap::new() })
     }
 
-    fn puts(&mut self, key: &str, value: &str) -> Check {
+    fn put(&mut self, key: &str, value: &str) -> Check {
         let (key_of, value_of) = (Bytes::from(key.to_owned()), Bytes::from(value.to_owned()));
         self.cluster.call_mut(|cluster| {
             cluster.serves(&format!("put {key}={value}"), |service, context, answer| {
@@ -71,7 +71,7 @@ impl Client {
         Ok(())
     }
 
-    fn deletes(&mut self, key: &str) -> Check {
+    fn delete(&mut self, key: &str) -> Check {
         let key_of = Bytes::from(key.to_owned());
         self.cluster.call_mut(|cluster| {
             cluster.serves(&format!("delete {key}"), |service, context, answer| {
@@ -85,7 +85,7 @@ impl Client {
     }
 
     /// Reads `key`, and checks that it has the value written last.
-    fn gets(&mut self, key: &str) -> Check {
+    fn check_get(&mut self, key: &str) -> Check {
         let key_of = Bytes::from(key.to_owned());
         let found = self.cluster.call_mut(|cluster| {
             cluster.serves(&format!("get {key}"), |service, context, answer| {
@@ -108,7 +108,7 @@ impl Client {
     }
 
     /// Scans all keys, and checks them against the acknowledged writes.
-    fn scans(&mut self) -> Check {
+    fn check_scan(&mut self) -> Check {
         let found = self.cluster.call_mut(|cluster| {
             cluster.serves("scan everything", |service, context, answer| {
                 let request =
@@ -130,14 +130,14 @@ impl Client {
 
     /// Sends four puts, two gets, a delete and a scan, and checks what the reads return. The number `round`
     /// varies the written values and the deleted key.
-    fn works(&mut self, round: u32) -> Check {
+    fn run_workload(&mut self, round: u32) -> Check {
         for n in 0..4 {
-            self.puts(&format!("k{n}"), &format!("{round}.{n}"))?;
+            self.put(&format!("k{n}"), &format!("{round}.{n}"))?;
         }
-        self.gets("k1")?;
-        self.deletes(&format!("k{}", round % 4))?;
-        self.gets(&format!("k{}", round % 4))?;
-        self.scans()
+        self.check_get("k1")?;
+        self.delete(&format!("k{}", round % 4))?;
+        self.check_get(&format!("k{}", round % 4))?;
+        self.check_scan()
     }
 }
 
@@ -145,19 +145,19 @@ impl Client {
 /// restarts each store in turn, and finally all of them at once.
 pub fn stores_serve_as_they_are_run() -> Check {
     let mut client = Client::start(course_config())?;
-    client.works(0)?;
+    client.run_workload(0)?;
     let first = client.cluster.call(|cluster| cluster.believed());
     for round in 1..=3 {
         // Two of three stores are needed, so the previously stopped store must have fully recovered.
         let away = (first + u64::from(round)) % 3 + 1;
         client.cluster.call_mut(|cluster| cluster.stops(away));
-        client.works(round)?;
+        client.run_workload(round)?;
         client.cluster.call_mut(|cluster| cluster.starts(away))?;
     }
     (1..=3).for_each(|id| client.cluster.call_mut(|cluster| cluster.stops(id)));
     (1..=3).try_for_each(|id| client.cluster.call_mut(|cluster| cluster.starts(id)))?;
-    client.scans()?;
-    client.works(4)
+    client.check_scan()?;
+    client.run_workload(4)
 }
 
 /// Tests that on real threads and disks, a restarted store catches up from a snapshot.
@@ -174,23 +174,23 @@ pub fn store_comes_back_by_a_snapshot() -> Check {
         ..course_config()
     };
     let mut client = Client::start(config)?;
-    client.works(0)?;
+    client.run_workload(0)?;
     let leader = client.cluster.call(|cluster| cluster.believed());
     let (away, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     client.cluster.call_mut(|cluster| cluster.stops(away));
     for n in 0..30 {
-        client.puts(&format!("while-away-{n}"), "1")?;
+        client.put(&format!("while-away-{n}"), "1")?;
     }
     // Give the running stores time to compact their logs.
     client.cluster.call_mut(|cluster| cluster.rests(20))?;
     client.cluster.call_mut(|cluster| cluster.starts(away))?;
-    client.works(1)?;
+    client.run_workload(1)?;
     client.cluster.call_mut(|cluster| cluster.stops(other));
-    client.works(2)?;
+    client.run_workload(2)?;
     ensure!(
         SHORT,
         client.cluster.call(|cluster| cluster.has_installed(away)),
         "store {away} missed 30 writes while logs keep about 10 entries, but it installed no snapshot"
     );
-    client.scans()
+    client.check_scan()
 }

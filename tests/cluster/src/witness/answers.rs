@@ -47,14 +47,14 @@ answers! { OfCluster, structs:
     Status { id term vote role leader_id commit applied first_index last transferee }
     PeerStatus { region peer raft apply_state applying_snapshot pending down approximate_bytes }
     CmdResult { response snapshot }
-    View { pairs region term applied_index }
+    SerializedSnapshot { pairs region term applied_index }
     RoundWrites { kv raft sync_raft }
     RegionInfo { region leader term pending down bytes }
     Split { cuts right_derive }
     Cut { key region_id peer_ids }
     Lock { primary ts ttl_ms kind short_value }
     Write { kind start_ts short_value }
-    Disk { synced tail }
+    Disk { synced unsynced_batches }
     Fail { promised seen section why }
 }
 
@@ -151,7 +151,7 @@ impl Answer<OfCluster> for WriteBatch {
 }
 
 /// The serialized form of a [`RegionSnapshot`]: only the pairs within its region.
-struct View {
+struct SerializedSnapshot {
     pairs: WriteBatch,
     region: Arc<Region>,
     term: u64,
@@ -167,11 +167,11 @@ impl Answer<OfCluster> for RegionSnapshot {
             let Ok(range) = snapshot.range(cf, Included(&region.start_key[..]), end) else { continue };
             range.flatten().for_each(|(key, value)| pairs.put(cf, key, value));
         }
-        View { pairs, region, term, applied_index }.write(out);
+        SerializedSnapshot { pairs, region, term, applied_index }.write(out);
     }
 
     fn read(from: &mut &[u8]) -> Option<RegionSnapshot> {
-        let View { pairs, region, term, applied_index } = View::read(from)?;
+        let SerializedSnapshot { pairs, region, term, applied_index } = SerializedSnapshot::read(from)?;
         Some(RegionSnapshot { snapshot: Arc::new(image_of(&pairs)), region, term, applied_index })
     }
 }

@@ -66,7 +66,7 @@ pub fn watch<T: Evidence, D: Evidence>(ask: impl FnOnce() -> T, repeat: &dyn Fn(
         std::iter::from_fn(|| answer(|| None)).for_each(repeat);
     }
     answer(|| {
-        let _watch = (evidence::mode() == Mode::Written).then(Watch::begin);
+        let _watch = (evidence::mode() == Mode::Written).then(RecordingGuard::begin);
         ask()
     })
 }
@@ -82,16 +82,16 @@ pub fn note<D: Evidence>(side_effect: impl FnOnce() -> D) {
 
 /// A guard that switches on the recording of what student code does, such as its disk writes and sent
 /// messages. Dropping the guard switches the recording off, which also happens during a panic.
-struct Watch;
+struct RecordingGuard;
 
-impl Watch {
-    fn begin() -> Watch {
+impl RecordingGuard {
+    fn begin() -> RecordingGuard {
         IS_WATCHED.set(true);
-        Watch
+        RecordingGuard
     }
 }
 
-impl Drop for Watch {
+impl Drop for RecordingGuard {
     fn drop(&mut self) {
         IS_WATCHED.set(false);
         // Mark the end of the side effects. `None` has the same encoding for every type.

@@ -131,18 +131,18 @@ where
     workers.join_all().await.into_iter().collect()
 }
 
-fn expected_pairs(prefix: &str, numbers: Range<u64>) -> Vec<(Bytes, Bytes)> {
+fn pairs(prefix: &str, numbers: Range<u64>) -> Vec<(Bytes, Bytes)> {
     let seed = |number: u64| 2 * number + u64::from(prefix == TXN);
     numbers.map(|number| (key(prefix, number), value(2 * seed(number), VALUE_BYTES))).collect()
 }
 
 async fn load_batch(mut client: Client, numbers: Range<u64>) -> Result<Client> {
     let mut txn = Transaction::begin(&mut client).await?;
-    for (key, value) in expected_pairs(TXN, numbers.clone()) {
+    for (key, value) in pairs(TXN, numbers.clone()) {
         txn.put(key, value);
     }
     txn.commit().await?.tidy(&mut client).await;
-    let (mut left, mut attempts) = (&expected_pairs(RAW, numbers)[..], 0);
+    let (mut left, mut attempts) = (&pairs(RAW, numbers)[..], 0);
     while let Some((first, _)) = left.first() {
         let region_end = client.region_end(first).await.unwrap_or_default();
         let count = left.partition_point(|(key, _)| region_end.is_empty() || *key < region_end);
@@ -162,10 +162,10 @@ async fn load_batch(mut client: Client, numbers: Range<u64>) -> Result<Client> {
 }
 
 async fn verify_batch(mut client: Client, numbers: Range<u64>) -> Result<Client> {
-    let expected = expected_pairs(RAW, numbers.clone());
+    let expected = pairs(RAW, numbers.clone());
     let found = client.scan("default", &expected[0].0, &prefix_end(RAW), expected.len() as u32).await?;
     ensure!(found == expected, "the raw keys with the numbers {numbers:?} do not have the expected values");
-    let (keys, values): (Vec<_>, Vec<_>) = expected_pairs(TXN, numbers.clone()).into_iter().unzip();
+    let (keys, values): (Vec<_>, Vec<_>) = pairs(TXN, numbers.clone()).into_iter().unzip();
     let found = Transaction::begin(&mut client).await?.get_all(&keys).await?;
     ensure!(
         found.into_iter().eq(values.into_iter().map(Some)),

@@ -12,8 +12,8 @@ use proto::errorpb;
 use proto::metapb::Region;
 use proto::raft_cmdpb::{CmdType, RaftCmdRequest};
 
-use super::super::ghost::{Command, End, Group};
-use super::super::history::{DataKey, milliseconds, value_text};
+use super::super::ghost::{Command, CommandOutcome, RegionHistory};
+use super::super::history::{DataKey, format_time, format_value};
 use super::super::model::{Digest, data_key, pair_digest};
 use super::super::observe::CommandId;
 use super::super::rules::{ANSWER_TRUE, ANSWERED_ONCE, READ_FRESH, READ_STATE};
@@ -27,49 +27,61 @@ use super::fail_stop;
 const PAIRS_MAX: usize = 512;
 
 /// Records that `store` has received a command.
-pub fn on_command(world: &mut World, store: StoreId, id: CommandId, request: &RaftCmdRequest) {
+pub fn record_command(world: &mut World, store: StoreId, id: CommandId, request: &RaftCmdRequest) {
     let region_id = request.header.as_ref().map_or(0, |header| header.region_id);
-    let group = world.ghost.groups.get(&region_id);
-    let fresh = group.map_or(0, |group| if world.lease_reads { group.shown } else { group.commit() });
+    let group = world.history.regions.get(&region_id);
+    let fresh =
+        group.map_or(0, |group| if world.lease_reads { group.max_observed_index } else { group.commit() });
     let is_read = |kind: CmdType| matches!(kind, CmdType::Get | CmdType::Snap);
     let reads =
         request.admin_request.is_none() && request.requests.iter().all(|request| is_read(request.cmd_type()));
     let request = request.clone();
-    world
-        .ghost
-        .commands
-        .insert(id, Command { store, region_id, at: world.now, fresh, reads, request, end: None });
+    world.history.commands.insert(
+        id,
+        Command {
+            store,
+            region_id,
+            received_at: world.now,
+            min_read_index: fresh,
+            is_read_only: reads,
+            request,
+            outcome: None,
+        },
+    );
 }
 
 /// Checks the response of `store` to the command `id`. If the store dropped the command's callback without
 /// responding, checks that this was allowed.
-pub fn on_answer(
+pub fn check_response(
     world: &mut World,
     store: StoreId,
     id: CommandId,
     result: Result<&CmdResult, Dropped>,
 ) -> Verdict {
-    let Some(command) = world.ghost.commands.get_mut(&id) else { return Ok(()) };
+    let Some(command) = world.history.commands.get_mut(&id) else { return Ok(()) };
     let view = world.stores.entry(store).or_default();
-    let is_up = view.is_running && view.failed.is_none();
+    let is_up = view.is_running && view.failed_db.is_none();
     // The store cannot know the outcome of a command whose entry was replaced by a snapshot.
-    let is_covered = view.installed.get(&command.region_id).is_some_and(|&at| at >= command.at);
+    let is_covered =
+        view.snapshot_install_times.get(&command.region_id).is_some_and(|&at| at >= command.received_at);
     // The outcome is also unknown if the region has long been leaderless: other peers may still commit it.
-    let is_deserted = view.deserted.get(&command.region_id).is_some_and(|&at| at >= command.at);
-    let told = tell(command);
-    if command.end.is_some() {
-        let is_lost = command.end == Some(End::Open);
+    let is_deserted =
+        view.proposals_abandoned_at.get(&command.region_id).is_some_and(|&at| at >= command.received_at);
+    let told = describe_command(command);
+    if command.outcome.is_some() {
+        let is_lost = command.outcome == Some(CommandOutcome::Open);
         return ensure(is_lost, &ANSWERED_ONCE, store, || {
             format!("Store {store} responds a second time to {told}")
         });
     }
     let Ok(result) = result else {
-        command.end = Some(End::Open);
-        // A removed peer may drop its commands. `at_end` verifies that the peer really was removed.
-        let group = world.ghost.groups.get(&command.region_id);
+        command.outcome = Some(CommandOutcome::Open);
+        // A removed peer may drop its commands. `check_all_commands_answered` verifies that the peer really
+        // was removed.
+        let group = world.history.regions.get(&command.region_id);
         let is_excused = !is_up || is_covered || is_deserted;
-        if !is_excused && group.is_some_and(|group| group.region_with_other_members().is_some()) {
-            world.ghost.dropped.insert(id, (store, command.region_id));
+        if !is_excused && group.is_some_and(|group| group.region_before_last_conf_change().is_some()) {
+            world.history.dropped_callbacks.insert(id, (store, command.region_id));
             return Ok(());
         }
         return ensure(is_excused, &ANSWERED_ONCE, store, || {
@@ -78,24 +90,25 @@ pub fn on_answer(
     };
     let error = result.response.header.as_ref().and_then(|header| header.error.as_ref());
     let Some(error) = error else {
-        command.end = Some(End::Done);
+        command.outcome = Some(CommandOutcome::Done);
         let command = command.clone();
-        fail_stop::on_success(world, store)?;
-        kinds(store, &command, result)?;
-        return match command.reads {
-            true => read(world, store, id, &command, result),
-            false => written(world, store, id, &command),
+        fail_stop::check_no_success_after_failure(world, store)?;
+        check_response_types(store, &command, result)?;
+        return match command.is_read_only {
+            true => check_read_result(world, store, id, &command, result),
+            false => check_write_applied(world, store, id, &command),
         };
     };
-    let kind = kind(error).filter(|&kind| {
-        kind != "RegionNotFound" || !world.ghost.tombstones.contains_key(&(store, command.region_id))
+    let kind = classify_error(error).filter(|&kind| {
+        kind != "RegionNotFound" || !world.history.tombstones.contains_key(&(store, command.region_id))
     });
-    command.end = Some(kind.map_or(End::Open, |kind| End::Refused(kind.to_owned())));
-    let reads = command.reads;
+    command.outcome =
+        Some(kind.map_or(CommandOutcome::Open, |kind| CommandOutcome::Refused(kind.to_owned())));
+    let reads = command.is_read_only;
     ensure(kind.is_some() || !error.message.is_empty(), &ANSWERED_ONCE, store, || {
         format!("Store {store} responds to {told} with an error that has neither a kind nor a message")
     })?;
-    let place = world.ghost.places.get(&id).filter(|_| kind.is_some() && !reads);
+    let place = world.history.applied_positions.get(&id).filter(|_| kind.is_some() && !reads);
     ensure(place.is_none(), &ANSWER_TRUE, store, || {
         format!(
             "Store {store} responds to {told} with the error \"{}\". That error guarantees that the command \
@@ -107,7 +120,7 @@ pub fn on_answer(
 }
 
 /// Checks that a command's result has one response per request in the command, each of its request's type.
-fn kinds(store: StoreId, command: &Command, result: &CmdResult) -> Verdict {
+fn check_response_types(store: StoreId, command: &Command, result: &CmdResult) -> Verdict {
     let asked = command.request.requests.iter().map(|request| request.cmd_type());
     let told = result.response.responses.iter().map(|response| response.cmd_type());
     ensure(asked.clone().eq(told.clone()), &ANSWER_TRUE, store, || {
@@ -115,37 +128,37 @@ fn kinds(store: StoreId, command: &Command, result: &CmdResult) -> Verdict {
         format!(
             "Store {store} responds to {} with the response types {told:?}, but the request types were \
              {asked:?}",
-            tell(command)
+            describe_command(command)
         )
     })
 }
 
 /// Checks that every running store has responded to all its commands.
-pub fn at_end(world: &mut World) -> Verdict {
-    for (id, (store, region_id)) in &world.ghost.dropped {
-        ensure(world.ghost.tombstones.contains_key(&(*store, *region_id)), &ANSWERED_ONCE, *store, || {
-            let told = tell(&world.ghost.commands[id]);
+pub fn check_all_commands_answered(world: &mut World) -> Verdict {
+    for (id, (store, region_id)) in &world.history.dropped_callbacks {
+        ensure(world.history.tombstones.contains_key(&(*store, *region_id)), &ANSWERED_ONCE, *store, || {
+            let told = describe_command(&world.history.commands[id]);
             format!("Store {store} dropped {told} without a response, and kept running")
         })?;
     }
-    for command in world.ghost.commands.values().filter(|command| command.end.is_none()) {
+    for command in world.history.commands.values().filter(|command| command.outcome.is_none()) {
         let store = command.store;
-        let is_up = world.stores.get(&store).is_some_and(|view| view.is_running && view.failed.is_none());
+        let is_up = world.stores.get(&store).is_some_and(|view| view.is_running && view.failed_db.is_none());
         ensure(!is_up, &ANSWERED_ONCE, store, || {
-            format!("Store {store} never responded to {}", tell(command))
+            format!("Store {store} never responded to {}", describe_command(command))
         })?;
     }
     Ok(())
 }
 
-fn tell(command: &Command) -> String {
-    let kind = if command.reads { "a read" } else { "a write" };
-    format!("{kind} of region {} that it received at {}", command.region_id, milliseconds(command.at))
+fn describe_command(command: &Command) -> String {
+    let kind = if command.is_read_only { "a read" } else { "a write" };
+    format!("{kind} of region {} that it received at {}", command.region_id, format_time(command.received_at))
 }
 
 /// Classifies a store's error response to a command. Some errors, such as `NotLeader`, guarantee that the
 /// command has not taken effect and never will. Returns the name of such an error, and `None` for any other.
-fn kind(error: &errorpb::Error) -> Option<&'static str> {
+fn classify_error(error: &errorpb::Error) -> Option<&'static str> {
     let kinds = [
         ("NotLeader", error.not_leader.is_some()),
         ("RegionNotFound", error.region_not_found.is_some()),
@@ -163,11 +176,11 @@ fn kind(error: &errorpb::Error) -> Option<&'static str> {
 }
 
 /// Checks that `store` has applied the log entry of a write that it reported as successful.
-fn written(world: &mut World, store: StoreId, id: CommandId, command: &Command) -> Verdict {
+fn check_write_applied(world: &mut World, store: StoreId, id: CommandId, command: &Command) -> Verdict {
     let region_id = command.region_id;
-    let applied = world.store(store).states(region_id).applied();
-    let told = tell(command);
-    let Some(&(_, index)) = world.ghost.places.get(&id) else {
+    let applied = world.store(store).region_states(region_id).applied_index();
+    let told = describe_command(command);
+    let Some(&(_, index)) = world.history.applied_positions.get(&id) else {
         return ensure(false, &ANSWER_TRUE, store, || {
             format!(
                 "Store {store} reports success for {told}, but no store has applied an entry that executes \
@@ -175,8 +188,8 @@ fn written(world: &mut World, store: StoreId, id: CommandId, command: &Command) 
             )
         });
     };
-    if let Some(group) = world.ghost.groups.get_mut(&region_id) {
-        group.shown = group.shown.max(index);
+    if let Some(group) = world.history.regions.get_mut(&region_id) {
+        group.max_observed_index = group.max_observed_index.max(index);
     }
     ensure(index <= applied, &ANSWER_TRUE, store, || {
         format!(
@@ -187,43 +200,56 @@ fn written(world: &mut World, store: StoreId, id: CommandId, command: &Command) 
 }
 
 /// Checks the result of a successful read.
-fn read(world: &mut World, store: StoreId, id: CommandId, command: &Command, result: &CmdResult) -> Verdict {
+fn check_read_result(
+    world: &mut World,
+    store: StoreId,
+    id: CommandId,
+    command: &Command,
+    result: &CmdResult,
+) -> Verdict {
     let region_id = command.region_id;
     let view = world.stores.entry(store).or_default();
-    let applied = view.states(region_id).applied();
-    let Some(group) = world.ghost.groups.get_mut(&region_id) else { return Ok(()) };
+    let applied = view.region_states(region_id).applied_index();
+    let Some(group) = world.history.regions.get_mut(&region_id) else { return Ok(()) };
     // A read that went through the log must see every entry before it.
-    let place = world.ghost.places.get(&id).map_or(0, |&(_, index)| index);
-    let (fresh, why) = match place > command.fresh {
+    let place = world.history.applied_positions.get(&id).map_or(0, |&(_, index)| index);
+    let (fresh, why) = match place > command.min_read_index {
         true => (place, format!("the read is at index {place} of the log")),
         false => (
-            command.fresh,
-            format!("index {} was known to be committed when the read arrived", command.fresh),
+            command.min_read_index,
+            format!("index {} was known to be committed when the read arrived", command.min_read_index),
         ),
     };
     let is_leased = world.lease_reads;
-    let window = Window { store, told: tell(command), fresh, is_leased, why, applied };
+    let window = ReadWindow {
+        store,
+        description: describe_command(command),
+        min_index: fresh,
+        is_leased,
+        stale_reason: why,
+        applied_index: applied,
+    };
     ensure(applied >= fresh, &READ_FRESH, store, || {
         format!(
             "Store {store} responds to {}, but has applied only up to index {applied}; {}",
-            window.told, window.why
+            window.description, window.stale_reason
         )
     })?;
     for (request, response) in command.request.requests.iter().zip(&result.response.responses) {
         let Some(key) = request.get.as_ref().and_then(|get| data_key(&get.cf, &get.key)) else { continue };
         let value = response.get.as_ref().map(|get| get.value.clone()).unwrap_or_default();
-        get(group, &window, &key, &value)?;
+        check_get(group, &window, &key, &value)?;
     }
     let snaps = command.request.requests.iter().any(|request| request.cmd_type() == CmdType::Snap);
     match &result.snapshot {
         _ if !snaps => Ok(()),
         Some(snapshot) => {
-            stands(group, &window, snapshot, place)?;
-            let is_small = view.kv.data.len() <= PAIRS_MAX;
-            snap(group, &window, snapshot, is_small)
+            check_snapshot_position(group, &window, snapshot, place)?;
+            let is_small = view.kv.pair_digests.len() <= PAIRS_MAX;
+            check_snapshot_read(group, &window, snapshot, is_small)
         }
         None => ensure(false, &READ_STATE, store, || {
-            format!("Store {store} responds to {} without a snapshot", window.told)
+            format!("Store {store} responds to {} without a snapshot", window.description)
         }),
     }
 }
@@ -234,14 +260,19 @@ fn read(world: &mut World, store: StoreId, id: CommandId, command: &Command, res
 /// - The term must equal the term of that entry.
 /// - The applied index must be `place` or `place - 1`. Both show the same data, because a read's entry
 ///   changes nothing.
-fn stands(group: &Group, window: &Window, view: &RegionSnapshot, place: Index) -> Verdict {
-    let Some(entry) = group.committed(place) else { return Ok(()) };
+fn check_snapshot_position(
+    group: &RegionHistory,
+    window: &ReadWindow,
+    view: &RegionSnapshot,
+    place: Index,
+) -> Verdict {
+    let Some(entry) = group.committed_entry(place) else { return Ok(()) };
     let counts = view.applied_index == place || view.applied_index + 1 == place;
     ensure(view.term == entry.term && counts, &READ_STATE, window.store, || {
         format!(
             "Store {} responds to {}, which is entry {place} of term {}, with a snapshot that reports \
              index {} and term {}",
-            window.store, window.told, entry.term, view.applied_index, view.term
+            window.store, window.description, entry.term, view.applied_index, view.term
         )
     })
 }
@@ -249,19 +280,19 @@ fn stands(group: &Group, window: &Window, view: &RegionSnapshot, place: Index) -
 /// The range of log indexes that a correct read may reflect. The read must return the data as it was at some
 /// index in this range. `fresh` is the lowest index that is not stale, and `applied` is the highest allowed
 /// index.
-struct Window {
+struct ReadWindow {
     store: StoreId,
-    told: String,
-    fresh: Index,
+    description: String,
+    min_index: Index,
     /// Whether the store may have served the read under a lease.
     is_leased: bool,
     /// Text for the failure report about a stale read. It explains why the read had to reflect the log at
     /// least up to `fresh`, the lowest allowed index.
-    why: String,
-    applied: Index,
+    stale_reason: String,
+    applied_index: Index,
 }
 
-impl Window {
+impl ReadWindow {
     /// Finds the log index at which the region's data matches the result of a read. `fits` says whether the
     /// data at a given index matches.
     ///
@@ -270,36 +301,38 @@ impl Window {
     /// - `Err(None)`: no allowed or older index matches.
     ///
     /// The search goes back no further than `base`, where the checker's record of the region starts.
-    fn find(&self, base: Index, fits: impl Fn(Index) -> bool) -> Result<Index, Option<Index>> {
-        let within = (self.fresh.max(base)..=self.applied).find(|&index| fits(index));
-        within.ok_or_else(|| (base..self.fresh).rev().find(|&index| fits(index)))
+    fn find_matching_index(&self, base: Index, fits: impl Fn(Index) -> bool) -> Result<Index, Option<Index>> {
+        let within = (self.min_index.max(base)..=self.applied_index).find(|&index| fits(index));
+        within.ok_or_else(|| (base..self.min_index).rev().find(|&index| fits(index)))
     }
 
-    fn stale(&self, what: &str, index: Index) -> Verdict {
+    fn stale_read_violation(&self, what: &str, index: Index) -> Verdict {
         ensure(false, &READ_FRESH, self.store, || {
             format!(
                 "Store {} responds to {} with stale data: {what}, as of log index {index}; {}",
-                self.store, self.told, self.why
+                self.store, self.description, self.stale_reason
             )
         })
     }
 }
 
-fn get(group: &mut Group, window: &Window, key: &DataKey, value: &Bytes) -> Verdict {
+fn check_get(group: &mut RegionHistory, window: &ReadWindow, key: &DataKey, value: &Bytes) -> Verdict {
     // On the wire an absent value and an empty one are the same.
-    let at = |index: Index| group.model.at(key, index).cloned().unwrap_or_default();
-    match window.find(group.base, |index| at(index) == *value) {
-        Ok(index) => group.shown = group.shown.max(index),
-        Err(Some(index)) => return window.stale(&format!("{key} = {}", value_text(Some(value))), index),
+    let at = |index: Index| group.model.value_at(key, index).cloned().unwrap_or_default();
+    match window.find_matching_index(group.base_index, |index| at(index) == *value) {
+        Ok(index) => group.max_observed_index = group.max_observed_index.max(index),
+        Err(Some(index)) => {
+            return window.stale_read_violation(&format!("{key} = {}", format_value(Some(value))), index);
+        }
         Err(None) => {
             let seen = format!(
                 "Store {} responds to {} with {key} = {}, but the key has not had that value at any index \
                  up to {}, where it is {}",
                 window.store,
-                window.told,
-                value_text(Some(value)),
-                window.applied,
-                value_text(group.model.at(key, window.applied).map(|value| &value[..]))
+                window.description,
+                format_value(Some(value)),
+                window.applied_index,
+                format_value(group.model.value_at(key, window.applied_index).map(|value| &value[..]))
             );
             return ensure(false, &READ_STATE, window.store, || seen);
         }
@@ -307,15 +340,23 @@ fn get(group: &mut Group, window: &Window, key: &DataKey, value: &Bytes) -> Verd
     Ok(())
 }
 
-fn snap(group: &mut Group, window: &Window, snapshot: &RegionSnapshot, is_small: bool) -> Verdict {
-    let Window { store, told, .. } = window;
+fn check_snapshot_read(
+    group: &mut RegionHistory,
+    window: &ReadWindow,
+    snapshot: &RegionSnapshot,
+    is_small: bool,
+) -> Verdict {
+    let ReadWindow { store, description: told, .. } = window;
     let version = |region: &Region| region.region_epoch.unwrap_or_default().version;
     let is_it = |held: &Region| {
         (&held.start_key, &held.end_key, version(held))
             == (&snapshot.region.start_key, &snapshot.region.end_key, version(&snapshot.region))
     };
-    let is_of_now = group.regions_within(window.fresh, window.applied).any(is_it);
-    if window.is_leased && !is_of_now && group.regions_within(group.base, window.applied).any(is_it) {
+    let is_of_now = group.regions_within(window.min_index, window.applied_index).any(is_it);
+    if window.is_leased
+        && !is_of_now
+        && group.regions_within(group.base_index, window.applied_index).any(is_it)
+    {
         // The lease dates from before a split, and the new region has no other leader yet. The history checks
         // decide whether clients saw anything wrong.
         return Ok(());
@@ -324,7 +365,7 @@ fn snap(group: &mut Group, window: &Window, snapshot: &RegionSnapshot, is_small:
         format!(
             "Store {store} responds to {told} with a snapshot of {}, but the log gives {}",
             describe_region(&snapshot.region),
-            describe_region(group.region_at(window.applied))
+            describe_region(group.region_at(window.applied_index))
         )
     })?;
     if !is_small {
@@ -336,9 +377,9 @@ fn snap(group: &mut Group, window: &Window, snapshot: &RegionSnapshot, is_small:
             format!("Store {store} responds to {told} with an unreadable snapshot: {what}")
         });
     }
-    match window.find(group.base, |index| group.digest_at(index) == Some(digest)) {
-        Ok(index) => group.shown = group.shown.max(index),
-        Err(Some(index)) => return window.stale("a snapshot", index),
+    match window.find_matching_index(group.base_index, |index| group.digest_at(index) == Some(digest)) {
+        Ok(index) => group.max_observed_index = group.max_observed_index.max(index),
+        Err(Some(index)) => return window.stale_read_violation("a snapshot", index),
         Err(None) => {
             return ensure(false, &READ_STATE, *store, || {
                 let mut pairs = BTreeMap::new();
@@ -347,8 +388,8 @@ fn snap(group: &mut Group, window: &Window, snapshot: &RegionSnapshot, is_small:
                 format!(
                     "Store {store} responds to {told} with a snapshot of a state that never existed. At its \
                      applied index {}, {}",
-                    window.applied,
-                    group.model.describe_difference(window.applied, &pairs)
+                    window.applied_index,
+                    group.model.describe_difference(window.applied_index, &pairs)
                 )
             });
         }

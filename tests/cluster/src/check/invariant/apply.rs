@@ -14,38 +14,42 @@ use proto::eraftpb::{ConfChange, EntryType};
 use proto::raft_cmdpb::RaftCmdRequest;
 use raft_tests::check::rules::{COMMIT_MONOTONIC, STATE_MACHINE_SAFETY};
 
-use super::super::ghost::{Committed, End, Group};
-use super::super::lineage::{concerns_region, descend};
-use super::super::mirror::raft::Slot;
+use super::super::ghost::{CommandOutcome, Committed, RegionHistory};
+use super::super::lineage::{apply_admin_request, changes_region};
+use super::super::mirror::raft::StoredEntry;
 use super::super::observe::stamped;
 use super::super::rules::{ANSWER_TRUE, APPLY_ATOMIC, CHECKED_AT_APPLY, LOG_GC, RESTARTABLE, SAME_DATA};
 use super::super::world::World;
 use super::super::{Rule, Verdict, ensure};
-use super::{Case, lineage, quorum};
+use super::{RegionWrite, lineage, quorum};
 
 /// Checks a kvdb write by which a store applies log entries to a region. Snapshot installations are checked
 /// elsewhere.
-pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
-    let Case { store, region_id, old, new, writes_data } = *case;
+pub fn check_apply_write(world: &mut World, case: &RegionWrite<'_>) -> Verdict {
+    let RegionWrite { store, region_id, old, new, writes_data } = *case;
     // The last entry that a peer applies may be its own removal.
     let is_applied = new.is_normal() || (new.is_tombstone() && old.is_normal());
-    if !is_applied || !(old.is_normal() || old.region.is_none()) || new.apply.is_none() {
+    if !is_applied || !(old.is_normal() || old.region.is_none()) || new.apply_state.is_none() {
         return Ok(());
     }
-    let truncated = new.truncated();
-    if let Entry::Vacant(place) = world.ghost.groups.entry(region_id) {
+    let truncated = new.truncated_id();
+    if let Entry::Vacant(place) = world.history.regions.entry(region_id) {
         // This is the first store to have the region.
-        place.insert(Group::new(new.applied(), truncated.term, new.held().cloned().unwrap_or_default()));
+        place.insert(RegionHistory::new(
+            new.applied_index(),
+            truncated.term,
+            new.live_region().cloned().unwrap_or_default(),
+        ));
         return Ok(());
     }
     if !old.is_normal() {
-        return lineage::on_birth(world, case);
+        return lineage::check_new_region(world, case);
     }
-    let (from, to) = (old.applied(), new.applied());
+    let (from, to) = (old.applied_index(), new.applied_index());
     ensure(to >= from, &COMMIT_MONOTONIC, store, || {
         format!("The applied index of region {region_id} on store {store} goes back from {from} to {to}")
     })?;
-    truncation(world, case, truncated)?;
+    check_truncation(world, case, truncated)?;
     ensure(to > from || !writes_data, &APPLY_ATOMIC, store, || {
         format!(
             "Store {store} changes data of region {region_id} in a batch that leaves the applied index at \
@@ -53,18 +57,18 @@ pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
         )
     })?;
     for index in from + 1..=to {
-        applied(world, store, region_id, index)?;
+        check_applied_entry(world, store, region_id, index)?;
     }
-    lineage::on_write(world, case)?;
+    lineage::check_written_region(world, case)?;
     // The data of a removed peer is deleted separately, so it is not compared.
-    if to > from && new.is_normal() { data(world, case) } else { Ok(()) }
+    if to > from && new.is_normal() { check_region_data(world, case) } else { Ok(()) }
 }
 
 /// Checks a log compaction that a kvdb write records. `truncated` is the index and term of the last compacted
 /// entry. The index must increase and must not pass the applied index, and the term must be that entry's.
-fn truncation(world: &World, case: &Case<'_>, truncated: LogId) -> Verdict {
-    let Case { store, region_id, old, new, .. } = *case;
-    let before = old.truncated();
+fn check_truncation(world: &World, case: &RegionWrite<'_>, truncated: LogId) -> Verdict {
+    let RegionWrite { store, region_id, old, new, .. } = *case;
+    let before = old.truncated_id();
     if truncated == before {
         return Ok(());
     }
@@ -78,11 +82,11 @@ fn truncation(world: &World, case: &Case<'_>, truncated: LogId) -> Verdict {
     ensure(truncated.index > before.index, &LOG_GC, store, || {
         told("which moves the truncated index backwards")
     })?;
-    let applied = new.applied();
+    let applied = new.applied_index();
     ensure(truncated.index <= applied, &LOG_GC, store, || {
         told(&format!("but has applied only up to index {applied}"))
     })?;
-    let group = &world.ghost.groups[&region_id];
+    let group = &world.history.regions[&region_id];
     let slot = world.stores[&store].raft.get(&region_id).and_then(|group| group.term(truncated.index));
     let term = group.term(truncated.index).or(slot);
     ensure(term.is_none_or(|term| term == truncated.term), &LOG_GC, store, || {
@@ -92,9 +96,9 @@ fn truncation(world: &World, case: &Case<'_>, truncated: LogId) -> Verdict {
 
 /// Checks that the entry that `store` has applied at `index` is durable in its raftdb, and is the entry that
 /// other stores have applied at that index.
-fn applied(world: &mut World, store: StoreId, region_id: u64, index: Index) -> Verdict {
+fn check_applied_entry(world: &mut World, store: StoreId, region_id: u64, index: Index) -> Verdict {
     let view = &world.stores[&store];
-    let slot = view.raft.get(&region_id).and_then(|group| group.slot(index)).cloned();
+    let slot = view.raft.get(&region_id).and_then(|group| group.entry_at(index)).cloned();
     let Some(slot) = slot else {
         return Err(super::super::Violation {
             rule: &RESTARTABLE,
@@ -115,10 +119,10 @@ fn applied(world: &mut World, store: StoreId, region_id: u64, index: Index) -> V
             view.describe_durable(region_id, index)
         )
     })?;
-    let Some(committed) = world.ghost.groups[&region_id].committed(index) else {
+    let Some(committed) = world.history.regions[&region_id].committed_entry(index) else {
         return commit(world, store, region_id, slot);
     };
-    let same_log = match (committed.chain, slot.chain) {
+    let same_log = match (committed.chain, slot.prefix_digest) {
         (Some(a), Some(b)) => a == b,
         _ => true,
     };
@@ -136,35 +140,36 @@ fn applied(world: &mut World, store: StoreId, region_id: u64, index: Index) -> V
 }
 
 /// Checks an entry that `store` is the first to apply, and records it as committed.
-fn commit(world: &mut World, store: StoreId, region_id: u64, slot: Slot) -> Verdict {
+fn commit(world: &mut World, store: StoreId, region_id: u64, slot: StoredEntry) -> Verdict {
     let LogId { index, term } = LogId { index: slot.entry.index, term: slot.entry.term };
-    quorum::on_commit(world, store, region_id, &slot.entry)?;
+    quorum::check_durable_on_quorum(world, store, region_id, &slot.entry)?;
     let commit_term = world.stores[&store].raft.get(&region_id).map_or(term, |group| group.hard_state().term);
-    let request = command(&slot.entry);
+    let request = decode_command(&slot.entry);
     let now = world.now;
-    let group = world.ghost.groups.get_mut(&region_id).expect("looked up above");
+    let group = world.history.regions.get_mut(&region_id).expect("looked up above");
     let region = group.region().clone();
     let mut is_effective = request.as_ref().is_some_and(|request| group.model.apply(index, request, &region));
-    let descent = request.as_ref().filter(|_| is_effective).and_then(|request| descend(&region, request));
-    is_effective &= descent.is_some() || !request.as_ref().is_some_and(concerns_region);
+    let descent =
+        request.as_ref().filter(|_| is_effective).and_then(|request| apply_admin_request(&region, request));
+    is_effective &= descent.is_some() || !request.as_ref().is_some_and(changes_region);
     let id = request.as_ref().and_then(stamped);
-    let born = descent.map_or(Vec::new(), |descent| group.follow(index, descent));
+    let born = descent.map_or(Vec::new(), |descent| group.apply_admin_command(index, descent));
     group.push(Committed {
         region_id,
         index,
         term,
-        chain: slot.chain,
+        chain: slot.prefix_digest,
         digest: group.model.digest(),
         at: now,
         commit_term,
         request,
         is_effective,
     });
-    lineage::on_split(world, store, (region_id, index), born)?;
-    id.filter(|_| is_effective).map_or(Ok(()), |id| once(world, store, id, (region_id, index)))
+    lineage::record_split(world, store, (region_id, index), born)?;
+    id.filter(|_| is_effective).map_or(Ok(()), |id| check_applied_once(world, store, id, (region_id, index)))
 }
 
-fn command(entry: &proto::eraftpb::Entry) -> Option<RaftCmdRequest> {
+fn decode_command(entry: &proto::eraftpb::Entry) -> Option<RaftCmdRequest> {
     let data = match entry.entry_type() {
         EntryType::EntryNormal => entry.data.clone(),
         EntryType::EntryConfChange => ConfChange::decode(entry.data.clone()).ok()?.context,
@@ -175,8 +180,8 @@ fn command(entry: &proto::eraftpb::Entry) -> Option<RaftCmdRequest> {
 /// Records that the command `id` takes effect at `place`, which is a region id and a log index. Reports a
 /// violation if the command already took effect earlier, or if it is a write that the store has already
 /// rejected.
-fn once(world: &mut World, store: StoreId, id: u64, place: (u64, Index)) -> Verdict {
-    let other = world.ghost.places.insert(id, place);
+fn check_applied_once(world: &mut World, store: StoreId, id: u64, place: (u64, Index)) -> Verdict {
+    let other = world.history.applied_positions.insert(id, place);
     let (region_id, index) = place;
     ensure(other.is_none(), &ANSWER_TRUE, store, || {
         let (_, before) = other.unwrap_or_default();
@@ -185,10 +190,10 @@ fn once(world: &mut World, store: StoreId, id: u64, place: (u64, Index)) -> Verd
              index {before}"
         )
     })?;
-    let Some(command) = world.ghost.commands.get(&id) else { return Ok(()) };
-    let (asked, reads) = (command.store, command.reads);
-    match &command.end {
-        Some(End::Refused(error)) if !reads => Err(super::super::Violation {
+    let Some(command) = world.history.commands.get(&id) else { return Ok(()) };
+    let (asked, reads) = (command.store, command.is_read_only);
+    match &command.outcome {
+        Some(CommandOutcome::Refused(error)) if !reads => Err(super::super::Violation {
             rule: &ANSWER_TRUE,
             node: asked,
             seen: format!(
@@ -201,11 +206,11 @@ fn once(world: &mut World, store: StoreId, id: u64, place: (u64, Index)) -> Verd
 }
 
 /// Checks that the region's data equals the result of applying the log.
-fn data(world: &World, case: &Case<'_>) -> Verdict {
-    let Case { store, region_id, old, new, writes_data } = *case;
-    let group = &world.ghost.groups[&region_id];
-    let (from, to) = (old.applied(), new.applied());
-    let found = world.stores[&store].kv.digest(region_id);
+fn check_region_data(world: &World, case: &RegionWrite<'_>) -> Verdict {
+    let RegionWrite { store, region_id, old, new, writes_data } = *case;
+    let group = &world.history.regions[&region_id];
+    let (from, to) = (old.applied_index(), new.applied_index());
+    let found = world.stores[&store].kv.region_digest(region_id);
     let Some(expected) = group.digest_at(to) else { return Ok(()) };
     if found == expected {
         return Ok(());
@@ -215,7 +220,7 @@ fn data(world: &World, case: &Case<'_>) -> Verdict {
     let head = format!("Store {store} applies {entries} of region {region_id}");
     let is_at = |index: Index| group.digest_at(index) == Some(found);
     let refused = (from + 1..=to).find(|&index| {
-        group.committed(index).is_some_and(|entry| entry.request.is_some() && !entry.is_effective)
+        group.committed_entry(index).is_some_and(|entry| entry.request.is_some() && !entry.is_effective)
     });
     let (rule, seen): (&'static Rule, String) = if !writes_data {
         (&APPLY_ATOMIC, format!("{head} without writing any of their changes"))
@@ -236,6 +241,6 @@ fn data(world: &World, case: &Case<'_>) -> Verdict {
     } else {
         (&SAME_DATA, format!("{head}, and the region's data does not match the log at index {to}"))
     };
-    let difference = group.model.describe_difference(to, &world.stores[&store].kv.pairs(region_id));
+    let difference = group.model.describe_difference(to, &world.stores[&store].kv.pair_digests_of(region_id));
     ensure(false, rule, store, || format!("{seen}: {difference}"))
 }

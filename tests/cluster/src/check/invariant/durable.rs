@@ -11,14 +11,14 @@ use proto::raft_serverpb::RaftMessage;
 use raft_tests::check::rules::{ENTRIES_DURABLE, TERM_DURABLE, VOTE_DURABLE};
 
 use super::super::words;
-use super::super::world::{Store, World};
+use super::super::world::{StoreView, World};
 use super::super::{Verdict, ensure};
-use super::life::is_refusal;
+use super::life::is_vote_rejection;
 
 /// Checks that the term, vote and entries on which the message `sent` depends are durable on `store`.
-pub fn on_send(world: &mut World, store: StoreId, sent: &RaftMessage) -> Verdict {
+pub fn check_durable_before_send(world: &mut World, store: StoreId, sent: &RaftMessage) -> Verdict {
     use MessageType::*;
-    if is_refusal(sent) && world.ghost.buried.contains_key(&(store, sent.region_id)) {
+    if is_vote_rejection(sent) && world.history.destroyed_peers.contains_key(&(store, sent.region_id)) {
         return Ok(());
     }
     let (region_id, view) = (sent.region_id, world.store(store));
@@ -48,8 +48,8 @@ pub fn on_send(world: &mut World, store: StoreId, sent: &RaftMessage) -> Verdict
             "Store {store} sends {}, which depends on its vote for store {}. But the durable vote of region \
              {region_id} in its raftdb is for store {} (0 means no vote)",
             words::message(sent),
-            view.states(region_id).store_of(needed),
-            view.states(region_id).store_of(disk.vote)
+            view.region_states(region_id).store_of(needed),
+            view.region_states(region_id).store_of(disk.vote)
         )
     })?;
     if kind == MsgAppendResponse && !message.reject {
@@ -58,7 +58,7 @@ pub fn on_send(world: &mut World, store: StoreId, sent: &RaftMessage) -> Verdict
     Ok(())
 }
 
-fn entries(view: &Store, store: StoreId, sent: &RaftMessage, message: &Message) -> Verdict {
+fn entries(view: &StoreView, store: StoreId, sent: &RaftMessage, message: &Message) -> Verdict {
     let region_id = sent.region_id;
     // Compare with the entry that the peer holds now: within one term, a log never loses an acknowledged
     // entry.

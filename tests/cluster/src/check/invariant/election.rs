@@ -19,7 +19,7 @@ use super::super::{Verdict, ensure};
 ///   these counts as the sender's vote for itself.
 /// - A peer that sends one of these messages must be the only leader of its term.
 /// - That leader must hold all entries that were committed in earlier terms.
-pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verdict {
+pub fn check_election_rules(world: &mut World, store: StoreId, message: &RaftMessage) -> Verdict {
     use MessageType::*;
     let region_id = message.region_id;
     let Some(message) = &message.message else { return Ok(()) };
@@ -28,10 +28,10 @@ pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verd
         MsgAppend | MsgHeartbeat | MsgSnapshot => message.from,
         _ => return Ok(()),
     };
-    let Some(group) = world.ghost.groups.get_mut(&region_id) else { return Ok(()) };
-    let other = group.note_vote(message.from, message.term, candidate);
+    let Some(group) = world.history.regions.get_mut(&region_id) else { return Ok(()) };
+    let other = group.record_vote(message.from, message.term, candidate);
     ensure(other.is_none(), &ONE_VOTE, store, || {
-        let states = world.stores[&store].states(region_id);
+        let states = world.stores[&store].region_states(region_id);
         format!(
             "Store {store} votes for store {} in region {region_id} and term {}, but already voted for \
              store {} in that term",
@@ -40,15 +40,15 @@ pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verd
             states.store_of(other.unwrap_or_default())
         )
     })?;
-    if candidate == message.from { leads(world, store, region_id, message.term) } else { Ok(()) }
+    if candidate == message.from { check_leader(world, store, region_id, message.term) } else { Ok(()) }
 }
 
 /// Checks that `store` is the region's only leader in `term`, and holds the entries committed in earlier
 /// terms.
-pub fn leads(world: &mut World, store: StoreId, region_id: u64, term: Term) -> Verdict {
-    let Some(group) = world.ghost.groups.get_mut(&region_id) else { return Ok(()) };
+pub fn check_leader(world: &mut World, store: StoreId, region_id: u64, term: Term) -> Verdict {
+    let Some(group) = world.history.regions.get_mut(&region_id) else { return Ok(()) };
     let is_new = !group.is_known_leader(term);
-    let other = group.note_leader(term, store);
+    let other = group.record_leader(term, store);
     ensure(other.is_none(), &ONE_LEADER, store, || {
         format!(
             "Store {store} leads region {region_id} in term {term}, but store {} was already the leader in \
@@ -56,15 +56,15 @@ pub fn leads(world: &mut World, store: StoreId, region_id: u64, term: Term) -> V
             other.unwrap_or_default()
         )
     })?;
-    if is_new { is_complete(world, store, region_id, term) } else { Ok(()) }
+    if is_new { check_leader_completeness(world, store, region_id, term) } else { Ok(()) }
 }
 
-fn is_complete(world: &mut World, store: StoreId, region_id: u64, term: Term) -> Verdict {
-    let group = &world.ghost.groups[&region_id];
-    let index = group.commit_before(term);
-    let Some(committed) = group.committed(index) else { return Ok(()) };
+fn check_leader_completeness(world: &mut World, store: StoreId, region_id: u64, term: Term) -> Verdict {
+    let group = &world.history.regions[&region_id];
+    let index = group.commit_before_term(term);
+    let Some(committed) = group.committed_entry(index) else { return Ok(()) };
     let view = &world.stores[&store];
-    let below = index <= view.states(region_id).truncated().index;
+    let below = index <= view.region_states(region_id).truncated_id().index;
     let held = view.raft.get(&region_id).and_then(|group| group.term(index));
     ensure(below || held == Some(committed.term), &LEADER_COMPLETENESS, store, || {
         let held = held.map_or("nothing".to_owned(), |term| format!("an entry of term {term}"));

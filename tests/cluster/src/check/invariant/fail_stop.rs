@@ -12,22 +12,22 @@ use super::super::{Verdict, ensure};
 
 /// Reports a violation if `store` writes to the database `db` after one of its disk writes or syncs has
 /// failed. A store must stop after such a failure.
-pub fn on_write(world: &mut World, store: StoreId, db: Db) -> Verdict {
-    silent(world, store, || format!("writes to {}", db.name()))
+pub fn check_no_write_after_failure(world: &mut World, store: StoreId, db: Db) -> Verdict {
+    ensure_no_disk_failure(world, store, || format!("writes to {}", db.name()))
 }
 
 /// Checks that `store`, which sends `message`, has had no disk failure.
-pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verdict {
-    silent(world, store, || format!("sends {}", words::message(message)))
+pub fn check_no_send_after_failure(world: &mut World, store: StoreId, message: &RaftMessage) -> Verdict {
+    ensure_no_disk_failure(world, store, || format!("sends {}", words::message(message)))
 }
 
 /// Checks that `store`, which reports success to a client, has had no disk failure.
-pub fn on_success(world: &mut World, store: StoreId) -> Verdict {
-    silent(world, store, || "reports success for a command".to_owned())
+pub fn check_no_success_after_failure(world: &mut World, store: StoreId) -> Verdict {
+    ensure_no_disk_failure(world, store, || "reports success for a command".to_owned())
 }
 
-fn silent(world: &mut World, store: StoreId, what: impl FnOnce() -> String) -> Verdict {
-    let failed = world.store(store).failed;
+fn ensure_no_disk_failure(world: &mut World, store: StoreId, what: impl FnOnce() -> String) -> Verdict {
+    let failed = world.store(store).failed_db;
     ensure(failed.is_none(), &FAIL_STOP, store, || {
         let db = failed.map_or("", Db::name);
         format!("After a failed write or sync on its {db}, store {store} still {}", what())

@@ -5,33 +5,33 @@ use ::kv::raftstore::StoreId;
 use proto::eraftpb::MessageType;
 use proto::raft_serverpb::RaftMessage;
 
-use super::super::mirror::kv::States;
+use super::super::mirror::kv::RegionStates;
 use super::super::rules::{DESTROYED, TOMBSTONE};
 use super::super::world::World;
 use super::super::{Verdict, ensure};
-use super::Case;
+use super::RegionWrite;
 
 /// Checks that a store's write to its key-value database does not bring back a peer that was removed. If the
 /// write marks a peer as removed (a tombstone), the checker remembers that peer for later checks.
-pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
-    let Case { store, region_id, old, new, writes_data } = *case;
-    let peer_of = |states: &States| {
+pub fn check_peer_not_revived(world: &mut World, case: &RegionWrite<'_>) -> Verdict {
+    let RegionWrite { store, region_id, old, new, writes_data } = *case;
+    let peer_of = |states: &RegionStates| {
         let region = states.region.as_ref().and_then(|state| state.region.as_ref());
         region.and_then(|region| region.peers.iter().find(|peer| peer.store_id == store)).map(|peer| peer.id)
     };
-    let gone = world.ghost.tombstones.get(&(store, region_id)).copied();
+    let gone = world.history.tombstones.get(&(store, region_id)).copied();
     if new.is_tombstone() {
         // The region may already be written without the peer that has been removed.
         let peer = peer_of(new).or_else(|| peer_of(old)).unwrap_or_default();
         let peer = peer.max(gone.unwrap_or_default());
-        world.ghost.tombstones.insert((store, region_id), peer);
-        if new.apply.is_none() {
-            world.ghost.buried.insert((store, region_id), peer);
+        world.history.tombstones.insert((store, region_id), peer);
+        if new.apply_state.is_none() {
+            world.history.destroyed_peers.insert((store, region_id), peer);
         }
         return Ok(());
     }
     let Some(gone) = gone else { return Ok(()) };
-    let lives = new.held().is_some() && (writes_data || old != new);
+    let lives = new.live_region().is_some() && (writes_data || old != new);
     let is_newer = peer_of(new).is_some_and(|peer| peer > gone);
     ensure(!lives || is_newer, &TOMBSTONE, store, || {
         format!(
@@ -43,24 +43,29 @@ pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
 }
 
 /// Checks that `message` does not come from a destroyed peer.
-pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verdict {
+pub fn check_sender_not_destroyed(world: &mut World, store: StoreId, message: &RaftMessage) -> Verdict {
     // A removed peer may send messages until its states are deleted: they tell the other peers that its
     // removal is committed.
-    let gone = world.ghost.buried.get(&(store, message.region_id)).copied();
+    let gone = world.history.destroyed_peers.get(&(store, message.region_id)).copied();
     let peer = message.from_peer.as_ref().map_or(0, |peer| peer.id);
-    ensure(is_refusal(message) || gone.is_none_or(|gone| peer > gone || gone == 0), &TOMBSTONE, store, || {
-        format!(
-            "Peer {peer} of region {} sends a message from store {store}, although that store has marked the \
+    ensure(
+        is_vote_rejection(message) || gone.is_none_or(|gone| peer > gone || gone == 0),
+        &TOMBSTONE,
+        store,
+        || {
+            format!(
+                "Peer {peer} of region {} sends a message from store {store}, although that store has marked the \
              peer as removed (a tombstone)",
-            message.region_id
-        )
-    })
+                message.region_id
+            )
+        },
+    )
 }
 
 /// Returns whether `message` rejects a vote or pre-vote request. The checker treats these messages specially,
 /// because a store may send one even for a peer that it has destroyed. Such a rejection tells the candidate
 /// the commit index.
-pub fn is_refusal(message: &RaftMessage) -> bool {
+pub fn is_vote_rejection(message: &RaftMessage) -> bool {
     use MessageType::{MsgRequestPreVoteResponse, MsgRequestVoteResponse};
     message.message.as_ref().is_some_and(|message| {
         message.reject && matches!(message.msg_type(), MsgRequestVoteResponse | MsgRequestPreVoteResponse)
@@ -68,7 +73,7 @@ pub fn is_refusal(message: &RaftMessage) -> bool {
 }
 
 /// Checks, at the end of a run, that removed peers have left no log entries or data.
-pub fn at_end(world: &mut World) -> Verdict {
+pub fn check_removed_peers_cleaned_up(world: &mut World) -> Verdict {
     for (&store, view) in world.stores.iter().filter(|(_, view)| view.is_running) {
         let gone =
             |region_id: &u64| view.kv.states.get(region_id).is_some_and(|states| states.is_tombstone());
@@ -81,8 +86,8 @@ pub fn at_end(world: &mut World) -> Verdict {
                 group.log.len()
             )
         })?;
-        let has_region = view.kv.states.values().any(|states| states.held().is_some());
-        let stray = view.kv.data.keys().find(|key| has_region && view.kv.region_of(key).is_none());
+        let has_region = view.kv.states.values().any(|states| states.live_region().is_some());
+        let stray = view.kv.pair_digests.keys().find(|key| has_region && view.kv.region_of(key).is_none());
         ensure(stray.is_none(), &DESTROYED, store, || {
             let key = stray.map(|key| key.to_string()).unwrap_or_default();
             format!("Store {store} still holds the key {key}, which lies in none of its regions")

@@ -16,8 +16,8 @@ use raft_tests::check::rules::{
 };
 use raft_tests::disk::chain;
 
-use super::super::mirror::kv::States;
-use super::super::mirror::raft::{Change, Group};
+use super::super::mirror::kv::RegionStates;
+use super::super::mirror::raft::{Change, RegionLog};
 use super::super::rules::{LOG_GC, NO_LEFTOVERS, RESTARTABLE};
 use super::super::world::World;
 use super::super::{Verdict, ensure};
@@ -28,7 +28,7 @@ use super::super::{Verdict, ensure};
 ///
 /// Also stores with each new entry in `change` a hash of the log up to that entry, so that the logs of
 /// different stores can be compared.
-pub fn on_write(world: &mut World, store: StoreId, region_id: u64, change: &mut Change) -> Verdict {
+pub fn check_log_write(world: &mut World, store: StoreId, region_id: u64, change: &mut Change) -> Verdict {
     let view = world.stores.entry(store).or_default();
     let states = view.kv.states.get(&region_id).cloned().unwrap_or_default();
     let durable = view.durable_kv.get(&region_id).cloned().unwrap_or_default();
@@ -36,15 +36,21 @@ pub fn on_write(world: &mut World, store: StoreId, region_id: u64, change: &mut 
     let old = group.hard_state();
     group.apply(change);
     if !states.is_tombstone() {
-        hard_state(store, region_id, old, group, &states)?;
-        deleted(store, region_id, change, group, &durable)?;
-        reaches(store, region_id, group, &states)?;
-        ends(store, region_id, change, group)?;
+        check_hard_state(store, region_id, old, group, &states)?;
+        check_deleted_entries(store, region_id, change, group, &durable)?;
+        check_log_reaches_last_index(store, region_id, group, &states)?;
+        check_no_stale_tail(store, region_id, change, group)?;
     }
-    written(world, store, region_id, change, &states)
+    check_written_entries(world, store, region_id, change, &states)
 }
 
-fn hard_state(store: StoreId, region_id: u64, old: HardState, group: &Group, states: &States) -> Verdict {
+fn check_hard_state(
+    store: StoreId,
+    region_id: u64,
+    old: HardState,
+    group: &RegionLog,
+    states: &RegionStates,
+) -> Verdict {
     let Some(new) = group.state.map(|state| state.hard_state.unwrap_or_default()) else { return Ok(()) };
     let told = || {
         format!("the term of region {region_id} on store {store} goes back from {} to {}", old.term, new.term)
@@ -71,8 +77,14 @@ fn hard_state(store: StoreId, region_id: u64, old: HardState, group: &Group, sta
 /// Checks that a store deletes no log entry that it still needs. Each deleted entry must be beyond the log's
 /// new last index, or at or below the truncated index in `durable`, the kvdb metadata that would survive a
 /// power loss.
-fn deleted(store: StoreId, region_id: u64, change: &Change, group: &Group, durable: &States) -> Verdict {
-    let truncated = durable.truncated().index;
+fn check_deleted_entries(
+    store: StoreId,
+    region_id: u64,
+    change: &Change,
+    group: &RegionLog,
+    durable: &RegionStates,
+) -> Verdict {
+    let truncated = durable.truncated_id().index;
     let is_kept = |&&index: &&Index| index > truncated && index <= group.last_index();
     let early = change.deleted.iter().find(is_kept);
     ensure(early.is_none() || durable.is_tombstone(), &LOG_GC, store, || {
@@ -80,15 +92,20 @@ fn deleted(store: StoreId, region_id: u64, change: &Change, group: &Group, durab
             "Store {store} deletes entry {} of region {region_id} too early: the durable truncated index in \
              its kvdb is only {truncated}, and the durable applied index is {}",
             early.copied().unwrap_or_default(),
-            durable.applied()
+            durable.applied_index()
         )
     })
 }
 
 /// Checks that a store's log holds an entry at its recorded last index, and does not end before the applied
 /// index.
-fn reaches(store: StoreId, region_id: u64, group: &Group, states: &States) -> Verdict {
-    let (last, truncated) = (group.last_index(), states.truncated().index);
+fn check_log_reaches_last_index(
+    store: StoreId,
+    region_id: u64,
+    group: &RegionLog,
+    states: &RegionStates,
+) -> Verdict {
+    let (last, truncated) = (group.last_index(), states.truncated_id().index);
     ensure(last <= truncated || group.log.contains_key(&last), &RESTARTABLE, store, || {
         format!(
             "Store {store} records that the log of region {region_id} ends at index {last}, but holds no \
@@ -96,7 +113,7 @@ fn reaches(store: StoreId, region_id: u64, group: &Group, states: &States) -> Ve
             group.log.keys().next_back().copied().unwrap_or_default()
         )
     })?;
-    let applied = states.applied();
+    let applied = states.applied_index();
     // An uninitialized peer may persist a vote while the split that initializes it is being applied.
     let is_newborn = last == 0 && applied == truncated;
     let is_left = group.state.is_none() || !states.is_normal() || is_newborn;
@@ -111,7 +128,7 @@ fn reaches(store: StoreId, region_id: u64, group: &Group, states: &States) -> Ve
 /// Checks that a store leaves no stale entries at the end of its log. When it writes the Raft state, which
 /// records the log's last index, the log must hold no entry above that index. Other writes are not checked,
 /// because a store may write new entries before the Raft state.
-fn ends(store: StoreId, region_id: u64, change: &Change, group: &Group) -> Verdict {
+fn check_no_stale_tail(store: StoreId, region_id: u64, change: &Change, group: &RegionLog) -> Verdict {
     let last = group.last_index();
     let left = group.log.range(last + 1..).next().filter(|_| matches!(change.state, Some(Some(_))));
     ensure(left.is_none(), &NO_LEFTOVERS, store, || {
@@ -124,19 +141,19 @@ fn ends(store: StoreId, region_id: u64, change: &Change, group: &Group) -> Verdi
     })
 }
 
-fn written(
+fn check_written_entries(
     world: &mut World,
     store: StoreId,
     region_id: u64,
     change: &mut Change,
-    states: &States,
+    states: &RegionStates,
 ) -> Verdict {
     let view = world.stores.entry(store).or_default();
     let group = view.raft.entry(region_id).or_default();
-    let ghost = world.ghost.groups.get_mut(&region_id);
+    let ghost = world.history.regions.get_mut(&region_id);
     let (Some(first), Some(last)) = (change.written.first(), change.written.last()) else { return Ok(()) };
     let (first, last) = (first.entry.index, last.entry.index);
-    let truncated = states.truncated();
+    let truncated = states.truncated_id();
     let is_joined = |index: Index| index <= truncated.index + 1 || group.log.contains_key(&(index - 1));
     let hole = change.written.iter().map(|slot| slot.entry.index).find(|&index| !is_joined(index));
     ensure(hole.is_none(), &RESTARTABLE, store, || {
@@ -150,28 +167,29 @@ fn written(
     let Some(ghost) = ghost else { return Ok(()) };
     // Digests are chained, so the entries after the new ones need new digests too.
     let mut before = match group.log.get(&(first - 1)) {
-        Some(slot) => slot.chain,
+        Some(slot) => slot.prefix_digest,
         None => {
-            let known = ghost.committed(first - 1).and_then(|entry| entry.chain);
-            known.or_else(|| ghost.prefix(first - 1, truncated.term))
+            let known = ghost.committed_entry(first - 1).and_then(|entry| entry.chain);
+            known.or_else(|| ghost.prefix_digest(first - 1, truncated.term))
         }
     };
     let end = group.last_index().max(last);
     for (&index, slot) in group.log.range_mut(first..=end) {
         before = before.map(|before| chain(before, &slot.entry));
-        if index > last && slot.chain == before {
+        if index > last && slot.prefix_digest == before {
             break;
         }
-        slot.chain = before;
+        slot.prefix_digest = before;
         let term = slot.entry.term;
-        let agrees = before.is_none_or(|chain| ghost.note_prefix(index, term, chain));
+        let agrees = before.is_none_or(|chain| ghost.record_prefix_digest(index, term, chain));
         ensure(agrees, &LOG_MATCHING, store, || {
             format!(
                 "Store {store} and another store both hold the entry at index {index} of term {term} of \
                  region {region_id}, but their logs differ at or before that entry"
             )
         })?;
-        let committed = ghost.committed(index).filter(|_| index <= states.applied() && states.is_normal());
+        let committed =
+            ghost.committed_entry(index).filter(|_| index <= states.applied_index() && states.is_normal());
         ensure(committed.is_none_or(|entry| entry.term == term), &STATE_MACHINE_SAFETY, store, || {
             let was = committed.map_or(0, |entry| entry.term);
             format!(
@@ -181,7 +199,7 @@ fn written(
         })?;
     }
     for slot in &mut change.written {
-        slot.chain = group.log.get(&slot.entry.index).and_then(|slot| slot.chain);
+        slot.prefix_digest = group.log.get(&slot.entry.index).and_then(|slot| slot.prefix_digest);
     }
     Ok(())
 }

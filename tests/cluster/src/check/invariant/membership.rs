@@ -10,7 +10,7 @@ use super::super::{Verdict, ensure};
 
 /// Compares `membership`, the voters and learners of a peer's Raft core, with the region in its `status`. The
 /// order of the members does not matter.
-pub fn check(store: StoreId, status: &PeerStatus, membership: &ConfState) -> Verdict {
+pub fn check_membership(store: StoreId, status: &PeerStatus, membership: &ConfState) -> Verdict {
     let (members, ConfState { voters, learners }) = (&status.region.peers, membership);
     let agrees = members.len() == voters.len() + learners.len()
         && members.iter().all(|peer| if peer.is_learner() { learners } else { voters }.contains(&peer.id));
@@ -67,7 +67,8 @@ mod tests {
     }
 
     fn passes(status: &PeerStatus, voters: &[u64], learners: &[u64]) -> bool {
-        check(1, status, &ConfState { voters: voters.to_vec(), learners: learners.to_vec() }).is_ok()
+        check_membership(1, status, &ConfState { voters: voters.to_vec(), learners: learners.to_vec() })
+            .is_ok()
     }
 
     #[test]

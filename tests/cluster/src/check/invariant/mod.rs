@@ -43,22 +43,22 @@ use ::kv::engine::WriteBatch;
 use ::kv::raftstore::StoreId;
 use proto::raft_serverpb::RaftMessage;
 
-use super::history::{DataKey, text};
+use super::history::{DataKey, format_bytes};
 use super::mirror::{Changes, kv, raft};
 use super::observe::Db;
 use super::rules::OWN_KEYS;
 use super::world::World;
 use super::{Verdict, ensure};
-use case::Case;
+use case::RegionWrite;
 
 /// Checks a batch that `store` has written to raftdb.
 pub fn on_raft_write(world: &mut World, store: StoreId, batch: &WriteBatch) -> Verdict {
-    let changes = read_batch(store, Db::Raft, batch)?;
-    let mut changes = readable(store, raft::changes(&changes))?;
+    let changes = parse_batch(store, Db::Raft, batch)?;
+    let mut changes = ensure_decoded(store, raft::changes_by_region(&changes))?;
     for (&region_id, change) in &mut changes {
-        log::on_write(world, store, region_id, change)?;
+        log::check_log_write(world, store, region_id, change)?;
     }
-    world.store(store).note_unsynced(changes);
+    world.store(store).record_unsynced(changes);
     Ok(())
 }
 
@@ -66,8 +66,8 @@ pub fn on_raft_write(world: &mut World, store: StoreId, batch: &WriteBatch) -> V
 /// of that database. Every key that the batch sets must belong to one of the store's regions. Each affected
 /// region must also obey the rules for removed peers, snapshots, key ranges and applied entries.
 pub fn on_kv_write(world: &mut World, store: StoreId, batch: &WriteBatch) -> Verdict {
-    let batch = read_batch(store, Db::Kv, batch)?;
-    let changes = readable(store, kv::changes(&batch))?;
+    let batch = parse_batch(store, Db::Kv, batch)?;
+    let changes = ensure_decoded(store, kv::changes_by_region(&batch))?;
     let mirror = &mut world.store(store).kv;
     let mut touched: BTreeSet<u64> = BTreeSet::new();
     let before: Vec<Option<u64>> = batch.data.iter().map(|(key, _)| mirror.region_of(key)).collect();
@@ -75,54 +75,57 @@ pub fn on_kv_write(world: &mut World, store: StoreId, batch: &WriteBatch) -> Ver
     let mut has_moved = false;
     for (&region_id, change) in &changes {
         let old = mirror.states.get(&region_id).cloned().unwrap_or_default();
-        let new = change.on(&old);
-        has_moved |= !old.has_region_of(&new) && old.held() != new.held();
+        let new = change.applied_to(&old);
+        has_moved |= !old.has_same_region(&new) && old.live_region() != new.live_region();
         mirror.states.insert(region_id, new.clone());
         cases.push((region_id, old, new));
     }
     for ((key, value), before) in batch.data.iter().zip(before) {
         let region = before.or_else(|| mirror.region_of(key));
-        ensure(region.is_some() || value.is_none(), &OWN_KEYS, store, || outside(store, key))?;
+        ensure(region.is_some() || value.is_none(), &OWN_KEYS, store, || {
+            describe_key_outside_regions(store, key)
+        })?;
         touched.extend(region);
     }
     mirror.write(&batch.data);
     if has_moved {
-        mirror.sum_up();
+        mirror.recompute_digests();
     }
     for &region_id in touched.iter().filter(|region_id| !changes.contains_key(region_id)) {
         let states = mirror.states.get(&region_id).cloned().unwrap_or_default();
         cases.push((region_id, states.clone(), states));
     }
     for (region_id, old, new) in cases {
-        let case = Case { store, region_id, old: &old, new: &new, writes_data: touched.contains(&region_id) };
-        life::on_write(world, &case)?;
-        snapshot::on_write(world, &case)?;
+        let case =
+            RegionWrite { store, region_id, old: &old, new: &new, writes_data: touched.contains(&region_id) };
+        life::check_peer_not_revived(world, &case)?;
+        snapshot::check_snapshot_write(world, &case)?;
         // Check this before comparing the region with its log: "the epoch was not increased" is the clearer
         // report.
-        region::on_write(world, &case)?;
-        apply::on_write(world, &case)?;
+        region::check_region_write(world, &case)?;
+        apply::check_apply_write(world, &case)?;
     }
     Ok(())
 }
 
 /// Checks a message that `store` sends.
 pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verdict {
-    fail_stop::on_send(world, store, message)?;
+    fail_stop::check_no_send_after_failure(world, store, message)?;
     // A tombstone message comes from the store, not from a peer, so the rules for peers do not apply.
     if message.is_tombstone {
         return Ok(());
     }
-    life::on_send(world, store, message)?;
-    durable::on_send(world, store, message)?;
-    election::on_send(world, store, message)?;
-    snapshot::on_send(world, store, message)
+    life::check_sender_not_destroyed(world, store, message)?;
+    durable::check_durable_before_send(world, store, message)?;
+    election::check_election_rules(world, store, message)?;
+    snapshot::check_sent_snapshot(world, store, message)
 }
 
-fn read_batch(store: StoreId, db: Db, batch: &WriteBatch) -> Result<Changes, super::Violation> {
-    let changes = Changes::of(db, batch.ops());
-    let stray = changes.misplaced.as_deref();
+fn parse_batch(store: StoreId, db: Db, batch: &WriteBatch) -> Result<Changes, super::Violation> {
+    let changes = Changes::from_batch(db, batch.ops());
+    let stray = changes.misplaced_key.as_deref();
     ensure(stray.is_none(), &OWN_KEYS, store, || {
-        let key = text(stray.unwrap_or_default());
+        let key = format_bytes(stray.unwrap_or_default());
         format!(
             "Store {store} writes the key {key} to {}, but that database is not allowed to hold such a key",
             db.name()
@@ -131,7 +134,7 @@ fn read_batch(store: StoreId, db: Db, batch: &WriteBatch) -> Result<Changes, sup
     Ok(changes)
 }
 
-fn readable<T>(store: StoreId, read: Result<T, String>) -> Result<T, super::Violation> {
+fn ensure_decoded<T>(store: StoreId, read: Result<T, String>) -> Result<T, super::Violation> {
     read.map_err(|what| super::Violation {
         rule: &OWN_KEYS,
         node: store,
@@ -139,6 +142,6 @@ fn readable<T>(store: StoreId, read: Result<T, String>) -> Result<T, super::Viol
     })
 }
 
-fn outside(store: StoreId, key: &DataKey) -> String {
+fn describe_key_outside_regions(store: StoreId, key: &DataKey) -> String {
     format!("Store {store} writes the key {key}, which lies in none of its regions")
 }

@@ -12,14 +12,14 @@ use super::super::{Verdict, ensure};
 use super::election;
 
 /// Checks the status that a peer of `store` reports.
-pub fn on_peer(world: &mut World, store: StoreId, shown: &PeerStatus) -> Verdict {
+pub fn check_peer_status(world: &mut World, store: StoreId, shown: &PeerStatus) -> Verdict {
     let (region_id, status) = (shown.region.id, shown.raft);
     let view = world.store(store);
     let told = |what: &str| format!("Region {region_id}, {}; {what}", words::status(&shown.region, &status));
     // No run reaches such values, and they would overflow in the other checks.
     let is_possible = status.last.index.max(status.commit).max(status.term) < u64::MAX / 2;
     ensure(is_possible, &COMMIT_MONOTONIC, store, || told("an index or term is impossibly large"))?;
-    match view.peers.insert(region_id, status).filter(|last| last.id == status.id) {
+    match view.peer_statuses.insert(region_id, status).filter(|last| last.id == status.id) {
         Some(last) => {
             ensure(status.term >= last.term, &TERM_MONOTONIC, store, || {
                 told(&format!("its term was previously {}", last.term))
@@ -48,5 +48,9 @@ pub fn on_peer(world: &mut World, store: StoreId, shown: &PeerStatus) -> Verdict
     ensure(status.commit <= status.last.index, &COMMIT_MONOTONIC, store, || {
         told("its commit index is beyond its last entry")
     })?;
-    if status.role == Role::Leader { election::leads(world, store, region_id, status.term) } else { Ok(()) }
+    if status.role == Role::Leader {
+        election::check_leader(world, store, region_id, status.term)
+    } else {
+        Ok(())
+    }
 }

@@ -17,11 +17,11 @@ use super::super::{Verdict, ensure};
 /// a change only after applying the one before.
 ///
 /// The log of a destroyed peer cannot be inspected, so such a peer is assumed to have held every entry.
-pub fn on_commit(world: &World, store: StoreId, region_id: u64, entry: &Entry) -> Verdict {
+pub fn check_durable_on_quorum(world: &World, store: StoreId, region_id: u64, entry: &Entry) -> Verdict {
     let (index, term) = (entry.index, entry.term);
-    let group = &world.ghost.groups[&region_id];
+    let group = &world.history.regions[&region_id];
     let holds = |store: StoreId| {
-        world.ghost.buried.contains_key(&(store, region_id))
+        world.history.destroyed_peers.contains_key(&(store, region_id))
             || world.stores.get(&store).is_some_and(|view| view.holds_durably(region_id, index, Some(term)))
     };
     let holders = |region: &Region| -> Vec<StoreId> {
@@ -37,7 +37,7 @@ pub fn on_commit(world: &World, store: StoreId, region_id: u64, entry: &Entry) -
     let is_committed = region.peers.is_empty()
         || is_majority(region)
         || entry.entry_type() == EntryType::EntryConfChange
-        || group.region_with_other_members().is_some_and(is_majority);
+        || group.region_before_last_conf_change().is_some_and(is_majority);
     ensure(is_committed, &COMMITTED_DURABLE, store, || {
         format!(
             "Store {store} applies entry {index} (term {term}) of region {region_id} before a majority holds \

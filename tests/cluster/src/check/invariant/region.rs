@@ -3,37 +3,37 @@
 
 use proto::metapb::Region;
 
-use super::super::history::text;
+use super::super::history::format_bytes;
 use super::super::rules::{DISJOINT, EPOCH};
 use super::super::words::describe_members;
 use super::super::world::World;
 use super::super::{Verdict, ensure};
-use super::Case;
+use super::RegionWrite;
 
 /// Checks a region's metadata after a store has rewritten it. The region must not overlap another region on
 /// that store. Its key range and peers must equal those that any store has recorded for the same epoch.
-pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
-    let Case { store, region_id, old, new, .. } = *case;
-    let Some(region) = new.held().filter(|_| !new.has_region_of(old)) else { return Ok(()) };
+pub fn check_region_write(world: &mut World, case: &RegionWrite<'_>) -> Verdict {
+    let RegionWrite { store, region_id, old, new, .. } = *case;
+    let Some(region) = new.live_region().filter(|_| !new.has_same_region(old)) else { return Ok(()) };
     if region.peers.is_empty() {
         // An uninitialized region has no range.
         return Ok(());
     }
     let others = world.store(store).kv.states.iter().filter(|(other, _)| **other != region_id);
     let overlap = others
-        .filter_map(|(_, states)| states.held())
+        .filter_map(|(_, states)| states.live_region())
         .find(|other| !other.peers.is_empty() && overlaps(region, other));
     ensure(overlap.is_none(), &DISJOINT, store, || {
         let other = overlap.cloned().unwrap_or_default();
         format!(
             "Store {store} holds region {region_id} ({}) and region {} ({}), which have keys in common",
-            range(region),
+            describe_range(region),
             other.id,
-            range(&other)
+            describe_range(&other)
         )
     })?;
-    let Some(group) = world.ghost.groups.get_mut(&region_id) else { return Ok(()) };
-    let other = group.note_epoch(region);
+    let Some(group) = world.history.regions.get_mut(&region_id) else { return Ok(()) };
+    let other = group.record_epoch(region);
     ensure(other.is_none(), &EPOCH, store, || {
         let (other, epoch) = (other.unwrap_or_default(), region.region_epoch.unwrap_or_default());
         format!(
@@ -41,9 +41,9 @@ pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
              members {}. But the same epoch was seen earlier with the range {} and the members {}",
             epoch.conf_ver,
             epoch.version,
-            range(region),
+            describe_range(region),
             describe_members(region),
-            range(&other),
+            describe_range(&other),
             describe_members(&other)
         )
     })
@@ -54,7 +54,7 @@ fn overlaps(a: &Region, b: &Region) -> bool {
     begins_before_end(a, b) && begins_before_end(b, a)
 }
 
-fn range(region: &Region) -> String {
-    let bound = |key: &[u8], none: &str| if key.is_empty() { none.to_owned() } else { text(key) };
+fn describe_range(region: &Region) -> String {
+    let bound = |key: &[u8], none: &str| if key.is_empty() { none.to_owned() } else { format_bytes(key) };
     format!("{} to {}", bound(&region.start_key, "the start"), bound(&region.end_key, "the end"))
 }

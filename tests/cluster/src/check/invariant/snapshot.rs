@@ -8,10 +8,10 @@ use proto::raft_serverpb::RaftMessage;
 use super::super::rules::SNAPSHOT;
 use super::super::world::World;
 use super::super::{Verdict, ensure};
-use super::{Case, lineage};
+use super::{RegionWrite, lineage};
 
 /// Checks that a snapshot in `message` is at an index that `store` has applied, and has that entry's term.
-pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verdict {
+pub fn check_sent_snapshot(world: &mut World, store: StoreId, message: &RaftMessage) -> Verdict {
     let region_id = message.region_id;
     let Some(message) =
         message.message.as_ref().filter(|message| message.msg_type() == MessageType::MsgSnapshot)
@@ -19,8 +19,8 @@ pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verd
         return Ok(());
     };
     let meta = message.snapshot.as_ref().and_then(|snapshot| snapshot.metadata.clone()).unwrap_or_default();
-    let applied = world.store(store).states(region_id).applied();
-    let Some(group) = world.ghost.groups.get(&region_id) else { return Ok(()) };
+    let applied = world.store(store).region_states(region_id).applied_index();
+    let Some(group) = world.history.regions.get(&region_id) else { return Ok(()) };
     let term = group.term(meta.index);
     let told = |what: String| {
         format!(
@@ -39,73 +39,76 @@ pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verd
 /// Checks a store's write to its key-value database if the write is part of installing a Raft snapshot. The
 /// installed snapshot must hold the committed state at its index. The store must apply no log entries to the
 /// region until the installation has finished.
-pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
-    let Case { old, new, .. } = *case;
+pub fn check_snapshot_write(world: &mut World, case: &RegionWrite<'_>) -> Verdict {
+    let RegionWrite { old, new, .. } = *case;
     match (old.is_applying(), new.is_applying()) {
-        (false, true) => begun(world, case),
-        (true, true) if new.applied() > old.applied() && new.truncated().index == new.applied() => {
-            begun(world, case)
+        (false, true) => check_install_start(world, case),
+        (true, true)
+            if new.applied_index() > old.applied_index()
+                && new.truncated_id().index == new.applied_index() =>
+        {
+            check_install_start(world, case)
         }
-        (true, true) => ensure(new.apply == old.apply, &SNAPSHOT, case.store, || {
+        (true, true) => ensure(new.apply_state == old.apply_state, &SNAPSHOT, case.store, || {
             format!(
                 "Store {} applies entries of region {} up to index {} while it is still installing a \
                  snapshot at index {}",
                 case.store,
                 case.region_id,
-                new.applied(),
-                old.applied()
+                new.applied_index(),
+                old.applied_index()
             )
         }),
-        (true, false) if new.is_normal() => finished(world, case),
+        (true, false) if new.is_normal() => check_install_end(world, case),
         _ => Ok(()),
     }
 }
 
-fn begun(world: &mut World, case: &Case<'_>) -> Verdict {
-    let Case { store, region_id, old, new, .. } = *case;
+fn check_install_start(world: &mut World, case: &RegionWrite<'_>) -> Verdict {
+    let RegionWrite { store, region_id, old, new, .. } = *case;
     let now = world.now;
-    world.store(store).installed.insert(region_id, now);
-    let (applied, truncated) = (new.applied(), new.truncated());
+    world.store(store).snapshot_install_times.insert(region_id, now);
+    let (applied, truncated) = (new.applied_index(), new.truncated_id());
     let told = |what: &str| {
         format!(
             "Store {store} begins to install a snapshot of region {region_id} at index {applied} (term {}), {what}",
             truncated.term
         )
     };
-    ensure(applied > old.applied(), &SNAPSHOT, store, || {
-        told(&format!("but has already applied up to index {}", old.applied()))
+    ensure(applied > old.applied_index(), &SNAPSHOT, store, || {
+        told(&format!("but has already applied up to index {}", old.applied_index()))
     })?;
     ensure(truncated.index == applied, &SNAPSHOT, store, || {
         told(&format!("but records the truncated index {} instead of the snapshot's index", truncated.index))
     })?;
-    ensure(new.snapshot.is_some(), &SNAPSHOT, store, || {
+    ensure(new.snapshot_raft_state.is_some(), &SNAPSHOT, store, || {
         told(
             "without the snapshot's Raft state in the same batch: if raftdb loses its next write, the \
              store can neither finish nor undo the installation",
         )
     })?;
-    let group = world.ghost.groups.get(&region_id);
+    let group = world.history.regions.get(&region_id);
     let term = group.and_then(|group| group.term(applied));
     ensure(term.is_none_or(|term| term == truncated.term), &SNAPSHOT, store, || {
         told(&format!("but the committed entry at that index has term {}", term.unwrap_or_default()))
     })?;
-    lineage::on_snapshot(world, case)
+    lineage::check_snapshot_region(world, case)
 }
 
-fn finished(world: &World, case: &Case<'_>) -> Verdict {
-    let Case { store, region_id, new, .. } = *case;
-    let index = new.applied();
-    let Some(group) = world.ghost.groups.get(&region_id) else { return Ok(()) };
+fn check_install_end(world: &World, case: &RegionWrite<'_>) -> Verdict {
+    let RegionWrite { store, region_id, new, .. } = *case;
+    let index = new.applied_index();
+    let Some(group) = world.history.regions.get(&region_id) else { return Ok(()) };
     let kv = &world.stores[&store].kv;
     ensure(
-        group.digest_at(index).is_none_or(|expected| expected == kv.digest(region_id)),
+        group.digest_at(index).is_none_or(|expected| expected == kv.region_digest(region_id)),
         &SNAPSHOT,
         store,
         || {
             format!(
                 "Store {store} has installed a snapshot of region {region_id} at index {index}, but the data \
              does not match the log at that index: {}",
-                group.model.describe_difference(index, &kv.pairs(region_id))
+                group.model.describe_difference(index, &kv.pair_digests_of(region_id))
             )
         },
     )

@@ -8,7 +8,7 @@ use super::super::world::World;
 use super::super::{Verdict, ensure};
 
 /// Counts the readers of `file` on `store`, and checks that it is not deleted while it is needed.
-pub fn on_event(world: &mut World, store: StoreId, file: SnapshotFile, event: FileEvent) -> Verdict {
+pub fn check_file_event(world: &mut World, store: StoreId, file: SnapshotFile, event: FileEvent) -> Verdict {
     let view = world.store(store);
     match event {
         FileEvent::Opened => *view.open_files.entry(file).or_default() += 1,
@@ -17,12 +17,12 @@ pub fn on_event(world: &mut World, store: StoreId, file: SnapshotFile, event: Fi
                 *count = count.saturating_sub(1);
             }
         }
-        FileEvent::Deleted => return deleted(world, store, file),
+        FileEvent::Deleted => return check_file_deletion(world, store, file),
     }
     Ok(())
 }
 
-fn deleted(world: &mut World, store: StoreId, file: SnapshotFile) -> Verdict {
+fn check_file_deletion(world: &mut World, store: StoreId, file: SnapshotFile) -> Verdict {
     let view = world.store(store);
     let SnapshotFile { region_id, term, index, received } = file;
     let told = |why: &str| {
@@ -34,7 +34,7 @@ fn deleted(world: &mut World, store: StoreId, file: SnapshotFile) -> Verdict {
     let readers = view.open_files.get(&file).copied().unwrap_or_default();
     ensure(readers == 0, &SNAPSHOT_FILE, store, || told("which is being read"))?;
     let waiting = view.durable_kv.get(&region_id).filter(|states| states.is_applying());
-    let is_needed = received && waiting.is_some_and(|states| states.applied() == index);
+    let is_needed = received && waiting.is_some_and(|states| states.applied_index() == index);
     ensure(!is_needed, &SNAPSHOT_FILE, store, || {
         told("but the durable state in its kvdb says that the snapshot must still be installed")
     })

@@ -2,7 +2,7 @@
 
 /// A bug that can be planted in the checker. The checker's tests must detect each of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Breakage {
+pub enum CheckerBug {
     /// A planted bug: the checker's cache of explored search states compares only the keys' values, and
     /// ignores which operations have been ordered.
     CacheWithoutSet,
@@ -65,15 +65,15 @@ pub enum Breakage {
 
 #[cfg(test)]
 thread_local! {
-    pub static BROKEN: std::cell::Cell<Option<Breakage>> = const { std::cell::Cell::new(None) };
+    pub static BROKEN: std::cell::Cell<Option<CheckerBug>> = const { std::cell::Cell::new(None) };
 }
 
 #[cfg(test)]
-pub fn broken(how: Breakage) -> bool {
+pub fn broken(how: CheckerBug) -> bool {
     BROKEN.get() == Some(how)
 }
 
 #[cfg(not(test))]
-pub const fn broken(_: Breakage) -> bool {
+pub const fn broken(_: CheckerBug) -> bool {
     false
 }

@@ -3,9 +3,9 @@
 
 use bytes::Bytes;
 
-use super::super::history::{Answer, Call, DataKey, History, Operation, Outcome, milliseconds, value_text};
+use super::super::history::{Answer, Call, DataKey, History, Operation, Outcome, format_time, format_value};
 use super::super::observe::Micros;
-use super::prepare::{covers, is_answered};
+use super::prepare::{is_answered, scan_covers_key};
 
 /// The number of operations that a failure report shows from the end of the longest partial linearization
 /// found.
@@ -14,10 +14,15 @@ const TOLD: usize = 4;
 /// Returns the text of a failure report that explains why no linearization of the operations on `keys` can
 /// include the operation `stuck`. `prefix` is the longest valid order that was found. Both refer to
 /// operations by their position in `history`.
-pub(super) fn tell(history: &History, keys: &[DataKey], prefix: &[usize], stuck: usize) -> String {
+pub(super) fn explain_violation(
+    history: &History,
+    keys: &[DataKey],
+    prefix: &[usize],
+    stuck: usize,
+) -> String {
     let operation = &history.operations[stuck];
     let mut told = format!("No order of the operations explains this: {operation}.");
-    for line in diagnoses(history, keys, operation) {
+    for line in diagnose_reads(history, keys, operation) {
         told.push(' ');
         told.push_str(&line);
     }
@@ -36,10 +41,12 @@ pub(super) fn tell(history: &History, keys: &[DataKey], prefix: &[usize], stuck:
 }
 
 /// Returns a simple explanation, where one exists, for each wrong value that `operation` returned.
-fn diagnoses(history: &History, keys: &[DataKey], operation: &Operation) -> Vec<String> {
-    let seen = seen(keys, operation);
-    let found: Vec<String> =
-        seen.iter().filter_map(|(key, value)| diagnose(history, operation, key, value.as_ref())).collect();
+fn diagnose_reads(history: &History, keys: &[DataKey], operation: &Operation) -> Vec<String> {
+    let seen = observed_values(keys, operation);
+    let found: Vec<String> = seen
+        .iter()
+        .filter_map(|(key, value)| diagnose_value(history, operation, key, value.as_ref()))
+        .collect();
     if found.is_empty() && seen.len() > 1 {
         return vec![
             "Each returned pair existed at some moment, but there is no moment at which all of them existed \
@@ -51,7 +58,7 @@ fn diagnoses(history: &History, keys: &[DataKey], operation: &Operation) -> Vec<
 }
 
 /// Returns the keys and values that `operation` observed.
-fn seen(keys: &[DataKey], operation: &Operation) -> Vec<(DataKey, Option<Bytes>)> {
+fn observed_values(keys: &[DataKey], operation: &Operation) -> Vec<(DataKey, Option<Bytes>)> {
     match (&operation.call, &operation.outcome) {
         (Call::Get { key }, Outcome::Ok(Answer::Value(value))) if keys.contains(key) => {
             vec![(key.clone(), value.clone())]
@@ -62,7 +69,10 @@ fn seen(keys: &[DataKey], operation: &Operation) -> Vec<(DataKey, Option<Bytes>)
         (Call::Scan(range), Outcome::Ok(Answer::Pairs(pairs))) => {
             let value =
                 |key: &DataKey| pairs.iter().find(|pair| pair.0 == key.key).map(|pair| pair.1.clone());
-            keys.iter().filter(|key| covers(range, pairs, key)).map(|key| (key.clone(), value(key))).collect()
+            keys.iter()
+                .filter(|key| scan_covers_key(range, pairs, key))
+                .map(|key| (key.clone(), value(key)))
+                .collect()
         }
         _ => Vec::new(),
     }
@@ -71,7 +81,7 @@ fn seen(keys: &[DataKey], operation: &Operation) -> Vec<(DataKey, Option<Bytes>)
 /// An operation that wrote or may have written a key, and the value that it wrote.
 type Write<'a> = (&'a Operation, Option<&'a Bytes>);
 
-fn writes<'a>(history: &'a History, key: &DataKey) -> Vec<Write<'a>> {
+fn writes_to_key<'a>(history: &'a History, key: &DataKey) -> Vec<Write<'a>> {
     let write = |operation: &'a Operation| match (&operation.call, &operation.outcome) {
         (Call::Cas { .. }, Outcome::Ok(Answer::Swapped { done: false, .. })) => None,
         (Call::Put { key: at, value } | Call::Cas { key: at, value, .. }, _) if at == key => {
@@ -83,11 +93,16 @@ fn writes<'a>(history: &'a History, key: &DataKey) -> Vec<Write<'a>> {
     history.operations.iter().filter_map(write).collect()
 }
 
-fn diagnose(history: &History, reader: &Operation, key: &DataKey, value: Option<&Bytes>) -> Option<String> {
-    let writes = writes(history, key);
+fn diagnose_value(
+    history: &History,
+    reader: &Operation,
+    key: &DataKey,
+    value: Option<&Bytes>,
+) -> Option<String> {
+    let writes = writes_to_key(history, key);
     let effective = |write: &&Write<'_>| write.0.outcome != Outcome::Failed;
     let mine: Vec<&Write<'_>> = writes.iter().filter(|write| write.1 == value).collect();
-    let told = value_text(value.map(|value| &value[..]));
+    let told = format_value(value.map(|value| &value[..]));
     let is_initial = history.initial.get(key) == value;
     if !is_initial && !mine.iter().any(effective) {
         return Some(match mine.first() {
@@ -108,14 +123,18 @@ fn diagnose(history: &History, reader: &Operation, key: &DataKey, value: Option<
     }
     // The latest time at which the value may have been written, if all its writes have ended. `None` means
     // that it is the initial value.
-    let written =
-        match mine.iter().filter(|write| effective(write)).map(|write| ended(history, key, write)).max() {
-            Some(at) => Some(at?),
-            None => None,
-        };
+    let written = match mine
+        .iter()
+        .filter(|write| effective(write))
+        .map(|write| effective_by(history, key, write))
+        .max()
+    {
+        Some(at) => Some(at?),
+        None => None,
+    };
     let replaced = writes.iter().find_map(|write| {
         let is_other = write.1 != value && effective(&write) && written.is_none_or(|at| write.0.invoked > at);
-        let end = ended(history, key, write).filter(|&end| is_other && end < reader.invoked)?;
+        let end = effective_by(history, key, write).filter(|&end| is_other && end < reader.invoked)?;
         Some((write, end))
     });
     let ((by, to), end) = replaced?;
@@ -126,21 +145,21 @@ fn diagnose(history: &History, reader: &Operation, key: &DataKey, value: Option<
     };
     Some(format!(
         "{key} = {told} is {what}: {} before this request, another write had certainly replaced it ({by}).",
-        milliseconds(reader.invoked - end)
+        format_time(reader.invoked - end)
     ))
 }
 
 /// Returns the time by which `write` had certainly taken effect: the time of its acknowledgement, or of the
 /// first read that returned a value which only this write wrote, whichever is earlier. Returns `None` if it
 /// may still take effect.
-fn ended(history: &History, key: &DataKey, write: &Write<'_>) -> Option<Micros> {
+fn effective_by(history: &History, key: &DataKey, write: &Write<'_>) -> Option<Micros> {
     let answered = is_answered(write.0).then_some(write.0.returned);
-    let same = writes(history, key).into_iter().filter(|other| other.1 == write.1).count();
+    let same = writes_to_key(history, key).into_iter().filter(|other| other.1 == write.1).count();
     let shows = |reader: &&Operation| {
         let keys = std::slice::from_ref(key);
         write.1.is_some()
             && same == 1
-            && seen(keys, reader).iter().any(|(_, value)| value.as_ref() == write.1)
+            && observed_values(keys, reader).iter().any(|(_, value)| value.as_ref() == write.1)
     };
     history.operations.iter().filter(shows).map(|reader| reader.returned).chain(answered).min()
 }

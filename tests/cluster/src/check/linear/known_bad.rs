@@ -25,7 +25,7 @@ pub struct Case {
     lines: &'static [&'static str],
     fix: (usize, &'static str),
     /// Text that the checker's explanation must contain.
-    told: &'static str,
+    expected_text: &'static str,
 }
 
 impl Case {
@@ -40,10 +40,10 @@ impl Case {
 }
 
 fn parse(lines: &[&str]) -> History {
-    History::new(lines.iter().map(|line| operation(line)).collect())
+    History::new(lines.iter().map(|line| parse_operation(line)).collect())
 }
 
-fn operation(line: &str) -> Operation {
+fn parse_operation(line: &str) -> Operation {
     let (asked, answer) =
         line.split_once(" -> ").map_or((line, None), |(asked, answer)| (asked, Some(answer)));
     let (asked, outcome) = match asked.split_at(asked.len() - 2) {
@@ -103,7 +103,7 @@ macro_rules! cases {
     ($($name:literal [$($line:literal)*] fix $at:literal $fix:literal told $told:literal;)*) => {
         /// Returns all known invalid histories.
         pub fn cases() -> Vec<Case> {
-            vec![$(Case { name: $name, lines: &[$($line),*], fix: ($at, $fix), told: $told }),*]
+            vec![$(Case { name: $name, lines: &[$($line),*], fix: ($at, $fix), expected_text: $told }),*]
         }
     };
 }
@@ -232,6 +232,6 @@ fn every_known_bad_history_is_refused_and_its_edit_accepted() {
         assert_eq!(check(&good, BUDGET), Verdict::Ok, "{}", case.name);
         let Verdict::Illegal(told) = check(&bad, BUDGET) else { panic!("{} is accepted", case.name) };
         println!("{}: {told}", case.name);
-        assert!(told.contains(case.told), "{}: {told}", case.name);
+        assert!(told.contains(case.expected_text), "{}: {told}", case.name);
     }
 }

@@ -34,8 +34,8 @@ mod tests;
 pub(super) use brute::execute;
 
 use super::history::{DataKey, History};
-use breakage::{Breakage, broken};
-use search::Found;
+use breakage::{CheckerBug, broken};
+use search::SearchResult;
 
 /// A limit on the steps of the search for a linearization. It suffices for the simulation's histories, which
 /// have at most eight clients, and an unknown outcome for at most 1 % of the operations.
@@ -57,11 +57,13 @@ pub enum Verdict {
 
 /// Checks whether `history` is linearizable, with at most `budget` steps per search.
 pub fn check(history: &History, budget: u64) -> Verdict {
-    combine(prepare::components(history).iter().map(|keys| judge(history, keys, budget)))
+    combine_verdicts(
+        prepare::independent_key_groups(history).iter().map(|keys| check_component(history, keys, budget)),
+    )
 }
 
 /// Returns the first violation among `verdicts`. Without one, the result is `Ok` only if all of them are.
-fn combine(verdicts: impl Iterator<Item = Verdict>) -> Verdict {
+fn combine_verdicts(verdicts: impl Iterator<Item = Verdict>) -> Verdict {
     let mut undecided = 0;
     for verdict in verdicts {
         match verdict {
@@ -79,24 +81,26 @@ fn combine(verdicts: impl Iterator<Item = Verdict>) -> Verdict {
 /// Checks that the operations on one group of keys are linearizable. Keys are grouped if scans read them
 /// together. Each key is first checked alone, which is cheap, finds nearly every violation, and shows which
 /// key is affected.
-fn judge(history: &History, keys: &[DataKey], budget: u64) -> Verdict {
-    match combine(keys.iter().map(|key| run(history, std::slice::from_ref(key), budget))) {
+fn check_component(history: &History, keys: &[DataKey], budget: u64) -> Verdict {
+    match combine_verdicts(
+        keys.iter().map(|key| search_component(history, std::slice::from_ref(key), budget)),
+    ) {
         illegal @ Verdict::Illegal(_) => illegal,
-        _ if keys.len() > 1 && !broken(Breakage::KeysOnly) => run(history, keys, budget),
+        _ if keys.len() > 1 && !broken(CheckerBug::KeysOnly) => search_component(history, keys, budget),
         verdict => verdict,
     }
 }
 
-fn run(history: &History, keys: &[DataKey], budget: u64) -> Verdict {
-    let task = prepare::task(history, keys);
+fn search_component(history: &History, keys: &[DataKey], budget: u64) -> Verdict {
+    let task = prepare::build_search_input(history, keys);
     match search::search(&task, budget) {
-        Found::Order => Verdict::Ok,
-        Found::Exhausted { .. } if broken(Breakage::BudgetIsOk) => Verdict::Ok,
-        Found::Exhausted { steps } => Verdict::Unknown { steps },
-        Found::Stuck { prefix, stuck } => {
-            let source = |op: usize| task.ops[op].source;
+        SearchResult::Order => Verdict::Ok,
+        SearchResult::Exhausted { .. } if broken(CheckerBug::BudgetIsOk) => Verdict::Ok,
+        SearchResult::Exhausted { steps } => Verdict::Unknown { steps },
+        SearchResult::Stuck { prefix, stuck } => {
+            let source = |op: usize| task.ops[op].history_index;
             let prefix: Vec<usize> = prefix.into_iter().map(source).collect();
-            Verdict::Illegal(explain::tell(history, keys, &prefix, source(stuck)))
+            Verdict::Illegal(explain::explain_violation(history, keys, &prefix, source(stuck)))
         }
     }
 }

@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::history::{Answer, Call, DataKey, History, Operation, Outcome, Range};
 use super::super::observe::Micros;
-use super::{Breakage, broken};
+use super::{CheckerBug, broken};
 
 /// A small integer that stands for a key's value during the linearizability check. Within one group of keys
 /// that are checked together, equal values get the same integer.
@@ -54,28 +54,28 @@ pub(super) enum Effect {
 #[derive(Clone, Debug)]
 pub(super) struct Op {
     /// The position of the original operation in the client history.
-    pub source: usize,
+    pub history_index: usize,
     /// The time of the request.
-    pub invoked: Micros,
+    pub invoked_at: Micros,
     /// The time by which the operation must have taken effect. `None` means any time after `invoked`, or
     /// never.
-    pub returned: Option<Micros>,
+    pub returned_at: Option<Micros>,
     /// The operation's precondition and effect.
     pub effect: Effect,
 }
 
 /// The input of one search for a linearization: the operations, and the initial values of their keys.
 #[derive(Debug)]
-pub(super) struct Task {
+pub(super) struct SearchInput {
     /// The operations to order.
     pub ops: Vec<Op>,
     /// The value of each key before the first operation.
-    pub initial: Vec<Value>,
+    pub initial_values: Vec<Value>,
 }
 
 /// Splits the keys of `history` into groups, called components, that can be checked for linearizability
 /// independently. Keys that the same scan covers go into the same group. Each group is sorted.
-pub(super) fn components(history: &History) -> Vec<Vec<DataKey>> {
+pub(super) fn independent_key_groups(history: &History) -> Vec<Vec<DataKey>> {
     let keys: Vec<DataKey> = keys(history).into_iter().collect();
     let mut group: Vec<usize> = (0..keys.len()).collect();
     for operation in history.operations.iter().filter(|operation| is_answered(operation)) {
@@ -83,7 +83,8 @@ pub(super) fn components(history: &History) -> Vec<Vec<DataKey>> {
         else {
             continue;
         };
-        let seen: Vec<usize> = (0..keys.len()).filter(|&key| covers(range, pairs, &keys[key])).collect();
+        let seen: Vec<usize> =
+            (0..keys.len()).filter(|&key| scan_covers_key(range, pairs, &keys[key])).collect();
         let Some(&first) = seen.first() else { continue };
         let joined: BTreeSet<usize> = seen.iter().map(|&key| group[key]).collect();
         let target = group[first];
@@ -115,12 +116,12 @@ fn keys(history: &History) -> BTreeSet<DataKey> {
 
 /// Returns whether the result `pairs` of a scan shows the value or the absence of `key`. A scan that reached
 /// its limit says nothing about keys after its last pair.
-pub(super) fn covers(range: &Range, pairs: &[(bytes::Bytes, bytes::Bytes)], key: &DataKey) -> bool {
+pub(super) fn scan_covers_key(range: &Range, pairs: &[(bytes::Bytes, bytes::Bytes)], key: &DataKey) -> bool {
     if !range.contains(key) {
         // A returned key outside the range counts as covered, so that the error is detected.
         return range.cf == key.cf && pairs.iter().any(|(found, _)| *found == key.key);
     }
-    if pairs.len() < range.limit || broken(Breakage::ScanIgnoresLimit) {
+    if pairs.len() < range.limit || broken(CheckerBug::ScanIgnoresLimit) {
         return true;
     }
     pairs.last().is_some_and(|(last, _)| if range.reverse { key.key >= *last } else { key.key <= *last })
@@ -128,57 +129,59 @@ pub(super) fn covers(range: &Range, pairs: &[(bytes::Bytes, bytes::Bytes)], key:
 
 /// Builds the input for the linearizability check of one group of `keys`. It consists of their initial
 /// values, and the operations of `history` that involve them.
-pub(super) fn task(history: &History, keys: &[DataKey]) -> Task {
-    let mut values = Values::default();
-    let initial = |key: &DataKey| history.initial.get(key).filter(|_| !broken(Breakage::EmptyStart));
+pub(super) fn build_search_input(history: &History, keys: &[DataKey]) -> SearchInput {
+    let mut values = ValueInterner::default();
+    let initial = |key: &DataKey| history.initial.get(key).filter(|_| !broken(CheckerBug::EmptyStart));
     let initial: Vec<Value> =
-        keys.iter().map(|key| values.number(initial(key).map(|value| &value[..]))).collect();
+        keys.iter().map(|key| values.intern(initial(key).map(|value| &value[..]))).collect();
     let mut ops = Vec::new();
     for (source, operation) in history.operations.iter().enumerate() {
-        let Some(effect) = effect(operation, keys, &mut values) else { continue };
+        let Some(effect) = effect_of(operation, keys, &mut values) else { continue };
         let is_open = operation.outcome != Outcome::Failed && !is_answered(operation);
-        let is_open = is_open || (operation.outcome == Outcome::Failed && broken(Breakage::FailedIsUnknown));
-        let returned = (!is_open || broken(Breakage::UnknownIsDone)).then_some(operation.returned);
-        ops.push(Op { source, invoked: operation.invoked, returned, effect });
+        let is_open =
+            is_open || (operation.outcome == Outcome::Failed && broken(CheckerBug::FailedIsUnknown));
+        let returned = (!is_open || broken(CheckerBug::UnknownIsDone)).then_some(operation.returned);
+        ops.push(Op { history_index: source, invoked_at: operation.invoked, returned_at: returned, effect });
     }
-    close(&mut ops, &initial);
-    if broken(Breakage::NoRealTime) {
-        ops.iter_mut().for_each(|op| (op.invoked, op.returned) = (0, op.returned.map(|_| Micros::MAX)));
+    resolve_unknown_writes(&mut ops, &initial);
+    if broken(CheckerBug::NoRealTime) {
+        ops.iter_mut()
+            .for_each(|op| (op.invoked_at, op.returned_at) = (0, op.returned_at.map(|_| Micros::MAX)));
     }
-    Task { ops, initial }
+    SearchInput { ops, initial_values: initial }
 }
 
 /// Returns the precondition and effect of `operation` on `keys`. Returns `None` if the operation cannot
 /// affect whether the history of those keys is linearizable. Examples are an operation on other keys, a
 /// rejected request, and a read without a response.
-fn effect(operation: &Operation, keys: &[DataKey], values: &mut Values) -> Option<Effect> {
+fn effect_of(operation: &Operation, keys: &[DataKey], values: &mut ValueInterner) -> Option<Effect> {
     let place = |key: &DataKey| keys.binary_search(key).ok();
     let answer = match &operation.outcome {
         Outcome::Ok(answer) => Some(answer),
-        Outcome::Unknown if !broken(Breakage::UnknownIsFailed) => None,
-        Outcome::Failed if broken(Breakage::FailedIsUnknown) => None,
+        Outcome::Unknown if !broken(CheckerBug::UnknownIsFailed) => None,
+        Outcome::Failed if broken(CheckerBug::FailedIsUnknown) => None,
         Outcome::Unknown | Outcome::Failed => return None,
     };
     match (&operation.call, answer) {
         (Call::Get { key }, Some(Answer::Value(value))) => {
-            Some(Effect::Read(vec![(place(key)?, values.number(value.as_deref()))]))
+            Some(Effect::Read(vec![(place(key)?, values.intern(value.as_deref()))]))
         }
         (Call::Put { key, value }, None | Some(Answer::Done)) => {
-            Some(Effect::Write { key: place(key)?, value: values.number(Some(value)) })
+            Some(Effect::Write { key: place(key)?, value: values.intern(Some(value)) })
         }
         (Call::Delete { key }, None | Some(Answer::Done)) => {
             Some(Effect::Write { key: place(key)?, value: ABSENT })
         }
         (Call::Cas { key, expected, value }, answer) => {
-            let swap = [expected.as_deref(), Some(value)].map(|value| values.number(value));
+            let swap = [expected.as_deref(), Some(value)].map(|value| values.intern(value));
             let told = match answer {
                 None => None,
-                Some(Answer::Swapped { done, previous }) => Some((*done, values.number(previous.as_deref()))),
+                Some(Answer::Swapped { done, previous }) => Some((*done, values.intern(previous.as_deref()))),
                 Some(_) => return place(key).map(|_| Effect::Impossible),
             };
             swap_effect(place(key)?, swap, told)
         }
-        (Call::Scan(range), Some(Answer::Pairs(pairs))) => scan(range, pairs, keys, values),
+        (Call::Scan(range), Some(Answer::Pairs(pairs))) => scan_effect(range, pairs, keys, values),
         (Call::Get { .. } | Call::Scan(_), None) => None,
         (Call::Get { key } | Call::Put { key, .. } | Call::Delete { key }, Some(_)) => {
             place(key).map(|_| Effect::Impossible)
@@ -188,14 +191,14 @@ fn effect(operation: &Operation, keys: &[DataKey], values: &mut Values) -> Optio
 }
 
 fn swap_effect(key: usize, [from, to]: [Value; 2], told: Option<(bool, Value)>) -> Option<Effect> {
-    if broken(Breakage::SwapAlwaysSets) && told.is_none_or(|(done, _)| done) {
+    if broken(CheckerBug::SwapAlwaysSets) && told.is_none_or(|(done, _)| done) {
         return Some(Effect::Write { key, value: to });
     }
     match told {
-        None if broken(Breakage::UnknownSwapIsFailed) => None,
+        None if broken(CheckerBug::UnknownSwapIsFailed) => None,
         None => Some(Effect::Swap { key, from, to, certain: false }),
         Some((true, previous)) if previous == from => Some(Effect::Swap { key, from, to, certain: true }),
-        Some((false, _)) if broken(Breakage::RefusedSwapIsFree) => None,
+        Some((false, _)) if broken(CheckerBug::RefusedSwapIsFree) => None,
         Some((false, previous)) if previous != from => Some(Effect::Read(vec![(key, previous)])),
         Some(_) => Some(Effect::Impossible),
     }
@@ -204,18 +207,18 @@ fn swap_effect(key: usize, [from, to]: [Value; 2], told: Option<(bool, Value)>) 
 /// Converts a scan of `range` that returned `pairs` into one atomic read of several keys. Only the keys in
 /// `keys`, which are being checked together, are included. A key that the scan returned must have had the
 /// returned value. A key that the scan passed over without returning it must have been absent.
-fn scan(
+fn scan_effect(
     range: &Range,
     pairs: &[(bytes::Bytes, bytes::Bytes)],
     keys: &[DataKey],
-    values: &mut Values,
+    values: &mut ValueInterner,
 ) -> Option<Effect> {
     let in_order = |pair: &[(bytes::Bytes, bytes::Bytes)]| match range.reverse {
         true => pair[0].0 > pair[1].0,
         false => pair[0].0 < pair[1].0,
     };
     let within = |key: &bytes::Bytes| range.contains(&DataKey { cf: range.cf, key: key.clone() });
-    let orderly = pairs.windows(2).all(in_order) || broken(Breakage::ScanIgnoresOrder);
+    let orderly = pairs.windows(2).all(in_order) || broken(CheckerBug::ScanIgnoresOrder);
     if pairs.len() > range.limit || !orderly || !pairs.iter().all(|(key, _)| within(key)) {
         return Some(Effect::Impossible);
     }
@@ -223,9 +226,9 @@ fn scan(
     for (place, key) in keys.iter().enumerate() {
         let found = pairs.iter().find(|(found, _)| range.cf == key.cf && *found == key.key);
         match found {
-            Some((_, value)) => reads.push((place, values.number(Some(value)))),
-            None if broken(Breakage::ScanSeesNoAbsence) => {}
-            None if covers(range, pairs, key) => reads.push((place, ABSENT)),
+            Some((_, value)) => reads.push((place, values.intern(Some(value)))),
+            None if broken(CheckerBug::ScanSeesNoAbsence) => {}
+            None if scan_covers_key(range, pairs, key) => reads.push((place, ABSENT)),
             None => {}
         }
     }
@@ -234,10 +237,10 @@ fn scan(
 
 /// A table that assigns a number to each distinct value.
 #[derive(Default)]
-struct Values(BTreeMap<Vec<u8>, Value>);
+struct ValueInterner(BTreeMap<Vec<u8>, Value>);
 
-impl Values {
-    fn number(&mut self, value: Option<&[u8]>) -> Value {
+impl ValueInterner {
+    fn intern(&mut self, value: Option<&[u8]>) -> Value {
         let Some(value) = value else { return ABSENT };
         if let Some(&number) = self.0.get(value) {
             return number;
@@ -256,23 +259,24 @@ impl Values {
 ///   the earliest such response becomes the write's return time.
 ///
 /// The module documentation explains why this does not change the result.
-fn close(ops: &mut Vec<Op>, initial: &[Value]) {
-    let writers = writers(ops, initial);
+fn resolve_unknown_writes(ops: &mut Vec<Op>, initial: &[Value]) {
+    let writers = count_writers(ops, initial);
     // Dropping or closing one operation can affect others, so repeat until nothing changes.
     loop {
-        let seen = seen(ops);
+        let seen = first_observed_times(ops);
         let mut changed = false;
         ops.retain_mut(|op| {
-            let Some((key, value)) = op.returned.is_none().then(|| op.effect.sets()).flatten() else {
+            let Some((key, value)) = op.returned_at.is_none().then(|| op.effect.written_value()).flatten()
+            else {
                 return true;
             };
-            let is_unique = writers.get(&(key, value)) == Some(&1) || broken(Breakage::SharedValues);
+            let is_unique = writers.get(&(key, value)) == Some(&1) || broken(CheckerBug::SharedValues);
             if value == ABSENT || !is_unique {
                 return true;
             }
             match seen.get(&(key, value)) {
-                Some(Some(at)) if *at >= op.invoked && !broken(Breakage::DropObserved) => {
-                    op.returned = Some(*at);
+                Some(Some(at)) if *at >= op.invoked_at && !broken(CheckerBug::DropObserved) => {
+                    op.returned_at = Some(*at);
                     if let Effect::Swap { certain, .. } = &mut op.effect {
                         *certain = true;
                     }
@@ -281,7 +285,7 @@ fn close(ops: &mut Vec<Op>, initial: &[Value]) {
                 }
                 // Observed only by an open operation, or before the write was requested: leave it to the
                 // search.
-                Some(_) if !broken(Breakage::DropObserved) => true,
+                Some(_) if !broken(CheckerBug::DropObserved) => true,
                 _ => {
                     changed = true;
                     false
@@ -295,9 +299,11 @@ fn close(ops: &mut Vec<Op>, initial: &[Value]) {
 }
 
 /// Counts the operations that write each pair of key and value. The initial value counts as one write.
-fn writers(ops: &[Op], initial: &[Value]) -> BTreeMap<(usize, Value), usize> {
+fn count_writers(ops: &[Op], initial: &[Value]) -> BTreeMap<(usize, Value), usize> {
     let mut writers: BTreeMap<(usize, Value), usize> = BTreeMap::new();
-    for key in initial.iter().copied().enumerate().chain(ops.iter().filter_map(|op| op.effect.sets())) {
+    for key in
+        initial.iter().copied().enumerate().chain(ops.iter().filter_map(|op| op.effect.written_value()))
+    {
         *writers.entry(key).or_default() += 1;
     }
     writers
@@ -306,18 +312,18 @@ fn writers(ops: &[Op], initial: &[Value]) -> BTreeMap<(usize, Value), usize> {
 /// Returns the earliest time at which each value of each key was observed. A read observes the value that it
 /// returns, and a compare-and-swap observes the value that it expects. The time is that of the operation's
 /// response. It is `None` if only operations with an unknown outcome observe the value.
-fn seen(ops: &[Op]) -> BTreeMap<(usize, Value), Option<Micros>> {
+fn first_observed_times(ops: &[Op]) -> BTreeMap<(usize, Value), Option<Micros>> {
     let mut seen: BTreeMap<(usize, Value), Option<Micros>> = BTreeMap::new();
     for op in ops {
         let reads: &[(usize, Value)] = match &op.effect {
             Effect::Read(reads) => reads,
-            Effect::Swap { .. } if broken(Breakage::SwapsSeeNothing) => &[],
+            Effect::Swap { .. } if broken(CheckerBug::SwapsSeeNothing) => &[],
             Effect::Swap { key, from, .. } => &[(*key, *from)],
             Effect::Write { .. } | Effect::Impossible => &[],
         };
         for &read in reads {
             let earliest = seen.entry(read).or_default();
-            *earliest = earliest.iter().copied().chain(op.returned).min();
+            *earliest = earliest.iter().copied().chain(op.returned_at).min();
         }
     }
     seen
@@ -326,7 +332,7 @@ fn seen(ops: &[Op]) -> BTreeMap<(usize, Value), Option<Micros>> {
 impl Effect {
     /// Returns the key and the new value if the operation is a write or a compare-and-swap, and `None`
     /// otherwise.
-    pub fn sets(&self) -> Option<(usize, Value)> {
+    pub fn written_value(&self) -> Option<(usize, Value)> {
         match *self {
             Effect::Write { key, value } | Effect::Swap { key, to: value, .. } => Some((key, value)),
             Effect::Read(_) | Effect::Impossible => None,

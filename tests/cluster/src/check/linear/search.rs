@@ -10,12 +10,12 @@
 
 use std::collections::HashSet;
 
-use super::prepare::{Effect, Op, Task, Value};
-use super::{Breakage, broken};
+use super::prepare::{Effect, Op, SearchInput, Value};
+use super::{CheckerBug, broken};
 
 /// The result of a search.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum SearchResult {
     /// The operations are linearizable: some order of them respects real time and explains every response.
     Order,
     /// The operations are not linearizable: no order of them respects real time and explains every response.
@@ -35,30 +35,33 @@ pub(super) enum Found {
 }
 
 /// Looks for an order of the operations of `task`, in at most `budget` steps.
-pub(super) fn search(task: &Task, budget: u64) -> Found {
+pub(super) fn search(task: &SearchInput, budget: u64) -> SearchResult {
     let mut search = Search::new(task);
-    let mut cursor = search.list.first();
+    let mut cursor = search.pending_events.first();
     loop {
-        if search.waiting == 0 {
-            return Found::Order;
+        if search.unordered_count == 0 {
+            return SearchResult::Order;
         }
         if search.steps >= budget {
-            return Found::Exhausted { steps: search.steps };
+            return SearchResult::Exhausted { steps: search.steps };
         }
         let next = search
-            .free_read()
+            .next_matching_read()
             .map(|op| (op, true))
-            .or_else(|| search.candidate(cursor).map(|op| (op, false)));
+            .or_else(|| search.next_write_candidate(cursor).map(|op| (op, false)));
         if let Some((op, is_free)) = next {
-            search.take(op, is_free);
+            search.push_op(op, is_free);
         } else {
-            search.note_dead_end();
-            if !search.go_back(&mut cursor) {
-                return Found::Stuck { prefix: search.best.order, stuck: search.best.stuck };
+            search.record_dead_end();
+            if !search.backtrack(&mut cursor) {
+                return SearchResult::Stuck {
+                    prefix: search.longest_prefix.order,
+                    stuck: search.longest_prefix.stuck_op,
+                };
             }
             continue;
         }
-        cursor = search.list.first();
+        cursor = search.pending_events.first();
     }
 }
 
@@ -66,63 +69,66 @@ pub(super) fn search(task: &Task, budget: u64) -> Found {
 struct Frame {
     op: usize,
     undo: Option<(usize, Value)>,
-    is_free: bool,
+    is_free_read: bool,
 }
 
 /// The longest prefix of a linearization that the search has reached before backtracking, for the failure
 /// report.
 #[derive(Default)]
-struct Best {
+struct LongestPrefix {
     position: usize,
     order: Vec<usize>,
-    stuck: usize,
+    stuck_op: usize,
 }
 
 struct Search<'a> {
     ops: &'a [Op],
-    list: List,
+    pending_events: EventList,
     state: Vec<Value>,
-    /// A hash of the current values of all keys. The search for a linearization combines it with `set_digest`
-    /// to recognize states that it has already explored. `set_digest` is a hash of the set of operations
-    /// ordered so far.
+    /// A hash of the current values of all keys. The search for a linearization combines it with
+    /// `ordered_ops_digest` to recognize states that it has already explored. `ordered_ops_digest` is a hash
+    /// of the set of operations ordered so far.
     state_digest: u128,
-    set_digest: u128,
+    ordered_ops_digest: u128,
     stack: Vec<Frame>,
-    tried: HashSet<u128>,
+    visited_states: HashSet<u128>,
     /// The number of operations that have a return time and are not yet in the linearization.
-    waiting: usize,
+    unordered_count: usize,
     steps: u64,
-    best: Best,
+    longest_prefix: LongestPrefix,
 }
 
 impl<'a> Search<'a> {
-    fn new(task: &'a Task) -> Search<'a> {
-        let digest =
-            task.initial.iter().enumerate().fold(0, |digest, (key, &value)| digest ^ state_key(key, value));
+    fn new(task: &'a SearchInput) -> Search<'a> {
+        let digest = task
+            .initial_values
+            .iter()
+            .enumerate()
+            .fold(0, |digest, (key, &value)| digest ^ key_value_hash(key, value));
         Search {
             ops: &task.ops,
-            list: List::new(&task.ops),
-            state: task.initial.clone(),
+            pending_events: EventList::new(&task.ops),
+            state: task.initial_values.clone(),
             state_digest: digest,
-            set_digest: 0,
+            ordered_ops_digest: 0,
             stack: Vec::new(),
-            tried: HashSet::new(),
-            waiting: task.ops.iter().filter(|op| op.returned.is_some()).count(),
+            visited_states: HashSet::new(),
+            unordered_count: task.ops.iter().filter(|op| op.returned_at.is_some()).count(),
             steps: 0,
-            best: Best::default(),
+            longest_prefix: LongestPrefix::default(),
         }
     }
 
     /// Returns a read that real-time order allows next in the linearization and whose result matches the
     /// current data, if there is one.
-    fn free_read(&mut self) -> Option<usize> {
-        let mut at = self.list.first();
-        while let Some(op) = self.list.call(at) {
+    fn next_matching_read(&mut self) -> Option<usize> {
+        let mut at = self.pending_events.first();
+        while let Some(op) = self.pending_events.op_if_call(at) {
             self.steps += 1;
-            if matches!(self.ops[op].effect, Effect::Read(_)) && self.fits(op) {
+            if matches!(self.ops[op].effect, Effect::Read(_)) && self.matches_state(op) {
                 return Some(op);
             }
-            at = self.list.after(at);
+            at = self.pending_events.next_node(at);
         }
         None
     }
@@ -130,23 +136,26 @@ impl<'a> Search<'a> {
     /// Returns the first write, from list node `at` on, that the search can add to the linearization next.
     /// The write must be possible on the current data, and must not lead to a search state that was already
     /// visited.
-    fn candidate(&mut self, mut at: usize) -> Option<usize> {
-        while let Some(op) = self.list.call(at) {
+    fn next_write_candidate(&mut self, mut at: usize) -> Option<usize> {
+        while let Some(op) = self.pending_events.op_if_call(at) {
             self.steps += 1;
-            if !matches!(self.ops[op].effect, Effect::Read(_)) && self.fits(op) && self.is_new(op) {
+            if !matches!(self.ops[op].effect, Effect::Read(_))
+                && self.matches_state(op)
+                && self.mark_visited(op)
+            {
                 return Some(op);
             }
-            at = self.list.after(at);
+            at = self.pending_events.next_node(at);
         }
         None
     }
 
-    fn fits(&self, op: usize) -> bool {
+    fn matches_state(&self, op: usize) -> bool {
         match &self.ops[op].effect {
-            Effect::Read(_) if broken(Breakage::ReadsAlwaysFit) => true,
+            Effect::Read(_) if broken(CheckerBug::ReadsAlwaysFit) => true,
             Effect::Read(reads) => reads.iter().all(|&(key, value)| self.state[key] == value),
             // An open write that would not change the state can be treated as never happening.
-            Effect::Write { key, value } => self.ops[op].returned.is_some() || self.state[*key] != *value,
+            Effect::Write { key, value } => self.ops[op].returned_at.is_some() || self.state[*key] != *value,
             Effect::Swap { key, from, .. } => self.state[*key] == *from,
             Effect::Impossible => false,
         }
@@ -154,65 +163,65 @@ impl<'a> Search<'a> {
 
     /// Records the search state (the data and the set of ordered operations) that results from ordering `op`
     /// next. Returns false if that state was visited before.
-    fn is_new(&mut self, op: usize) -> bool {
-        let mut set = self.set_digest ^ set_key(op);
+    fn mark_visited(&mut self, op: usize) -> bool {
+        let mut set = self.ordered_ops_digest ^ op_hash(op);
         let mut state = self.state_digest;
-        if let Some((key, value)) = self.ops[op].effect.sets() {
-            state ^= state_key(key, self.state[key]) ^ state_key(key, value);
+        if let Some((key, value)) = self.ops[op].effect.written_value() {
+            state ^= key_value_hash(key, self.state[key]) ^ key_value_hash(key, value);
         }
-        if broken(Breakage::CacheWithoutSet) {
+        if broken(CheckerBug::CacheWithoutSet) {
             set = 0;
         }
-        if broken(Breakage::CacheWithoutState) {
+        if broken(CheckerBug::CacheWithoutState) {
             state = 0;
         }
-        self.tried.insert(set ^ state)
+        self.visited_states.insert(set ^ state)
     }
 
-    fn take(&mut self, op: usize, is_free: bool) {
-        let undo = self.ops[op].effect.sets().map(|(key, value)| (key, self.set(key, value)));
-        self.set_digest ^= set_key(op);
-        self.list.lift(op);
-        self.waiting -= usize::from(self.ops[op].returned.is_some());
-        self.stack.push(Frame { op, undo, is_free });
+    fn push_op(&mut self, op: usize, is_free: bool) {
+        let undo = self.ops[op].effect.written_value().map(|(key, value)| (key, self.set_value(key, value)));
+        self.ordered_ops_digest ^= op_hash(op);
+        self.pending_events.remove_op(op);
+        self.unordered_count -= usize::from(self.ops[op].returned_at.is_some());
+        self.stack.push(Frame { op, undo, is_free_read: is_free });
     }
 
-    fn set(&mut self, key: usize, value: Value) -> Value {
+    fn set_value(&mut self, key: usize, value: Value) -> Value {
         let old = std::mem::replace(&mut self.state[key], value);
-        self.state_digest ^= state_key(key, old) ^ state_key(key, value);
+        self.state_digest ^= key_value_hash(key, old) ^ key_value_hash(key, value);
         old
     }
 
     /// Backtracks: removes the most recently chosen operation from the linearization, and moves `cursor` past
     /// it. Returns false if there is no choice left to undo.
-    fn go_back(&mut self, cursor: &mut usize) -> bool {
-        if broken(Breakage::NoBacktracking) {
+    fn backtrack(&mut self, cursor: &mut usize) -> bool {
+        if broken(CheckerBug::NoBacktracking) {
             return false;
         }
-        while let Some(Frame { op, undo, is_free }) = self.stack.pop() {
-            if let Some((key, old)) = undo.filter(|_| !broken(Breakage::NoUndo)) {
-                self.set(key, old);
+        while let Some(Frame { op, undo, is_free_read: is_free }) = self.stack.pop() {
+            if let Some((key, old)) = undo.filter(|_| !broken(CheckerBug::NoUndo)) {
+                self.set_value(key, old);
             }
-            self.set_digest ^= set_key(op);
-            self.list.unlift(op);
-            self.waiting += usize::from(self.ops[op].returned.is_some());
+            self.ordered_ops_digest ^= op_hash(op);
+            self.pending_events.restore_op(op);
+            self.unordered_count += usize::from(self.ops[op].returned_at.is_some());
             if !is_free {
-                *cursor = self.list.after(List::call_of(op));
+                *cursor = self.pending_events.next_node(EventList::call_node_of(op));
                 return true;
             }
         }
         false
     }
 
-    fn note_dead_end(&mut self) {
-        let mut at = self.list.first();
-        while self.list.call(at).is_some() {
-            at = self.list.after(at);
+    fn record_dead_end(&mut self) {
+        let mut at = self.pending_events.first();
+        while self.pending_events.op_if_call(at).is_some() {
+            at = self.pending_events.next_node(at);
         }
-        let position = self.list.position[at] + 1;
-        if position > self.best.position {
+        let position = self.pending_events.position[at] + 1;
+        if position > self.longest_prefix.position {
             let order = self.stack.iter().map(|frame| frame.op).collect();
-            self.best = Best { position, order, stuck: List::op_of(at) };
+            self.longest_prefix = LongestPrefix { position, order, stuck_op: EventList::op_of(at) };
         }
     }
 }
@@ -220,7 +229,7 @@ impl<'a> Search<'a> {
 /// The calls and returns of all operations in time order, as a circular doubly linked list. Node `2 * i` is
 /// the call of operation `i`, and node `2 * i + 1` is its return. The last node is the sentinel that marks
 /// both ends.
-struct List {
+struct EventList {
     next: Vec<usize>,
     previous: Vec<usize>,
     /// The position in time order of each event, indexed by the event's node number. An event is the call or
@@ -230,22 +239,22 @@ struct List {
     head: usize,
 }
 
-impl List {
-    fn new(ops: &[Op]) -> List {
+impl EventList {
+    fn new(ops: &[Op]) -> EventList {
         let head = 2 * ops.len();
         let mut events = Vec::with_capacity(head);
-        for (op, Op { invoked, returned, .. }) in ops.iter().enumerate() {
+        for (op, Op { invoked_at: invoked, returned_at: returned, .. }) in ops.iter().enumerate() {
             // At equal times, calls sort before returns, so such operations count as concurrent.
-            let is_return = !broken(Breakage::TouchingIsLater);
-            events.push((*invoked, !is_return, List::call_of(op)));
-            events.extend(returned.map(|at| (at, is_return, List::call_of(op) + 1)));
+            let is_return = !broken(CheckerBug::TouchingIsLater);
+            events.push((*invoked, !is_return, EventList::call_node_of(op)));
+            events.extend(returned.map(|at| (at, is_return, EventList::call_node_of(op) + 1)));
         }
         events.sort_unstable();
-        let mut list = List {
+        let mut list = EventList {
             next: vec![head; head + 1],
             previous: vec![head; head + 1],
             position: vec![0; head + 1],
-            has_return: ops.iter().map(|op| op.returned.is_some()).collect(),
+            has_return: ops.iter().map(|op| op.returned_at.is_some()).collect(),
             head,
         };
         let mut last = head;
@@ -258,7 +267,7 @@ impl List {
         list
     }
 
-    fn call_of(op: usize) -> usize {
+    fn call_node_of(op: usize) -> usize {
         2 * op
     }
 
@@ -270,30 +279,30 @@ impl List {
         self.next[self.head]
     }
 
-    fn after(&self, node: usize) -> usize {
+    fn next_node(&self, node: usize) -> usize {
         self.next[node]
     }
 
     /// Returns the index of the operation if `node` represents an operation's call. Returns `None` if `node`
     /// represents a return, or is the sentinel of this linked list of calls and returns.
-    fn call(&self, node: usize) -> Option<usize> {
+    fn op_if_call(&self, node: usize) -> Option<usize> {
         (node != self.head && node.is_multiple_of(2)).then_some(node / 2)
     }
 
-    fn lift(&mut self, op: usize) {
-        self.unlink(List::call_of(op));
+    fn remove_op(&mut self, op: usize) {
+        self.unlink(EventList::call_node_of(op));
         if self.has_return[op] {
-            self.unlink(List::call_of(op) + 1);
+            self.unlink(EventList::call_node_of(op) + 1);
         }
     }
 
     /// Puts the call and return of operation `op` back into this linked list, when the search backtracks.
     /// `op` must be the operation that was removed last.
-    fn unlift(&mut self, op: usize) {
+    fn restore_op(&mut self, op: usize) {
         if self.has_return[op] {
-            self.link(List::call_of(op) + 1);
+            self.link(EventList::call_node_of(op) + 1);
         }
-        self.link(List::call_of(op));
+        self.link(EventList::call_node_of(op));
     }
 
     fn unlink(&mut self, node: usize) {
@@ -311,16 +320,16 @@ impl List {
 
 /// Returns 128 pseudorandom bits for an operation. The digest of a set is the XOR of its members' bits
 /// (Zobrist hashing).
-fn set_key(op: usize) -> u128 {
-    spread(op as u64, 0)
+fn op_hash(op: usize) -> u128 {
+    hash_pair(op as u64, 0)
 }
 
 /// Returns 128 pseudorandom bits for a key with a given value, for Zobrist hashing of states.
-fn state_key(key: usize, value: Value) -> u128 {
-    spread(key as u64 + 1, u64::from(value) + 1)
+fn key_value_hash(key: usize, value: Value) -> u128 {
+    hash_pair(key as u64 + 1, u64::from(value) + 1)
 }
 
-fn spread(a: u64, b: u64) -> u128 {
+fn hash_pair(a: u64, b: u64) -> u128 {
     let one = mix(mix(a ^ 0x3c79_ac49_2ba7_b653) ^ b);
     let two = mix(mix(b ^ 0x1c69_b3f7_4ac4_ae35) ^ a.rotate_left(32) ^ one);
     u128::from(one) << 64 | u128::from(two)

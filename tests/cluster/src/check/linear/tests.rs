@@ -9,7 +9,7 @@ use harness::rng::Rng;
 
 use super::super::history::{Answer, Call, DataKey, History, Operation, Outcome, Range};
 use super::breakage::BROKEN;
-use super::{BUDGET, Breakage, Verdict, brute, check, known_bad};
+use super::{BUDGET, CheckerBug, Verdict, brute, check, known_bad};
 
 /// Returns a small random history, which may or may not be linearizable. It is generated as a valid one, and
 /// then one of its operations is usually altered at random.
@@ -193,7 +193,7 @@ fn a_budget_that_runs_out_is_no_verdict() {
 }
 
 /// Plants the bug `how`, and returns the name of a test case that detects it, if any.
-fn is_noticed(how: Breakage) -> Option<String> {
+fn is_noticed(how: CheckerBug) -> Option<String> {
     BROKEN.set(Some(how));
     let noticed = find_difference();
     BROKEN.set(None);
@@ -218,7 +218,7 @@ fn find_difference() -> Option<String> {
 
 #[test]
 fn every_breakage_of_the_checker_is_noticed() {
-    use Breakage::*;
+    use CheckerBug::*;
     let all = [
         CacheWithoutSet,
         CacheWithoutState,

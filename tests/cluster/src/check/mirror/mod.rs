@@ -23,7 +23,7 @@ pub struct Changes {
     /// The data changes, as key and new value; `None` is a deletion.
     pub data: Vec<(super::history::DataKey, Option<Bytes>)>,
     /// A key that does not belong in this database, if the batch has one.
-    pub misplaced: Option<Bytes>,
+    pub misplaced_key: Option<Bytes>,
 }
 
 /// The encoded database key of either a Raft log entry or a metadata record. These keys sort by region, and
@@ -32,7 +32,7 @@ pub type SortedKey = Bytes;
 
 impl Changes {
     /// Parses the operations of a batch written to `db`.
-    pub fn of(db: Db, ops: &[Op]) -> Changes {
+    pub fn from_batch(db: Db, ops: &[Op]) -> Changes {
         let mut changes = Changes::default();
         for op in ops {
             let (cf, key, value) = match op {
@@ -62,18 +62,18 @@ impl Changes {
     fn add(&mut self, db: Db, cf: Cf, key: Bytes, value: Option<Bytes>) {
         if cf != Cf::Raft {
             if db == Db::Raft {
-                self.misplaced = Some(key.clone());
+                self.misplaced_key = Some(key.clone());
             }
             self.data.push((super::history::DataKey { cf, key }, value));
         } else if let Some(local) = LocalKey::parse(&key).filter(|local| local.belongs_to(db)) {
             self.local.insert(key, (local, value));
         } else {
-            self.misplaced = Some(key);
+            self.misplaced_key = Some(key);
         }
     }
 }
 
-fn read<M: Message + Default>(
+fn decode_record<M: Message + Default>(
     value: &Option<Bytes>,
     what: &str,
     region_id: u64,

@@ -10,28 +10,28 @@ use raft::{Index, Term};
 
 use super::super::keys::LocalKey;
 use super::super::observe::Db;
-use super::{Changes, read};
+use super::{Changes, decode_record};
 
 /// One stored log entry.
 #[derive(Clone, Debug)]
-pub struct Slot {
+pub struct StoredEntry {
     /// The Raft log entry, as the store wrote it to its database.
     pub entry: Entry,
     /// The digest of the log up to and including this entry, if that whole prefix is known.
-    pub chain: Option<u64>,
+    pub prefix_digest: Option<u64>,
 }
 
 /// The log and Raft state of one region.
 #[derive(Clone, Debug, Default)]
-pub struct Group {
+pub struct RegionLog {
     /// Hard state and last index.
     pub state: Option<RaftLocalState>,
     /// All of the region's entries in the store's Raft database, by log index. This may include leftovers
     /// above the last index that the Raft state records. Those are on disk, but no longer belong to the log.
-    pub log: BTreeMap<Index, Slot>,
+    pub log: BTreeMap<Index, StoredEntry>,
 }
 
-impl Group {
+impl RegionLog {
     /// Returns the term, vote and commit index, or zeros if there is no Raft state.
     pub fn hard_state(&self) -> HardState {
         self.state.as_ref().and_then(|state| state.hard_state).unwrap_or_default()
@@ -44,12 +44,12 @@ impl Group {
 
     /// Returns the term of the entry at `index`, if it is stored and not beyond the last index.
     pub fn term(&self, index: Index) -> Option<Term> {
-        self.slot(index).map(|slot| slot.entry.term)
+        self.entry_at(index).map(|slot| slot.entry.term)
     }
 
     /// Returns the log entry at `index`, or `None` if the log has none there. A leftover entry on disk above
     /// the log's recorded last index does not count.
-    pub fn slot(&self, index: Index) -> Option<&Slot> {
+    pub fn entry_at(&self, index: Index) -> Option<&StoredEntry> {
         self.log.get(&index).filter(|_| index <= self.last_index())
     }
 
@@ -71,7 +71,7 @@ impl Group {
 #[derive(Clone, Debug, Default)]
 pub struct Change {
     /// The log entries that the write batch stores, in ascending order of index.
-    pub written: Vec<Slot>,
+    pub written: Vec<StoredEntry>,
     /// The indexes of the log entries that the write batch deletes and does not write again, in ascending
     /// order.
     pub deleted: Vec<Index>,
@@ -83,18 +83,18 @@ pub struct Change {
 ///
 /// # Errors
 /// A description of the record that could not be decoded.
-pub fn changes(changes: &Changes) -> Result<BTreeMap<u64, Change>, String> {
+pub fn changes_by_region(changes: &Changes) -> Result<BTreeMap<u64, Change>, String> {
     let mut found: BTreeMap<u64, Change> = BTreeMap::new();
     for (key, value) in changes.local.values() {
         match (*key, value) {
             (LocalKey::Log(region, index), Some(value)) => {
                 let entry =
                     states::decode_entry(region, index, value.clone()).map_err(|error| error.to_string())?;
-                found.entry(region).or_default().written.push(Slot { entry, chain: None });
+                found.entry(region).or_default().written.push(StoredEntry { entry, prefix_digest: None });
             }
             (LocalKey::Log(region, index), None) => found.entry(region).or_default().deleted.push(index),
             (LocalKey::RaftState(region), _) => {
-                found.entry(region).or_default().state = Some(read(value, "Raft state", region)?);
+                found.entry(region).or_default().state = Some(decode_record(value, "Raft state", region)?);
             }
             _ => {}
         }
@@ -106,9 +106,9 @@ pub fn changes(changes: &Changes) -> Result<BTreeMap<u64, Change>, String> {
 ///
 /// # Errors
 /// A description of the record that could not be read.
-pub fn load(db: &dyn Read) -> Result<BTreeMap<u64, Group>, String> {
-    let mut groups: BTreeMap<u64, Group> = BTreeMap::new();
-    for (region, change) in changes(&Changes::load(Db::Raft, db)?)? {
+pub fn load(db: &dyn Read) -> Result<BTreeMap<u64, RegionLog>, String> {
+    let mut groups: BTreeMap<u64, RegionLog> = BTreeMap::new();
+    for (region, change) in changes_by_region(&Changes::load(Db::Raft, db)?)? {
         groups.entry(region).or_default().apply(&change);
     }
     Ok(groups)

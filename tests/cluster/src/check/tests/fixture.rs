@@ -162,7 +162,7 @@ impl Fixture {
 
     pub fn answer(&mut self, store: u64, id: CommandId) {
         let asked =
-            self.checker.world.ghost.commands.get(&id).map(|command| command.request.requests.clone());
+            self.checker.world.history.commands.get(&id).map(|command| command.request.requests.clone());
         let kind = |request: Request| Response { cmd_type: request.cmd_type, ..Response::default() };
         let responses = asked.unwrap_or_default().into_iter().map(kind).collect();
         self.answer_with(store, id, responses);
@@ -195,7 +195,7 @@ impl Fixture {
     /// holds a snapshot of the store's key-value database, and claims the Raft term `term`. If `other` is
     /// given, the snapshot is taken from that database instead.
     pub fn answer_snap_of(&mut self, store: u64, id: CommandId, other: Option<&MemEngine>, term: u64) {
-        let place = self.checker.world.ghost.places.get(&id).map_or(0, |&(_, index)| index);
+        let place = self.checker.world.history.applied_positions.get(&id).map_or(0, |&(_, index)| index);
         let snapshot = other.map_or_else(|| self.engines[&store].kv.snapshot(), |engine| engine.snapshot());
         let snapshot =
             RegionSnapshot { snapshot, region: self.region.clone().into(), term, applied_index: place };

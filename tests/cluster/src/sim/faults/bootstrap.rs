@@ -32,7 +32,7 @@ pub fn cuts() -> Vec<Cut> {
     let region = first_region(1);
     let mut cuts = Vec::new();
     for calls in 0.. {
-        let (disks, is_cut) = stopped_bootstrap(1, &region, calls);
+        let (disks, is_cut) = interrupted_bootstrap(1, &region, calls);
         let [raft, kv] = [&disks.raft, &disks.kv].map(|disk| 0..=disk.unsynced());
         cuts.extend(raft.flat_map(|raft| kv.clone().map(move |kv| Cut { calls, keep: [raft, kv] })));
         if !is_cut {
@@ -60,7 +60,7 @@ pub fn play(plan: &Plan, cut: Cut) -> Result<(), String> {
 
 impl World<'_> {
     /// Returns the disks with which store `id` starts for the first time.
-    pub fn first_disks(&self, id: u64) -> Disks {
+    pub fn initial_disks(&self, id: u64) -> Disks {
         self.bootstrap_cut
             .map_or_else(|| Disks::new(id, &self.region), |cut| disks_after(cut, id, &self.region))
     }
@@ -68,7 +68,7 @@ impl World<'_> {
 
 /// Returns the disks of a store whose bootstrap was interrupted by the power loss `cut` and then repeated.
 pub fn disks_after(cut: Cut, store: u64, region: &Region) -> Disks {
-    let (mut disks, _) = stopped_bootstrap(store, region, cut.calls);
+    let (mut disks, _) = interrupted_bootstrap(store, region, cut.calls);
     disks.raft.lose_power(cut.keep[0]);
     disks.kv.lose_power(cut.keep[1]);
     disks.bootstrap(store, region, Arc::new(OpenGate)).expect("an interrupted bootstrap can be repeated")
@@ -76,34 +76,34 @@ pub fn disks_after(cut: Cut, store: u64, region: &Region) -> Disks {
 
 /// Runs a bootstrap that crashes after `calls` disk operations. Returns the disks, and whether it was
 /// interrupted.
-fn stopped_bootstrap(store: u64, region: &Region, calls: u64) -> (Disks, bool) {
-    let fuse = Arc::new(Fuse { made: AtomicU64::new(0), calls });
+fn interrupted_bootstrap(store: u64, region: &Region, calls: u64) -> (Disks, bool) {
+    let fuse = Arc::new(CrashAfterOps { op_count: AtomicU64::new(0), ops_allowed: calls });
     let disks = Disks::default().bootstrap(store, region, fuse.clone());
-    (disks.expect("the disks are empty and working"), fuse.made.load(Ordering::Relaxed) > calls)
+    (disks.expect("the disks are empty and working"), fuse.op_count.load(Ordering::Relaxed) > calls)
 }
 
 /// A fault injection hook that simulates a crash by discarding every disk operation after the first `calls`.
-struct Fuse {
-    made: AtomicU64,
-    calls: u64,
+struct CrashAfterOps {
+    op_count: AtomicU64,
+    ops_allowed: u64,
 }
 
-impl Fuse {
-    fn pass(&self) -> Passage {
-        let passes = self.made.fetch_add(1, Ordering::Relaxed) < self.calls;
+impl CrashAfterOps {
+    fn admit_op(&self) -> Passage {
+        let passes = self.op_count.fetch_add(1, Ordering::Relaxed) < self.ops_allowed;
         if passes { Passage::Open } else { Passage::Shut }
     }
 }
 
-impl Gate for Fuse {
+impl Gate for CrashAfterOps {
     fn before_write(&self) -> Passage {
-        self.pass()
+        self.admit_op()
     }
 
     fn on_write(&self, _: &WriteBatch) {}
 
     fn before_sync(&self, _: usize) -> Passage {
-        self.pass()
+        self.admit_op()
     }
 
     fn on_sync(&self) {}

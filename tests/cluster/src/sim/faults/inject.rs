@@ -8,47 +8,49 @@ use verdict::{Fault, StoreFault};
 use crate::sim::World;
 use crate::sim::world::event::{End, Event};
 use crate::sim::world::scheduler_core::Core;
-use crate::sim::world::story::What;
+use crate::sim::world::story::LoggedEvent;
 
 impl World<'_> {
     /// Starts the fault at position `index` in the run's list of scheduled faults.
     pub fn on_fault(&mut self, index: usize) -> Result<(), Wrong> {
-        if self.acts.healed() {
+        if self.phases.is_healed() {
             return Ok(());
         }
         let fault = self.plan.faults[index].what;
-        self.told(usize::MAX, What::Fault(&fault));
+        self.log_event(usize::MAX, LoggedEvent::Fault(&fault));
         let count = self.stores.len();
         let at = |node: u64| (node as usize).checked_sub(1).filter(|i| *i < count);
         match fault {
-            Fault::Crash { node, down_ms } => at(node).into_iter().for_each(|i| self.die(i, false, down_ms)),
+            Fault::Crash { node, down_ms } => {
+                at(node).into_iter().for_each(|i| self.crash_store(i, false, down_ms))
+            }
             Fault::CrashAtSeam { node, calls, down_ms } => {
-                at(node).into_iter().for_each(|i| self.light_fuse(i, calls, down_ms));
+                at(node).into_iter().for_each(|i| self.schedule_power_loss(i, calls, down_ms));
             }
             Fault::CrashLeader { down_ms } => {
                 // Half of the leaders lose their power as well.
                 let power = self.noise.below(Stream::Fuse, index as u64, 1, 2) == 0;
-                self.leader().into_iter().for_each(|i| self.die(i, power, down_ms));
+                self.leader().into_iter().for_each(|i| self.crash_store(i, power, down_ms));
             }
             Fault::Pause { node, for_ms } => {
                 if let Some(i) = at(node).filter(|i| self.stores[*i].is_up()) {
-                    self.stores[i].paused += 1;
-                    self.end_of(for_ms, End::Pause { store: i });
+                    self.stores[i].pause_count += 1;
+                    self.schedule_fault_end(for_ms, End::Pause { store: i });
                 }
             }
             Fault::Campaign { node } => {
                 // Leases rely on clocks, so do not fast-forward a store in runs that use them.
                 let leases = self.plan.knobs.store.read_mode > 1;
-                if let Some(i) = at(node).filter(|i| self.stores[*i].paused == 0 && !leases) {
-                    return self.storm(i);
+                if let Some(i) = at(node).filter(|i| self.stores[*i].pause_count == 0 && !leases) {
+                    return self.force_election_timeouts(i);
                 }
             }
             Fault::Partition { for_ms, .. }
             | Fault::CutOneWay { for_ms, .. }
             | Fault::IsolateLeader { for_ms }
             | Fault::Store(StoreFault::DeafLeader { for_ms } | StoreFault::Rival { for_ms, .. }) => {
-                self.net.links.cut(index, self.links_of(&fault));
-                self.end_of(for_ms, End::Cut { index });
+                self.net.links.cut(index, self.links_cut_by(&fault));
+                self.schedule_fault_end(for_ms, End::Cut { index });
             }
             Fault::Store(fault) => self.on_store_fault(&fault),
         }
@@ -60,53 +62,55 @@ impl World<'_> {
         let at = |node: u64| (node as usize).checked_sub(1).filter(|i| *i < count);
         match *fault {
             StoreFault::PowerLoss { node, down_ms } => {
-                at(node).into_iter().for_each(|i| self.die(i, true, down_ms));
+                at(node).into_iter().for_each(|i| self.crash_store(i, true, down_ms));
             }
             StoreFault::PowerLossAtWrite { node, calls, down_ms } => {
                 let Some(i) = at(node).filter(|i| self.stores[*i].is_up()) else { return };
-                self.shared().stores[i].disk_fuse = Some(calls);
+                self.lock_shared().stores[i].disk_crash_countdown = Some(calls);
                 self.stores[i].down_ms = down_ms;
             }
             StoreFault::PowerLossAt { node, point, passes, down_ms } => {
                 let Some(i) = at(node).filter(|i| self.stores[*i].is_up()) else { return };
-                self.shared().stores[i].point_fuse = Some((point, passes));
+                self.lock_shared().stores[i].crash_fail_point = Some((point, passes));
                 self.stores[i].down_ms = down_ms;
             }
-            StoreFault::AllDown { power, down_ms } => (0..count).for_each(|i| self.die(i, power, down_ms)),
+            StoreFault::AllDown { power, down_ms } => {
+                (0..count).for_each(|i| self.crash_store(i, power, down_ms))
+            }
             StoreFault::DiskFailure { node, calls, down_ms } => {
                 let Some(i) = at(node).filter(|i| self.stores[*i].is_up()) else { return };
-                self.shared().stores[i].failing = Some(calls);
+                self.lock_shared().stores[i].disk_failure_countdown = Some(calls);
                 self.stores[i].down_ms = down_ms;
             }
             StoreFault::DeafLeader { .. } | StoreFault::Rival { .. } => {}
             StoreFault::Clog { node, for_ms } => {
                 let Some(i) = at(node) else { return };
-                self.stores[i].clogs += 1;
-                self.end_of(for_ms, End::Clog { store: i });
+                self.stores[i].hold_fault_count += 1;
+                self.schedule_fault_end(for_ms, End::Clog { store: i });
             }
             StoreFault::SlowDisk { node, write_ms, for_ms } => {
                 let Some(i) = at(node) else { return };
                 self.stores[i].slow_write_us = write_ms * 1_000;
-                self.end_of(for_ms, End::SlowDisk { store: i });
+                self.schedule_fault_end(for_ms, End::SlowDisk { store: i });
             }
             StoreFault::SlowApply { node, wait_ms, for_ms } => {
                 let Some(i) = at(node) else { return };
                 self.stores[i].slow_apply_us = wait_ms * 1_000;
-                self.end_of(for_ms, End::SlowApply { store: i });
+                self.schedule_fault_end(for_ms, End::SlowApply { store: i });
             }
             StoreFault::Strays { ppm, for_ms } => {
-                self.strays.ppm = ppm;
-                self.end_of(for_ms, End::Strays);
+                self.old_messages.ppm = ppm;
+                self.schedule_fault_end(for_ms, End::Strays);
             }
             StoreFault::FullDisk { node, room_bytes, for_ms } => {
                 let Some(i) = at(node) else { return };
-                self.shared().stores[i].room = Some(room_bytes);
-                self.end_of(for_ms, End::FullDisk { store: i });
+                self.lock_shared().stores[i].free_disk_bytes = Some(room_bytes);
+                self.schedule_fault_end(for_ms, End::FullDisk { store: i });
             }
             StoreFault::Lost { node } => {
                 let Some(i) = at(node) else { return };
                 self.stores[i].is_lost = true;
-                self.die(i, true, 0);
+                self.crash_store(i, true, 0);
             }
             StoreFault::SchedulerRestart => {
                 self.scheduler.iter_mut().for_each(|scheduler| scheduler.call(Core::restart))
@@ -117,23 +121,23 @@ impl World<'_> {
 
     /// Arranges for store `i` to lose power after `calls` more side effects, such as writes and sent
     /// messages, and to stay down for `down_ms` milliseconds.
-    pub fn light_fuse(&mut self, i: usize, calls: u64, down_ms: u64) {
+    pub fn schedule_power_loss(&mut self, i: usize, calls: u64, down_ms: u64) {
         if self.stores[i].is_up() {
-            self.shared().stores[i].fuse = Some(calls);
+            self.lock_shared().stores[i].crash_countdown = Some(calls);
             self.stores[i].down_ms = down_ms;
         }
     }
 
     /// Ticks store `i` for twice the base election timeout, so that all of its election timers expire.
-    fn storm(&mut self, i: usize) -> Result<(), Wrong> {
+    fn force_election_timeouts(&mut self, i: usize) -> Result<(), Wrong> {
         for _ in 0..2 * self.plan.knobs.election_ticks {
-            self.at(i, "tick", |running| running.router.tick())?;
+            self.run_at_store(i, "tick", |running| running.router.tick())?;
         }
         Ok(())
     }
 
     /// Returns the network links that `fault` cuts, as pairs of the sending and the receiving store's index.
-    fn links_of(&self, fault: &Fault) -> Vec<(u64, u64)> {
+    fn links_cut_by(&self, fault: &Fault) -> Vec<(u64, u64)> {
         let nodes = self.stores.len() as u64;
         match (*fault, self.leader().map(|leader| leader as u64)) {
             (Fault::CutOneWay { from, to, .. }, _) => vec![(from.saturating_sub(1), to.saturating_sub(1))],
@@ -150,50 +154,50 @@ impl World<'_> {
         }
     }
 
-    fn end_of(&mut self, for_ms: u64, what: End) {
+    fn schedule_fault_end(&mut self, for_ms: u64, what: End) {
         self.queue.push(self.now + for_ms * 1_000, Event::End(what));
     }
 
     /// Ends a fault.
-    pub fn on_end(&mut self, what: End) -> Result<(), Wrong> {
+    pub fn on_fault_end(&mut self, what: End) -> Result<(), Wrong> {
         match what {
             End::Down { store, life } => {
-                if self.stores[store].life == life {
+                if self.stores[store].incarnation == life {
                     return self.start(store);
                 }
             }
             End::Pause { store } => {
-                if self.stores[store].paused == 0 {
+                if self.stores[store].pause_count == 0 {
                     return Ok(());
                 }
-                self.stores[store].paused -= 1;
-                if self.stores[store].paused == 0 {
-                    self.told(store, What::Resume);
-                    return self.catch_up(store);
+                self.stores[store].pause_count -= 1;
+                if self.stores[store].pause_count == 0 {
+                    self.log_event(store, LoggedEvent::Resume);
+                    return self.handle_backlog(store);
                 }
             }
             End::Cut { index } => {
                 if self.net.links.mend(index) {
-                    self.told(usize::MAX, What::Mended(&self.plan.faults[index].what));
+                    self.log_event(usize::MAX, LoggedEvent::Mended(&self.plan.faults[index].what));
                 }
             }
             End::Clog { store } => {
-                self.stores[store].clogs = self.stores[store].clogs.saturating_sub(1);
-                if self.stores[store].clogs == 0 {
-                    self.unclog(store);
+                self.stores[store].hold_fault_count = self.stores[store].hold_fault_count.saturating_sub(1);
+                if self.stores[store].hold_fault_count == 0 {
+                    self.release_held_messages(store);
                 }
             }
             End::SlowDisk { store } => self.stores[store].slow_write_us = 0,
             End::SlowApply { store } => self.stores[store].slow_apply_us = 0,
-            End::Strays => self.strays.ppm = 0,
-            End::FullDisk { store } => self.shared().stores[store].room = None,
+            End::Strays => self.old_messages.ppm = 0,
+            End::FullDisk { store } => self.lock_shared().stores[store].free_disk_bytes = None,
         }
         Ok(())
     }
 
     /// Delivers all messages that were held back for store `i` at once.
-    pub fn unclog(&mut self, i: usize) {
-        for slot in std::mem::take(&mut self.stores[i].clogged) {
+    pub fn release_held_messages(&mut self, i: usize) {
+        for slot in std::mem::take(&mut self.stores[i].held_messages) {
             self.queue.push(self.now, Event::Deliver { slot });
         }
     }

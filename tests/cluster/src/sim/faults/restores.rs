@@ -45,7 +45,7 @@ pub struct Restores {
 impl Restores {
     /// Returns an empty `Restores`, which tracks backups and data loss during a run. Returns `None` if no
     /// fault in `plan` loses or restores a data directory.
-    pub fn of(plan: &Plan) -> Option<Restores> {
+    pub fn for_plan(plan: &Plan) -> Option<Restores> {
         let is_ours = |fault: &Timed<Fault>| matches!(fault.what, Fault::Store(StoreFault::Restore(_)));
         plan.faults.iter().any(is_ours).then(Restores::default)
     }
@@ -57,7 +57,7 @@ impl World<'_> {
         let Some(scheduler) = &mut self.scheduler else { return };
         let now_ms = self.now / 1_000;
         match fault {
-            RestoreFault::CopyScheduler => scheduler.call(|core| core.take_copy(now_ms)),
+            RestoreFault::CopyScheduler => scheduler.call(|core| core.take_backup(now_ms)),
             RestoreFault::RestoreScheduler => scheduler.call(|core| core.restore(now_ms)),
             RestoreFault::RebuildScheduler => scheduler.call(|core| core.rebuild(now_ms)),
             RestoreFault::CopyStore { node } => self.with_stopped_store(node, |restores, i, disks| {
@@ -66,12 +66,12 @@ impl World<'_> {
             RestoreFault::RestoreStore { node, part } => {
                 self.with_stopped_store(node, |restores, i, disks| {
                     if let Some(copy) = restores.store_copies.get(&i) {
-                        replace(disks, part, copy.clone());
+                        replace_disks(disks, part, copy.clone());
                     }
                 })
             }
             RestoreFault::LoseStore { node, part } => {
-                self.with_stopped_store(node, |_, _, disks| replace(disks, part, Default::default()));
+                self.with_stopped_store(node, |_, _, disks| replace_disks(disks, part, Default::default()));
             }
         }
     }
@@ -79,7 +79,7 @@ impl World<'_> {
     /// Crashes a store briefly, and runs `act` on its disks while it is down.
     fn with_stopped_store(&mut self, node: u64, act: impl FnOnce(&mut Restores, usize, &mut Disks)) {
         let Some(i) = (node as usize).checked_sub(1).filter(|i| *i < self.stores.len()) else { return };
-        self.die(i, false, 20);
+        self.crash_store(i, false, 20);
         if let (Some(restores), Some(disks)) = (&mut self.restores, &mut self.stores[i].disks) {
             restores.close_guard(i, disks);
             act(restores, i, disks);
@@ -89,7 +89,7 @@ impl World<'_> {
     /// Checks, at start-up, that store `i` has not lost data by being restored from an old backup. The store
     /// sends its persisted counters to the scheduler, which compares them with earlier reports. Returns
     /// whether the store may start its raftstore now.
-    pub fn admit(&mut self, i: usize) -> bool {
+    pub fn check_no_data_lost(&mut self, i: usize) -> bool {
         let (Some(restores), Some(scheduler)) = (&mut self.restores, &mut self.scheduler) else {
             return true;
         };
@@ -101,11 +101,11 @@ impl World<'_> {
         let now_ms = self.now / 1_000;
         let admitted =
             RestoreGuard::open(&Engines { raft: raft.clone(), kv: kv.clone() }).and_then(|mut guard| {
-                if !report(&mut guard, scheduler, store.id, true, now_ms)? {
+                if !report_store_state(&mut guard, scheduler, store.id, true, now_ms)? {
                     return Ok(None);
                 }
                 guard.checkpoint()?;
-                Ok(report(&mut guard, scheduler, store.id, true, now_ms)?.then_some(guard))
+                Ok(report_store_state(&mut guard, scheduler, store.id, true, now_ms)?.then_some(guard))
             });
         match admitted {
             Ok(Some(guard)) => {
@@ -113,9 +113,9 @@ impl World<'_> {
                 restores.guards.insert(i, (guard, raft));
                 return true;
             }
-            Ok(None) => {
-                self.queue.push(self.now + RETRY_US, Event::End(End::Down { store: i, life: store.life }))
-            }
+            Ok(None) => self
+                .queue
+                .push(self.now + RETRY_US, Event::End(End::Down { store: i, life: store.incarnation })),
             Err(_) => store.is_lost = true,
         }
         false
@@ -124,15 +124,16 @@ impl World<'_> {
     /// Sends the periodic report by which the scheduler detects that store `i` has lost data, if the store is
     /// running.
     pub fn send_report(&mut self, i: usize) {
-        if self.restores.is_none() || !self.stores[i].is_up() || self.stores[i].paused > 0 {
+        if self.restores.is_none() || !self.stores[i].is_up() || self.stores[i].pause_count > 0 {
             return;
         }
-        let peers = self.peers(i);
+        let peers = self.peer_statuses(i);
         let (Some(restores), Some(scheduler)) = (&mut self.restores, &mut self.scheduler) else { return };
         let Some((guard, _)) = restores.guards.get_mut(&i) else { return };
         peers.iter().for_each(|peer| _ = guard.observe(&peer.region));
         let id = self.stores[i].id;
-        let reported = guard.advance().and_then(|()| report(guard, scheduler, id, false, self.now / 1_000));
+        let reported =
+            guard.advance().and_then(|()| report_store_state(guard, scheduler, id, false, self.now / 1_000));
         reported.expect("a store that passed the start-up check for lost data is not rejected while it runs");
     }
 }
@@ -154,7 +155,7 @@ impl Restores {
     }
 }
 
-fn replace(disks: &mut Disks, part: RestoredPart, [raft, kv]: [Disk; 2]) {
+fn replace_disks(disks: &mut Disks, part: RestoredPart, [raft, kv]: [Disk; 2]) {
     if part != RestoredPart::Kvdb {
         disks.raft = raft;
     }
@@ -166,7 +167,7 @@ fn replace(disks: &mut Disks, part: RestoredPart, [raft, kv]: [Disk; 2]) {
 /// Sends the scheduler the counters that reveal whether store `id` was restored from an old backup. `guard`
 /// holds these counters and handles the scheduler's response. Returns `false` if the scheduler cannot respond
 /// until other stores have sent theirs.
-fn report(
+fn report_store_state(
     guard: &mut RestoreGuard,
     scheduler: &mut Scheduler,
     id: u64,

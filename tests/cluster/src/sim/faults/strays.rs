@@ -5,7 +5,7 @@ use harness::rng::Stream;
 
 use crate::sim::World;
 use crate::sim::world::event::Event;
-use crate::sim::world::net::Flying;
+use crate::sim::world::net::InFlight;
 
 /// The maximum number of old messages kept for replay.
 const KEPT: usize = 256;
@@ -19,8 +19,8 @@ const WAY_US: u64 = 5_000;
 /// less likely to be in it.
 #[derive(Default)]
 pub struct Strays {
-    kept: Vec<Flying>,
-    drawn: u64,
+    sampled_messages: Vec<InFlight>,
+    draw_count: u64,
     /// The probability that sending a message also makes the network redeliver an old one, in parts per
     /// million. An injected fault sets it for a limited time.
     pub ppm: u32,
@@ -31,17 +31,17 @@ impl World<'_> {
     /// sample of past messages, and occasionally delivers one message from that sample again.
     ///
     /// Snapshot messages are skipped, because they use separate connections that never duplicate them.
-    pub fn stray(&mut self, sent: &Flying) {
+    pub fn redeliver_old_message(&mut self, sent: &InFlight) {
         let usual = self.plan.knobs.store.beyond.stray_ppm;
-        let ppm = usual.max(self.strays.ppm);
-        if !self.plan.knobs.store.beyond.strays || self.acts.healed() || sent.has_snapshot() {
+        let ppm = usual.max(self.old_messages.ppm);
+        if !self.plan.knobs.store.beyond.strays || self.phases.is_healed() || sent.has_snapshot() {
             return;
         }
-        self.strays.drawn += 5;
-        let draw = self.strays.drawn;
+        self.old_messages.draw_count += 5;
+        let draw = self.old_messages.draw_count;
         let noise = self.noise;
         let below = |nth: u64, limit: usize| noise.below(Stream::Stray, 0, draw + nth, limit as u64) as usize;
-        let kept = &mut self.strays.kept;
+        let kept = &mut self.old_messages.sampled_messages;
         if kept.len() < KEPT {
             kept.push(sent.clone());
         } else if let Some(slot) = kept.get_mut(below(0, KEPT * KEPT_ONE_IN)) {
@@ -55,7 +55,7 @@ impl World<'_> {
         let (one, other) = (&kept[below(2, kept.len())], &kept[below(3, kept.len())]);
         let stray = if one.number < other.number { one.clone() } else { other.clone() };
         let at = self.now + 1 + below(4, WAY_US as usize) as u64;
-        let slot = self.net.hold(stray);
+        let slot = self.net.add_in_flight(stray);
         self.queue.push(at, Event::Deliver { slot });
     }
 }

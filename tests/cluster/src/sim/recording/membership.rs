@@ -18,16 +18,17 @@ pub struct MembershipRecording {
     /// The comments that are recorded, with the store index and the region id.
     comments: BTreeSet<(usize, u64, String)>,
     /// The notices that could make a peer destroy itself, oldest first, by peer id.
-    notices: BTreeMap<u64, Vec<String>>,
+    removal_notices: BTreeMap<u64, Vec<String>>,
 }
 
 impl World<'_> {
-    /// Notes that store `i` receives `message`. Unless it is simply from a member to that store's peer, returns
-    /// the facts that decide whether it is dropped, and whether this is the first message with those facts.
-    pub fn comment_on(&mut self, i: usize, message: &RaftMessage) -> Option<(String, bool)> {
+    /// Notes that store `i` receives `message`. Unless it is simply from a member to that store's peer,
+    /// returns the facts that decide whether it is dropped, and whether this is the first message with those
+    /// facts.
+    pub fn record_unusual_message(&mut self, i: usize, message: &RaftMessage) -> Option<(String, bool)> {
         let region_id = message.region_id;
         let [from, to] = [message.from_peer, message.to_peer].map(|peer| peer.unwrap_or_default().id);
-        let comment = match self.status_in(i, region_id) {
+        let comment = match self.peer_status(i, region_id) {
             None => format!("has no peer for messages from peer {from} to peer {to}"),
             Some(status) => {
                 let own = status.peer.id;
@@ -50,9 +51,9 @@ impl World<'_> {
     }
 
     /// Records that the scheduler tells store `i` that `peer_id` is not a member of its region at `conf_ver`.
-    pub fn record_gone(&mut self, i: usize, (region_id, peer_id): (u64, u64), conf_ver: u64) {
+    pub fn record_removal_by_scheduler(&mut self, i: usize, (region_id, peer_id): (u64, u64), conf_ver: u64) {
         if self.recorder.is_some()
-            && self.status_in(i, region_id).is_some_and(|status| status.peer.id == peer_id)
+            && self.peer_status(i, region_id).is_some_and(|status| status.peer.id == peer_id)
         {
             self.add_removal_notice(i, region_id, "the scheduler's notice of its removal", conf_ver);
         }
@@ -60,21 +61,21 @@ impl World<'_> {
 
     /// Describes the possible causes for the destruction of the peer `peer_id`.
     pub fn describe_destruction(&mut self, region_id: u64, peer_id: u64) -> String {
-        let removal = self.shared().checker.describe_removal(region_id, peer_id);
-        match self.recording.membership.notices.remove(&peer_id) {
+        let removal = self.lock_shared().checker.describe_removal(region_id, peer_id);
+        match self.recording.membership.removal_notices.remove(&peer_id) {
             Some(notices) => format!("{removal}, and it had received {}", notices.join(", then ")),
             None => format!("{removal}, and it had received no notice of a removal"),
         }
     }
 
     fn add_removal_notice(&mut self, i: usize, region_id: u64, source: &str, conf_ver: u64) {
-        let Some(status) = self.status_in(i, region_id) else { return };
+        let Some(status) = self.peer_status(i, region_id) else { return };
         let own = status.region.region_epoch.unwrap_or_default().conf_ver;
         self.add_notice(status.peer.id, format!("{source} (conf_ver {conf_ver}, its own was {own})"));
     }
 
     fn add_notice(&mut self, peer_id: u64, notice: String) {
-        let notices = self.recording.membership.notices.entry(peer_id).or_default();
+        let notices = self.recording.membership.removal_notices.entry(peer_id).or_default();
         notices.retain(|other| *other != notice);
         notices.push(notice);
         notices.drain(..notices.len().saturating_sub(NOTICES_MAX));

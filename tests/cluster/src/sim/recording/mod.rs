@@ -92,7 +92,7 @@ impl World<'_> {
             transaction_log::select(recorder.events_mut(), steps, &transactions.collect(), seen)
         } else {
             let failure = region_log::Failure {
-                seen,
+                description: seen,
                 node: wrong.node(),
                 is_stuck: rule.is_some_and(|rule| rule.strength == Strength::Liveness),
                 concerns_clients: rule.is_some_and(|rule| rule.layer == "history"),

@@ -26,7 +26,7 @@ pub fn describe_value(value: &[u8]) -> String {
 pub fn changed_transactions(before: &Records, after: &Records) -> BTreeSet<u64> {
     let locks = [&before.lock, &after.lock].into_iter().flatten().filter(|_| before.lock != after.lock);
     let writes = changed_writes(before, after).map(|(_, write)| write.start_ts);
-    let values = before.values.symmetric_difference(&after.values).copied();
+    let values = before.value_start_timestamps.symmetric_difference(&after.value_start_timestamps).copied();
     locks.map(|lock| lock.ts).chain(writes).chain(values).collect()
 }
 
@@ -57,7 +57,9 @@ pub fn describe(key: &[u8], before: &Records, after: &Records, start_ts: u64) ->
 fn describe_records(records: &Records, shown: &BTreeSet<u64>) -> String {
     let change = |kind: Kind, short_value: Option<&[u8]>, start_ts: u64| match (kind, short_value) {
         (Kind::Put, Some(value)) => format!("Put {}", describe_value(value)),
-        (Kind::Put, None) if records.values.contains(&start_ts) => "Put (long value)".to_owned(),
+        (Kind::Put, None) if records.value_start_timestamps.contains(&start_ts) => {
+            "Put (long value)".to_owned()
+        }
         (Kind::Put, None) => "Put (value missing)".to_owned(),
         _ => format!("{kind:?}"),
     };
@@ -76,7 +78,7 @@ fn describe_records(records: &Records, shown: &BTreeSet<u64>) -> String {
     let mut writes: Vec<String> = records.writes.iter().rev().map(write).collect();
     writes.dedup();
     let mut text = format!("{lock}; writes [{}]", writes.join(", "));
-    for start_ts in &records.values {
+    for start_ts in &records.value_start_timestamps {
         let is_written = |write: &Write| write.start_ts == *start_ts && write.kind == Kind::Put;
         let is_locked = records.lock.as_ref().is_some_and(|lock| lock.ts == *start_ts);
         if !is_locked && !records.writes.values().any(is_written) {

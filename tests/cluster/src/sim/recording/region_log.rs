@@ -16,7 +16,7 @@ const FINAL_LINES: usize = 6;
 /// The facts about a failure that guide the selection.
 pub struct Failure<'a> {
     /// The description of the violation.
-    pub seen: &'a str,
+    pub description: &'a str,
     /// The id of the store at fault, or 0 if no single store is.
     pub node: u64,
     /// Whether the run failed by making no progress.
@@ -33,7 +33,7 @@ pub fn select(
     admin: &[(usize, Vec<u64>)],
     failure: &Failure<'_>,
 ) -> Vec<String> {
-    let regions = named_regions(failure.seen);
+    let regions = mentioned_region_ids(failure.description);
     let is_named = |region: &u64| regions.is_empty() || regions.contains(region);
     let is_at_fault = |event: &Event| failure.node == 0 || event.node == failure.node;
     let is_relevant = |at: &usize| match &events[*at] {
@@ -74,14 +74,19 @@ pub fn select(
         [region] => format!("region {region}"),
         _ => format!("the regions {regions:?}"),
     };
-    let mut lines = section(events, &format!("earlier changes of {of}"), &earlier, ADMIN_LINES);
+    let mut lines = format_section(events, &format!("earlier changes of {of}"), &earlier, ADMIN_LINES);
     let recent = Vec::from_iter(recent);
-    lines.extend(section(events, &format!("the last events of {of}"), &recent, ADMIN_LINES + RECENT_LINES));
+    lines.extend(format_section(
+        events,
+        &format!("the last events of {of}"),
+        &recent,
+        ADMIN_LINES + RECENT_LINES,
+    ));
     lines
 }
 
 /// Formats the last `most` of the events at the positions `selected`, below the heading `title`.
-fn section(events: &[Event], title: &str, selected: &[usize], most: usize) -> Vec<String> {
+fn format_section(events: &[Event], title: &str, selected: &[usize], most: usize) -> Vec<String> {
     let omitted = selected.len().saturating_sub(most);
     let heading = match omitted {
         _ if selected.is_empty() => return Vec::new(),
@@ -93,7 +98,7 @@ fn section(events: &[Event], title: &str, selected: &[usize], most: usize) -> Ve
 
 /// Returns the ids that follow the word `region` in the description of a violation. The description of a
 /// cluster that makes no progress ends with the state of all peers, which is ignored.
-fn named_regions(seen: &str) -> Vec<u64> {
+fn mentioned_region_ids(seen: &str) -> Vec<u64> {
     let cause = seen.split(" virtual ms").next().unwrap_or(seen).to_lowercase();
     let id = |rest: &str| rest.split(|letter: char| !letter.is_ascii_digit()).next()?.parse().ok();
     Vec::from_iter(cause.split("region ").skip(1).filter_map(id).collect::<BTreeSet<u64>>())
@@ -117,7 +122,7 @@ mod tests {
             }));
         let admin = [(0, vec![8]), (1, vec![8]), (2, vec![8]), (3, vec![9])];
         let seen = "Region 8 is stuck for 900 virtual ms: region 9: n3 is leader";
-        let failure = Failure { seen, node: 3, is_stuck: false, concerns_clients: false };
+        let failure = Failure { description: seen, node: 3, is_stuck: false, concerns_clients: false };
         let log = select(&events, &Vec::from_iter(0..events.len()), &admin, &failure).join("\n");
         assert!(log.contains("n1  added") && log.contains("n3  added") && !log.contains("n2"), "{log}");
         assert!(!log.contains("other region"), "{log}");

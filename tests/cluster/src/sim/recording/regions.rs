@@ -12,7 +12,7 @@ use verdict::{EventKind, PeerMetadata};
 use crate::check::observe::CommandId;
 use crate::check::words::{describe_members, describe_membership};
 use crate::sim::World;
-use crate::sim::world::story::{describe_admin, describe_bound, of_region};
+use crate::sim::world::story::{describe_admin, describe_bound, region_prefix};
 
 /// The state of the regions as the recording last showed it.
 #[derive(Default)]
@@ -38,7 +38,7 @@ impl World<'_> {
     /// Notes that the next command, which goes to `region` on store `i`, is an admin command whose outcome
     /// must be recorded.
     pub fn record_admin_command(&mut self, i: usize, region: u64, description: String) {
-        let id = self.shared().commands + 1;
+        let id = self.lock_shared().command_count + 1;
         self.recording.regions.commands.insert(id, (i, region, description));
     }
 
@@ -48,14 +48,14 @@ impl World<'_> {
         self.recording.regions.in_memory.remove(&(i, region));
     }
 
-    /// Records that store `i` has found `region` too large, and now has the ids for its `split`. Retries are no
-    /// admin events, because they would push the cause of their failure out of the event log.
+    /// Records that store `i` has found `region` too large, and now has the ids for its `split`. Retries are
+    /// no admin events, because they would push the cause of their failure out of the event log.
     pub fn record_automatic_split(&mut self, i: usize, region: &Region, split: &Split) {
         if self.recorder.is_none() {
             return;
         }
         let text = format!("starts an automatic {}", describe_admin(&AdminCommand::Split(split.clone())));
-        let at = self.write_down((i, region.id), EventKind::Client, of_region(region.id) + &text, true);
+        let at = self.record_event((i, region.id), EventKind::Client, region_prefix(region.id) + &text, true);
         let version = region.region_epoch.unwrap_or_default().version;
         if self.recording.regions.automatic_splits.insert((region.id, version)) {
             let regions = split.cuts.iter().map(|cut| cut.region_id).chain([region.id]);
@@ -68,7 +68,7 @@ impl World<'_> {
         self.record_region_states(i);
         self.record_peer_metadata(i);
         for (id, (store, region, description)) in std::mem::take(&mut self.recording.regions.commands) {
-            let outcome = self.shared().checker.describe_outcome(id);
+            let outcome = self.lock_shared().checker.describe_outcome(id);
             if let Some(outcome) = outcome {
                 let text = format!("the command {outcome}: {description}");
                 self.record_admin_event((store, region), EventKind::Client, &text);
@@ -79,7 +79,7 @@ impl World<'_> {
     }
 
     fn record_region_states(&mut self, i: usize) {
-        let states = self.shared().checker.region_states(self.stores[i].id);
+        let states = self.lock_shared().checker.region_states(self.stores[i].id);
         for (region_id, applied, state) in states {
             let old = self.recording.regions.on_disk.insert((i, region_id), state.clone());
             // The initial state was written by the bootstrap, before the run.
@@ -103,12 +103,13 @@ impl World<'_> {
     }
 
     fn record_peer_metadata(&mut self, i: usize) {
-        let peers = self.peers(i);
+        let peers = self.peer_statuses(i);
         let exists = |region: u64| peers.iter().any(|peer| peer.region.id == region);
         self.recording.regions.in_memory.retain(|(store, region), _| *store != i || exists(*region));
         for status in &peers {
             let region = &status.region;
-            let membership = self.shared().stores[i].memberships.get(&region.id).cloned().unwrap_or_default();
+            let membership =
+                self.lock_shared().stores[i].memberships.get(&region.id).cloned().unwrap_or_default();
             let metadata = PeerMetadata {
                 peer: status.peer.id,
                 region: describe_range_and_epoch(region),
@@ -125,7 +126,7 @@ impl World<'_> {
     }
 
     fn record_admin_event(&mut self, (i, region): (usize, u64), kind: EventKind, text: &str) {
-        let at = self.write_down((i, region), kind, format!("{}{text}", of_region(region)), true);
+        let at = self.record_event((i, region), kind, format!("{}{text}", region_prefix(region)), true);
         self.recording.admin_events.extend(at.map(|at| (at, vec![region])));
     }
 }

@@ -105,7 +105,7 @@ fn describe_commit_phase(sent: &SentRequest, response: &[u8]) -> Option<Rpc> {
         ));
     }
     let (commit, done) = decode::<CommitRequest>(sent, response)?;
-    let arguments = format!("{} at {}", list(&commit.keys), timestamp(commit.commit_version));
+    let arguments = format!("{} at {}", format_keys(&commit.keys), timestamp(commit.commit_version));
     Some(rpc("commit", commit.start_version, commit.keys, arguments, errors_or(&done.error, "ok")))
 }
 
@@ -127,18 +127,18 @@ fn describe_recovery(sent: &SentRequest, response: &[u8]) -> Option<Rpc> {
             commit_ts => format!("commit at {}", timestamp(commit_ts)),
         };
         let (start_ts, response) = (resolve.start_version, errors_or(&done.error, "ok"));
-        let arguments = format!("txn {}, {}: {outcome}", timestamp(start_ts), list(&resolve.keys));
+        let arguments = format!("txn {}, {}: {outcome}", timestamp(start_ts), format_keys(&resolve.keys));
         return Some(rpc("resolve_lock", start_ts, resolve.keys, arguments, response));
     }
     let (rollback, done) = decode::<BatchRollbackRequest>(sent, response)?;
-    let (arguments, response) = (list(&rollback.keys), errors_or(&done.error, "ok"));
+    let (arguments, response) = (format_keys(&rollback.keys), errors_or(&done.error, "ok"));
     Some(rpc("batch_rollback", rollback.start_version, rollback.keys, arguments, response))
 }
 
 fn describe_pessimistic(sent: &SentRequest, response: &[u8]) -> Option<Rpc> {
     if let Some((lock, done)) = decode::<PessimisticLockRequest>(sent, response) {
         let keys: Vec<Bytes> = lock.mutations.into_iter().map(|mutation| mutation.key).collect();
-        let arguments = format!("{} at {}", list(&keys), timestamp(lock.for_update_ts));
+        let arguments = format!("{} at {}", format_keys(&keys), timestamp(lock.for_update_ts));
         return Some(rpc(
             "pessimistic_lock",
             lock.start_version,
@@ -148,7 +148,7 @@ fn describe_pessimistic(sent: &SentRequest, response: &[u8]) -> Option<Rpc> {
         ));
     }
     let (unlock, done) = decode::<PessimisticRollbackRequest>(sent, response)?;
-    let arguments = format!("txn {}, {}", timestamp(unlock.start_version), list(&unlock.keys));
+    let arguments = format!("txn {}, {}", timestamp(unlock.start_version), format_keys(&unlock.keys));
     Some(rpc(
         "pessimistic_rollback",
         unlock.start_version,
@@ -194,7 +194,7 @@ fn describe_error(error: &KeyError) -> String {
     }
 }
 
-fn list(keys: &[Bytes]) -> String {
+fn format_keys(keys: &[Bytes]) -> String {
     join(keys.iter().map(|key| key.escape_ascii().to_string()))
 }
 

@@ -20,7 +20,7 @@ struct Candidate<'a> {
 }
 
 /// The keys and transactions that a violation names.
-struct Named<'a> {
+struct Mentioned<'a> {
     keys: Vec<String>,
     /// The start timestamps.
     transactions: Vec<&'a str>,
@@ -30,13 +30,13 @@ struct Named<'a> {
     primaries: Vec<&'a str>,
 }
 
-impl Named<'_> {
+impl Mentioned<'_> {
     fn has_key(&self, records: &KeyRecords) -> bool {
         self.keys.contains(&records.key)
     }
 
     /// Returns whether the log shows the records of this key.
-    fn shows(&self, records: &KeyRecords) -> bool {
+    fn shows_key(&self, records: &KeyRecords) -> bool {
         self.has_key(records)
             || self.primaries.contains(&records.key.as_str())
             || (self.keys.is_empty() && self.primaries.is_empty())
@@ -56,7 +56,7 @@ impl Named<'_> {
             return resolves_other || (candidate.step.is_read && has_key);
         }
         let is_named = |transaction: &String| is_named(transaction) && self.reader != Some(transaction);
-        let decides = !candidate.step.is_read && keys.iter().any(|records| self.shows(records));
+        let decides = !candidate.step.is_read && keys.iter().any(|records| self.shows_key(records));
         (is_named(transaction) || affected.iter().any(is_named))
             && (has_key || is_end || resolves_other || decides)
     }
@@ -82,7 +82,7 @@ pub fn select(
     let keys = (0..money::KEYS).map(|number| money::key(number).escape_ascii().to_string());
     let reader = seen.strip_prefix("transaction ").and_then(|rest| Some(rest.split_once(" read ")?.0));
     let writers = transactions.clone().filter(|(start_ts, _)| reader != Some(start_ts));
-    let named = Named {
+    let named = Mentioned {
         keys: keys.filter(|key| words.contains(key.as_str())).collect(),
         reader,
         transactions: transactions.map(|(start_ts, _)| start_ts.as_str()).collect(),
@@ -98,7 +98,7 @@ pub fn select(
             break;
         }
     }
-    let (chosen, omitted) = choose(&candidates, &named);
+    let (chosen, omitted) = choose_candidates(&candidates, &named);
     let subjects = named.keys.iter().cloned().chain(named.transactions.iter().map(|ts| format!("txn {ts}")));
     let subjects = subjects.collect::<Vec<_>>().join(", ");
     let mut lines = vec![match omitted {
@@ -117,7 +117,7 @@ pub fn select(
 ///
 /// The requests of the named transactions have priority. The remaining lines go to the writes of other
 /// transactions that changed the named keys in the meantime.
-fn choose(candidates: &[Candidate<'_>], named: &Named<'_>) -> (BTreeSet<usize>, usize) {
+fn choose_candidates(candidates: &[Candidate<'_>], named: &Mentioned<'_>) -> (BTreeSet<usize>, usize) {
     let mut signatures = BTreeSet::new();
     let is_last_attempt = |at: &usize| {
         let signature = &candidates[*at].step.signature;
@@ -136,7 +136,7 @@ fn choose(candidates: &[Candidate<'_>], named: &Named<'_>) -> (BTreeSet<usize>, 
 /// key, so that a step that changes nothing does not repeat them.
 fn describe<'a>(
     candidate: &Candidate<'a>,
-    named: &Named<'_>,
+    named: &Mentioned<'_>,
     shown: &mut BTreeMap<&'a str, &'a str>,
 ) -> Vec<String> {
     let mut lines = vec![told(candidate.event)];
@@ -144,7 +144,7 @@ fn describe<'a>(
     let is_read = candidate.step.is_read && !named.keys.is_empty();
     for records in &candidate.details.keys {
         let KeyRecords { key, before, after } = records;
-        if !named.shows(records) || (is_read && !named.has_key(records)) {
+        if !named.shows_key(records) || (is_read && !named.has_key(records)) {
             continue;
         }
         let is_known = shown.insert(key, after) == Some(before);

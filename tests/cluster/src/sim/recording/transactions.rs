@@ -33,10 +33,10 @@ pub struct TransactionRecording {
     /// The requests that have reached a store and have no response yet, each with the store's index. The key
     /// is the request's index in the table of requests in flight.
     in_flight: BTreeMap<usize, (usize, SentRequest)>,
-    /// The last log index of each region that has been added to `unrecorded`.
-    indexes: BTreeMap<u64, Index>,
+    /// The last log index of each region that has been added to `unrecorded_entries`.
+    last_indexes: BTreeMap<u64, Index>,
     /// The applied entries that have not been recorded yet.
-    unrecorded: VecDeque<(Option<CommandId>, Applied)>,
+    unrecorded_entries: VecDeque<(Option<CommandId>, Applied)>,
     /// The records after the last recorded entry.
     data: Data,
     /// The effect of each command's entry, until its store responds.
@@ -140,7 +140,7 @@ impl World<'_> {
         let transaction = timestamp(start_ts);
         let text = format!("txn {transaction}: {outcome}");
         let step = TransactionStep { client: client as u64 + 1, transaction, ..TransactionStep::default() };
-        let at = self.write_down((usize::MAX, 0), EventKind::Transaction(Box::new(step)), text, false);
+        let at = self.record_event((usize::MAX, 0), EventKind::Transaction(Box::new(step)), text, false);
         self.recording.transactions.steps.extend(at.map(|at| (at, Step::default())));
     }
 
@@ -150,12 +150,12 @@ impl World<'_> {
         if self.txn_clients.all.is_empty() {
             return;
         }
-        let mut indexes = std::mem::take(&mut self.recording.transactions.indexes);
-        let entries = self.shared().checker.entries_after(&mut indexes);
-        self.recording.transactions.indexes = indexes;
-        self.recording.transactions.unrecorded.extend(entries);
+        let mut indexes = std::mem::take(&mut self.recording.transactions.last_indexes);
+        let entries = self.lock_shared().checker.entries_after(&mut indexes);
+        self.recording.transactions.last_indexes = indexes;
+        self.recording.transactions.unrecorded_entries.extend(entries);
         while until.is_none_or(|until| !self.recording.transactions.effects.contains_key(&until))
-            && let Some((command, entry)) = self.recording.transactions.unrecorded.pop_front()
+            && let Some((command, entry)) = self.recording.transactions.unrecorded_entries.pop_front()
         {
             let effect = self.record_entry(i, &entry);
             self.recording.transactions.effects.extend(command.map(|command| (command, effect)));
@@ -182,7 +182,7 @@ impl World<'_> {
             "a request takes effect although no store responds to it (entry {} of region {})",
             entry.index, entry.region_id
         );
-        effect.event = self.write_down((i, entry.region_id), kind, text, true);
+        effect.event = self.record_event((i, entry.region_id), kind, text, true);
         self.recording.transactions.steps.extend(effect.event.map(|at| (at, Step::default())));
         effect
     }
@@ -216,7 +216,7 @@ impl World<'_> {
                 (event.kind, event.text) = (kind, text);
                 at
             }
-            None => self.write_down((i, sent.region.id), kind, text, false).unwrap_or_default(),
+            None => self.record_event((i, sent.region.id), kind, text, false).unwrap_or_default(),
         };
         let signature = match effect.event {
             Some(_) => String::new(),

@@ -13,7 +13,7 @@ const HELD_BYTES_MAX: u64 = 2 << 20;
 /// Randomly adds conditions to the simulated run `plan` that go beyond what the course teaches. They are
 /// duplicates of old messages, several poller threads, low values for the store's configured limits, clock
 /// drift, leader transfers and slow stores.
-pub fn random(plan: &mut Plan, rng: &mut Rng) {
+pub fn draw_extra_features(plan: &mut Plan, rng: &mut Rng) {
     plan.knobs.store.beyond.held_bytes_max = HELD_BYTES_MAX;
     if rng.one_in(2) {
         plan.knobs.store.beyond.strays = true;
@@ -24,11 +24,11 @@ pub fn random(plan: &mut Plan, rng: &mut Rng) {
     }
     for limit in LIMITS {
         if rng.one_in(4) {
-            plan.knobs.store.beyond.limits.insert(limit.name.to_owned(), rng.pick(limit.values));
+            plan.knobs.store.beyond.limits.insert(limit.name.to_owned(), rng.pick(limit.candidate_values));
         }
     }
     if plan.knobs.store.read_mode > 1 {
-        draw_skew(&mut plan.knobs, rng);
+        draw_clock_skew(&mut plan.knobs, rng);
     }
     if rng.one_in(2) {
         draw_transfers(plan, rng);
@@ -53,7 +53,7 @@ pub fn draw_pollers(knobs: &mut Knobs, rng: &mut Rng) {
 /// Elections are timed by ticks, and leases by the clock. A lease is unsafe if another store's election
 /// timeout expires too early. So no store's ticks run more than 10% faster than any store's clock. Slow ticks
 /// are always safe.
-pub fn draw_skew(knobs: &mut Knobs, rng: &mut Rng) {
+pub fn draw_clock_skew(knobs: &mut Knobs, rng: &mut Rng) {
     let nodes = knobs.nodes;
     knobs.aligned_ticks = rng.one_in(8);
     knobs.tick_percent = (0..nodes).map(|_| rng.pick(&[91, 91, 91, 95, 100, 100, 110, 130])).collect();
@@ -65,9 +65,9 @@ fn draw_transfers(plan: &mut Plan, rng: &mut Rng) {
     let gap_ms = rng.pick(&[50, 200, 600]);
     let mut at_us = rng.range(200_000, 500_000);
     while at_us < plan.knobs.chaos_ms * 1_000 {
-        transfer(plan, rng, at_us);
+        add_transfer(plan, rng, at_us);
         if rng.one_in(3) {
-            transfer(plan, rng, at_us + 1);
+            add_transfer(plan, rng, at_us + 1);
         }
         at_us += 1_000 + rng.below(2_000 * gap_ms);
     }
@@ -75,7 +75,7 @@ fn draw_transfers(plan: &mut Plan, rng: &mut Rng) {
 
 /// Schedules a leader transfer in `plan`, at the simulated time `at_us` in microseconds. The target store is
 /// chosen at random.
-pub fn transfer(plan: &mut Plan, rng: &mut Rng, at_us: u64) {
+pub fn add_transfer(plan: &mut Plan, rng: &mut Rng, at_us: u64) {
     let to = rng.range(1, plan.knobs.nodes);
     plan.operations.push(Timed { at_us, what: Operation::Transfer { to } });
 }
@@ -94,11 +94,11 @@ fn draw_slow_span(knobs: &Knobs, rng: &mut Rng) -> Timed<Fault> {
 }
 
 /// Schedules the fault `what` for `at_ms` milliseconds into the run.
-pub fn fault_at(at_ms: u64, what: Fault) -> Timed<Fault> {
+pub fn add_fault_at(at_ms: u64, what: Fault) -> Timed<Fault> {
     Timed { at_us: at_ms * 1_000, what }
 }
 
 /// Adds the liveness requirement `what` to `plan`, to be checked `at_ms` milliseconds into the run.
-pub fn demand(plan: &mut Plan, at_ms: u64, what: Demand) {
+pub fn add_liveness_demand(plan: &mut Plan, at_ms: u64, what: Demand) {
     plan.knobs.store.beyond.demands.push(Timed { at_us: at_ms * 1_000, what });
 }

@@ -12,18 +12,18 @@ pub fn draw_plan(test: &StoreTest, seed: u64) -> Plan {
     let mut plan = swarm::draw_base(test, seed);
     script::tell(&test.profile, seed, &mut plan);
     if test.profile.extensions {
-        draw_beyond(test, seed, &mut plan);
+        draw_extra_features(test, seed, &mut plan);
     } else {
-        modes::draw(test, seed, &mut plan);
+        modes::draw_optional_features(test, seed, &mut plan);
     }
     if test.profile.regions != Regions::One && test.profile.story != Story::RegionSweep {
         many::draw(test, seed, &mut plan);
     }
     if test.profile.transactions {
-        transactions::draw(test, seed, &mut plan);
+        transactions::draw_transactions(test, seed, &mut plan);
     }
     if test.profile.harsh {
-        harsh::draw(test, seed, &mut plan);
+        harsh::draw_stress_settings(test, seed, &mut plan);
     }
     if test.profile.restores {
         harsh::draw_restores(test, seed, &mut plan);
@@ -39,15 +39,15 @@ pub fn draw_plan(test: &StoreTest, seed: u64) -> Plan {
 
 /// Extends a run's `plan` with settings, faults and requests for features that the course does not cover,
 /// such as leases or full disks. Some tests get a fixed scenario, and the others a random mix.
-fn draw_beyond(test: &StoreTest, seed: u64, plan: &mut Plan) {
+fn draw_extra_features(test: &StoreTest, seed: u64, plan: &mut Plan) {
     let mut rng = Rng::new(seed, rng::name(test.name) ^ rng::name("beyond"));
     match test.profile.story {
-        Story::Leases => leases::tell(plan, &mut rng),
-        Story::SlowStore => load::slow_store(plan, &mut rng),
-        Story::FullDisk => load::full_disk(plan, &mut rng),
-        Story::Flood => load::flood(plan, &mut rng),
-        Story::AwayUnderWrites => load::away_under_writes(plan),
-        _ => beyond::random(plan, &mut rng),
+        Story::Leases => leases::script_lease_scenario(plan, &mut rng),
+        Story::SlowStore => load::script_slow_store(plan, &mut rng),
+        Story::FullDisk => load::script_full_disk(plan, &mut rng),
+        Story::Flood => load::script_write_flood(plan, &mut rng),
+        Story::AwayUnderWrites => load::script_store_down_under_writes(plan),
+        _ => beyond::draw_extra_features(plan, &mut rng),
     }
     plan.faults.sort_by_key(|fault| fault.at_us);
     plan.operations.sort_by_key(|operation| operation.at_us);

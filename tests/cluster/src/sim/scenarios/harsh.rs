@@ -17,7 +17,7 @@ const PIECE_BYTES: u64 = 4_000;
 /// Makes the simulated run `plan` harder, as far as the settings of `test` allow. Sets low size limits, for
 /// example for log entries and Raft messages. Also schedules scheduler restarts and the permanent loss of one
 /// store.
-pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
+pub fn draw_stress_settings(test: &StoreTest, seed: u64, plan: &mut Plan) {
     if test.profile.story == Story::RegionSweep {
         // Use the same time for all seeds, early enough for the scheduler to declare the store down within
         // the script.
@@ -48,7 +48,7 @@ fn draw_byte_limits(plan: &mut Plan, rng: &mut Rng) {
     limits.insert("raft_entry_bytes_max".to_owned(), PIECE_BYTES);
     for limit in BYTE_LIMITS {
         if rng.one_in(2) {
-            limits.insert(limit.name.to_owned(), rng.pick(limit.values));
+            limits.insert(limit.name.to_owned(), rng.pick(limit.candidate_values));
         }
     }
 }

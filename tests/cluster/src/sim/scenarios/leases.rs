@@ -17,7 +17,7 @@ use super::swarm;
 
 /// Fills `plan` with the faults and requests that test lease reads: clocks drift, and leaders are partitioned
 /// and replaced.
-pub fn tell(plan: &mut Plan, rng: &mut Rng) {
+pub fn script_lease_scenario(plan: &mut Plan, rng: &mut Rng) {
     let knobs = &mut plan.knobs;
     knobs.chaos_ms = rng.range(2_500, 5_000);
     knobs.election_ticks = rng.pick(&[5, 6, 10, 10, 20, 20]) as u32;
@@ -32,22 +32,22 @@ pub fn tell(plan: &mut Plan, rng: &mut Rng) {
     knobs.store.beyond.strays = true;
     knobs.store.beyond.stray_ppm = rng.pick(&[0, 0, 1_000, 20_000]);
     knobs.store.beyond.impatient_ms = rng.pick(&[8, 15, 30]);
-    beyond::draw_skew(knobs, rng);
+    beyond::draw_clock_skew(knobs, rng);
     if rng.one_in(4) {
         beyond::draw_pollers(knobs, rng);
     }
-    plan.operations = requests(plan, rng);
+    plan.operations = draw_requests(plan, rng);
     let mut at_us = rng.range(200_000, 400_000);
     while at_us < plan.knobs.chaos_ms * 1_000 {
         at_us += match rng.below(8) {
-            0..4 => rival(plan, rng, at_us),
-            4..6 => offer(plan, rng, at_us),
-            6 => cut_off(plan, rng, at_us),
-            _ => anything(plan, rng, at_us),
+            0..4 => add_rival_candidate(plan, rng, at_us),
+            4..6 => add_transfer_faults(plan, rng, at_us),
+            6 => isolate_leader(plan, rng, at_us),
+            _ => add_random_fault(plan, rng, at_us),
         };
         at_us += rng.range(50_000, 150_000);
         if rng.one_in(2) {
-            beyond::transfer(plan, rng, at_us);
+            beyond::add_transfer(plan, rng, at_us);
             at_us += rng.range(5_000, 50_000);
         }
     }
@@ -60,7 +60,7 @@ pub fn with_hibernation(plan: &mut Plan, rng: &mut Rng) {
     let knobs = &mut plan.knobs;
     knobs.store.read_mode = rng.pick(&[2, 3, 3]);
     knobs.store.beyond.limits.insert("hibernate_ticks".to_owned(), rng.pick(&[2, 5, 20]));
-    beyond::draw_skew(knobs, rng);
+    beyond::draw_clock_skew(knobs, rng);
     let (period_us, pause_us) = (rng.range(600_000, 1_500_000), rng.range(100_000, 500_000));
     let is_paused = |at_us: u64| at_us % period_us >= period_us - pause_us;
     plan.operations.retain(|timed| !(matches!(timed.what, Operation::Client(_)) && is_paused(timed.at_us)));
@@ -73,7 +73,7 @@ fn election_us(plan: &Plan) -> u64 {
 
 /// Schedules faults from `at_us` on: they cut the link between the leader and one follower, so that the
 /// follower campaigns, and then isolate the leader. Returns their total duration in microseconds.
-fn rival(plan: &mut Plan, rng: &mut Rng, at_us: u64) -> u64 {
+fn add_rival_candidate(plan: &mut Plan, rng: &mut Rng, at_us: u64) -> u64 {
     let election_us = election_us(plan);
     let alone_us = rng.range(election_us, 3 * election_us);
     let cut_us = rng.range(election_us, 2 * election_us);
@@ -83,11 +83,15 @@ fn rival(plan: &mut Plan, rng: &mut Rng, at_us: u64) -> u64 {
         // Drop writes in this period: a follower that lacks an entry could not be elected.
         plan.operations.retain(|timed| !writes_within(timed, (at_us - QUIET_US, at_us + alone_us)));
     }
-    add(plan, at_us, Fault::Store(StoreFault::Rival { nth, for_ms }));
-    add(plan, at_us + alone_us, Fault::IsolateLeader { for_ms: cut_us / 1_000 });
+    add_fault(plan, at_us, Fault::Store(StoreFault::Rival { nth, for_ms }));
+    add_fault(plan, at_us + alone_us, Fault::IsolateLeader { for_ms: cut_us / 1_000 });
     let ppm = rng.pick(&[100_000, 500_000, 1_000_000]);
     let late_us = rng.below(plan.knobs.delay_max_us);
-    add(plan, at_us + alone_us + late_us, Fault::Store(StoreFault::Strays { ppm, for_ms: cut_us / 1_000 }));
+    add_fault(
+        plan,
+        at_us + alone_us + late_us,
+        Fault::Store(StoreFault::Strays { ppm, for_ms: cut_us / 1_000 }),
+    );
     alone_us + cut_us
 }
 
@@ -107,41 +111,41 @@ fn writes_within(timed: &Timed<Operation>, (from_us, until_us): (u64, u64)) -> b
 ///
 /// A leader transfer starts at `at_us`, sometimes followed at once by a second one. Shortly afterwards, all
 /// messages to the leader are dropped for a while. Returns the total duration in microseconds.
-fn offer(plan: &mut Plan, rng: &mut Rng, at_us: u64) -> u64 {
-    beyond::transfer(plan, rng, at_us);
+fn add_transfer_faults(plan: &mut Plan, rng: &mut Rng, at_us: u64) -> u64 {
+    beyond::add_transfer(plan, rng, at_us);
     if rng.one_in(2) {
-        beyond::transfer(plan, rng, at_us + 1);
+        beyond::add_transfer(plan, rng, at_us + 1);
     }
     let deaf_us = rng.range(1, 4 * plan.knobs.delay_max_us);
     let for_us = rng.range(election_us(plan) / 2, 2 * election_us(plan));
-    add(plan, at_us + deaf_us, Fault::Store(StoreFault::DeafLeader { for_ms: for_us / 1_000 }));
+    add_fault(plan, at_us + deaf_us, Fault::Store(StoreFault::DeafLeader { for_ms: for_us / 1_000 }));
     deaf_us + for_us
 }
 
 /// Isolates the leader, or drops all messages to it. Returns the duration in microseconds.
-fn cut_off(plan: &mut Plan, rng: &mut Rng, at_us: u64) -> u64 {
+fn isolate_leader(plan: &mut Plan, rng: &mut Rng, at_us: u64) -> u64 {
     let for_us = rng.range(election_us(plan) / 2, 4 * election_us(plan));
     let for_ms = for_us / 1_000;
     let deaf = rng.one_in(2);
     let fault =
         if deaf { Fault::Store(StoreFault::DeafLeader { for_ms }) } else { Fault::IsolateLeader { for_ms } };
-    add(plan, at_us, fault);
+    add_fault(plan, at_us, fault);
     for_us
 }
 
-fn anything(plan: &mut Plan, rng: &mut Rng, at_us: u64) -> u64 {
+fn add_random_fault(plan: &mut Plan, rng: &mut Rng, at_us: u64) -> u64 {
     let fault = swarm::draw_fault(rng.below(swarm::CHAOS_KINDS), plan.knobs.nodes, rng);
-    add(plan, at_us, fault);
+    add_fault(plan, at_us, fault);
     0
 }
 
-fn add(plan: &mut Plan, at_us: u64, what: Fault) {
+fn add_fault(plan: &mut Plan, at_us: u64, what: Fault) {
     plan.faults.push(Timed { at_us, what });
 }
 
 /// Generates random client requests for the test of lease reads. Half of the clients mostly read, and the
 /// others mostly write. Many requests are sent to a random store, which need not be the leader.
-fn requests(plan: &Plan, rng: &mut Rng) -> Vec<Timed<Operation>> {
+fn draw_requests(plan: &Plan, rng: &mut Rng) -> Vec<Timed<Operation>> {
     let knobs = &plan.knobs;
     let mut operations = Vec::new();
     for client in 1..=knobs.store.clients {

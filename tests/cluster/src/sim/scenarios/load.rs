@@ -4,7 +4,7 @@
 use harness::rng::Rng;
 use verdict::{ClientRequest, Demand, Fault, Oddity, Operation, Plan, Request, StoreFault, Timed};
 
-use super::beyond::{self, demand, fault_at};
+use super::beyond::{self, add_fault_at, add_liveness_demand};
 
 /// The longest time that clients may go without a response while a minority of stores is faulty, measured in
 /// election timeouts. It allows for several tied elections, and for a client that waits for a deposed leader.
@@ -15,7 +15,7 @@ fn gap_ms(plan: &Plan) -> u64 {
 }
 
 /// Makes one random store slow for a long time, and requires that clients are still served.
-pub fn slow_store(plan: &mut Plan, rng: &mut Rng) {
+pub fn script_slow_store(plan: &mut Plan, rng: &mut Rng) {
     let knobs = &mut plan.knobs;
     knobs.chaos_ms = 6_000;
     knobs.store.clients = 4;
@@ -33,8 +33,8 @@ pub fn slow_store(plan: &mut Plan, rng: &mut Rng) {
         1 => StoreFault::SlowDisk { node, write_ms: rng.pick(&[20, 40]), for_ms },
         _ => StoreFault::SlowDisk { node, write_ms: rng.pick(&[200, 400, 1_500]), for_ms },
     };
-    plan.faults = vec![fault_at(since_ms, Fault::Store(fault))];
-    plan.operations = steady(plan, (50, since_ms + for_ms), 20, |turn| turn % 3 > 0);
+    plan.faults = vec![add_fault_at(since_ms, Fault::Store(fault))];
+    plan.operations = steady_workload(plan, (50, since_ms + for_ms), 20, |turn| turn % 3 > 0);
     // A client that waits only for the slow store would show nothing about the other stores.
     plan.knobs.store.beyond.impatient_ms = 600;
     for timed in &mut plan.operations {
@@ -44,15 +44,15 @@ pub fn slow_store(plan: &mut Plan, rng: &mut Rng) {
     }
     let gap_ms = gap_ms(plan);
     for reads in [true, false] {
-        demand(plan, since_ms + for_ms, Demand::Served { since_ms, gap_ms, reads });
+        add_liveness_demand(plan, since_ms + for_ms, Demand::Served { since_ms, gap_ms, reads });
     }
-    demand(plan, since_ms + for_ms, Demand::Running { since_ms: 0 });
+    add_liveness_demand(plan, since_ms + for_ms, Demand::Running { since_ms: 0 });
 }
 
 /// Fills `plan` with a scenario in which one store is partitioned while clients keep writing, and then needs
 /// a large snapshot. Sending the snapshot takes so long that normal log compaction would meanwhile delete the
 /// entries that follow it. The store catches up only if the leader retains those entries.
-pub fn away_under_writes(plan: &mut Plan) {
+pub fn script_store_down_under_writes(plan: &mut Plan) {
     let (back_ms, by_ms) = (2_500, 9_500);
     let knobs = &mut plan.knobs;
     knobs.chaos_ms = by_ms + 100;
@@ -65,11 +65,11 @@ pub fn away_under_writes(plan: &mut Plan) {
     knobs.store.chunk_bytes = 1_000;
     knobs.store.beyond.piece_us = 60_000;
     knobs.store.beyond.held_bytes_max = 1 << 20;
-    plan.faults = vec![fault_at(1_000, Fault::Partition { side: 0b001, for_ms: back_ms - 1_000 })];
-    plan.operations = steady(plan, (50, by_ms), 30, |_| true);
+    plan.faults = vec![add_fault_at(1_000, Fault::Partition { side: 0b001, for_ms: back_ms - 1_000 })];
+    plan.operations = steady_workload(plan, (50, by_ms), 30, |_| true);
     let caught_up =
         Demand::CaughtUp { node: 1, since_ms: back_ms, lag_entries: 100, snapshots_max: SNAPSHOTS_MAX };
-    demand(plan, by_ms, caught_up);
+    add_liveness_demand(plan, by_ms, caught_up);
 }
 
 /// The maximum number of snapshots that may be sent to a store that catches up after a network partition. It
@@ -81,7 +81,7 @@ const RESERVE_BYTES: u64 = 40_000;
 
 /// Leaves one store with little free disk space. Writes may be rejected meanwhile, but reads must be served,
 /// and writes must resume once space is freed.
-pub fn full_disk(plan: &mut Plan, rng: &mut Rng) {
+pub fn script_full_disk(plan: &mut Plan, rng: &mut Rng) {
     let (full_ms, for_ms, end_ms) = (800, 2_500, 6_000);
     let knobs = &mut plan.knobs;
     knobs.chaos_ms = end_ms + 100;
@@ -89,12 +89,17 @@ pub fn full_disk(plan: &mut Plan, rng: &mut Rng) {
     knobs.store.value_bytes = 400;
     knobs.store.beyond.limits.insert("disk_reserve_bytes".to_owned(), RESERVE_BYTES);
     let (node, room_bytes) = (rng.range(1, knobs.nodes), rng.range(RESERVE_BYTES / 2, 2 * RESERVE_BYTES));
-    plan.faults = vec![fault_at(full_ms, Fault::Store(StoreFault::FullDisk { node, room_bytes, for_ms }))];
-    plan.operations = steady(plan, (50, end_ms), 20, |turn| turn % 2 > 0);
+    plan.faults =
+        vec![add_fault_at(full_ms, Fault::Store(StoreFault::FullDisk { node, room_bytes, for_ms }))];
+    plan.operations = steady_workload(plan, (50, end_ms), 20, |turn| turn % 2 > 0);
     let gap_ms = gap_ms(plan);
-    demand(plan, full_ms + for_ms, Demand::Served { since_ms: full_ms, gap_ms, reads: true });
-    demand(plan, end_ms, Demand::Running { since_ms: full_ms });
-    demand(plan, end_ms, Demand::Served { since_ms: full_ms + for_ms + 500, gap_ms, reads: false });
+    add_liveness_demand(plan, full_ms + for_ms, Demand::Served { since_ms: full_ms, gap_ms, reads: true });
+    add_liveness_demand(plan, end_ms, Demand::Running { since_ms: full_ms });
+    add_liveness_demand(
+        plan,
+        end_ms,
+        Demand::Served { since_ms: full_ms + for_ms + 500, gap_ms, reads: false },
+    );
 }
 
 /// The stores' byte limits in the scenario that floods the cluster with large writes.
@@ -114,7 +119,7 @@ const FLOOD_HELD_BYTES_MAX: u64 = 1 << 20;
 
 /// Floods the cluster with large writes from clients with very short timeouts, while a store is slow or
 /// isolated. Backpressure must bound memory use.
-pub fn flood(plan: &mut Plan, rng: &mut Rng) {
+pub fn script_write_flood(plan: &mut Plan, rng: &mut Rng) {
     let knobs = &mut plan.knobs;
     knobs.chaos_ms = 4_000;
     knobs.compact_entries = 20;
@@ -135,8 +140,8 @@ pub fn flood(plan: &mut Plan, rng: &mut Rng) {
         1 => Fault::Store(StoreFault::SlowDisk { node, write_ms: rng.pick(&[90, 1_000]), for_ms: 2_500 }),
         _ => Fault::IsolateLeader { for_ms: 1_500 },
     };
-    plan.faults = vec![fault_at(500, fault)];
-    plan.operations = steady(plan, (50, 3_500), 10, |_| true);
+    plan.faults = vec![add_fault_at(500, fault)];
+    plan.operations = steady_workload(plan, (50, 3_500), 10, |_| true);
 }
 
 /// Builds a steady workload of puts and gets that cycles through the keys. From `from_ms` until `until_ms`,
@@ -144,7 +149,7 @@ pub fn flood(plan: &mut Plan, rng: &mut Rng) {
 ///
 /// `writes` returns whether a request is a put rather than a get. Its argument is the client's id plus the
 /// number of requests that the client has sent so far.
-fn steady(
+fn steady_workload(
     plan: &Plan,
     (from_ms, until_ms): (u64, u64),
     gap_ms: usize,

@@ -33,7 +33,7 @@ pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
     if test.profile.extensions && rng.one_in(4) {
         limit("hibernate_ticks", rng.pick(&[5, 20]));
     }
-    draw_acts(test.profile.regions, plan, rng);
+    draw_region_operations(test.profile.regions, plan, rng);
     plan.operations.sort_by_key(|operation| operation.at_us);
 }
 
@@ -93,7 +93,7 @@ pub fn sweep(seed: u64, plan: &mut Plan) {
     plan.operations.sort_by_key(|operation| operation.at_us);
 }
 
-fn draw_acts(regions: Regions, plan: &mut Plan, rng: &mut Rng) {
+fn draw_region_operations(regions: Regions, plan: &mut Plan, rng: &mut Rng) {
     plan.operations.retain(|operation| !matches!(operation.what, Operation::Transfer { .. }));
     let gap_ms = rng.pick(&[30, 100, 300]);
     let mut at_us = rng.range(200_000, 500_000);
@@ -153,7 +153,7 @@ mod tests {
                 .retain(|fault| !matches!(fault.what, Fault::Store(StoreFault::PowerLossAtWrite { .. })));
             let mut world = World::new(&plan, Layers::ALL);
             world.run().expect("the reference passes");
-            let calls = &world.disk_calls;
+            let calls = &world.disk_op_counts;
             assert!(calls.iter().all(|calls| (20..=BOUNDARIES).contains(calls)), "{name}: {calls:?}");
         }
     }

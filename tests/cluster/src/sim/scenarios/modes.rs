@@ -13,7 +13,7 @@ const LOG_BYTES: [u64; 3] = [1_000, 3_000, 20_000];
 
 /// Randomly enables some of these features in the run that `plan` describes: ReadIndex reads, several poller
 /// threads per store, and log compaction by size.
-pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
+pub fn draw_optional_features(test: &StoreTest, seed: u64, plan: &mut Plan) {
     // The script of a sweep is the same for all its seeds.
     if matches!(test.profile.story, Story::PowerSweep | Story::NamedPlaces | Story::RegionSweep) {
         return;

@@ -9,7 +9,7 @@ use verdict::{ClientRequest, Knobs, Layers, Oddity, Operation, Plan};
 use super::draw::draw_plan;
 use super::profile::StoreTest;
 use super::reading;
-use super::swarm::calm_store_knobs;
+use super::swarm::fault_free_store_knobs;
 use crate::check::rules;
 use crate::check::{linear, log_order};
 use crate::sim::World;
@@ -34,7 +34,7 @@ impl Simulation for StoreTest {
     }
 
     fn calm_knobs(&self, nodes: u64) -> Knobs {
-        calm_store_knobs(nodes)
+        fault_free_store_knobs(nodes)
     }
 
     fn calmer(&self) -> &'static [Calmer] {
@@ -51,7 +51,7 @@ impl Simulation for StoreTest {
     }
 
     fn sections(&self, rule: &str) -> Option<String> {
-        reading::sections(self, rule)
+        reading::book_sections_for(self, rule)
     }
 }
 
@@ -61,11 +61,11 @@ impl simulation::World for World<'_> {
     }
 
     fn place(&self) -> Place {
-        self.doing.clone()
+        self.current_call.clone()
     }
 
     fn tell_last(&mut self) {
-        World::tell_last(self);
+        World::log_failed_call(self);
     }
 
     /// Ends the run and returns its result. Anything that the stores do afterwards, while they are dropped,
@@ -73,7 +73,7 @@ impl simulation::World for World<'_> {
     fn close(&mut self, result: Result<(), Wrong>) -> Played {
         // A panic may have poisoned the lock, and then no side effect gets through anyway.
         if let Ok(mut shared) = self.shared.lock() {
-            shared.stores.iter_mut().for_each(|store| store.up = false);
+            shared.stores.iter_mut().for_each(|store| store.is_up = false);
         }
         if let Err(wrong) = &result {
             self.select_event_log(wrong);
@@ -96,7 +96,7 @@ impl World<'_> {
             return Ok(());
         }
         let history = &self.clients.history;
-        let mut log = self.shared().checker.log();
+        let mut log = self.lock_shared().checker.log();
         log.retain(|entry| !money::is_of_transactions(entry));
         log_order::check(history, &log)?;
         match linear::check(history, linear::BUDGET) {

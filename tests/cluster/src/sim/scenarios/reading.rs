@@ -44,7 +44,7 @@ const SUSPECTS: &[(&str, &str)] =
 
 /// Returns the sections to read after a run of `test` has violated the rule with the id `rule`, separated by
 /// commas. Returns `None` if the chapter of the test's part has no fitting section.
-pub fn sections(test: &StoreTest, rule: &str) -> Option<String> {
+pub fn book_sections_for(test: &StoreTest, rule: &str) -> Option<String> {
     let (part, _) = test.name.split_once("::")?;
     let (.., sections) = SECTIONS.iter().find(|(of, rules, _)| *of == part && rules.contains(&rule))?;
     // A test that only splits regions cannot fail because of a membership change, and the reverse.
@@ -66,7 +66,9 @@ mod tests {
 
     #[test]
     fn a_report_names_the_sections_that_its_test_exercises() {
-        let of = |name, regions, rule| sections(&StoreTest::new(name, Profile::CALM.regions(regions)), rule);
+        let of = |name, regions, rule| {
+            book_sections_for(&StoreTest::new(name, Profile::CALM.regions(regions)), rule)
+        };
         assert_eq!(of("3b::splits", Regions::Splits, "SL1"), Some(format!("{SPLIT}, {}", SUSPECTS[0].1)));
         assert_eq!(of("3b::members", Regions::Members, "S12"), Some(format!("{MEMBERS}, {}", SUSPECTS[0].1)));
         assert_eq!(of("2c-store::chaos", Regions::One, "SL1").as_deref(), Some(INSTALL));

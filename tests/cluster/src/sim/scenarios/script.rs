@@ -3,7 +3,7 @@
 
 use verdict::{Demand, FailPoint, Fault, Oddity, Operation, Plan, StoreFault, Timed};
 
-use super::beyond::{self, fault_at};
+use super::beyond::{self, add_fault_at};
 use super::many;
 use super::profile::{Profile, Story};
 #[doc(hidden)]
@@ -15,11 +15,11 @@ pub use crate::sim::workloads::steady::steady;
 pub fn tell(profile: &Profile, seed: u64, plan: &mut Plan) {
     match profile.story {
         Story::Random(_) => {}
-        Story::OnePartition => one_partition(plan),
-        Story::DeposedLeader => deposed_leader(plan),
-        Story::OneSnapshot => one_snapshot(plan),
-        Story::PowerSweep => power_sweep(profile.snapshots, seed, plan),
-        Story::NamedPlaces => named_places(seed, plan),
+        Story::OnePartition => script_partitions(plan),
+        Story::DeposedLeader => script_deposed_leader(plan),
+        Story::OneSnapshot => script_snapshot(plan),
+        Story::PowerSweep => script_power_loss_sweep(profile.snapshots, seed, plan),
+        Story::NamedPlaces => script_fail_point_crashes(seed, plan),
         Story::RegionSweep => many::sweep(seed, plan),
         // These scenarios are added later, with their own RNG.
         Story::Leases | Story::SlowStore | Story::AwayUnderWrites | Story::FullDisk | Story::Flood => {}
@@ -33,27 +33,31 @@ const UNSERVED_MS: u64 = 900;
 /// Fills `plan`, the script of a simulated run, with two network partitions, one after the other. The first
 /// isolates the leader. The second separates two of the five stores from the rest. Clients send requests
 /// throughout.
-fn one_partition(plan: &mut Plan) {
+fn script_partitions(plan: &mut Plan) {
     plan.knobs.chaos_ms = 3_200;
     // The first fault always leaves the leader in the minority, whichever store leads.
     let (first, second) = (600, 2_000);
     plan.faults = vec![
-        fault_at(first, Fault::IsolateLeader { for_ms: 1_200 }),
-        fault_at(second, Fault::Partition { side: 0b00011, for_ms: 1_100 }),
+        add_fault_at(first, Fault::IsolateLeader { for_ms: 1_200 }),
+        add_fault_at(second, Fault::Partition { side: 0b00011, for_ms: 1_100 }),
     ];
     plan.knobs.store.beyond.impatient_ms = 250;
     for (since_ms, until_ms) in [(first, first + 1_200), (second, second + 1_100)] {
-        beyond::demand(plan, until_ms, Demand::Served { since_ms, gap_ms: UNSERVED_MS, reads: false });
+        beyond::add_liveness_demand(
+            plan,
+            until_ms,
+            Demand::Served { since_ms, gap_ms: UNSERVED_MS, reads: false },
+        );
     }
     plan.operations = steady(plan, 3_100, 25);
 }
 
 /// Isolates the leader twice, while half of the requests go to a random store.
-fn deposed_leader(plan: &mut Plan) {
+fn script_deposed_leader(plan: &mut Plan) {
     plan.knobs.chaos_ms = 3_000;
     plan.faults = vec![
-        fault_at(600, Fault::IsolateLeader { for_ms: 700 }),
-        fault_at(1_700, Fault::IsolateLeader { for_ms: 900 }),
+        add_fault_at(600, Fault::IsolateLeader { for_ms: 700 }),
+        add_fault_at(1_700, Fault::IsolateLeader { for_ms: 900 }),
     ];
     plan.operations = steady(plan, 2_900, 12);
     for (nth, timed) in plan.operations.iter_mut().enumerate() {
@@ -64,24 +68,24 @@ fn deposed_leader(plan: &mut Plan) {
 }
 
 /// Partitions a store while the log grows far beyond its limits, so that it needs a snapshot.
-fn one_snapshot(plan: &mut Plan) {
+fn script_snapshot(plan: &mut Plan) {
     plan.knobs.chaos_ms = 3_500;
     plan.knobs.compact_entries = 5;
     plan.knobs.store.log_gc_ticks = 5;
     plan.knobs.store.log_gc_count_limit = 10;
     plan.faults = vec![
-        fault_at(500, Fault::Partition { side: 0b001, for_ms: 1_000 }),
-        fault_at(2_000, Fault::Store(StoreFault::AllDown { power: false, down_ms: 50 })),
+        add_fault_at(500, Fault::Partition { side: 0b001, for_ms: 1_000 }),
+        add_fault_at(2_000, Fault::Store(StoreFault::AllDown { power: false, down_ms: 50 })),
         // The followers commit the leader's last proposals without its knowledge. It then catches up from a
         // snapshot that covers them.
-        fault_at(2_300, Fault::Store(StoreFault::DeafLeader { for_ms: 800 })),
-        fault_at(2_330, Fault::IsolateLeader { for_ms: 770 }),
+        add_fault_at(2_300, Fault::Store(StoreFault::DeafLeader { for_ms: 800 })),
+        add_fault_at(2_330, Fault::IsolateLeader { for_ms: 770 }),
     ];
     // Half of the clients wait for the isolated leader in vain. The others pause until there is a new leader,
     // and then make its log grow.
     plan.knobs.store.clients = 6;
     plan.operations = steady(plan, 3_400, 20);
-    plan.operations.retain(|timed| !rests(timed));
+    plan.operations.retain(|timed| !is_in_idle_period(timed));
     for timed in &mut plan.operations {
         if let Operation::Client(request) = &mut timed.what
             && request.client > 3
@@ -92,13 +96,13 @@ fn one_snapshot(plan: &mut Plan) {
     }
 }
 
-fn rests(timed: &Timed<Operation>) -> bool {
+fn is_in_idle_period(timed: &Timed<Operation>) -> bool {
     let Operation::Client(request) = timed.what else { return false };
     request.client > 3 && (2_200_000..2_700_000).contains(&timed.at_us)
 }
 
-/// The number of crash points that `power_sweep` tries on each store. Each is a power loss after a different
-/// number of disk operations.
+/// The number of crash points that `script_power_loss_sweep` tries on each store. Each is a power loss after
+/// a different number of disk operations.
 const BOUNDARIES: u64 = 750;
 /// The number of simulated runs for each combination of store and fail point. A fail point is a named place
 /// in the code at which a test can cut the power. The first run cuts it the first time that the store gets
@@ -116,7 +120,7 @@ pub const NAMED: u64 = 3 * FailPoint::ALL.len() as u64 * NAMED_PASSES;
 /// Fills `plan` with a short fixed scenario in which one of three stores loses power. `seed` selects that
 /// store, and the number of disk operations after which its power fails. If `snapshots` is set, logs are
 /// compacted so early that a lagging store needs a snapshot.
-fn power_sweep(snapshots: bool, seed: u64, plan: &mut Plan) {
+fn script_power_loss_sweep(snapshots: bool, seed: u64, plan: &mut Plan) {
     let store = 1 + seed % 3;
     // Spread consecutive seeds across the script, so that a few seeds sample all of it.
     let calls = seed / 3 * 193 % BOUNDARIES;
@@ -131,9 +135,9 @@ fn power_sweep(snapshots: bool, seed: u64, plan: &mut Plan) {
     // All seeds of a sweep share the script and its random delays, so only the crash point varies.
     plan.noise = 1 + seed / SWEEP;
     plan.faults = vec![
-        fault_at(0, Fault::Store(StoreFault::PowerLossAtWrite { node: store, calls, down_ms: 60 })),
-        fault_at(350, Fault::Partition { side: 0b001, for_ms: 300 }),
-        fault_at(900, Fault::Partition { side: 0b010, for_ms: 300 }),
+        add_fault_at(0, Fault::Store(StoreFault::PowerLossAtWrite { node: store, calls, down_ms: 60 })),
+        add_fault_at(350, Fault::Partition { side: 0b001, for_ms: 300 }),
+        add_fault_at(900, Fault::Partition { side: 0b010, for_ms: 300 }),
     ];
     plan.operations = steady(plan, 1_300, 25);
 }
@@ -141,8 +145,8 @@ fn power_sweep(snapshots: bool, seed: u64, plan: &mut Plan) {
 /// Fills `plan` with a short fixed scenario in which one of three stores loses power. The power fails when
 /// the store reaches a fail point, which is a named place in its code, for the n-th time. `seed` selects the
 /// store, the fail point and n.
-fn named_places(seed: u64, plan: &mut Plan) {
-    power_sweep(true, 0, plan);
+fn script_fail_point_crashes(seed: u64, plan: &mut Plan) {
+    script_power_loss_sweep(true, 0, plan);
     let point = FailPoint::ALL[(seed / 3) as usize % FailPoint::ALL.len()];
     let passes = seed / (3 * FailPoint::ALL.len() as u64) % NAMED_PASSES;
     power_loss_at(plan, 1 + seed % 3, point, passes);
@@ -150,7 +154,8 @@ fn named_places(seed: u64, plan: &mut Plan) {
 }
 
 fn power_loss_at(plan: &mut Plan, node: u64, point: FailPoint, passes: u64) {
-    plan.faults[0] = fault_at(0, Fault::Store(StoreFault::PowerLossAt { node, point, passes, down_ms: 60 }));
+    plan.faults[0] =
+        add_fault_at(0, Fault::Store(StoreFault::PowerLossAt { node, point, passes, down_ms: 60 }));
 }
 
 #[cfg(test)]
@@ -177,7 +182,7 @@ mod tests {
                 let mut world = World::new(&plan, Layers::ALL);
                 let ended = world.run();
                 assert!(ended.is_ok(), "{} at n{node} after {passes}: {ended:?}", point.name());
-                losses += usize::from(world.stores[node as usize - 1].life > 1);
+                losses += usize::from(world.stores[node as usize - 1].incarnation > 1);
             }
             println!("{}: {losses} of 15 came to it", point.name());
             assert!(losses > 1, "{} is not on the way", point.name());
@@ -190,11 +195,11 @@ mod tests {
         plan.faults.remove(0);
         let mut world = World::new(&plan, Layers::ALL);
         world.run().expect("the reference passes");
-        println!("calls to the disks: {:?}; snapshots: {}", world.disk_calls, world.transfers.len());
+        println!("calls to the disks: {:?}; snapshots: {}", world.disk_op_counts, world.transfers.len());
         assert!(
-            world.disk_calls.iter().all(|calls| (200..=BOUNDARIES).contains(calls)),
+            world.disk_op_counts.iter().all(|calls| (200..=BOUNDARIES).contains(calls)),
             "{:?}",
-            world.disk_calls
+            world.disk_op_counts
         );
         assert!(!world.transfers.is_empty(), "no snapshot was sent");
     }

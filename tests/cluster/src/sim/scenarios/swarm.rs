@@ -37,18 +37,18 @@ pub fn draw_base(test: &StoreTest, seed: u64) -> Plan {
 }
 
 /// Returns the simulation settings for a fault-free cluster of `nodes` stores.
-pub fn calm_store_knobs(nodes: u64) -> Knobs {
+pub fn fault_free_store_knobs(nodes: u64) -> Knobs {
     Knobs { chaos_ms: 2_000, ..calm_knobs(nodes) }
 }
 
 fn draw_knobs(profile: &Profile, kinds: Kinds, rng: &mut Rng, everything: bool) -> Knobs {
     let on = |rng: &mut Rng| everything || rng.one_in(2);
     let nodes = rng.pick(profile.stores);
-    let mut knobs = calm_store_knobs(nodes);
+    let mut knobs = fault_free_store_knobs(nodes);
     knobs.chaos_ms = rng.range(1_000, 3_500);
     knobs.heartbeat_ticks = rng.range(1, 3) as u32;
     if kinds.chaos {
-        draw_odd_knobs(&mut knobs, rng, everything);
+        draw_unusual_knobs(&mut knobs, rng, everything);
     }
     if profile.unreliable && on(rng) {
         knobs.slow_ppm = rng.pick(&[1_000, 5_000, 20_000, 100_000]);
@@ -70,7 +70,7 @@ fn draw_knobs(profile: &Profile, kinds: Kinds, rng: &mut Rng, everything: bool) 
     knobs
 }
 
-fn draw_odd_knobs(knobs: &mut Knobs, rng: &mut Rng, everything: bool) {
+fn draw_unusual_knobs(knobs: &mut Knobs, rng: &mut Rng, everything: bool) {
     let on = |rng: &mut Rng| everything || rng.one_in(2);
     let nodes = knobs.nodes;
     knobs.election_ticks = if rng.one_in(3) { rng.range(11, 20) as u32 } else { 10 };
@@ -194,7 +194,7 @@ pub fn draw_fault(kind: u64, nodes: u64, rng: &mut Rng) -> Fault {
 }
 
 /// The relative frequencies with which a run's clients send each type of request, such as gets and puts.
-struct Taste {
+struct RequestMix {
     gets: u64,
     puts: u64,
     deletes: u64,
@@ -202,25 +202,25 @@ struct Taste {
     scans: u64,
     /// One in `odd` requests is deliberately misaddressed, for example with a stale epoch or to the wrong
     /// store.
-    odd: u64,
+    misaddress_one_in: u64,
 }
 
 fn draw_requests(knobs: &Knobs, kinds: Kinds, rng: &mut Rng) -> Vec<Timed<Operation>> {
     let some = |rng: &mut Rng, most: u64| if rng.one_in(4) { 0 } else { rng.range(1, most) };
-    let taste = Taste {
+    let mix = RequestMix {
         gets: rng.range(2, 6),
         puts: rng.range(3, 8),
         deletes: some(rng, 2),
         swaps: some(rng, 4),
         scans: some(rng, 3),
-        odd: if kinds.chaos { rng.pick(&[6, 12, 30]) } else { 40 },
+        misaddress_one_in: if kinds.chaos { rng.pick(&[6, 12, 30]) } else { 40 },
     };
     let gap_ms = rng.pick(&[5, 20, 40, 80]);
     let mut operations = Vec::new();
     for client in 1..=knobs.store.clients {
         let mut at_us = rng.range(20_000, 300_000);
         while at_us < knobs.chaos_ms * 1_000 {
-            let what = draw_request(client, &taste, knobs, rng);
+            let what = draw_request(client, &mix, knobs, rng);
             operations.push(Timed { at_us, what: Operation::Client(what) });
             at_us += 5_000 + rng.below(2_000 * gap_ms);
         }
@@ -229,10 +229,10 @@ fn draw_requests(knobs: &Knobs, kinds: Kinds, rng: &mut Rng) -> Vec<Timed<Operat
     operations
 }
 
-fn draw_request(client: u64, taste: &Taste, knobs: &Knobs, rng: &mut Rng) -> ClientRequest {
+fn draw_request(client: u64, mix: &RequestMix, knobs: &Knobs, rng: &mut Rng) -> ClientRequest {
     let keys = knobs.store.keys;
     let key = rng.below(keys);
-    let Taste { gets, puts, deletes, swaps, scans, odd } = *taste;
+    let RequestMix { gets, puts, deletes, swaps, scans, misaddress_one_in: odd } = *mix;
     let mut ticket = rng.below(gets + puts + deletes + swaps + scans);
     let mut takes = |weight: u64| {
         let taken = ticket < weight;

@@ -8,7 +8,7 @@ use super::profile::StoreTest;
 use crate::sim::workloads::money::{KEYS, TXN_KEYS};
 
 /// Adds transactions to `plan`, together with region splits at the keys that they use.
-pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
+pub fn draw_transactions(test: &StoreTest, seed: u64, plan: &mut Plan) {
     let mut rng = Rng::new(seed, rng::name(test.name) ^ rng::name("transactions"));
     let rng = &mut rng;
     let clients = rng.range(2, 5);
@@ -17,7 +17,8 @@ pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
     for client in 1..=clients {
         let mut at_us = rng.range(20_000, 300_000);
         while at_us < plan.knobs.chaos_ms * 1_000 {
-            plan.operations.push(Timed { at_us, what: Operation::Txn(draw_act(client, ttl_ms, rng)) });
+            plan.operations
+                .push(Timed { at_us, what: Operation::Txn(draw_transaction(client, ttl_ms, rng)) });
             at_us += 1_000 + rng.below(2_000 * gap_ms);
         }
     }
@@ -46,10 +47,10 @@ pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
     }
     // Skip this in `soak::transactions`, whose regression seeds must keep their plans.
     if test.profile.harsh || !test.profile.extensions {
-        draw_habits(plan, rng);
+        draw_client_behavior(plan, rng);
     }
     if test.profile.pessimistic {
-        draw_locks(plan, rng);
+        draw_pessimistic_locks(plan, rng);
     }
     if test.profile.one_phase {
         draw_one_phase(plan, rng);
@@ -62,7 +63,7 @@ pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
 ///
 /// In one run out of three, the transactions become transfers between bank accounts. Two kinds keep their
 /// purpose: those that append their id to a stored list, and those that trigger garbage collection.
-fn draw_habits(plan: &mut Plan, rng: &mut Rng) {
+fn draw_client_behavior(plan: &mut Plan, rng: &mut Rng) {
     let is_bank = rng.one_in(3);
     for timed in &mut plan.operations {
         if let Operation::Txn(act) = &mut timed.what {
@@ -76,7 +77,7 @@ fn draw_habits(plan: &mut Plan, rng: &mut Rng) {
 /// Makes about two thirds of the transactions in `plan` pessimistic. Most of these lock exactly the keys that
 /// they write. The rest lock random keys, so they may write a key without locking it, or lock a key without
 /// writing it.
-fn draw_locks(plan: &mut Plan, rng: &mut Rng) {
+fn draw_pessimistic_locks(plan: &mut Plan, rng: &mut Rng) {
     for timed in &mut plan.operations {
         if let Operation::Txn(act) = &mut timed.what
             && !act.collects
@@ -96,7 +97,7 @@ fn draw_one_phase(plan: &mut Plan, rng: &mut Rng) {
     }
 }
 
-fn draw_act(client: u64, ttl_ms: u64, rng: &mut Rng) -> TxnAct {
+fn draw_transaction(client: u64, ttl_ms: u64, rng: &mut Rng) -> TxnAct {
     let some =
         |rng: &mut Rng, most: u64| (0..rng.below(most + 1)).fold(0, |set, _| set | 1 << rng.below(KEYS));
     TxnAct {

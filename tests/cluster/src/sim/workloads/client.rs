@@ -52,7 +52,7 @@ pub struct Clients {
     pub history: History,
     attempts: Vec<Attempt>,
     /// The counter that makes each written value unique within the run.
-    values: u64,
+    value_count: u64,
     /// Descriptions of the requests that timed out in the final fault-free phase.
     pub unanswered: Vec<String>,
 }
@@ -64,33 +64,33 @@ pub struct Client {
     /// a new id after each request whose outcome is unknown.
     name: u64,
     /// The planned requests, each with its earliest start time.
-    todo: VecDeque<(u64, ClientRequest)>,
-    current: Option<Current>,
+    planned_requests: VecDeque<(u64, ClientRequest)>,
+    current_request: Option<PendingRequest>,
     /// The sequence number of the client's latest request.
-    requests: u64,
+    request_count: u64,
     /// The store that the client believes to be the leader, as an index into the simulation's list of stores.
-    believes: usize,
+    presumed_leader: usize,
     /// The client's region cache, used when there are several regions.
     routing: Routing,
     /// The last value that the client saw for each key, used as the expected value of a compare-and-swap.
-    seen: BTreeMap<u64, Option<bytes::Bytes>>,
+    last_seen_values: BTreeMap<u64, Option<bytes::Bytes>>,
     /// The number of random numbers that this client has drawn so far.
-    draws: u64,
+    draw_count: u64,
 }
 
 /// A request in progress.
-struct Current {
+struct PendingRequest {
     number: u64,
     request: ClientRequest,
     /// The client's whole request, which for a scan may span several regions.
-    wanted: Call,
+    whole_call: Call,
     /// The part of the request that is currently being sent: all of it, or for a scan, the part within one
     /// region.
     call: Call,
     /// The key range that the client still has to scan after the current region. `None` unless the request is
     /// a scan that extends beyond that region.
-    rest: Option<Range>,
-    invoked: u64,
+    remaining_range: Option<Range>,
+    invoked_at: u64,
     tries: u64,
     retry: Retry,
     /// The id of the attempt (one try of this request) whose response the client is waiting for, if any.
@@ -103,7 +103,7 @@ struct Attempt {
     store: usize,
     /// How often the receiving store had been started when this request reached it. A different count later
     /// means that the store has restarted since. The value is 0 while the request is still in the network.
-    life: u64,
+    store_incarnation: u64,
     oddity: Oddity,
     /// The region and peer to which the client addressed this request. `None` if the run has only one region.
     address: Option<Route>,
@@ -113,9 +113,9 @@ struct Attempt {
 
 impl Client {
     /// Returns the range that remains to be scanned after `answer`, if any.
-    fn rest_after(&self, answer: &Answer) -> Option<Range> {
+    fn remaining_range_after(&self, answer: &Answer) -> Option<Range> {
         let Answer::Pairs(pairs) = answer else { return None };
-        let rest = self.current.as_ref()?.rest.clone()?;
+        let rest = self.current_request.as_ref()?.remaining_range.clone()?;
         let limit = rest.limit.checked_sub(pairs.len()).filter(|left| *left > 0)?;
         Some(Range { limit, ..rest })
     }
@@ -128,7 +128,7 @@ impl Clients {
         let mut all: Vec<Client> = (0..clients)
             .map(|at| Client {
                 name: at + 1,
-                believes: (at % plan.knobs.nodes) as usize,
+                presumed_leader: (at % plan.knobs.nodes) as usize,
                 routing: Routing::new(plan, at),
                 ..Client::default()
             })
@@ -136,7 +136,7 @@ impl Clients {
         for timed in &plan.operations {
             if let Operation::Client(request) = timed.what {
                 let at = (request.client.max(1) - 1) % clients;
-                all[at as usize].todo.push_back((timed.at_us, request));
+                all[at as usize].planned_requests.push_back((timed.at_us, request));
             }
         }
         Clients { all, ..Clients::default() }
@@ -144,17 +144,17 @@ impl Clients {
 
     /// Discards every request that the simulated clients have queued but not yet sent. Requests in progress
     /// continue.
-    pub fn forget_plans(&mut self) {
-        self.all.iter_mut().for_each(|client| client.todo.clear());
+    pub fn drop_planned_requests(&mut self) {
+        self.all.iter_mut().for_each(|client| client.planned_requests.clear());
     }
 
     /// Returns whether no request is in progress or planned.
     pub fn are_idle(&self) -> bool {
-        self.all.iter().all(|client| client.current.is_none() && client.todo.is_empty())
+        self.all.iter().all(|client| client.current_request.is_none() && client.planned_requests.is_empty())
     }
 
     /// Returns the number of finished requests.
-    pub fn done(&self) -> usize {
+    pub fn finished_count(&self) -> usize {
         self.history.operations.len()
     }
 
@@ -166,32 +166,32 @@ impl Clients {
     /// Describes what the client at index `at` is waiting for. Returns the client's id, its current request,
     /// and the index of the store that it believes to be the leader. Returns `None` if the client has no
     /// request in progress.
-    pub fn asking(&self, at: usize) -> Option<(u64, &Call, usize)> {
+    pub fn describe_pending_request(&self, at: usize) -> Option<(u64, &Call, usize)> {
         let client = &self.all[at];
-        client.current.as_ref().map(|current| (client.name, &current.call, client.believes))
+        client.current_request.as_ref().map(|current| (client.name, &current.call, client.presumed_leader))
     }
 
     /// Describes the requests in progress.
-    pub fn under_way(&self) -> Vec<String> {
-        let current = self.all.iter().filter_map(|client| Some((client, client.current.as_ref()?)));
+    pub fn describe_in_flight(&self) -> Vec<String> {
+        let current = self.all.iter().filter_map(|client| Some((client, client.current_request.as_ref()?)));
         current.map(|(client, now)| format!("client {}: {}", client.name, now.call)).collect()
     }
 }
 
 impl World<'_> {
     /// Starts the next request of the client at position `at`, or retries its current one.
-    pub fn on_ask(&mut self, at: usize) -> Result<(), Wrong> {
+    pub fn on_client_ready(&mut self, at: usize) -> Result<(), Wrong> {
         let client = &mut self.clients.all[at];
-        if client.current.is_none() {
-            let Some(&(not_before, request)) = client.todo.front() else { return Ok(()) };
+        if client.current_request.is_none() {
+            let Some(&(not_before, request)) = client.planned_requests.front() else { return Ok(()) };
             if not_before > self.now {
                 self.queue.push(not_before, Event::Ask { client: at });
                 return Ok(());
             }
-            client.todo.pop_front();
+            client.planned_requests.pop_front();
             self.begin_request(at, request);
         }
-        self.attempt(at);
+        self.send_attempt(at);
         Ok(())
     }
 
@@ -199,80 +199,93 @@ impl World<'_> {
     pub fn add_request(&mut self, at: usize, request: Request) {
         let client = &mut self.clients.all[at];
         let request = ClientRequest { client: at as u64 + 1, request, oddity: Oddity::None };
-        client.todo.push_back((self.now, request));
-        if client.current.is_none() && client.todo.len() == 1 {
+        client.planned_requests.push_back((self.now, request));
+        if client.current_request.is_none() && client.planned_requests.len() == 1 {
             self.queue.push(self.now, Event::Ask { client: at });
         }
     }
 
     fn begin_request(&mut self, at: usize, request: ClientRequest) {
-        self.clients.values += 1;
+        self.clients.value_count += 1;
         let client = &self.clients.all[at];
         let knobs = &self.plan.knobs.store;
-        let value = request::unique_value(client.name, self.clients.values, knobs.value_bytes);
-        let call = request::call_of(&request.request, &client.seen, value);
+        let value = request::unique_value(client.name, self.clients.value_count, knobs.value_bytes);
+        let call = request::call_of(&request.request, &client.last_seen_values, value);
         self.begin_call(at, request, call);
     }
 
     fn begin_call(&mut self, at: usize, request: ClientRequest, call: Call) {
         let client = &mut self.clients.all[at];
         let knobs = &self.plan.knobs.store;
-        client.requests += 1;
-        let number = client.requests;
-        let is_impatient = knobs.beyond.impatient_ms > 0 && !self.acts.healed();
+        client.request_count += 1;
+        let number = client.request_count;
+        let is_impatient = knobs.beyond.impatient_ms > 0 && !self.phases.is_healed();
         let timeout_ms = if is_impatient { knobs.beyond.impatient_ms } else { knobs.timeout_ms };
         let timeout = self.now + timeout_ms * 1_000;
         self.queue.push(timeout, Event::Timeout { client: at, request: number });
         let invoked = self.now;
         let (wanted, rest) = (call.clone(), None);
         // Other clients write the same keys, so a repeated write would not be linearizable.
-        let retry = Retry::new(!request::writes(&call), false);
-        client.current =
-            Some(Current { number, request, wanted, call, rest, invoked, tries: 0, retry, attempt: None });
+        let retry = Retry::new(!request::is_write(&call), false);
+        client.current_request = Some(PendingRequest {
+            number,
+            request,
+            whole_call: wanted,
+            call,
+            remaining_range: rest,
+            invoked_at: invoked,
+            tries: 0,
+            retry,
+            attempt: None,
+        });
     }
 
     /// Sends the client's current request to a store.
-    fn attempt(&mut self, at: usize) {
+    fn send_attempt(&mut self, at: usize) {
         let stores = self.stores.len() as u64;
-        let way = self.client_draw(at, WAY_US);
-        let any = self.client_draw(at, stores) as usize;
-        let Some(current) = &self.clients.all[at].current else { return };
+        let way = self.client_random_below(at, WAY_US);
+        let any = self.client_random_below(at, stores) as usize;
+        let Some(current) = &self.clients.all[at].current_request else { return };
         if current.attempt.is_some() {
             return;
         }
         let oddity = if current.tries == 0 { current.request.oddity } else { Oddity::None };
         let mut address = None;
         if self.scheduler.is_some() {
-            let Some(found) = self.route(at) else { return };
-            self.clients.all[at].believes = found.peer.store_id as usize - 1;
+            let Some(found) = self.route_request(at) else { return };
+            self.clients.all[at].presumed_leader = found.peer.store_id as usize - 1;
             address = Some(found);
         }
         let client = &mut self.clients.all[at];
-        let Some(current) = &mut client.current else { return };
+        let Some(current) = &mut client.current_request else { return };
         current.tries += 1;
-        let store = if oddity == Oddity::AnyStore { any } else { client.believes };
+        let store = if oddity == Oddity::AnyStore { any } else { client.presumed_leader };
         let number = self.clients.attempts.len();
         current.attempt = Some(number);
         let call = current.call.clone();
         let tries = current.tries;
-        let attempt = Attempt { client: at, store, life: 0, oddity, address, call, reply: None };
+        let attempt = Attempt { client: at, store, store_incarnation: 0, oddity, address, call, reply: None };
         self.clients.attempts.push(attempt);
         self.queue.push(self.now + 1 + way, Event::Arrive { attempt: number });
         if tries == 1 {
-            self.tell_client(at, None);
+            self.log_client_event(at, None);
         }
     }
 
     /// Returns the region and peer to which a client sends its request, and limits a scan to that region. If
     /// the client's region cache has no entry, asks the scheduler and returns `None`.
-    fn route(&mut self, at: usize) -> Option<Route> {
-        let Client { current, routing: Routing { cache, .. }, .. } = &mut self.clients.all[at];
+    fn route_request(&mut self, at: usize) -> Option<Route> {
+        let Client { current_request: current, routing: Routing { cache, .. }, .. } =
+            &mut self.clients.all[at];
         let current = current.as_mut()?;
-        let (key, below) = scan::first_key(&current.wanted);
+        let (key, below) = scan::routing_key(&current.whole_call);
         let route =
             if below { cache.route_below(&key, current.tries) } else { cache.route(&key, current.tries) };
         match &route {
-            Some(route) => (current.call, current.rest) = scan::cut_to(&current.wanted, &route.region),
+            Some(route) => {
+                (current.call, current.remaining_range) =
+                    scan::clip_to_region(&current.whole_call, &route.region)
+            }
             None => self.say(SchedulerMsg::Where { client: at, key, below }),
         }
         route
@@ -280,7 +293,7 @@ impl World<'_> {
 
     /// Stores the result of a region lookup at the scheduler in the client's region cache, and lets the
     /// client retry.
-    pub fn learn_place(&mut self, at: usize, info: Option<RegionInfo>) {
+    pub fn on_region_located(&mut self, at: usize, info: Option<RegionInfo>) {
         let routing = &mut self.clients.all[at].routing;
         // The scheduler learns of the halves of a split one by one, and of their leaders after an election.
         let is_usable = info.as_ref().is_some_and(|info| info.leader.is_some() || !routing.is_shipped);
@@ -291,22 +304,22 @@ impl World<'_> {
     }
 
     /// Passes a client's request to the store's handlers, or fails it if the store is down.
-    pub fn on_arrive(&mut self, attempt: usize) -> Result<(), Wrong> {
+    pub fn on_request_arrived(&mut self, attempt: usize) -> Result<(), Wrong> {
         let store = self.clients.attempts[attempt].store;
         if !self.stores[store].is_up() {
-            self.reply(attempt, 0, Reply::Unreachable);
+            self.schedule_reply(attempt, 0, Reply::Unreachable);
             return Ok(());
         }
-        self.clients.attempts[attempt].life = self.stores[store].life;
+        self.clients.attempts[attempt].store_incarnation = self.stores[store].incarnation;
         let call = self.clients.attempts[attempt].call.clone();
-        let context = self.context(attempt);
-        let seam = self.seam(store);
-        self.at(store, "handles a client request", |running| {
-            request::put_to(&running.service, &call, context, seam, attempt);
+        let context = self.request_context(attempt);
+        let seam = self.io_hooks(store);
+        self.run_at_store(store, "handles a client request", |running| {
+            request::dispatch_to_service(&running.service, &call, context, seam, attempt);
         })
     }
 
-    fn context(&self, attempt: usize) -> Context {
+    fn request_context(&self, attempt: usize) -> Context {
         let Attempt { store, oddity, ref address, .. } = self.clients.attempts[attempt];
         let mut region = address.as_ref().map_or(&self.region, |address| &address.region).clone();
         if oddity == Oddity::StaleEpoch {
@@ -327,10 +340,10 @@ impl World<'_> {
 
     /// Schedules the delivery of a store's `reply` to the client that sent the request `attempt`. `stall_us`,
     /// the microseconds that the store has spent in slow syncs, is added to the network delay.
-    pub fn reply(&mut self, attempt: usize, stall_us: u64, reply: Reply) {
+    pub fn schedule_reply(&mut self, attempt: usize, stall_us: u64, reply: Reply) {
         let client = self.clients.attempts[attempt].client;
         self.clients.attempts[attempt].reply = Some(reply);
-        let way = self.client_draw(client, WAY_US);
+        let way = self.client_random_below(client, WAY_US);
         self.queue.push(self.now + stall_us + 1 + way, Event::Answer { attempt });
     }
 
@@ -338,14 +351,16 @@ impl World<'_> {
     /// `store`. Only requests that the store accepted in its incarnation (start count) `life` are affected.
     pub fn break_connections(&mut self, store: usize, life: u64) {
         for at in 0..self.clients.all.len() {
-            let Some(attempt) = self.clients.all[at].current.as_ref().and_then(|current| current.attempt)
+            let Some(attempt) =
+                self.clients.all[at].current_request.as_ref().and_then(|current| current.attempt)
             else {
                 continue;
             };
-            let Attempt { store: to, life: taken_in, ref reply, .. } = self.clients.attempts[attempt];
+            let Attempt { store: to, store_incarnation: taken_in, ref reply, .. } =
+                self.clients.attempts[attempt];
             if to == store && taken_in == life && reply.is_none() {
-                let late = self.client_draw(at, BREAK_US);
-                self.reply(attempt, late, Reply::Broken);
+                let late = self.client_random_below(at, BREAK_US);
+                self.schedule_reply(attempt, late, Reply::Broken);
             }
         }
     }
@@ -356,22 +371,24 @@ impl World<'_> {
             self.clients.attempts[attempt];
         let reply = reply.take().unwrap_or(Reply::Broken);
         let client = &mut self.clients.all[at];
-        let Some(current) = client.current.as_mut().filter(|current| current.attempt == Some(attempt)) else {
+        let Some(current) =
+            client.current_request.as_mut().filter(|current| current.attempt == Some(attempt))
+        else {
             return Ok(());
         };
         current.attempt = None;
         if let Reply::Answer(answer) = reply {
-            client.believes = store;
-            self.check_oddity(store, oddity)?;
-            self.end_with(at, answer);
+            client.presumed_leader = store;
+            self.check_misaddressed_request(store, oddity)?;
+            self.complete_request(at, answer);
             return Ok(());
         }
         let (node, is_from_store) = (store as u64 + 1, reply != Reply::Broken);
         let failure =
-            client.routing.on_failure(address.as_ref(), node, reply, !request::writes(&current.call));
+            client.routing.on_failure(address.as_ref(), node, reply, !request::is_write(&current.call));
         if let Failure::Unknown(why) = &failure
             && is_from_store
-            && current.invoked >= self.acts.serves_since
+            && current.invoked_at >= self.phases.serving_since_us
             && self.layers.liveness
         {
             let seen = format!(
@@ -383,7 +400,7 @@ impl World<'_> {
         }
         let tries = current.tries;
         match current.retry.on_failure(&failure.clone().into()) {
-            Some(backoff) => self.go_elsewhere(attempt, &failure, tries, backoff),
+            Some(backoff) => self.schedule_retry(attempt, &failure, tries, backoff),
             None if current.retry.may_have_effect() => self.end_request(at, Outcome::Unknown),
             None => self.end_request(at, Outcome::Failed),
         }
@@ -391,7 +408,7 @@ impl World<'_> {
     }
 
     /// Fails the run if a store has served a request that was deliberately misaddressed.
-    fn check_oddity(&self, store: usize, oddity: Oddity) -> Result<(), Wrong> {
+    fn check_misaddressed_request(&self, store: usize, oddity: Oddity) -> Result<(), Wrong> {
         let what = match oddity {
             Oddity::None | Oddity::AnyStore => return Ok(()),
             Oddity::StaleEpoch => "an outdated epoch",
@@ -405,9 +422,11 @@ impl World<'_> {
 
     /// Completes the current request of the client at index `at` with the successful response `answer`. If
     /// the request is a scan that extends into the next region, the client goes on to scan that region.
-    fn end_with(&mut self, at: usize, answer: Answer) {
+    fn complete_request(&mut self, at: usize, answer: Answer) {
         let client = &self.clients.all[at];
-        let rest = client.rest_after(&answer).zip(client.current.as_ref().map(|current| current.request));
+        let rest = client
+            .remaining_range_after(&answer)
+            .zip(client.current_request.as_ref().map(|current| current.request));
         self.end_request(at, Outcome::Ok(answer));
         if let Some((range, request)) = rest {
             self.begin_call(at, ClientRequest { oddity: Oddity::None, ..request }, Call::Scan(range));
@@ -419,16 +438,16 @@ impl World<'_> {
     ///
     /// A client that imitates the real gRPC client waits for `backoff`. Other clients wait for a random time,
     /// which can grow with the number of `tries`.
-    fn go_elsewhere(&mut self, attempt: usize, failure: &Failure, tries: u64, backoff: Duration) {
+    fn schedule_retry(&mut self, attempt: usize, failure: &Failure, tries: u64, backoff: Duration) {
         let Attempt { client: at, store: from, .. } = self.clients.attempts[attempt];
         let leader = if let Failure::NotLeader(leader) = failure { Some(leader.store_id) } else { None };
-        let is_impatient = self.plan.knobs.store.beyond.impatient_ms > 0 && !self.acts.healed();
+        let is_impatient = self.plan.knobs.store.beyond.impatient_ms > 0 && !self.phases.is_healed();
         let most = if is_impatient { IMPATIENT_REST_US } else { REST_US * tries.clamp(1, 10) };
-        let rest = self.client_draw(at, most);
+        let rest = self.client_random_below(at, most);
         let stores = self.stores.len();
         let told = leader.map(|id| id as usize).filter(|id| (1..=stores).contains(id)).map(|id| id - 1);
         let client = &mut self.clients.all[at];
-        client.believes = told.filter(|to| *to != from).unwrap_or((from + 1) % stores);
+        client.presumed_leader = told.filter(|to| *to != from).unwrap_or((from + 1) % stores);
         let wait_us =
             if client.routing.is_shipped { backoff.as_micros() as u64 } else { REST_LEAST_US + rest };
         self.queue.push(self.now + wait_us, Event::Ask { client: at });
@@ -437,14 +456,15 @@ impl World<'_> {
     /// Gives up the client's request number `request`, if it is still in progress.
     pub fn on_timeout(&mut self, at: usize, request: u64) {
         let client = &self.clients.all[at];
-        let Some(current) = client.current.as_ref().filter(|current| current.number == request) else {
+        let Some(current) = client.current_request.as_ref().filter(|current| current.number == request)
+        else {
             return;
         };
-        if current.invoked >= self.acts.serves_since {
+        if current.invoked_at >= self.phases.serving_since_us {
             let call = format!("client {}: {}", client.name, current.call);
             self.clients.unanswered.push(call);
         }
-        let open = current.attempt.is_some() && request::writes(&current.call);
+        let open = current.attempt.is_some() && request::is_write(&current.call);
         if let Some(attempt) = current.attempt.map(|attempt| &self.clients.attempts[attempt]) {
             let client = &mut self.clients.all[at];
             if let Some(route) = &attempt.address {
@@ -452,25 +472,30 @@ impl World<'_> {
             } else if !raft::Config::EXTENSIONS {
                 // Without check-quorum, a partitioned leader never sends its clients away. Skip the next
                 // store as well, which may be on its side and would name it as the leader.
-                client.believes = (attempt.store + self.stores.len() / 2) % self.stores.len();
+                client.presumed_leader = (attempt.store + self.stores.len() / 2) % self.stores.len();
             }
         }
         self.end_request(at, if open { Outcome::Unknown } else { Outcome::Failed });
     }
 
     fn end_request(&mut self, at: usize, outcome: Outcome) {
-        self.tell_client(at, Some(&outcome));
+        self.log_client_event(at, Some(&outcome));
         let clients = self.clients.all.len() as u64;
         let client = &mut self.clients.all[at];
-        let Some(current) = client.current.take() else { return };
+        let Some(current) = client.current_request.take() else { return };
         if let Outcome::Ok(answer) = &outcome {
-            remember(&mut client.seen, &current.request.request, &current.call, answer);
+            remember_seen_value(
+                &mut client.last_seen_values,
+                &current.request.request,
+                &current.call,
+                answer,
+            );
         }
         let name = client.name;
         if outcome == Outcome::Unknown {
             client.name += clients;
         }
-        let Current { call, invoked, .. } = current;
+        let PendingRequest { call, invoked_at: invoked, .. } = current;
         self.clients.history.push(Done { client: name, call, invoked, returned: self.now, outcome });
         self.queue.push(self.now + 1, Event::Ask { client: at });
     }
@@ -478,21 +503,28 @@ impl World<'_> {
     /// Records the requests that are in progress at the end of the run with an unknown outcome.
     pub fn close_history(&mut self) {
         for client in &mut self.clients.all {
-            let Some(Current { call, invoked, .. }) = client.current.take() else { continue };
+            let Some(PendingRequest { call, invoked_at: invoked, .. }) = client.current_request.take() else {
+                continue;
+            };
             let outcome = Outcome::Unknown;
             let done = Done { client: client.name, call, invoked, returned: self.now, outcome };
             self.clients.history.push(done);
         }
     }
 
-    fn client_draw(&mut self, at: usize, below: u64) -> u64 {
+    fn client_random_below(&mut self, at: usize, below: u64) -> u64 {
         let client = &mut self.clients.all[at];
-        client.draws += 1;
-        self.noise.below(Stream::Client, at as u64, client.draws, below)
+        client.draw_count += 1;
+        self.noise.below(Stream::Client, at as u64, client.draw_count, below)
     }
 }
 
-fn remember(seen: &mut BTreeMap<u64, Option<bytes::Bytes>>, request: &Request, call: &Call, answer: &Answer) {
+fn remember_seen_value(
+    seen: &mut BTreeMap<u64, Option<bytes::Bytes>>,
+    request: &Request,
+    call: &Call,
+    answer: &Answer,
+) {
     let (Request::Get { key } | Request::Put { key } | Request::Delete { key } | Request::Cas { key }) =
         *request
     else {

@@ -66,9 +66,9 @@ impl World<'_> {
     /// In each region that the store leads, it then deletes old versions up to the previous safe point.
     pub fn hear_safe_point(&mut self, store: usize) -> Result<(), Wrong> {
         let SafePoint { now, before, .. } = self.txn_clients.safe_point;
-        let mut led = self.peers(store);
+        let mut led = self.peer_statuses(store);
         led.retain(|peer| peer.raft.role == Role::Leader && before > 0);
-        self.at(store, "runs garbage collection", |running| {
+        self.run_at_store(store, "runs garbage collection", |running| {
             running.service.set_safe_point(now);
             for peer in &led {
                 // A failed collection is repeated at the next safe point.

@@ -129,7 +129,7 @@ async fn transact(link_slot: &mut SimLink, act: TxnAct, notes: &Notes) -> kv::cl
             Some(if act.pays {
                 (isolation::balance(found) + gain).to_string()
             } else {
-                append(found, start_ts)
+                append_txn_id(found, start_ts)
             })
         } else {
             (!is_removed).then(|| format!("by {start_ts}"))
@@ -176,7 +176,7 @@ async fn lock_keys(
 /// Appends the transaction id `name` to `list`, a stored value that holds ids separated by spaces, and
 /// returns the new value. A checker later reads these lists to learn in which order transactions wrote each
 /// key.
-fn append(list: Option<&Bytes>, name: u64) -> String {
+fn append_txn_id(list: Option<&Bytes>, name: u64) -> String {
     list.map_or_else(|| name.to_string(), |list| format!("{} {name}", list.escape_ascii()))
 }
 
@@ -211,10 +211,10 @@ impl World<'_> {
     }
 
     fn check_transaction_rules(&self) -> Result<(), Violation> {
-        let log = self.shared().checker.log();
+        let log = self.lock_shared().checker.log();
         let one_phase = self.has_transaction(|act| act.one_phase);
         records::check(log.iter().filter(|entry| is_of_transactions(entry)), one_phase)?;
-        let (mut history, commits) = (Vec::new(), commits(&log));
+        let (mut history, commits) = (Vec::new(), committed_writes(&log));
         for notes in &self.txn_clients.notes {
             let memory = notes.lock().expect("no panic poisons this lock").clone();
             let primary = encode_key(&memory.primary);
@@ -263,7 +263,7 @@ impl World<'_> {
 
 /// Finds the committed MVCC write records in the applied Raft entries `log`. Returns a map from (start
 /// timestamp, encoded key) to the commit timestamp.
-fn commits(log: &[Applied]) -> BTreeMap<(u64, Vec<u8>), u64> {
+fn committed_writes(log: &[Applied]) -> BTreeMap<(u64, Vec<u8>), u64> {
     let changes = log.iter().flat_map(|entry| &entry.changes);
     let commit = |change: &Change| {
         let Change::Set(DataKey { cf: Cf::Write, key }, Some(value)) = change else { return None };

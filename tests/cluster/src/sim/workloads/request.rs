@@ -16,7 +16,7 @@ use verdict::Request;
 
 use crate::check::history::{Answer, Call, DataKey, Range};
 use crate::sim::world::reply::Reply;
-use crate::sim::world::seam::Seam;
+use crate::sim::world::seam::IoHooks;
 
 /// Converts the key number `key` into the column family and key that a raw client uses. Every fourth key is
 /// in the write column family, and the rest are in the default one.
@@ -55,7 +55,7 @@ pub fn call_of(request: &Request, seen: &BTreeMap<u64, Option<Bytes>>, value: By
 }
 
 /// Returns whether `call` can change data.
-pub fn writes(call: &Call) -> bool {
+pub fn is_write(call: &Call) -> bool {
     match call {
         Call::Put { .. } | Call::Delete { .. } | Call::Cas { .. } => true,
         Call::Get { .. } | Call::Scan(_) => false,
@@ -67,14 +67,20 @@ pub fn writes(call: &Call) -> bool {
 ///
 /// The response is handed to `seam`, which routes the store's output into the simulated network. `attempt` is
 /// an id that matches the response to this request.
-pub fn put_to(service: &KvService, call: &Call, context: Context, seam: Seam, attempt: usize) {
+pub fn dispatch_to_service(
+    service: &KvService,
+    call: &Call,
+    context: Context,
+    seam: IoHooks,
+    attempt: usize,
+) {
     let context = Some(context);
     match call {
         Call::Get { key: DataKey { cf, key } } => {
             let request = RawGetRequest { context, key: key.clone(), cf: cf.name().to_owned() };
             service.raw_get(
                 request,
-                answering(seam, attempt, |got: RawGetResponse| {
+                reply_callback(seam, attempt, |got: RawGetResponse| {
                     let value = (!got.not_found).then_some(got.value);
                     (got.region_error, got.error, Answer::Value(value))
                 }),
@@ -85,14 +91,16 @@ pub fn put_to(service: &KvService, call: &Call, context: Context, seam: Seam, at
             let request = RawPutRequest { context, key: key.clone(), value: value.clone(), cf, ttl: 0 };
             service.raw_put(
                 request,
-                answering(seam, attempt, |got: RawPutResponse| (got.region_error, got.error, Answer::Done)),
+                reply_callback(seam, attempt, |got: RawPutResponse| {
+                    (got.region_error, got.error, Answer::Done)
+                }),
             );
         }
         Call::Delete { key: DataKey { cf, key } } => {
             let request = RawDeleteRequest { context, key: key.clone(), cf: cf.name().to_owned() };
             service.raw_delete(
                 request,
-                answering(seam, attempt, |got: RawDeleteResponse| {
+                reply_callback(seam, attempt, |got: RawDeleteResponse| {
                     (got.region_error, got.error, Answer::Done)
                 }),
             );
@@ -108,17 +116,23 @@ pub fn put_to(service: &KvService, call: &Call, context: Context, seam: Seam, at
             };
             service.raw_compare_and_swap(
                 request,
-                answering(seam, attempt, |got: RawCasResponse| {
+                reply_callback(seam, attempt, |got: RawCasResponse| {
                     let previous = (!got.previous_not_exist).then_some(got.previous_value);
                     (got.region_error, got.error, Answer::Swapped { done: got.succeed, previous })
                 }),
             );
         }
-        Call::Scan(range) => scan(service, range, context, seam, attempt),
+        Call::Scan(range) => dispatch_scan(service, range, context, seam, attempt),
     }
 }
 
-fn scan(service: &KvService, range: &Range, context: Option<Context>, seam: Seam, attempt: usize) {
+fn dispatch_scan(
+    service: &KvService,
+    range: &Range,
+    context: Option<Context>,
+    seam: IoHooks,
+    attempt: usize,
+) {
     let Range { cf, start, end, limit, reverse } = range.clone();
     // kvproto swaps the bounds of a reverse scan: it starts below `start_key` and ends at `end_key`.
     let (start_key, end_key) = if reverse { (end, start) } else { (start, end) };
@@ -133,15 +147,15 @@ fn scan(service: &KvService, range: &Range, context: Option<Context>, seam: Seam
     };
     service.raw_scan(
         request,
-        answering(seam, attempt, |got: RawScanResponse| {
+        reply_callback(seam, attempt, |got: RawScanResponse| {
             let pairs = got.kvs.into_iter().map(|KvPair { key, value, .. }| (key, value));
             (got.region_error, String::new(), Answer::Pairs(pairs.collect()))
         }),
     );
 }
 
-fn answering<R: 'static>(
-    seam: Seam,
+fn reply_callback<R: 'static>(
+    seam: IoHooks,
     attempt: usize,
     read: impl FnOnce(R) -> (Option<errorpb::Error>, String, Answer) + Send + 'static,
 ) -> storage::Callback<R> {
@@ -154,6 +168,6 @@ fn answering<R: 'static>(
             },
             Err(error) => error.into(),
         };
-        seam.answer(attempt, reply);
+        seam.queue_raw_response(attempt, reply);
     })
 }

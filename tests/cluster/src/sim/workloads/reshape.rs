@@ -18,7 +18,7 @@ use super::request::data_key;
 use crate::sim::World;
 use crate::sim::world::scheduler::Scheduler;
 use crate::sim::world::scheduler_core::Core;
-use crate::sim::world::story::{What, describe_admin};
+use crate::sim::world::story::{LoggedEvent, describe_admin};
 
 impl World<'_> {
     /// Starts the admin operation at position `index` in the run's list of scheduled operations: a leader
@@ -28,16 +28,19 @@ impl World<'_> {
             return self.change_region(act);
         }
         let Operation::Transfer { to } = self.plan.operations[index].what else { return Ok(()) };
-        let Some(i) = self.leader().filter(|i| self.stores[*i].paused == 0 && !self.acts.healed()) else {
+        let Some(i) = self.leader().filter(|i| self.stores[*i].pause_count == 0 && !self.phases.is_healed())
+        else {
             return Ok(());
         };
         let peer = |at: usize| self.region.peers.get(at).copied();
         let admin = peer(to as usize - 1).map(|to| AdminCommand::TransferLeader { to });
-        let Some(command) = admin.and_then(|admin| addressed(&self.region, peer(i), admin)) else {
+        let Some(command) = admin.and_then(|admin| admin_request_for(&self.region, peer(i), admin)) else {
             return Ok(());
         };
-        self.told(i, What::Transfer { to });
-        self.at(i, "handles a leader transfer request", |running| running.router.send_command(command))
+        self.log_event(i, LoggedEvent::Transfer { to });
+        self.run_at_store(i, "handles a leader transfer request", |running| {
+            running.router.send_command(command)
+        })
     }
 
     /// Sends the region change `act`, such as a split or a membership change, to the region's leader, if the
@@ -46,43 +49,52 @@ impl World<'_> {
         // A shrunk plan may name a store that it no longer has. A voter there could never respond.
         let is_absent =
             matches!(act.change, RegionChange::Member { store, .. } if store > self.plan.knobs.nodes);
-        if self.acts.healed() || is_absent {
+        if self.phases.is_healed() || is_absent {
             return Ok(());
         }
         let Some(scheduler) = &mut self.scheduler else { return Ok(()) };
-        if !scheduler.call(|core| core.is_informed(self.now / 1_000)) {
+        if !scheduler.call(|core| core.has_recovered(self.now / 1_000)) {
             return Ok(());
         }
-        let Some(info) = scheduler.call(|core| core.find(&key_at(act.key), false)) else { return Ok(()) };
-        let Some((leader, admin)) = info.leader.zip(command(scheduler, &info, act)) else { return Ok(()) };
-        self.ask_leader(&info.region, leader, admin)
+        let Some(info) = scheduler.call(|core| core.find_region(&key_at(act.key), false)) else {
+            return Ok(());
+        };
+        let Some((leader, admin)) = info.leader.zip(admin_command_for(scheduler, &info, act)) else {
+            return Ok(());
+        };
+        self.send_admin_to_leader(&info.region, leader, admin)
     }
 
     /// Sends an admin command to `leader`, unless its store is down or paused.
-    pub fn ask_leader(&mut self, region: &Region, leader: Peer, admin: AdminCommand) -> Result<(), Wrong> {
+    pub fn send_admin_to_leader(
+        &mut self,
+        region: &Region,
+        leader: Peer,
+        admin: AdminCommand,
+    ) -> Result<(), Wrong> {
         let i = leader.store_id as usize - 1;
-        if !self.stores[i].is_up() || self.stores[i].paused > 0 {
+        if !self.stores[i].is_up() || self.stores[i].pause_count > 0 {
             return Ok(());
         }
-        self.told(i, What::Change { region: region.id, admin: &admin });
+        self.log_event(i, LoggedEvent::Change { region: region.id, admin: &admin });
         // A leader transfer has no log entry against which the checker could verify its response.
         let is_watched = !matches!(admin, AdminCommand::TransferLeader { .. });
         let description = self.recorder.is_some().then(|| describe_admin(&admin));
         // Skip commands that are malformed, such as a split at an empty key.
-        let Some(command) = addressed(region, Some(leader), admin) else { return Ok(()) };
+        let Some(command) = admin_request_for(region, Some(leader), admin) else { return Ok(()) };
         if let Some(description) = description.filter(|_| is_watched) {
             self.record_admin_command(i, region.id, description);
         }
-        let seam = self.seam(i);
-        self.at(i, "handles an admin command", |running| {
-            running.router.send_command(if is_watched { seam.watch(command) } else { command });
+        let seam = self.io_hooks(i);
+        self.run_at_store(i, "handles an admin command", |running| {
+            running.router.send_command(if is_watched { seam.observe_command(command) } else { command });
         })
     }
 }
 
 /// Returns the command that asks `peer` of `region` to execute `admin`, or `None` if it is malformed. Its
 /// response is ignored.
-fn addressed(region: &Region, peer: Option<Peer>, admin: AdminCommand) -> Option<RaftCommand> {
+fn admin_request_for(region: &Region, peer: Option<Peer>, admin: AdminCommand) -> Option<RaftCommand> {
     let header = RaftRequestHeader {
         region_id: region.id,
         peer,
@@ -93,20 +105,20 @@ fn addressed(region: &Region, peer: Option<Peer>, admin: AdminCommand) -> Option
     Some(RaftCommand { command, guard_term: 0, callback: Callback::none() })
 }
 
-fn command(scheduler: &mut Scheduler, info: &RegionInfo, act: RegionAct) -> Option<AdminCommand> {
+fn admin_command_for(scheduler: &mut Scheduler, info: &RegionInfo, act: RegionAct) -> Option<AdminCommand> {
     let region = &info.region;
     let on = |store: u64| region.peers.iter().find(|peer| peer.store_id == store).copied();
     match act.change {
         RegionChange::Split { place, more, right_derive } => {
-            let keys = cuts(region, act.key, place, more);
-            scheduler.call(|core| core.split(region, keys, right_derive)).map(AdminCommand::Split)
+            let keys = split_keys(region, act.key, place, more);
+            scheduler.call(|core| core.alloc_split_ids(region, keys, right_derive)).map(AdminCommand::Split)
         }
         RegionChange::Member { store, learner } => {
             let (change_type, peer) = match on(store) {
                 None if learner => {
-                    (ConfChangeType::AddLearnerNode, Peer::learner(scheduler.call(Core::new_id), store))
+                    (ConfChangeType::AddLearnerNode, Peer::learner(scheduler.call(Core::alloc_id), store))
                 }
-                None => (ConfChangeType::AddNode, Peer::voter(scheduler.call(Core::new_id), store)),
+                None => (ConfChangeType::AddNode, Peer::voter(scheduler.call(Core::alloc_id), store)),
                 Some(peer) if peer.is_learner() => (ConfChangeType::AddNode, Peer::voter(peer.id, store)),
                 Some(peer) => (ConfChangeType::RemoveNode, peer),
             };
@@ -120,7 +132,7 @@ fn command(scheduler: &mut Scheduler, info: &RegionInfo, act: RegionAct) -> Opti
 ///
 /// `place` selects the first split key: that key itself, the position just after it, or the region's start or
 /// end. The remaining split keys are the keys numbered `key + 1` to `key + more`.
-fn cuts(region: &Region, key: u64, place: SplitPlace, more: u64) -> Vec<Bytes> {
+fn split_keys(region: &Region, key: u64, place: SplitPlace, more: u64) -> Vec<Bytes> {
     let mut keys = vec![match place {
         SplitPlace::Key => key_at(key),
         SplitPlace::Behind => [&key_at(key)[..], &[0]].concat().into(),

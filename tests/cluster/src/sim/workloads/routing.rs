@@ -53,7 +53,7 @@ impl Routing {
     ) -> Failure {
         let is_busy = matches!(&reply, Reply::RegionError(error) if error.server_is_busy.is_some());
         let failure = match reply {
-            Reply::RegionError(error) if !self.is_shipped && is_rare(&error) => {
+            Reply::RegionError(error) if !self.is_shipped && is_rare_region_error(&error) => {
                 Failure::Unknown(error.message)
             }
             Reply::RegionError(error) => match Failure::of_region_error(*error, store_id) {
@@ -82,7 +82,7 @@ impl Routing {
 /// Returns whether `error` is none of the eight common kinds of region error, such as `NotLeader` and
 /// `EpochNotMatch`, for which the simulated clients of graded tests have special handling. A full disk is an
 /// example of such a rare error.
-fn is_rare(error: &errorpb::Error) -> bool {
+fn is_rare_region_error(error: &errorpb::Error) -> bool {
     error.not_leader.is_none()
         && error.region_not_found.is_none()
         && error.key_not_in_region.is_none()

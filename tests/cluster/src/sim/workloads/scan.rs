@@ -9,7 +9,7 @@ use crate::check::history::{Call, DataKey, Range};
 
 /// Returns the key that determines which region receives the request `call`. The flag is `true` for a reverse
 /// scan, which starts in the region that holds the keys just below the returned key.
-pub fn first_key(call: &Call) -> (Bytes, bool) {
+pub fn routing_key(call: &Call) -> (Bytes, bool) {
     match call.keys() {
         Ok(DataKey { key, .. }) => (key.clone(), false),
         Err(Range { start, end, reverse, .. }) => {
@@ -20,7 +20,7 @@ pub fn first_key(call: &Call) -> (Bytes, bool) {
 }
 
 /// Splits `call` into the part that `region` can serve and the range that remains for other regions.
-pub fn cut_to(call: &Call, region: &Region) -> (Call, Option<Range>) {
+pub fn clip_to_region(call: &Call, region: &Region) -> (Call, Option<Range>) {
     let Call::Scan(range) = call else { return (call.clone(), None) };
     let (mut here, mut rest) = (range.clone(), range.clone());
     let is_whole = if range.reverse {
@@ -53,7 +53,7 @@ mod tests {
 
     #[test]
     fn a_scan_goes_on_where_its_region_ends() {
-        let cut = |range: Range, region: Region| match cut_to(&Call::Scan(range), &region) {
+        let cut = |range: Range, region: Region| match clip_to_region(&Call::Scan(range), &region) {
             (Call::Scan(here), rest) => (here, rest),
             other => panic!("{other:?}"),
         };

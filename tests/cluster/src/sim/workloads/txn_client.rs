@@ -62,7 +62,7 @@ pub struct TxnClient {
     /// The route of the request in flight.
     sent: Option<Route>,
     tries: u64,
-    draws: u64,
+    draw_count: u64,
 }
 
 /// A transaction's request in flight to a store, or its response.
@@ -121,7 +121,7 @@ impl TxnClients {
 
 impl World<'_> {
     /// Makes the first client run a final transaction that reads all keys.
-    pub fn audit(&mut self) {
+    pub fn begin_final_read_txn(&mut self) {
         if let Some(txn_client) = self.txn_clients.all.first_mut() {
             txn_client.todo.push_back((self.now, AUDIT));
             self.ring(0, 1, TxnClientEvent::Next);
@@ -303,7 +303,12 @@ impl World<'_> {
     /// Delivers `info`, the scheduler's response to a region lookup, to the transaction client with index
     /// `at`. The client caches the region, and resumes the request that needed the lookup. `wish` is the
     /// sequence number of that request.
-    pub fn find_region(&mut self, at: usize, wish: u64, info: Option<RegionInfo>) -> Result<(), Wrong> {
+    pub fn on_txn_region_located(
+        &mut self,
+        at: usize,
+        wish: u64,
+        info: Option<RegionInfo>,
+    ) -> Result<(), Wrong> {
         let txn_client = &mut self.txn_clients.all[at];
         if txn_client.wish != wish || txn_client.program.is_none() {
             return Ok(());
@@ -345,8 +350,8 @@ impl World<'_> {
         if let Some(request) = recorded {
             self.record_arrival(slot, store, *request);
         }
-        let seam = self.seam(store);
-        self.at(store, "handles a transaction's request", |running| {
+        let seam = self.io_hooks(store);
+        self.run_at_store(store, "handles a transaction's request", |running| {
             serve(&running.service, context, Box::new(move |answer| seam.serve(slot, answer)));
         })
     }
@@ -366,7 +371,7 @@ impl World<'_> {
     /// client.
     pub fn txn_client_draw(&mut self, at: usize, below: u64) -> u64 {
         let txn_client = &mut self.txn_clients.all[at];
-        txn_client.draws += 1;
-        self.noise.below(Stream::Client, (1 << 20) + at as u64, txn_client.draws, below)
+        txn_client.draw_count += 1;
+        self.noise.below(Stream::Client, (1 << 20) + at as u64, txn_client.draw_count, below)
     }
 }

@@ -109,8 +109,8 @@ pub enum Event {
     Weigh,
     /// A message to or from the scheduler arrives.
     SchedulerMsg {
-        /// The index of the arriving message in `Scheduler::words`, which holds all messages in flight to and
-        /// from the scheduler.
+        /// The index of the arriving message in `Scheduler::in_flight`, which holds all messages in flight to
+        /// and from the scheduler.
         slot: usize,
     },
     /// The leaders on a store send region heartbeats to the scheduler.

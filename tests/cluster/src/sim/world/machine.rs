@@ -1,5 +1,5 @@
 //! The disks and process of a running store. The simulation calls the store's code only through
-//! [`Machine::ask`].
+//! [`Machine::call`].
 
 use std::sync::Arc;
 
@@ -7,8 +7,8 @@ use kv::engine::{Engine, Engines};
 use kv::raftstore::context::{Observer, Placement, Transport};
 use kv::raftstore::msg::Dropped;
 
-use super::process::{Disks, Running};
-use super::seam::{DiskSeam, Seam};
+use super::process::{Disks, StoreProcess};
+use super::seam::{DiskHooks, IoHooks};
 use super::side_effect::SideEffect;
 use crate::check::observe::Db;
 use crate::disk::{Disk, SimEngine};
@@ -21,10 +21,10 @@ pub struct Machine {
     pub raft: Arc<SimEngine>,
     /// The engine of kvdb.
     pub kv: Arc<SimEngine>,
-    seam: Seam,
+    io_hooks: IoHooks,
     /// The store's process, which runs the code under test. It is `None` when the grader verifies a result by
     /// replaying a recording of the run.
-    running: Option<Box<Running>>,
+    process: Option<Box<StoreProcess>>,
 }
 
 impl Machine {
@@ -34,17 +34,18 @@ impl Machine {
     /// The error with which the store fails to start.
     pub fn start(
         disks: Disks,
-        seam: Seam,
-        start: impl FnOnce(Engines) -> kv::raftstore::Result<Box<Running>>,
+        seam: IoHooks,
+        start: impl FnOnce(Engines) -> kv::raftstore::Result<Box<StoreProcess>>,
     ) -> Result<Machine, String> {
-        let open =
-            |disk: Disk, db| Arc::new(SimEngine::open(disk, Arc::new(DiskSeam { seam: seam.clone(), db })));
+        let open = |disk: Disk, db| {
+            Arc::new(SimEngine::open(disk, Arc::new(DiskHooks { io_hooks: seam.clone(), db })))
+        };
         let (raft, kv) = (open(disks.raft, Db::Raft), open(disks.kv, Db::Kv));
         let engines = Engines { raft: raft.clone(), kv: kv.clone() };
         let mut running = None;
         let start = || start(engines).map(|started| running = Some(started)).map_err(|why| why.to_string());
-        witness::watch(start, &|side_effect| repeat(side_effect, &seam, [&raft, &kv]))?;
-        Ok(Machine { raft, kv, seam, running })
+        witness::watch(start, &|side_effect| replay_side_effect(side_effect, &seam, [&raft, &kv]))?;
+        Ok(Machine { raft, kv, io_hooks: seam, process: running })
     }
 
     /// Runs `act` on this simulated store, and returns its result.
@@ -52,10 +53,10 @@ impl Machine {
     /// During grading, the result is recorded, along with the store's disk writes, messages and other output.
     /// The grader then repeats the run in a second process that lacks the student's code, and uses the
     /// recording in place of `act`.
-    pub fn ask<T: Evidence>(&mut self, act: impl FnOnce(&mut Running) -> T) -> T {
-        let Machine { raft, kv, seam, running } = self;
+    pub fn call<T: Evidence>(&mut self, act: impl FnOnce(&mut StoreProcess) -> T) -> T {
+        let Machine { raft, kv, io_hooks: seam, process: running } = self;
         let act = || act(running.as_mut().expect("the verifier must not run the code under test"));
-        witness::watch(act, &|side_effect| repeat(side_effect, seam, [raft, kv]))
+        witness::watch(act, &|side_effect| replay_side_effect(side_effect, seam, [raft, kv]))
     }
 
     /// Shuts down this simulated store, and returns its two disks for a later restart.
@@ -68,7 +69,7 @@ impl Machine {
 /// grader uses this to repeat a run without the student's code.
 ///
 /// Errors from the action are ignored, because the recording already contains the store's reaction to them.
-fn repeat(side_effect: SideEffect, seam: &Seam, engines: [&SimEngine; 2]) {
+fn replay_side_effect(side_effect: SideEffect, seam: &IoHooks, engines: [&SimEngine; 2]) {
     match side_effect {
         SideEffect::Write(db, batch) => _ = engines[db as usize].write(batch),
         SideEffect::Sync(db) => _ = engines[db as usize].sync(),
@@ -82,10 +83,10 @@ fn repeat(side_effect: SideEffect, seam: &Seam, engines: [&SimEngine; 2]) {
         SideEffect::ComeBy(place) => seam.on_fail_point(place),
         SideEffect::AskSplit(region, leader, keys) => seam.ask_split(region, leader, keys),
         SideEffect::Validate(region, peer) => seam.validate_peer(region, peer),
-        SideEffect::AskTimestamp(request) => seam.ask_timestamp(request),
+        SideEffect::AskTimestamp(request) => seam.request_timestamp(request),
         SideEffect::Command(request) => _ = seam.on_command(request),
         SideEffect::Result(id, result) => seam.on_result(id, result.as_ref().ok_or(Dropped)),
-        SideEffect::Answer(attempt, reply) => seam.answer(attempt, reply),
+        SideEffect::Answer(attempt, reply) => seam.queue_raw_response(attempt, reply),
         SideEffect::Serve(slot, answer) => seam.serve(slot, answer),
     }
 }

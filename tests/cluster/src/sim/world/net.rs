@@ -12,20 +12,20 @@ use super::event::Event;
 
 /// A Raft message in flight.
 #[derive(Clone, Debug)]
-pub struct Flying {
+pub struct InFlight {
     /// The message to deliver.
     pub message: RaftMessage,
     /// The index of the sending store in the simulation's list of stores.
     pub from: usize,
     /// The sending store's incarnation (start count) when it sent the message.
-    pub life: u64,
+    pub sender_incarnation: u64,
     /// The index of the receiving store in the simulation's list of stores.
     pub to: usize,
     /// The message's number within the run, starting at 1. A duplicate has the number of its original.
     pub number: u64,
 }
 
-impl Flying {
+impl InFlight {
     /// Returns whether the message carries a snapshot.
     pub fn has_snapshot(&self) -> bool {
         let message = self.message.message.as_ref();
@@ -37,65 +37,72 @@ impl Flying {
 pub struct Net {
     /// The links, which decide each message's delay, loss or duplication.
     pub links: Links,
-    flying: Slab<Flying>,
+    in_flight: Slab<InFlight>,
     /// Messages sent so far.
-    pub count: u64,
+    pub sent_count: u64,
     /// The total size of the messages in flight from each store, in bytes, by store index. The sizes stay at
     /// 0 unless byte counting is switched on with the flag `weighs`.
-    bytes: Vec<u64>,
-    weighs: bool,
+    bytes_in_flight: Vec<u64>,
+    tracks_bytes: bool,
 }
 
 impl Net {
     /// Returns a network with the given link conditions. `weighs` enables counting the bytes in flight.
     pub fn new(noise: Noise, conditions: LinkConditions, weighs: bool) -> Net {
         let links = Links::new(noise, conditions);
-        Net { links, flying: Slab::default(), count: 0, bytes: vec![0; MOST_PEERS], weighs }
+        Net {
+            links,
+            in_flight: Slab::default(),
+            sent_count: 0,
+            bytes_in_flight: vec![0; MOST_PEERS],
+            tracks_bytes: weighs,
+        }
     }
 
     /// Sends a message at time `now`. Returns the message if it is lost.
-    pub fn send(&mut self, now: u64, flying: Flying, queue: &mut Queue<Event>) -> Option<Flying> {
-        let Fate::Arrives { after_us, copy_after_us } = self.links.fate(flying.from as u64, flying.to as u64)
+    pub fn send(&mut self, now: u64, in_flight: InFlight, queue: &mut Queue<Event>) -> Option<InFlight> {
+        let Fate::Arrives { after_us, copy_after_us } =
+            self.links.fate(in_flight.from as u64, in_flight.to as u64)
         else {
-            return Some(flying);
+            return Some(in_flight);
         };
         // A snapshot uses its own connection, which never duplicates it.
-        if let Some(after_us) = copy_after_us.filter(|_| !flying.has_snapshot()) {
-            let slot = self.hold(flying.clone());
+        if let Some(after_us) = copy_after_us.filter(|_| !in_flight.has_snapshot()) {
+            let slot = self.add_in_flight(in_flight.clone());
             queue.push(now + after_us, Event::Deliver { slot });
         }
-        let slot = self.hold(flying);
+        let slot = self.add_in_flight(in_flight);
         queue.push(now + after_us, Event::Deliver { slot });
         None
     }
 
     /// Adds a message to the table of messages in flight, and returns its index (*slot*) in that table.
-    pub fn hold(&mut self, flying: Flying) -> usize {
-        if self.weighs {
-            self.bytes[flying.from] += flying.message.encoded_len() as u64;
+    pub fn add_in_flight(&mut self, in_flight: InFlight) -> usize {
+        if self.tracks_bytes {
+            self.bytes_in_flight[in_flight.from] += in_flight.message.encoded_len() as u64;
         }
-        self.flying.hold(flying)
+        self.in_flight.hold(in_flight)
     }
 
     /// Removes and returns the message in `slot`.
-    pub fn take(&mut self, slot: usize) -> Flying {
-        let flying = self.flying.take(slot);
-        if self.weighs {
-            self.bytes[flying.from] -= flying.message.encoded_len() as u64;
+    pub fn take(&mut self, slot: usize) -> InFlight {
+        let in_flight = self.in_flight.take(slot);
+        if self.tracks_bytes {
+            self.bytes_in_flight[in_flight.from] -= in_flight.message.encoded_len() as u64;
         }
-        flying
+        in_flight
     }
 
     /// Returns the total size, in bytes, of the messages in flight from the store with index `from`.
     pub fn bytes_from(&self, from: usize) -> u64 {
-        self.bytes[from]
+        self.bytes_in_flight[from]
     }
 
     /// Returns the indexes of the stores that send and receive a message. `slot` is the message's index in
     /// the table of messages in flight.
-    pub fn ends(&self, slot: usize) -> (usize, usize) {
-        let flying = self.flying.get(slot);
-        (flying.from, flying.to)
+    pub fn endpoints(&self, slot: usize) -> (usize, usize) {
+        let in_flight = self.in_flight.get(slot);
+        (in_flight.from, in_flight.to)
     }
 }
 

@@ -7,43 +7,43 @@ use std::sync::{Mutex, MutexGuard};
 
 use kv::service::TimestampOracle;
 
-use super::seam::Seam;
+use super::seam::IoHooks;
 
 type Done = Box<dyn FnOnce(Option<u64>) + Send>;
 
 /// A store's timestamp oracle in the simulation. It sends each timestamp request to the simulated scheduler,
 /// and keeps the request's callback until the response arrives or the request times out.
 pub struct SimOracle {
-    seam: Seam,
-    requests: AtomicU64,
-    waiting: Mutex<BTreeMap<u64, Done>>,
+    io_hooks: IoHooks,
+    request_count: AtomicU64,
+    callbacks: Mutex<BTreeMap<u64, Done>>,
 }
 
 impl SimOracle {
     /// Creates the timestamp oracle of one store. It sends its requests through `seam`, that store's
     /// connection to the simulation.
-    pub fn new(seam: Seam) -> SimOracle {
-        SimOracle { seam, requests: AtomicU64::new(0), waiting: Mutex::default() }
+    pub fn new(seam: IoHooks) -> SimOracle {
+        SimOracle { io_hooks: seam, request_count: AtomicU64::new(0), callbacks: Mutex::default() }
     }
 
     /// Completes the timestamp request with the number `request`, by passing `ts` to its callback. `ts` is
     /// `None` if the request has timed out. Does nothing if the request is already complete.
     pub fn respond(&self, request: u64, ts: Option<u64>) {
-        let done = self.waiting().remove(&request);
+        let done = self.lock_callbacks().remove(&request);
         if let Some(done) = done {
             done(ts);
         }
     }
 
-    fn waiting(&self) -> MutexGuard<'_, BTreeMap<u64, Done>> {
-        self.waiting.lock().expect("no code under test runs under this lock")
+    fn lock_callbacks(&self) -> MutexGuard<'_, BTreeMap<u64, Done>> {
+        self.callbacks.lock().expect("no code under test runs under this lock")
     }
 }
 
 impl TimestampOracle for SimOracle {
     fn timestamp(&self, done: Done) {
-        let request = self.requests.fetch_add(1, Ordering::Relaxed);
-        self.waiting().insert(request, done);
-        self.seam.ask_timestamp(request);
+        let request = self.request_count.fetch_add(1, Ordering::Relaxed);
+        self.lock_callbacks().insert(request, done);
+        self.io_hooks.request_timestamp(request);
     }
 }

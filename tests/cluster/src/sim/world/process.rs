@@ -23,7 +23,7 @@ use verdict::Knobs;
 use super::event::Duty;
 use super::limits;
 use super::oracle::SimOracle;
-use super::seam::Seam;
+use super::seam::IoHooks;
 use crate::config::course_config;
 use crate::disk::{Disk, Gate, OpenGate, SimEngine};
 use crate::files::{Directory, SimFiles};
@@ -40,7 +40,7 @@ pub struct Disks {
 }
 
 /// A process that runs a store.
-pub struct Running {
+pub struct StoreProcess {
     /// The store itself.
     pub store: ManualStore,
     /// The router to the store's mailboxes.
@@ -53,9 +53,9 @@ pub struct Running {
     /// The store's clock.
     pub clock: Arc<ManualClock>,
     /// The snapshots that the store is sending, by transfer number.
-    pub sending: BTreeMap<usize, SnapSender>,
+    pub outgoing_snapshots: BTreeMap<usize, SnapSender>,
     /// The snapshots that the store is receiving, by transfer number.
-    pub receiving: BTreeMap<usize, SnapReceiver>,
+    pub incoming_snapshots: BTreeMap<usize, SnapReceiver>,
 }
 
 impl Disks {
@@ -65,13 +65,13 @@ impl Disks {
         let disks = if region.peers.iter().any(|peer| peer.store_id == store) {
             Disks::default().bootstrap(store, region, Arc::new(OpenGate))
         } else {
-            Disks::default().join(store)
+            Disks::default().bootstrap_empty(store)
         };
         disks.expect("the disks are empty and working")
     }
 
     /// Bootstraps a store without any region.
-    fn join(self, store: u64) -> Result<Disks> {
+    fn bootstrap_empty(self, store: u64) -> Result<Disks> {
         let [raft, kv] = [self.raft, self.kv].map(|disk| Arc::new(SimEngine::open(disk, Arc::new(OpenGate))));
         bootstrap_store(&Engines { raft: raft.clone(), kv: kv.clone() }, CLUSTER, store)?;
         Ok(Disks { raft: raft.disk(), kv: kv.disk() })
@@ -97,20 +97,20 @@ impl Disks {
 pub struct Mode {
     /// Whether lease reads are served on the caller's thread by the store's local reader, without a message
     /// to the peer.
-    pub reads_beside: bool,
+    pub has_local_reads: bool,
     /// Whether the cluster has a scheduler.
     pub has_scheduler: bool,
 }
 
 /// A wrapper that shows the checker each command that the storage layer sends to the raftstore.
 struct WatchedCommands {
-    seam: Seam,
+    io_hooks: IoHooks,
     commands: Box<dyn Commands>,
 }
 
 impl Commands for WatchedCommands {
     fn send_command(&self, command: RaftCommand) {
-        self.commands.send_command(self.seam.watch(command));
+        self.commands.send_command(self.io_hooks.observe_command(command));
     }
 
     fn writable_region(&self, region_id: u64, epoch: Option<RegionEpoch>) -> Result<Option<Arc<Region>>> {
@@ -118,7 +118,7 @@ impl Commands for WatchedCommands {
     }
 }
 
-impl Running {
+impl StoreProcess {
     /// Starts a store from its disks.
     ///
     /// # Errors
@@ -127,10 +127,10 @@ impl Running {
         store: u64,
         engines: Engines,
         directory: &Directory,
-        seam: &Seam,
+        seam: &IoHooks,
         (config, mode): (RaftStoreConfig, Mode),
         clock: Arc<ManualClock>,
-    ) -> Result<Box<Running>> {
+    ) -> Result<Box<StoreProcess>> {
         let placement: Arc<dyn Placement> =
             if mode.has_scheduler { Arc::new(seam.clone()) } else { Arc::new(NoPlacement) };
         let store = StoreBuilder {
@@ -146,19 +146,19 @@ impl Running {
         let store = store.start_manual()?;
         let router = store.router();
         let commands: Box<dyn Commands> =
-            if mode.reads_beside { Box::new(store.local_reader()) } else { Box::new(router.clone()) };
-        let commands = WatchedCommands { seam: seam.clone(), commands };
+            if mode.has_local_reads { Box::new(store.local_reader()) } else { Box::new(router.clone()) };
+        let commands = WatchedCommands { io_hooks: seam.clone(), commands };
         let oracle = Arc::new(SimOracle::new(seam.clone()));
         let service =
             KvService::new(Arc::new(RaftStorage::new(Arc::new(commands)))).with_oracle(oracle.clone());
-        Ok(Box::new(Running {
+        Ok(Box::new(StoreProcess {
             store,
             router,
             service,
             oracle,
             clock,
-            sending: BTreeMap::new(),
-            receiving: BTreeMap::new(),
+            outgoing_snapshots: BTreeMap::new(),
+            incoming_snapshots: BTreeMap::new(),
         }))
     }
 
@@ -169,7 +169,7 @@ impl Running {
     /// A poller handles its messages, but stops before it writes to disk. The caller must finish the returned
     /// iteration later. `choose` receives the state machines that have messages, and returns those that the
     /// poller should handle.
-    pub fn begin(
+    pub fn run_thread(
         &mut self,
         duty: Duty,
         choose: impl FnOnce(Vec<Address>) -> Vec<Address>,
@@ -214,7 +214,7 @@ pub fn config(knobs: &Knobs, seed: u64) -> RaftStoreConfig {
         ..course_config()
     };
     for (name, value) in &store.beyond.limits {
-        limits::set(&mut config, name, *value);
+        limits::set_limit(&mut config, name, *value);
     }
     config
 }

@@ -14,7 +14,7 @@ use scheduler::regions::RegionInfo;
 use verdict::RegionKnobs;
 
 use super::event::Event;
-use super::process::Running;
+use super::process::StoreProcess;
 use super::scheduler_core::Core;
 use super::scheduler_msg::{Process, SchedulerMsg};
 use crate::sim::World;
@@ -34,16 +34,20 @@ pub struct Scheduler {
     /// code, taking each result from that recording.
     core: Tested<Core>,
     /// The messages in flight to and from the scheduler.
-    words: Slab<SchedulerMsg>,
+    in_flight: Slab<SchedulerMsg>,
     /// The number of random numbers drawn so far for the delays and losses of scheduler messages.
-    draws: u64,
+    draw_count: u64,
 }
 
 impl Scheduler {
     /// Creates the scheduler of a new cluster with `stores` stores. The initial region has its replicas on
     /// the first few stores.
     pub fn new(stores: u64, knobs: &RegionKnobs) -> Scheduler {
-        Scheduler { core: call(|| Tested::new(Core::new(stores, knobs))), words: Slab::default(), draws: 0 }
+        Scheduler {
+            core: call(|| Tested::new(Core::new(stores, knobs))),
+            in_flight: Slab::default(),
+            draw_count: 0,
+        }
     }
 
     /// Runs `act` on the scheduler's logic, which includes student code, and returns the result.
@@ -62,7 +66,7 @@ impl Scheduler {
     /// Returns the index of the store to which a scheduler message is addressed, or `None` if it is not
     /// addressed to a store. `slot` is the message's index in the table of messages in flight.
     pub fn receiver(&self, slot: usize) -> Option<usize> {
-        match self.words.get(slot) {
+        match self.in_flight.get(slot) {
             SchedulerMsg::SplitIds { to, .. }
             | SchedulerMsg::Gone { to, .. }
             | SchedulerMsg::CommitTs { to, .. }
@@ -76,14 +80,14 @@ impl World<'_> {
     /// Sends a message to or from the scheduler. Does nothing in a run without a scheduler.
     pub fn say(&mut self, word: SchedulerMsg) {
         let (knobs, noise) = (&self.plan.knobs.store.beyond.regions, self.noise);
-        let is_calm = self.acts.healed();
+        let is_calm = self.phases.is_healed();
         let Some(scheduler) = &mut self.scheduler else { return };
         if let SchedulerMsg::AskCommitTs { from: to, request } = word {
-            let slot = scheduler.words.hold(SchedulerMsg::CommitTs { to, request, ts: None });
+            let slot = scheduler.in_flight.hold(SchedulerMsg::CommitTs { to, request, ts: None });
             self.queue.push(self.now + COMMIT_TS_TIMEOUT_US, Event::SchedulerMsg { slot });
         }
-        scheduler.draws += 1;
-        let draw = 2 * scheduler.draws;
+        scheduler.draw_count += 1;
+        let draw = 2 * scheduler.draw_count;
         let most = if is_calm { knobs.scheduler_us.min(CALM_US) } else { knobs.scheduler_us };
         let after_us = 1 + noise.below(Stream::Scheduler, 0, draw, most + 1);
         if !is_calm && noise.chance(Stream::Scheduler, 0, draw + 1, knobs.scheduler_loss_ppm) {
@@ -92,20 +96,20 @@ impl World<'_> {
             }
             return;
         }
-        let slot = scheduler.words.hold(word);
+        let slot = scheduler.in_flight.hold(word);
         self.queue.push(self.now + after_us, Event::SchedulerMsg { slot });
     }
 
     /// Delivers a message from a store or client to the scheduler, or the other way round. `slot` is the
-    /// message's index in `words`, the table of such messages in flight.
-    pub fn on_word(&mut self, slot: usize) -> Result<(), Wrong> {
+    /// message's index in `in_flight`, the table of such messages in flight.
+    pub fn on_scheduler_msg(&mut self, slot: usize) -> Result<(), Wrong> {
         let Some(scheduler) = &mut self.scheduler else { return Ok(()) };
-        match scheduler.words.take(slot) {
+        match scheduler.in_flight.take(slot) {
             SchedulerMsg::SplitIds { to, region, leader, split } => {
                 if self.is_running(to) {
                     self.record_automatic_split(to.store, &region, &split);
                 }
-                self.at_process(to, "handles the new ids for a split", |running| {
+                self.run_at_process(to, "handles the new ids for a split", |running| {
                     let refused = running.router.split_region(
                         &region,
                         leader,
@@ -117,25 +121,27 @@ impl World<'_> {
             }
             SchedulerMsg::Gone { to, region_id, peer_id, since } => {
                 if self.is_running(to) {
-                    self.record_gone(to.store, (region_id, peer_id), since.conf_ver);
+                    self.record_removal_by_scheduler(to.store, (region_id, peer_id), since.conf_ver);
                 }
-                self.at_process(to, "handles the scheduler's notice that a peer was removed", |running| {
+                self.run_at_process(to, "handles the scheduler's notice that a peer was removed", |running| {
                     running.router.report_peer_removed(region_id, peer_id, since);
                 })
             }
             SchedulerMsg::CommitTs { to, request, ts } => {
-                self.at_process(to, "handles a commit timestamp", |running| {
+                self.run_at_process(to, "handles a commit timestamp", |running| {
                     running.oracle.respond(request, ts)
                 })
             }
             SchedulerMsg::There { client, info } => {
-                self.learn_place(client, info);
+                self.on_region_located(client, info);
                 Ok(())
             }
             SchedulerMsg::Timestamp { txn_client, wish, ts } => self.on_timestamp(txn_client, wish, ts),
-            SchedulerMsg::Found { txn_client, wish, info } => self.find_region(txn_client, wish, info),
+            SchedulerMsg::Found { txn_client, wish, info } => {
+                self.on_txn_region_located(txn_client, wish, info)
+            }
             SchedulerMsg::Instruct { to, region, leader, instruction } => {
-                if self.stores[to.store].life != to.life || self.acts.is_closing() {
+                if self.stores[to.store].incarnation != to.life || self.phases.is_closing() {
                     return Ok(());
                 }
                 let admin = match instruction {
@@ -144,7 +150,7 @@ impl World<'_> {
                     }
                     Instruction::TransferLeader(to) => AdminCommand::TransferLeader { to },
                 };
-                self.ask_leader(&region, leader, admin)
+                self.send_admin_to_leader(&region, leader, admin)
             }
             question => {
                 let reply = scheduler.call(|core| core.handle(question, self.now / 1_000));
@@ -155,16 +161,16 @@ impl World<'_> {
     }
 
     fn is_running(&self, process: Process) -> bool {
-        self.stores[process.store].life == process.life && self.stores[process.store].is_up()
+        self.stores[process.store].incarnation == process.life && self.stores[process.store].is_up()
     }
 
-    fn at_process(
+    fn run_at_process(
         &mut self,
         to: Process,
         call: &'static str,
-        act: impl FnOnce(&mut Running),
+        act: impl FnOnce(&mut StoreProcess),
     ) -> Result<(), Wrong> {
-        if self.is_running(to) { self.at(to.store, call, act) } else { Ok(()) }
+        if self.is_running(to) { self.run_at_store(to.store, call, act) } else { Ok(()) }
     }
 
     /// Sends the periodic heartbeats of store `i`, and schedules the next ones.
@@ -172,20 +178,22 @@ impl World<'_> {
         let heartbeat_ms = self.plan.knobs.store.beyond.regions.heartbeat_ms;
         self.queue.push(self.now + heartbeat_ms * 1_000, Event::Heartbeat { store: i });
         self.send_report(i);
-        if self.plan.knobs.store.beyond.regions.places && self.stores[i].is_up() && self.stores[i].paused == 0
+        if self.plan.knobs.store.beyond.regions.places
+            && self.stores[i].is_up()
+            && self.stores[i].pause_count == 0
         {
             self.say(SchedulerMsg::Alive { store_id: i as u64 + 1 });
         }
-        self.tell_regions(i);
+        self.send_region_heartbeats(i);
     }
 
     /// Sends a region heartbeat for each leader on store `i`.
-    pub fn tell_regions(&mut self, i: usize) {
-        if self.scheduler.is_none() || self.stores[i].paused > 0 {
+    pub fn send_region_heartbeats(&mut self, i: usize) {
+        if self.scheduler.is_none() || self.stores[i].pause_count > 0 {
             return;
         }
-        let from = Process { store: i, life: self.stores[i].life };
-        for peer in self.peers(i).into_iter().filter(|peer| peer.raft.role == Role::Leader) {
+        let from = Process { store: i, life: self.stores[i].incarnation };
+        for peer in self.peer_statuses(i).into_iter().filter(|peer| peer.raft.role == Role::Leader) {
             let info = RegionInfo {
                 region: Region::clone(&peer.region),
                 leader: Some(peer.peer),

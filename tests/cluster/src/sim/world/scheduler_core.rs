@@ -60,7 +60,7 @@ pub struct Core {
     cluster: Cluster,
     disk: Saved,
     /// A backup of the scheduler's disk, if one was taken.
-    copy: Option<Saved>,
+    backup: Option<Saved>,
     /// The time at which the scheduler last started from a backup or from an empty disk, in milliseconds.
     restored_ms: Option<u64>,
     /// The options with which the scheduler starts and restarts.
@@ -68,13 +68,13 @@ pub struct Core {
     /// An upper bound on how far the scheduler's timestamps are ahead of its clock, in milliseconds. The
     /// bound grows with each restart, because a restarted scheduler skips some timestamps to avoid issuing
     /// one twice.
-    skipped_ms: u64,
+    timestamp_lead_ms: u64,
     /// The offset that the simulation adds to the scheduler's clock, in milliseconds.
     ///
     /// After a restart, the scheduler issues timestamps that are ahead of its clock. The simulation raises
-    /// this offset so that the clock catches up. The offset never exceeds `skipped_ms`, the total time that
-    /// restarts have skipped.
-    made_up_ms: u64,
+    /// this offset so that the clock catches up. The offset never exceeds `timestamp_lead_ms`, the total time
+    /// that restarts have skipped.
+    clock_offset_ms: u64,
 }
 
 impl Core {
@@ -85,8 +85,15 @@ impl Core {
         let options = options(knobs);
         cluster.set_options(options);
         let disk = Saved::new();
-        let mut core =
-            Core { cluster, disk, copy: None, restored_ms: None, options, skipped_ms: 0, made_up_ms: 0 };
+        let mut core = Core {
+            cluster,
+            disk,
+            backup: None,
+            restored_ms: None,
+            options,
+            timestamp_lead_ms: 0,
+            clock_offset_ms: 0,
+        };
         for id in 1..=stores {
             let store = Store { id, address: format!("n{id}"), ..Store::default() };
             core.cluster.put_store(store, 0, 1).expect("the store has a new id and a unique address");
@@ -118,19 +125,19 @@ impl Core {
     pub fn restart(&mut self) {
         self.save();
         self.load();
-        self.skipped_ms += AHEAD_MS;
+        self.timestamp_lead_ms += AHEAD_MS;
     }
 
     /// Stops the scheduler, copies its disk, and starts it again.
-    pub fn take_copy(&mut self, now_ms: u64) {
+    pub fn take_backup(&mut self, now_ms: u64) {
         self.save();
-        self.copy = Some(self.disk.clone());
+        self.backup = Some(self.disk.clone());
         self.restore(now_ms);
     }
 
     /// Restarts the scheduler from the backup of its disk, if one was taken.
     pub fn restore(&mut self, now_ms: u64) {
-        if let Some(copy) = self.copy.clone() {
+        if let Some(copy) = self.backup.clone() {
             self.restart_from(copy, now_ms);
         }
     }
@@ -151,8 +158,8 @@ impl Core {
     /// A restarted scheduler issues timestamps that are ahead of its clock, to avoid repeating one. The time
     /// in those timestamps does not advance until the clock has caught up. Lock TTLs are measured with
     /// timestamps, so no lock would expire during that wait.
-    pub fn heal(&mut self) {
-        self.made_up_ms = self.skipped_ms;
+    pub fn catch_up_clock(&mut self) {
+        self.clock_offset_ms = self.timestamp_lead_ms;
     }
 
     /// Returns all known regions, in key order.
@@ -161,19 +168,19 @@ impl Core {
     }
 
     /// Allocates an id.
-    pub fn new_id(&mut self) -> u64 {
+    pub fn alloc_id(&mut self) -> u64 {
         self.cluster.alloc_id()
     }
 
     /// Handles a message and saves the changes. Returns the response, if there is one.
     pub fn handle(&mut self, word: SchedulerMsg, now_ms: u64) -> Option<SchedulerMsg> {
-        let reply = self.reply(word, now_ms);
+        let reply = self.respond_to(word, now_ms);
         self.save();
         reply
     }
 
     /// Returns the region that holds `key`, or the keys just below it if `below` is set.
-    pub fn find(&self, key: &[u8], below: bool) -> Option<RegionInfo> {
+    pub fn find_region(&self, key: &[u8], below: bool) -> Option<RegionInfo> {
         let at = self.cluster.region_at(key).ok()?;
         if below && at.region.start_key == key { self.cluster.region_before(key).ok() } else { Some(at) }
             .cloned()
@@ -181,8 +188,8 @@ impl Core {
 
     /// Lets the simulated scheduler handle `word`, a message from a store or a client, at the time `now_ms`.
     /// Returns the scheduler's response, if there is one.
-    fn reply(&mut self, word: SchedulerMsg, now_ms: u64) -> Option<SchedulerMsg> {
-        if !self.is_informed(now_ms)
+    fn respond_to(&mut self, word: SchedulerMsg, now_ms: u64) -> Option<SchedulerMsg> {
+        if !self.has_recovered(now_ms)
             && !matches!(word, SchedulerMsg::Where { .. } | SchedulerMsg::Find { .. })
         {
             return None;
@@ -203,7 +210,7 @@ impl Core {
                 None
             }
             SchedulerMsg::AskSplit { from: to, region, leader, keys } => {
-                let split = self.split(&region, keys, false)?;
+                let split = self.alloc_split_ids(&region, keys, false)?;
                 Some(SchedulerMsg::SplitIds { to, region, leader, split })
             }
             SchedulerMsg::IsMember { from: to, region_id, peer } => {
@@ -213,16 +220,16 @@ impl Core {
                 (!is_member).then_some(SchedulerMsg::Gone { to, region_id, peer_id: peer.id, since })
             }
             SchedulerMsg::Where { client, key, below } => {
-                Some(SchedulerMsg::There { client, info: self.find(&key, below) })
+                Some(SchedulerMsg::There { client, info: self.find_region(&key, below) })
             }
             SchedulerMsg::Now { txn_client, wish } => {
-                Some(SchedulerMsg::Timestamp { txn_client, wish, ts: self.timestamp(now_ms)? })
+                Some(SchedulerMsg::Timestamp { txn_client, wish, ts: self.alloc_timestamp(now_ms)? })
             }
             SchedulerMsg::AskCommitTs { from: to, request } => {
-                Some(SchedulerMsg::CommitTs { to, request, ts: Some(self.timestamp(now_ms)?) })
+                Some(SchedulerMsg::CommitTs { to, request, ts: Some(self.alloc_timestamp(now_ms)?) })
             }
             SchedulerMsg::Find { txn_client, wish, key } => {
-                Some(SchedulerMsg::Found { txn_client, wish, info: self.find(&key, false) })
+                Some(SchedulerMsg::Found { txn_client, wish, info: self.find_region(&key, false) })
             }
             SchedulerMsg::SplitIds { .. }
             | SchedulerMsg::Gone { .. }
@@ -234,7 +241,7 @@ impl Core {
         }
     }
 
-    fn timestamp(&mut self, now_ms: u64) -> Option<u64> {
+    fn alloc_timestamp(&mut self, now_ms: u64) -> Option<u64> {
         let time_ms = self.time_ms(now_ms);
         let stamp = self.cluster.timestamp(1, time_ms).ok()?;
         Some(((stamp.physical as u64) << LOGICAL_BITS) + stamp.logical as u64)
@@ -243,7 +250,12 @@ impl Core {
     /// Allocates ids for the new regions and peers of a split of `region` at `keys`, and returns the split
     /// command. If `right_derive` is set, the rightmost part keeps the region's id. Returns `None` if the
     /// scheduler rejects the split.
-    pub fn split(&mut self, region: &Region, keys: Vec<Bytes>, right_derive: bool) -> Option<Split> {
+    pub fn alloc_split_ids(
+        &mut self,
+        region: &Region,
+        keys: Vec<Bytes>,
+        right_derive: bool,
+    ) -> Option<Split> {
         let ids = self.cluster.ask_split(region, keys.len() as u32).ok()?;
         let cut = |(key, ids): (Bytes, proto::pdpb::SplitId)| Cut {
             key,
@@ -255,7 +267,7 @@ impl Core {
 
     /// Returns whether a scheduler that was restored from a backup or an empty disk has heard from enough
     /// stores to allocate ids and timestamps and to make decisions. Always true if it was never restored.
-    pub fn is_informed(&mut self, now_ms: u64) -> bool {
+    pub fn has_recovered(&mut self, now_ms: u64) -> bool {
         let Some(age_ms) = self.restored_ms.map(|since_ms| now_ms - since_ms) else { return true };
         if let Some(status) = self.cluster.rebuild_status().filter(|_| age_ms >= CONFIRM_AFTER_MS)
             && status.reported.len() > status.awaited.len()
@@ -272,7 +284,7 @@ impl Core {
     /// forgotten which timestamps it issued. The stores tell it an upper bound on them, and it continues from
     /// that bound.
     fn time_ms(&mut self, now_ms: u64) -> u64 {
-        let clock_ms = now_ms + self.made_up_ms;
+        let clock_ms = now_ms + self.clock_offset_ms;
         self.restored_ms.map_or(clock_ms, |since_ms| self.cluster.time_ms(clock_ms, now_ms - since_ms))
     }
 
@@ -283,7 +295,7 @@ impl Core {
         let age_ms = now_ms - self.restored_ms.unwrap_or_default();
         let response = if !self.cluster.learn_from(report, age_ms).expect("stores send valid reports") {
             Some(ReportResponse { needs_decisions: true, ..ReportResponse::default() })
-        } else if self.is_informed(now_ms) {
+        } else if self.has_recovered(now_ms) {
             let time_ms = self.time_ms(now_ms);
             Some(self.cluster.respond_to(report, time_ms))
         } else {

@@ -72,20 +72,20 @@ pub struct Shared {
     /// The invariant checker.
     pub checker: Checker,
     /// The fault injection state of each store, by store index.
-    pub stores: Vec<StoreSeam>,
+    pub stores: Vec<StoreFaults>,
     /// The output, such as sent messages, that a store has produced while handling the current simulation
     /// event. The number with each item is how long to delay it, in microseconds. The delay simulates the
     /// slow fsyncs that came before that item.
     pub effects: Vec<(u64, Effect)>,
     /// The number of side effects, such as writes and sent messages, since the current simulation event
     /// began.
-    pub calls: u64,
+    pub side_effect_count: u64,
     /// The number of commands submitted to stores so far.
-    pub commands: u64,
+    pub command_count: u64,
     /// The number of batches that stores have written so far.
     pub writes: u64,
     /// The number of database syncs so far.
-    pub syncs: u64,
+    pub sync_count: u64,
     /// Whether peers are asked for the membership of their Raft cores. That is only needed in runs in which
     /// regions can change.
     pub checks_membership: bool,
@@ -97,52 +97,52 @@ pub struct Shared {
 
 /// The fault injection state of one store.
 #[derive(Default)]
-pub struct StoreSeam {
+pub struct StoreFaults {
     /// The store's current incarnation (start count). I/O from before its last restart is ignored.
-    pub life: u64,
+    pub incarnation: u64,
     /// Whether the store is running.
-    pub up: bool,
+    pub is_up: bool,
     /// Whether an injected crash has hit the store while its code is still executing. The code runs on until
     /// it returns to the simulation, but its disk writes and messages are dropped.
-    pub zombie: bool,
+    pub has_crashed_mid_call: bool,
     /// A countdown to an injected crash: the number of side effects, such as disk writes and sent messages,
     /// that the store may still perform. `None` if no such crash is pending.
-    pub fuse: Option<u64>,
+    pub crash_countdown: Option<u64>,
     /// The number of further disk operations after which the store crashes.
-    pub disk_fuse: Option<u64>,
+    pub disk_crash_countdown: Option<u64>,
     /// The fail point (a named place in the store's code) at which the store will crash, and the number of
     /// times that it passes that place unharmed first.
-    pub point_fuse: Option<(FailPoint, u64)>,
+    pub crash_fail_point: Option<(FailPoint, u64)>,
     /// The number of further disk operations after which the disk fails.
-    pub failing: Option<u64>,
+    pub disk_failure_countdown: Option<u64>,
     /// The simulated time that the store has spent in slow fsyncs, in microseconds. It is reset whenever the
     /// store starts to handle a new event, such as a message or a tick.
     pub stall_us: u64,
     /// The latest status of each of the store's peers, by region id.
-    pub peers: BTreeMap<u64, PeerStatus>,
+    pub peer_statuses: BTreeMap<u64, PeerStatus>,
     /// The voters and learners of each peer's Raft core, by region id. Empty unless
     /// [`Shared::checks_membership`] is set.
     pub memberships: BTreeMap<u64, ConfState>,
     /// The region whose peer has just reported a new status, until its membership has been checked.
-    unchecked: Option<u64>,
+    unchecked_region: Option<u64>,
     /// The reason for the store's fatal error, if it has reported one.
-    pub fatal: Option<String>,
+    pub fatal_error: Option<String>,
     /// Whether the store's disk has failed.
-    pub failed: bool,
+    pub has_disk_failed: bool,
     /// The free disk space in bytes; `None` means unlimited.
-    pub room: Option<u64>,
+    pub free_disk_bytes: Option<u64>,
     /// The number of disk operations since the store last started.
-    pub disk_calls: u64,
-    syncs: u64,
+    pub disk_op_count: u64,
+    sync_count: u64,
 }
 
 /// The hooks that intercept the disk and network operations of one store, from one start until it stops or
 /// crashes.
 #[derive(Clone)]
-pub struct Seam {
+pub struct IoHooks {
     shared: Arc<Mutex<Shared>>,
     store: usize,
-    life: u64,
+    incarnation: u64,
 }
 
 impl Shared {
@@ -152,12 +152,12 @@ impl Shared {
     pub fn new(stores: u64, noise: Noise, slow_disk_ppm: u32, checker: Checker) -> Arc<Mutex<Shared>> {
         Arc::new(Mutex::new(Shared {
             checker,
-            stores: (0..stores).map(|_| StoreSeam::default()).collect(),
+            stores: (0..stores).map(|_| StoreFaults::default()).collect(),
             effects: Vec::new(),
-            calls: 0,
-            commands: 0,
+            side_effect_count: 0,
+            command_count: 0,
             writes: 0,
-            syncs: 0,
+            sync_count: 0,
             checks_membership: false,
             last_result: None,
             noise,
@@ -169,67 +169,81 @@ impl Shared {
     pub fn heal(&mut self) {
         self.slow_disk_ppm = 0;
         for store in &mut self.stores {
-            (store.fuse, store.disk_fuse, store.point_fuse, store.failing) = (None, None, None, None);
-            store.room = None;
+            (
+                store.crash_countdown,
+                store.disk_crash_countdown,
+                store.crash_fail_point,
+                store.disk_failure_countdown,
+            ) = (None, None, None, None);
+            store.free_disk_bytes = None;
         }
     }
 
     /// Resets the fault injection state of `store` when it starts. `life` is its new incarnation (start
     /// count).
-    pub fn begin_life(&mut self, store: usize, life: u64) {
-        let StoreSeam { syncs, room, .. } = self.stores[store];
-        self.stores[store] = StoreSeam { life, up: true, syncs, room, ..StoreSeam::default() };
+    pub fn begin_incarnation(&mut self, store: usize, life: u64) {
+        let StoreFaults { sync_count: syncs, free_disk_bytes: room, .. } = self.stores[store];
+        self.stores[store] = StoreFaults {
+            incarnation: life,
+            is_up: true,
+            sync_count: syncs,
+            free_disk_bytes: room,
+            ..StoreFaults::default()
+        };
     }
 
     /// Prepares for `store` to handle a new simulation event. Resets the count of I/O operations and the time
     /// spent in slow fsyncs. Returns whether an injected crash may hit the store during the event.
     pub fn begin_event(&mut self, store: usize) -> bool {
-        self.calls = 0;
+        self.side_effect_count = 0;
         self.last_result = None;
         let seam = &mut self.stores[store];
         seam.stall_us = 0;
-        seam.fuse.is_some() || seam.disk_fuse.is_some() || seam.point_fuse.is_some() || seam.zombie
+        seam.crash_countdown.is_some()
+            || seam.disk_crash_countdown.is_some()
+            || seam.crash_fail_point.is_some()
+            || seam.has_crashed_mid_call
     }
 
     /// Returns whether the I/O of incarnation `life` of `store` still takes effect: the store is running, and
     /// has not crashed or restarted since.
-    fn hears(&self, store: usize, life: u64) -> bool {
+    fn is_live_incarnation(&self, store: usize, life: u64) -> bool {
         let seam = &self.stores[store];
-        seam.life == life && seam.up && !seam.zombie
+        seam.incarnation == life && seam.is_up && !seam.has_crashed_mid_call
     }
 
-    fn pass(&mut self, store: usize, life: u64) -> bool {
-        if !self.hears(store, life) {
+    fn admit_side_effect(&mut self, store: usize, life: u64) -> bool {
+        if !self.is_live_incarnation(store, life) {
             return false;
         }
         let seam = &mut self.stores[store];
-        match &mut seam.fuse {
+        match &mut seam.crash_countdown {
             Some(0) => {
-                seam.zombie = true;
+                seam.has_crashed_mid_call = true;
                 return false;
             }
             Some(calls) => *calls -= 1,
             None => {}
         }
-        self.calls += 1;
+        self.side_effect_count += 1;
         true
     }
 
-    fn pass_disk(&mut self, store: usize, life: u64) -> Passage {
-        if !self.pass(store, life) {
+    fn admit_disk_op(&mut self, store: usize, life: u64) -> Passage {
+        if !self.admit_side_effect(store, life) {
             return Passage::Shut;
         }
         let seam = &mut self.stores[store];
-        match &mut seam.disk_fuse {
+        match &mut seam.disk_crash_countdown {
             Some(0) => {
-                seam.zombie = true;
+                seam.has_crashed_mid_call = true;
                 return Passage::Shut;
             }
             Some(calls) => *calls -= 1,
             None => {}
         }
-        seam.disk_calls += 1;
-        match &mut seam.failing {
+        seam.disk_op_count += 1;
+        match &mut seam.disk_failure_countdown {
             Some(0) => Passage::Fails,
             Some(calls) => {
                 *calls -= 1;
@@ -243,51 +257,51 @@ impl Shared {
     ///
     /// `life` is how often the store had been started when the calling code began to run. If the store has
     /// crashed since then, this function does nothing and returns `true`.
-    fn take_room(&mut self, store: usize, life: u64, bytes: impl FnOnce() -> u64) -> bool {
-        if !self.hears(store, life) {
+    fn reserve_disk_space(&mut self, store: usize, life: u64, bytes: impl FnOnce() -> u64) -> bool {
+        if !self.is_live_incarnation(store, life) {
             return true;
         }
-        let Some(room) = self.stores[store].room else { return true };
+        let Some(room) = self.stores[store].free_disk_bytes else { return true };
         let left = room.checked_sub(bytes());
-        self.stores[store].room = left.or(Some(room));
+        self.stores[store].free_disk_bytes = left.or(Some(room));
         left.is_some()
     }
 
     /// Notes that `store` has reached the fail point `name` in its code, and crashes the store if a crash is
     /// due there.
-    fn come_by(&mut self, store: usize, life: u64, name: &str) {
-        if !self.hears(store, life) {
+    fn on_fail_point(&mut self, store: usize, life: u64, name: &str) {
+        if !self.is_live_incarnation(store, life) {
             return;
         }
         let seam = &mut self.stores[store];
-        match &mut seam.point_fuse {
-            Some((point, 0)) if point.name() == name => seam.zombie = true,
+        match &mut seam.crash_fail_point {
+            Some((point, 0)) if point.name() == name => seam.has_crashed_mid_call = true,
             Some((point, passes)) if point.name() == name => *passes -= 1,
             _ => {}
         }
     }
 
-    fn sync(&mut self, store: usize, unsynced: usize) {
+    fn on_sync(&mut self, store: usize, unsynced: usize) {
         let seam = &mut self.stores[store];
-        seam.syncs += 1;
-        let (id, counter) = (store as u64 + 1, seam.syncs);
+        seam.sync_count += 1;
+        let (id, counter) = (store as u64 + 1, seam.sync_count);
         if unsynced > 0 && self.noise.chance(Stream::Disk, id, counter * 2, self.slow_disk_ppm) {
             seam.stall_us += 1 + self.noise.below(Stream::Disk, id, counter * 2 + 1, SLOW_MOST_US);
         }
     }
 
-    fn leave(&mut self, store: usize, effect: Effect) {
+    fn push_effect(&mut self, store: usize, effect: Effect) {
         let stall = self.stores[store].stall_us;
         self.effects.push((stall, effect));
     }
 }
 
-impl Seam {
+impl IoHooks {
     /// Creates the object that intercepts the disk and network operations of the store with index `store`.
     /// `life` is how often that store has been started. The object ignores all operations once the store has
     /// crashed or stopped.
-    pub fn new(shared: Arc<Mutex<Shared>>, store: usize, life: u64) -> Seam {
-        Seam { shared, store, life }
+    pub fn new(shared: Arc<Mutex<Shared>>, store: usize, life: u64) -> IoHooks {
+        IoHooks { shared, store, incarnation: life }
     }
 
     /// Locks and returns the state that the simulation shares among all stores to record their I/O and inject
@@ -297,11 +311,11 @@ impl Seam {
     }
 
     /// Queues the store's response to a client of the raw API, for the simulation to deliver.
-    pub fn answer(&self, attempt: usize, reply: Reply) {
+    pub fn queue_raw_response(&self, attempt: usize, reply: Reply) {
         note(|| SideEffect::Answer(attempt, reply.clone()));
         let mut shared = self.lock();
-        if shared.pass(self.store, self.life) {
-            shared.leave(self.store, Effect::Answer { attempt, reply });
+        if shared.admit_side_effect(self.store, self.incarnation) {
+            shared.push_effect(self.store, Effect::Answer { attempt, reply });
         }
     }
 
@@ -310,9 +324,9 @@ impl Seam {
     pub fn serve(&self, slot: usize, answer: Result<Bytes, Reply>) {
         note(|| SideEffect::Serve(slot, answer.clone()));
         let mut shared = self.lock();
-        if shared.pass(self.store, self.life) {
+        if shared.admit_side_effect(self.store, self.incarnation) {
             let command = shared.last_result.take();
-            shared.leave(self.store, Effect::Served { slot, answer, command });
+            shared.push_effect(self.store, Effect::Served { slot, answer, command });
         }
     }
 
@@ -331,106 +345,106 @@ fn batch_bytes(batch: &WriteBatch) -> u64 {
 }
 
 /// The I/O hooks for one of a store's two disks.
-pub struct DiskSeam {
+pub struct DiskHooks {
     /// The hooks through which the simulation intercepts the store's disk and network operations.
-    pub seam: Seam,
+    pub io_hooks: IoHooks,
     /// Which of the store's two databases this disk holds: the Raft log (raftdb) or the user data (kvdb).
     pub db: Db,
 }
 
-impl Gate for DiskSeam {
+impl Gate for DiskHooks {
     fn has_room(&self, batch: &WriteBatch) -> bool {
         // Record the write here, because every write calls this hook first.
         note(|| SideEffect::Write(self.db, batch.clone()));
-        let Seam { store, life, .. } = self.seam;
-        self.seam.lock().take_room(store, life, || batch_bytes(batch))
+        let IoHooks { store, incarnation: life, .. } = self.io_hooks;
+        self.io_hooks.lock().reserve_disk_space(store, life, || batch_bytes(batch))
     }
 
     fn before_write(&self) -> Passage {
-        let Seam { store, life, .. } = self.seam;
-        self.seam.lock().pass_disk(store, life)
+        let IoHooks { store, incarnation: life, .. } = self.io_hooks;
+        self.io_hooks.lock().admit_disk_op(store, life)
     }
 
     fn on_write(&self, batch: &WriteBatch) {
-        let mut shared = self.seam.lock();
+        let mut shared = self.io_hooks.lock();
         shared.writes += 1;
-        shared.checker.on_write(self.seam.id(), self.db, batch);
+        shared.checker.on_write(self.io_hooks.id(), self.db, batch);
     }
 
     fn before_sync(&self, unsynced: usize) -> Passage {
         note(|| SideEffect::Sync(self.db));
-        let Seam { store, life, .. } = self.seam;
-        let mut shared = self.seam.lock();
-        let passage = shared.pass_disk(store, life);
+        let IoHooks { store, incarnation: life, .. } = self.io_hooks;
+        let mut shared = self.io_hooks.lock();
+        let passage = shared.admit_disk_op(store, life);
         if passage == Passage::Open {
-            shared.sync(store, unsynced);
+            shared.on_sync(store, unsynced);
         }
         passage
     }
 
     fn on_sync(&self) {
-        let mut shared = self.seam.lock();
-        shared.syncs += 1;
-        shared.checker.on_sync(self.seam.id(), self.db);
-        shared.leave(self.seam.store, Effect::Synced(self.db));
+        let mut shared = self.io_hooks.lock();
+        shared.sync_count += 1;
+        shared.checker.on_sync(self.io_hooks.id(), self.db);
+        shared.push_effect(self.io_hooks.store, Effect::Synced(self.db));
     }
 
     fn on_failure(&self) {
-        let mut shared = self.seam.lock();
-        shared.stores[self.seam.store].failed = true;
-        shared.checker.on_engine_failure(self.seam.id(), self.db);
+        let mut shared = self.io_hooks.lock();
+        shared.stores[self.io_hooks.store].has_disk_failed = true;
+        shared.checker.on_engine_failure(self.io_hooks.id(), self.db);
     }
 }
 
-impl Transport for Seam {
+impl Transport for IoHooks {
     fn send(&self, message: RaftMessage) {
         note(|| SideEffect::Send(message.clone()));
         let mut shared = self.lock();
-        if shared.pass(self.store, self.life) {
+        if shared.admit_side_effect(self.store, self.incarnation) {
             shared.checker.on_send(self.id(), &message);
-            shared.leave(self.store, Effect::Send(Box::new(message)));
+            shared.push_effect(self.store, Effect::Send(Box::new(message)));
         }
     }
 }
 
-impl Observer for Seam {
+impl Observer for IoHooks {
     fn on_event(&self, event: StoreEvent) {
         note(|| SideEffect::Tell(event.clone()));
         let mut shared = self.lock();
-        if !shared.hears(self.store, self.life) {
+        if !shared.is_live_incarnation(self.store, self.incarnation) {
             return;
         }
         let seam = &mut shared.stores[self.store];
         match &event {
-            StoreEvent::Fatal { reason } => seam.fatal = Some(reason.clone()),
-            StoreEvent::PeerDestroyed { region_id, .. } => _ = seam.peers.remove(region_id),
+            StoreEvent::Fatal { reason } => seam.fatal_error = Some(reason.clone()),
+            StoreEvent::PeerDestroyed { region_id, .. } => _ = seam.peer_statuses.remove(region_id),
             StoreEvent::Deserted { region_id } => shared.checker.on_deserted(self.id(), *region_id),
             _ => {}
         }
-        shared.leave(self.store, Effect::Told(event));
+        shared.push_effect(self.store, Effect::Told(event));
     }
 
     fn on_peer(&self, status: PeerStatus) {
         note(|| SideEffect::Show(status.clone()));
         let mut shared = self.lock();
-        if !shared.hears(self.store, self.life) {
+        if !shared.is_live_incarnation(self.store, self.incarnation) {
             return;
         }
         shared.checker.on_peer(self.id(), &status);
-        shared.stores[self.store].unchecked = shared.checks_membership.then_some(status.region.id);
-        shared.stores[self.store].peers.insert(status.region.id, status);
+        shared.stores[self.store].unchecked_region = shared.checks_membership.then_some(status.region.id);
+        shared.stores[self.store].peer_statuses.insert(status.region.id, status);
     }
 
     fn on_raft_membership(&self, region_id: u64, membership: &dyn Fn() -> ConfState) {
         // A change of the region or of Raft's membership always comes with a new status.
-        if self.lock().stores[self.store].unchecked.take_if(|region| *region == region_id).is_none() {
+        if self.lock().stores[self.store].unchecked_region.take_if(|region| *region == region_id).is_none() {
             return;
         }
         let membership = membership();
         note(|| SideEffect::Membership(region_id, membership.clone()));
         let Shared { checker, stores, .. } = &mut *self.lock();
         let seam = &mut stores[self.store];
-        if let Some(status) = seam.peers.get(&region_id) {
+        if let Some(status) = seam.peer_statuses.get(&region_id) {
             checker.on_raft_membership(self.id(), status, &membership);
         }
         seam.memberships.insert(region_id, membership);
@@ -438,45 +452,45 @@ impl Observer for Seam {
 
     fn on_fail_point(&self, name: &'static str) {
         note(|| SideEffect::ComeBy(name));
-        self.lock().come_by(self.store, self.life, name);
+        self.lock().on_fail_point(self.store, self.incarnation, name);
     }
 }
 
-impl Placement for Seam {
+impl Placement for IoHooks {
     fn ask_split(&self, region: Arc<Region>, leader: Peer, keys: Vec<Bytes>) {
         note(|| SideEffect::AskSplit(region.clone(), leader, keys.clone()));
         let region = Region::clone(&region);
-        self.ask(SchedulerMsg::AskSplit { from: self.process(), region, leader, keys });
+        self.send_to_scheduler(SchedulerMsg::AskSplit { from: self.process(), region, leader, keys });
     }
 
     fn validate_peer(&self, region: Arc<Region>, peer: Peer) {
         note(|| SideEffect::Validate(region.clone(), peer));
-        self.ask(SchedulerMsg::IsMember { from: self.process(), region_id: region.id, peer });
+        self.send_to_scheduler(SchedulerMsg::IsMember { from: self.process(), region_id: region.id, peer });
     }
 }
 
-impl Seam {
+impl IoHooks {
     /// Asks the simulated scheduler for the timestamp of a one-phase commit. `request` is a sequence number
     /// that the response carries too, so that the store can match the two.
-    pub fn ask_timestamp(&self, request: u64) {
+    pub fn request_timestamp(&self, request: u64) {
         note(|| SideEffect::AskTimestamp(request));
-        self.ask(SchedulerMsg::AskCommitTs { from: self.process(), request });
+        self.send_to_scheduler(SchedulerMsg::AskCommitTs { from: self.process(), request });
     }
 
     fn process(&self) -> Process {
-        Process { store: self.store, life: self.life }
+        Process { store: self.store, life: self.incarnation }
     }
 
-    fn ask(&self, word: SchedulerMsg) {
+    fn send_to_scheduler(&self, word: SchedulerMsg) {
         let mut shared = self.lock();
-        if shared.pass(self.store, self.life) {
-            shared.leave(self.store, Effect::Ask(Box::new(word)));
+        if shared.admit_side_effect(self.store, self.incarnation) {
+            shared.push_effect(self.store, Effect::Ask(Box::new(word)));
         }
     }
 
     /// Tags a command with an id that identifies it in the log, and wraps its callback so that the checker
     /// sees the response.
-    pub fn watch(&self, command: RaftCommand) -> RaftCommand {
+    pub fn observe_command(&self, command: RaftCommand) -> RaftCommand {
         self.on_fail_point(FailPoint::RaftkvAsyncWrite.name());
         let Some(id) = self.on_command(command.command.to_request()) else { return command };
         let RaftCommand { mut command, guard_term, callback } = command;
@@ -496,11 +510,11 @@ impl Seam {
     pub fn on_command(&self, mut request: RaftCmdRequest) -> Option<CommandId> {
         note(|| SideEffect::Command(request.clone()));
         let mut shared = self.lock();
-        if !shared.hears(self.store, self.life) {
+        if !shared.is_live_incarnation(self.store, self.incarnation) {
             return None;
         }
-        shared.commands += 1;
-        let id = shared.commands;
+        shared.command_count += 1;
+        let id = shared.command_count;
         request.header.get_or_insert_default().uuid = observe::stamp(id);
         shared.checker.on_command(self.id(), id, &request);
         Some(id)
@@ -510,29 +524,29 @@ impl Seam {
     pub fn on_result(&self, id: CommandId, result: Result<&CmdResult, Dropped>) {
         note(|| SideEffect::Result(id, result.ok().cloned()));
         let mut shared = self.lock();
-        shared.come_by(self.store, self.life, FailPoint::RaftkvAsyncWriteFinish.name());
-        if shared.pass(self.store, self.life) {
+        shared.on_fail_point(self.store, self.incarnation, FailPoint::RaftkvAsyncWriteFinish.name());
+        if shared.admit_side_effect(self.store, self.incarnation) {
             shared.checker.on_answer(self.id(), id, result);
             shared.last_result = Some(id);
         }
     }
 }
 
-impl FileGate for Seam {
+impl FileGate for IoHooks {
     fn free_bytes(&self) -> u64 {
-        self.lock().stores[self.store].room.unwrap_or(u64::MAX)
+        self.lock().stores[self.store].free_disk_bytes.unwrap_or(u64::MAX)
     }
 
     fn has_room(&self, bytes: u64) -> bool {
         note(|| SideEffect::Grow(bytes));
-        self.lock().take_room(self.store, self.life, || bytes)
+        self.lock().reserve_disk_space(self.store, self.incarnation, || bytes)
     }
 
     fn before_change(&self) -> Passage {
         note(|| SideEffect::Change);
         // Injected disk failures do not apply to files: a failed file write would only lose a snapshot, not
         // stop the store.
-        match self.lock().pass_disk(self.store, self.life) {
+        match self.lock().admit_disk_op(self.store, self.incarnation) {
             Passage::Shut => Passage::Shut,
             Passage::Open | Passage::Fails => Passage::Open,
         }
@@ -541,7 +555,7 @@ impl FileGate for Seam {
     fn on_file(&self, file: SnapshotFile, event: FileEvent) {
         note(|| SideEffect::File(file, event));
         let mut shared = self.lock();
-        if shared.hears(self.store, self.life) {
+        if shared.is_live_incarnation(self.store, self.incarnation) {
             shared.checker.on_snapshot_file(self.id(), file, event);
         }
     }

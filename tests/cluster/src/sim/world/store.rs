@@ -21,20 +21,20 @@ pub struct Store {
     /// The store's disks while it is down; `None` while it runs.
     pub disks: Option<Disks>,
     /// The store's snapshot files.
-    pub directory: Directory,
+    pub snapshot_dir: Directory,
     /// The store's incarnation: the number of times that it has been started.
-    pub life: u64,
+    pub incarnation: u64,
     /// The number of pause faults currently in effect.
-    pub paused: u32,
+    pub pause_count: u32,
     /// The events deferred while the store is paused.
     pub backlog: Vec<Event>,
     /// The number of faults that currently hold back the store's messages.
-    pub clogs: u32,
+    pub hold_fault_count: u32,
     /// The messages that a fault is holding back, as indexes into the network's table of messages in flight.
-    pub clogged: Vec<usize>,
+    pub held_messages: Vec<usize>,
     /// One flag for each of the store's pollers and background workers, which is set while the simulation's
     /// queue holds an event that will run it.
-    pub due: [bool; Duty::ALL.len()],
+    pub is_work_scheduled: [bool; Duty::ALL.len()],
     /// The downtime after an injected crash or disk failure, in milliseconds.
     pub down_ms: u64,
     /// The interval between the store's ticks, in microseconds.
@@ -48,17 +48,17 @@ pub struct Store {
     /// The sum of the applied indexes of all peers on this store. The simulation updates it each time that
     /// one of the store's threads has run. A change shows that the store is making progress and is not stuck
     /// in a busy loop.
-    pub applied: u64,
+    pub applied_index_sum: u64,
     /// A counter from which the simulation derives its random choices for this store's threads, such as how
     /// long a thread waits to be scheduled. It increases with each choice, so that successive choices differ.
-    pub draws: u64,
+    pub draw_count: u64,
     /// The injected duration of each disk write of the Raft poller, in microseconds; 0 if the disk is not
     /// slow.
     pub slow_write_us: u64,
     /// The injected delay before each iteration of the apply poller, in microseconds; 0 if there is none.
     pub slow_apply_us: u64,
     /// The times at which snapshots were sent to the store.
-    pub snapshots: Vec<u64>,
+    pub snapshot_send_times: Vec<u64>,
     /// The time at which the store last stopped with a fatal error.
     pub stopped_at: Option<u64>,
     /// Whether the store is permanently lost and never restarts.
@@ -71,13 +71,13 @@ pub fn first_region(stores: u64) -> Region {
     Region {
         id: REGION,
         region_epoch: Some(RegionEpoch { conf_ver: INIT_EPOCH_CONF_VER, version: INIT_EPOCH_VERSION }),
-        peers: (1..=stores).map(|store_id| Peer::voter(peer_of(store_id), store_id)).collect(),
+        peers: (1..=stores).map(|store_id| Peer::voter(first_peer_id(store_id), store_id)).collect(),
         ..Region::default()
     }
 }
 
 /// Returns the id of the first region's peer on `store`.
-pub fn peer_of(store: u64) -> u64 {
+pub fn first_peer_id(store: u64) -> u64 {
     store + 100
 }
 

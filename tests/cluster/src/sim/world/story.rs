@@ -18,7 +18,7 @@ use verdict::{Event, EventKind, Fault, RestoreFault, RestoredPart, StoreFault};
 
 use super::event::Duty;
 use super::machine::Machine;
-use super::store::{REGION, peer_of};
+use super::store::{REGION, first_peer_id};
 use crate::check::history::Outcome;
 use crate::check::observe::Db;
 use crate::check::words;
@@ -29,7 +29,7 @@ const LOG_SHOWN: u64 = 8;
 
 /// An event to be recorded, before it is formatted.
 #[derive(Clone, Copy, Debug)]
-pub enum What<'a> {
+pub enum LoggedEvent<'a> {
     /// A store started.
     Start,
     /// A store crashed. After a power loss, `raft` and `kv` count the unsynced batches that each database
@@ -61,13 +61,13 @@ pub enum What<'a> {
     Change { region: u64, admin: &'a AdminCommand },
 }
 
-impl What<'_> {
+impl LoggedEvent<'_> {
     /// Returns the id of the region that the event concerns, or 0 if it concerns no single region.
     fn region(self) -> u64 {
         match self {
-            What::Send { message, .. } | What::Receive { message, .. } => message.region_id,
-            What::Change { region, .. } => region,
-            What::Event(
+            LoggedEvent::Send { message, .. } | LoggedEvent::Receive { message, .. } => message.region_id,
+            LoggedEvent::Change { region, .. } => region,
+            LoggedEvent::Event(
                 StoreEvent::PeerStarted { region_id, .. }
                 | StoreEvent::RoleChanged { region_id, .. }
                 | StoreEvent::PeerDestroyed { region_id, .. }
@@ -86,18 +86,18 @@ impl What<'_> {
     /// *admin event*. The list is empty for a crash, which concerns all peers of its store.
     fn admin_regions(self) -> Option<Vec<u64>> {
         match self {
-            What::Change { region, admin: AdminCommand::Split(split) } => {
+            LoggedEvent::Change { region, admin: AdminCommand::Split(split) } => {
                 Some(split.cuts.iter().map(|cut| cut.region_id).chain([region]).collect())
             }
-            What::Event(StoreEvent::RegionSplit { parts, .. }) => {
+            LoggedEvent::Event(StoreEvent::RegionSplit { parts, .. }) => {
                 Some(parts.iter().map(|part| part.id).collect())
             }
-            What::Change { .. }
-            | What::Event(StoreEvent::PeerDestroyed { .. } | StoreEvent::SnapshotInstalled { .. }) => {
+            LoggedEvent::Change { .. }
+            | LoggedEvent::Event(StoreEvent::PeerDestroyed { .. } | StoreEvent::SnapshotInstalled { .. }) => {
                 Some(vec![self.region()])
             }
-            What::Receive { message, .. } if message.is_tombstone => Some(vec![message.region_id]),
-            What::Crash { .. } => Some(Vec::new()),
+            LoggedEvent::Receive { message, .. } if message.is_tombstone => Some(vec![message.region_id]),
+            LoggedEvent::Crash { .. } => Some(Vec::new()),
             _ => None,
         }
     }
@@ -106,52 +106,52 @@ impl What<'_> {
 impl World<'_> {
     /// Returns the status of all peers of store `i` before a poller or worker runs, so that the changes can
     /// be logged afterwards. Returns an empty list if the run produces no event log.
-    pub fn before(&self, i: usize) -> Vec<PeerStatus> {
-        if self.recorder.is_some() { self.peers(i) } else { Vec::new() }
+    pub fn statuses_if_recording(&self, i: usize) -> Vec<PeerStatus> {
+        if self.recorder.is_some() { self.peer_statuses(i) } else { Vec::new() }
     }
 
     /// Adds an event at store `i` to the event log, if the run produces one. Pass `usize::MAX` for an event
     /// that belongs to no store.
-    pub fn told(&mut self, i: usize, what: What<'_>) {
+    pub fn log_event(&mut self, i: usize, what: LoggedEvent<'_>) {
         if self.recorder.is_none() {
             return;
         }
-        let (kind, mut text, mut weighty) = in_words(what);
+        let (kind, mut text, mut weighty) = describe_event(what);
         let mut regions = what.admin_regions();
-        if let What::Event(StoreEvent::PeerDestroyed { region_id, peer_id }) = what {
+        if let LoggedEvent::Event(StoreEvent::PeerDestroyed { region_id, peer_id }) = what {
             text = format!("{text}: {}", self.describe_destruction(*region_id, *peer_id));
-        } else if let What::Receive { message, .. } = what
-            && let Some((comment, is_first)) = self.comment_on(i, message)
+        } else if let LoggedEvent::Receive { message, .. } = what
+            && let Some((comment, is_first)) = self.record_unusual_message(i, message)
         {
             text = format!("{text}; the store {comment}");
             if is_first {
                 (weighty, regions) = (true, Some(vec![message.region_id]));
             }
         }
-        let at = self.write_down((i, what.region()), kind, text, weighty);
+        let at = self.record_event((i, what.region()), kind, text, weighty);
         self.recording.admin_events.extend(at.zip(regions));
     }
 
     /// Logs what a poller or worker (`duty`) has just changed on store `i`. Compares each peer's current
     /// status with its earlier one in `before`, and adds the differences to the event log.
-    pub fn told_work(&mut self, i: usize, duty: Duty, before: Vec<PeerStatus>) {
+    pub fn log_thread_work(&mut self, i: usize, duty: Duty, before: Vec<PeerStatus>) {
         if before.is_empty() {
             return;
         }
-        for after in self.peers(i) {
+        for after in self.peer_statuses(i) {
             let Some(before) = before.iter().find(|before| before.region.id == after.region.id) else {
                 continue;
             };
-            let changes = changes(before, &after);
+            let changes = describe_status_change(before, &after);
             if changes.is_empty() {
                 continue;
             }
             let applied = before.apply_state.applied_index < after.apply_state.applied_index;
             let kind = if applied || duty == Duty::Apply { EventKind::Apply } else { EventKind::Tick };
-            self.write_down(
+            self.record_event(
                 (i, after.region.id),
                 kind,
-                format!("{}{changes}", of_region(after.region.id)),
+                format!("{}{changes}", region_prefix(after.region.id)),
                 true,
             );
         }
@@ -159,27 +159,27 @@ impl World<'_> {
 
     /// Adds a line about the client at index `at` to the event log: the `outcome` of its current request, or
     /// that it sends the request if `outcome` is `None`.
-    pub fn tell_client(&mut self, at: usize, outcome: Option<&Outcome>) {
+    pub fn log_client_event(&mut self, at: usize, outcome: Option<&Outcome>) {
         if self.recorder.is_none() {
             return;
         }
-        let Some((name, call, store)) = self.clients.asking(at) else { return };
+        let Some((name, call, store)) = self.clients.describe_pending_request(at) else { return };
         let text = match outcome {
             None => format!("client {name} sends to n{}: {call}", store + 1),
             Some(Outcome::Ok(answer)) => format!("client {name} receives: {call} → {answer}"),
             Some(Outcome::Unknown) => format!("client {name} does not learn the outcome of: {call}"),
             Some(Outcome::Failed) => format!("client {name} gives up: {call}"),
         };
-        self.write_down((store, 0), EventKind::Client, text, true);
+        self.record_event((store, 0), EventKind::Client, text, true);
     }
 
     /// Adds the call to a store that was in progress when the run failed to the event log, so that the log
     /// always shows the call that violated a rule or panicked.
-    pub fn tell_last(&mut self) {
-        let Some(i) = (self.doing.node as usize).checked_sub(1) else { return };
-        let text = self.doing.call.clone();
+    pub fn log_failed_call(&mut self) {
+        let Some(i) = (self.current_call.node as usize).checked_sub(1) else { return };
+        let text = self.current_call.call.clone();
         if self.recorder.is_some() {
-            self.write_down((i, 0), EventKind::Tick, text, true);
+            self.record_event((i, 0), EventKind::Tick, text, true);
             self.record_changes(i);
             self.record_unanswered(i, "no response yet");
         }
@@ -188,24 +188,24 @@ impl World<'_> {
     /// Records an event, if the run is being recorded. `place` is the index of the store and the id of the
     /// region, or 0 for no region. `weighty` says whether the event may appear in the event log of a failure
     /// report. Returns the event's position in the recording.
-    pub fn write_down(
+    pub fn record_event(
         &mut self,
         place: (usize, u64),
         kind: EventKind,
         text: String,
         weighty: bool,
     ) -> Option<usize> {
-        let event = self.recorder.is_some().then(|| self.event(place, kind, text))?;
+        let event = self.recorder.is_some().then(|| self.build_event(place, kind, text))?;
         let recorder = self.recorder.as_mut()?;
         recorder.push(event, weighty);
         Some(recorder.events_mut().len() - 1)
     }
 
-    fn event(&self, (i, region): (usize, u64), kind: EventKind, text: String) -> Event {
+    fn build_event(&self, (i, region): (usize, u64), kind: EventKind, text: String) -> Event {
         let store = self.stores.get(i);
         let node = store.map_or(0, |store| store.id);
         let shown = if region == 0 { self.region.id } else { region };
-        let status = store.and_then(|_| self.status_in(i, shown));
+        let status = store.and_then(|_| self.peer_status(i, shown));
         let status =
             status.map(|peer| Status { vote: words::store_of(&peer.region, peer.raft.vote), ..peer.raft });
         let machine = store.and_then(|store| store.machine.as_ref());
@@ -231,30 +231,30 @@ fn last_entries(machine: &Machine, region: u64, status: &Status) -> Vec<(u64, u6
     (first..=last).filter_map(|index| Some((index, term(index)?))).collect()
 }
 
-fn in_words(what: What<'_>) -> (EventKind, String, bool) {
+fn describe_event(what: LoggedEvent<'_>) -> (EventKind, String, bool) {
     match what {
-        What::Start => (EventKind::Start, "starts".to_owned(), true),
-        What::Crash { power: false, .. } => (EventKind::Crash, "crashes".to_owned(), true),
-        What::Crash { raft, kv, .. } => {
+        LoggedEvent::Start => (EventKind::Start, "starts".to_owned(), true),
+        LoggedEvent::Crash { power: false, .. } => (EventKind::Crash, "crashes".to_owned(), true),
+        LoggedEvent::Crash { raft, kv, .. } => {
             let text = format!(
                 "loses power: {raft} unsynced raftdb batches and {kv} unsynced kvdb batches are lost"
             );
             (EventKind::Crash, text, true)
         }
-        What::Send { number, message } => {
+        LoggedEvent::Send { number, message } => {
             let to = message.to_peer.as_ref().map_or(0, |peer| peer.store_id);
             let kind = EventKind::Send { message: number, to, name: name(message) };
-            (kind, format!("sends to n{to} {}", described(message)), true)
+            (kind, format!("sends to n{to} {}", describe_message(message)), true)
         }
-        What::Receive { number, message } => {
+        LoggedEvent::Receive { number, message } => {
             let from = message.from_peer.as_ref().map_or(0, |peer| peer.store_id);
             let kind = EventKind::Receive { message: number, from, name: name(message) };
-            (kind, format!("receives from n{from} {}", described(message)), carries_weight(message))
+            (kind, format!("receives from n{from} {}", describe_message(message)), is_worth_logging(message))
         }
-        What::Lose { number, to } => {
+        LoggedEvent::Lose { number, to } => {
             (EventKind::Lose { message: number, to }, format!("the message to n{to} is lost"), false)
         }
-        What::Report { peer, what } => {
+        LoggedEvent::Report { peer, what } => {
             let what = match what {
                 Report::Unreachable => "cannot be reached",
                 Report::SnapshotArrived => "received the snapshot",
@@ -262,53 +262,58 @@ fn in_words(what: What<'_>) -> (EventKind, String, bool) {
             };
             (EventKind::Tick, format!("learns that {} {what}", peer_name(peer)), what != "cannot be reached")
         }
-        What::Sync(db) => (EventKind::Sync, format!("syncs {}", db.name()), false),
-        What::Event(event) => (EventKind::Tick, told_event(event), true),
-        What::Fault(fault) => (EventKind::Fault, fault_in_words(fault), true),
-        What::Mended(fault) => (EventKind::Fault, format!("fault ends: {}", fault_in_words(fault)), true),
-        What::Resume => (EventKind::Fault, "resumes".to_owned(), true),
-        What::Transfer { to } => {
+        LoggedEvent::Sync(db) => (EventKind::Sync, format!("syncs {}", db.name()), false),
+        LoggedEvent::Event(event) => (EventKind::Tick, describe_store_event(event), true),
+        LoggedEvent::Fault(fault) => (EventKind::Fault, describe_fault(fault), true),
+        LoggedEvent::Mended(fault) => {
+            (EventKind::Fault, format!("fault ends: {}", describe_fault(fault)), true)
+        }
+        LoggedEvent::Resume => (EventKind::Fault, "resumes".to_owned(), true),
+        LoggedEvent::Transfer { to } => {
             (EventKind::Client, format!("is asked to transfer leadership to n{to}"), true)
         }
-        What::Change { region, admin } => (
+        LoggedEvent::Change { region, admin } => (
             EventKind::Client,
             format!("is asked to change region {region}: {}", describe_admin(admin)),
             true,
         ),
-        What::Heal => (EventKind::Fault, "all faults end".to_owned(), true),
+        LoggedEvent::Heal => (EventKind::Fault, "all faults end".to_owned(), true),
     }
 }
 
-fn told_event(event: &StoreEvent) -> String {
+fn describe_store_event(event: &StoreEvent) -> String {
     match event {
         StoreEvent::PeerStarted { region_id, peer_id } => {
-            format!("{}starts its peer {peer_id}", of_region(*region_id))
+            format!("{}starts its peer {peer_id}", region_prefix(*region_id))
         }
         StoreEvent::RoleChanged { region_id, term, role, leader_id, .. } => {
             let (role, leader) = (role_name(*role), peer_name(*leader_id));
-            format!("{}is {role} in term {term} (leader: {leader})", of_region(*region_id))
+            format!("{}is {role} in term {term} (leader: {leader})", region_prefix(*region_id))
         }
         StoreEvent::PeerDestroyed { region_id, peer_id } => {
-            format!("{}has destroyed its peer {peer_id}", of_region(*region_id))
+            format!("{}has destroyed its peer {peer_id}", region_prefix(*region_id))
         }
         StoreEvent::ReplicaDiffers { region_id, index, .. } => {
-            format!("{}has data that differs from the majority's at log index {index}", of_region(*region_id))
+            format!(
+                "{}has data that differs from the majority's at log index {index}",
+                region_prefix(*region_id)
+            )
         }
         StoreEvent::Deserted { region_id } => {
-            format!("{}drops its proposals because the region has no leader", of_region(*region_id))
+            format!("{}drops its proposals because the region has no leader", region_prefix(*region_id))
         }
         StoreEvent::RegionSplit { region_id, parts } => {
             let parts: Vec<u64> = parts.iter().map(|part| part.id).collect();
-            format!("{}is split into the regions {parts:?}", of_region(*region_id))
+            format!("{}is split into the regions {parts:?}", region_prefix(*region_id))
         }
         StoreEvent::SnapshotGenerated { region_id, index } => {
-            format!("{}has generated a snapshot at index {index}", of_region(*region_id))
+            format!("{}has generated a snapshot at index {index}", region_prefix(*region_id))
         }
         StoreEvent::SnapshotInstalled { region_id, index } => {
-            format!("{}has installed a snapshot at index {index}", of_region(*region_id))
+            format!("{}has installed a snapshot at index {index}", region_prefix(*region_id))
         }
         StoreEvent::LogCompacted { region_id, index } => {
-            format!("{}has deleted its log up to index {index}", of_region(*region_id))
+            format!("{}has deleted its log up to index {index}", region_prefix(*region_id))
         }
         StoreEvent::Fatal { reason } => format!("stops: {reason}"),
         #[expect(unreachable_patterns, reason = "StoreEvent may gain variants")]
@@ -316,8 +321,8 @@ fn told_event(event: &StoreEvent) -> String {
     }
 }
 
-fn described(message: &RaftMessage) -> String {
-    let text = format!("{}{}", of_region(message.region_id), words::message(message));
+fn describe_message(message: &RaftMessage) -> String {
+    let text = format!("{}{}", region_prefix(message.region_id), words::message(message));
     let kind = message.message.as_ref().map(|message| message.msg_type());
     let asks_for_vote = matches!(kind, Some(MessageType::MsgRequestVote | MessageType::MsgRequestPreVote));
     if message.region_id == REGION || !(asks_for_vote || message.is_tombstone) {
@@ -330,7 +335,7 @@ fn described(message: &RaftMessage) -> String {
 }
 
 /// Returns the prefix `region N: ` for a line of the event log, or an empty string for the initial region.
-pub fn of_region(region: u64) -> String {
+pub fn region_prefix(region: u64) -> String {
     if region == REGION { String::new() } else { format!("region {region}: ") }
 }
 
@@ -341,12 +346,12 @@ fn name(message: &RaftMessage) -> String {
 
 /// Returns whether `message` is worth showing. Heartbeats and their responses would only clutter the event
 /// log.
-fn carries_weight(message: &RaftMessage) -> bool {
+fn is_worth_logging(message: &RaftMessage) -> bool {
     let kind = message.message.as_ref().map(|message| message.msg_type());
     !matches!(kind, Some(MessageType::MsgHeartbeat | MessageType::MsgHeartbeatResponse))
 }
 
-fn changes(before: &PeerStatus, after: &PeerStatus) -> String {
+fn describe_status_change(before: &PeerStatus, after: &PeerStatus) -> String {
     let (old, new) = (&before.raft, &after.raft);
     let mut changes = Vec::new();
     if old.term != new.term {
@@ -378,7 +383,7 @@ fn changes(before: &PeerStatus, after: &PeerStatus) -> String {
 }
 
 fn peer_name(id: u64) -> String {
-    match id.checked_sub(peer_of(0)) {
+    match id.checked_sub(first_peer_id(0)) {
         None => "none".to_owned(),
         Some(store) if store <= MOST_PEERS as u64 => format!("n{store}"),
         Some(_) => format!("peer {id}"),
@@ -410,7 +415,7 @@ pub fn describe_bound(key: &[u8]) -> String {
     format!("\"{}\"", user_key.as_deref().unwrap_or(key).escape_ascii())
 }
 
-fn fault_in_words(fault: &Fault) -> String {
+fn describe_fault(fault: &Fault) -> String {
     let Fault::Store(fault) = fault else { return plan::fault_in_words(fault) };
     match *fault {
         StoreFault::PowerLoss { node, down_ms } => format!("n{node} is without power for {down_ms} ms"),

@@ -11,8 +11,8 @@ use kv::snap::SnapKey;
 use proto::eraftpb::Snapshot;
 
 use super::event::Event;
-use super::net::Flying;
-use super::story::What;
+use super::net::InFlight;
+use super::story::LoggedEvent;
 use crate::sim::World;
 
 /// The default maximum delay between two chunks of a snapshot file that one store sends to another, in
@@ -21,40 +21,45 @@ const PIECE_US: u64 = 1_000;
 
 /// A snapshot transfer in progress.
 pub struct Transfer {
-    flying: Flying,
-    pieces: VecDeque<Bytes>,
+    message: InFlight,
+    chunks: VecDeque<Bytes>,
     /// The receiving store's incarnation (start count) when the transfer began.
-    life: u64,
-    sent: u64,
+    receiver_incarnation: u64,
+    chunks_sent: u64,
 }
 
 impl Transfer {
     /// Returns the index of the receiving store in the simulation's list of stores.
     pub fn to(&self) -> usize {
-        self.flying.to
+        self.message.to
     }
 }
 
 impl World<'_> {
     /// Starts transferring a snapshot's file between two stores. It is called when the network has carried
-    /// the snapshot's Raft message, `flying`, to the receiver, which sees that message only after the whole
-    /// file.
-    pub fn begin_transfer(&mut self, flying: Flying) -> Result<(), Wrong> {
-        let Flying { from, to, life, .. } = flying;
-        let snapshot = flying.message.message.as_ref().and_then(|message| message.snapshot.clone());
-        let alive = self.stores[from].life == life && self.stores[from].is_up();
+    /// the snapshot's Raft message, `in_flight`, to the receiver, which sees that message only after the
+    /// whole file.
+    pub fn begin_transfer(&mut self, in_flight: InFlight) -> Result<(), Wrong> {
+        let InFlight { from, to, sender_incarnation: life, .. } = in_flight;
+        let snapshot = in_flight.message.message.as_ref().and_then(|message| message.snapshot.clone());
+        let alive = self.stores[from].incarnation == life && self.stores[from].is_up();
         let number = self.transfers.len();
         let pieces = match snapshot.filter(|_| alive) {
-            Some(snapshot) => self.open_ends(number, (from, to), &snapshot)?,
+            Some(snapshot) => self.open_snapshot_streams(number, (from, to), &snapshot)?,
             None => None,
         };
         let Some(pieces) = pieces else {
-            self.fail_transfer(number, &flying);
+            self.fail_transfer(number, &in_flight);
             return Ok(());
         };
-        let transfer = Transfer { flying, pieces: pieces.into(), life: self.stores[to].life, sent: 0 };
+        let transfer = Transfer {
+            message: in_flight,
+            chunks: pieces.into(),
+            receiver_incarnation: self.stores[to].incarnation,
+            chunks_sent: 0,
+        };
         self.transfers.push(Some(transfer));
-        self.stores[to].snapshots.push(self.now);
+        self.stores[to].snapshot_send_times.push(self.now);
         self.queue.push(self.now + 1, Event::Piece { transfer: number });
         Ok(())
     }
@@ -62,7 +67,7 @@ impl World<'_> {
     /// Starts sending `snapshot` from store `from` to store `to`: the sender opens the snapshot's file, and
     /// the receiver prepares to receive it. Returns the file's contents in chunks, or `None` if either store
     /// fails to do so.
-    fn open_ends(
+    fn open_snapshot_streams(
         &mut self,
         number: usize,
         (from, to): (usize, usize),
@@ -70,62 +75,68 @@ impl World<'_> {
     ) -> Result<Option<Vec<Bytes>>, Wrong> {
         let Ok(key) = SnapKey::of(snapshot) else { return Ok(None) };
         let chunk = self.plan.knobs.store.chunk_bytes.max(1) as usize;
-        let pieces = self.ask(from, "opens a snapshot for sending", |running| {
+        let pieces = self.call_store(from, "opens a snapshot for sending", |running| {
             let mut sender = running.store.snap_manager().open_for_sending(&key).ok()?;
             let pieces: Vec<Bytes> = std::iter::from_fn(|| sender.next_chunk(chunk).ok()?).collect();
-            running.sending.insert(number, sender);
+            running.outgoing_snapshots.insert(number, sender);
             Some(pieces)
         })?;
         let Some(pieces) = pieces.flatten() else { return Ok(None) };
-        let is_taken = self.ask(to, "begins to receive a snapshot", |running| {
+        let is_taken = self.call_store(to, "begins to receive a snapshot", |running| {
             let receiver = running.store.snap_manager().begin_receiving(snapshot);
-            receiver.map(|receiver| running.receiving.insert(number, receiver)).is_ok()
+            receiver.map(|receiver| running.incoming_snapshots.insert(number, receiver)).is_ok()
         })?;
         Ok((is_taken == Some(true)).then_some(pieces))
     }
 
     /// Ends the snapshot transfer `number` by dropping the sending store's and the receiving store's handles
     /// to the snapshot file.
-    fn close_ends(&mut self, number: usize, flying: &Flying) {
-        for i in [flying.from, flying.to] {
+    fn close_snapshot_streams(&mut self, number: usize, in_flight: &InFlight) {
+        for i in [in_flight.from, in_flight.to] {
             if let Some(machine) = &mut self.stores[i].machine {
-                machine.ask(|running| {
-                    drop((running.sending.remove(&number), running.receiving.remove(&number)))
+                machine.call(|running| {
+                    drop((
+                        running.outgoing_snapshots.remove(&number),
+                        running.incoming_snapshots.remove(&number),
+                    ))
                 });
             }
         }
     }
 
     /// Delivers the next chunk of a snapshot, or its Raft message after the last chunk.
-    pub fn on_piece(&mut self, number: usize) -> Result<(), Wrong> {
+    pub fn on_snapshot_chunk(&mut self, number: usize) -> Result<(), Wrong> {
         let Some(mut transfer) = self.transfers[number].take() else { return Ok(()) };
-        let (from, to) = (transfer.flying.from, transfer.flying.to);
-        if self.stores[from].clogs > 0 || self.stores[to].clogs > 0 {
+        let (from, to) = (transfer.message.from, transfer.message.to);
+        if self.stores[from].hold_fault_count > 0 || self.stores[to].hold_fault_count > 0 {
             self.transfers[number] = Some(transfer);
             self.queue.push(self.now + 20_000, Event::Piece { transfer: number });
             return Ok(());
         }
-        transfer.sent += 1;
-        self.pieces += 1;
-        let (id, draw) = (transfer.flying.number, transfer.sent);
-        let loss = if self.acts.healed() { 0 } else { self.plan.knobs.store.snapshot_loss_ppm };
-        if self.stores[to].life != transfer.life
+        transfer.chunks_sent += 1;
+        self.transfer_step_count += 1;
+        let (id, draw) = (transfer.message.number, transfer.chunks_sent);
+        let loss = if self.phases.is_healed() { 0 } else { self.plan.knobs.store.snapshot_loss_ppm };
+        if self.stores[to].incarnation != transfer.receiver_incarnation
             || !self.stores[to].is_up()
             || self.net.links.is_cut(from as u64, to as u64)
             || self.noise.chance(Stream::Fate, 1_000 + id, draw, loss)
         {
-            return self.drop_transfer(number, &transfer.flying);
+            return self.abort_transfer(number, &transfer.message);
         }
-        let Some(piece) = transfer.pieces.pop_front() else {
-            return self.end_transfer(number, transfer.flying);
+        let Some(piece) = transfer.chunks.pop_front() else {
+            return self.end_transfer(number, transfer.message);
         };
-        let is_taken = self.ask(to, "receives a snapshot chunk", |running| {
-            running.receiving.get_mut(&number).is_some_and(|receiver| receiver.append(&piece).is_ok())
+        let is_taken = self.call_store(to, "receives a snapshot chunk", |running| {
+            running
+                .incoming_snapshots
+                .get_mut(&number)
+                .is_some_and(|receiver| receiver.append(&piece).is_ok())
         })?;
         if is_taken != Some(true) {
-            return self.drop_transfer(number, &transfer.flying);
+            return self.abort_transfer(number, &transfer.message);
         }
-        let most = if self.plan.knobs.store.beyond.piece_us > 0 && !self.acts.healed() {
+        let most = if self.plan.knobs.store.beyond.piece_us > 0 && !self.phases.is_healed() {
             self.plan.knobs.store.beyond.piece_us
         } else {
             PIECE_US
@@ -136,42 +147,42 @@ impl World<'_> {
         Ok(())
     }
 
-    fn end_transfer(&mut self, number: usize, flying: Flying) -> Result<(), Wrong> {
-        let has_arrived = self.ask(flying.to, "finishes receiving a snapshot", |running| {
-            running.receiving.remove(&number).is_some_and(|receiver| receiver.finish().is_ok())
+    fn end_transfer(&mut self, number: usize, in_flight: InFlight) -> Result<(), Wrong> {
+        let has_arrived = self.call_store(in_flight.to, "finishes receiving a snapshot", |running| {
+            running.incoming_snapshots.remove(&number).is_some_and(|receiver| receiver.finish().is_ok())
         })?;
         if has_arrived != Some(true) {
-            self.fail_transfer(number, &flying);
+            self.fail_transfer(number, &in_flight);
             return Ok(());
         }
-        self.close_ends(number, &flying);
-        self.report(&flying, Report::SnapshotArrived);
-        self.deliver(flying)
+        self.close_snapshot_streams(number, &in_flight);
+        self.schedule_report(&in_flight, Report::SnapshotArrived);
+        self.deliver(in_flight)
     }
 
     /// Aborts the snapshot transfer with the id `number`, and makes the receiving store discard its partial
-    /// file. `flying` is the Raft message that carries the snapshot.
-    fn drop_transfer(&mut self, number: usize, flying: &Flying) -> Result<(), Wrong> {
-        self.at(flying.to, "discards a partly received snapshot", |running| {
-            drop(running.receiving.remove(&number))
+    /// file. `in_flight` is the Raft message that carries the snapshot.
+    fn abort_transfer(&mut self, number: usize, in_flight: &InFlight) -> Result<(), Wrong> {
+        self.run_at_store(in_flight.to, "discards a partly received snapshot", |running| {
+            drop(running.incoming_snapshots.remove(&number))
         })?;
-        self.fail_transfer(number, flying);
+        self.fail_transfer(number, in_flight);
         Ok(())
     }
 
-    fn fail_transfer(&mut self, number: usize, flying: &Flying) {
-        self.close_ends(number, flying);
-        let to = flying.to as u64 + 1;
-        self.told(flying.to, What::Lose { number: flying.number, to });
-        self.lost(flying);
+    fn fail_transfer(&mut self, number: usize, in_flight: &InFlight) {
+        self.close_snapshot_streams(number, in_flight);
+        let to = in_flight.to as u64 + 1;
+        self.log_event(in_flight.to, LoggedEvent::Lose { number: in_flight.number, to });
+        self.report_lost_message(in_flight);
     }
 
     /// Aborts all transfers to and from store `i`, which has crashed.
-    pub fn end_transfers(&mut self, i: usize) {
+    pub fn abort_transfers_of(&mut self, i: usize) {
         for number in 0..self.transfers.len() {
-            let ends = |transfer: &mut Transfer| transfer.flying.to == i || transfer.flying.from == i;
+            let ends = |transfer: &mut Transfer| transfer.message.to == i || transfer.message.from == i;
             if let Some(transfer) = self.transfers[number].take_if(ends) {
-                self.fail_transfer(number, &transfer.flying);
+                self.fail_transfer(number, &transfer.message);
             }
         }
     }

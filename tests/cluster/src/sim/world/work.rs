@@ -19,10 +19,10 @@ use raft::{Role, SnapshotStatus};
 use super::event::{Duty, End, Event};
 use super::laws;
 use super::machine::Machine;
-use super::net::{self, Flying};
-use super::process::{Mode, Running, config};
+use super::net::{self, InFlight};
+use super::process::{Mode, StoreProcess, config};
 use super::seam::Effect;
-use super::story::What;
+use super::story::LoggedEvent;
 use crate::sim::World;
 use crate::witness::Evidence;
 
@@ -38,32 +38,32 @@ const REPORT_US: u64 = 3_000;
 impl World<'_> {
     /// Starts a store from its disks, if it is down.
     pub fn start(&mut self, i: usize) -> Result<(), Wrong> {
-        if self.stores[i].is_up() || self.stores[i].is_lost || !self.admit(i) {
+        if self.stores[i].is_up() || self.stores[i].is_lost || !self.check_no_data_lost(i) {
             return Ok(());
         }
         let store = &mut self.stores[i];
         let Some(disks) = store.disks.take() else { return Ok(()) };
-        store.life += 1;
-        store.due = [false; Duty::ALL.len()];
-        let (id, life, directory) = (store.id, store.life, store.directory.clone());
+        store.incarnation += 1;
+        store.is_work_scheduled = [false; Duty::ALL.len()];
+        let (id, life, directory) = (store.id, store.incarnation, store.snapshot_dir.clone());
         {
-            let mut shared = self.shared();
-            shared.begin_life(i, life);
+            let mut shared = self.lock_shared();
+            shared.begin_incarnation(i, life);
             shared.checker.on_time(self.now);
             shared.checker.on_open(id, &disks.raft.image(), &disks.kv.image());
         }
-        let seam = self.seam(i);
+        let seam = self.io_hooks(i);
         let config = config(&self.plan.knobs, self.noise.draw(Stream::Timeout, id, life));
         let mode = Mode {
-            reads_beside: self.plan.knobs.store.read_mode == 3,
+            has_local_reads: self.plan.knobs.store.read_mode == 3,
             has_scheduler: self.scheduler.is_some(),
         };
         let clock = Arc::new(ManualClock::default());
         clock.set(self.local_time(i));
-        self.doing.node = id;
-        "start".clone_into(&mut self.doing.call);
+        self.current_call.node = id;
+        "start".clone_into(&mut self.current_call.call);
         let started = Machine::start(disks, seam.clone(), |engines| {
-            let running = Running::start(id, engines, &directory, &seam, (config, mode), clock)?;
+            let running = StoreProcess::start(id, engines, &directory, &seam, (config, mode), clock)?;
             // A real store fetches the GC safe point before it serves requests.
             running.service.set_safe_point(self.txn_clients.safe_point.now);
             Ok(running)
@@ -71,37 +71,42 @@ impl World<'_> {
         let refused =
             |why| Violation { rule: &laws::STARTS, node: id, seen: format!("n{id} did not start: {why}") };
         self.stores[i].machine = Some(started.map_err(refused)?);
-        self.told(i, What::Start);
-        self.after(i)?;
-        self.fold_event(i, 1, life);
+        self.log_event(i, LoggedEvent::Start);
+        self.after_store_call(i)?;
+        self.hash_event(i, 1, life);
         Ok(())
     }
 
     /// Runs `act` on store `i`, and processes its side effects. `call` describes the action for the event
     /// log.
-    pub fn at(&mut self, i: usize, call: &'static str, act: impl FnOnce(&mut Running)) -> Result<(), Wrong> {
-        self.ask(i, call, act).map(drop)
+    pub fn run_at_store(
+        &mut self,
+        i: usize,
+        call: &'static str,
+        act: impl FnOnce(&mut StoreProcess),
+    ) -> Result<(), Wrong> {
+        self.call_store(i, call, act).map(drop)
     }
 
     /// Runs `act` on store `i`, processes its side effects, and returns its result. Returns `None` if the
     /// store is down or crashes meanwhile.
-    pub fn ask<T: Evidence>(
+    pub fn call_store<T: Evidence>(
         &mut self,
         i: usize,
         call: &'static str,
-        act: impl FnOnce(&mut Running) -> T,
+        act: impl FnOnce(&mut StoreProcess) -> T,
     ) -> Result<Option<T>, Wrong> {
         let Some(mut machine) = self.stores[i].machine.take() else { return Ok(None) };
-        self.doing.node = self.stores[i].id;
-        call.clone_into(&mut self.doing.call);
+        self.current_call.node = self.stores[i].id;
+        call.clone_into(&mut self.current_call.call);
         let may_die = {
-            let mut shared = self.shared();
+            let mut shared = self.lock_shared();
             shared.checker.on_time(self.now);
             shared.begin_event(i)
         };
         let now = self.local_time(i);
         let ask = || {
-            machine.ask(|running| {
+            machine.call(|running| {
                 running.clock.set(now);
                 act(running)
             })
@@ -109,12 +114,12 @@ impl World<'_> {
         let answer = if may_die { panics::catch(ask) } else { Ok(ask()) };
         self.stores[i].machine = Some(machine);
         let answer = match answer {
-            Err(panic) if !self.shared().stores[i].zombie => {
-                return Err(Wrong::Panicked(panic, self.doing.clone()));
+            Err(panic) if !self.lock_shared().stores[i].has_crashed_mid_call => {
+                return Err(Wrong::Panicked(panic, self.current_call.clone()));
             }
             answer => answer.ok(),
         };
-        self.after(i)?;
+        self.after_store_call(i)?;
         Ok(answer.filter(|_| self.stores[i].is_up()))
     }
 
@@ -126,86 +131,94 @@ impl World<'_> {
     /// Handles the consequences of a call into store `i`. First processes the store's output, such as the
     /// messages that it sent. If the store crashed or hit a fatal error during the call, takes it down.
     /// Otherwise, schedules its pending work.
-    fn after(&mut self, i: usize) -> Result<(), Wrong> {
+    fn after_store_call(&mut self, i: usize) -> Result<(), Wrong> {
         let (effects, stall_us, zombie, fatal, failed) = {
-            let mut shared = self.shared();
+            let mut shared = self.lock_shared();
             if let Some(violation) = shared.checker.violation().filter(|_| self.layers.invariants) {
                 return Err(violation.clone().into());
             }
             let effects = std::mem::take(&mut shared.effects);
             let seam = &shared.stores[i];
-            (effects, seam.stall_us, seam.zombie, seam.fatal.clone(), seam.failed)
+            (
+                effects,
+                seam.stall_us,
+                seam.has_crashed_mid_call,
+                seam.fatal_error.clone(),
+                seam.has_disk_failed,
+            )
         };
         for (stall_us, effect) in effects {
             self.on_effect(i, stall_us, effect)?;
         }
         self.record_changes(i);
         if !zombie && self.layers.invariants {
-            check_failure(i, failed, fatal.as_deref())?;
+            check_fail_stop(i, failed, fatal.as_deref())?;
         }
         if zombie || fatal.is_some() {
             if fatal.is_some() {
                 self.stores[i].stopped_at = Some(self.now);
             }
             let down_ms = self.stores[i].down_ms;
-            self.die(i, zombie, down_ms);
+            self.crash_store(i, zombie, down_ms);
             return Ok(());
         }
         if stall_us > 0 {
-            self.stores[i].paused += 1;
+            self.stores[i].pause_count += 1;
             self.queue.push(self.now + stall_us, Event::End(End::Pause { store: i }));
         }
-        self.schedule(i);
+        self.schedule_store_work(i);
         Ok(())
     }
 
     fn on_effect(&mut self, i: usize, stall_us: u64, effect: Effect) -> Result<(), Wrong> {
         match effect {
             Effect::Send(message) => self.send(i, stall_us, *message)?,
-            Effect::Answer { attempt, reply } => self.reply(attempt, stall_us, reply),
+            Effect::Answer { attempt, reply } => self.schedule_reply(attempt, stall_us, reply),
             Effect::Served { slot, answer, command } => {
                 self.record_response(slot, command, &answer);
                 self.on_served(slot, stall_us, answer);
             }
-            Effect::Told(event) => self.on_told(i, &event),
+            Effect::Told(event) => self.on_store_event(i, &event),
             Effect::Ask(word) => self.say(*word),
-            Effect::Synced(db) => self.told(i, What::Sync(db)),
+            Effect::Synced(db) => self.log_event(i, LoggedEvent::Sync(db)),
         }
         Ok(())
     }
 
-    fn on_told(&mut self, i: usize, event: &StoreEvent) {
-        self.told(i, What::Event(event));
+    fn on_store_event(&mut self, i: usize, event: &StoreEvent) {
+        self.log_event(i, LoggedEvent::Event(event));
         if let StoreEvent::RegionSplit { region_id, .. } = event {
             self.record_split(i, *region_id);
         }
         match event {
             // Send heartbeats at once, so that the scheduler does not serve the old region for long.
             StoreEvent::RegionSplit { .. } | StoreEvent::RoleChanged { role: Role::Leader, .. } => {
-                self.tell_regions(i);
+                self.send_region_heartbeats(i);
             }
-            StoreEvent::PeerStarted { .. } | StoreEvent::PeerDestroyed { .. } => self.comings_and_goings += 1,
+            StoreEvent::PeerStarted { .. } | StoreEvent::PeerDestroyed { .. } => {
+                self.peer_start_and_destroy_count += 1
+            }
             _ => {}
         }
     }
 
     /// Schedules a work event for each poller and worker of store `i` that has work.
-    fn schedule(&mut self, i: usize) {
+    fn schedule_store_work(&mut self, i: usize) {
         let Some(machine) = &mut self.stores[i].machine else { return };
-        let waiting = machine.ask(|running| running.store.has_jobs());
+        let waiting = machine.call(|running| running.store.has_jobs());
         for duty in Duty::ALL {
-            let due = &mut self.stores[i].due[duty as usize];
+            let due = &mut self.stores[i].is_work_scheduled[duty as usize];
             if !waiting[duty as usize] || std::mem::replace(due, true) {
                 continue;
             }
-            let wait = self.wait_for(i, duty);
-            let life = self.stores[i].life;
+            let wait = self.draw_scheduling_delay(i, duty);
+            let life = self.stores[i].incarnation;
             self.queue.push(self.now + wait, Event::Work { store: i, life, duty });
         }
     }
 
     /// Draws the scheduling delay of a poller or worker, in microseconds.
-    fn wait_for(&mut self, i: usize, duty: Duty) -> u64 {
+    fn draw_scheduling_delay(&mut self, i: usize, duty: Duty) -> u64 {
         let knobs = &self.plan.knobs;
         // Cap the delays once the faults end. A store that handles one message every two milliseconds would
         // never catch up, through no fault of the code under test.
@@ -213,8 +226,8 @@ impl World<'_> {
             Duty::Raft | Duty::Apply => (knobs.store.poll_us, CALM_POLL_US),
             Duty::Snapshot | Duty::Region | Duty::RaftLogGc => (knobs.store.task_us, CALM_TASK_US),
         };
-        let most = if self.slow_machines { usual } else { usual.min(calm) };
-        let slow = if duty == Duty::Apply && self.slow_machines { knobs.slow_apply_ppm } else { 0 };
+        let most = if self.has_slow_threads { usual } else { usual.min(calm) };
+        let slow = if duty == Duty::Apply && self.has_slow_threads { knobs.slow_apply_ppm } else { 0 };
         if duty == Duty::Apply && self.stores[i].slow_apply_us > 0 {
             return self.stores[i].slow_apply_us;
         }
@@ -222,8 +235,8 @@ impl World<'_> {
             return 0;
         }
         let store = &mut self.stores[i];
-        store.draws += 1;
-        let (entity, counter) = (store.id << 8 | duty as u64, store.draws);
+        store.draw_count += 1;
+        let (entity, counter) = (store.id << 8 | duty as u64, store.draw_count);
         if self.noise.chance(Stream::Apply, entity, 2 * counter, slow) {
             return 1 + self.noise.below(Stream::Apply, entity, 2 * counter + 1, SLOW_MOST_US);
         }
@@ -236,12 +249,12 @@ impl World<'_> {
     /// `life` is how often the store had been started when this work was scheduled. If the store has crashed
     /// since, nothing happens.
     pub fn on_work(&mut self, i: usize, life: u64, duty: Duty) -> Result<(), Wrong> {
-        if self.stores[i].life != life || !self.stores[i].is_up() {
+        if self.stores[i].incarnation != life || !self.stores[i].is_up() {
             return Ok(());
         }
-        self.stores[i].due[duty as usize] = false;
-        let before = self.before(i);
-        let (noise, draw) = (self.noise, self.stores[i].draws);
+        self.stores[i].is_work_scheduled[duty as usize] = false;
+        let before = self.statuses_if_recording(i);
+        let (noise, draw) = (self.noise, self.stores[i].draw_count);
         let id = self.stores[i].id;
         let call = match duty {
             Duty::Raft => "runs a round of the Raft poller",
@@ -250,9 +263,9 @@ impl World<'_> {
             Duty::Region => "runs a task of the region worker",
             Duty::RaftLogGc => "runs the tasks of the log GC worker",
         };
-        let held_us = self.between_halves(i, duty);
-        let open = self.ask(i, call, |running| {
-            let round = running.begin(duty, |ready| some_of(ready, noise, id, draw))?;
+        let held_us = self.draw_mid_round_pause(i, duty);
+        let open = self.call_store(i, call, |running| {
+            let round = running.run_thread(duty, |ready| choose_fsms(ready, noise, id, draw))?;
             if held_us > 0 {
                 return Some(round);
             }
@@ -262,25 +275,25 @@ impl World<'_> {
         if let Some(round) = open.flatten() {
             self.queue.push(self.now + held_us, Event::Finish { store: i, life, round });
         }
-        self.told_work(i, duty, before);
-        self.fold_event(i, 2 + duty as u64, 0);
-        self.spend_round(i)
+        self.log_thread_work(i, duty, before);
+        self.hash_event(i, 2 + duty as u64, 0);
+        self.count_poll_round(i)
     }
 
     /// Returns a random time, in microseconds, for which a poller is suspended in the middle of an iteration
     /// while other events happen. 0 means that the iteration runs without interruption.
-    fn between_halves(&mut self, i: usize, duty: Duty) -> u64 {
+    fn draw_mid_round_pause(&mut self, i: usize, duty: Duty) -> u64 {
         let beyond = &self.plan.knobs.store.beyond;
         let slow_us = if duty == Duty::Raft { self.stores[i].slow_write_us } else { 0 };
-        if (beyond.split_ppm == 0 && slow_us == 0) || !self.slow_machines {
+        if (beyond.split_ppm == 0 && slow_us == 0) || !self.has_slow_threads {
             return 0;
         }
         if !matches!(duty, Duty::Raft | Duty::Apply) {
             return 0;
         }
         let store = &mut self.stores[i];
-        store.draws += 1;
-        let (entity, counter) = (store.id << 8 | duty as u64, 2 * store.draws);
+        store.draw_count += 1;
+        let (entity, counter) = (store.id << 8 | duty as u64, 2 * store.draw_count);
         if slow_us > 0 {
             return slow_us / 2 + 1 + self.noise.below(Stream::Split, entity, counter, slow_us);
         }
@@ -295,49 +308,52 @@ impl World<'_> {
     ///
     /// `life` is how often the store had been started when the iteration began. If the store has crashed
     /// since, nothing happens.
-    pub fn on_finish(&mut self, i: usize, life: u64, round: OpenRound) -> Result<(), Wrong> {
-        if self.stores[i].life != life || !self.stores[i].is_up() {
+    pub fn finish_paused_round(&mut self, i: usize, life: u64, round: OpenRound) -> Result<(), Wrong> {
+        if self.stores[i].incarnation != life || !self.stores[i].is_up() {
             return Ok(());
         }
         let (duty, call) = match round {
             OpenRound::Raft(_) => (Duty::Raft, "finishes a round of a Raft poller"),
             OpenRound::Apply(_) => (Duty::Apply, "finishes a round of an apply poller"),
         };
-        let before = self.before(i);
-        self.at(i, call, |running| running.store.finish(round))?;
-        self.told_work(i, duty, before);
-        self.fold_event(i, 9, duty as u64);
-        self.spend_round(i)
+        let before = self.statuses_if_recording(i);
+        self.run_at_store(i, call, |running| running.store.finish(round))?;
+        self.log_thread_work(i, duty, before);
+        self.hash_event(i, 9, duty as u64);
+        self.count_poll_round(i)
     }
 
     /// Ticks store `i` unless it is down or paused, and always schedules the next tick.
     pub fn on_tick(&mut self, i: usize) -> Result<(), Wrong> {
         self.queue.push(self.now + self.stores[i].tick_us, Event::Tick { store: i });
-        if !self.stores[i].is_up() || self.stores[i].paused > 0 {
+        if !self.stores[i].is_up() || self.stores[i].pause_count > 0 {
             return Ok(());
         }
         self.stores[i].busy_rounds = 0;
-        self.at(i, "tick", |running| running.router.tick())
+        self.run_at_store(i, "tick", |running| running.router.tick())
     }
 
     fn send(&mut self, i: usize, stall_us: u64, message: RaftMessage) -> Result<(), Wrong> {
-        self.net.count += 1;
+        self.net.sent_count += 1;
         self.cost.copies += message.message.as_ref().map_or(0, |message| message.entries.len() as u64);
-        self.spend_message(i, &message)?;
+        self.count_message(i, &message)?;
         self.hash = rng::fold(self.hash, net::digest(&message));
-        let number = self.net.count;
+        let number = self.net.sent_count;
         let to = message.to_peer.as_ref().map_or(0, |peer| peer.store_id);
-        self.told(i, What::Send { number, message: &message });
+        self.log_event(i, LoggedEvent::Send { number, message: &message });
         let known = (1..=self.stores.len() as u64).contains(&to);
         let position = if known { to as usize - 1 } else { 0 };
-        let life = self.stores[i].life;
-        let flying = Flying { message, from: i, life, to: position, number };
-        self.stray(&flying);
-        let lost =
-            if known { self.net.send(self.now + stall_us, flying, &mut self.queue) } else { Some(flying) };
-        if let Some(flying) = lost {
-            self.told(i, What::Lose { number, to });
-            self.lost(&flying);
+        let life = self.stores[i].incarnation;
+        let in_flight = InFlight { message, from: i, sender_incarnation: life, to: position, number };
+        self.redeliver_old_message(&in_flight);
+        let lost = if known {
+            self.net.send(self.now + stall_us, in_flight, &mut self.queue)
+        } else {
+            Some(in_flight)
+        };
+        if let Some(in_flight) = lost {
+            self.log_event(i, LoggedEvent::Lose { number, to });
+            self.report_lost_message(&in_flight);
         }
         Ok(())
     }
@@ -345,47 +361,47 @@ impl World<'_> {
     /// Handles the arrival of a Raft message: delivers it, holds it back or drops it, depending on the
     /// current faults. `slot` is the message's index in the table of messages in flight.
     pub fn on_deliver(&mut self, slot: usize) -> Result<(), Wrong> {
-        let (from, to) = self.net.ends(slot);
-        if self.stores[from].clogs > 0 || self.stores[to].clogs > 0 {
-            let holder = if self.stores[to].clogs > 0 { to } else { from };
-            self.stores[holder].clogged.push(slot);
+        let (from, to) = self.net.endpoints(slot);
+        if self.stores[from].hold_fault_count > 0 || self.stores[to].hold_fault_count > 0 {
+            let holder = if self.stores[to].hold_fault_count > 0 { to } else { from };
+            self.stores[holder].held_messages.push(slot);
             return Ok(());
         }
-        let flying = self.net.take(slot);
+        let in_flight = self.net.take(slot);
         if !self.stores[to].is_up() || self.net.links.is_cut(from as u64, to as u64) {
-            self.told(to, What::Lose { number: flying.number, to: to as u64 + 1 });
-            self.lost(&flying);
+            self.log_event(to, LoggedEvent::Lose { number: in_flight.number, to: to as u64 + 1 });
+            self.report_lost_message(&in_flight);
             return Ok(());
         }
-        if flying.has_snapshot() {
-            return self.begin_transfer(flying);
+        if in_flight.has_snapshot() {
+            return self.begin_transfer(in_flight);
         }
-        self.deliver(flying)
+        self.deliver(in_flight)
     }
 
     /// Passes a message to the router of a running store.
-    pub fn deliver(&mut self, flying: Flying) -> Result<(), Wrong> {
-        let Flying { message, to: i, number, .. } = flying;
+    pub fn deliver(&mut self, in_flight: InFlight) -> Result<(), Wrong> {
+        let InFlight { message, to: i, number, .. } = in_flight;
         self.stores[i].busy_rounds = 0;
-        self.told(i, What::Receive { number, message: &message });
+        self.log_event(i, LoggedEvent::Receive { number, message: &message });
         // A message for another store is dropped before it reaches the router.
         let Ok(message) = PeerMessage::parse(message, self.stores[i].id) else { return Ok(()) };
-        self.at(i, "receives a Raft message", |running| running.router.send_raft_message(message))
+        self.run_at_store(i, "receives a Raft message", |running| running.router.send_raft_message(message))
     }
 
     /// Reports a lost message to its sender: always for a snapshot, and one time in four otherwise.
-    pub fn lost(&mut self, flying: &Flying) {
-        let snapshot = flying.has_snapshot();
+    pub fn report_lost_message(&mut self, in_flight: &InFlight) {
+        let snapshot = in_flight.has_snapshot();
         let what = if snapshot { Report::SnapshotLost } else { Report::Unreachable };
-        let from = flying.from as u64;
-        if snapshot || self.noise.below(Stream::Report, from, flying.number, 4) == 0 {
-            self.report(flying, what);
+        let from = in_flight.from as u64;
+        if snapshot || self.noise.below(Stream::Report, from, in_flight.number, 4) == 0 {
+            self.schedule_report(in_flight, what);
         }
     }
 
     /// Schedules the notification that tells the sender of a message whether the transport delivered it.
-    pub fn report(&mut self, flying: &Flying, what: Report) {
-        let Flying { ref message, from, life, number, .. } = *flying;
+    pub fn schedule_report(&mut self, in_flight: &InFlight, what: Report) {
+        let InFlight { ref message, from, sender_incarnation: life, number, .. } = *in_flight;
         let delay = 1 + self.noise.below(Stream::Report, from as u64 + 100, number, REPORT_US);
         let peer = message.to_peer.as_ref().map_or(0, |peer| peer.id);
         let region = message.region_id;
@@ -397,18 +413,18 @@ impl World<'_> {
     ///
     /// `life` is how often the store had been started when it sent the message. If the store has crashed
     /// since, nothing happens.
-    pub fn on_report(
+    pub fn on_transport_report(
         &mut self,
         i: usize,
         life: u64,
         (region, peer): (u64, u64),
         what: Report,
     ) -> Result<(), Wrong> {
-        if self.stores[i].life != life || !self.stores[i].is_up() {
+        if self.stores[i].incarnation != life || !self.stores[i].is_up() {
             return Ok(());
         }
-        self.told(i, What::Report { peer, what });
-        self.at(i, "handles a transport report", |running| match what {
+        self.log_event(i, LoggedEvent::Report { peer, what });
+        self.run_at_store(i, "handles a transport report", |running| match what {
             Report::Unreachable => running.router.report_unreachable(region, peer),
             Report::SnapshotArrived => running.router.report_snapshot(region, peer, SnapshotStatus::Finish),
             Report::SnapshotLost => running.router.report_snapshot(region, peer, SnapshotStatus::Failure),
@@ -417,17 +433,17 @@ impl World<'_> {
 
     /// Crashes store `i`, with a power loss if `power` is set, and schedules its restart `down_ms`
     /// milliseconds later.
-    pub fn die(&mut self, i: usize, power: bool, down_ms: u64) {
+    pub fn crash_store(&mut self, i: usize, power: bool, down_ms: u64) {
         let Some(machine) = self.stores[i].machine.take() else { return };
-        let (id, life) = (self.stores[i].id, self.stores[i].life);
+        let (id, life) = (self.stores[i].id, self.stores[i].incarnation);
         {
-            let mut shared = self.shared();
+            let mut shared = self.lock_shared();
             let seam = &mut shared.stores[i];
-            seam.up = false;
+            seam.is_up = false;
             shared.checker.on_time(self.now);
             shared.checker.on_stop(id);
         }
-        let failed = self.shared().stores[i].failed;
+        let failed = self.lock_shared().stores[i].has_disk_failed;
         let mut disks = machine.stop();
         let mut lost = [0, 0];
         if power || failed {
@@ -441,30 +457,30 @@ impl World<'_> {
                 lost[at] = unsynced - keep;
             }
             let (noise, mut draws) = (self.noise, 0);
-            self.stores[i].directory.lose_power(|below| {
+            self.stores[i].snapshot_dir.lose_power(|below| {
                 draws += 1;
                 noise.below(Stream::Keep, 1_000 + id, life << 16 | draws, below)
             });
         }
         self.stores[i].disks = Some(disks);
-        self.stores[i].paused = 0;
-        self.forget_backlog(i);
-        self.end_transfers(i);
+        self.stores[i].pause_count = 0;
+        self.drop_backlog(i);
+        self.abort_transfers_of(i);
         self.break_connections(i, life);
-        self.told(i, What::Crash { power: power || failed, raft: lost[0], kv: lost[1] });
+        self.log_event(i, LoggedEvent::Crash { power: power || failed, raft: lost[0], kv: lost[1] });
         self.record_crash(i);
-        self.fold_event(i, 8, (lost[0] << 16 | lost[1]) as u64);
+        self.hash_event(i, 8, (lost[0] << 16 | lost[1]) as u64);
         self.queue.push(self.now + down_ms.max(1) * 1_000, Event::End(End::Down { store: i, life }));
     }
 
     /// Drops the events deferred for a paused store that has crashed. Senders are notified as for any other
     /// loss.
-    fn forget_backlog(&mut self, i: usize) {
+    fn drop_backlog(&mut self, i: usize) {
         for event in std::mem::take(&mut self.stores[i].backlog) {
             match event {
                 Event::Deliver { slot } => {
-                    let flying = self.net.take(slot);
-                    self.lost(&flying);
+                    let in_flight = self.net.take(slot);
+                    self.report_lost_message(&in_flight);
                 }
                 Event::Arrive { .. } => self.queue.push(self.now, event),
                 _ => {}
@@ -474,7 +490,7 @@ impl World<'_> {
 }
 
 /// Checks that a store has stopped if and only if its disk has failed.
-fn check_failure(i: usize, failed: bool, fatal: Option<&str>) -> Result<(), Wrong> {
+fn check_fail_stop(i: usize, failed: bool, fatal: Option<&str>) -> Result<(), Wrong> {
     let node = i as u64 + 1;
     let (rule, seen) = match fatal {
         Some(reason) if !failed => {
@@ -488,7 +504,7 @@ fn check_failure(i: usize, failed: bool, fatal: Option<&str>) -> Result<(), Wron
 
 /// Chooses the state machines that a poller handles in one iteration: usually all that have pending messages,
 /// and sometimes only one.
-fn some_of(ready: Vec<Address>, noise: rng::Noise, id: u64, draw: u64) -> Vec<Address> {
+fn choose_fsms(ready: Vec<Address>, noise: rng::Noise, id: u64, draw: u64) -> Vec<Address> {
     if ready.len() < 2 || noise.below(Stream::Busy, id, draw, 4) > 0 {
         return ready;
     }

@@ -14,7 +14,7 @@ use kv::storage::{Modify, Reader, Result as StorageResult, StandaloneStorage, St
 use proto::kvrpcpb::Context;
 
 pub use super::describe::show;
-use super::describe::{Describe, describe_modifies, listed};
+use super::describe::{Describe, describe_modifies, join_truncated};
 use super::reader::{self, Witnessed};
 use crate::disk::{Disk, Gate, Image, OpenGate, Passage, SimEngine};
 use crate::unit::{Check, Promise, ensure, story};
@@ -43,23 +43,23 @@ pub struct Bench {
     /// The storage under test.
     pub storage: Arc<StandaloneStorage>,
     engine: Arc<SimEngine>,
-    gate: Arc<Watch>,
-    open: Arc<Open>,
-    meanwhile: Arc<Mutex<Option<Meanwhile>>>,
+    gate: Arc<FaultInjector>,
+    open_counts: Arc<OpenCounts>,
+    concurrent_write: Arc<Mutex<Option<Meanwhile>>>,
 }
 
 /// Counters of the engine snapshots and iterators that the storage has open, and of the key-value pairs that
 /// it has read.
 #[derive(Default)]
-struct Open {
+struct OpenCounts {
     snapshots: AtomicUsize,
     iterators: AtomicUsize,
-    pairs: AtomicUsize,
+    pairs_read: AtomicUsize,
 }
 
 /// An engine hook that injects the requested fault and records every written batch.
 #[derive(Default)]
-struct Watch {
+struct FaultInjector {
     fault: Mutex<Fault>,
     batches: Mutex<Vec<WriteBatch>>,
 }
@@ -91,12 +91,22 @@ impl Bench {
     /// Creates a test fixture that holds a `StandaloneStorage`, opened on the simulated `disk` with its
     /// existing data.
     pub fn on(disk: Disk) -> Bench {
-        let gate = Arc::new(Watch::default());
+        let gate = Arc::new(FaultInjector::default());
         let engine = Arc::new(SimEngine::open(disk, gate.clone()));
-        let open = Arc::new(Open::default());
+        let open = Arc::new(OpenCounts::default());
         let meanwhile = Arc::new(Mutex::new(None));
-        let watched = Watched { engine: engine.clone(), open: open.clone(), meanwhile: meanwhile.clone() };
-        Bench { storage: Arc::new(StandaloneStorage::new(Arc::new(watched))), engine, gate, open, meanwhile }
+        let watched = CountingEngine {
+            engine: engine.clone(),
+            open_counts: open.clone(),
+            concurrent_write: meanwhile.clone(),
+        };
+        Bench {
+            storage: Arc::new(StandaloneStorage::new(Arc::new(watched))),
+            engine,
+            gate,
+            open_counts: open,
+            concurrent_write: meanwhile,
+        }
     }
 
     /// Returns a storage that already holds `pairs`.
@@ -127,7 +137,7 @@ impl Bench {
     }
 
     /// Submits `modifies` to the storage, and checks that the write succeeds.
-    pub fn write_well(&self, modifies: Vec<Modify>) -> Check {
+    pub fn write_ok(&self, modifies: Vec<Modify>) -> Check {
         let what = describe_modifies(&modifies);
         let answer = self.write(modifies)?;
         ensure!(ANSWERED, answer.is_ok(), "the valid write {what} returned {}", answer.describe());
@@ -153,15 +163,15 @@ impl Bench {
             };
             storage.async_write(&Context::default(), 0, second, Box::new(answer));
         };
-        *lock(&self.meanwhile) = Some(Box::new(move || {
+        *lock(&self.concurrent_write) = Some(Box::new(move || {
             let (writer, began) = (thread::spawn(other), Instant::now());
             while !writer.is_finished() && began.elapsed() < PATIENCE {
                 thread::sleep(Duration::from_millis(1));
             }
         }));
-        self.write_well(first)?;
+        self.write_ok(first)?;
         // If no sync happened, the hook is still set. Drop it, so that the wait below ends immediately.
-        drop(lock(&self.meanwhile).take());
+        drop(lock(&self.concurrent_write).take());
         let answer = call(|| told.recv_timeout(10 * PATIENCE).ok());
         let is_fine = matches!(answer, Some((Ok(()), _)));
         let said = answer.as_ref().map(|(answer, _)| answer.describe());
@@ -171,7 +181,7 @@ impl Bench {
             "two threads wrote at the same time; the second write returned {}",
             said.describe()
         );
-        Ok(answer.map(|(_, disk)| left_by_power_cuts(&disk)).unwrap_or_default())
+        Ok(answer.map(|(_, disk)| tables_after_power_loss(&disk)).unwrap_or_default())
     }
 
     /// Opens a reader on the storage.
@@ -188,13 +198,13 @@ impl Bench {
 
     /// Returns the engine's contents.
     pub fn table(&self) -> Table {
-        table(&call(|| self.engine.image()))
+        table_from_image(&call(|| self.engine.image()))
     }
 
     /// Returns every version of the data that a power loss could leave now: one for each number of unsynced
     /// write batches that survive.
     pub fn after_power_cuts(&self) -> Vec<Table> {
-        left_by_power_cuts(&self.disk())
+        tables_after_power_loss(&self.disk())
     }
 
     /// Returns a copy of the current disk.
@@ -229,14 +239,14 @@ impl Bench {
 
     /// Returns the number of pairs read from the engine's iterators so far.
     pub fn pairs_read(&self) -> usize {
-        call(|| self.open.pairs.load(Ordering::SeqCst))
+        call(|| self.open_counts.pairs_read.load(Ordering::SeqCst))
     }
 
     /// Checks that the storage has no engine snapshot or iterator open. `after` names the preceding action,
     /// for the failure message.
     pub fn check_closed(&self, after: &str) -> Check {
-        let snapshots = call(|| self.open.snapshots.load(Ordering::SeqCst));
-        let iterators = call(|| self.open.iterators.load(Ordering::SeqCst));
+        let snapshots = call(|| self.open_counts.snapshots.load(Ordering::SeqCst));
+        let iterators = call(|| self.open_counts.iterators.load(Ordering::SeqCst));
         ensure!(
             CLOSED,
             (snapshots, iterators) == (0, 0),
@@ -312,19 +322,19 @@ pub fn describe_table(table: &Table) -> String {
     let pair = |((cf, key), value): (&(Cf, Vec<u8>), &Vec<u8>)| {
         format!("{}/{}={}", cf.name(), show(key), show(value))
     };
-    listed(table.iter().map(pair), " ")
+    join_truncated(table.iter().map(pair), " ")
 }
 
-fn left_by_power_cuts(disk: &Disk) -> Vec<Table> {
+fn tables_after_power_loss(disk: &Disk) -> Vec<Table> {
     let left = |keep| {
         let mut disk = disk.clone();
         disk.lose_power(keep);
-        table(&disk.image())
+        table_from_image(&disk.image())
     };
     (0..=disk.unsynced()).map(left).collect()
 }
 
-fn table(image: &Image) -> Table {
+fn table_from_image(image: &Image) -> Table {
     let of = |cf: Cf| image.pairs(cf).map(move |(key, value)| ((cf, key.to_vec()), value.to_vec()));
     Cf::ALL.into_iter().flat_map(of).collect()
 }
@@ -333,7 +343,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("no code under test runs under this lock")
 }
 
-impl Gate for Watch {
+impl Gate for FaultInjector {
     fn before_write(&self) -> Passage {
         if *lock(&self.fault) == Fault::Write { Passage::Fails } else { Passage::Open }
     }
@@ -358,41 +368,41 @@ impl Gate for Watch {
 
 /// The engine that the storage under test uses: a wrapper around the simulated engine that counts open
 /// snapshots, open iterators and pairs read.
-struct Watched {
+struct CountingEngine {
     engine: Arc<SimEngine>,
-    open: Arc<Open>,
-    meanwhile: Arc<Mutex<Option<Meanwhile>>>,
+    open_counts: Arc<OpenCounts>,
+    concurrent_write: Arc<Mutex<Option<Meanwhile>>>,
 }
 
 /// An engine snapshot that counts as open until it is dropped, so that tests can detect leaks.
-struct Counted {
+struct CountedSnapshot {
     snapshot: Snapshot,
-    open: Arc<Open>,
+    open_counts: Arc<OpenCounts>,
 }
 
 /// An engine iterator that counts as open until it is dropped, so that tests can detect leaks.
-struct Walk<'a> {
+struct CountedIter<'a> {
     pairs: Iter<'a>,
-    open: Arc<Open>,
+    open_counts: Arc<OpenCounts>,
 }
 
-impl Read for Watched {
+impl Read for CountingEngine {
     fn get(&self, cf: Cf, key: &[u8]) -> EngineResult<Option<Bytes>> {
         self.engine.get(cf, key)
     }
 
     fn range(&self, cf: Cf, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> EngineResult<Iter<'_>> {
-        self.engine.range(cf, lower, upper).map(|pairs| Walk::over(pairs, &self.open))
+        self.engine.range(cf, lower, upper).map(|pairs| CountedIter::boxed(pairs, &self.open_counts))
     }
 }
 
-impl Engine for Watched {
+impl Engine for CountingEngine {
     fn write(&self, batch: WriteBatch) -> EngineResult<()> {
         self.engine.write(batch)
     }
 
     fn sync(&self) -> EngineResult<()> {
-        let meanwhile = lock(&self.meanwhile).take();
+        let meanwhile = lock(&self.concurrent_write).take();
         if let Some(happens) = meanwhile {
             happens();
         }
@@ -400,52 +410,52 @@ impl Engine for Watched {
     }
 
     fn snapshot(&self) -> Snapshot {
-        self.open.snapshots.fetch_add(1, Ordering::SeqCst);
-        Arc::new(Counted { snapshot: self.engine.snapshot(), open: self.open.clone() })
+        self.open_counts.snapshots.fetch_add(1, Ordering::SeqCst);
+        Arc::new(CountedSnapshot { snapshot: self.engine.snapshot(), open_counts: self.open_counts.clone() })
     }
 }
 
-impl Read for Counted {
+impl Read for CountedSnapshot {
     fn get(&self, cf: Cf, key: &[u8]) -> EngineResult<Option<Bytes>> {
         self.snapshot.get(cf, key)
     }
 
     fn range(&self, cf: Cf, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> EngineResult<Iter<'_>> {
-        self.snapshot.range(cf, lower, upper).map(|pairs| Walk::over(pairs, &self.open))
+        self.snapshot.range(cf, lower, upper).map(|pairs| CountedIter::boxed(pairs, &self.open_counts))
     }
 }
 
-impl Drop for Counted {
+impl Drop for CountedSnapshot {
     fn drop(&mut self) {
-        self.open.snapshots.fetch_sub(1, Ordering::SeqCst);
+        self.open_counts.snapshots.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
-impl<'a> Walk<'a> {
-    fn over(pairs: Iter<'a>, open: &Arc<Open>) -> Iter<'a> {
+impl<'a> CountedIter<'a> {
+    fn boxed(pairs: Iter<'a>, open: &Arc<OpenCounts>) -> Iter<'a> {
         open.iterators.fetch_add(1, Ordering::SeqCst);
-        Box::new(Walk { pairs, open: open.clone() })
+        Box::new(CountedIter { pairs, open_counts: open.clone() })
     }
 }
 
-impl Iterator for Walk<'_> {
+impl Iterator for CountedIter<'_> {
     type Item = EngineResult<(Bytes, Bytes)>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.open.pairs.fetch_add(1, Ordering::SeqCst);
+        self.open_counts.pairs_read.fetch_add(1, Ordering::SeqCst);
         self.pairs.next()
     }
 }
 
-impl DoubleEndedIterator for Walk<'_> {
+impl DoubleEndedIterator for CountedIter<'_> {
     fn next_back(&mut self) -> Option<Self::Item> {
-        self.open.pairs.fetch_add(1, Ordering::SeqCst);
+        self.open_counts.pairs_read.fetch_add(1, Ordering::SeqCst);
         self.pairs.next_back()
     }
 }
 
-impl Drop for Walk<'_> {
+impl Drop for CountedIter<'_> {
     fn drop(&mut self) {
-        self.open.iterators.fetch_sub(1, Ordering::SeqCst);
+        self.open_counts.iterators.fetch_sub(1, Ordering::SeqCst);
     }
 }

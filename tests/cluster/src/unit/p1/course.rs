@@ -33,7 +33,7 @@ const NO_TROUBLE: Promise = Promise::new(
 );
 
 impl Server {
-    fn holding(pairs: &[(Cf, &str, &str)]) -> Server {
+    fn with_pairs(pairs: &[(Cf, &str, &str)]) -> Server {
         let bench = Bench::holding(pairs);
         let service = KvService::new(bench.storage.clone());
         Server { bench, service }
@@ -93,7 +93,7 @@ fn bytes(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
-fn pairs(of: &[(&str, &str)]) -> Vec<(String, String)> {
+fn owned_pairs(of: &[(&str, &str)]) -> Vec<(String, String)> {
     of.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
@@ -106,7 +106,7 @@ const GET: Promise = Promise::new(
 
 /// Tests that a get returns the value of an existing key. Corresponds to TinyKV's `TestRawGet1`.
 pub fn raw_get() -> Check {
-    let server = Server::holding(&[(Cf::Default, "99", "42")]);
+    let server = Server::with_pairs(&[(Cf::Default, "99", "42")]);
     let answer = server.get("default", "99")?;
     ensure!(
         GET,
@@ -128,7 +128,7 @@ const NOT_FOUND: Promise = Promise::new(
 /// `TestRawGetNotFound1`.
 pub fn raw_get_not_found() -> Check {
     for held in [&[][..], &[(Cf::Default, "98", "1"), (Cf::Default, "999", "2")][..]] {
-        let server = Server::holding(held);
+        let server = Server::with_pairs(held);
         let answer = server.get("default", "99")?;
         ensure!(
             NOT_FOUND,
@@ -163,7 +163,7 @@ fn check_table(promise: &Promise, server: &Server, expected: &Table) -> Check {
 
 /// Tests that a put sets its key and changes nothing else. Corresponds to TinyKV's `TestRawPut1`.
 pub fn raw_put() -> Check {
-    let server = Server::holding(&[(Cf::Default, "7", "old"), (Cf::Lock, "99", "other")]);
+    let server = Server::with_pairs(&[(Cf::Default, "7", "old"), (Cf::Lock, "99", "other")]);
     server.put("default", "99", "42")?;
     server.put("default", "7", "new")?;
     let expected =
@@ -180,7 +180,7 @@ const READ_YOUR_WRITE: Promise = Promise::new(
 
 /// Tests that a get returns the value that was put last. Corresponds to TinyKV's `TestRawGetAfterRawPut1`.
 pub fn raw_get_after_raw_put() -> Check {
-    let server = Server::holding(&[(Cf::Default, "99", "old"), (Cf::Write, "99", "w")]);
+    let server = Server::with_pairs(&[(Cf::Default, "99", "old"), (Cf::Write, "99", "w")]);
     for value in ["42", "43", "44"] {
         server.put("default", "99", value)?;
         let answer = server.get("default", "99")?;
@@ -203,7 +203,7 @@ pub fn raw_get_after_raw_put() -> Check {
 
 /// Tests that a get does not find a deleted key. Corresponds to TinyKV's `TestRawGetAfterRawDelete1`.
 pub fn raw_get_after_raw_delete() -> Check {
-    let server = Server::holding(&[(Cf::Default, "99", "42"), (Cf::Lock, "99", "43")]);
+    let server = Server::with_pairs(&[(Cf::Default, "99", "42"), (Cf::Lock, "99", "43")]);
     server.delete("default", "99")?;
     let answer = server.get("default", "99")?;
     ensure!(
@@ -234,7 +234,7 @@ const DELETE: Promise = Promise::new(
 /// Tests that a delete removes its key and changes nothing else. Corresponds to TinyKV's `TestRawDelete1`.
 pub fn raw_delete() -> Check {
     let held = [(Cf::Default, "99", "42"), (Cf::Default, "9", "1"), (Cf::Write, "99", "43")];
-    let server = Server::holding(&held);
+    let server = Server::with_pairs(&held);
     server.delete("default", "99")?;
     server.delete("default", "nothing")?;
     check_table(&DELETE, &server, &table_of(&held[1..]))
@@ -254,7 +254,7 @@ const SCAN: Promise = Promise::new(
 
 fn check_scan(server: &Server, cf: &str, start: &str, limit: u32, expected: &[(&str, &str)]) -> Check {
     let found = server.scan(cf, start, limit)?;
-    let expected = pairs(expected);
+    let expected = owned_pairs(expected);
     let describe = |pairs: &[(String, String)]| {
         pairs.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(", ")
     };
@@ -279,7 +279,7 @@ const FIVE: [(Cf, &str, &str); 5] = [
 /// Tests that a scan returns the first pairs from its start key on, up to its limit. Corresponds to TinyKV's
 /// `TestRawScan1`.
 pub fn raw_scan() -> Check {
-    let server = Server::holding(&FIVE);
+    let server = Server::with_pairs(&FIVE);
     check_scan(&server, "default", "1", 3, &[("1", "233"), ("2", "234"), ("3", "235")])?;
     check_scan(&server, "default", "2", 10, &[("2", "234"), ("3", "235"), ("4", "236")])?;
     check_scan(&server, "default", "5", 10, &[])?;
@@ -288,7 +288,7 @@ pub fn raw_scan() -> Check {
 
 /// Tests that a scan returns newly put keys in key order. Corresponds to TinyKV's `TestRawScanAfterRawPut1`.
 pub fn raw_scan_after_raw_put() -> Check {
-    let server = Server::holding(&FIVE);
+    let server = Server::with_pairs(&FIVE);
     server.put("default", "5", "237")?;
     server.put("default", "11", "new")?;
     server.put("default", "2", "changed")?;
@@ -299,7 +299,7 @@ pub fn raw_scan_after_raw_put() -> Check {
 /// Tests that a scan omits deleted keys. The original TinyKV course, in Go, calls this test
 /// `TestRawScanAfterRawDelete1`.
 pub fn raw_scan_after_raw_delete() -> Check {
-    let server = Server::holding(&FIVE);
+    let server = Server::with_pairs(&FIVE);
     server.delete("default", "3")?;
     check_scan(&server, "default", "1", 10, &[("1", "233"), ("2", "234"), ("4", "236")])
 }
@@ -307,7 +307,7 @@ pub fn raw_scan_after_raw_delete() -> Check {
 /// Tests that deletes do not affect an open iterator. The test deletes all keys but one while a scan is open.
 /// Corresponds to TinyKV's `TestIterWithRawDelete1`.
 pub fn iter_with_raw_delete() -> Check {
-    let server = Server::holding(&FIVE);
+    let server = Server::with_pairs(&FIVE);
     let reader = server.bench.reader()?;
     let scan = || {
         reader

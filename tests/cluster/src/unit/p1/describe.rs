@@ -13,7 +13,7 @@ pub trait Describe {
 
 /// Joins `words` with the separator `between`. If there are more than 80, the rest are replaced with
 /// `and N more`.
-pub(super) fn listed(words: impl ExactSizeIterator<Item = String>, between: &str) -> String {
+pub(super) fn join_truncated(words: impl ExactSizeIterator<Item = String>, between: &str) -> String {
     const MOST: usize = 80;
     let more = words.len().saturating_sub(MOST);
     let mut words: Vec<String> = words.take(MOST).collect();
@@ -40,7 +40,7 @@ pub(super) fn describe_modifies(modifies: &[Modify]) -> String {
             format!("{}/{}..{} removed", cf.name(), show(start), show(end))
         }
     };
-    format!("[{}]", listed(modifies.iter().map(one), ", "))
+    format!("[{}]", join_truncated(modifies.iter().map(one), ", "))
 }
 
 /// Formats a protobuf message by its fields, as in `{value: 42}`. Leaves out the fields that are `None`.
@@ -84,7 +84,7 @@ impl<T: Describe> Describe for Option<T> {
 
 impl<T: Describe> Describe for [T] {
     fn describe(&self) -> String {
-        format!("[{}]", listed(self.iter().map(T::describe), ", "))
+        format!("[{}]", join_truncated(self.iter().map(T::describe), ", "))
     }
 }
 

@@ -10,7 +10,7 @@ use kv::storage::{Modify, Reader, StandaloneStorage, Storage};
 use proto::kvrpcpb::{Context, KvPair, RawDeleteRequest, RawGetRequest, RawPutRequest, RawScanRequest};
 
 use super::bench::{Bench, Table, describe_table, once, put, show};
-use super::describe::{Describe, listed};
+use super::describe::{Describe, join_truncated};
 use super::reader::{self, Witnessed};
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::{Tested, call};
@@ -33,7 +33,7 @@ fn open(path: &std::path::Path) -> Check<FjallEngine> {
     }
 }
 
-fn read(storage: &Tested<StandaloneStorage>) -> Check<Box<dyn Reader>> {
+fn open_reader(storage: &Tested<StandaloneStorage>) -> Check<Box<dyn Reader>> {
     let reader = once(|answer| reader::open(storage.inner(), answer))?;
     reader.map(Witnessed::boxed).map_err(|error| REOPENED.broken(format!("opening a reader failed: {error}")))
 }
@@ -46,7 +46,7 @@ pub fn survives_a_restart() -> Check {
         story::note(format!("the storage is opened (cycle {round} of writing and reopening)"));
         let storage =
             call(|| open(&path).map(|engine| Tested::new(StandaloneStorage::new(Arc::new(engine)))))?;
-        let reader = read(&storage)?;
+        let reader = open_reader(&storage)?;
         let held = reader.scan_cf(Cf::Default, b"", b"").map(|pairs| pairs.filter_map(Result::ok).count());
         ensure!(
             REOPENED,
@@ -223,7 +223,7 @@ fn check_scan(
         AS_A_MAP,
         right,
         "the scan should return [{}], but the response is {}",
-        listed(expected.iter().map(|(key, value)| format!("{}={}", show(key), show(value))), ", "),
+        join_truncated(expected.iter().map(|(key, value)| format!("{}={}", show(key), show(value))), ", "),
         answer.describe()
     );
     Ok(())
@@ -261,7 +261,7 @@ pub fn survives_power_cuts() -> Check {
             bench.fail(super::bench::Fault::Sync);
             bench.write(changes)?.err();
         } else {
-            bench.write_well(changes)?;
+            bench.write_ok(changes)?;
         }
         story::note("the power fails".to_owned());
         for left in bench.after_power_cuts() {

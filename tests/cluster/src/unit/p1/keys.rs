@@ -35,7 +35,7 @@ const VALID: Promise = Promise::new(
 );
 
 /// Returns a reader with the same key in three column families, each with a different value.
-fn shelf() -> TableReader {
+fn sample_reader() -> TableReader {
     TableReader::holding(&[(Cf::Default, "k", "d"), (Cf::Lock, "k", "l"), (Cf::Write, "k", "w")])
 }
 
@@ -46,11 +46,11 @@ const NAMES: [(&str, Cf, &str); 4] = [
     ("", Cf::Default, "d"),
 ];
 
-fn get(shelf: &TableReader, cf: &str, key: &[u8]) -> Check<RawGetResponse> {
+fn get(reader: &TableReader, cf: &str, key: &[u8]) -> Check<RawGetResponse> {
     let request =
         RawGetRequest { key: Bytes::copy_from_slice(key), cf: cf.to_owned(), ..RawGetRequest::default() };
     story::note(format!("raw_get of {} in {cf:?}", show(key)));
-    call(|| raw::raw_get(shelf, &request))
+    call(|| raw::raw_get(reader, &request))
         .map_err(|error| VALID.broken(format!("raw_get fails: {}", error.describe())))
 }
 
@@ -70,8 +70,8 @@ fn delete(cf: &str, key: &[u8]) -> Check<Vec<Modify>> {
         .map_err(|error| VALID.broken(format!("raw_delete fails: {}", error.describe())))
 }
 
-fn check_after(promise: &Promise, shelf: &TableReader, modifies: &[Modify], expected: &Table) -> Check {
-    let after = shelf.after(modifies);
+fn check_data_after(promise: &Promise, reader: &TableReader, modifies: &[Modify], expected: &Table) -> Check {
+    let after = reader.after(modifies);
     ensure!(
         promise,
         after == *expected,
@@ -85,19 +85,19 @@ fn check_after(promise: &Promise, shelf: &TableReader, modifies: &[Modify], expe
 /// Tests that get, put and delete use the column family named in the request.
 pub fn families_are_separate() -> Check {
     for (name, cf, value) in NAMES {
-        let shelf = shelf();
-        let found = get(&shelf, name, b"k")?;
+        let reader = sample_reader();
+        let found = get(&reader, name, b"k")?;
         ensure!(
             FAMILIES,
             found.value == value,
             "in the column family {name:?}, k is {value}, but the response is {}",
             found.describe()
         );
-        let mut changed = shelf.after(&[]);
+        let mut changed = reader.after(&[]);
         changed.insert((cf, b"k".to_vec()), b"new".to_vec());
-        check_after(&FAMILIES, &shelf, &put(name, b"k", b"new")?, &changed)?;
+        check_data_after(&FAMILIES, &reader, &put(name, b"k", b"new")?, &changed)?;
         changed.remove(&(cf, b"k".to_vec()));
-        check_after(&FAMILIES, &shelf, &delete(name, b"k")?, &changed)?;
+        check_data_after(&FAMILIES, &reader, &delete(name, b"k")?, &changed)?;
     }
     Ok(())
 }
@@ -111,8 +111,8 @@ const EMPTY_VALUE: Promise = Promise::new(
 
 /// Tests that a key that was put with an empty value is reported as found.
 pub fn empty_value_is_a_value() -> Check {
-    let shelf = TableReader::holding(&[(Cf::Default, "empty", "")]);
-    let found = get(&shelf, "", b"empty")?;
+    let reader = TableReader::holding(&[(Cf::Default, "empty", "")]);
+    let found = get(&reader, "", b"empty")?;
     ensure!(
         EMPTY_VALUE,
         !found.not_found,
@@ -120,7 +120,7 @@ pub fn empty_value_is_a_value() -> Check {
         found.describe()
     );
     let nothing = TableReader::holding(&[]);
-    check_after(&EMPTY_VALUE, &nothing, &put("", b"k", b"")?, &table_of(&[(Cf::Default, "k", "")]))
+    check_data_after(&EMPTY_VALUE, &nothing, &put("", b"k", b"")?, &table_of(&[(Cf::Default, "k", "")]))
 }
 
 /// > Keys and values are arbitrary bytes, and are stored unchanged.
@@ -142,16 +142,16 @@ pub fn keys_and_values_are_any_bytes() -> Check {
         for (name, cf, _) in NAMES {
             let expected: Table = [((cf, key.to_vec()), value.clone())].into();
             let nothing = TableReader::holding(&[]);
-            check_after(&ANY_BYTES, &nothing, &put(name, key, &value)?, &expected)?;
-            let shelf = TableReader::of(expected);
-            let found = get(&shelf, name, key)?;
+            check_data_after(&ANY_BYTES, &nothing, &put(name, key, &value)?, &expected)?;
+            let reader = TableReader::of(expected);
+            let found = get(&reader, name, key)?;
             ensure!(
                 ANY_BYTES,
                 found.value == value,
                 "the key exists, but the response has {}",
                 show(&found.value)
             );
-            check_after(&ANY_BYTES, &shelf, &delete(name, key)?, &Table::new())?;
+            check_data_after(&ANY_BYTES, &reader, &delete(name, key)?, &Table::new())?;
         }
     }
     Ok(())
@@ -169,14 +169,14 @@ const PASSED_ON: Promise = Promise::new(
 /// Tests that an error from the reader is returned to the client. The test injects a region error into gets
 /// and scans, and a corrupt block at each position of a scan in both directions.
 pub fn errors_of_the_reader_are_passed_on() -> Check {
-    let shelf = shelf().in_trouble(ReadFault::Region);
+    let reader = sample_reader().with_fault(ReadFault::Region);
     let request = RawGetRequest { key: Bytes::from_static(b"k"), ..RawGetRequest::default() };
-    let answer = call(|| raw::raw_get(&shelf, &request)).err();
+    let answer = call(|| raw::raw_get(&reader, &request)).err();
     ensure!(PASSED_ON, answer == Some(elsewhere()), "raw_get returns {}", describe_error(answer.as_ref()));
     for (reverse, key_only) in [(false, false), (true, false), (false, true), (true, true)] {
         let request = RawScanRequest { limit: 5, reverse, key_only, ..RawScanRequest::default() };
         let how = format!("reverse {reverse}, key_only {key_only}");
-        let answer = call(|| raw::raw_scan(&shelf, &request)).err();
+        let answer = call(|| raw::raw_scan(&reader, &request)).err();
         ensure!(
             PASSED_ON,
             answer == Some(elsewhere()),
@@ -185,8 +185,8 @@ pub fn errors_of_the_reader_are_passed_on() -> Check {
         );
         for bad in 0..3 {
             let held = [(Cf::Default, "a", "1"), (Cf::Default, "b", "2"), (Cf::Default, "c", "3")];
-            let shelf = TableReader::holding(&held).in_trouble(ReadFault::Corrupt(bad));
-            let answer = call(|| raw::raw_scan(&shelf, &request));
+            let reader = TableReader::holding(&held).with_fault(ReadFault::Corrupt(bad));
+            let answer = call(|| raw::raw_scan(&reader, &request));
             ensure!(
                 PASSED_ON,
                 answer.is_err(),

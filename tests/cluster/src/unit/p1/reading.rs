@@ -38,7 +38,7 @@ pub fn reader_is_one_moment() -> Check {
     let bench = Bench::holding(&[(Cf::Default, "a", "1"), (Cf::Default, "b", "1"), (Cf::Lock, "a", "1")]);
     let reader = bench.reader()?;
     let first = get(&*reader, Cf::Default, "a")?;
-    bench.write_well(vec![
+    bench.write_ok(vec![
         put(Cf::Default, "a", "2"),
         put(Cf::Lock, "a", "2"),
         delete(Cf::Default, "b"),
@@ -152,7 +152,7 @@ pub fn reader_sees_all_that_was_answered() -> Check {
     let bench = Bench::new();
     let mut readers = Vec::new();
     for n in 0..5 {
-        bench.write_well(vec![put(Cf::Default, "n", &n.to_string()), put(Cf::Write, &n.to_string(), "x")])?;
+        bench.write_ok(vec![put(Cf::Default, "n", &n.to_string()), put(Cf::Write, &n.to_string(), "x")])?;
         readers.push(bench.reader()?);
     }
     for (n, reader) in readers.iter().enumerate() {
@@ -173,7 +173,7 @@ pub fn reader_sees_all_that_was_answered() -> Check {
 pub fn nothing_is_left_open() -> Check {
     let bench = Bench::holding(&[(Cf::Default, "a", "1"), (Cf::Default, "b", "1"), (Cf::Default, "c", "1")]);
     for round in 0..3 {
-        bench.write_well(vec![put(Cf::Default, "a", &round.to_string())])?;
+        bench.write_ok(vec![put(Cf::Default, "a", &round.to_string())])?;
         bench.check_closed("a write")?;
         let reader = bench.reader()?;
         get(&*reader, Cf::Default, "a")?;
@@ -209,7 +209,7 @@ pub fn scan_reads_what_is_asked_for() -> Check {
     const SLACK: usize = 8;
     let bench = Bench::new();
     let many = (0..1000).map(|n| put(Cf::Default, &format!("{n:04}"), "1")).collect();
-    bench.write_well(many)?;
+    bench.write_ok(many)?;
     let reader = bench.reader()?;
     for backwards in [false, true] {
         let before = bench.pairs_read();

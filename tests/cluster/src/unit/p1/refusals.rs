@@ -12,12 +12,12 @@ use super::table_reader::TableReader;
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::call;
 
-fn shelf() -> TableReader {
+fn sample_reader() -> TableReader {
     TableReader::holding(&[(Cf::Default, "a", "1"), (Cf::Default, "b", "2"), (Cf::Raft, "secret", "state")])
 }
 
 /// Checks that a handler rejected its request as invalid.
-fn check_refused<T: Describe>(promise: &Promise, what: &str, answer: Result<T>) -> Check {
+fn check_rejected<T: Describe>(promise: &Promise, what: &str, answer: Result<T>) -> Check {
     story::note(format!("{what} returns {}", answer.describe()));
     ensure!(promise, matches!(answer, Err(Error::Invalid(_))), "{what} returns {}", answer.describe());
     Ok(())
@@ -35,18 +35,18 @@ const FAMILY: Promise = Promise::new(
 
 /// Tests that requests for unknown column families and for the store's internal `raft` family are rejected.
 pub fn wrong_families_are_refused() -> Check {
-    let shelf = shelf();
+    let reader = sample_reader();
     let key = || Bytes::from_static(b"secret");
     for name in ["raft", "Default", "defaults", "LOCK", "0"] {
         let cf = || name.to_owned();
         let get = RawGetRequest { key: key(), cf: cf(), ..RawGetRequest::default() };
-        check_refused(&FAMILY, &format!("raw_get in {name:?}"), call(|| raw::raw_get(&shelf, &get)))?;
+        check_rejected(&FAMILY, &format!("raw_get in {name:?}"), call(|| raw::raw_get(&reader, &get)))?;
         let put = RawPutRequest { key: key(), cf: cf(), ..RawPutRequest::default() };
-        check_refused(&FAMILY, &format!("raw_put in {name:?}"), call(|| raw::raw_put(&put)))?;
+        check_rejected(&FAMILY, &format!("raw_put in {name:?}"), call(|| raw::raw_put(&put)))?;
         let delete = RawDeleteRequest { key: key(), cf: cf(), ..RawDeleteRequest::default() };
-        check_refused(&FAMILY, &format!("raw_delete in {name:?}"), call(|| raw::raw_delete(&delete)))?;
+        check_rejected(&FAMILY, &format!("raw_delete in {name:?}"), call(|| raw::raw_delete(&delete)))?;
         let scan = RawScanRequest { limit: 1, cf: cf(), ..RawScanRequest::default() };
-        check_refused(&FAMILY, &format!("raw_scan in {name:?}"), call(|| raw::raw_scan(&shelf, &scan)))?;
+        check_rejected(&FAMILY, &format!("raw_scan in {name:?}"), call(|| raw::raw_scan(&reader, &scan)))?;
     }
     Ok(())
 }
@@ -62,35 +62,35 @@ const KEY: Promise = Promise::new(
 
 /// Tests that the raw handlers reject empty and oversized keys.
 pub fn wrong_keys_are_refused() -> Check {
-    let shelf = shelf();
+    let reader = sample_reader();
     let too_long = Bytes::from(vec![b'k'; KEY_BYTES_MAX + 1]);
     for key in [Bytes::new(), too_long.clone()] {
         let named = |handler: &str| format!("{handler} of {}", show(&key));
         let get = RawGetRequest { key: key.clone(), ..RawGetRequest::default() };
-        check_refused(&KEY, &named("raw_get"), call(|| raw::raw_get(&shelf, &get)))?;
+        check_rejected(&KEY, &named("raw_get"), call(|| raw::raw_get(&reader, &get)))?;
         let put = RawPutRequest { key: key.clone(), ..RawPutRequest::default() };
-        check_refused(&KEY, &named("raw_put"), call(|| raw::raw_put(&put)))?;
+        check_rejected(&KEY, &named("raw_put"), call(|| raw::raw_put(&put)))?;
         let delete = RawDeleteRequest { key: key.clone(), ..RawDeleteRequest::default() };
-        check_refused(&KEY, &named("raw_delete"), call(|| raw::raw_delete(&delete)))?;
+        check_rejected(&KEY, &named("raw_delete"), call(|| raw::raw_delete(&delete)))?;
     }
     let longest = too_long.slice(1..);
     for reverse in [false, true] {
         let plain = || RawScanRequest { limit: 1, reverse, ..RawScanRequest::default() };
         let from = RawScanRequest { start_key: too_long.clone(), ..plain() };
         let how = if reverse { "backwards" } else { "forwards" };
-        let answer = call(|| raw::raw_scan(&shelf, &from));
-        check_refused(&KEY, &format!("raw_scan {how} from an over-long key"), answer)?;
+        let answer = call(|| raw::raw_scan(&reader, &from));
+        check_rejected(&KEY, &format!("raw_scan {how} from an over-long key"), answer)?;
         let to = RawScanRequest { end_key: too_long.clone(), ..plain() };
-        check_refused(
+        check_rejected(
             &KEY,
             &format!("raw_scan {how} up to an over-long key"),
-            call(|| raw::raw_scan(&shelf, &to)),
+            call(|| raw::raw_scan(&reader, &to)),
         )?;
         let most = RawScanRequest { start_key: longest.clone(), end_key: longest.clone(), ..plain() };
-        let answer = call(|| raw::raw_scan(&shelf, &most));
+        let answer = call(|| raw::raw_scan(&reader, &most));
         ensure!(KEY, answer.is_ok(), "raw_scan {how} between the longest keys returns {}", answer.describe());
     }
-    let open = call(|| raw::raw_scan(&shelf, &RawScanRequest { limit: 10, ..RawScanRequest::default() }));
+    let open = call(|| raw::raw_scan(&reader, &RawScanRequest { limit: 10, ..RawScanRequest::default() }));
     let both = open.as_ref().is_ok_and(|answer| answer.kvs.len() == 2);
     ensure!(KEY, both, "an unbounded scan over two keys returns {}", open.describe());
     Ok(())
@@ -110,22 +110,22 @@ const LIMIT: Promise = Promise::new(
 
 /// Tests that a scan limit of 0 or above 10240 is rejected, and that the maximum itself is accepted.
 pub fn wrong_limits_are_refused() -> Check {
-    let shelf = shelf();
+    let reader = sample_reader();
     for (reverse, key_only) in [(false, false), (true, false), (false, true), (true, true)] {
         let how = format!("reverse {reverse}, key_only {key_only}");
         let scan = |limit| {
             call(|| {
                 raw::raw_scan(
-                    &shelf,
+                    &reader,
                     &RawScanRequest { limit, reverse, key_only, ..RawScanRequest::default() },
                 )
             })
         };
-        let before = shelf.taken();
+        let before = reader.taken();
         for limit in [0, 10_241, u32::MAX] {
-            check_refused(&LIMIT, &format!("raw_scan with limit {limit} ({how})"), scan(limit))?;
+            check_rejected(&LIMIT, &format!("raw_scan with limit {limit} ({how})"), scan(limit))?;
         }
-        let read = shelf.taken() - before;
+        let read = reader.taken() - before;
         ensure!(LIMIT, read == 0, "three scans were rejected ({how}), but still read {read} pairs");
         let most = scan(10_240);
         let both = most.as_ref().is_ok_and(|answer| answer.kvs.len() == 2);
@@ -147,7 +147,7 @@ const TTL: Promise = Promise::new(
 pub fn time_to_live_is_refused() -> Check {
     let put = |ttl| RawPutRequest { key: Bytes::from_static(b"k"), ttl, ..RawPutRequest::default() };
     for ttl in [1, 3_600, u64::MAX] {
-        check_refused(&TTL, &format!("raw_put with ttl {ttl}"), call(|| raw::raw_put(&put(ttl))))?;
+        check_rejected(&TTL, &format!("raw_put with ttl {ttl}"), call(|| raw::raw_put(&put(ttl))))?;
     }
     let plain = call(|| raw::raw_put(&put(0)));
     ensure!(TTL, plain.is_ok(), "raw_put with ttl 0, which means none, returns {}", plain.describe());

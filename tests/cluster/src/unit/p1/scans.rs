@@ -14,7 +14,7 @@ use crate::witness::call;
 
 /// Returns a reader whose default column family holds the keys `a` to `f`. The other column families hold
 /// keys that sort between those, such as `bb`.
-fn shelf() -> TableReader {
+fn sample_reader() -> TableReader {
     let key = |cf, key: &[u8]| ((cf, key.to_vec()), key.to_ascii_uppercase());
     let default = [b"a", b"b", b"c", b"d", b"e", b"f"].map(|letter| key(Cf::Default, letter));
     let others = [key(Cf::Lock, b"bb"), key(Cf::Write, b"cc"), key(Cf::Raft, b"dd")];
@@ -27,18 +27,18 @@ fn request(start: &str, end: &str, limit: u32) -> RawScanRequest {
     RawScanRequest { start_key, end_key, limit, ..RawScanRequest::default() }
 }
 
-fn scan(promise: &Promise, shelf: &TableReader, request: &RawScanRequest) -> Check<RawScanResponse> {
+fn scan(promise: &Promise, reader: &TableReader, request: &RawScanRequest) -> Check<RawScanResponse> {
     let direction = if request.reverse { "backwards" } else { "forwards" };
     let (start, end) = (show(&request.start_key), show(&request.end_key));
     story::note(format!("raw_scan {direction} from {start} to {end}, limit {}", request.limit));
-    call(|| raw::raw_scan(shelf, request))
+    call(|| raw::raw_scan(reader, request))
         .map_err(|error| promise.broken(format!("the scan fails: {}", error.describe())))
 }
 
 /// Runs the scan `request` on the keys `a` to `f`, and checks the returned keys and their values. Each letter
 /// of `expected` is one key, so `"abc"` stands for three keys.
-fn check(promise: &Promise, request: &RawScanRequest, expected: &str) -> Check {
-    let answer = scan(promise, &shelf(), request)?;
+fn check_scan(promise: &Promise, request: &RawScanRequest, expected: &str) -> Check {
+    let answer = scan(promise, &sample_reader(), request)?;
     let keys: Vec<String> = answer.kvs.iter().map(|pair| show(&pair.key)).collect();
     let (start, end) = (show(&request.start_key), show(&request.end_key));
     ensure!(
@@ -75,7 +75,7 @@ pub fn scan_starts_at_its_start_key() -> Check {
     for (start, expected) in
         [("", "abcdef"), ("a", "abcdef"), ("c", "cdef"), ("cc", "def"), ("f", "f"), ("g", "")]
     {
-        check(&BOUNDS, &request(start, "", 100), expected)?;
+        check_scan(&BOUNDS, &request(start, "", 100), expected)?;
     }
     Ok(())
 }
@@ -93,7 +93,7 @@ pub fn scan_ends_before_its_end_key() -> Check {
         ("d", "b", ""),
     ];
     for (start, end, expected) in cases {
-        check(&BOUNDS, &request(start, end, 100), expected)?;
+        check_scan(&BOUNDS, &request(start, end, 100), expected)?;
     }
     Ok(())
 }
@@ -109,7 +109,7 @@ const LIMIT: Promise = Promise::new(
 /// Tests that a scan reads and returns at most `limit` pairs. Covers limits below, at and above the number of
 /// pairs, the maximum limit, and large values.
 pub fn scan_stops_at_its_limit() -> Check {
-    let few = shelf();
+    let few = sample_reader();
     for (limit, expected) in [(1, 1), (2, 2), (5, 5), (6, 6), (7, 6), (10_240, 6)] {
         check_limit(&few, 6, (limit, expected))?;
     }
@@ -122,13 +122,13 @@ pub fn scan_stops_at_its_limit() -> Check {
     check_limit(&TableReader::of((0..7).map(long).collect::<Table>()), 7, (100, 7))
 }
 
-/// Checks that a scan of `shelf` with `limit` reads and returns exactly `expected` pairs, in both directions,
-/// with and without values. `held` is the number of pairs in `shelf`, for the failure message.
-fn check_limit(shelf: &TableReader, held: usize, (limit, expected): (u32, usize)) -> Check {
+/// Checks that a scan of `reader` with `limit` reads and returns exactly `expected` pairs, in both
+/// directions, with and without values. `held` is the number of pairs in `reader`, for the failure message.
+fn check_limit(reader: &TableReader, held: usize, (limit, expected): (u32, usize)) -> Check {
     for (reverse, key_only) in [(false, false), (true, false), (false, true), (true, true)] {
-        let before = shelf.taken();
-        let answer = scan(&LIMIT, shelf, &RawScanRequest { reverse, key_only, ..request("", "", limit) })?;
-        let (brought, read) = (answer.kvs.len(), shelf.taken() - before);
+        let before = reader.taken();
+        let answer = scan(&LIMIT, reader, &RawScanRequest { reverse, key_only, ..request("", "", limit) })?;
+        let (brought, read) = (answer.kvs.len(), reader.taken() - before);
         ensure!(
             LIMIT,
             brought == expected && read == expected,
@@ -166,7 +166,7 @@ pub fn scan_backwards() -> Check {
         ("a", "", 100, ""),
     ];
     for (start, end, limit, expected) in cases {
-        check(&BACKWARDS, &RawScanRequest { reverse: true, ..request(start, end, limit) }, expected)?;
+        check_scan(&BACKWARDS, &RawScanRequest { reverse: true, ..request(start, end, limit) }, expected)?;
     }
     Ok(())
 }
@@ -188,7 +188,7 @@ pub fn scan_without_values() -> Check {
         (true, request("e", "b", 100), "dcb"),
     ];
     for (reverse, plain, expected) in cases {
-        let answer = scan(&KEY_ONLY, &shelf(), &RawScanRequest { reverse, key_only: true, ..plain })?;
+        let answer = scan(&KEY_ONLY, &sample_reader(), &RawScanRequest { reverse, key_only: true, ..plain })?;
         let keys: String = answer.kvs.iter().map(|pair| show(&pair.key)).collect();
         let bare = answer.kvs.iter().all(|pair| pair.value.is_empty());
         ensure!(
@@ -214,7 +214,7 @@ pub fn scan_stays_in_its_family() -> Check {
     for (name, expected) in [("lock", "bb"), ("write", "cc")] {
         for reverse in [false, true] {
             let request = RawScanRequest { cf: name.to_owned(), reverse, ..request("", "", 100) };
-            let answer = scan(&FAMILY, &shelf(), &request)?;
+            let answer = scan(&FAMILY, &sample_reader(), &request)?;
             let keys: Vec<String> = answer.kvs.iter().map(|pair| show(&pair.key)).collect();
             ensure!(
                 FAMILY,

@@ -26,12 +26,12 @@ fn key(n: usize) -> String {
 }
 
 /// Returns a deletion of the keys numbered `from` (inclusive) to `to` (exclusive).
-fn range(cf: Cf, from: usize, to: usize) -> Modify {
+fn delete_range(cf: Cf, from: usize, to: usize) -> Modify {
     Modify::DeleteRange { cf, start: Bytes::from(key(from)), end: Bytes::from(key(to)) }
 }
 
 /// Returns a table with the keys numbered 0 to `count` in each of the `families`.
-fn held(families: &[Cf], count: usize) -> Table {
+fn numbered_table(families: &[Cf], count: usize) -> Table {
     let keys = |cf: Cf| (0..=count).map(move |n| ((cf, key(n).into_bytes()), b"old".to_vec()));
     families.iter().copied().flat_map(keys).collect()
 }
@@ -50,30 +50,34 @@ pub fn shapes() -> Vec<Shape> {
             };
             let puts = each(&|cf, n| put(cf, &key(n), "new"));
             let deletes = each(&|cf, n| delete(cf, &key(n)));
-            let ranges: Vec<Modify> = families.iter().map(|cf| range(*cf, 0, count)).collect();
+            let ranges: Vec<Modify> = families.iter().map(|cf| delete_range(*cf, 0, count)).collect();
             for (kind, changes) in [("put", puts), ("deleted", deletes), ("deleted as a range", ranges)] {
                 let name = format!("{count} keys {kind} in {}", names.join(", "));
-                shapes.push(Shape { name, held: held(families, count), changes });
+                shapes.push(Shape { name, held: numbered_table(families, count), changes });
             }
         }
     }
     let long = vec![put(Cf::Default, &key(0), &"v".repeat(LONG))];
     shapes.push(Shape {
         name: "a long value is put".to_owned(),
-        held: held(&[Cf::Default], 1),
+        held: numbered_table(&[Cf::Default], 1),
         changes: long,
     });
     let together = (0..6).map(|n| put(Cf::Default, &key(n), &"v".repeat(LONG))).collect();
     let name = "six long values are put at once".to_owned();
-    shapes.push(Shape { name, held: held(&[Cf::Default], 1), changes: together });
+    shapes.push(Shape { name, held: numbered_table(&[Cf::Default], 1), changes: together });
     for (from, to, what) in [(7, 2, "its end is before its start"), (100, 200, "it contains no keys")] {
         let name = format!("a range is deleted, and {what}");
-        shapes.push(Shape { name, held: held(&[Cf::Write], 9), changes: vec![range(Cf::Write, from, to)] });
+        shapes.push(Shape {
+            name,
+            held: numbered_table(&[Cf::Write], 9),
+            changes: vec![delete_range(Cf::Write, from, to)],
+        });
     }
     let empty = vec![put(Cf::Lock, &key(0), "")];
     shapes.push(Shape {
         name: "an empty value is put".to_owned(),
-        held: held(&[Cf::Lock], 1),
+        held: numbered_table(&[Cf::Lock], 1),
         changes: empty,
     });
     shapes

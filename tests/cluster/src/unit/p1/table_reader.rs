@@ -17,8 +17,8 @@ use crate::witness::call;
 pub struct TableReader {
     table: Table,
     /// The number of key-value pairs that scans have read from this reader so far.
-    taken: AtomicUsize,
-    trouble: ReadFault,
+    pairs_read: AtomicUsize,
+    fault: ReadFault,
 }
 
 /// An error that a test makes its fake storage reader (`TableReader`) return, to check how the code under
@@ -43,24 +43,24 @@ impl TableReader {
     /// that they appear in the report if the test fails.
     pub fn of(table: Table) -> TableReader {
         story::note(format!("the data is: {}", describe_table(&table)));
-        TableReader { table, taken: AtomicUsize::new(0), trouble: ReadFault::None }
+        TableReader { table, pairs_read: AtomicUsize::new(0), fault: ReadFault::None }
     }
 
-    /// Returns a reader over `table` that injects the fault `trouble` into reads. Unlike `TableReader::of`,
+    /// Returns a reader over `table` that injects the fault `fault` into reads. Unlike `TableReader::of`,
     /// this constructor does not print the data to the test's event log.
-    pub fn silent(table: Table, trouble: ReadFault) -> TableReader {
-        TableReader { table, taken: AtomicUsize::new(0), trouble }
+    pub fn silent(table: Table, fault: ReadFault) -> TableReader {
+        TableReader { table, pairs_read: AtomicUsize::new(0), fault }
     }
 
-    /// Returns this reader with the fault `trouble` injected.
-    pub fn in_trouble(self, trouble: ReadFault) -> TableReader {
-        story::note(format!("the reader injects a fault: {trouble:?}"));
-        TableReader { trouble, ..self }
+    /// Returns this reader with the fault `fault` injected.
+    pub fn with_fault(self, fault: ReadFault) -> TableReader {
+        story::note(format!("the reader injects a fault: {fault:?}"));
+        TableReader { fault, ..self }
     }
 
     /// Returns the number of pairs that the reader's iterators have returned so far.
     pub fn taken(&self) -> usize {
-        call(|| self.taken.load(Ordering::SeqCst))
+        call(|| self.pairs_read.load(Ordering::SeqCst))
     }
 
     /// Returns a copy of this reader's data with the changes `modifies` applied.
@@ -69,7 +69,7 @@ impl TableReader {
     }
 
     fn check_region(&self) -> Result<()> {
-        if self.trouble != ReadFault::Region {
+        if self.fault != ReadFault::Region {
             return Ok(());
         }
         Err(elsewhere())
@@ -110,8 +110,8 @@ impl Reader for TableReader {
         let pairs =
             rows.map(|((_, key), value)| (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
         let taken = move |(key, value)| {
-            let nth = self.taken.fetch_add(1, Ordering::SeqCst);
-            if self.trouble == ReadFault::Corrupt(nth) {
+            let nth = self.pairs_read.fetch_add(1, Ordering::SeqCst);
+            if self.fault == ReadFault::Corrupt(nth) {
                 return Err(EngineError::Corrupt { place: "a block".to_owned(), what: "bits".to_owned() });
             }
             Ok((key, value))

@@ -54,7 +54,7 @@ pub fn batch_is_whole() -> Check {
     ]);
     let bench = Bench::holding(&held);
     let before = bench.table();
-    bench.write_well(changes())?;
+    bench.write_ok(changes())?;
     check_all_or_nothing(&bench.seen_after_batches(&before), &before, &after, "a concurrent reader saw")?;
 
     let bench = Bench::holding(&held);
@@ -62,15 +62,15 @@ pub fn batch_is_whole() -> Check {
     bench.write(changes())?.err();
     story::note("the power fails".to_owned());
     check_all_or_nothing(&bench.after_power_cuts(), &before, &after, "a power loss left")?;
-    shapes().iter().try_for_each(check_is_whole)
+    shapes().iter().try_for_each(check_batch_is_atomic)
 }
 
 /// Checks that readers see either all or none of the changes in the test case `shape`.
-fn check_is_whole(shape: &Shape) -> Check {
+fn check_batch_is_atomic(shape: &Shape) -> Check {
     let Shape { name, held, changes } = shape;
     let after = changed(held.clone(), changes);
     let bench = Bench::with(held);
-    bench.write_well(changes.clone())?;
+    bench.write_ok(changes.clone())?;
     let who = format!("for {name}, a concurrent reader saw");
     check_all_or_nothing(&bench.seen_after_batches(held), held, &after, &who)
 }
@@ -91,7 +91,7 @@ pub fn every_change_of_a_batch_is_made() -> Check {
         .flat_map(|cf| (0..20).map(move |n| put(cf, &n.to_string(), cf.name())))
         .collect();
     changes.extend(Cf::DATA.map(|cf| delete(cf, "x")));
-    bench.write_well(changes)?;
+    bench.write_ok(changes)?;
     let expected: Table = Cf::DATA
         .into_iter()
         .flat_map(|cf| {
@@ -114,7 +114,7 @@ const ORDER: Promise = Promise::new(
 /// Tests that if a batch changes the same key several times, the last change wins.
 pub fn changes_are_made_in_order() -> Check {
     let bench = Bench::holding(&[(Cf::Default, "gone", "1"), (Cf::Default, "back", "1")]);
-    bench.write_well(vec![
+    bench.write_ok(vec![
         put(Cf::Default, "twice", "1"),
         put(Cf::Default, "twice", "2"),
         put(Cf::Default, "gone", "2"),
@@ -144,7 +144,7 @@ pub fn answered_means_durable() -> Check {
     for Shape { name, held, changes } in shapes() {
         let bench = Bench::with(&held);
         let expected = changed(held, &changes);
-        bench.write_well(changes)?;
+        bench.write_ok(changes)?;
         story::note("the power fails right after the acknowledgement".to_owned());
         for left in bench.after_power_cuts() {
             ensure!(
@@ -159,7 +159,7 @@ pub fn answered_means_durable() -> Check {
     let mut bench = Bench::new();
     for n in 0..3 {
         let key = n.to_string();
-        bench.write_well(vec![put(Cf::Default, &key, "1"), put(Cf::Write, &key, "1")])?;
+        bench.write_ok(vec![put(Cf::Default, &key, "1"), put(Cf::Write, &key, "1")])?;
         let expected = bench.table();
         story::note("the power fails right after the acknowledgement".to_owned());
         for left in bench.after_power_cuts() {
@@ -175,13 +175,13 @@ pub fn answered_means_durable() -> Check {
         disk.lose_power(0);
         bench = Bench::on(disk);
     }
-    two_at_once_are_durable()
+    concurrent_writes_are_durable()
 }
 
 /// Tests that a write is durable when it is acknowledged, even if it started while the engine was syncing
 /// another write. Two of the test cases delete the same data twice. The second delete then has nothing left
 /// to change, but must still not be acknowledged before the deletion is durable.
-fn two_at_once_are_durable() -> Check {
+fn concurrent_writes_are_durable() -> Check {
     let all = || Modify::DeleteRange { cf: Cf::Default, start: Bytes::new(), end: Bytes::new() };
     let cases = [
         (put(Cf::Default, "b", "2"), put(Cf::Default, "c", "2")),
@@ -220,7 +220,7 @@ const READ_FAILURE: Promise = Promise::new(
 
 fn check_failure(fault: Fault) -> Check {
     let bench = Bench::holding(&[(Cf::Default, "a", "1")]);
-    bench.write_well(vec![put(Cf::Default, "a", "2")])?;
+    bench.write_ok(vec![put(Cf::Default, "a", "2")])?;
     bench.fail(fault);
     let answer = bench.write(vec![put(Cf::Default, "a", "3")])?;
     let told = matches!(answer, Err(Error::Engine(_)));
@@ -302,7 +302,7 @@ pub fn bad_keys_change_nothing() -> Check {
             );
         }
     }
-    bench.write_well(vec![put(Cf::Default, "a", "2")])
+    bench.write_ok(vec![put(Cf::Default, "a", "2")])
 }
 
 /// > Removes all keys of `start..end`. Removes from `start` to the end of the region if `end` is empty.
@@ -344,7 +344,7 @@ pub fn ranges_are_removed() -> Check {
     ];
     for (changes, left) in cases {
         let bench = Bench::holding(&held);
-        bench.write_well(changes)?;
+        bench.write_ok(changes)?;
         let table = bench.table();
         ensure!(
             RANGE,

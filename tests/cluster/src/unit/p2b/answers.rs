@@ -44,7 +44,7 @@ fn case(term: u64, requests: Vec<Request>, outcome: Outcome) -> Case {
     Case { term, requests, outcome }
 }
 
-fn bounded() -> Region {
+fn bounded_region() -> Region {
     Region { start_key: text("a"), end_key: text("m"), ..region(3) }
 }
 
@@ -134,13 +134,14 @@ pub(in crate::unit) const TERM: Promise = Promise::new(
 /// fifteen entries for which clients are waiting: all at once, three at a time, and one at a time.
 pub fn answers_match_their_entries() -> Check {
     for together in [15, 3, 1] {
-        let mut side = Applying::of(bounded())?;
+        let mut side = Applying::of(bounded_region())?;
         let cases = cases();
-        let asks: Vec<Ask> = (6..).zip(&cases).map(|(index, case)| side.waits(index, case.term)).collect();
+        let asks: Vec<Ask> =
+            (6..).zip(&cases).map(|(index, case)| side.add_pending_command(index, case.term)).collect();
         let entries: Vec<Entry> = (6..).zip(&cases).map(|(index, case)| entry_of(index, case)).collect();
-        entries.chunks(together).for_each(|some| side.round(NOW, some));
+        entries.chunks(together).for_each(|some| side.apply_entries(NOW, some));
         for ((index, case), ask) in (6..).zip(&cases).zip(&asks) {
-            check_answer(index, case, ask)?;
+            check_response(index, case, ask)?;
         }
         let (image, last) = (side.data(), 5 + cases.len() as u64);
         let (found, applied) = (data(&image, Cf::Default), apply_state(&image).applied_index);
@@ -164,9 +165,9 @@ fn any_entry_reveals_stale_commands() -> Check {
         ("a malformed put", entry(6, NOW, &command(&[put("", "1")]))),
     ];
     for (name, replacement) in replacements {
-        let mut side = Applying::of(bounded())?;
-        let ask = side.waits(6, 6);
-        side.round(NOW, &[replacement]);
+        let mut side = Applying::of(bounded_region())?;
+        let ask = side.add_pending_command(6, 6);
+        side.apply_entries(NOW, &[replacement]);
         ensure!(
             OVERWRITTEN,
             ask.is_stale(),
@@ -194,7 +195,7 @@ const NEIGHBOURS: Promise = Promise::new(
     "one client's mistake would lose other clients' acknowledged writes",
 );
 
-fn check_answer(index: u64, case: &Case, ask: &Ask) -> Check {
+fn check_response(index: u64, case: &Case, ask: &Ask) -> Check {
     let place = format!("{index}@{}", case.term);
     let Some(Answer::Said(result, _)) = ask.answer() else {
         return Err(FIELDS.broken(format!("the command of entry {place} got {}", ask.describe())));
@@ -207,7 +208,7 @@ fn check_answer(index: u64, case: &Case, ask: &Ask) -> Check {
         "entry {place} was applied by a peer in term {NOW}, but its response carries term {told}"
     );
     let error = error_of(response).cloned();
-    if let Some(expected) = refusal(&case.outcome) {
+    if let Some(expected) = expected_error(&case.outcome) {
         let error = error.unwrap_or_default();
         let named = errorpb::Error { message: String::new(), ..error.clone() };
         let right = named == expected && !error.message.is_empty() && response.responses.is_empty();
@@ -233,22 +234,22 @@ fn check_answer(index: u64, case: &Case, ask: &Ask) -> Check {
             ensure!(FIELDS, found == values, "the gets of entry {place} find {found:?}, not {values:?}");
             Ok(())
         }
-        Outcome::View(shown) => check_view(index, case.term, result.snapshot.as_ref(), shown),
+        Outcome::View(shown) => check_read_snapshot(index, case.term, result.snapshot.as_ref(), shown),
         Outcome::OtherEpoch | Outcome::Outside(_) => Ok(()),
     }
 }
 
 /// Builds the region error that a client should receive in a test case that expects `outcome`. The error's
 /// message text is left empty. Returns `None` if the test case expects success.
-fn refusal(outcome: &Outcome) -> Option<errorpb::Error> {
+fn expected_error(outcome: &Outcome) -> Option<errorpb::Error> {
     let mut told = errorpb::Error::default();
     match outcome {
         Outcome::Done(_) | Outcome::View(_) => return None,
         Outcome::OtherEpoch => {
-            told.epoch_not_match = Some(errorpb::EpochNotMatch { current_regions: vec![bounded()] });
+            told.epoch_not_match = Some(errorpb::EpochNotMatch { current_regions: vec![bounded_region()] });
         }
         Outcome::Outside(key) => {
-            let Region { id: region_id, start_key, end_key, .. } = bounded();
+            let Region { id: region_id, start_key, end_key, .. } = bounded_region();
             let key = text(key);
             told.key_not_in_region = Some(errorpb::KeyNotInRegion { key, region_id, start_key, end_key });
         }
@@ -256,7 +257,12 @@ fn refusal(outcome: &Outcome) -> Option<errorpb::Error> {
     Some(told)
 }
 
-fn check_view(index: u64, term: u64, view: Option<&RegionSnapshot>, shown: &[(&str, &str)]) -> Check {
+fn check_read_snapshot(
+    index: u64,
+    term: u64,
+    view: Option<&RegionSnapshot>,
+    shown: &[(&str, &str)],
+) -> Check {
     let place = format!("{index}@{term}");
     let Some(view) = view else {
         return Err(VIEW.broken(format!("entry {place} requests a snapshot, but its response has none")));
@@ -274,7 +280,7 @@ fn check_view(index: u64, term: u64, view: Option<&RegionSnapshot>, shown: &[(&s
     ensure!(VIEW, same, "the snapshot of entry {place} holds {found:?}, not {shown:?}");
     ensure!(
         VIEW,
-        *view.region == bounded(),
+        *view.region == bounded_region(),
         "the snapshot of entry {place} has the wrong region: {}",
         describe_region(&view.region)
     );

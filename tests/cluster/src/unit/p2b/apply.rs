@@ -49,11 +49,11 @@ pub fn data_and_applied_index_survive_together() -> Check {
         let mut store = Setup::new(3).follower()?;
         store.disks.power.forget();
         let puts: Vec<Entry> = (6..=11).map(|index| put_entry(index, 6, "k", &index.to_string())).collect();
-        store.is_sent(6, (INIT, 5), &puts, INIT);
-        store.runs()?;
+        store.deliver_append(6, (INIT, 5), &puts, INIT);
+        store.run_until_idle()?;
         for commit in commits {
-            store.hears(msg::heartbeat(TWO, ME, 6, commit));
-            store.runs()?;
+            store.deliver(msg::heartbeat(TWO, ME, 6, commit));
+            store.run_until_idle()?;
         }
         for (kept, applied, found) in after_power_cuts(&store) {
             let value = applied.to_string();
@@ -85,10 +85,10 @@ fn deleted_range_survives() -> Check {
         pairs(&[]),
         pairs(&[("n", "1")]),
     ];
-    store.is_sent(6, (INIT, 5), &log, INIT);
-    store.runs()?;
-    store.hears(msg::heartbeat(TWO, ME, 6, 9));
-    store.runs()?;
+    store.deliver_append(6, (INIT, 5), &log, INIT);
+    store.run_until_idle()?;
+    store.deliver(msg::heartbeat(TWO, ME, 6, 9));
+    store.run_until_idle()?;
     for (kept, applied, found) in after_power_cuts(&store) {
         ensure!(
             TOGETHER,
@@ -114,8 +114,8 @@ fn large_commands_survive() -> Check {
     ];
     // The expected number of keys, and length of the first key's value, at each applied index.
     let held = [(0, 0), (1, 3), (3_000, 1), (3_000, LONG)];
-    store.is_sent(6, (INIT, 5), &log, 8);
-    store.runs()?;
+    store.deliver_append(6, (INIT, 5), &log, 8);
+    store.run_until_idle()?;
     for (kept, applied, found) in after_power_cuts(&store) {
         let found = (found.len(), found.get("k0000").map_or(0, String::len));
         ensure!(
@@ -149,11 +149,11 @@ pub fn applied_index_moves_with_every_entry() -> Check {
     let mut store = Setup::new(3).follower()?;
     let empty = |index, term| Entry { index, term, ..Entry::default() };
     let log = [put_entry(6, 6, "a", "1"), empty(7, 7), put_entry(8, 7, "b", "2"), empty(9, 8)];
-    store.is_sent(8, (INIT, 5), &log, INIT);
-    store.runs()?;
+    store.deliver_append(8, (INIT, 5), &log, INIT);
+    store.run_until_idle()?;
     for commit in 6..=9 {
-        store.hears(msg::heartbeat(TWO, ME, 8, commit));
-        store.runs()?;
+        store.deliver(msg::heartbeat(TWO, ME, 8, commit));
+        store.run_until_idle()?;
         let on_disk = apply_state(&store.data()).applied_index;
         ensure!(
             WRITTEN,
@@ -161,7 +161,7 @@ pub fn applied_index_moves_with_every_entry() -> Check {
             "entry {commit} of the log {} is committed, but the applied index on disk is {on_disk}",
             ids(&log)
         );
-        store.wakes()?;
+        store.wake_peer()?;
         let known = store.applied();
         ensure!(
             WRITTEN,
@@ -188,12 +188,12 @@ const NOT_TWICE: Promise = Promise::new(
 /// Tests that a restarted store reapplies log entries only when it must. If no write was lost, it must not
 /// write any data again. If unsynced kvdb writes were lost, it must recover them from the log.
 pub fn restart_applies_what_is_missing() -> Check {
-    let mut store = Setup::new(1).serving()?;
+    let mut store = Setup::new(1).start_as_leader()?;
     for n in 1..=5 {
-        store.is_asked(command(&[put("k", &n.to_string())]));
-        store.runs()?;
+        store.submit(command(&[put("k", &n.to_string())]));
+        store.run_until_idle()?;
     }
-    let reborn = store.reborn(Tail::Kept, Tail::Kept)?;
+    let reborn = store.copy_after_power_loss(Tail::Kept, Tail::Kept)?;
     let writes = |disk_op: &DiskOp| match disk_op {
         DiskOp::Wrote(Db::Kv, batch) => {
             batch.ops().iter().any(|op| matches!(op, Op::Put { cf: Cf::Default, .. }))
@@ -203,9 +203,9 @@ pub fn restart_applies_what_is_missing() -> Check {
     let again = reborn.disks.power.disk_ops().iter().filter(|disk_op| writes(disk_op)).count();
     ensure!(NOT_TWICE, again == 0, "no write was lost, but the restart rewrote data in {again} batches");
     for kv in [Tail::Lost, Tail::First] {
-        let mut reborn = store.reborn(Tail::Kept, kv)?;
-        reborn.wins()?;
-        reborn.runs()?;
+        let mut reborn = store.copy_after_power_loss(Tail::Kept, kv)?;
+        reborn.win_election()?;
+        reborn.run_until_idle()?;
         let found = data(&reborn.data(), Cf::Default);
         ensure!(
             NOT_TWICE,
@@ -229,11 +229,11 @@ pub fn old_values_do_not_come_back() -> Check {
     let mut store = Setup::new(3).follower()?;
     let puts: Vec<Entry> = (6..=11).map(|index| put_entry(index, 6, "k", &index.to_string())).collect();
     store.disks.power.forget();
-    store.is_sent(6, (INIT, 5), &puts, INIT);
-    store.runs()?;
+    store.deliver_append(6, (INIT, 5), &puts, INIT);
+    store.run_until_idle()?;
     for commit in 6..=11 {
-        store.hears(msg::heartbeat(TWO, ME, 6, commit));
-        store.runs()?;
+        store.deliver(msg::heartbeat(TWO, ME, 6, commit));
+        store.run_until_idle()?;
     }
     let mut last = 0;
     for disk_op in store.disks.power.disk_ops() {
@@ -267,14 +267,14 @@ pub(super) const OVERWRITTEN: Promise = Promise::new(
 /// before its three proposals are replicated, and overwrites their entries.
 pub fn overwritten_commands_are_stale() -> Check {
     for theirs in 1..=4 {
-        let mut store = Setup::new(3).serving()?;
+        let mut store = Setup::new(3).start_as_leader()?;
         let (term, base) = (store.term(), store.last_index());
-        let asks = [1, 2, 3].map(|n| store.is_asked(command(&[put("mine", &n.to_string())])));
-        store.runs()?;
+        let asks = [1, 2, 3].map(|n| store.submit(command(&[put("mine", &n.to_string())])));
+        store.run_until_idle()?;
         let new: Vec<Entry> =
             (0..theirs).map(|n| put_entry(base + 1 + n, term + 1, "theirs", &n.to_string())).collect();
-        store.is_sent(term + 1, (base, term), &new, base + theirs);
-        store.runs()?;
+        store.deliver_append(term + 1, (base, term), &new, base + theirs);
+        store.run_until_idle()?;
         for (n, ask) in (1..=3).zip(&asks) {
             ensure!(
                 OVERWRITTEN,
@@ -307,14 +307,14 @@ const CARRIED: Promise = Promise::new(
 /// Tests that a command succeeds if the next leader commits its entry. The test deposes a leader after one of
 /// its two entries has reached the new leader, which commits it.
 pub fn command_survives_its_leader() -> Check {
-    let mut store = Setup::new(3).serving()?;
+    let mut store = Setup::new(3).start_as_leader()?;
     let (term, base) = (store.term(), store.last_index());
-    let ask = store.is_asked(command(&[put("a", "1")]));
-    let lost = store.is_asked(command(&[put("a", "2")]));
-    store.runs()?;
+    let ask = store.submit(command(&[put("a", "1")]));
+    let lost = store.submit(command(&[put("a", "2")]));
+    store.run_until_idle()?;
     let new = [Entry { index: base + 2, term: term + 1, ..Entry::default() }];
-    store.is_sent(term + 1, (base + 1, term), &new, base + 2);
-    store.runs()?;
+    store.deliver_append(term + 1, (base + 1, term), &new, base + 2);
+    store.run_until_idle()?;
     ensure!(
         CARRIED,
         ask.succeeded(),
@@ -365,7 +365,7 @@ pub fn pending_commands_by_the_table() -> Check {
         (&[(7, 6), (8, 6), (8, 8), (9, 8)], (8, 8), Some(2), &[0, 1]),
     ];
     for (waiting, (index, term), found, stale) in cases {
-        let [early, told_found, mut told_stale, left] = call(|| resolves(waiting, index, term));
+        let [early, told_found, mut told_stale, left] = call(|| resolve_proposals(waiting, index, term));
         ensure!(
             PENDING,
             early.is_empty(),
@@ -396,7 +396,7 @@ pub fn pending_commands_by_the_table() -> Check {
 /// Queues a proposal for each `(index, term)` in `waiting`, and calls `PendingProposals::resolve` for the
 /// committed entry at `index` and `term`. Returns four lists of positions in `waiting`: the proposals that
 /// the call dropped, returned as matching the entry, returned as stale, and left in the queue.
-fn resolves(waiting: &[(u64, u64)], index: u64, term: u64) -> [Vec<usize>; 4] {
+fn resolve_proposals(waiting: &[(u64, u64)], index: u64, term: u64) -> [Vec<usize>; 4] {
     let calls: Arc<Mutex<Vec<usize>>> = Arc::default();
     let mut pending = PendingProposals::default();
     for (n, &(index, term)) in waiting.iter().enumerate() {
@@ -424,9 +424,9 @@ const AFTER: Promise = Promise::new(
 
 /// Tests that a command's changes are already in kvdb at the moment when its response is sent.
 pub fn answers_come_after_the_write() -> Check {
-    let mut store = Setup::new(3).serving()?;
-    let asks = [1, 2, 3].map(|n| (n, store.is_asked(command(&[put(&format!("k{n}"), "v")]))));
-    store.replicates()?;
+    let mut store = Setup::new(3).start_as_leader()?;
+    let asks = [1, 2, 3].map(|n| (n, store.submit(command(&[put(&format!("k{n}"), "v")]))));
+    store.replicate()?;
     for (n, ask) in asks {
         let Some(Answer::Said(_, image)) = ask.answer() else {
             return Err(AFTER.broken(format!("the put of k{n} got {}", ask.describe())));
@@ -456,8 +456,8 @@ pub fn refused_command_changes_nothing() -> Check {
         setup.region.end_key = crate::unit::fixture::words::text("m");
         let mut store = setup.follower()?;
         let half = entry(6, 6, &command(&[put("a", "1"), bad.clone(), put("b", "1")]));
-        store.is_sent(6, (INIT, 5), &[half, put_entry(7, 6, "c", "1")], 7);
-        store.runs()?;
+        store.deliver_append(6, (INIT, 5), &[half, put_entry(7, 6, "c", "1")], 7);
+        store.run_until_idle()?;
         let found = data(&store.data(), Cf::Default);
         ensure!(
             ATOMIC,
@@ -490,8 +490,8 @@ pub fn damaged_entry_stops_the_store() -> Check {
     let mut store = Setup::new(3).follower()?;
     let damaged =
         Entry { data: crate::unit::fixture::words::text("no command"), ..put_entry(7, 6, "a", "1") };
-    store.is_sent(6, (INIT, 5), &[put_entry(6, 6, "a", "1"), damaged, put_entry(8, 6, "a", "2")], 8);
-    store.runs()?;
+    store.deliver_append(6, (INIT, 5), &[put_entry(6, 6, "a", "1"), damaged, put_entry(8, 6, "a", "2")], 8);
+    store.run_until_idle()?;
     let (stopped, applied) = (store.why_it_stopped(), apply_state(&store.data()).applied_index);
     ensure!(
         NO_COMMAND,
@@ -513,8 +513,8 @@ const CHECKED_AGAIN: Promise = Promise::new(
     "after a split, a command would write keys that the region no longer owns",
 );
 
-/// Tests that the epoch is checked again when a command is applied. The test applies commands with a newer and
-/// an older region version, and then a valid one with another `conf_ver`.
+/// Tests that the epoch is checked again when a command is applied. The test applies commands with a newer
+/// and an older region version, and then a valid one with another `conf_ver`.
 pub fn epoch_is_checked_again() -> Check {
     let mut store = Setup::new(3).follower()?;
     let log = [(6, "a", 9, 1), (7, "b", 0, 1), (8, "c", 1, 9)].map(|(index, key, version, conf_ver)| {
@@ -522,8 +522,8 @@ pub fn epoch_is_checked_again() -> Check {
         request.header.get_or_insert_default().region_epoch = Some(RegionEpoch { version, conf_ver });
         entry(index, 6, &request)
     });
-    store.is_sent(6, (INIT, 5), &log, 8);
-    store.runs()?;
+    store.deliver_append(6, (INIT, 5), &log, 8);
+    store.run_until_idle()?;
     let found = data(&store.data(), Cf::Default);
     ensure!(
         CHECKED_AGAIN,

@@ -30,8 +30,8 @@ pub(super) const BY_INDEX: Promise = Promise::new(
 
 /// Plays the follower with id 102. For each message in `sent` that is addressed to that follower, delivers a
 /// successful response to the leader on `store`.
-fn two_answers(store: &Store, sent: &[Message]) {
-    sent.iter().filter(|sent| sent.to == TWO).filter_map(answer_of).for_each(|answer| store.hears(answer));
+fn respond_as_peer_102(store: &Store, sent: &[Message]) {
+    sent.iter().filter(|sent| sent.to == TWO).filter_map(answer_of).for_each(|answer| store.deliver(answer));
 }
 
 /// Tests that with read index, a heartbeat quorum for one read does not also confirm a read that arrived
@@ -43,18 +43,18 @@ pub(super) fn reads_are_confirmed_in_turn() -> Check {
     for together in [false, true] {
         let mut setup = Setup::new(3);
         setup.config.read_mode = ReadMode::Index;
-        let mut store = setup.serving()?;
-        let first = store.is_asked(command(&[get("a")]));
-        store.runs()?;
-        let questions = store.sends();
-        store.ticks(1)?;
-        let second = store.is_asked(command(&[get("a")]));
-        store.runs()?;
-        two_answers(&store, &questions);
+        let mut store = setup.start_as_leader()?;
+        let first = store.submit(command(&[get("a")]));
+        store.run_until_idle()?;
+        let questions = store.take_messages();
+        store.run_ticks(1)?;
+        let second = store.submit(command(&[get("a")]));
+        store.run_until_idle()?;
+        respond_as_peer_102(&store, &questions);
         if together {
-            two_answers(&store, &store.sends());
+            respond_as_peer_102(&store, &store.take_messages());
         } else {
-            store.runs()?;
+            store.run_until_idle()?;
             ensure!(
                 BY_INDEX,
                 first.succeeded(),
@@ -70,7 +70,7 @@ pub(super) fn reads_are_confirmed_in_turn() -> Check {
                 second.describe()
             );
         }
-        store.replicates_to(&[TWO])?;
+        store.replicate_to(&[TWO])?;
         for (n, read) in [(1, first), (2, second)] {
             ensure!(
                 BY_INDEX,
@@ -87,16 +87,16 @@ pub(super) fn reads_are_confirmed_in_turn() -> Check {
 pub(super) fn reads_wait_for_what_is_committed() -> Check {
     let mut setup = Setup::new(3);
     setup.config.read_mode = ReadMode::Index;
-    let mut store = setup.serving()?;
+    let mut store = setup.start_as_leader()?;
     let applies = |job: &Job| matches!(job, Job::Apply(_));
-    store.is_asked(command(&[put("a", "1")]));
-    store.runs()?;
-    two_answers(&store, &store.sends());
-    store.runs_but(applies)?;
-    let read = store.is_asked(command(&[get("a")]));
-    store.runs_but(applies)?;
-    two_answers(&store, &store.sends());
-    store.runs_but(applies)?;
+    store.submit(command(&[put("a", "1")]));
+    store.run_until_idle()?;
+    respond_as_peer_102(&store, &store.take_messages());
+    store.run_except(applies)?;
+    let read = store.submit(command(&[get("a")]));
+    store.run_except(applies)?;
+    respond_as_peer_102(&store, &store.take_messages());
+    store.run_except(applies)?;
     let silent = read.answer().is_none();
     ensure!(
         BY_INDEX,
@@ -105,7 +105,7 @@ pub(super) fn reads_wait_for_what_is_committed() -> Check {
          {}",
         read.describe()
     );
-    store.replicates()?;
+    store.replicate()?;
     ensure!(BY_INDEX, read.succeeded(), "the put is now applied; the read got {}", read.describe());
     Ok(())
 }
@@ -129,7 +129,7 @@ const BY_LEASE: Promise = Promise::new(
 
 /// Sends a read to the store's local reader, which serves it on the calling thread if the leader holds a
 /// lease. The store's pollers are not run, so a read that needs them stays pending.
-fn reads_by_itself(store: &Store, request: Request) -> Ask {
+fn try_local_read(store: &Store, request: Request) -> Ask {
     let ask = Ask::default();
     let command = Command::parse(command(&[request])).expect("tests send only well-formed commands");
     let callback = ask.callback(store.disks.clone());
@@ -143,10 +143,10 @@ fn reads_by_itself(store: &Store, request: Request) -> Ask {
     ask
 }
 
-fn with_leases() -> Check<Store> {
+fn leader_with_leases() -> Check<Store> {
     let mut setup = Setup::new(3);
     setup.config.read_mode = ReadMode::Lease;
-    setup.serving()
+    setup.start_as_leader()
 }
 
 /// Returns whether the Raft core under test implements leases. A core that a student designed from scratch
@@ -173,18 +173,18 @@ fn core_has_leases() -> bool {
 /// Tests that after a quorum has confirmed a read, the leader's lease lets the next read be served on the
 /// caller's thread, and that lease reads stop once the leader is deposed.
 pub(super) fn lease_is_shared() -> Check {
-    let mut store = with_leases()?;
-    store.is_asked(command(&[put("a", "1")]));
-    store.replicates()?;
-    store.wakes()?;
+    let mut store = leader_with_leases()?;
+    store.submit(command(&[put("a", "1")]));
+    store.replicate()?;
+    store.wake_peer()?;
     let (term, applied) = (store.term(), store.last_index());
-    let read = store.is_asked(command(&[get("a")]));
-    store.replicates()?;
+    let read = store.submit(command(&[get("a")]));
+    store.replicate()?;
     ensure!(BY_LEASE, read.succeeded(), "all followers have responded; the read got {}", read.describe());
     if !call(core_has_leases) {
         return Ok(());
     }
-    let read = reads_by_itself(&store, snap());
+    let read = try_local_read(&store, snap());
     let Some(Answer::Said(result, _)) = read.answer() else {
         return Err(BY_LEASE.broken(format!(
             "a quorum has just confirmed a read, so the lease should serve the next read; that read got {}",
@@ -197,9 +197,9 @@ pub(super) fn lease_is_shared() -> Check {
         seen == Some((term, applied)),
         "entry {applied} is applied in term {term}, but a lease read reports (term, applied index) {seen:?}"
     );
-    store.hears(msg::heartbeat(THREE, ME, term + 1, INIT));
-    store.runs()?;
-    let read = reads_by_itself(&store, get("a"));
+    store.deliver(msg::heartbeat(THREE, ME, term + 1, INIT));
+    store.run_until_idle()?;
+    let read = try_local_read(&store, get("a"));
     let silent = read.answer().is_none();
     ensure!(BY_LEASE, silent, "peer {THREE} is now the leader, but a lease read got {}", read.describe());
     Ok(())
@@ -209,22 +209,22 @@ pub(super) fn lease_is_shared() -> Check {
 /// leader for the new region, whose writes a lease read here would miss. Passes trivially until part 3b
 /// implements splits.
 pub(super) fn lease_is_not_shared_in_a_split() -> Check {
-    let mut store = with_leases()?;
+    let mut store = leader_with_leases()?;
     let last = store.last_index();
     let asked = panics::catch(|| {
-        store.is_asked(split(&[("m", 8)], 3, false));
-        store.runs()
+        store.submit(split(&[("m", 8)], 3, false));
+        store.run_until_idle()
     });
     if asked.is_err() || store.last_index() == last {
         return Ok(());
     }
-    store.is_asked(command(&[get("a")]));
-    store.runs()?;
-    let mut sent = store.sends();
+    store.submit(command(&[get("a")]));
+    store.run_until_idle()?;
+    let mut sent = store.take_messages();
     sent.retain(|sent| sent.msg_type() == MessageType::MsgHeartbeat);
-    two_answers(&store, &sent);
-    store.runs()?;
-    let read = reads_by_itself(&store, get("z"));
+    respond_as_peer_102(&store, &sent);
+    store.run_until_idle()?;
+    let read = try_local_read(&store, get("z"));
     let silent = read.answer().is_none();
     ensure!(
         BY_LEASE,

@@ -22,13 +22,13 @@ const WRITTEN: Promise = Promise::new(
 pub fn entries_are_written() -> Check {
     let mut fixture = StorageFixture::new()?;
     let all = entries(6, &[6, 6, 6, 7]);
-    fixture.saves(&ready(Some(hard(6, 0, 5)), all[..3].to_vec()))?;
-    fixture.holds(&WRITTEN, &all[..3], "after entries 6, 7 and 8")?;
-    fixture.saves(&ready(Some(hard(7, 0, 5)), all[3..].to_vec()))?;
-    fixture.holds(&WRITTEN, &all, "after entry 9 as well")?;
+    fixture.save_ready(&ready(Some(hard(6, 0, 5)), all[..3].to_vec()))?;
+    fixture.check_log(&WRITTEN, &all[..3], "after entries 6, 7 and 8")?;
+    fixture.save_ready(&ready(Some(hard(7, 0, 5)), all[3..].to_vec()))?;
+    fixture.check_log(&WRITTEN, &all, "after entry 9 as well")?;
     let on_disk = log(&fixture.disks.raft.image());
     ensure!(WRITTEN, on_disk == all, "raftdb holds {}, not {}", ids(&on_disk), ids(&all));
-    fixture.reopens(Tail::Lost, Tail::Lost)?.holds(&WRITTEN, &all, "after a power loss")
+    fixture.reopen(Tail::Lost, Tail::Lost)?.check_log(&WRITTEN, &all, "after a power loss")
 }
 
 /// > Records the index and term of the new last entry in `ctx`.
@@ -47,14 +47,14 @@ const LAST_INDEX: Promise = Promise::new(
 /// overwrite.
 pub fn last_index_is_saved() -> Check {
     let mut fixture = StorageFixture::new()?;
-    fixture.saves(&ready(Some(hard(6, 0, 5)), entries(6, &[6, 6, 6])))?;
+    fixture.save_ready(&ready(Some(hard(6, 0, 5)), entries(6, &[6, 6, 6])))?;
     let last = raft_state(&fixture.disks.raft.image()).last_index;
     ensure!(
         LAST_INDEX,
         last == 8,
         "entries up to 8 were saved; RaftLocalState on disk has last_index {last}"
     );
-    fixture.saves(&ready(Some(hard(7, 0, 5)), entries(7, &[7])))?;
+    fixture.save_ready(&ready(Some(hard(7, 0, 5)), entries(7, &[7])))?;
     let last = raft_state(&fixture.disks.raft.image()).last_index;
     ensure!(
         LAST_INDEX,
@@ -62,7 +62,7 @@ pub fn last_index_is_saved() -> Check {
         "then entry 7 was replaced and became the last entry; RaftLocalState on disk has last_index {last}"
     );
     for (new, expected) in [(entries(8, &[7, 7]), 9), (entries(8, &[7]), 8)] {
-        fixture.saves(&ready(None, new))?;
+        fixture.save_ready(&ready(None, new))?;
         let state = raft_state(&fixture.disks.raft.image());
         ensure!(
             LAST_INDEX,
@@ -92,12 +92,12 @@ pub fn old_tail_is_deleted() -> Check {
         conflicts.iter().flat_map(|conflict| [(conflict, false), (conflict, true)])
     {
         let mut fixture = StorageFixture::new()?;
-        fixture.saves(&ready(Some(hard(7, 0, 5)), old.clone()))?;
+        fixture.save_ready(&ready(Some(hard(7, 0, 5)), old.clone()))?;
         if restarts {
-            fixture = fixture.reopens(Tail::Lost, Tail::Lost)?;
+            fixture = fixture.reopen(Tail::Lost, Tail::Lost)?;
         }
         let new = entries(*first, terms);
-        fixture.saves(&ready(Some(hard(8, 0, 5)), new.clone()))?;
+        fixture.save_ready(&ready(Some(hard(8, 0, 5)), new.clone()))?;
         let kept = old.iter().filter(|entry| entry.index < *first).cloned();
         let expected: Vec<Entry> = kept.chain(new.clone()).collect();
         let on_disk = log(&fixture.disks.raft.image());
@@ -109,8 +109,8 @@ pub fn old_tail_is_deleted() -> Check {
             ids(&new),
             ids(&on_disk)
         );
-        fixture.holds(&SAME, &expected, "after the conflict")?;
-        fixture.reopens(Tail::Lost, Tail::Lost)?.holds(
+        fixture.check_log(&SAME, &expected, "after the conflict")?;
+        fixture.reopen(Tail::Lost, Tail::Lost)?.check_log(
             &TAIL,
             &expected,
             "after the conflict and a power loss",
@@ -133,7 +133,7 @@ pub fn last_term_moves() -> Check {
     let term = fixture.term(5)?;
     ensure!(LAST_TERM, term == 5, "a new region's log ends with 5@5; term(5) is {term}");
     for (index, term) in [(6, 6), (7, 8), (7, 9), (8, 9)] {
-        fixture.saves(&ready(Some(hard(term, 0, 5)), entries(index, &[term])))?;
+        fixture.save_ready(&ready(Some(hard(term, 0, 5)), entries(index, &[term])))?;
         let told = fixture.term(index)?;
         ensure!(LAST_TERM, told == term, "entry {index}@{term} was saved; term({index}) is {told}");
     }
@@ -164,8 +164,8 @@ pub fn memory_agrees_with_the_disk() -> Check {
             expected.retain(|entry| entry.index < round[0].index);
             expected.extend(round.clone());
             let term = round[0].term;
-            fixture.saves(&ready(Some(hard(term, 0, 5)), round))?;
-            fixture.holds(&SAME, &expected, "read back")?;
+            fixture.save_ready(&ready(Some(hard(term, 0, 5)), round))?;
+            fixture.check_log(&SAME, &expected, "read back")?;
         }
         for index in 6..=10 {
             let one = fixture.storage.call(|storage| storage.entries(index, index + 1, u64::MAX));
@@ -189,7 +189,7 @@ fn new_entries_are_read_from_memory() -> Check {
     use kv::raftstore::meta::keys;
     let mut fixture = StorageFixture::new()?;
     let all = entries(6, &[6, 6, 6]);
-    fixture.saves(&ready(Some(hard(6, 0, 5)), all.clone()))?;
+    fixture.save_ready(&ready(Some(hard(6, 0, 5)), all.clone()))?;
     let mut batch = kv::engine::WriteBatch::new();
     all.iter().for_each(|entry| batch.delete(kv::engine::Cf::Raft, keys::raft_log_key(REGION, entry.index)));
     kv::engine::Engine::write(&*fixture.disks.raft, batch).expect("this test injects no power loss here");
@@ -215,12 +215,12 @@ const NOTHING: Promise = Promise::new(
 pub fn no_entries_change_nothing() -> Check {
     let mut fixture = StorageFixture::new()?;
     let all = entries(6, &[6, 6]);
-    fixture.saves(&ready(Some(hard(6, 0, 5)), all.clone()))?;
-    fixture.saves(&ready(Some(hard(7, 0, 6)), Vec::new()))?;
-    fixture.holds(&NOTHING, &all, "after a Ready with a hard state only")?;
-    fixture.saves(&ready(None, Vec::new()))?;
-    fixture.holds(&NOTHING, &all, "after an empty Ready")?;
-    fixture.reopens(Tail::Lost, Tail::Lost)?.holds(&NOTHING, &all, "after an empty Ready and a power loss")
+    fixture.save_ready(&ready(Some(hard(6, 0, 5)), all.clone()))?;
+    fixture.save_ready(&ready(Some(hard(7, 0, 6)), Vec::new()))?;
+    fixture.check_log(&NOTHING, &all, "after a Ready with a hard state only")?;
+    fixture.save_ready(&ready(None, Vec::new()))?;
+    fixture.check_log(&NOTHING, &all, "after an empty Ready")?;
+    fixture.reopen(Tail::Lost, Tail::Lost)?.check_log(&NOTHING, &all, "after an empty Ready and a power loss")
 }
 
 /// > Your `append` writes each entry to raftdb, under a key made of the region id and the entry's index
@@ -240,8 +240,8 @@ pub fn other_regions_are_left_alone() -> Check {
         batch.put(kv::engine::Cf::Raft, keys::raft_log_key(region, 6), states::encode_entry(&theirs));
     }
     kv::engine::Engine::write(&*fixture.disks.raft, batch).expect("this test injects no power loss here");
-    fixture.saves(&ready(Some(hard(6, 0, 5)), entries(6, &[6, 6, 6])))?;
-    fixture.saves(&ready(Some(hard(7, 0, 5)), entries(6, &[7])))?;
+    fixture.save_ready(&ready(Some(hard(6, 0, 5)), entries(6, &[6, 6, 6])))?;
+    fixture.save_ready(&ready(Some(hard(7, 0, 5)), entries(6, &[7])))?;
     let image = fixture.disks.raft.image();
     for region in [6, 8, 101] {
         let found: Vec<Entry> =

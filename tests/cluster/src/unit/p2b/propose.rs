@@ -11,14 +11,14 @@ use crate::unit::{Check, Promise, ensure};
 
 /// Submits a command, and checks that the store rejects it immediately, without appending it to the Raft log.
 /// Returns the error response.
-pub(in crate::unit) fn refused(
+pub(in crate::unit) fn check_rejected_at_once(
     store: &mut Store,
     promise: &Promise,
     request: RaftCmdRequest,
 ) -> Check<RaftCmdResponse> {
     let before = store.last_index();
-    let ask = store.is_asked(request);
-    store.runs()?;
+    let ask = store.submit(request);
+    store.run_until_idle()?;
     let last = store.last_index();
     ensure!(
         promise,
@@ -60,7 +60,7 @@ pub fn follower_names_the_leader() -> Check {
         setup
     };
     let mut store = setup().follower()?;
-    let response = refused(&mut store, &NOT_LEADER, command(&[put("a", "1")]))?;
+    let response = check_rejected_at_once(&mut store, &NOT_LEADER, command(&[put("a", "1")]))?;
     let told = error_of(&response).and_then(|error| error.not_leader);
     let leader = told.and_then(|told| told.leader).map(|peer| (peer.id, peer.store_id));
     ensure!(
@@ -75,7 +75,7 @@ pub fn follower_names_the_leader() -> Check {
         "peer {TWO} on store 2 is the leader, but the NotLeader error names {leader:?}"
     );
     // NotLeader takes precedence over the command's size.
-    let response = refused(&mut store, &NOT_LEADER, command(&[put("a", &"v".repeat(500))]))?;
+    let response = check_rejected_at_once(&mut store, &NOT_LEADER, command(&[put("a", &"v".repeat(500))]))?;
     let is_told = error_of(&response).is_some_and(|error| error.not_leader.is_some());
     ensure!(
         NOT_LEADER,
@@ -85,7 +85,7 @@ pub fn follower_names_the_leader() -> Check {
     );
 
     let mut store = setup().start()?;
-    let response = refused(&mut store, &NOT_LEADER, command(&[get("a")]))?;
+    let response = check_rejected_at_once(&mut store, &NOT_LEADER, command(&[get("a")]))?;
     let told = error_of(&response).and_then(|error| error.not_leader);
     ensure!(
         NOT_LEADER,
@@ -97,8 +97,8 @@ pub fn follower_names_the_leader() -> Check {
     ensure!(NOT_LEADER, leader == 0, "there is no leader yet, but NotLeader names {leader}");
 
     // A peer that campaigns is no leader either.
-    store.ticks(20)?;
-    let response = refused(&mut store, &NOT_LEADER, command(&[put("a", &"v".repeat(500))]))?;
+    store.run_ticks(20)?;
+    let response = check_rejected_at_once(&mut store, &NOT_LEADER, command(&[put("a", &"v".repeat(500))]))?;
     ensure!(
         NOT_LEADER,
         error_of(&response).is_some_and(|error| error.not_leader.is_some()),
@@ -121,15 +121,15 @@ const STALE_TERM: Promise = Promise::new(
 
 /// Tests that a leader rejects a command with `StaleCommand` if the term in its header is too old.
 pub fn old_term_is_stale() -> Check {
-    let mut store = Setup::new(3).serving()?;
+    let mut store = Setup::new(3).start_as_leader()?;
     let term = store.term();
     let accepted = [term - 1, term, term + 2, 0].map(|known| (known, true));
     for (header_term, fine) in [(1, false), (term - 2, false)].into_iter().chain(accepted) {
         let mut request = command(&[put("a", "1")]);
         request.header.get_or_insert_default().term = header_term;
         if fine {
-            let ask = store.is_asked(request);
-            store.replicates()?;
+            let ask = store.submit(request);
+            store.replicate()?;
             ensure!(
                 STALE_TERM,
                 ask.succeeded(),
@@ -138,7 +138,7 @@ pub fn old_term_is_stale() -> Check {
                 ask.describe()
             );
         } else {
-            let response = refused(&mut store, &STALE_TERM, request)?;
+            let response = check_rejected_at_once(&mut store, &STALE_TERM, request)?;
             let stale = error_of(&response).is_some_and(|error| error.stale_command.is_some());
             ensure!(
                 STALE_TERM,
@@ -161,10 +161,10 @@ const STORE: Promise = Promise::new(
 
 /// Tests that store 1 rejects a command that is addressed to store 9.
 pub fn other_store_is_refused() -> Check {
-    let mut store = Setup::new(3).serving()?;
+    let mut store = Setup::new(3).start_as_leader()?;
     let mut request = command(&[put("a", "1")]);
     request.header.get_or_insert_default().peer.get_or_insert_default().store_id = 9;
-    let response = refused(&mut store, &STORE, request)?;
+    let response = check_rejected_at_once(&mut store, &STORE, request)?;
     let told = error_of(&response).and_then(|error| error.store_not_match);
     let told = told.map(|told| (told.request_store_id, told.actual_store_id));
     ensure!(
@@ -194,12 +194,12 @@ const EPOCH: Promise = Promise::new(
 /// Tests that a command with an older or a newer region version is rejected, and that the error carries the
 /// current region.
 pub fn other_epoch_is_refused() -> Check {
-    let mut store = Setup::new(3).serving()?;
+    let mut store = Setup::new(3).start_as_leader()?;
     for version in [0, 2] {
         let mut request = command(&[put("a", "1")]);
         let header = request.header.get_or_insert_default();
         header.region_epoch.get_or_insert_default().version = version;
-        let response = refused(&mut store, &EPOCH, request)?;
+        let response = check_rejected_at_once(&mut store, &EPOCH, request)?;
         let Some(told) = error_of(&response).and_then(|error| error.epoch_not_match.clone()) else {
             return Err(EPOCH.broken(format!(
                 "the command's header has version {version}, but the region has version 1, so the response \
@@ -218,8 +218,8 @@ pub fn other_epoch_is_refused() -> Check {
     for conf_ver in [0, 9] {
         let mut request = command(&[put("a", "1")]);
         request.header.get_or_insert_default().region_epoch.get_or_insert_default().conf_ver = conf_ver;
-        let ask = store.is_asked(request);
-        store.replicates()?;
+        let ask = store.submit(request);
+        store.replicate()?;
         ensure!(
             EPOCH,
             ask.succeeded(),
@@ -243,10 +243,10 @@ pub fn impossible_keys_are_refused() -> Check {
     let mut setup = Setup::new(3);
     setup.region.start_key = text("b");
     setup.region.end_key = text("m");
-    let mut store = setup.serving()?;
+    let mut store = setup.start_as_leader()?;
     for key in ["a", "m", "z"] {
         for requests in [vec![put(key, "1")], vec![put("c", "1"), put(key, "1")], vec![get(key)]] {
-            let response = refused(&mut store, &KEY, command(&requests))?;
+            let response = check_rejected_at_once(&mut store, &KEY, command(&requests))?;
             let told = error_of(&response).is_some_and(|error| error.key_not_in_region.is_some());
             ensure!(
                 KEY,
@@ -275,12 +275,12 @@ pub fn too_large_is_refused() -> Check {
     for (limit, fits) in [(limit + 1, true), (limit, true), (limit - 1, false), (100, false)] {
         let mut setup = Setup::new(3);
         setup.config.raft_entry_bytes_max = limit;
-        let mut store = setup.serving()?;
+        let mut store = setup.start_as_leader()?;
         let request = command(&[put("a", &value)]);
         let bytes = request.encoded_len();
         if fits {
-            let ask = store.is_asked(request);
-            store.replicates()?;
+            let ask = store.submit(request);
+            store.replicate()?;
             ensure!(
                 TOO_LARGE,
                 ask.succeeded(),
@@ -288,7 +288,7 @@ pub fn too_large_is_refused() -> Check {
                 ask.describe()
             );
         } else {
-            let response = refused(&mut store, &TOO_LARGE, request)?;
+            let response = check_rejected_at_once(&mut store, &TOO_LARGE, request)?;
             let told = error_of(&response).and_then(|error| error.raft_entry_too_large);
             ensure!(
                 TOO_LARGE,
@@ -310,11 +310,11 @@ const AS_IT_CAME: Promise = Promise::new(
 
 /// Tests that a proposed log entry decodes to the unchanged command.
 pub fn entry_holds_the_command() -> Check {
-    let mut store = Setup::new(3).serving()?;
+    let mut store = Setup::new(3).start_as_leader()?;
     let mut request = command(&[put("a", "1"), put("b", "2")]);
     request.header.get_or_insert_default().uuid = text("a name for this command");
-    store.is_asked(request.clone());
-    store.runs()?;
+    store.submit(request.clone());
+    store.run_until_idle()?;
     let log = log(&store.disks.raft.image());
     let last = log.last().map(|entry| RaftCmdRequest::decode(&entry.data[..]));
     ensure!(
@@ -345,18 +345,18 @@ const ITS_OWN: Promise = Promise::new(
 pub fn each_command_waits_for_its_entry() -> Check {
     let mut setup = Setup::new(3);
     setup.config.messages_per_round = 1_000;
-    let mut store = setup.serving()?;
-    let ask = store.is_asked(command(&[put("a", "0")]));
-    store.replicates()?;
+    let mut store = setup.start_as_leader()?;
+    let ask = store.submit(command(&[put("a", "0")]));
+    store.replicate()?;
     ensure!(ITS_OWN, ask.succeeded(), "a put was replicated to all peers; the client got {}", ask.describe());
     let asks: Vec<Ask> = (1..=4)
         .map(|n| {
             let value = n.to_string();
             let requests = if n % 2 == 0 { vec![get("a")] } else { vec![put("a", &value); n] };
-            store.is_asked(command(&requests))
+            store.submit(command(&requests))
         })
         .collect();
-    store.replicates()?;
+    store.replicate()?;
     for (n, ask) in (1..=4).zip(asks) {
         let count = ask.response().map_or(0, |response| response.responses.len());
         let expected = if n % 2 == 0 { 1 } else { n };
@@ -376,8 +376,8 @@ pub fn each_command_waits_for_its_entry() -> Check {
             store.term()
         );
     }
-    let many: Vec<Ask> = (0..500).map(|_| store.is_asked(command(&[put("a", "1")]))).collect();
-    store.replicates()?;
+    let many: Vec<Ask> = (0..500).map(|_| store.submit(command(&[put("a", "1")]))).collect();
+    store.replicate()?;
     let unlucky = many.iter().find(|ask| !ask.succeeded()).map(Ask::describe);
     ensure!(
         ITS_OWN,
@@ -398,10 +398,10 @@ const NOT_BEFORE: Promise = Promise::new(
 /// sends a put and a get to the leader of three peers. Both must stay pending until the followers have
 /// acknowledged their entries.
 pub fn nothing_is_answered_before_a_majority_has_it() -> Check {
-    let mut store = Setup::new(3).serving()?;
-    let write = store.is_asked(command(&[put("a", "1")]));
-    let read = store.is_asked(command(&[get("a")]));
-    store.runs()?;
+    let mut store = Setup::new(3).start_as_leader()?;
+    let write = store.submit(command(&[put("a", "1")]));
+    let read = store.submit(command(&[get("a")]));
+    store.run_until_idle()?;
     for (name, ask) in [("put", &write), ("get", &read)] {
         let silent = ask.answer().is_none();
         ensure!(
@@ -411,7 +411,7 @@ pub fn nothing_is_answered_before_a_majority_has_it() -> Check {
             ask.describe()
         );
     }
-    store.replicates()?;
+    store.replicate()?;
     let both = write.succeeded() && read.succeeded();
     ensure!(
         ITS_OWN,

@@ -24,7 +24,7 @@ const WAITING: [(u64, u64); 4] = [(7, 6), (9, 6), (8, 8), (9, 8)];
 /// Checks `take_covered` with an index before, among and after the pending proposals, and then `take_all`.
 pub(super) fn commands_can_be_taken_out() -> Check {
     for index in 6..=10 {
-        let taken = call(|| take(index));
+        let taken = call(|| taken_positions(index));
         let (covered, rest) = (0..WAITING.len()).partition(|n| WAITING[*n].0 <= index);
         let expected: [Vec<usize>; 2] = [covered, rest];
         ensure!(
@@ -38,7 +38,7 @@ pub(super) fn commands_can_be_taken_out() -> Check {
 }
 
 /// Returns the positions in `WAITING` of the proposals that `take_covered(index)` and then `take_all` return.
-fn take(index: u64) -> [Vec<usize>; 2] {
+fn taken_positions(index: u64) -> [Vec<usize>; 2] {
     let (sender, ended) = channel();
     let mut pending = PendingProposals::default();
     for (n, (index, term)) in WAITING.into_iter().enumerate() {

@@ -10,7 +10,7 @@ use crate::unit::fixture::words::{INIT, command, get, get_cf, put, put_cf, put_e
 use crate::unit::{Check, Promise, ensure};
 
 /// Returns the values that a command's gets found.
-fn values(ask: &Ask) -> Vec<String> {
+fn get_results(ask: &Ask) -> Vec<String> {
     let responses = ask.response().map_or_else(Vec::new, |response| response.responses);
     let value = |one: &proto::raft_cmdpb::Response| {
         one.get.as_ref().map_or("no value".to_owned(), |get| String::from_utf8_lossy(&get.value).into_owned())
@@ -18,7 +18,7 @@ fn values(ask: &Ask) -> Vec<String> {
     responses.iter().map(value).collect()
 }
 
-fn view(ask: &Ask, promise: &Promise) -> Check<RegionSnapshot> {
+fn expect_snapshot(ask: &Ask, promise: &Promise) -> Check<RegionSnapshot> {
     match ask.answer() {
         Some(Answer::Said(result, _)) if result.snapshot.is_some() => {
             result.snapshot.ok_or_else(|| promise.broken("no snapshot".to_owned()))
@@ -27,7 +27,7 @@ fn view(ask: &Ask, promise: &Promise) -> Check<RegionSnapshot> {
     }
 }
 
-fn found(view: &RegionSnapshot, key: &str) -> Option<String> {
+fn value_in_snapshot(view: &RegionSnapshot, key: &str) -> Option<String> {
     let value = view.snapshot.get(Cf::Default, key.as_bytes()).ok().flatten();
     value.map(|value| String::from_utf8_lossy(&value).into_owned())
 }
@@ -43,23 +43,23 @@ const IN_TURN: Promise = Promise::new(
 /// Tests that a read sees exactly the writes that precede it in the log, when interleaved writes and reads
 /// are proposed, committed and applied together.
 pub fn reads_take_their_turn() -> Check {
-    let mut store = Setup::new(3).serving()?;
-    store.is_asked(command(&[put("a", "0")]));
-    store.replicates()?;
+    let mut store = Setup::new(3).start_as_leader()?;
+    store.submit(command(&[put("a", "0")]));
+    store.replicate()?;
     let reads: Vec<[Ask; 3]> = (1..=3)
         .map(|n| {
-            store.is_asked(command(&[put("a", &n.to_string()), put(&format!("k{n}"), "v")]));
+            store.submit(command(&[put("a", &n.to_string()), put(&format!("k{n}"), "v")]));
             let gets = command(&[get("a"), get(&format!("k{n}")), get(&format!("k{}", n + 1))]);
-            let at_once = store.is_asked(gets);
-            let snap = store.is_asked(command(&[snap()]));
-            let again = store.is_asked(command(&[get("a")]));
+            let at_once = store.submit(gets);
+            let snap = store.submit(command(&[snap()]));
+            let again = store.submit(command(&[get("a")]));
             [at_once, snap, again]
         })
         .collect();
-    store.replicates()?;
+    store.replicate()?;
     for (n, [at_once, snap, again]) in (1..=3).zip(&reads) {
         let value = n.to_string();
-        let seen = values(at_once);
+        let seen = get_results(at_once);
         ensure!(
             IN_TURN,
             seen == [value.as_str(), "v", ""],
@@ -67,10 +67,15 @@ pub fn reads_take_their_turn() -> Check {
             n + 1,
             at_once.describe()
         );
-        let view = view(snap, &IN_TURN)?;
-        let seen = (found(&view, "a"), found(&view, &format!("k{}", n + 1)));
+        let view = expect_snapshot(snap, &IN_TURN)?;
+        let seen = (value_in_snapshot(&view, "a"), value_in_snapshot(&view, &format!("k{}", n + 1)));
         ensure!(IN_TURN, seen == (Some(value.clone()), None), "a snapshot after put {n} of 3 shows {seen:?}");
-        ensure!(IN_TURN, values(again) == [value.as_str()], "a later read of a returns {:?}", values(again));
+        ensure!(
+            IN_TURN,
+            get_results(again) == [value.as_str()],
+            "a later read of a returns {:?}",
+            get_results(again)
+        );
     }
     Ok(())
 }
@@ -87,13 +92,13 @@ const BY_FAMILY: Promise = Promise::new(
 /// Tests that a get reads the column family that it names, using keys that exist in only some of the three
 /// families.
 pub fn get_reads_its_family() -> Check {
-    let mut store = Setup::new(1).serving()?;
-    store.is_asked(command(&[
+    let mut store = Setup::new(1).start_as_leader()?;
+    store.submit(command(&[
         put_cf("default", "k", "d"),
         put_cf("lock", "k", "l"),
         put_cf("write", "w", "w"),
     ]));
-    store.runs()?;
+    store.run_until_idle()?;
     let gets = [
         get_cf("", "k"),
         get_cf("lock", "k"),
@@ -101,9 +106,9 @@ pub fn get_reads_its_family() -> Check {
         get_cf("write", "w"),
         get_cf("default", "w"),
     ];
-    let ask = store.is_asked(command(&gets));
-    store.runs()?;
-    let seen = values(&ask);
+    let ask = store.submit(command(&gets));
+    store.run_until_idle()?;
+    let seen = get_results(&ask);
     ensure!(
         BY_FAMILY,
         seen == ["d", "l", "", "w", ""],
@@ -127,15 +132,15 @@ const VIEW: Promise = Promise::new(
 
 /// Tests that a snapshot returned for reading does not see later writes.
 pub fn snap_stands_still() -> Check {
-    let mut store = Setup::new(1).serving()?;
-    store.is_asked(command(&[put("a", "1")]));
-    let ask = store.is_asked(command(&[snap()]));
-    store.runs()?;
+    let mut store = Setup::new(1).start_as_leader()?;
+    store.submit(command(&[put("a", "1")]));
+    let ask = store.submit(command(&[snap()]));
+    store.run_until_idle()?;
     let own = store.last_index();
-    store.is_asked(command(&[put("a", "2"), put("b", "2")]));
-    store.runs()?;
-    let view = view(&ask, &VIEW)?;
-    let seen = (found(&view, "a"), found(&view, "b"));
+    store.submit(command(&[put("a", "2"), put("b", "2")]));
+    store.run_until_idle()?;
+    let view = expect_snapshot(&ask, &VIEW)?;
+    let seen = (value_in_snapshot(&view, "a"), value_in_snapshot(&view, "b"));
     ensure!(
         VIEW,
         seen == (Some("1".to_owned()), None),
@@ -171,11 +176,11 @@ const DEPOSED: Promise = Promise::new(
 /// Tests that a deposed leader serves no read. The test sends reads to a leader whose followers no longer
 /// respond, and then overwrites the reads' log entries with a new leader's entry.
 pub fn deposed_leader_answers_no_read() -> Check {
-    let mut store = Setup::new(3).serving()?;
-    store.is_asked(command(&[put("a", "old")]));
-    store.replicates()?;
+    let mut store = Setup::new(3).start_as_leader()?;
+    store.submit(command(&[put("a", "old")]));
+    store.replicate()?;
     let (term, base) = (store.term(), store.last_index());
-    let reads = [store.is_asked(command(&[get("a")])), store.is_asked(command(&[snap()]))];
+    let reads = [store.submit(command(&[get("a")])), store.submit(command(&[snap()]))];
     let silent = |store: &Store, when: &str| -> Check {
         for read in &reads {
             let quiet = read.answer().is_none();
@@ -183,12 +188,12 @@ pub fn deposed_leader_answers_no_read() -> Check {
         }
         store.has_not_lied()
     };
-    store.runs()?;
+    store.run_until_idle()?;
     silent(&store, "no follower has responded since the read arrived")?;
-    store.ticks(3)?;
+    store.run_ticks(3)?;
     silent(&store, "3 ticks passed, and no follower has responded since the read arrived")?;
-    store.is_sent(term + 1, (base, term), &[put_entry(base + 1, term + 1, "a", "new")], base + 1);
-    store.runs()?;
+    store.deliver_append(term + 1, (base, term), &[put_entry(base + 1, term + 1, "a", "new")], base + 1);
+    store.run_until_idle()?;
     for read in reads {
         ensure!(
             DEPOSED,
@@ -215,8 +220,8 @@ pub fn reads_of_others_are_passed_over() -> Check {
     let mut store = Setup::new(3).follower()?;
     let log =
         [put_entry(6, 6, "a", "1"), entry(7, 6, &command(&[get("a")])), entry(8, 6, &command(&[snap()]))];
-    store.is_sent(6, (INIT, 5), &log, 8);
-    store.runs()?;
+    store.deliver_append(6, (INIT, 5), &log, 8);
+    store.run_until_idle()?;
     let applied = apply_state(&store.data()).applied_index;
     ensure!(
         FOLLOWERS,

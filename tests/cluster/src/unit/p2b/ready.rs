@@ -27,19 +27,19 @@ const DURABLE: Promise = Promise::new(
 /// appends and a vote.
 pub fn nothing_is_sent_before_it_is_durable() -> Check {
     let mut leader = Setup::new(3).leader()?;
-    leader.is_asked(command(&[put("a", "1")]));
-    leader.replicates()?;
+    leader.submit(command(&[put("a", "1")]));
+    leader.replicate()?;
     leader.has_not_lied()?;
     let mut follower = Setup::new(3).follower()?;
-    follower.is_sent(6, (INIT, 5), &entries(6, &[6, 6]), 6);
-    follower.runs()?;
-    follower.is_sent(7, (6, 6), &entries(7, &[7, 7]), 7);
-    follower.runs()?;
+    follower.deliver_append(6, (INIT, 5), &entries(6, &[6, 6]), 6);
+    follower.run_until_idle()?;
+    follower.deliver_append(7, (6, 6), &entries(7, &[7, 7]), 7);
+    follower.run_until_idle()?;
     follower.has_not_lied()?;
-    let mut voter = Setup::new(3).listening()?;
-    voter.hears(msg::vote(THREE, ME, 9, msg::at(5, 5)));
-    voter.runs()?;
-    let granted = voter.sends().iter().any(|sent| sent.to == THREE && sent.term == 9 && !sent.reject);
+    let mut voter = Setup::new(3).start_ready_to_vote()?;
+    voter.deliver(msg::vote(THREE, ME, 9, msg::at(5, 5)));
+    voter.run_until_idle()?;
+    let granted = voter.take_messages().iter().any(|sent| sent.to == THREE && sent.term == 9 && !sent.reject);
     ensure!(
         BOTH,
         granted,
@@ -50,13 +50,13 @@ pub fn nothing_is_sent_before_it_is_durable() -> Check {
 
 /// Sends a follower three messages, and runs it after each: a vote request, an append of three entries, and
 /// an append that commits those and adds a fourth.
-fn follow(store: &mut Store) -> Check {
-    store.hears(msg::vote(TWO, ME, 6, msg::at(5, 5)));
-    store.runs()?;
-    store.is_sent(6, (INIT, 5), &entries(6, &[6, 6, 6]), INIT);
-    store.runs()?;
-    store.is_sent(6, (8, 6), &entries(9, &[6]), 8);
-    store.runs()
+fn send_follower_messages(store: &mut Store) -> Check {
+    store.deliver(msg::vote(TWO, ME, 6, msg::at(5, 5)));
+    store.run_until_idle()?;
+    store.deliver_append(6, (INIT, 5), &entries(6, &[6, 6, 6]), INIT);
+    store.run_until_idle()?;
+    store.deliver_append(6, (8, 6), &entries(9, &[6]), 8);
+    store.run_until_idle()
 }
 
 /// > A message is sent only after the state that it depends on is durable.
@@ -72,21 +72,21 @@ const KEPT: Promise = Promise::new(
 /// Tests that votes and acknowledged entries survive a power loss after any write or sync, with every
 /// combination of surviving unsynced writes.
 pub fn promises_survive_a_power_cut_anywhere() -> Check {
-    let mut whole = Setup::new(3).listening()?;
+    let mut whole = Setup::new(3).start_ready_to_vote()?;
     whole.disks.power.forget();
-    follow(&mut whole)?;
+    send_follower_messages(&mut whole)?;
     let calls = whole.disks.power.calls();
     ensure!(KEPT, calls > 0, "the peer voted and accepted entries, but wrote nothing");
     for cut in 0..=calls {
-        let mut store = Setup::new(3).listening()?;
+        let mut store = Setup::new(3).start_ready_to_vote()?;
         store.disks.power.cut_after(cut);
         story::note(format!("power fails after {cut} writes and syncs"));
-        follow(&mut store)?;
-        let sent = store.sends();
+        send_follower_messages(&mut store)?;
+        let sent = store.take_messages();
         for raft in Tail::ALL {
             for kv in Tail::ALL {
-                let reborn = store.reborn(raft, kv)?;
-                kept(&sent, &reborn)?;
+                let reborn = store.copy_after_power_loss(raft, kv)?;
+                check_state_survived(&sent, &reborn)?;
                 let image = reborn.data();
                 let (applied, last) =
                     (apply_state(&image).applied_index, raft_state(&reborn.disks.raft.image()).last_index);
@@ -102,7 +102,7 @@ pub fn promises_survive_a_power_cut_anywhere() -> Check {
 }
 
 /// Checks that a restarted store still has the term, vote and entries that its `sent` messages depended on.
-fn kept(sent: &[Message], reborn: &Store) -> Check {
+fn check_state_survived(sent: &[Message], reborn: &Store) -> Check {
     let image = reborn.disks.raft.image();
     let (state, last) = (hard_state(&image), raft_state(&image).last_index);
     for message in sent.iter().filter(|message| !message.reject) {
@@ -147,8 +147,8 @@ const LOG_FIRST: Promise = Promise::new(
 pub fn nothing_is_applied_before_it_is_durable() -> Check {
     let mut store = Setup::new(3).follower()?;
     store.disks.power.forget();
-    store.is_sent(6, (INIT, 5), &entries(6, &[6, 6, 6]), 8);
-    store.runs()?;
+    store.deliver_append(6, (INIT, 5), &entries(6, &[6, 6, 6]), 8);
+    store.run_until_idle()?;
     let (mut written, mut synced) = (INIT, INIT);
     for disk_op in store.disks.power.disk_ops() {
         match disk_op {
@@ -186,9 +186,9 @@ pub fn nothing_leaves_between_the_halves() -> Check {
     let mut peer = Halves::new()?;
     let mut append = msg::append(TWO, ME, 7, msg::at(INIT, 5), &[], 8);
     append.entries = entries(6, &[6, 6, 6]);
-    peer.hears(append);
-    let writes = peer.collects();
-    let left = peer.left();
+    peer.receive(append);
+    let writes = peer.collect_ready();
+    let left = peer.take_output();
     ensure!(
         DURABLE,
         left.is_empty(),
@@ -196,12 +196,12 @@ pub fn nothing_leaves_between_the_halves() -> Check {
         left.join("; ")
     );
     // The saved entries may be returned as committed in this round or in a later one.
-    peer.finishes(writes);
+    peer.finish_ready(writes);
     for _ in 0..3 {
-        let writes = peer.collects();
-        peer.finishes(writes);
+        let writes = peer.collect_ready();
+        peer.finish_ready(writes);
     }
-    let left = peer.left();
+    let left = peer.take_output();
     let (sent, handed): (Vec<&String>, Vec<&String>) = left.iter().partition(|what| what.starts_with("sent"));
     ensure!(BOTH, !sent.is_empty(), "an append was received and written, but the peer sent no response");
     ensure!(
@@ -225,19 +225,19 @@ const CURRENT_TERM: Promise = Promise::new(
 /// before it is written.
 fn lone_leader_waits_for_its_write() -> Check {
     let mut peer = Halves::of(1)?;
-    peer.campaigns();
+    peer.campaign();
     for _ in 0..4 {
-        let writes = peer.collects();
-        let left = peer.left();
+        let writes = peer.collect_ready();
+        let left = peer.take_output();
         ensure!(
             DURABLE,
             left.is_empty(),
             "before its writes were durable, the only peer {}",
             left.join("; ")
         );
-        peer.finishes(writes);
-        peer.left();
-        peer.is_asked(command(&[put("a", "1")]));
+        peer.finish_ready(writes);
+        peer.take_output();
+        peer.propose(command(&[put("a", "1")]));
     }
     Ok(())
 }
@@ -254,12 +254,12 @@ const BOTH: Promise = Promise::new(
 /// results from an append that adds a new entry and commits an older one.
 pub fn messages_and_committed_entries_go_together() -> Check {
     let mut store = Setup::new(3).follower()?;
-    store.is_sent(6, (INIT, 5), &[put_entry(6, 6, "a", "1")], INIT);
-    store.runs()?;
-    store.sends();
-    store.is_sent(6, (6, 6), &[put_entry(7, 6, "b", "2")], 6);
-    store.runs()?;
-    let sent = store.sends();
+    store.deliver_append(6, (INIT, 5), &[put_entry(6, 6, "a", "1")], INIT);
+    store.run_until_idle()?;
+    store.take_messages();
+    store.deliver_append(6, (6, 6), &[put_entry(7, 6, "b", "2")], 6);
+    store.run_until_idle()?;
+    let sent = store.take_messages();
     let answered = sent.iter().any(|message| {
         message.msg_type() == MessageType::MsgAppendResponse && !message.reject && message.index == 7
     });
@@ -291,11 +291,11 @@ const ONCE: Promise = Promise::new(
 pub fn committed_entries_are_handed_on_in_order() -> Check {
     let mut store = Setup::new(3).follower()?;
     let puts: Vec<_> = (6..=3_000).map(|index| put_entry(index, 6, "k", &format!("{index}"))).collect();
-    store.is_sent(6, (INIT, 5), &puts, INIT);
-    store.runs()?;
+    store.deliver_append(6, (INIT, 5), &puts, INIT);
+    store.run_until_idle()?;
     for commit in [8, 9, 9, 13, 3_000] {
-        store.hears(msg::heartbeat(TWO, ME, 6, commit));
-        store.runs()?;
+        store.deliver(msg::heartbeat(TWO, ME, 6, commit));
+        store.run_until_idle()?;
         let value = commit.to_string();
         let (found, applied) = (data(&store.data(), Cf::Default), apply_state(&store.data()).applied_index);
         ensure!(
@@ -304,7 +304,7 @@ pub fn committed_entries_are_handed_on_in_order() -> Check {
             "entries up to {commit} are committed, and each writes its own index as the value; the applied \
              index is {applied}, and the data is {found:?}"
         );
-        store.wakes()?;
+        store.wake_peer()?;
         let known = store.applied();
         ensure!(ONCE, known == commit, "entry {commit} is applied, but the peer's applied index is {known}");
     }
@@ -324,18 +324,19 @@ const REPORTED: Promise = Promise::new(
 fn raft_waits_for_the_apply_fsm() -> Check {
     let is_apply = |job: &Job| matches!(job, Job::Apply(_));
     for (peers, leads) in [(3, false), (3, true), (1, true)] {
-        let mut store = if leads { Setup::new(peers).serving()? } else { Setup::new(peers).follower()? };
+        let mut store =
+            if leads { Setup::new(peers).start_as_leader()? } else { Setup::new(peers).follower()? };
         story::note("the apply FSM is paused".to_owned());
         for _ in 0..3 {
             if leads {
-                store.is_asked(command(&[put("a", "1")]));
+                store.submit(command(&[put("a", "1")]));
             } else {
                 let last = store.last_index();
-                store.is_sent(6, (last, last.min(6)), &entries(last + 1, &[6]), last + 1);
+                store.deliver_append(6, (last, last.min(6)), &entries(last + 1, &[6]), last + 1);
             }
-            store.runs_but(is_apply)?;
-            store.sends().iter().filter_map(answer_of).for_each(|answer| store.hears(answer));
-            store.runs_but(is_apply)?;
+            store.run_except(is_apply)?;
+            store.take_messages().iter().filter_map(answer_of).for_each(|answer| store.deliver(answer));
+            store.run_except(is_apply)?;
             let reported = store.status().map_or(0, |status| status.raft.applied);
             let applied = apply_state(&store.data()).applied_index;
             ensure!(
@@ -363,10 +364,10 @@ const GOES_ON: Promise = Promise::new(
 /// tick or a message. The test sends puts to a one-peer region and never ticks it. Each put can therefore
 /// succeed only if the peer continues by itself.
 pub fn lone_peer_goes_on_by_itself() -> Check {
-    let mut store = Setup::new(1).serving()?;
+    let mut store = Setup::new(1).start_as_leader()?;
     for n in 1..=3 {
-        let ask = store.is_asked(command(&[put("a", &n.to_string())]));
-        store.runs()?;
+        let ask = store.submit(command(&[put("a", &n.to_string())]));
+        store.run_until_idle()?;
         ensure!(
             GOES_ON,
             ask.succeeded(),
@@ -391,17 +392,17 @@ const EVERYBODY: Promise = Promise::new(
 /// Tests that a leader can handle, in the same poller iteration, a response that commits one entry and a
 /// command that proposes another.
 pub fn a_round_may_commit_and_propose() -> Check {
-    let mut store = Setup::new(3).serving()?;
-    let first = store.is_asked(command(&[put("a", "1")]));
-    store.runs()?;
-    let answers: Vec<Message> = store.sends().iter().filter_map(answer_of).collect();
-    answers.into_iter().for_each(|answer| store.hears(answer));
-    let second = store.is_asked(command(&[put("b", "2")]));
-    store.replicates()?;
+    let mut store = Setup::new(3).start_as_leader()?;
+    let first = store.submit(command(&[put("a", "1")]));
+    store.run_until_idle()?;
+    let answers: Vec<Message> = store.take_messages().iter().filter_map(answer_of).collect();
+    answers.into_iter().for_each(|answer| store.deliver(answer));
+    let second = store.submit(command(&[put("b", "2")]));
+    store.replicate()?;
     for _ in 0..10 {
         // A leader that sends one message at a time may need its next heartbeat to go on.
-        store.ticks(1)?;
-        store.replicates()?;
+        store.run_ticks(1)?;
+        store.replicate()?;
     }
     ensure!(EVERYBODY, first.succeeded(), "the first put got {}", first.describe());
     ensure!(EVERYBODY, second.succeeded(), "the second put got {}", second.describe());

@@ -8,7 +8,7 @@ use proto::metapb::Region;
 use proto::raft_cmdpb::{RaftCmdRequest, Request};
 use raft_tests::unit::msg;
 
-use super::propose::refused;
+use super::propose::check_rejected_at_once;
 use crate::unit::fixture::ask::Ask;
 use crate::unit::fixture::halves::Halves;
 use crate::unit::fixture::store::{Setup, Store};
@@ -40,7 +40,7 @@ enum Fault {
 const OF_THE_COMMAND: [Fault; 5] = [Fault::Store, Fault::Peer, Fault::Term, Fault::Epoch, Fault::Key];
 
 /// Returns the configuration of a test store whose region covers the keys from `b` to `m`.
-fn bounded() -> Setup {
+fn bounded_region_setup() -> Setup {
     let mut setup = Setup::new(3);
     (setup.region.start_key, setup.region.end_key) = (text("b"), text("m"));
     setup
@@ -51,7 +51,7 @@ fn bounded() -> Setup {
 ///
 /// The command normally contains the request `good`. If `faults` includes `Fault::Key`, it contains
 /// `outside`, a request for a key outside the region.
-fn faulty(faults: &[Fault], term: u64, (good, outside): (&Request, &Request)) -> RaftCmdRequest {
+fn invalid_command(faults: &[Fault], term: u64, (good, outside): (&Request, &Request)) -> RaftCmdRequest {
     let mut command = command(&[if faults.contains(&Fault::Key) { outside.clone() } else { good.clone() }]);
     let header = command.header.get_or_insert_default();
     for fault in faults {
@@ -68,7 +68,7 @@ fn faulty(faults: &[Fault], term: u64, (good, outside): (&Request, &Request)) ->
 
 /// Builds the region error that the store must return for a command with the mistake `fault`, such as a wrong
 /// store id. The error's human-readable `message` field is left empty.
-fn told_of(fault: Fault, region: &Region, key: &str) -> errorpb::Error {
+fn expected_error(fault: Fault, region: &Region, key: &str) -> errorpb::Error {
     let mut told = errorpb::Error::default();
     match fault {
         Fault::Store => {
@@ -116,28 +116,39 @@ pub fn every_fault_is_refused() -> Check {
         (delete_cf("lock", "c"), delete_cf("lock", "m"), "m"),
         (delete_range_cf("", "c", "d"), delete_range_cf("", "c", "z"), "z"),
     ];
-    let (mut leader, mut follower) = (bounded().serving()?, bounded().follower()?);
+    let (mut leader, mut follower) =
+        (bounded_region_setup().start_as_leader()?, bounded_region_setup().follower()?);
     for (n, first) in OF_THE_COMMAND.iter().enumerate() {
         for second in &OF_THE_COMMAND[n..] {
             for (good, outside, key) in &requests {
                 let faults = if first == second { vec![*first] } else { vec![*first, *second] };
-                check_refusal(&mut leader, faults.clone(), (good, outside), key)?;
-                check_refusal(&mut follower, [faults, vec![Fault::NoLeader]].concat(), (good, outside), key)?;
+                check_rejection(&mut leader, faults.clone(), (good, outside), key)?;
+                check_rejection(
+                    &mut follower,
+                    [faults, vec![Fault::NoLeader]].concat(),
+                    (good, outside),
+                    key,
+                )?;
             }
         }
     }
     for (good, outside, key) in &requests {
-        check_refusal(&mut follower, vec![Fault::NoLeader], (good, outside), key)?;
+        check_rejection(&mut follower, vec![Fault::NoLeader], (good, outside), key)?;
     }
     Ok(())
 }
 
-fn check_refusal(store: &mut Store, faults: Vec<Fault>, requests: (&Request, &Request), key: &str) -> Check {
+fn check_rejection(
+    store: &mut Store,
+    faults: Vec<Fault>,
+    requests: (&Request, &Request),
+    key: &str,
+) -> Check {
     let term = store.term();
-    let response = refused(store, &IN_ORDER, faulty(&faults, term, requests))?;
+    let response = check_rejected_at_once(store, &IN_ORDER, invalid_command(&faults, term, requests))?;
     let Some(error) = error_of(&response) else { return Ok(()) };
     let Some(first) = faults.iter().min() else { return Ok(()) };
-    let expected = told_of(*first, &bounded().region, key);
+    let expected = expected_error(*first, &bounded_region_setup().region, key);
     let told = errorpb::Error { message: String::new(), ..error.clone() };
     ensure!(
         IN_ORDER,
@@ -161,7 +172,7 @@ const BY_RAFT: Promise = Promise::new(
 /// Checks that the command `ask` was not silently dropped: either the log has grown beyond the index
 /// `last_before`, or the client got an error. Returns whether the client got an error. `when` starts the
 /// failure message.
-fn settled(store: &Store, last_before: u64, ask: &Ask, when: &str) -> Check<bool> {
+fn check_not_dropped(store: &Store, last_before: u64, ask: &Ask, when: &str) -> Check<bool> {
     let proposed = store.last_index() > last_before;
     let answered = ask.response().is_some_and(|response| error_of(&response).is_some());
     ensure!(
@@ -179,11 +190,11 @@ pub fn refused_by_raft_is_answered() -> Check {
     let mut peer = Halves::new()?;
     for leader in [0, TWO] {
         if leader != 0 {
-            peer.hears(msg::heartbeat(leader, ME, 6, INIT));
-            let writes = peer.collects();
-            peer.finishes(writes);
+            peer.receive(msg::heartbeat(leader, ME, 6, INIT));
+            let writes = peer.collect_ready();
+            peer.finish_ready(writes);
         }
-        let ask = peer.is_asked(command(&[put("a", "1")]));
+        let ask = peer.propose(command(&[put("a", "1")]));
         let error = ask.response().and_then(|response| error_of(&response).cloned()).unwrap_or_default();
         let told = error.not_leader.map(|told| told.leader.map_or(0, |peer| peer.id));
         ensure!(
@@ -196,15 +207,15 @@ pub fn refused_by_raft_is_answered() -> Check {
     }
     let mut setup = Setup::new(3);
     setup.config.raft_uncommitted_bytes_max = 1_000;
-    let mut store = setup.serving()?;
+    let mut store = setup.start_as_leader()?;
     let value = "v".repeat(700);
-    let first = store.is_asked(command(&[put("a", &value)]));
-    store.runs()?;
+    let first = store.submit(command(&[put("a", &value)]));
+    store.run_until_idle()?;
     let last = store.last_index();
-    let second = store.is_asked(command(&[put("b", &value)]));
-    store.runs()?;
+    let second = store.submit(command(&[put("b", &value)]));
+    store.run_until_idle()?;
     let when = "700 bytes are uncommitted, the limit is 1000 bytes, and a command adds 700 more";
-    if settled(&store, last, &second, when)? {
+    if check_not_dropped(&store, last, &second, when)? {
         let error = second.response().and_then(|response| error_of(&response).cloned()).unwrap_or_default();
         let why = error.server_is_busy.map_or(String::new(), |busy| busy.reason);
         ensure!(
@@ -214,23 +225,23 @@ pub fn refused_by_raft_is_answered() -> Check {
             second.describe()
         );
     }
-    store.replicates()?;
+    store.replicate()?;
     ensure!(
         NEIGHBOURS,
         first.succeeded(),
         "the first command, which fits within the limit on uncommitted bytes, got {}",
         first.describe()
     );
-    while_handing_over()
+    check_rejected_during_transfer()
 }
 
 /// Checks that a leader rejects commands during a leader transfer. Passes trivially until part 3a implements
 /// transfers.
-fn while_handing_over() -> Check {
-    let mut store = Setup::new(3).serving()?;
+fn check_rejected_during_transfer() -> Check {
+    let mut store = Setup::new(3).start_as_leader()?;
     let asked = panics::catch(|| {
-        store.is_asked(transfer_leader(region(3).peers[1]));
-        store.runs()
+        store.submit(transfer_leader(region(3).peers[1]));
+        store.run_until_idle()
     });
     if asked.is_err() {
         return Ok(());
@@ -238,9 +249,9 @@ fn while_handing_over() -> Check {
     story::note(format!("a leader transfer to {TWO} is in progress"));
     for key in ["a", "b"] {
         let last = store.last_index();
-        let ask = store.is_asked(command(&[put(key, "1")]));
-        store.runs()?;
-        if settled(&store, last, &ask, "a command arrives during a leader transfer")? {
+        let ask = store.submit(command(&[put(key, "1")]));
+        store.run_until_idle()?;
+        if check_not_dropped(&store, last, &ask, "a command arrives during a leader transfer")? {
             let told = ask.response().and_then(|response| error_of(&response).cloned()).unwrap_or_default();
             let expected = errorpb::NotLeader { region_id: REGION, leader: None };
             ensure!(
@@ -267,22 +278,22 @@ const NEIGHBOURS: Promise = Promise::new(
 /// Tests that a rejected command does not affect the valid commands that are submitted around it in the same
 /// poller iteration.
 pub fn refused_commands_leave_the_others_alone() -> Check {
-    let mut setup = bounded();
+    let mut setup = bounded_region_setup();
     setup.config.raft_entry_bytes_max = 5_000;
-    let mut store = setup.serving()?;
+    let mut store = setup.start_as_leader()?;
     let term = store.term();
     let requests = (&put("c", "1"), &put("z", "1"));
-    let mut bad = OF_THE_COMMAND.map(|fault| faulty(&[fault], term, requests)).to_vec();
+    let mut bad = OF_THE_COMMAND.map(|fault| invalid_command(&[fault], term, requests)).to_vec();
     bad.push(command(&[put("d", &"v".repeat(9_000))]));
     let mut expected = Vec::new();
     let (mut good, mut refused) = (Vec::new(), Vec::new());
     for (n, bad) in bad.into_iter().enumerate() {
         expected.push(format!("k{n}"));
-        good.push(store.is_asked(command(&[put(&format!("k{n}"), "1")])));
-        refused.push(store.is_asked(bad));
+        good.push(store.submit(command(&[put(&format!("k{n}"), "1")])));
+        refused.push(store.submit(bad));
     }
-    good.push(store.is_asked(command(&[put("last", "1")])));
-    store.replicates()?;
+    good.push(store.submit(command(&[put("last", "1")])));
+    store.replicate()?;
     for (n, ask) in refused.iter().enumerate() {
         let told = ask.response().is_some_and(|response| error_of(&response).is_some());
         ensure!(

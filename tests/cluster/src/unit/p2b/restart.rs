@@ -23,20 +23,20 @@ const SERVES: Promise = Promise::new(
 
 /// Tests that a store resumes serving after each of three restarts that lose no unsynced writes.
 pub fn store_goes_on_after_a_restart() -> Check {
-    let mut store = Setup::new(1).serving()?;
+    let mut store = Setup::new(1).start_as_leader()?;
     let mut expected = BTreeMap::new();
     for round in 1..=3 {
         for n in 1..=3 {
             let (key, value) = (format!("k{n}"), format!("{round}.{n}"));
-            let ask = store.is_asked(command(&[put(&key, &value), delete_cf("", "gone"), put("gone", "1")]));
-            store.runs()?;
+            let ask = store.submit(command(&[put(&key, &value), delete_cf("", "gone"), put("gone", "1")]));
+            store.run_until_idle()?;
             ensure!(SERVES, ask.succeeded(), "in run {round} of the store, a put got {}", ask.describe());
             expected.insert(key, value);
             expected.insert("gone".to_owned(), "1".to_owned());
         }
-        store = store.restarts(Tail::Kept, Tail::Kept)?;
-        store.wins()?;
-        store.runs()?;
+        store = store.restart(Tail::Kept, Tail::Kept)?;
+        store.win_election()?;
+        store.run_until_idle()?;
         let found = data(&store.data(), Cf::Default);
         ensure!(SERVES, found == expected, "after restart {round} the data is {found:?}, not {expected:?}");
     }
@@ -52,11 +52,11 @@ const LASTS: Promise = Promise::new(
 );
 
 /// Sends four commands to a single-peer leader, running the store after each.
-fn script(store: &mut Store) -> Check<Vec<Ask>> {
+fn submit_four_commands(store: &mut Store) -> Check<Vec<Ask>> {
     let mut asks = Vec::new();
     for n in 1..=4 {
-        asks.push(store.is_asked(command(&[put("k", &n.to_string()), put(&format!("k{n}"), "v")])));
-        store.runs()?;
+        asks.push(store.submit(command(&[put("k", &n.to_string()), put(&format!("k{n}"), "v")])));
+        store.run_until_idle()?;
     }
     Ok(asks)
 }
@@ -65,23 +65,23 @@ fn script(store: &mut Store) -> Check<Vec<Ask>> {
 /// power after each of the resulting disk writes and fsyncs in turn. At each point, it tries every
 /// combination of unsynced writes that may survive.
 pub fn acknowledged_writes_survive_power_cuts() -> Check {
-    let mut whole = Setup::new(1).serving()?;
+    let mut whole = Setup::new(1).start_as_leader()?;
     whole.disks.power.forget();
-    script(&mut whole)?;
+    submit_four_commands(&mut whole)?;
     let calls = whole.disks.power.calls();
     for cut in 0..=calls {
-        let mut store = Setup::new(1).serving()?;
+        let mut store = Setup::new(1).start_as_leader()?;
         store.disks.power.forget();
         store.disks.power.cut_after(cut);
         story::note(format!("power fails after {cut} writes and syncs"));
-        let asks = script(&mut store)?;
+        let asks = submit_four_commands(&mut store)?;
         // Responses sent after the power loss never reach a client, so they do not count.
-        let acknowledged = answered_alive(&asks);
+        let acknowledged = count_responses_before_crash(&asks);
         for raft in Tail::ALL {
             for kv in Tail::ALL {
-                let mut reborn = store.reborn(raft, kv)?;
-                reborn.wins()?;
-                reborn.runs()?;
+                let mut reborn = store.copy_after_power_loss(raft, kv)?;
+                reborn.win_election()?;
+                reborn.run_until_idle()?;
                 let found = data(&reborn.data(), Cf::Default);
                 let last: usize = found.get("k").and_then(|value| value.parse().ok()).unwrap_or(0);
                 ensure!(
@@ -97,7 +97,7 @@ pub fn acknowledged_writes_survive_power_cuts() -> Check {
     Ok(())
 }
 
-fn answered_alive(asks: &[Ask]) -> usize {
+fn count_responses_before_crash(asks: &[Ask]) -> usize {
     asks.iter().filter(|ask| ask.succeeded() && !ask.was_late()).count()
 }
 
@@ -115,15 +115,15 @@ const BEHIND: Promise = Promise::new(
 pub fn follower_replays_its_log() -> Check {
     for kv in [Tail::Lost, Tail::First] {
         let mut store = Setup::new(3).follower()?;
-        store.is_sent(6, (INIT, 5), &entries(6, &[6, 6, 6, 6]), INIT);
-        store.runs()?;
+        store.deliver_append(6, (INIT, 5), &entries(6, &[6, 6, 6, 6]), INIT);
+        store.run_until_idle()?;
         for commit in 6..=8 {
-            store.hears(msg::heartbeat(TWO, ME, 6, commit));
-            store.runs()?;
+            store.deliver(msg::heartbeat(TWO, ME, 6, commit));
+            store.run_until_idle()?;
         }
-        let mut store = store.restarts(Tail::Lost, kv)?;
-        store.hears(msg::heartbeat(TWO, ME, 6, 9));
-        store.runs()?;
+        let mut store = store.restart(Tail::Lost, kv)?;
+        store.deliver(msg::heartbeat(TWO, ME, 6, 9));
+        store.run_until_idle()?;
         let found = data(&store.data(), Cf::Default);
         ensure!(
             BEHIND,
@@ -146,14 +146,14 @@ const FAIL_STOP: Promise = Promise::new(
 pub fn failing_disk_silences_the_store() -> Check {
     for db in [Db::Raft, Db::Kv] {
         for after in 0..4 {
-            let mut store = Setup::new(1).serving()?;
+            let mut store = Setup::new(1).start_as_leader()?;
             store.disks.power.fail_after(db, after);
             story::note(format!("{db:?}'s disk fails after {after} more writes and syncs"));
             let mut asks = Vec::new();
             for n in 1..=6 {
-                asks.push(store.is_asked(command(&[put("k", &n.to_string())])));
-                asks.push(store.is_asked(command(&[get("k")])));
-                store.runs()?;
+                asks.push(store.submit(command(&[put("k", &n.to_string())])));
+                asks.push(store.submit(command(&[get("k")])));
+                store.run_until_idle()?;
             }
             ensure!(
                 FAIL_STOP,
@@ -179,11 +179,11 @@ pub fn failing_disk_silences_a_follower() -> Check {
         store.disks.power.fail_after(Db::Raft, after);
         story::note(format!("raftdb's disk fails after {after} more writes and syncs"));
         for (n, prev) in (6..=9).zip([(5, 5), (6, 6), (7, 6), (8, 6)]) {
-            store.is_sent(6, prev, &entries(n, &[6]), INIT);
-            store.runs()?;
+            store.deliver_append(6, prev, &entries(n, &[6]), INIT);
+            store.run_until_idle()?;
         }
-        store.hears(msg::vote(crate::unit::fixture::words::THREE, ME, 9, msg::at(20, 6)));
-        store.runs()?;
+        store.deliver(msg::vote(crate::unit::fixture::words::THREE, ME, 9, msg::at(20, 6)));
+        store.run_until_idle()?;
         store.has_not_lied()?;
         let off = store.disks.power.is_off();
         ensure!(

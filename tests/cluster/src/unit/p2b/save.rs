@@ -26,8 +26,8 @@ pub fn vote_is_saved() -> Check {
     // Change term and vote together, and each alone.
     let states = [hard(8, TWO, 5), hard(9, 0, 5), hard(9, THREE, 5), hard(9, THREE, 5), hard(12, ME, 5)];
     for state in states {
-        fixture.saves(&ready(Some(state), Vec::new()))?;
-        let found = hard_state(&fixture.reopens(Tail::Lost, Tail::Lost)?.disks.raft.image());
+        fixture.save_ready(&ready(Some(state), Vec::new()))?;
+        let found = hard_state(&fixture.reopen(Tail::Lost, Tail::Lost)?.disks.raft.image());
         ensure!(
             HARD_STATE,
             found == state,
@@ -45,8 +45,8 @@ pub fn vote_is_saved() -> Check {
 pub fn vote_of_a_new_peer_is_saved() -> Check {
     let mut fixture = StorageFixture::created_by_a_message()?;
     let state = hard(6, TWO, 0);
-    fixture.saves(&ready(Some(state), Vec::new()))?;
-    let found = hard_state(&fixture.reopens(Tail::Lost, Tail::Lost)?.disks.raft.image());
+    fixture.save_ready(&ready(Some(state), Vec::new()))?;
+    let found = hard_state(&fixture.reopen(Tail::Lost, Tail::Lost)?.disks.raft.image());
     ensure!(
         HARD_STATE,
         found == state,
@@ -70,11 +70,11 @@ const COMMIT: Promise = Promise::new(
 /// This write does not have to be fsynced. The simulated restart therefore keeps all unsynced writes.
 pub fn commit_alone_is_saved() -> Check {
     let mut fixture = StorageFixture::new()?;
-    fixture.saves(&ready(Some(hard(6, TWO, 5)), entries(6, &[6, 6])))?;
+    fixture.save_ready(&ready(Some(hard(6, TWO, 5)), entries(6, &[6, 6])))?;
     let mut news = ready(Some(hard(6, TWO, 7)), Vec::new());
     news.must_sync = false;
-    fixture.saves(&news)?;
-    let found = hard_state(&fixture.reopens(Tail::Kept, Tail::Kept)?.disks.raft.image());
+    fixture.save_ready(&news)?;
+    let found = hard_state(&fixture.reopen(Tail::Kept, Tail::Kept)?.disks.raft.image());
     ensure!(
         COMMIT,
         found == hard(6, TWO, 7),
@@ -96,10 +96,10 @@ pub fn entries_and_hard_state_are_saved() -> Check {
     let mut fixture = StorageFixture::new()?;
     let all = entries(6, &[6, 6, 7, 7]);
     let state = hard(7, TWO, 8);
-    fixture.saves(&ready(Some(state), all.clone()))?;
-    fixture.holds(&BOTH, &all, "after entries and a hard state in one Ready")?;
-    let reopened = fixture.reopens(Tail::Lost, Tail::Lost)?;
-    reopened.holds(&BOTH, &all, "after a power loss")?;
+    fixture.save_ready(&ready(Some(state), all.clone()))?;
+    fixture.check_log(&BOTH, &all, "after entries and a hard state in one Ready")?;
+    let reopened = fixture.reopen(Tail::Lost, Tail::Lost)?;
+    reopened.check_log(&BOTH, &all, "after a power loss")?;
     let found = hard_state(&reopened.disks.raft.image());
     ensure!(
         BOTH,
@@ -126,7 +126,7 @@ pub fn sync_is_asked_for() -> Check {
     ];
     for news in readys {
         let mut fixture = StorageFixture::new()?;
-        let (_, writes) = fixture.collects(&news)?;
+        let (_, writes) = fixture.collect_writes(&news)?;
         let what = (ids(&news.entries), news.hard_state);
         ensure!(
             SYNC,
@@ -180,8 +180,8 @@ pub fn writes_of_other_peers_stay() -> Check {
     round.kv.put(kv::engine::Cf::Raft, "theirs", "kv");
     let ctx = fixture.collects_into(&ready(Some(hard(6, TWO, 5)), entries(6, &[6])), &mut round)?;
     check_nothing_is_saved(&fixture, &before)?;
-    fixture.writes(round);
-    fixture.finishes(ctx);
+    fixture.persist_writes(round);
+    fixture.finish_ready(ctx);
     let found =
         |image: &crate::disk::Image| image.pairs(kv::engine::Cf::Raft).any(|(key, _)| &key[..] == b"theirs");
     let (raft, kv) = (fixture.disks.raft.image(), fixture.disks.kv.image());

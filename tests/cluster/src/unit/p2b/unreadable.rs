@@ -20,9 +20,9 @@ const STOPS: Promise = Promise::new(
 );
 
 /// A wrapper around kvdb whose scans fail.
-struct Unscannable(Arc<dyn Engine>);
+struct FailingScanEngine(Arc<dyn Engine>);
 
-impl Read for Unscannable {
+impl Read for FailingScanEngine {
     fn get(&self, cf: Cf, key: &[u8]) -> engine::Result<Option<Bytes>> {
         self.0.get(cf, key)
     }
@@ -32,7 +32,7 @@ impl Read for Unscannable {
     }
 }
 
-impl Engine for Unscannable {
+impl Engine for FailingScanEngine {
     fn write(&self, batch: WriteBatch) -> engine::Result<()> {
         self.0.write(batch)
     }
@@ -48,10 +48,10 @@ impl Engine for Unscannable {
 
 /// Checks that a range deletion that cannot find its keys is not skipped like an invalid command.
 pub(super) fn engine_error_is_no_rejection() -> Check {
-    let mut side = Applying::with_kvdb(region(3), |kvdb| Arc::new(Unscannable(kvdb)))?;
+    let mut side = Applying::with_kvdb(region(3), |kvdb| Arc::new(FailingScanEngine(kvdb)))?;
     story::note("every scan of kvdb fails; entry 6 puts the key b, and entry 7 deletes a..c".to_owned());
-    side.round(6, &[put_entry(6, 6, "b", "1")]);
-    side.round(6, &[entry(7, 6, &command(&[delete_range_cf("", "a", "c")]))]);
+    side.apply_entries(6, &[put_entry(6, 6, "b", "1")]);
+    side.apply_entries(6, &[entry(7, 6, &command(&[delete_range_cf("", "a", "c")]))]);
     let image = side.data();
     // A solution may find the keys in an engine snapshot, which still works.
     let is_skipped = apply_state(&image).applied_index == 7 && !data(&image, Cf::Default).is_empty();

@@ -27,21 +27,21 @@ use crate::unit::{Check, Promise, ensure};
 pub fn confirmed_reads_are_served() -> Check {
     let mut setup = Setup::new(3);
     setup.config.read_mode = ReadMode::Index;
-    let mut store = setup.serving()?;
+    let mut store = setup.start_as_leader()?;
     for n in 1..=3 {
         let value = n.to_string();
-        let write = store.is_asked(command(&[put("a", &value)]));
-        store.replicates()?;
+        let write = store.submit(command(&[put("a", &value)]));
+        store.replicate()?;
         ensure!(BY_INDEX, write.succeeded(), "put {n} got {}", write.describe());
-        let reads = [store.is_asked(command(&[get("a")])), store.is_asked(command(&[snap()]))];
-        store.runs()?;
+        let reads = [store.submit(command(&[get("a")])), store.submit(command(&[snap()]))];
+        store.run_until_idle()?;
         let silent = reads.iter().all(|read| read.answer().is_none());
         ensure!(
             BY_INDEX,
             silent,
             "no follower has responded since the reads arrived, but a read already got a response"
         );
-        store.replicates()?;
+        store.replicate()?;
         let found = reads[0].response().and_then(|response| response.responses.into_iter().next());
         let found = found.and_then(|response| response.get).map(|get| get.value);
         ensure!(
@@ -56,10 +56,10 @@ pub fn confirmed_reads_are_served() -> Check {
     // The second read arrives while the first is being confirmed. Only one follower responds, and no tick
     // passes.
     let reads = [1, 2].map(|_| {
-        let read = store.is_asked(command(&[get("a")]));
-        store.runs().map(|()| read)
+        let read = store.submit(command(&[get("a")]));
+        store.run_until_idle().map(|()| read)
     });
-    store.replicates_to(&[TWO])?;
+    store.replicate_to(&[TWO])?;
     for (n, read) in (1..).zip(reads) {
         let read = read?;
         ensure!(
@@ -70,10 +70,10 @@ pub fn confirmed_reads_are_served() -> Check {
         );
     }
     let (term, base) = (store.term(), store.last_index());
-    let read = store.is_asked(command(&[get("a")]));
-    store.runs()?;
-    store.is_sent(term + 1, (base, term), &[put_entry(base + 1, term + 1, "a", "new")], base + 1);
-    store.runs()?;
+    let read = store.submit(command(&[get("a")]));
+    store.run_until_idle()?;
+    store.deliver_append(term + 1, (base, term), &[put_entry(base + 1, term + 1, "a", "new")], base + 1);
+    store.run_until_idle()?;
     let refused = read.response().is_some() && !read.succeeded();
     ensure!(
         BY_INDEX,
@@ -113,16 +113,16 @@ pub fn new_leaders_are_known() -> Check {
     };
     let told = leads(&store);
     ensure!(ROLE, told == Some(TWO), "peer {TWO} is the leader, but the store's metadata names {told:?}");
-    store.wins()?;
-    store.replicates()?;
+    store.win_election()?;
+    store.replicate()?;
     let told = leads(&store);
     ensure!(
         ROLE,
         told == Some(ME),
         "the store's own peer {ME} is the leader, but the store's metadata names {told:?}"
     );
-    store.hears(msg::heartbeat(THREE, ME, store.term() + 1, INIT));
-    store.runs()?;
+    store.deliver(msg::heartbeat(THREE, ME, store.term() + 1, INIT));
+    store.run_until_idle()?;
     let told = leads(&store);
     ensure!(
         ROLE,
@@ -141,12 +141,12 @@ pub fn new_leaders_are_known() -> Check {
     for event in [changed(term - 1, Role::Leader, ME), changed(term, Role::Follower, THREE)] {
         ensure!(ROLE, events.contains(&event), "the store did not report {event:?}; it reported {events:?}");
     }
-    store.hears(msg::heartbeat(TWO, ME, term + 1, INIT));
-    store.runs()?;
+    store.deliver(msg::heartbeat(TWO, ME, term + 1, INIT));
+    store.run_until_idle()?;
     check_role_is_reported(&store, "another leader has replaced the follower's leader")?;
-    store.ticks(20)?;
+    store.run_ticks(20)?;
     check_role_is_reported(&store, "the leader has been silent for 20 ticks")?;
-    leaders_look_after_their_regions()
+    leader_runs_periodic_jobs()
 }
 
 /// Checks that the store's latest `RoleChanged` event has the role and the leader that Raft has now.
@@ -178,18 +178,18 @@ const JOBS: Promise = Promise::new(
 /// Tests that a leader runs its periodic jobs: the split check, and the consistency check if it is enabled.
 /// The jobs must also start in a one-peer region, whose peer wins its election at once, so that the store
 /// never sees it in the candidate role.
-fn leaders_look_after_their_regions() -> Check {
+fn leader_runs_periodic_jobs() -> Check {
     for (peers, every, compares) in [(3, 0, false), (3, 1, true), (1, 1, true)] {
         let mut setup = Setup::new(peers);
         setup.config.split_check_ticks = 2;
         setup.config.consistency_check_ticks = every;
-        let mut store = setup.serving()?;
-        store.is_asked(command(&[put("a", &"v".repeat(1_000))]));
-        store.replicates()?;
+        let mut store = setup.start_as_leader()?;
+        store.submit(command(&[put("a", &"v".repeat(1_000))]));
+        store.replicate()?;
         let last = store.last_index();
         for _ in 0..6 {
-            store.ticks(1)?;
-            store.replicates()?;
+            store.run_ticks(1)?;
+            store.replicate()?;
         }
         let grown = store.last_index() > last;
         ensure!(
@@ -199,8 +199,8 @@ fn leaders_look_after_their_regions() -> Check {
              the last log index went from {last} to {}",
             store.last_index()
         );
-        store.is_asked(command(&[put("b", "1")]));
-        store.replicates()?;
+        store.submit(command(&[put("b", "1")]));
+        store.replicate()?;
         let bytes = store.status().map_or(0, |status| status.approximate_bytes);
         ensure!(
             JOBS,
@@ -231,18 +231,18 @@ pub fn regions_share_a_store() -> Check {
     let mut setup = Setup::new(1);
     setup.region.end_key = text("m");
     setup.beside = Some(region_beside());
-    let mut store = setup.serving()?;
+    let mut store = setup.start_as_leader()?;
     let beside = region_beside();
     let mut good: Vec<Ask> = Vec::new();
     for n in 1..=4 {
         let value = n.to_string();
-        good.push(store.is_asked(command(&[put("a", &value), put(&format!("a{n}"), "v")])));
+        good.push(store.submit(command(&[put("a", &value), put(&format!("a{n}"), "v")])));
         let wrong = [
-            store.is_asked(command(&[put("a", "wrong"), put("x", "wrong")])),
-            store.is_asked(command_to(&beside, &[put("x", "wrong"), put("a", "wrong")])),
+            store.submit(command(&[put("a", "wrong"), put("x", "wrong")])),
+            store.submit(command_to(&beside, &[put("x", "wrong"), put("a", "wrong")])),
         ];
-        good.push(store.is_asked(command_to(&beside, &[put("x", &value), put(&format!("x{n}"), "v")])));
-        store.runs()?;
+        good.push(store.submit(command_to(&beside, &[put("x", &value), put(&format!("x{n}"), "v")])));
+        store.run_until_idle()?;
         for (what, ask) in [("m", &wrong[0]), ("beside", &wrong[1])] {
             let refused = ask.response().is_some() && !ask.succeeded();
             ensure!(
@@ -264,9 +264,9 @@ pub fn regions_share_a_store() -> Check {
     let found = data(&store.data(), Cf::Default);
     ensure!(APART, found == expected, "both regions put their keys four times; the data is {found:?}");
     for kv in Tail::ALL {
-        let mut reborn = store.reborn(Tail::Lost, kv)?;
-        reborn.wins()?;
-        reborn.ticks(30)?;
+        let mut reborn = store.copy_after_power_loss(Tail::Lost, kv)?;
+        reborn.win_election()?;
+        reborn.run_ticks(30)?;
         let found = data(&reborn.data(), Cf::Default);
         ensure!(
             APART,
@@ -286,11 +286,11 @@ const MAJORITY: Promise = Promise::new(
 
 /// Tests that a majority keeps serving requests however long a follower is down: here, for 300 commands.
 pub fn majority_serves_while_a_follower_is_away() -> Check {
-    let mut store = Setup::new(3).serving()?;
+    let mut store = Setup::new(3).start_as_leader()?;
     for n in 1..=300 {
         let request = if n % 10 == 0 { get("k") } else { put("k", &n.to_string()) };
-        let ask = store.is_asked(command(&[request]));
-        store.replicates_to(&[TWO])?;
+        let ask = store.submit(command(&[request]));
+        store.replicate_to(&[TWO])?;
         ensure!(
             MAJORITY,
             ask.succeeded(),
@@ -317,10 +317,10 @@ const GOES_ON: Promise = Promise::new(
 pub fn a_burst_is_applied_at_once() -> Check {
     let mut setup = Setup::new(1);
     setup.config.raft_unapplied_bytes_max = 2 << 20;
-    let mut store = setup.serving()?;
+    let mut store = setup.start_as_leader()?;
     let value = "v".repeat(400 << 10);
-    let asks: Vec<Ask> = (0..12).map(|n| store.is_asked(command(&[put(&n.to_string(), &value)]))).collect();
-    store.runs()?;
+    let asks: Vec<Ask> = (0..12).map(|n| store.submit(command(&[put(&n.to_string(), &value)]))).collect();
+    store.run_until_idle()?;
     for (n, ask) in (1..).zip(&asks) {
         ensure!(
             GOES_ON,
@@ -329,8 +329,8 @@ pub fn a_burst_is_applied_at_once() -> Check {
             ask.describe()
         );
     }
-    let asks: Vec<Ask> = (0..1_500).map(|n| store.is_asked(command(&[put(&n.to_string(), "1")]))).collect();
-    store.runs()?;
+    let asks: Vec<Ask> = (0..1_500).map(|n| store.submit(command(&[put(&n.to_string(), "1")]))).collect();
+    store.run_until_idle()?;
     let late = asks.iter().find(|ask| !ask.succeeded());
     ensure!(
         GOES_ON,
@@ -340,9 +340,9 @@ pub fn a_burst_is_applied_at_once() -> Check {
     );
     // Raft returns the short entry alone, which is too small to trigger a report. Only the peer knows that
     // more is pending.
-    store.ticks(1)?;
-    let [_, long] = [1, 3 << 20].map(|bytes| store.is_asked(command(&[put("k", &"v".repeat(bytes))])));
-    store.runs()?;
+    store.run_ticks(1)?;
+    let [_, long] = [1, 3 << 20].map(|bytes| store.submit(command(&[put("k", &"v".repeat(bytes))])));
+    store.run_until_idle()?;
     ensure!(
         GOES_ON,
         long.succeeded(),
@@ -361,12 +361,12 @@ fn follower_applies_a_burst() -> Check {
     let mut request = command(&[put("k", &"v".repeat(400 << 10))]);
     request.header.get_or_insert_default().region_epoch.get_or_insert_default().version += 1;
     // The apply FSM reports the first entry of a term without being asked, so that entry comes separately.
-    store.is_sent(6, (INIT, INIT), &[put_entry(6, 6, "k", "1")], 6);
-    store.runs()?;
+    store.deliver_append(6, (INIT, INIT), &[put_entry(6, 6, "k", "1")], 6);
+    store.run_until_idle()?;
     let log: Vec<_> = (7..=13).map(|index| entry(index, 6, &request)).collect();
-    store.is_sent(6, (6, 6), &log, 13);
-    store.runs_but(|job| matches!(job, Job::Apply(_)))?;
-    store.runs()?;
+    store.deliver_append(6, (6, 6), &log, 13);
+    store.run_except(|job| matches!(job, Job::Apply(_)))?;
+    store.run_until_idle()?;
     let applied = apply_state(&store.data()).applied_index;
     ensure!(
         GOES_ON,
@@ -375,9 +375,14 @@ fn follower_applies_a_burst() -> Check {
          applied index should be 13, but is {applied}"
     );
     // As on the leader, Raft may return the short entry alone.
-    store.wakes()?;
-    store.is_sent(6, (13, 6), &[put_entry(14, 6, "k", "1"), put_entry(15, 6, "k", &"v".repeat(3 << 20))], 15);
-    store.runs()?;
+    store.wake_peer()?;
+    store.deliver_append(
+        6,
+        (13, 6),
+        &[put_entry(14, 6, "k", "1"), put_entry(15, 6, "k", &"v".repeat(3 << 20))],
+        15,
+    );
+    store.run_until_idle()?;
     let applied = apply_state(&store.data()).applied_index;
     ensure!(
         GOES_ON,
@@ -408,11 +413,11 @@ pub fn a_region_takes_turns() -> Check {
     let mut store = setup.follower()?;
     let value = "v".repeat(2_000);
     let entries: Vec<_> = (6..=9).map(|index| put_entry(index, 6, &format!("k{index}"), &value)).collect();
-    store.is_sent(6, (INIT, 5), &entries, INIT);
-    store.runs()?;
+    store.deliver_append(6, (INIT, 5), &entries, INIT);
+    store.run_until_idle()?;
     for commit in 6..=9 {
-        store.hears(msg::heartbeat(TWO, ME, 6, commit));
-        store.runs_but(|job| matches!(job, Job::Apply(_)))?;
+        store.deliver(msg::heartbeat(TWO, ME, 6, commit));
+        store.run_except(|job| matches!(job, Job::Apply(_)))?;
     }
     store.apply_round();
     let applied = apply_state(&store.data()).applied_index;
@@ -422,7 +427,7 @@ pub fn a_region_takes_turns() -> Check {
         "four committed batches of 2000 bytes are waiting, and a region's limit per iteration of the apply \
          poller is 1000 bytes, but one iteration applied up to index {applied}"
     );
-    store.runs()?;
+    store.run_until_idle()?;
     let applied = apply_state(&store.data()).applied_index;
     ensure!(
         TURNS,
@@ -447,7 +452,7 @@ const PROPORTION: Promise = Promise::new(
 /// Checks that a store has not needed too many disk writes, syncs or messages for `entries` log entries. The
 /// limits are generous. `sent` is the number of messages that it sent, and `who` names its role in the
 /// failure message.
-fn check_proportion(store: &Store, entries: usize, sent: usize, who: &str) -> Check {
+fn check_io_cost(store: &Store, entries: usize, sent: usize, who: &str) -> Check {
     let mut done: BTreeMap<&str, usize> = BTreeMap::new();
     for disk_op in store.disks.power.disk_ops() {
         let what = match disk_op {
@@ -487,22 +492,22 @@ fn check_proportion(store: &Store, entries: usize, sent: usize, who: &str) -> Ch
 /// single entries on a leader and on a follower.
 pub fn work_is_in_proportion() -> Check {
     const ENTRIES: usize = 60;
-    let mut leader = Setup::new(3).serving()?;
+    let mut leader = Setup::new(3).start_as_leader()?;
     leader.disks.power.forget();
     let mut sent = 0;
     for n in 0..ENTRIES {
-        leader.is_asked(command(&[put("k", &n.to_string())]));
-        sent += leader.replicates()?;
+        leader.submit(command(&[put("k", &n.to_string())]));
+        sent += leader.replicate()?;
     }
-    check_proportion(&leader, ENTRIES, sent, "leader")?;
+    check_io_cost(&leader, ENTRIES, sent, "leader")?;
     let mut follower = Setup::new(3).follower()?;
     follower.disks.power.forget();
     let (mut sent, mut repeated) = (0, 0);
     for index in 6..6 + ENTRIES as u64 {
         let prev = (index - 1, if index == 6 { 5 } else { 6 });
-        follower.is_sent(6, prev, &[put_entry(index, 6, "k", &index.to_string())], index - 1);
-        follower.runs()?;
-        let responses = follower.sends();
+        follower.deliver_append(6, prev, &[put_entry(index, 6, "k", &index.to_string())], index - 1);
+        follower.run_until_idle()?;
+        let responses = follower.take_messages();
         sent += responses.len();
         repeated += usize::from((1..responses.len()).any(|n| responses[..n].contains(&responses[n])));
     }
@@ -512,5 +517,5 @@ pub fn work_is_in_proportion() -> Check {
         "{ENTRIES} appends arrived one by one, and the follower sent the same response twice to {repeated} \
          of them"
     );
-    check_proportion(&follower, ENTRIES, sent, "follower")
+    check_io_cost(&follower, ENTRIES, sent, "follower")
 }

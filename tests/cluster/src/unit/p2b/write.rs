@@ -12,9 +12,9 @@ use crate::unit::{Check, Fail, Promise, ensure};
 /// Executes `requests` as one command on the leader of a one-peer region. Checks that the command succeeds,
 /// and that each response has the same type as its request. `promise` is the course requirement that the
 /// failure report cites if a check fails.
-fn carries_out(store: &mut Store, promise: &Promise, requests: &[Request]) -> Check {
-    let ask = store.is_asked(command(requests));
-    store.runs()?;
+fn execute_and_check(store: &mut Store, promise: &Promise, requests: &[Request]) -> Check {
+    let ask = store.submit(command(requests));
+    store.run_until_idle()?;
     let Some(response) = ask.response() else {
         return Err(promise.broken(format!("the client got {}", ask.describe())));
     };
@@ -25,7 +25,7 @@ fn carries_out(store: &mut Store, promise: &Promise, requests: &[Request]) -> Ch
     Ok(())
 }
 
-fn holds(
+fn check_data(
     store: &Store,
     promise: &Promise,
     cf: Cf,
@@ -50,25 +50,25 @@ const PUT: Promise = Promise::new(
 
 /// Tests that a put goes to the column family that it names, by putting the same key in three families.
 pub fn put_goes_to_its_family() -> Check {
-    let mut store = Setup::new(1).serving()?;
+    let mut store = Setup::new(1).start_as_leader()?;
     let puts = [("default", "d"), ("lock", "l"), ("write", "w")];
     for (cf, value) in puts {
-        carries_out(&mut store, &PUT, &[put_cf(cf, "k", value)])?;
+        execute_and_check(&mut store, &PUT, &[put_cf(cf, "k", value)])?;
     }
     let after = "the key k was set to d in the column family default, to l in lock, and to w in write";
     for (cf, value) in [(Cf::Default, "d"), (Cf::Lock, "l"), (Cf::Write, "w")] {
-        holds(&store, &PUT, cf, &[("k", value)], after)?;
+        check_data(&store, &PUT, cf, &[("k", value)], after)?;
     }
-    carries_out(&mut store, &PUT, &[put_cf("", "k", "new")])?;
-    holds(
+    execute_and_check(&mut store, &PUT, &[put_cf("", "k", "new")])?;
+    check_data(
         &store,
         &PUT,
         Cf::Default,
         &[("k", "new")],
         "then k was set to the value new, without naming a column family",
     )?;
-    carries_out(&mut store, &PUT, &[put_cf("lock", "k", "")])?;
-    holds(&store, &PUT, Cf::Lock, &[("k", "")], "then k was set to an empty value in lock")
+    execute_and_check(&mut store, &PUT, &[put_cf("lock", "k", "")])?;
+    check_data(&store, &PUT, Cf::Lock, &[("k", "")], "then k was set to an empty value in lock")
 }
 
 /// > A write command is a list of puts, deletes and range deletions, each in one column family.
@@ -83,20 +83,20 @@ const DELETE: Promise = Promise::new(
 
 /// Tests that a delete removes its key only from the column family that it names.
 pub fn delete_goes_to_its_family() -> Check {
-    let mut store = Setup::new(1).serving()?;
+    let mut store = Setup::new(1).start_as_leader()?;
     let all = [("default", Cf::Default), ("lock", Cf::Lock), ("write", Cf::Write)];
     for (name, _) in all {
-        carries_out(&mut store, &DELETE, &[put_cf(name, "k", "v"), put_cf(name, "other", "v")])?;
+        execute_and_check(&mut store, &DELETE, &[put_cf(name, "k", "v"), put_cf(name, "other", "v")])?;
     }
     for (n, (name, _)) in all.iter().enumerate() {
-        carries_out(&mut store, &DELETE, &[delete_cf(name, "k")])?;
+        execute_and_check(&mut store, &DELETE, &[delete_cf(name, "k")])?;
         for (m, (_, cf)) in all.iter().enumerate() {
             let expected: &[(&str, &str)] =
                 if m <= n { &[("other", "v")] } else { &[("k", "v"), ("other", "v")] };
-            holds(&store, &DELETE, *cf, expected, &format!("k was deleted in {name}"))?;
+            check_data(&store, &DELETE, *cf, expected, &format!("k was deleted in {name}"))?;
         }
     }
-    carries_out(&mut store, &DELETE, &[delete_cf("lock", "never there")])
+    execute_and_check(&mut store, &DELETE, &[delete_cf("lock", "never there")])
 }
 
 /// > Adds all `writes` of a command to the round's batch, in order, and returns a response of the matching
@@ -109,14 +109,20 @@ const ALL: Promise = Promise::new(
 
 /// Tests that all requests of a command are executed in order, using puts and deletes of the same keys.
 pub fn all_requests_are_carried_out() -> Check {
-    let mut store = Setup::new(1).serving()?;
-    carries_out(&mut store, &ALL, &[put("a", "1"), put("b", "1"), put("c", "1")])?;
-    holds(&store, &ALL, Cf::Default, &[("a", "1"), ("b", "1"), ("c", "1")], "one command put a, b and c")?;
+    let mut store = Setup::new(1).start_as_leader()?;
+    execute_and_check(&mut store, &ALL, &[put("a", "1"), put("b", "1"), put("c", "1")])?;
+    check_data(
+        &store,
+        &ALL,
+        Cf::Default,
+        &[("a", "1"), ("b", "1"), ("c", "1")],
+        "one command put a, b and c",
+    )?;
     let mixed =
         [put("a", "2"), delete_cf("", "b"), put("c", "2"), put("c", "3"), delete_cf("", "a"), put("d", "1")];
-    carries_out(&mut store, &ALL, &mixed)?;
+    execute_and_check(&mut store, &ALL, &mixed)?;
     let after = "then put a, delete b, put c, put c to 3, delete a, put d";
-    holds(&store, &ALL, Cf::Default, &[("c", "3"), ("d", "1")], after)
+    check_data(&store, &ALL, Cf::Default, &[("c", "3"), ("d", "1")], after)
 }
 
 /// > Removes all keys of `start..end`.
@@ -133,16 +139,22 @@ const RANGE: Promise = Promise::new(
 /// Tests that a range deletion removes exactly the keys in its range, including those put earlier by the same
 /// command.
 pub fn delete_range_deletes_the_range() -> Check {
-    let mut store = Setup::new(1).serving()?;
-    carries_out(&mut store, &RANGE, &[put("a", "1"), put("b", "1"), put("c", "1"), put("d", "1")])?;
-    carries_out(&mut store, &RANGE, &[put_cf("lock", "b", "1")])?;
-    let ask = store.is_asked(command(&[put("bb", "1")]));
-    carries_out(&mut store, &RANGE, &[put("bbb", "1"), delete_range_cf("", "b", "d"), put("cc", "1")])?;
+    let mut store = Setup::new(1).start_as_leader()?;
+    execute_and_check(&mut store, &RANGE, &[put("a", "1"), put("b", "1"), put("c", "1"), put("d", "1")])?;
+    execute_and_check(&mut store, &RANGE, &[put_cf("lock", "b", "1")])?;
+    let ask = store.submit(command(&[put("bb", "1")]));
+    execute_and_check(&mut store, &RANGE, &[put("bbb", "1"), delete_range_cf("", "b", "d"), put("cc", "1")])?;
     ensure!(RANGE, ask.succeeded(), "the put of bb got {}", ask.describe());
     let after = "a, b, bb, bbb, c and d were put, then b..d deleted, then cc put";
-    holds(&store, &RANGE, Cf::Default, &[("a", "1"), ("cc", "1"), ("d", "1")], after)?;
-    holds(&store, &RANGE, Cf::Lock, &[("b", "1")], "b..d was deleted in default")?;
-    carries_out(&mut store, &RANGE, &[put_cf("lock", "d", "1"), delete_range_cf("lock", "a", "c")])?;
-    holds(&store, &RANGE, Cf::Lock, &[("d", "1")], "a..c was deleted in lock")?;
-    holds(&store, &RANGE, Cf::Default, &[("a", "1"), ("cc", "1"), ("d", "1")], "a..c was deleted in lock")
+    check_data(&store, &RANGE, Cf::Default, &[("a", "1"), ("cc", "1"), ("d", "1")], after)?;
+    check_data(&store, &RANGE, Cf::Lock, &[("b", "1")], "b..d was deleted in default")?;
+    execute_and_check(&mut store, &RANGE, &[put_cf("lock", "d", "1"), delete_range_cf("lock", "a", "c")])?;
+    check_data(&store, &RANGE, Cf::Lock, &[("d", "1")], "a..c was deleted in lock")?;
+    check_data(
+        &store,
+        &RANGE,
+        Cf::Default,
+        &[("a", "1"), ("cc", "1"), ("d", "1")],
+        "a..c was deleted in lock",
+    )
 }

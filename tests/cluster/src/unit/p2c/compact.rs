@@ -119,8 +119,8 @@ fn follower(last: u64, commands: &[(u64, u64)]) -> Check<Store> {
         story::note(format!("entry {} is CompactLog up to {index}@{term}", all.len() as u64 + 6));
         all.push(entry(all.len() as u64 + 6, 6, &compact_log(index, term)));
     }
-    store.is_sent(6, (INIT, 5), &all, 5 + all.len() as u64);
-    store.runs()?;
+    store.deliver_append(6, (INIT, 5), &all, 5 + all.len() as u64);
+    store.run_until_idle()?;
     Ok(store)
 }
 
@@ -171,9 +171,9 @@ pub fn compact_log_truncates() -> Check {
     let first = store.status().map_or(0, |status| status.raft.first_index);
     ensure!(EVERYWHERE, first == 10, "the log was compacted up to 9, but Raft's first index is {first}");
     for tail in Tail::ALL {
-        let mut reborn = store.reborn(Tail::Lost, tail)?;
-        reborn.is_sent(6, (13, 6), &entries(14, &[6]), 14);
-        reborn.runs()?;
+        let mut reborn = store.copy_after_power_loss(Tail::Lost, tail)?;
+        reborn.deliver_append(6, (13, 6), &entries(14, &[6]), 14);
+        reborn.run_until_idle()?;
         let found = data(&reborn.data(), Cf::Default);
         ensure!(
             EVERYWHERE,
@@ -181,9 +181,9 @@ pub fn compact_log_truncates() -> Check {
             "after a power loss, and after entry 14 was applied, the data is {found:?}"
         );
     }
-    let mut leader = Setup::new(1).serving()?;
-    let ask = leader.is_asked(compact_log(leader.last_index(), leader.term()));
-    leader.runs()?;
+    let mut leader = Setup::new(1).start_as_leader()?;
+    let ask = leader.submit(compact_log(leader.last_index(), leader.term()));
+    leader.run_until_idle()?;
     let told = ask.response().and_then(|response| response.header).map_or(0, |header| header.current_term);
     let term = leader.term();
     ensure!(
@@ -191,8 +191,8 @@ pub fn compact_log_truncates() -> Check {
         told == term,
         "the peer is in term {term}, but the response to CompactLog carries term {told}"
     );
-    let ask = leader.is_asked(compact_log(leader.last_index() + 10, term));
-    leader.runs()?;
+    let ask = leader.submit(compact_log(leader.last_index() + 10, term));
+    leader.run_until_idle()?;
     let is_refused = ask.response().is_some() && !ask.succeeded();
     ensure!(
         ANSWERED,
@@ -200,18 +200,18 @@ pub fn compact_log_truncates() -> Check {
         "a CompactLog command for entries that are not applied yet got {}",
         ask.describe()
     );
-    truncated_state_is_the_commands()
+    truncated_state_comes_from_command()
 }
 
 /// Checks a compaction of entries from an earlier term, whose command carries an outdated epoch.
-fn truncated_state_is_the_commands() -> Check {
+fn truncated_state_comes_from_command() -> Check {
     let mut store = Setup::new(3).follower()?;
     let mut request = compact_log(7, 6);
     request.header.get_or_insert_default().region_epoch = Some(RegionEpoch { version: 9, conf_ver: 9 });
     let mut log = entries(6, &[6, 6, 7]);
     log.push(entry(9, 7, &request));
-    store.is_sent(8, (INIT, 5), &log, 9);
-    store.runs()?;
+    store.deliver_append(8, (INIT, 5), &log, 9);
+    store.run_until_idle()?;
     let found = truncated(&apply_state(&store.data()));
     ensure!(
         EVERYWHERE,
@@ -270,7 +270,7 @@ pub fn truncated_index_never_moves_back() -> Check {
             found == pairs(&[("k", "12@6")]),
             "the puts before the CompactLog command end at entry 12; the data is {found:?}"
         );
-        store.reborn(Tail::Lost, Tail::Kept)?;
+        store.copy_after_power_loss(Tail::Lost, Tail::Kept)?;
     }
     let state = apply_state(&follower(12, &[(12, 6)])?.data());
     ensure!(
@@ -303,8 +303,8 @@ const SYNCED: Promise = Promise::new(
 /// deletes only one entry.
 pub fn kvdb_is_synced_before_entries_go() -> Check {
     let mut store = follower(12, &[(9, 6)])?;
-    store.is_sent(6, (13, 6), &[entry(14, 6, &compact_log(10, 6))], 14);
-    store.runs()?;
+    store.deliver_append(6, (13, 6), &[entry(14, 6, &compact_log(10, 6))], 14);
+    store.run_until_idle()?;
     let (mut written, mut synced) = (RaftApplyState::default(), RaftApplyState::default());
     let mut deleted = 0;
     for disk_op in store.disks.power.disk_ops() {
@@ -374,9 +374,9 @@ pub fn deleted_index_is_kept() -> Check {
 }
 
 /// An observer that ignores all events.
-pub(super) struct Deaf;
+pub(super) struct NoopObserver;
 
-impl Observer for Deaf {
+impl Observer for NoopObserver {
     fn on_event(&self, _: StoreEvent) {}
 
     fn on_peer(&self, _: PeerStatus) {}
@@ -394,12 +394,12 @@ const WORKER: Promise = Promise::new(
 /// A wrapper around kvdb that simulates a race with the apply FSM. Right after an fsync, it writes a higher
 /// truncated index, which marks more of the Raft log as compacted. Readers see the higher index at once,
 /// although a power loss could still undo that write.
-struct Busy {
+struct RacingEngine {
     kv: Arc<SimEngine>,
-    next: Mutex<Option<WriteBatch>>,
+    pending_batch: Mutex<Option<WriteBatch>>,
 }
 
-impl Read for Busy {
+impl Read for RacingEngine {
     fn get(&self, cf: Cf, key: &[u8]) -> engine::Result<Option<Bytes>> {
         self.kv.get(cf, key)
     }
@@ -409,14 +409,14 @@ impl Read for Busy {
     }
 }
 
-impl Engine for Busy {
+impl Engine for RacingEngine {
     fn write(&self, batch: WriteBatch) -> engine::Result<()> {
         self.kv.write(batch)
     }
 
     fn sync(&self) -> engine::Result<()> {
         self.kv.sync()?;
-        let next = self.next.lock().expect("nothing panics while it holds this lock").take();
+        let next = self.pending_batch.lock().expect("nothing panics while it holds this lock").take();
         next.map_or(Ok(()), |batch| self.kv.write(batch))
     }
 
@@ -436,10 +436,10 @@ fn put_truncated(batch: &mut WriteBatch, index: u64) {
 
 /// Runs a log GC worker with one task for each index in `ends`, which asks it to delete the log up to that
 /// index. Returns whether the worker stopped the store with a fatal error.
-fn worker_runs(engines: Engines, ends: &[u64]) -> bool {
+fn run_log_gc(engines: Engines, ends: &[u64]) -> bool {
     call(|| {
-        let fatal = Arc::new(Fatal::new(Arc::new(Deaf)));
-        let mut worker = RaftLogGcRunner::new(engines, Arc::new(Deaf), fatal.clone());
+        let fatal = Arc::new(Fatal::new(Arc::new(NoopObserver)));
+        let mut worker = RaftLogGcRunner::new(engines, Arc::new(NoopObserver), fatal.clone());
         worker.run(ends.iter().map(|&end_index| RaftLogGcTask { region_id: REGION, end_index }).collect());
         fatal.is_stopped()
     })
@@ -457,9 +457,9 @@ fn log_is_truncated_meanwhile() -> Check {
     put_truncated(&mut next, 15);
     let written = disks.raft.write(raft).and_then(|()| disks.kv.write(kv));
     written.expect("this test injects no power loss here");
-    let busy = Busy { kv: disks.kv.clone(), next: Mutex::new(Some(next)) };
+    let busy = RacingEngine { kv: disks.kv.clone(), pending_batch: Mutex::new(Some(next)) };
     let engines = Engines { kv: Arc::new(busy), ..disks.engines() };
-    worker_runs(engines, &[16]);
+    run_log_gc(engines, &[16]);
     let after = disks.after_power_cut(Tail::Kept, Tail::Lost);
     let first = log(&after.raft.image()).first().map_or(0, |entry| entry.index);
     let (covered, _) = truncated(&apply_state(&after.kv.image()));
@@ -488,7 +488,7 @@ fn unreadable_states_stop_the_store() -> Check {
     disks.kv.write(kv).expect("this test injects no power loss here");
     disks.power.fail_after(Db::Kv, 0);
     disks.kv.sync().expect_err("this disk fails");
-    let is_stopped = worker_runs(disks.engines(), &[11]);
+    let is_stopped = run_log_gc(disks.engines(), &[11]);
     ensure!(UNREADABLE, is_stopped, "the log GC worker could not read kvdb, but did not stop the store");
     Ok(())
 }
@@ -518,7 +518,7 @@ pub fn worker_deletes_no_more_than_it_may() -> Check {
         kv.put_msg(Cf::Raft, keys::apply_state_key(REGION), &state);
         let written = disks.raft.write(raft).and_then(|()| disks.kv.write(kv));
         written.expect("this test injects no power loss here");
-        worker_runs(disks.engines(), &ends);
+        run_log_gc(disks.engines(), &ends);
         let left = log(&disks.raft.image());
         let right = left.first().is_some_and(|entry| entry.index == kept_from)
             && left.last().is_some_and(|entry| entry.index == last)
@@ -554,14 +554,14 @@ pub fn leader_compacts_by_itself() -> Check {
     let mut setup = Setup::new(3);
     setup.config.raft_log_gc_ticks = 2;
     setup.config.raft_log_gc_threshold = 5;
-    let mut store = setup.serving()?;
+    let mut store = setup.start_as_leader()?;
     for n in 0..12 {
-        store.is_asked(command(&[put("k", &n.to_string())]));
-        store.replicates()?;
+        store.submit(command(&[put("k", &n.to_string())]));
+        store.replicate()?;
     }
     for _ in 0..12 {
-        store.ticks(1)?;
-        store.replicates()?;
+        store.run_ticks(1)?;
+        store.replicate()?;
     }
     let (index, _) = truncated(&apply_state(&store.data()));
     let left = log(&store.disks.raft.image());

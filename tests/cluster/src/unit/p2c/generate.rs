@@ -21,7 +21,7 @@ use crate::unit::{Check, Promise, ensure, story};
 /// Returns a peer that has applied its entries 6 to 20, and has compacted its log up to index 15.
 fn peer() -> Check<StorageFixture> {
     let mut fixture = StorageFixture::new()?;
-    fixture.saves(&ready(Some(hard(6, 0, 20)), entries(6, &[6; 15])))?;
+    fixture.save_ready(&ready(Some(hard(6, 0, 20)), entries(6, &[6; 15])))?;
     let truncated_state = Some(RaftTruncatedState { index: 15, term: 6 });
     fixture
         .storage
@@ -47,7 +47,7 @@ pub fn snapshot_is_asked_for_once() -> Check {
     let mut fixture = peer()?;
     let early = fixture.snapshot().is_some();
     ensure!(ONE, !early, "snapshot() returned a snapshot on the first call");
-    let Some(task) = fixture.started() else {
+    let Some(task) = fixture.take_snapshot_task() else {
         return Err(ONE.broken("snapshot() was called, but take_gen_snap_task() returns no task".to_owned()));
     };
     let region_id = task.call(|task| task.region_id);
@@ -55,7 +55,7 @@ pub fn snapshot_is_asked_for_once() -> Check {
     for n in 2..=5 {
         let early = fixture.snapshot().is_some();
         ensure!(ONE, !early, "snapshot() returned a snapshot before one was generated");
-        let more = fixture.started().is_some();
+        let more = fixture.take_snapshot_task().is_some();
         ensure!(ONE, !more, "a snapshot is being generated, but call {n} started another task");
     }
     let snapshot = described(&region(3), 18, 6);
@@ -102,7 +102,7 @@ pub fn failed_attempt_is_repeated() -> Check {
         for _ in 0..3 {
             let early = fixture.snapshot().is_some();
             ensure!(AGAIN, !early, "snapshot() returned a snapshot although none was generated");
-            task = task.or_else(|| fixture.started());
+            task = task.or_else(|| fixture.take_snapshot_task());
         }
         ensure!(
             AGAIN,
@@ -137,7 +137,7 @@ pub fn snapshots_are_made_in_turn() -> Check {
             early.is_none(),
             "no snapshot has been generated yet, but snapshot() returned {early:?}"
         );
-        let Some(task) = fixture.started() else {
+        let Some(task) = fixture.take_snapshot_task() else {
             return Err(IN_TURN.broken(format!(
                 "after {} snapshots were returned, the next call started no task",
                 index - 17
@@ -160,10 +160,10 @@ pub fn snapshots_are_made_in_turn() -> Check {
     }
     let mut news = ready(Some(hard(8, 0, 30)), Vec::new());
     news.snapshot = Some(described(&region(3), 30, 7));
-    fixture.saves(&news)?;
+    fixture.save_ready(&news)?;
     story::note("a snapshot at index 30 is being installed; Raft asks for a snapshot to send".to_owned());
     let given = fixture.snapshot().is_some();
-    let started = fixture.started().is_some();
+    let started = fixture.take_snapshot_task().is_some();
     let waits = fixture.storage.call(|storage| storage.is_applying_snapshot());
     ensure!(
         IN_TURN,
@@ -201,7 +201,7 @@ pub fn old_snapshot_is_not_sent() -> Check {
     for (name, snapshot, of_use) in cases {
         let mut fixture = peer()?;
         let nothing = fixture.snapshot().is_none();
-        let Some(task) = fixture.started() else {
+        let Some(task) = fixture.take_snapshot_task() else {
             return Err(
                 ONE.broken(format!("snapshot() started no task (it returned no snapshot: {nothing})"))
             );
@@ -217,9 +217,9 @@ pub fn old_snapshot_is_not_sent() -> Check {
              {given}"
         );
         if !of_use {
-            let mut again = fixture.started().is_some();
+            let mut again = fixture.take_snapshot_task().is_some();
             for _ in 0..2 {
-                again |= fixture.snapshot().is_none() && fixture.started().is_some();
+                again |= fixture.snapshot().is_none() && fixture.take_snapshot_task().is_some();
             }
             ensure!(AGAIN, again, "a snapshot {name} was stale, but no new task was started");
         }
@@ -246,56 +246,56 @@ const SENDS: Promise = Promise::new(
 impl LaggingFollower {
     fn new() -> Check<LaggingFollower> {
         let mut store = Setup::new(3).leader()?;
-        store.replicates_to(&[TWO])?;
+        store.replicate_to(&[TWO])?;
         let mut lagging = LaggingFollower { store, history: BTreeMap::new(), now: Data::new() };
-        lagging.note();
+        lagging.record_expected_state();
         for n in 1..=4 {
-            lagging.puts("default", "k", &n.to_string());
-            lagging.puts("lock", &format!("k{n}"), "v");
-            lagging.store.replicates_to(&[TWO])?;
+            lagging.propose_put("default", "k", &n.to_string());
+            lagging.propose_put("lock", &format!("k{n}"), "v");
+            lagging.store.replicate_to(&[TWO])?;
         }
         let (last, term) = (lagging.store.last_index(), lagging.store.term());
-        lagging.store.is_asked(compact_log(last - 1, term));
-        lagging.store.replicates_to(&[TWO])?;
-        lagging.note();
+        lagging.store.submit(compact_log(last - 1, term));
+        lagging.store.replicate_to(&[TWO])?;
+        lagging.record_expected_state();
         Ok(lagging)
     }
 
     /// Records what a snapshot taken at the leader's last log index must contain: the leader's term, and all
     /// key-value pairs written so far. The test later looks this up in the map `history` to check a real
     /// snapshot.
-    fn note(&mut self) {
+    fn record_expected_state(&mut self) {
         self.history.insert(self.store.last_index(), (self.store.term(), self.now.clone()));
     }
 
     /// Proposes a put on the leader, which appends it to its log. This function delivers no responses from
     /// followers, so the put is not committed yet.
-    fn puts(&mut self, cf: &'static str, key: &str, value: &str) {
-        self.store.is_asked(command(&[put_cf(cf, key, value)]));
+    fn propose_put(&mut self, cf: &'static str, key: &str, value: &str) {
+        self.store.submit(command(&[put_cf(cf, key, value)]));
         self.store.raft_round();
         self.now.insert((cf, key.to_owned()), value.to_owned());
-        self.note();
+        self.record_expected_state();
     }
 
     /// Delivers a heartbeat response from peer 103.
-    fn three_answers(&self) {
-        self.store.hears(msg::heartbeat_ok(THREE, ME, self.store.term()));
+    fn heartbeat_response_from_103(&self) {
+        self.store.deliver(msg::heartbeat_ok(THREE, ME, self.store.term()));
     }
 
     /// Ticks until peer 103 is sent a snapshot. Peer 102 responds to everything, and 103 only to heartbeats.
-    fn until_snapshot(&mut self) -> Check<Message> {
+    fn tick_until_snapshot(&mut self) -> Check<Message> {
         for _ in 0..40 {
-            self.store.runs()?;
-            let sent = self.store.sends();
+            self.store.run_until_idle()?;
+            let sent = self.store.take_messages();
             let to_three = |sent: &&Message| sent.to == THREE && sent.msg_type() == MessageType::MsgSnapshot;
             if let Some(snapshot) = sent.iter().find(to_three) {
                 return Ok(snapshot.clone());
             }
             let answers = |sent: &&Message| sent.to == TWO || sent.msg_type() == MessageType::MsgHeartbeat;
             for answer in sent.iter().filter(answers).filter_map(answer_of) {
-                self.store.hears(answer);
+                self.store.deliver(answer);
             }
-            self.store.ticks(1)?;
+            self.store.run_ticks(1)?;
         }
         Err(SENDS
             .broken("follower 103 needs compacted entries, but was sent no snapshot in 40 ticks".to_owned()))
@@ -303,7 +303,7 @@ impl LaggingFollower {
 
     /// Checks that the snapshot in `message` is consistent: its term, region and data must be those that the
     /// leader had at the snapshot's log index.
-    fn is_of_one_moment(&self, message: &Message) -> Check {
+    fn check_snapshot_is_consistent(&self, message: &Message) -> Check {
         let snapshot = message.snapshot.clone().unwrap_or_default();
         let at = snapshot.metadata.clone().unwrap_or_default();
         let Some((term, data)) = self.history.get(&at.index) else {
@@ -354,33 +354,33 @@ const MOMENT: Promise = Promise::new(
 /// are applied.
 pub fn snapshot_is_of_one_moment() -> Check {
     let mut lagging = LaggingFollower::new()?;
-    lagging.puts("default", "k", "5");
-    lagging.store.runs()?;
-    let sent = lagging.store.sends();
+    lagging.propose_put("default", "k", "5");
+    lagging.store.run_until_idle()?;
+    let sent = lagging.store.take_messages();
     sent.iter()
         .filter(|sent| sent.to == TWO)
         .filter_map(answer_of)
-        .for_each(|answer| lagging.store.hears(answer));
+        .for_each(|answer| lagging.store.deliver(answer));
     story::note(
         "in one poller iteration, peer 102 acknowledges a put and peer 103 responds to a heartbeat"
             .to_owned(),
     );
-    lagging.three_answers();
+    lagging.heartbeat_response_from_103();
     // Hold back the snapshot worker until more entries are applied.
-    lagging.store.runs_but(|job| matches!(job, kv::raftstore::system::Job::Snapshot))?;
-    lagging.store.is_asked(command(&[delete_cf("", "k"), put("later", "1")]));
+    lagging.store.run_except(|job| matches!(job, kv::raftstore::system::Job::Snapshot))?;
+    lagging.store.submit(command(&[delete_cf("", "k"), put("later", "1")]));
     lagging.store.raft_round();
     lagging.now.remove(&("default", "k".to_owned()));
     lagging.now.insert(("default", "later".to_owned()), "1".to_owned());
-    lagging.note();
-    let sent = lagging.store.sends();
+    lagging.record_expected_state();
+    let sent = lagging.store.take_messages();
     sent.iter()
         .filter(|sent| sent.to == TWO)
         .filter_map(answer_of)
-        .for_each(|answer| lagging.store.hears(answer));
-    lagging.store.runs_but(|job| matches!(job, kv::raftstore::system::Job::Snapshot))?;
-    let message = lagging.until_snapshot()?;
-    lagging.is_of_one_moment(&message)
+        .for_each(|answer| lagging.store.deliver(answer));
+    lagging.store.run_except(|job| matches!(job, kv::raftstore::system::Job::Snapshot))?;
+    let message = lagging.tick_until_snapshot()?;
+    lagging.check_snapshot_is_consistent(&message)
 }
 
 /// Tests that a snapshot carries the term of the entry at its index. The test requests a snapshot from a
@@ -388,27 +388,27 @@ pub fn snapshot_is_of_one_moment() -> Check {
 pub fn snapshot_bears_the_term_of_its_entry() -> Check {
     let mut lagging = LaggingFollower::new()?;
     let term = lagging.store.term();
-    lagging.store.hears(msg::heartbeat(TWO, ME, term + 3, 0));
-    lagging.store.runs()?;
-    lagging.store = lagging.store.restarts(Tail::Kept, Tail::Kept)?;
-    lagging.store.wins()?;
+    lagging.store.deliver(msg::heartbeat(TWO, ME, term + 3, 0));
+    lagging.store.run_until_idle()?;
+    lagging.store = lagging.store.restart(Tail::Kept, Tail::Kept)?;
+    lagging.store.win_election()?;
     let now = lagging.store.term();
     story::note(format!(
         "the leader of term {now} has so far applied only entries of the earlier term {term}"
     ));
     for _ in 0..40 {
-        lagging.store.ticks(1)?;
-        let sent = lagging.store.sends();
+        lagging.store.run_ticks(1)?;
+        let sent = lagging.store.take_messages();
         if let Some(message) = sent.iter().find(|sent| sent.msg_type() == MessageType::MsgSnapshot) {
-            return lagging.is_of_one_moment(message);
+            return lagging.check_snapshot_is_consistent(message);
         }
         let to_three = |sent: &&Message| sent.to == THREE && sent.msg_type() == MessageType::MsgAppend;
         for append in sent.iter().filter(to_three) {
             // The log of 103 ends at 5@5.
             let answer = msg::append_reject(THREE, ME, now, append.index, msg::at(INIT, INIT));
-            lagging.store.hears(answer);
+            lagging.store.deliver(answer);
         }
-        lagging.three_answers();
+        lagging.heartbeat_response_from_103();
     }
     Err(SENDS.broken(
         "follower 103 needs compacted entries and responded for 40 ticks, but was sent no snapshot"
@@ -427,10 +427,10 @@ const REPORTED: Promise = Promise::new(
 /// Tests that a snapshot is sent again after the transport reports its transfer as failed.
 pub fn lost_snapshot_is_sent_again() -> Check {
     let mut lagging = LaggingFollower::new()?;
-    lagging.until_snapshot()?;
+    lagging.tick_until_snapshot()?;
     story::note("the snapshot gets lost, and the transport reports it".to_owned());
     lagging.store.call(|store| store.router().report_snapshot(REGION, THREE, SnapshotStatus::Failure));
-    let again = lagging.until_snapshot();
+    let again = lagging.tick_until_snapshot();
     ensure!(REPORTED, again.is_ok(), "the snapshot was reported as lost, but was not sent again in 40 ticks");
     Ok(())
 }

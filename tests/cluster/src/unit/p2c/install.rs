@@ -16,11 +16,11 @@ use proto::eraftpb::MessageType;
 use proto::raft_serverpb::PeerState;
 use raft_tests::unit::msg;
 
-use super::compact::Deaf;
+use super::compact::NoopObserver;
 use super::states::STATES;
 use crate::disk::SimEngine;
 use crate::unit::fixture::power::{Db, DiskOp, Tail};
-use crate::unit::fixture::snap::{Data, Made, data_of, made};
+use crate::unit::fixture::snap::{Data, Made, data_of, generate};
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{
     INIT, ME, REGION, TWO, apply_state, command, entry, put_cf, put_entry, raft_state, region,
@@ -37,8 +37,8 @@ fn follower() -> Check<Store> {
         entry(8, 6, &command(&[put_cf("lock", "a", "old"), put_cf("lock", "gone", "old")])),
         put_entry(9, 6, "zz", "old"),
     ];
-    store.is_sent(6, (INIT, 5), &log, 9);
-    store.runs()?;
+    store.deliver_append(6, (INIT, 5), &log, 9);
+    store.run_until_idle()?;
     Ok(store)
 }
 
@@ -48,11 +48,11 @@ fn snapshot() -> Made {
     let keys: Vec<String> = (0..80).map(|n| format!("k{n:02}")).collect();
     let mut data = vec![(Cf::Default, "a", "new"), (Cf::Lock, "a", "new"), (Cf::Write, "w", "new")];
     data.extend(keys.iter().map(|key| (Cf::Default, key.as_str(), value.as_str())));
-    made(&region(3), 30, 6, &data)
+    generate(&region(3), 30, 6, &data)
 }
 
 /// Describes the first difference between two sets of data, if any.
-fn difference(found: &Data, expected: &Data) -> Option<String> {
+fn first_difference(found: &Data, expected: &Data) -> Option<String> {
     let missing = expected.iter().find(|(key, value)| found.get(*key) != Some(value));
     let extra = found.keys().find(|key| !expected.contains_key(*key));
     match (missing, extra) {
@@ -62,8 +62,8 @@ fn difference(found: &Data, expected: &Data) -> Option<String> {
     }
 }
 
-fn holds(store: &Store, promise: &Promise, expected: &Data, when: &str) -> Check {
-    match difference(&data_of(&store.data()), expected) {
+fn check_data(store: &Store, promise: &Promise, expected: &Data, when: &str) -> Check {
+    match first_difference(&data_of(&store.data()), expected) {
         None => Ok(()),
         Some(seen) => Err(promise.broken(format!("{when}: {seen}"))),
     }
@@ -85,11 +85,11 @@ const REPLACED: Promise = Promise::new(
 /// the snapshot's data.
 pub fn snapshot_replaces_the_data() -> Check {
     let (mut store, snapshot) = (follower()?, snapshot());
-    snapshot.arrives(&store, 6);
-    store.runs()?;
-    holds(&store, &REPLACED, &snapshot.data, "after the snapshot")?;
-    let reborn = store.reborn(Tail::Lost, Tail::Lost)?;
-    holds(&reborn, &REPLACED, &snapshot.data, "after the snapshot and a power loss")?;
+    snapshot.deliver_to(&store, 6);
+    store.run_until_idle()?;
+    check_data(&store, &REPLACED, &snapshot.data, "after the snapshot")?;
+    let reborn = store.copy_after_power_loss(Tail::Lost, Tail::Lost)?;
+    check_data(&reborn, &REPLACED, &snapshot.data, "after the snapshot and a power loss")?;
     let applied = (store.applied(), apply_state(&store.data()).applied_index);
     ensure!(
         STATES,
@@ -121,8 +121,8 @@ const REPEATED: Promise = Promise::new(
 /// Tests that a finished snapshot installation leaves no temporary state in kvdb or among the snapshot files.
 pub fn nothing_is_left_behind() -> Check {
     let (mut store, snapshot) = (follower()?, snapshot());
-    snapshot.arrives(&store, 6);
-    store.runs()?;
+    snapshot.deliver_to(&store, 6);
+    store.run_until_idle()?;
     let kv = store.data();
     let state = states::load_region_state(&kv, REGION).ok().flatten().map(|state| state.state());
     ensure!(
@@ -139,23 +139,23 @@ pub fn nothing_is_left_behind() -> Check {
     let files = call(|| store.files.list().unwrap_or_default());
     ensure!(CLEAN, files.is_empty(), "the data is installed; the files {files:?} are still there");
     // A repeated installation task must find nothing to do.
-    let (ended, is_stopped) = installs(&store, store.disks.engines(), &Arc::default());
+    let (ended, is_stopped) = run_install_job(&store, store.disks.engines(), &Arc::default());
     ensure!(
         REPEATED,
         ended == task::JobStatus::Finished && !is_stopped,
         "the region is Normal, so a repeated installation task should finish without stopping the store; its \
          final status is {ended:?}"
     );
-    region_is_known_as_it_is_now()
+    snapshot_resets_size_estimate()
 }
 
 /// Runs the snapshot installation `job` on a new region worker that uses `engines`, instead of on the store's
 /// own worker. Returns the job's status, and whether the worker reported a fatal error.
-fn installs(store: &Store, engines: Engines, job: &Arc<task::Job>) -> (task::JobStatus, bool) {
+fn run_install_job(store: &Store, engines: Engines, job: &Arc<task::Job>) -> (task::JobStatus, bool) {
     store.call(|store| {
         let (snaps, router) = (store.snap_manager().clone(), Arc::new(store.router()));
-        let fatal = Arc::new(Fatal::new(Arc::new(Deaf)));
-        let mut worker = RegionRunner::new(engines, snaps, router, Arc::new(Deaf), fatal.clone());
+        let fatal = Arc::new(Fatal::new(Arc::new(NoopObserver)));
+        let mut worker = RegionRunner::new(engines, snaps, router, Arc::new(NoopObserver), fatal.clone());
         worker.run(vec![RegionTask::Apply { region_id: REGION, job: job.clone() }]);
         (job.status(), fatal.is_stopped())
     })
@@ -175,19 +175,19 @@ const KNOWN: Promise = Promise::new(
 /// Tests that a store forgets a region's old size estimate and metadata when it installs a snapshot. The test
 /// deposes a leader that has a size estimate, installs a snapshot of a later region version, and elects the
 /// peer again.
-fn region_is_known_as_it_is_now() -> Check {
+fn snapshot_resets_size_estimate() -> Check {
     let mut setup = Setup::new(3);
     setup.config.split_check_ticks = 1;
-    let mut store = setup.serving()?;
-    store.ticks(2)?;
-    store.is_asked(command(&[put_cf("default", "a", "1")]));
-    store.replicates()?;
+    let mut store = setup.start_as_leader()?;
+    store.run_ticks(2)?;
+    store.submit(command(&[put_cf("default", "a", "1")]));
+    store.replicate()?;
     let mut later = region(3);
     later.region_epoch.get_or_insert_default().version += 1;
     let (index, term) = (store.last_index() + 20, store.term() + 1);
     let value = "v".repeat(10_000);
-    made(&later, index, term, &[(Cf::Default, "a", &value)]).arrives(&store, term);
-    store.runs()?;
+    generate(&later, index, term, &[(Cf::Default, "a", &value)]).deliver_to(&store, term);
+    store.run_until_idle()?;
     let bytes = store.status().map_or(0, |status| status.approximate_bytes);
     ensure!(
         KNOWN,
@@ -195,7 +195,7 @@ fn region_is_known_as_it_is_now() -> Check {
         "after a snapshot of 10000 bytes, the size estimate should be 0 (unknown) or at least 10000, but \
          is {bytes}"
     );
-    store.wins()?;
+    store.win_election()?;
     let known = store.call(|store| store.local_reader().writable_region(REGION, later.region_epoch));
     let is_known = matches!(&known, Ok(Some(known)) if **known == later);
     ensure!(KNOWN, is_known, "the snapshot's region is {later:?}, but for a write the store uses {known:?}");
@@ -219,43 +219,43 @@ const WAITS: Promise = Promise::new(
 /// that follow the snapshot, both before and after the region worker has installed it.
 pub fn peer_waits_for_its_data() -> Check {
     let (mut store, snapshot) = (follower()?, snapshot());
-    store.sends();
-    snapshot.arrives(&store, 6);
+    store.take_messages();
+    snapshot.deliver_to(&store, 6);
     let worker = |job: &Job| matches!(job, Job::Region);
-    store.runs_but(worker)?;
+    store.run_except(worker)?;
     let state = states::load_region_state(&store.data(), REGION).ok().flatten().map(|state| state.state());
     ensure!(
         STATES,
         state == Some(PeerState::Applying),
         "the data is not installed; the region's state in kvdb is {state:?}"
     );
-    store.is_sent(6, (30, 6), &[put_entry(31, 6, "late", "1")], 31);
-    store.runs_but(worker)?;
+    store.deliver_append(6, (30, 6), &[put_entry(31, 6, "late", "1")], 31);
+    store.run_except(worker)?;
     for _ in 0..3 {
         store.call(|store| store.router().tick());
-        store.runs_but(worker)?;
+        store.run_except(worker)?;
     }
     let early = data_of(&store.data()).contains_key(&("default", "late".to_owned()));
     ensure!(WAITS, !early, "the snapshot's data is not installed yet, but entry 31 is already applied");
-    let sent = store.sends();
+    let sent = store.take_messages();
     ensure!(
         WAITS,
         sent.iter().all(|sent| sent.reject || sent.index < 30),
         "the snapshot's data is not installed yet, but the follower already sent {}",
         msg::describe_all(&sent)
     );
-    store.runs()?;
+    store.run_until_idle()?;
     // Resend entry 31, which the peer may have dropped during the installation.
     for (prev, entry) in [(30, put_entry(31, 6, "late", "1")), (31, put_entry(32, 6, "later", "1"))] {
-        store.is_sent(6, (prev, 6), std::slice::from_ref(&entry), entry.index);
-        store.runs()?;
+        store.deliver_append(6, (prev, 6), std::slice::from_ref(&entry), entry.index);
+        store.run_until_idle()?;
     }
     let mut expected = snapshot.data.clone();
     for key in ["late", "later"] {
         expected.insert(("default", key.to_owned()), "1".to_owned());
     }
-    holds(&store, &WAITS, &expected, "after a snapshot at index 30 and then entries 31 and 32")?;
-    store.wakes()?;
+    check_data(&store, &WAITS, &expected, "after a snapshot at index 30 and then entries 31 and 32")?;
+    store.wake_peer()?;
     let status = store.status().map(|status| status.raft).unwrap_or_default();
     ensure!(
         WAITS,
@@ -263,7 +263,7 @@ pub fn peer_waits_for_its_data() -> Check {
         "entry 32 is applied, but Raft's applied index is {}",
         status.applied
     );
-    let sent = store.sends();
+    let sent = store.take_messages();
     let answered = sent
         .iter()
         .any(|sent| sent.msg_type() == MessageType::MsgAppendResponse && !sent.reject && sent.index == 32);
@@ -290,9 +290,9 @@ const GOES_ON: Promise = Promise::new(
 /// acknowledges the snapshot to the leader. Both must happen without any further message or tick.
 pub fn raft_is_told_that_it_is_applied() -> Check {
     let (mut store, snapshot) = (follower()?, snapshot());
-    store.sends();
-    snapshot.arrives(&store, 6);
-    store.runs()?;
+    store.take_messages();
+    snapshot.deliver_to(&store, 6);
+    store.run_until_idle()?;
     let status = store.status().map(|status| status.raft).unwrap_or_default();
     ensure!(
         GOES_ON,
@@ -300,7 +300,7 @@ pub fn raft_is_told_that_it_is_applied() -> Check {
         "the snapshot at index 30 is installed, but Raft's applied index is {}",
         status.applied
     );
-    let sent = store.sends();
+    let sent = store.take_messages();
     let answered = sent
         .iter()
         .any(|sent| sent.msg_type() == MessageType::MsgAppendResponse && !sent.reject && sent.index >= 30);
@@ -325,8 +325,8 @@ const ORDER: Promise = Promise::new(
 pub fn kvdb_is_durable_before_the_log_goes() -> Check {
     let (mut store, snapshot) = (follower()?, snapshot());
     store.disks.power.forget();
-    snapshot.arrives(&store, 6);
-    store.runs()?;
+    snapshot.deliver_to(&store, 6);
+    store.run_until_idle()?;
     let (mut written, mut durable) = (false, false);
     for disk_op in store.disks.power.disk_ops() {
         match disk_op {
@@ -373,8 +373,8 @@ const DAMAGED: Promise = Promise::new(
 pub fn damaged_file_stops_the_store() -> Check {
     for damage in ["truncated", "changed", "gone"] {
         let mut store = follower()?;
-        snapshot().arrives(&store, 6);
-        store.runs_but(|job| matches!(job, Job::Region))?;
+        snapshot().deliver_to(&store, 6);
+        store.run_except(|job| matches!(job, Job::Region))?;
         for (name, _) in store.files.list().unwrap_or_default() {
             let mut contents = store.files.contents(&name).unwrap_or_default();
             match damage {
@@ -387,8 +387,8 @@ pub fn damaged_file_stops_the_store() -> Check {
                 _ => store.files.set_contents(&name, contents),
             }
         }
-        store.sends();
-        store.runs()?;
+        store.take_messages();
+        store.run_until_idle()?;
         let (stopped, kv) = (store.why_it_stopped(), store.data());
         ensure!(DAMAGED, stopped.is_some(), "the snapshot file is {damage}, but the store keeps running");
         let state = states::load_region_state(&kv, REGION).ok().flatten().map(|state| state.state());
@@ -413,11 +413,11 @@ const UNREADABLE: Promise = Promise::new(
 
 fn damaged_state_stops_the_store() -> Check {
     let mut store = follower()?;
-    snapshot().arrives(&store, 6);
+    snapshot().deliver_to(&store, 6);
     store.disks.power.fail_after(Db::Raft, 0);
     store.disks.raft.sync().expect_err("this disk fails");
     story::note("raftdb's disk has failed, and the store has not noticed it yet".to_owned());
-    store.runs()?;
+    store.run_until_idle()?;
     ensure!(
         UNREADABLE,
         store.why_it_stopped().is_some(),
@@ -425,13 +425,13 @@ fn damaged_state_stops_the_store() -> Check {
     );
 
     let mut store = follower()?;
-    snapshot().arrives(&store, 6);
-    store.runs_but(|job| matches!(job, Job::Region))?;
+    snapshot().deliver_to(&store, 6);
+    store.run_except(|job| matches!(job, Job::Region))?;
     let mut batch = WriteBatch::new();
     batch.put(Cf::Raft, keys::region_state_key(REGION), vec![0xff_u8; 8]);
     store.disks.kv.write(batch).expect("this test injects no power loss here");
     story::note("the region's state in kvdb is corrupt".to_owned());
-    store.runs()?;
+    store.run_until_idle()?;
     let stopped = store.why_it_stopped();
     ensure!(
         UNREADABLE,
@@ -461,12 +461,12 @@ const CANCELLED: Promise = Promise::new(
 
 /// A kvdb wrapper that cancels the snapshot installation `job` when the region worker writes to it, so that
 /// the installation is interrupted midway.
-struct Impatient {
+struct CancellingEngine {
     kv: Arc<SimEngine>,
     job: Arc<task::Job>,
 }
 
-impl Read for Impatient {
+impl Read for CancellingEngine {
     fn get(&self, cf: Cf, key: &[u8]) -> engine::Result<Option<Bytes>> {
         self.kv.get(cf, key)
     }
@@ -476,7 +476,7 @@ impl Read for Impatient {
     }
 }
 
-impl Engine for Impatient {
+impl Engine for CancellingEngine {
     fn write(&self, batch: WriteBatch) -> engine::Result<()> {
         self.job.cancel();
         self.kv.write(batch)
@@ -495,15 +495,20 @@ impl Engine for Impatient {
 /// destroying the peer would, and restarts the store before the peer is destroyed.
 fn cancelled_installation_is_done_again(snapshot: &Made) -> Check {
     let mut store = follower()?;
-    snapshot.arrives(&store, 6);
-    store.runs_but(|job| matches!(job, Job::Region))?;
+    snapshot.deliver_to(&store, 6);
+    store.run_except(|job| matches!(job, Job::Region))?;
     let job = Arc::new(task::Job::default());
-    let kvdb = Impatient { kv: store.disks.kv.clone(), job: job.clone() };
+    let kvdb = CancellingEngine { kv: store.disks.kv.clone(), job: job.clone() };
     let engines = Engines { kv: Arc::new(kvdb), ..store.disks.engines() };
     story::note("the worker is told to stop after its first write".to_owned());
-    installs(&store, engines, &job);
-    let reborn = store.reborn(Tail::Kept, Tail::Kept)?;
-    holds(&reborn, &CANCELLED, &snapshot.data, "the installation was cancelled, and the store started again")
+    run_install_job(&store, engines, &job);
+    let reborn = store.copy_after_power_loss(Tail::Kept, Tail::Kept)?;
+    check_data(
+        &reborn,
+        &CANCELLED,
+        &snapshot.data,
+        "the installation was cancelled, and the store started again",
+    )
 }
 
 /// Tests that a power loss after any write or sync of a snapshot installation loses nothing. Also covers a
@@ -513,26 +518,26 @@ pub fn power_cut_anywhere_in_an_installation() -> Check {
     cancelled_installation_is_done_again(&snapshot)?;
     let mut whole = follower()?;
     whole.disks.power.forget();
-    snapshot.arrives(&whole, 6);
-    whole.runs()?;
+    snapshot.deliver_to(&whole, 6);
+    whole.run_until_idle()?;
     let calls = whole.disks.power.calls();
     let mut expected = snapshot.data.clone();
     expected.insert(("default", "late".to_owned()), "1".to_owned());
     for cut in 0..=calls {
         let mut store = follower()?;
-        store.sends();
+        store.take_messages();
         store.disks.power.forget();
         store.disks.power.cut_after(cut);
         story::note(format!("power fails after {cut} of {calls} writes and syncs"));
-        snapshot.arrives(&store, 6);
-        store.runs()?;
-        let sent = store.sends();
+        snapshot.deliver_to(&store, 6);
+        store.run_until_idle()?;
+        let sent = store.take_messages();
         let promised = sent.iter().filter(|sent| !sent.reject).map(|sent| sent.index).max().unwrap_or(0);
         for (raft, kv) in [Tail::Lost, Tail::First, Tail::Kept]
             .into_iter()
             .flat_map(|raft| [Tail::Lost, Tail::First, Tail::Kept].map(|kv| (raft, kv)))
         {
-            let mut reborn = store.reborn(raft, kv)?;
+            let mut reborn = store.copy_after_power_loss(raft, kv)?;
             let last = raft_state(&reborn.disks.raft.image()).last_index;
             ensure!(
                 ANYWHERE,
@@ -547,17 +552,17 @@ pub fn power_cut_anywhere_in_an_installation() -> Check {
                 stopped.unwrap_or_default()
             );
             if reborn.applied() < 30 {
-                reborn.hears(msg::heartbeat(TWO, ME, 6, 9));
-                snapshot.arrives(&reborn, 6);
-                reborn.runs()?;
+                reborn.deliver(msg::heartbeat(TWO, ME, 6, 9));
+                snapshot.deliver_to(&reborn, 6);
+                reborn.run_until_idle()?;
             }
-            reborn.is_sent(6, (30, 6), &[put_entry(31, 6, "late", "1")], 31);
-            reborn.runs()?;
+            reborn.deliver_append(6, (30, 6), &[put_entry(31, 6, "late", "1")], 31);
+            reborn.run_until_idle()?;
             let when = format!(
                 "power loss after {cut} of {calls} writes and syncs; unsynced writes: raftdb {raft:?}, kvdb \
                  {kv:?}"
             );
-            holds(&reborn, &ANYWHERE, &expected, &when)?;
+            check_data(&reborn, &ANYWHERE, &expected, &when)?;
         }
     }
     Ok(())

@@ -14,7 +14,7 @@ use proto::raft_serverpb::{PeerState, RaftApplyState, RaftLocalState, RaftTrunca
 
 use crate::disk::Image;
 use crate::unit::fixture::power::{Db, DiskOp, Disks, Tail};
-use crate::unit::fixture::snap::made;
+use crate::unit::fixture::snap::generate;
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{
     INIT, REGION, apply_state, command, compact_log, entries, entry, hard, put, region, truncated,
@@ -27,14 +27,14 @@ use crate::witness::call;
 struct LogSetup {
     region_id: u64,
     /// The index up to which entries are already deleted.
-    deleted: u64,
+    deleted_up_to: u64,
     /// The truncated index, or `None` if kvdb has no state for the region.
-    truncated: Option<u64>,
-    last: u64,
+    truncated_index: Option<u64>,
+    last_index: u64,
 }
 
-fn hold(disks: &Disks, held: &LogSetup) {
-    let &LogSetup { region_id, deleted, truncated, last } = held;
+fn write_log(disks: &Disks, held: &LogSetup) {
+    let &LogSetup { region_id, deleted_up_to: deleted, truncated_index: truncated, last_index: last } = held;
     let (mut raft, mut kv) = (WriteBatch::new(), WriteBatch::new());
     for entry in entries(deleted + 1, &vec![6; (last - deleted) as usize]) {
         raft.put(Cf::Raft, keys::raft_log_key(region_id, entry.index), states::encode_entry(&entry));
@@ -60,7 +60,7 @@ fn hold(disks: &Disks, held: &LogSetup) {
 }
 
 /// Returns the first index, the last index and the number of a region's entries on disk.
-fn extent(image: &Image, region_id: u64) -> (u64, u64, u64) {
+fn log_extent(image: &Image, region_id: u64) -> (u64, u64, u64) {
     let indexes = image.pairs(Cf::Raft).filter_map(|(key, _)| keys::decode_raft_log_key(key));
     let indexes: Vec<u64> = indexes.filter(|(of, _)| *of == region_id).map(|(_, index)| index).collect();
     let (first, last) = (indexes.first().copied(), indexes.last().copied());
@@ -84,7 +84,10 @@ const FORGOTTEN: Promise = Promise::new(
 pub fn forgotten_region_leaves_nothing() -> Check {
     let disks = Disks::new();
     for region_id in [6, REGION, 8] {
-        hold(&disks, &LogSetup { region_id, deleted: 3, truncated: Some(9), last: 20 });
+        write_log(
+            &disks,
+            &LogSetup { region_id, deleted_up_to: 3, truncated_index: Some(9), last_index: 20 },
+        );
     }
     let all = |image: &Image| -> Vec<String> {
         image.pairs(Cf::Raft).map(|(key, _)| key.escape_ascii().to_string()).collect()
@@ -128,9 +131,9 @@ pub fn forgotten_region_leaves_nothing() -> Check {
 
 /// An observer that records a worker's events.
 #[derive(Default)]
-struct Told(Mutex<Vec<StoreEvent>>);
+struct EventCollector(Mutex<Vec<StoreEvent>>);
 
-impl Observer for Told {
+impl Observer for EventCollector {
     fn on_event(&self, event: StoreEvent) {
         self.0.lock().map(|mut events| events.push(event)).unwrap_or_default();
     }
@@ -139,8 +142,8 @@ impl Observer for Told {
 }
 
 /// Runs the log GC worker on one batch of (region, end index) tasks, and returns its events.
-fn deletes(disks: &Disks, ends: &[(u64, u64)]) -> Vec<StoreEvent> {
-    let told = Arc::new(Told::default());
+fn run_log_gc(disks: &Disks, ends: &[(u64, u64)]) -> Vec<StoreEvent> {
+    let told = Arc::new(EventCollector::default());
     let fatal = Arc::new(Fatal::new(told.clone()));
     let task = |&(region_id, end_index): &(u64, u64)| RaftLogGcTask { region_id, end_index };
     call(|| {
@@ -180,10 +183,10 @@ const REPORTED: Promise = Promise::new(
 /// The initial logs of four test regions. The log GC worker has a few entries to delete in the first, many in
 /// the second, and none in the third. The fourth region, which has the lowest id, has been destroyed.
 const MANY: [LogSetup; 4] = [
-    LogSetup { region_id: 6, deleted: 5, truncated: Some(9), last: 20 },
-    LogSetup { region_id: REGION, deleted: 5, truncated: Some(2_500), last: 2_510 },
-    LogSetup { region_id: 8, deleted: 9, truncated: Some(9), last: 20 },
-    LogSetup { region_id: 5, deleted: 5, truncated: None, last: 20 },
+    LogSetup { region_id: 6, deleted_up_to: 5, truncated_index: Some(9), last_index: 20 },
+    LogSetup { region_id: REGION, deleted_up_to: 5, truncated_index: Some(2_500), last_index: 2_510 },
+    LogSetup { region_id: 8, deleted_up_to: 9, truncated_index: Some(9), last_index: 20 },
+    LogSetup { region_id: 5, deleted_up_to: 5, truncated_index: None, last_index: 20 },
 ];
 
 /// Checks that deleting entries of twenty regions at once needs only a few syncs.
@@ -191,10 +194,10 @@ fn syncs_are_shared() -> Check {
     let disks = Disks::new();
     let ends: Vec<(u64, u64)> = (1..=20).map(|region_id| (region_id, 10)).collect();
     for &(region_id, _) in &ends {
-        hold(&disks, &LogSetup { region_id, ..MANY[0] });
+        write_log(&disks, &LogSetup { region_id, ..MANY[0] });
     }
     disks.power.forget();
-    deletes(&disks, &ends);
+    run_log_gc(&disks, &ends);
     let syncs =
         disks.power.disk_ops().iter().filter(|disk_op| matches!(disk_op, DiskOp::Synced(Db::Kv))).count();
     ensure!(
@@ -214,9 +217,9 @@ pub fn worker_may_be_stopped_anywhere() -> Check {
     const CUTS_MAX: usize = 100;
     let ends = [(5, 15), (6, 10), (REGION, 2_501), (8, 10), (6, 7)];
     let disks = Disks::new();
-    MANY.iter().for_each(|held| hold(&disks, held));
+    MANY.iter().for_each(|held| write_log(&disks, held));
     disks.power.forget();
-    let told = deletes(&disks, &ends);
+    let told = run_log_gc(&disks, &ends);
     let compacted = |region_id, index| StoreEvent::LogCompacted { region_id, index };
     let expected = [compacted(6, 9), compacted(REGION, 2_500)];
     ensure!(
@@ -238,22 +241,22 @@ pub fn worker_may_be_stopped_anywhere() -> Check {
     );
     let calls = disks.power.calls();
     story::note("outdated tasks arrive, which end below the deleted index".to_owned());
-    deletes(&disks, &[(6, 7), (REGION, 1)]);
+    run_log_gc(&disks, &[(6, 7), (REGION, 1)]);
     check_entries(&disks, true)?;
     // A worker that deletes a few entries at a time makes thousands of calls, so sample them.
     for cut in (0..=calls).step_by(calls / CUTS_MAX + 1) {
         for tail in Tail::ALL {
             let disks = Disks::new();
-            MANY.iter().for_each(|held| hold(&disks, held));
+            MANY.iter().for_each(|held| write_log(&disks, held));
             disks.power.forget();
             disks.power.cut_after(cut);
             story::note(format!(
                 "power fails after {cut} writes and syncs of the worker; unsynced writes: {tail:?}"
             ));
-            deletes(&disks, &ends);
+            run_log_gc(&disks, &ends);
             let disks = disks.after_power_cut(tail, Tail::Lost);
             check_entries(&disks, false)?;
-            deletes(&disks, &ends);
+            run_log_gc(&disks, &ends);
             check_entries(&disks, true)?;
         }
     }
@@ -266,10 +269,10 @@ pub fn worker_may_be_stopped_anywhere() -> Check {
 /// index.
 fn check_entries(disks: &Disks, is_done: bool) -> Check {
     let image = disks.raft.image();
-    for LogSetup { region_id, deleted, truncated, last } in MANY {
+    for LogSetup { region_id, deleted_up_to: deleted, truncated_index: truncated, last_index: last } in MANY {
         let told = states::load_raft_gc_index(&image, region_id).unwrap_or(0);
         let needed = truncated.unwrap_or(deleted);
-        let (first, end, count) = extent(&image, region_id);
+        let (first, end, count) = log_extent(&image, region_id);
         let whole = end == last && count == last + 1 - first && first <= needed + 1;
         let clean = first > told && (!is_done || (first, told) == (needed + 1, needed));
         ensure!(
@@ -299,21 +302,21 @@ const SIZE: Promise = Promise::new(
     "the disk would fill, or the log would be compacted so often that every paused follower needs a snapshot",
 );
 
-fn grows(store: &mut Store, puts: usize) -> Check<u64> {
+fn grow_log(store: &mut Store, puts: usize) -> Check<u64> {
     let value = "v".repeat(500);
     for _ in 0..puts {
-        store.is_asked(command(&[put("k", &value)]));
-        store.replicates()?;
+        store.submit(command(&[put("k", &value)]));
+        store.replicate()?;
     }
     for _ in 0..8 {
-        store.ticks(1)?;
-        store.replicates()?;
+        store.run_ticks(1)?;
+        store.replicate()?;
     }
     Ok(truncated(&apply_state(&store.data())).0)
 }
 
 /// Returns the setup of a store that compacts its log only if it exceeds 10000 bytes.
-fn limited_by_size() -> Setup {
+fn size_limited_setup() -> Setup {
     let mut setup = Setup::new(3);
     setup.config.raft_log_gc_ticks = 2;
     setup.config.raft_log_gc_threshold = 10_000;
@@ -326,13 +329,13 @@ fn limited_by_size() -> Setup {
 fn new_leader_knows_the_size() -> Check {
     let request = command(&[put("k", &"v".repeat(500))]);
     for (compacted, compacts) in [(6, true), (28, false)] {
-        let mut store = limited_by_size().follower()?;
+        let mut store = size_limited_setup().follower()?;
         let mut log: Vec<_> = (6..36).map(|index| entry(index, 6, &request)).collect();
         log.push(entry(36, 6, &compact_log(compacted, 6)));
-        store.is_sent(6, (INIT, INIT), &log, 36);
-        store.runs()?;
-        store.wins()?;
-        let now = grows(&mut store, 0)?;
+        store.deliver_append(6, (INIT, INIT), &log, 36);
+        store.run_until_idle()?;
+        store.win_election()?;
+        let now = grow_log(&mut store, 0)?;
         ensure!(
             SIZE,
             (now > compacted) == compacts,
@@ -348,10 +351,10 @@ fn new_leader_knows_the_size() -> Check {
 /// Checks that a leader tracks the size of its log in bytes: it alternates small and large batches of writes,
 /// and only those that exceed the size limit may trigger a compaction.
 pub fn size_of_the_log_is_known() -> Check {
-    let mut store = limited_by_size().serving()?;
+    let mut store = size_limited_setup().start_as_leader()?;
     let mut before = INIT;
     for (puts, moves) in [(8, false), (16, true), (8, false), (16, true), (8, false)] {
-        let now = grows(&mut store, puts)?;
+        let now = grow_log(&mut store, puts)?;
         ensure!(
             SIZE,
             (now > before) == moves,
@@ -361,11 +364,11 @@ pub fn size_of_the_log_is_known() -> Check {
         before = now;
     }
     // At a high index, compacting one entry must still reduce the size estimate by only one entry.
-    grows(&mut store, 200)?;
-    store.is_asked(compact_log(store.last_index(), store.term()));
-    let before = grows(&mut store, 0).and_then(|_| grows(&mut store, 14))? + 1;
-    store.is_asked(compact_log(before, store.term()));
-    let now = grows(&mut store, 0).and_then(|_| grows(&mut store, 10))?;
+    grow_log(&mut store, 200)?;
+    store.submit(compact_log(store.last_index(), store.term()));
+    let before = grow_log(&mut store, 0).and_then(|_| grow_log(&mut store, 14))? + 1;
+    store.submit(compact_log(before, store.term()));
+    let now = grow_log(&mut store, 0).and_then(|_| grow_log(&mut store, 10))?;
     ensure!(
         SIZE,
         now > before,
@@ -391,14 +394,14 @@ pub(super) const BEGINS: Promise = Promise::new(
 /// snapshot at a high index, appends some entries, and compacts them.
 pub fn compaction_goes_on_behind_a_snapshot() -> Check {
     let mut store = Setup::new(3).follower()?;
-    made(&region(3), 5_000, 6, &[(Cf::Default, "a", "1")]).arrives(&store, 6);
-    store.runs()?;
+    generate(&region(3), 5_000, 6, &[(Cf::Default, "a", "1")]).deliver_to(&store, 6);
+    store.run_until_idle()?;
     let mut log = entries(5_001, &[6; 9]);
     log.push(entry(5_010, 6, &compact_log(5_008, 6)));
     store.disks.power.forget();
-    store.is_sent(6, (5_000, 6), &log, 5_010);
-    store.runs()?;
-    let (first, last, _) = extent(&store.disks.raft.image(), REGION);
+    store.deliver_append(6, (5_000, 6), &log, 5_010);
+    store.run_until_idle()?;
+    let (first, last, _) = log_extent(&store.disks.raft.image(), REGION);
     ensure!(
         BEGINS,
         (first, last) == (5_009, 5_010),

@@ -29,13 +29,13 @@ fn new_region() -> Region {
 /// Returns a peer with the entries 6 to 9 of term 6, committed up to 7.
 fn peer() -> Check<StorageFixture> {
     let mut fixture = StorageFixture::new()?;
-    fixture.saves(&ready(Some(hard(6, TWO, 7)), entries(6, &[6, 6, 6, 6])))?;
+    fixture.save_ready(&ready(Some(hard(6, TWO, 7)), entries(6, &[6, 6, 6, 6])))?;
     story::note("the log holds entries 6 to 9".to_owned());
     Ok(fixture)
 }
 
 /// Returns a `Ready` with a snapshot at index 30, term 7, followed by entries with the terms in `behind`.
-fn news(behind: &[u64]) -> Ready {
+fn ready_with_snapshot(behind: &[u64]) -> Ready {
     let commit = 30 + behind.len() as u64;
     let mut news = ready(Some(hard(8, 0, commit)), entries(31, behind));
     news.snapshot = Some(described(&new_region(), 30, 7));
@@ -69,13 +69,13 @@ pub fn snapshot_replaces_the_states() -> Check {
     apply_state_stays_without_a_snapshot()?;
     check_states_are_replaced(peer()?)?;
     let mut fixture = peer()?;
-    fixture.saves(&ready(None, entries(10, &[6; 30])))?;
+    fixture.save_ready(&ready(None, entries(10, &[6; 30])))?;
     story::note("the log now ends at index 39, after the snapshot".to_owned());
     check_states_are_replaced(fixture)
 }
 
 fn check_states_are_replaced(mut fixture: StorageFixture) -> Check {
-    fixture.saves(&news(&[]))?;
+    fixture.save_ready(&ready_with_snapshot(&[]))?;
     let (raft, kv) = (fixture.disks.raft.image(), fixture.disks.kv.image());
     let (state, told) = state_of(&kv);
     ensure!(STATES, state == Some(PeerState::Applying), "the region's state in kvdb is {state:?}");
@@ -105,7 +105,7 @@ fn check_states_are_replaced(mut fixture: StorageFixture) -> Check {
         "region() should return the snapshot's region, but returns {}",
         describe_region(&known)
     );
-    let again = fixture.reopens(Tail::Lost, Tail::Lost)?;
+    let again = fixture.reopen(Tail::Lost, Tail::Lost)?;
     let memory = (again.first_index()?, again.last_index()?, again.term(30)?);
     ensure!(
         STATES,
@@ -130,7 +130,7 @@ fn apply_state_stays_without_a_snapshot() -> Check {
     let mut batch = WriteBatch::new();
     batch.put_msg(Cf::Raft, keys::apply_state_key(REGION), &state);
     fixture.disks.kv.write(batch).expect("this test injects no power loss here");
-    fixture.saves(&ready(Some(hard(6, TWO, 8)), Vec::new()))?;
+    fixture.save_ready(&ready(Some(hard(6, TWO, 8)), Vec::new()))?;
     let applied = apply_state(&fixture.disks.kv.image()).applied_index;
     ensure!(
         APPLIED,
@@ -155,9 +155,9 @@ const NO_PEER: Promise = Promise::new(
 /// index and region metadata.
 pub fn new_peer_gets_its_states() -> Check {
     let mut fixture = StorageFixture::created_by_a_message()?;
-    fixture.saves(&ready(Some(hard(8, TWO, 0)), Vec::new()))?;
-    fixture.saves(&news(&[]))?;
-    let again = fixture.reopens(Tail::Lost, Tail::Lost)?;
+    fixture.save_ready(&ready(Some(hard(8, TWO, 0)), Vec::new()))?;
+    fixture.save_ready(&ready_with_snapshot(&[]))?;
+    let again = fixture.reopen(Tail::Lost, Tail::Lost)?;
     let places =
         (again.first_index()?, again.last_index()?, again.storage.call(|storage| storage.applied_index()));
     ensure!(NO_PEER, places == (31, 30, 30), "first_index(), last_index(), applied_index() are {places:?}");
@@ -192,14 +192,14 @@ const TASK: Promise = Promise::new(
 pub fn data_is_asked_for() -> Check {
     let mut fixture = peer()?;
     fixture.disks.power.forget();
-    let (ctx, writes) = fixture.collects(&news(&[]))?;
+    let (ctx, writes) = fixture.collect_writes(&ready_with_snapshot(&[]))?;
     let calls = fixture.disks.power.calls();
     ensure!(ONLY_PREPARES, calls == 0, "saving a snapshot made {calls} writes and syncs of its own");
     let early = fixture.tasks.installation().is_some();
     ensure!(TASK, !early, "the installation task was scheduled before the states were persisted");
-    fixture.writes(writes);
-    fixture.finishes(ctx);
-    let again = fixture.reopens(Tail::Lost, Tail::Lost)?;
+    fixture.persist_writes(writes);
+    fixture.finish_ready(ctx);
+    let again = fixture.reopen(Tail::Lost, Tail::Lost)?;
     for (name, mut fixture) in [("after the round", fixture), ("after a power loss", again)] {
         let Some(job) = fixture.tasks.installation() else {
             return Err(TASK.broken(format!("{name}, no installation task was scheduled")));
@@ -232,10 +232,10 @@ const BEHIND: Promise = Promise::new(
 pub fn entries_follow_the_snapshot() -> Check {
     for old_log in [4, 40] {
         let mut fixture = StorageFixture::new()?;
-        fixture.saves(&ready(Some(hard(6, TWO, 7)), entries(6, &vec![6; old_log])))?;
-        fixture.saves(&news(&[8, 8]))?;
+        fixture.save_ready(&ready(Some(hard(6, TWO, 7)), entries(6, &vec![6; old_log])))?;
+        fixture.save_ready(&ready_with_snapshot(&[8, 8]))?;
         let expected = entries(31, &[8, 8]);
-        fixture.holds(&BEHIND, &expected, "after a snapshot at index 30 and entries 31 and 32")?;
+        fixture.check_log(&BEHIND, &expected, "after a snapshot at index 30 and entries 31 and 32")?;
         let on_disk = log(&fixture.disks.raft.image());
         ensure!(
             BEHIND,
@@ -243,8 +243,8 @@ pub fn entries_follow_the_snapshot() -> Check {
             "the old log had {old_log} entries; raftdb holds {}",
             ids(&on_disk)
         );
-        let again = fixture.reopens(Tail::Lost, Tail::Lost)?;
-        again.holds(&BEHIND, &expected, "after a power loss")?;
+        let again = fixture.reopen(Tail::Lost, Tail::Lost)?;
+        again.check_log(&BEHIND, &expected, "after a power loss")?;
         ensure!(
             BEHIND,
             hard_state(&again.disks.raft.image()) == hard(8, 0, 32),
@@ -284,12 +284,12 @@ pub fn power_cut_between_the_databases() -> Check {
             for raft in Tail::ALL {
                 for kv in Tail::ALL {
                     let mut fixture = peer()?;
-                    let (_, writes) = fixture.collects(&news(behind))?;
+                    let (_, writes) = fixture.collect_writes(&ready_with_snapshot(behind))?;
                     story::note(format!("power fails {name}"));
                     write_to(&fixture, writes, step);
-                    let again = fixture.reopens(raft, kv)?;
+                    let again = fixture.reopen(raft, kv)?;
                     let name = format!("power loss {name}; unsynced writes: raftdb {raft:?}, kvdb {kv:?}");
-                    is_whole(&again, step, &name)?;
+                    check_state_is_consistent(&again, step, &name)?;
                 }
             }
         }
@@ -313,7 +313,7 @@ fn write_to(fixture: &StorageFixture, writes: RoundWrites, step: usize) {
     }
 }
 
-fn is_whole(fixture: &StorageFixture, step: usize, name: &str) -> Check {
+fn check_state_is_consistent(fixture: &StorageFixture, step: usize, name: &str) -> Check {
     let places = (
         fixture.first_index()?,
         fixture.last_index()?,
@@ -351,7 +351,7 @@ fn is_whole(fixture: &StorageFixture, step: usize, name: &str) -> Check {
             places == (6, 9, 5),
             "{name}: the peer has its old state, but its first, last and applied index are {places:?}"
         );
-        fixture.holds(&CUT, &entries(6, &[6, 6, 6, 6]), name)?;
+        fixture.check_log(&CUT, &entries(6, &[6, 6, 6, 6]), name)?;
     }
     fixture.log()?;
     Ok(())
@@ -381,9 +381,9 @@ pub fn snapshot_of_another_region_is_refused() -> Check {
     nothing.data = bytes::Bytes::new();
     for (name, snapshot) in [("of region 8", described(&other, 30, 7)), ("without a region", nothing)] {
         let mut fixture = peer()?;
-        let mut news = news(&[]);
+        let mut news = ready_with_snapshot(&[]);
         news.snapshot = Some(snapshot);
-        let taken = fixture.collects(&news).is_ok();
+        let taken = fixture.collect_writes(&news).is_ok();
         ensure!(WRONG, !taken, "the peer belongs to region {REGION}, but accepted a snapshot {name}");
     }
     Cf::DATA.into_iter().try_for_each(data_is_untouched)
@@ -393,7 +393,7 @@ pub fn snapshot_of_another_region_is_refused() -> Check {
 /// `cf`, a column family for user data.
 fn data_is_untouched(cf: Cf) -> Check {
     let mut fixture = peer()?;
-    fixture.saves(&news(&[]))?;
+    fixture.save_ready(&ready_with_snapshot(&[]))?;
     let found = fixture.disks.kv.image().pairs(cf).count();
     ensure!(
         ONLY_PREPARES,

@@ -80,7 +80,7 @@ impl Fixture {
         let mut setup = Setup::new(4);
         (setup.region, setup.config.hibernate_ticks) = (region.clone(), 2);
         setup.config.peer_down_ticks = DOWN_TICKS;
-        let store = if receiver == Receiver::Leader { setup.serving()? } else { setup.follower()? };
+        let store = if receiver == Receiver::Leader { setup.start_as_leader()? } else { setup.follower()? };
         Ok(Fixture { store, receiver, region })
     }
 
@@ -92,7 +92,7 @@ impl Fixture {
         to: u64,
         content: Content,
     ) -> Check<Vec<RaftMessage>> {
-        self.store.posts();
+        self.store.take_envelopes();
         let (term, last) = (self.store.term(), self.store.last_index());
         story::forget();
         story::note(format!(
@@ -116,9 +116,9 @@ impl Fixture {
             Content::Hibernation(kind) => message.extra_msg = extra(kind, last),
             Content::Tombstone => message.is_tombstone = true,
         }
-        self.store.receives(message);
-        self.store.runs()?;
-        Ok(self.store.posts())
+        self.store.deliver_envelope(message);
+        self.store.run_until_idle()?;
+        Ok(self.store.take_envelopes())
     }
 
     /// Returns whether the peer under test still exists.
@@ -132,13 +132,13 @@ impl Fixture {
 }
 
 /// Returns the peer id, the store id and the `conf_ver` of each tombstone message in `sent`.
-fn tombstones(sent: &[RaftMessage]) -> Vec<(u64, u64, u64)> {
+fn tombstone_messages(sent: &[RaftMessage]) -> Vec<(u64, u64, u64)> {
     let fields =
         |sent: &RaftMessage| Some((sent.to_peer?.id, sent.to_peer?.store_id, sent.region_epoch?.conf_ver));
     sent.iter().filter(|sent| sent.is_tombstone).filter_map(fields).collect()
 }
 
-fn count_to(sent: &[RaftMessage], id: u64) -> usize {
+fn count_messages_to(sent: &[RaftMessage], id: u64) -> usize {
     sent.iter().filter(|sent| sent.to_peer.is_some_and(|peer| peer.id == id)).count()
 }
 
@@ -183,8 +183,12 @@ fn check_stale_senders(receiver: Receiver) -> Check {
             let expected = Vec::from_iter(is_vote.then_some((sender.0.id, sender.0.store_id, OWN.conf_ver)));
             let mut diff = Diff::default();
             diff.value("the receiver's (term, leader)", before, fixture.term_and_leader());
-            diff.value("the number of replies", expected.len(), count_to(&sent, sender.0.id));
-            diff.value("the tombstone messages, as (peer, store, conf_ver)", expected, tombstones(&sent));
+            diff.value("the number of replies", expected.len(), count_messages_to(&sent, sender.0.id));
+            diff.value(
+                "the tombstone messages, as (peer, store, conf_ver)",
+                expected,
+                tombstone_messages(&sent),
+            );
             diff.check(&STALE)?;
         }
     }
@@ -218,7 +222,11 @@ fn check_accepted_senders(receiver: Receiver) -> Check {
             let sent = fixture.deliver(sender, ME, content)?;
             let mut diff = Diff::default();
             diff.value("whether the receiver still exists", true, fixture.is_alive());
-            diff.value("the tombstone messages, as (peer, store, conf_ver)", Vec::new(), tombstones(&sent));
+            diff.value(
+                "the tombstone messages, as (peer, store, conf_ver)",
+                Vec::new(),
+                tombstone_messages(&sent),
+            );
             if matches!(content, Content::Raft(MsgHeartbeat | MsgAppend)) {
                 diff.value(
                     "the receiver's (term, leader)",
@@ -250,7 +258,7 @@ fn check_recipients(receiver: Receiver) -> Check {
             let sent = kept.deliver(sender, ME - 10, content)?;
             let mut diff = Diff::default();
             diff.value("the receiver's (term, leader)", before, kept.term_and_leader());
-            diff.value("the number of replies", 0, count_to(&sent, sender.0.id));
+            diff.value("the number of replies", 0, count_messages_to(&sent, sender.0.id));
             diff.check(&RECIPIENT)?;
         }
         let raft = [MsgRequestVote, MsgHeartbeat, MsgAppend].map(Content::Raft);
@@ -283,10 +291,11 @@ fn check_recipient_role_is_ignored() -> Check {
     ));
     let before_promotion = Region { region_epoch: Some(epoch(4, 5)), ..fixture.region.clone() };
     let message = Some(msg::heartbeat(TWO, ME, term, 0));
-    fixture
-        .store
-        .receives(RaftMessage { message, ..envelope(&before_promotion, MEMBER, Peer::learner(ME, 1)) });
-    fixture.store.runs()?;
+    fixture.store.deliver_envelope(RaftMessage {
+        message,
+        ..envelope(&before_promotion, MEMBER, Peer::learner(ME, 1))
+    });
+    fixture.store.run_until_idle()?;
     let mut diff = Diff::default();
     diff.value("whether the receiver still exists", true, fixture.is_alive());
     diff.value("the receiver's (term, leader)", Some((term, TWO)), fixture.term_and_leader());
@@ -310,11 +319,11 @@ fn check_uninitialized_receiver() -> Check {
     let election_ticks = setup.config.raft_election_timeout_ticks;
     let mut store = setup.start()?;
     for term in 6..6 + RETRIES {
-        store.hears(msg::vote(TWO, ME, term, msg::at(INIT, INIT)));
-        store.runs()?;
-        store.ticks(election_ticks)?;
+        store.deliver(msg::vote(TWO, ME, term, msg::at(INIT, INIT)));
+        store.run_until_idle()?;
+        store.run_ticks(election_ticks)?;
     }
-    let has_responded = count_to(&store.posts(), TWO) > 0;
+    let has_responded = count_messages_to(&store.take_envelopes(), TWO) > 0;
     ensure!(
         UNINITIALIZED,
         has_responded || store.term() >= 6,
@@ -348,7 +357,11 @@ fn check_tombstones(receiver: Receiver) -> Check {
                 epoch.conf_ver <= OWN.conf_ver,
                 fixture.is_alive(),
             );
-            diff.value("the tombstone messages, as (peer, store, conf_ver)", Vec::new(), tombstones(&sent));
+            diff.value(
+                "the tombstone messages, as (peer, store, conf_ver)",
+                Vec::new(),
+                tombstone_messages(&sent),
+            );
             diff.check(&REMOVED)?;
         }
     }
@@ -379,7 +392,7 @@ fn check_hibernation() -> Check {
         let mut fixture = Fixture::start(Receiver::Leader)?;
         for _ in 0..2 * DOWN_TICKS {
             fixture.deliver((MEMBER, OWN), ME, Content::Hibernation(kind))?;
-            fixture.store.ticks(1)?;
+            fixture.store.run_ticks(1)?;
         }
         story::note(format!("peer {TWO} has sent such a message at each of {} ticks", 2 * DOWN_TICKS));
         let is_down = fixture.store.status().is_some_and(|status| status.down.contains(&TWO));

@@ -19,14 +19,14 @@ use crate::unit::fixture::replica::Replica;
 use crate::unit::fixture::words::{
     ME, TWO, addressed, change_peer, describe_region, region, transfer_leader,
 };
-use crate::unit::p2b::propose::refused;
+use crate::unit::p2b::propose::check_rejected_at_once;
 use crate::unit::{Check, Promise, story};
 use crate::witness::call;
 
 const KINDS: [ConfChangeType; 3] = [AddNode, AddLearnerNode, RemoveNode];
 
 /// Returns a voter and a learner for each combination of one of the `ids` and one of the `stores`.
-fn combinations(ids: &[u64], stores: &[u64]) -> Vec<Peer> {
+fn peer_combinations(ids: &[u64], stores: &[u64]) -> Vec<Peer> {
     let with_role = |peer: fn(u64, u64) -> Peer| {
         stores.iter().flat_map(move |store| ids.iter().map(move |id| peer(*id, *store)))
     };
@@ -64,7 +64,7 @@ const ID_AND_STORE: Promise = Promise::new(
 /// same numbers, which exposes code that compares one with the other.
 pub(super) fn check_every_change() -> Check {
     let all = [Peer::voter(1, 2), Peer::learner(3, 1), Peer::voter(2, 3)];
-    let named = combinations(&[1, 2, 3, 4], &[1, 2, 3, 4]);
+    let named = peer_combinations(&[1, 2, 3, 4], &[1, 2, 3, 4]);
     for members in 1..=all.len() {
         let before = Region { peers: all[..members].to_vec(), ..region(1) };
         for (change_type, peer) in
@@ -101,13 +101,13 @@ pub(super) fn check_invalid_changes_on_a_store() -> Check {
     let mut leader = Replica::start(Mode::Leader, &region)?;
     leader.run(Step::Put(Cf::Default, &["m"]))?;
     for peer in
-        combinations(&[ME, TWO, 105, 109], &[1, 2, 5, 9]).into_iter().filter(|peer| !peer.is_learner())
+        peer_combinations(&[ME, TWO, 105, 109], &[1, 2, 5, 9]).into_iter().filter(|peer| !peer.is_learner())
     {
         for kind in KINDS.into_iter().filter(|kind| changed(&region, *kind, peer).is_none()) {
             let step = Step::Change(kind, peer);
             story::forget();
             story::note(format!("the store leads {}, and is asked for {step}", describe_region(&region)));
-            refused(&mut leader.store, &ID_AND_STORE, change_peer(kind, peer))?;
+            check_rejected_at_once(&mut leader.store, &ID_AND_STORE, change_peer(kind, peer))?;
             let mut follower = Replica::start(Mode::HibernatingFollower, &region)?;
             follower.run(step)?;
             follower.verify(&ID_AND_STORE)?;
@@ -144,7 +144,7 @@ pub(super) fn check_every_transfer_target() -> Check {
             replica.deliver(peer, msg::heartbeat_ok(peer.id, ME, replica.store.term()));
         }
         replica.exchange()?;
-        for target in combinations(&[TWO, 104, 105, 106, 109, 204, ME], &[1, 2, 4, 5, 6, 9]) {
+        for target in peer_combinations(&[TWO, 104, 105, 106, 109, 204, ME], &[1, 2, 4, 5, 6, 9]) {
             story::forget();
             story::note(format!("peer {ME} {}", mode.describe()));
             check_transfer(&mut replica, target)?;
@@ -159,7 +159,7 @@ fn check_transfer(replica: &mut Replica, target: Peer) -> Check {
     story::note(format!("{} is asked for a transfer to {}", describe_region(&region), describe_peer(target)));
     let last = replica.store.last_index();
     replica.sent.clear();
-    let ask = replica.store.is_asked(addressed(transfer_leader(target), &region, 1));
+    let ask = replica.store.submit(addressed(transfer_leader(target), &region, 1));
     replica.exchange()?;
     let voter = region.peers.iter().find(|peer| peer.id == target.id && !peer.is_learner());
     // A voter's id with the wrong store may be either accepted or rejected.

@@ -6,7 +6,7 @@ use proto::metapb::{Peer, Region, RegionEpoch};
 use proto::raft_serverpb::{PeerState, RaftMessage};
 use raft_tests::unit::msg;
 
-use crate::unit::fixture::snap::made;
+use crate::unit::fixture::snap::generate;
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{
     INIT, ME, REGION, TWO, data, entry, pairs, put_entry, region, region_on, split, text,
@@ -36,13 +36,13 @@ const ALREADY: Promise = Promise::new(
 ///
 /// 1. A heartbeat from the leader of the new region 8, addressed to peer `id`.
 /// 2. A snapshot of region 7 from before the split, which still covers the keys of region 8.
-fn store_with_newcomer(id: u64) -> Check<Store> {
+fn store_with_uninitialized_peer(id: u64) -> Check<Store> {
     let mut setup = Setup::new(3);
     setup.is_empty = true;
     let mut store = setup.start()?;
     let (from, to) = (Peer::voter(NEW * 100 + 2, 2), Peer::voter(id, 1));
     story::note(format!("the leader of region {NEW} (\"m\"..\"\") sends a message to its new peer {id}"));
-    store.receives(RaftMessage {
+    store.deliver_envelope(RaftMessage {
         region_id: NEW,
         from_peer: Some(from),
         to_peer: Some(to),
@@ -51,11 +51,11 @@ fn store_with_newcomer(id: u64) -> Check<Store> {
         start_key: text("m"),
         ..RaftMessage::default()
     });
-    store.runs()?;
-    store.hears(msg::heartbeat(TWO, ME, 6, 0));
-    store.runs()?;
-    made(&region(3), 30, 6, &[(Cf::Default, "a", "1"), (Cf::Default, "p", "1")]).arrives(&store, 6);
-    store.runs()?;
+    store.run_until_idle()?;
+    store.deliver(msg::heartbeat(TWO, ME, 6, 0));
+    store.run_until_idle()?;
+    generate(&region(3), 30, 6, &[(Cf::Default, "a", "1"), (Cf::Default, "p", "1")]).deliver_to(&store, 6);
+    store.run_until_idle()?;
     Ok(store)
 }
 
@@ -63,11 +63,11 @@ fn store_with_newcomer(id: u64) -> Check<Store> {
 /// new region. If that peer has the id that the split assigns, the split must initialize it. If it has a
 /// higher id, it has replaced the peer that the split assigns. The split must then create no peer, and the
 /// existing one waits for a snapshot.
-pub(super) fn peer_that_is_here_already() -> Check {
+pub(super) fn split_finds_existing_peer() -> Check {
     for (id, is_born) in [(NEW * 100 + 1, true), (NEW * 100 + 51, false)] {
-        let mut store = store_with_newcomer(id)?;
-        store.is_sent(6, (30, 6), &[entry(31, 6, &split(&[("m", NEW)], 3, false))], 31);
-        store.runs()?;
+        let mut store = store_with_uninitialized_peer(id)?;
+        store.deliver_append(6, (30, 6), &[entry(31, 6, &split(&[("m", NEW)], 3, false))], 31);
+        store.run_until_idle()?;
         let what = format!("region {REGION} is split at m while peer {id} of region {NEW} already exists");
         let state = region_on(&store.data(), NEW).map(|(state, _)| state);
         let expected = is_born.then_some(PeerState::Normal);
@@ -86,7 +86,7 @@ pub(super) fn peer_that_is_here_already() -> Check {
         regions.sort_unstable();
         ensure!(ALREADY, regions == [REGION, NEW], "{what}: the store has peers of the regions {regions:?}");
     }
-    unreadable_past_stops_the_store()
+    unreadable_region_state_stops_the_store()
 }
 
 /// > Errors of the storage engine, including those of `may_be_born`. They stop the store.
@@ -97,14 +97,14 @@ const UNREADABLE: Promise = Promise::new(
     "the other replicas would split the region while this one keeps all its keys",
 );
 
-fn unreadable_past_stops_the_store() -> Check {
+fn unreadable_region_state_stops_the_store() -> Check {
     let mut store = Setup::new(3).follower()?;
     story::note(format!("the state of region {NEW} in kvdb is corrupt"));
     let mut damage = WriteBatch::new();
     damage.put(Cf::Raft, keys::region_state_key(NEW), text("no state"));
     store.disks.kv.write(damage).expect("no disk fault is injected here");
-    store.is_sent(6, (INIT, 5), &[entry(6, 6, &split(&[("m", NEW)], 3, false))], 6);
-    store.runs()?;
+    store.deliver_append(6, (INIT, 5), &[entry(6, 6, &split(&[("m", NEW)], 3, false))], 6);
+    store.run_until_idle()?;
     ensure!(
         UNREADABLE,
         store.why_it_stopped().is_some(),
@@ -116,8 +116,13 @@ fn unreadable_past_stops_the_store() -> Check {
 /// Returns a follower of region 7 that has applied a split.
 pub(super) fn split_follower() -> Check<Store> {
     let mut store = Setup::new(3).follower()?;
-    store.is_sent(6, (5, 5), &[put_entry(6, 6, "p", "1"), entry(7, 6, &split(&[("m", NEW)], 3, false))], 7);
-    store.runs()?;
+    store.deliver_append(
+        6,
+        (5, 5),
+        &[put_entry(6, 6, "p", "1"), entry(7, 6, &split(&[("m", NEW)], 3, false))],
+        7,
+    );
+    store.run_until_idle()?;
     Ok(store)
 }
 
@@ -129,8 +134,8 @@ pub(super) fn snapshot_takes_no_keys_of_others(promise: &Promise) -> Check {
         let mut store = split_follower()?;
         let region_epoch = Some(RegionEpoch { conf_ver: 1, version: 2 });
         let of = Region { end_key: end.into(), region_epoch, ..region(3) };
-        made(&of, 20, 6, &[(Cf::Default, "a", "2")]).arrives(&store, 6);
-        store.runs()?;
+        generate(&of, 20, 6, &[(Cf::Default, "a", "2")]).deliver_to(&store, 6);
+        store.run_until_idle()?;
         let found = data(&store.data(), Cf::Default);
         ensure!(
             promise,

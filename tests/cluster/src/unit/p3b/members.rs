@@ -19,14 +19,14 @@ use crate::unit::fixture::words::{
     INIT, ME, REGION, THREE, TWO, change_entry, change_peer, command, data, describe, describe_region,
     error_of, log, put, put_entry, region, region_on, transfer_leader,
 };
-use crate::unit::p2b::propose::refused;
+use crate::unit::p2b::propose::check_rejected_at_once;
 use crate::unit::{Check, Promise, ensure, story};
 
 /// The peer that the tests add.
 const FOUR: Peer = Peer::voter(104, 4);
 
 /// Returns the region under test after peer 104 has been added.
-fn region_with_four() -> Region {
+fn region_with_peer_104() -> Region {
     let mut changed = region(3);
     changed.peers.push(FOUR);
     changed.region_epoch.get_or_insert_default().conf_ver += 1;
@@ -52,10 +52,10 @@ pub fn change_has_an_entry_of_its_kind() -> Check {
         (AddLearnerNode, learner(ME - 1)),
         (RemoveNode, region(3).peers[2]),
     ] {
-        let mut store = Setup::new(3).serving()?;
+        let mut store = Setup::new(3).start_as_leader()?;
         let request = change_peer(kind, peer);
-        let ask = store.is_asked(request.clone());
-        store.runs()?;
+        let ask = store.submit(request.clone());
+        store.run_until_idle()?;
         let log = log(&store.disks.raft.image());
         let Some(last) = log.last() else { return Err(ITS_KIND.broken("the log is empty".to_owned())) };
         ensure!(
@@ -123,7 +123,7 @@ const TRANSFERS_FIRST: Promise = Promise::new(
 /// Tests that a membership change gets an immediate error if it is invalid, or if another change or a
 /// leader transfer is in progress. Also tests that an accepted change gets the result of its own entry.
 pub fn refused_changes_are_answered() -> Check {
-    let mut store = Setup::new(3).serving()?;
+    let mut store = Setup::new(3).start_as_leader()?;
     for (change_type, peer) in [
         (AddNode, Peer::voter(TWO, 2)),
         (AddNode, Peer::voter(104, 2)),
@@ -135,12 +135,13 @@ pub fn refused_changes_are_answered() -> Check {
             "the leader of {} is asked for {change_type:?} of {peer:?}",
             describe_region(&region(3))
         ));
-        refused(&mut store, &ANSWERED, change_peer(change_type, peer))?;
+        check_rejected_at_once(&mut store, &ANSWERED, change_peer(change_type, peer))?;
     }
     story::forget();
-    let first = store.is_asked(change_peer(AddNode, FOUR));
-    store.runs()?;
-    let response = refused(&mut store, &ONE_AT_A_TIME, change_peer(AddNode, Peer::voter(105, 5)))?;
+    let first = store.submit(change_peer(AddNode, FOUR));
+    store.run_until_idle()?;
+    let response =
+        check_rejected_at_once(&mut store, &ONE_AT_A_TIME, change_peer(AddNode, Peer::voter(105, 5)))?;
     let is_busy = error_of(&response).is_some_and(|error| error.server_is_busy.is_some());
     ensure!(
         ONE_AT_A_TIME,
@@ -148,19 +149,19 @@ pub fn refused_changes_are_answered() -> Check {
         "another change is in progress, so the response should be ServerIsBusy; the client got {}",
         describe(&response)
     );
-    store.replicates()?;
+    store.replicate()?;
     ensure!(
         ANSWERED,
         first.succeeded(),
         "the first change is committed; its client got {}",
         first.describe()
     );
-    let mut store = Setup::new(3).serving()?;
-    store.is_asked(transfer_leader(region(3).peers[1]));
+    let mut store = Setup::new(3).start_as_leader()?;
+    store.submit(transfer_leader(region(3).peers[1]));
     story::note("Raft rejects proposals during a leader transfer".to_owned());
-    refused(&mut store, &ANSWERED, change_peer(AddNode, FOUR))?;
-    a_leader_of_two_hands_over_first()?;
-    most_must_keep_up()?;
+    check_rejected_at_once(&mut store, &ANSWERED, change_peer(AddNode, FOUR))?;
+    leader_of_two_transfers_before_removal()?;
+    removal_needs_caught_up_quorum()?;
     learners_catch_up_before_they_vote()?;
     check_invalid_changes_on_a_store()?;
     check_proposal_after_pending_entry(&ANSWERED, &change_peer(AddNode, FOUR))
@@ -169,16 +170,20 @@ pub fn refused_changes_are_answered() -> Check {
 /// Tests membership changes in a region with exactly two voters. If the leader is asked to remove itself, it
 /// must transfer leadership instead. This is tested with and without an extra learner. Removing the other
 /// voter must succeed.
-fn a_leader_of_two_hands_over_first() -> Check {
+fn leader_of_two_transfers_before_removal() -> Check {
     for peers in [2, 3] {
         let mut setup = Setup::new(peers);
         let others = setup.region.peers.iter_mut().skip(2);
         others.for_each(|peer| *peer = Peer::learner(peer.id, peer.store_id));
-        let mut store = setup.serving()?;
-        store.sends();
-        let response = refused(&mut store, &TRANSFERS_FIRST, change_peer(RemoveNode, Peer::voter(ME, 1)))?;
+        let mut store = setup.start_as_leader()?;
+        store.take_messages();
+        let response = check_rejected_at_once(
+            &mut store,
+            &TRANSFERS_FIRST,
+            change_peer(RemoveNode, Peer::voter(ME, 1)),
+        )?;
         let is_busy = error_of(&response).is_some_and(|error| error.server_is_busy.is_some());
-        let sent = store.sends();
+        let sent = store.take_messages();
         let heirs: Vec<u64> =
             msg::of_kind(&sent, MessageType::MsgTimeoutNow).iter().map(|message| message.to).collect();
         ensure!(
@@ -189,9 +194,9 @@ fn a_leader_of_two_hands_over_first() -> Check {
             describe(&response)
         );
     }
-    let mut store = Setup::new(2).serving()?;
-    let ask = store.is_asked(change_peer(RemoveNode, Peer::voter(TWO, 2)));
-    store.replicates()?;
+    let mut store = Setup::new(2).start_as_leader()?;
+    let ask = store.submit(change_peer(RemoveNode, Peer::voter(TWO, 2)));
+    store.replicate()?;
     ensure!(
         ANSWERED,
         ask.succeeded(),
@@ -218,11 +223,11 @@ const KEEPS_UP: Promise = Promise::new(
 /// In a region of three voters, one follower has never responded. Removing the other follower must be
 /// rejected until the silent one has acknowledged an append. The test also checks that a one-peer region can
 /// add a peer.
-fn most_must_keep_up() -> Check {
+fn removal_needs_caught_up_quorum() -> Check {
     let mut store = Setup::new(3).leader()?;
-    store.replicates_to(&[TWO])?;
+    store.replicate_to(&[TWO])?;
     let removal = change_peer(RemoveNode, Peer::voter(TWO, 2));
-    let response = refused(&mut store, &KEEPS_UP, removal.clone())?;
+    let response = check_rejected_at_once(&mut store, &KEEPS_UP, removal.clone())?;
     let is_busy = error_of(&response).is_some_and(|error| error.server_is_busy.is_some());
     ensure!(
         KEEPS_UP,
@@ -231,10 +236,10 @@ fn most_must_keep_up() -> Check {
          {}",
         describe(&response)
     );
-    store.hears(msg::append_ok(THREE, ME, store.term(), INIT));
-    store.runs()?;
-    let ask = store.is_asked(removal);
-    store.replicates()?;
+    store.deliver(msg::append_ok(THREE, ME, store.term(), INIT));
+    store.run_until_idle()?;
+    let ask = store.submit(removal);
+    store.replicate()?;
     ensure!(
         KEEPS_UP,
         ask.succeeded(),
@@ -242,9 +247,9 @@ fn most_must_keep_up() -> Check {
          {}",
         ask.describe()
     );
-    let mut store = Setup::new(1).serving()?;
-    let ask = store.is_asked(change_peer(AddNode, Peer::voter(TWO, 2)));
-    store.runs()?;
+    let mut store = Setup::new(1).start_as_leader()?;
+    let ask = store.submit(change_peer(AddNode, Peer::voter(TWO, 2)));
+    store.run_until_idle()?;
     ensure!(
         KEEPS_UP,
         ask.succeeded(),
@@ -270,26 +275,26 @@ fn learners_catch_up_before_they_vote() -> Check {
         let mut setup = Setup::new(4);
         setup.region.peers[3] = learner;
         setup.config.raft_log_gc_ticks = 1;
-        let mut store = setup.serving()?;
-        store.is_asked(command(&[put("a", "1")]));
+        let mut store = setup.start_as_leader()?;
+        store.submit(command(&[put("a", "1")]));
         for _ in 0..3 {
-            store.ticks(1)?;
-            store.replicates_to(&[TWO, THREE])?;
+            store.run_ticks(1)?;
+            store.replicate_to(&[TWO, THREE])?;
         }
         Ok(store)
     };
     for (kind, peer) in [(RemoveNode, learner), (AddNode, Peer::voter(105, 5))] {
         let mut store = behind()?;
-        let ask = store.is_asked(change_peer(kind, peer));
-        store.replicates_to(&[TWO, THREE])?;
+        let ask = store.submit(change_peer(kind, peer));
+        store.replicate_to(&[TWO, THREE])?;
         ensure!(CATCHES_UP, ask.succeeded(), "{kind:?} of {}; the client got {}", peer.id, ask.describe());
     }
     let mut store = behind()?;
-    refused(&mut store, &CATCHES_UP, change_peer(AddNode, FOUR))?;
-    store.hears(msg::append_ok(FOUR.id, ME, store.term(), store.last_index()));
-    store.runs()?;
-    let ask = store.is_asked(change_peer(AddNode, FOUR));
-    store.replicates()?;
+    check_rejected_at_once(&mut store, &CATCHES_UP, change_peer(AddNode, FOUR))?;
+    store.deliver(msg::append_ok(FOUR.id, ME, store.term(), store.last_index()));
+    store.run_until_idle()?;
+    let ask = store.submit(change_peer(AddNode, FOUR));
+    store.replicate()?;
     ensure!(
         CATCHES_UP,
         ask.succeeded(),
@@ -317,9 +322,9 @@ const KNOWN: Promise = Promise::new(
 /// Tests that the region's new membership is visible everywhere once a change is applied: in the response, on
 /// disk after a power loss, in the store's metadata, and in the error for a stale client.
 pub fn everybody_knows_the_new_region() -> Check {
-    let mut store = Setup::new(3).serving()?;
-    let ask = store.is_asked(change_peer(AddNode, FOUR));
-    store.replicates()?;
+    let mut store = Setup::new(3).start_as_leader()?;
+    let ask = store.submit(change_peer(AddNode, FOUR));
+    store.replicate()?;
     let answer = ask.response().and_then(|response| response.admin_response);
     let kind = answer.as_ref().map(AdminResponse::cmd_type);
     ensure!(
@@ -328,24 +333,24 @@ pub fn everybody_knows_the_new_region() -> Check {
         "the admin response has type {kind:?}, not ChangePeer"
     );
     let told = answer.and_then(|answer| answer.change_peer).and_then(|change| change.region);
-    is_with_four("the response holds", told)?;
+    check_has_peer_104("the response holds", told)?;
     let safe = region_on(&store.disks.kv.safe_image(), REGION);
-    is_with_four("after a power loss kvdb would hold", safe.map(|(_, region)| region))?;
+    check_has_peer_104("after a power loss kvdb would hold", safe.map(|(_, region)| region))?;
     let known = store.call(|store| store.local_reader().writable_region(REGION, None)).ok().flatten();
-    is_with_four("the store's metadata holds", known.map(|region| Region::clone(&region)))?;
-    let late = refused(&mut store, &KNOWN, change_peer(AddNode, Peer::voter(105, 5)))?;
+    check_has_peer_104("the store's metadata holds", known.map(|region| Region::clone(&region)))?;
+    let late = check_rejected_at_once(&mut store, &KNOWN, change_peer(AddNode, Peer::voter(105, 5)))?;
     let late = error_of(&late).and_then(|error| error.epoch_not_match.clone());
-    is_with_four(
+    check_has_peer_104(
         "the error for the old conf_ver holds",
         late.and_then(|told| told.current_regions.first().cloned()),
     )?;
     check_power_loss_during_change(AddNode, FOUR)
 }
 
-fn is_with_four(who: &str, told: Option<Region>) -> Check {
+fn check_has_peer_104(who: &str, told: Option<Region>) -> Check {
     let Some(mut told) = told else { return Err(KNOWN.broken(format!("{who} no region"))) };
     told.peers.sort_by_key(|peer| peer.id);
-    let expected = region_with_four();
+    let expected = region_with_peer_104();
     ensure!(
         KNOWN,
         told == expected,
@@ -370,31 +375,32 @@ const COUNTED: Promise = Promise::new(
 /// Tests that an added voter counts towards the quorum: after a region grows from three to four voters, the
 /// leader and one follower are no longer a majority.
 pub fn new_members_count() -> Check {
-    let mut store = Setup::new(3).serving()?;
-    store.is_asked(change_peer(AddNode, FOUR));
-    store.replicates()?;
-    store.posts();
-    store.is_asked(command(&[put("a", "1")]));
+    let mut store = Setup::new(3).start_as_leader()?;
+    store.submit(change_peer(AddNode, FOUR));
+    store.replicate()?;
+    store.take_envelopes();
+    store.submit(command(&[put("a", "1")]));
     // The leader may hold entries back until the new peer responds, but it still sends heartbeats.
-    store.ticks(3)?;
-    let to_four = store.posts().into_iter().filter_map(|sent| sent.to_peer).find(|peer| peer.id == FOUR.id);
+    store.run_ticks(3)?;
+    let to_four =
+        store.take_envelopes().into_iter().filter_map(|sent| sent.to_peer).find(|peer| peer.id == FOUR.id);
     ensure!(
         COUNTED,
         to_four == Some(FOUR),
         "after a put, the leader should send a message to peer 104 on store 4; it sent {to_four:?}"
     );
-    let second = store.is_asked(command(&[put("a", "2")]));
-    store.replicates_to(&[TWO])?;
+    let second = store.submit(command(&[put("a", "2")]));
+    store.replicate_to(&[TWO])?;
     ensure!(
         COUNTED,
         second.answer().is_none(),
         "only two of four members hold the entry, but the client got {}",
         second.describe()
     );
-    let third = store.is_asked(command(&[put("a", "3")]));
+    let third = store.submit(command(&[put("a", "3")]));
     // Lost entries may be resent only after a heartbeat response.
-    store.ticks(3)?;
-    store.replicates()?;
+    store.run_ticks(3)?;
+    store.replicate()?;
     ensure!(
         COUNTED,
         second.succeeded() && third.succeeded(),
@@ -408,26 +414,26 @@ pub fn new_members_count() -> Check {
 /// Tests that a removed peer does not count towards the quorum: after a region shrinks from four to three
 /// voters, the leader and one follower are a majority.
 pub fn removed_members_do_not_count() -> Check {
-    let mut store = Setup::new(4).serving()?;
-    let first = store.is_asked(command(&[put("a", "1")]));
-    store.replicates_to(&[TWO])?;
+    let mut store = Setup::new(4).start_as_leader()?;
+    let first = store.submit(command(&[put("a", "1")]));
+    store.replicate_to(&[TWO])?;
     ensure!(
         COUNTED,
         first.answer().is_none(),
         "only two of four members hold the entry, but the client got {}",
         first.describe()
     );
-    let removal = store.is_asked(change_peer(RemoveNode, FOUR));
-    store.ticks(3)?;
-    store.replicates()?;
+    let removal = store.submit(change_peer(RemoveNode, FOUR));
+    store.run_ticks(3)?;
+    store.replicate()?;
     ensure!(
         COUNTED,
         removal.succeeded(),
         "removing peer 104 should succeed; the client got {}",
         removal.describe()
     );
-    let second = store.is_asked(command(&[put("a", "2")]));
-    store.replicates_to(&[TWO])?;
+    let second = store.submit(command(&[put("a", "2")]));
+    store.replicate_to(&[TWO])?;
     ensure!(
         COUNTED,
         second.succeeded(),
@@ -449,9 +455,9 @@ const NOT_THERE: Promise = Promise::new(
 pub fn nobody_is_sent_to_a_removed_peer() -> Check {
     let mut store = Setup::new(3).follower()?;
     let removal = change_entry(6, 6, &change_peer(RemoveNode, Peer::voter(TWO, 2)));
-    store.is_sent(6, (5, 5), &[removal], 6);
-    store.runs()?;
-    let response = refused(&mut store, &NOT_THERE, command(&[put("a", "1")]))?;
+    store.deliver_append(6, (5, 5), &[removal], 6);
+    store.run_until_idle()?;
+    let response = check_rejected_at_once(&mut store, &NOT_THERE, command(&[put("a", "1")]))?;
     let leader = error_of(&response).and_then(|error| error.not_leader).and_then(|told| told.leader);
     ensure!(
         NOT_THERE,
@@ -479,13 +485,13 @@ pub fn change_for_other_members_changes_nothing() -> Check {
         change_entry(7, 6, &change_peer(AddNode, five)),
         put_entry(8, 6, "a", "1"),
     ];
-    store.is_sent(6, (5, 5), &log, 8);
-    store.runs()?;
+    store.deliver_append(6, (5, 5), &log, 8);
+    store.run_until_idle()?;
     let now = region_on(&store.data(), REGION).map(|(_, region)| region).unwrap_or_default();
     let is_alone = now.peers.len() == 4 && now.peers.contains(&FOUR);
     ensure!(
         TOO_LATE,
-        is_alone && now.region_epoch == region_with_four().region_epoch,
+        is_alone && now.region_epoch == region_with_peer_104().region_epoch,
         "peer 104 was added, and adding peer 105 with the old conf_ver should have no effect; the region is \
          {}",
         describe_region(&now)
@@ -506,7 +512,7 @@ const GONE: Promise = Promise::new(
     "the removed peer would campaign forever, or a later peer of the region would find its leftovers",
 );
 
-fn is_gone(store: &Store, when: &str) -> Check {
+fn check_peer_destroyed(store: &Store, when: &str) -> Check {
     let state = region_on(&store.data(), REGION).map(|(state, _)| state);
     ensure!(GONE, state == Some(PeerState::Tombstone), "{when}, the region's state in kvdb is {state:?}");
     ensure!(
@@ -527,14 +533,14 @@ fn is_gone(store: &Store, when: &str) -> Check {
 pub fn removed_peer_ends() -> Check {
     let mut store = Setup::new(3).follower()?;
     let removal = change_entry(7, 6, &change_peer(RemoveNode, Peer::voter(ME, 1)));
-    store.is_sent(6, (5, 5), &[put_entry(6, 6, "a", "1"), removal, put_entry(8, 6, "b", "2")], 8);
-    store.runs()?;
-    is_gone(&store, &format!("peer {ME} was removed"))?;
+    store.deliver_append(6, (5, 5), &[put_entry(6, 6, "a", "1"), removal, put_entry(8, 6, "b", "2")], 8);
+    store.run_until_idle()?;
+    check_peer_destroyed(&store, &format!("peer {ME} was removed"))?;
 
-    let mut reborn = store.restarts(Tail::Lost, Tail::Lost)?;
-    reborn.ticks(30)?;
-    is_gone(&reborn, "after a restart")?;
-    ensure!(GONE, reborn.sends().is_empty(), "the removed peer sends messages after a restart");
+    let mut reborn = store.restart(Tail::Lost, Tail::Lost)?;
+    reborn.run_ticks(30)?;
+    check_peer_destroyed(&reborn, "after a restart")?;
+    ensure!(GONE, reborn.take_messages().is_empty(), "the removed peer sends messages after a restart");
     check_tombstone_has_new_epoch()?;
     check_power_loss_during_change(RemoveNode, Peer::voter(ME, 1))
 }
@@ -554,7 +560,7 @@ const SEES_REMOVAL: Promise = Promise::new(
 fn check_tombstone_has_new_epoch() -> Check {
     let removal = change_peer(RemoveNode, Peer::voter(ME, 1));
     let check = |store: &Store, role: &str| {
-        is_gone(store, &format!("the {role} {ME} was removed"))?;
+        check_peer_destroyed(store, &format!("the {role} {ME} was removed"))?;
         let (_, stored) = region_on(&store.data(), REGION).unwrap_or_default();
         let conf_ver = stored.region_epoch.unwrap_or_default().conf_ver;
         ensure!(
@@ -565,12 +571,12 @@ fn check_tombstone_has_new_epoch() -> Check {
         Ok(())
     };
     let mut follower = Setup::new(3).follower()?;
-    follower.is_sent(6, (5, 5), &[change_entry(6, 6, &removal)], 6);
-    follower.runs()?;
+    follower.deliver_append(6, (5, 5), &[change_entry(6, 6, &removal)], 6);
+    follower.run_until_idle()?;
     check(&follower, "follower")?;
-    let mut leader = Setup::new(3).serving()?;
-    leader.is_asked(removal);
-    leader.replicates()?;
+    let mut leader = Setup::new(3).start_as_leader()?;
+    leader.submit(removal);
+    leader.replicate()?;
     check(&leader, "leader")
 }
 
@@ -578,26 +584,26 @@ fn check_tombstone_has_new_epoch() -> Check {
 pub fn learner_counts_once_it_votes() -> Check {
     let mut setup = Setup::new(3);
     setup.region.peers[2] = Peer::learner(THREE, 3);
-    let mut store = setup.serving()?;
-    let before = store.is_asked(command(&[put("a", "1")]));
-    store.replicates_to(&[THREE])?;
+    let mut store = setup.start_as_leader()?;
+    let before = store.submit(command(&[put("a", "1")]));
+    store.replicate_to(&[THREE])?;
     ensure!(
         COUNTED,
         before.answer().is_none(),
         "only one of two voters holds the entry, but the client got {}",
         before.describe()
     );
-    let promotion = store.is_asked(change_peer(AddNode, Peer::voter(THREE, 3)));
-    store.ticks(3)?;
-    store.replicates()?;
+    let promotion = store.submit(change_peer(AddNode, Peer::voter(THREE, 3)));
+    store.run_ticks(3)?;
+    store.replicate()?;
     ensure!(
         COUNTED,
         promotion.succeeded(),
         "promoting the learner should succeed; the client got {}",
         promotion.describe()
     );
-    let after = store.is_asked(command(&[put("a", "2")]));
-    store.replicates_to(&[THREE])?;
+    let after = store.submit(command(&[put("a", "2")]));
+    store.replicate_to(&[THREE])?;
     ensure!(
         COUNTED,
         after.succeeded(),
@@ -611,11 +617,11 @@ pub fn learner_counts_once_it_votes() -> Check {
 /// election timeout expires.
 pub fn new_members_are_asked_for_votes() -> Check {
     let mut store = Setup::new(3).follower()?;
-    store.is_sent(6, (5, 5), &[change_entry(6, 6, &change_peer(AddNode, FOUR))], 6);
-    store.runs()?;
-    store.ticks(40)?;
+    store.deliver_append(6, (5, 5), &[change_entry(6, 6, &change_peer(AddNode, FOUR))], 6);
+    store.run_until_idle()?;
+    store.run_ticks(40)?;
     let asked: Vec<u64> =
-        store.posts().into_iter().filter_map(|sent| sent.to_peer).map(|peer| peer.id).collect();
+        store.take_envelopes().into_iter().filter_map(|sent| sent.to_peer).map(|peer| peer.id).collect();
     ensure!(
         COUNTED,
         asked.contains(&FOUR.id),

@@ -38,8 +38,8 @@ pub(super) fn check_power_loss_during_change(kind: ConfChangeType, peer: Peer) -
             store.disks.power.cut_after(calls);
         }
         story::note(format!("entry {CHANGE_INDEX} is {kind:?} of peer {}", peer.id));
-        store.is_sent(6, (INIT, INIT), &entries, CHANGE_INDEX);
-        store.runs()?;
+        store.deliver_append(6, (INIT, INIT), &entries, CHANGE_INDEX);
+        store.run_until_idle()?;
         Ok(store)
     };
     let calls = apply(None)?.disks.power.calls();

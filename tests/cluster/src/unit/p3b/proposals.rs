@@ -20,13 +20,13 @@ pub(super) fn check_proposal_after_pending_entry(promise: &Promise, request: &Ra
 /// Proposes a put and `request` in one round, so that the put is neither persisted nor committed when
 /// `request` is appended.
 fn check_after_uncommitted_put(promise: &Promise, request: &RaftCmdRequest) -> Check {
-    let mut store = Setup::new(3).serving()?;
-    let write = store.is_asked(command(&[put("a", "1")]));
-    let admin = store.is_asked(request.clone());
-    store.replicates()?;
+    let mut store = Setup::new(3).start_as_leader()?;
+    let write = store.submit(command(&[put("a", "1")]));
+    let admin = store.submit(request.clone());
+    store.replicate()?;
     // A leader may hold entries back until its next heartbeat.
-    store.ticks(3)?;
-    store.replicates()?;
+    store.run_ticks(3)?;
+    store.replicate()?;
     ensure!(
         promise,
         write.succeeded() && admin.succeeded(),
@@ -45,17 +45,17 @@ fn check_before_first_entry_is_applied(promise: &Promise, request: &RaftCmdReque
     let mut store = Setup::new(3).leader()?;
     story::note("the apply FSM of the new leader is paused".to_owned());
     for _ in 0..EXCHANGES {
-        store.sends().iter().filter_map(answer_of).for_each(|response| store.hears(response));
-        store.runs_but(is_apply)?;
+        store.take_messages().iter().filter_map(answer_of).for_each(|response| store.deliver(response));
+        store.run_except(is_apply)?;
     }
     let last = store.last_index();
-    let admin = store.is_asked(request.clone());
-    store.runs_but(is_apply)?;
+    let admin = store.submit(request.clone());
+    store.run_except(is_apply)?;
     let is_appended = store.last_index() > last;
     story::note("the apply FSM resumes".to_owned());
-    store.replicates()?;
-    store.ticks(3)?;
-    store.replicates()?;
+    store.replicate()?;
+    store.run_ticks(3)?;
+    store.replicate()?;
     ensure!(
         promise,
         !is_appended || admin.succeeded(),

@@ -8,7 +8,7 @@ use crate::unit::fixture::mode::Mode;
 use crate::unit::fixture::model::{Model, Step};
 use crate::unit::fixture::remote::{envelope, first_heartbeat};
 use crate::unit::fixture::replica::Replica;
-use crate::unit::fixture::snap::{made, rows};
+use crate::unit::fixture::snap::{generate, rows};
 use crate::unit::fixture::store::Store;
 use crate::unit::fixture::words::{ME, REGION, TWO, region};
 use crate::unit::{Check, Promise, story};
@@ -32,7 +32,7 @@ const ONLY_THOSE: Promise = Promise::new(
 
 /// What the store has of a new region when it applies the split.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Earlier {
+enum StateBeforeSplit {
     Nothing,
     /// An uninitialized peer with the id that the split assigns.
     SamePeer,
@@ -44,7 +44,12 @@ enum Earlier {
 /// Tests a split at three keys, with every combination of what the store already has of the three new
 /// regions. Afterwards, each region that got no peer must be able to send a newer peer its snapshot.
 pub fn split_creates_only_missing_peers() -> Check {
-    let all = [Earlier::Nothing, Earlier::SamePeer, Earlier::NewerPeer, Earlier::Tombstone];
+    let all = [
+        StateBeforeSplit::Nothing,
+        StateBeforeSplit::SamePeer,
+        StateBeforeSplit::NewerPeer,
+        StateBeforeSplit::Tombstone,
+    ];
     for case in 0..64 {
         let digits = [case % 4, case / 4 % 4, case / 16];
         // Eight cases skip the same regions. These bits give them all combinations of the other choices.
@@ -57,7 +62,7 @@ pub fn split_creates_only_missing_peers() -> Check {
 
 /// Checks one split. If `restarts` is set, the store restarts before the newer peers get their snapshots, and
 /// otherwise after that.
-fn check_split(earlier: [Earlier; 3], mode: Mode, right_derive: bool, restarts: bool) -> Check {
+fn check_split(earlier: [StateBeforeSplit; 3], mode: Mode, right_derive: bool, restarts: bool) -> Check {
     let mut model = Model::new(region(3));
     let mut setup = mode.setup(&model.region);
     setup.is_empty = true;
@@ -66,16 +71,16 @@ fn check_split(earlier: [Earlier; 3], mode: Mode, right_derive: bool, restarts: 
     parts.retain(|part| part.id != REGION);
     for (part, earlier) in parts.iter().zip(earlier) {
         prepare(&mut store, part, earlier)?;
-        if matches!(earlier, Earlier::NewerPeer | Earlier::Tombstone) {
+        if matches!(earlier, StateBeforeSplit::NewerPeer | StateBeforeSplit::Tombstone) {
             model.skipped.insert(part.id);
         }
-        model.tombstones.extend(Some(part.id).filter(|_| earlier == Earlier::Tombstone));
+        model.tombstones.extend(Some(part.id).filter(|_| earlier == StateBeforeSplit::Tombstone));
     }
     // Only now does the store get the original region, which would have blocked the messages above.
-    store.hears(msg::heartbeat(TWO, ME, 6, 0));
-    store.runs()?;
-    made(&model.region, 10, 6, &rows(&model.data)).arrives(&store, 6);
-    store.runs()?;
+    store.deliver(msg::heartbeat(TWO, ME, 6, 0));
+    store.run_until_idle()?;
+    generate(&model.region, 10, 6, &rows(&model.data)).deliver_to(&store, 6);
+    store.run_until_idle()?;
     model.truncated.insert(REGION, (10, 6));
     parts.retain(|part| model.skipped.contains(&part.id));
 
@@ -106,29 +111,29 @@ fn with_newer_peer(part: &Region) -> Region {
 }
 
 /// Sends the messages of the new region `part` that leave the store with `earlier`.
-fn prepare(store: &mut Store, part: &Region, earlier: Earlier) -> Check {
+fn prepare(store: &mut Store, part: &Region, earlier: StateBeforeSplit) -> Check {
     let later = with_newer_peer(part);
     let (region, what) = match earlier {
-        Earlier::Nothing => return Ok(()),
-        Earlier::SamePeer => (part, "with the id that the split will assign"),
-        Earlier::NewerPeer => (&later, "with a higher id than the split will assign"),
-        Earlier::Tombstone => (part, "and a tombstone message destroys it"),
+        StateBeforeSplit::Nothing => return Ok(()),
+        StateBeforeSplit::SamePeer => (part, "with the id that the split will assign"),
+        StateBeforeSplit::NewerPeer => (&later, "with a higher id than the split will assign"),
+        StateBeforeSplit::Tombstone => (part, "and a tombstone message destroys it"),
     };
     let (from, to) = (region.peers[1], region.peers[0]);
     story::note(format!("a heartbeat creates peer {} of region {}, {what}", to.id, part.id));
-    store.receives(first_heartbeat(region, from, to));
-    store.runs()?;
-    if earlier == Earlier::Tombstone {
-        store.receives(RaftMessage { is_tombstone: true, ..envelope(&later, from, to) });
+    store.deliver_envelope(first_heartbeat(region, from, to));
+    store.run_until_idle()?;
+    if earlier == StateBeforeSplit::Tombstone {
+        store.deliver_envelope(RaftMessage { is_tombstone: true, ..envelope(&later, from, to) });
     }
-    store.runs()
+    store.run_until_idle()
 }
 
 /// Sends a heartbeat and a snapshot to the peer of `region` on store 1.
 fn add_newer_peer(replica: &mut Replica, region: Region) -> Check {
     let (from, to) = (region.peers[1], region.peers[0]);
     story::note(format!("the leader of region {} sends a heartbeat to its new peer {}", region.id, to.id));
-    replica.store.receives(first_heartbeat(&region, from, to));
+    replica.store.deliver_envelope(first_heartbeat(&region, from, to));
     replica.exchange()?;
     replica.send_snapshot(&region, (20, 6), envelope(&region, from, to));
     replica.model.tombstones.remove(&region.id);

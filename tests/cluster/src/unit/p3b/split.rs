@@ -21,7 +21,7 @@ use crate::unit::fixture::words::{
     REGION, addressed, command, data, describe_region, entry, error_of, get, pairs, put, put_entry, region,
     region_on, snap, split, text, transfer_leader, truncated,
 };
-use crate::unit::p2b::propose::refused;
+use crate::unit::p2b::propose::check_rejected_at_once;
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::call;
 
@@ -29,11 +29,11 @@ use crate::witness::call;
 const NEW: u64 = 8;
 
 /// Returns a store that holds the only peer of its region, and some data.
-fn alone() -> Check<Store> {
-    let mut store = Setup::new(1).serving()?;
+fn single_peer_store() -> Check<Store> {
+    let mut store = Setup::new(1).start_as_leader()?;
     for key in ["a", "p"] {
-        store.is_asked(command(&[put(key, "1")]));
-        store.runs()?;
+        store.submit(command(&[put(key, "1")]));
+        store.run_until_idle()?;
     }
     Ok(store)
 }
@@ -41,7 +41,7 @@ fn alone() -> Check<Store> {
 /// Returns the two regions that result from splitting the test region at the key `m`, the left one first.
 /// Each has `peers` peers. The right one keeps the original id if `right_derive` is set, and otherwise the
 /// left one does.
-fn halves(right_derive: bool, peers: u64) -> [Region; 2] {
+fn split_halves(right_derive: bool, peers: u64) -> [Region; 2] {
     let epoch = RegionEpoch { version: 2, ..region(1).region_epoch.unwrap_or_default() };
     let new: Vec<Peer> = (1..=peers).map(|n| Peer::voter(NEW * 100 + n, n)).collect();
     let half = |is_old: bool, start: &str, end: &str| Region {
@@ -54,9 +54,9 @@ fn halves(right_derive: bool, peers: u64) -> [Region; 2] {
     [half(!right_derive, "", "m"), half(right_derive, "m", "")]
 }
 
-fn asks(store: &mut Store, region: &Region, request: RaftCmdRequest) -> Check<Ask> {
-    let ask = store.is_asked(addressed(request, region, 1));
-    store.runs()?;
+fn submit_and_run(store: &mut Store, region: &Region, request: RaftCmdRequest) -> Check<Ask> {
+    let ask = store.submit(addressed(request, region, 1));
+    store.run_until_idle()?;
     Ok(ask)
 }
 
@@ -81,10 +81,10 @@ const LISTS: Promise = Promise::new(
 /// region keeps the left or the right half.
 pub fn both_halves_serve() -> Check {
     for right_derive in [false, true] {
-        let mut store = alone()?;
-        let ask = store.is_asked(split(&[("m", NEW)], 1, right_derive));
-        store.runs()?;
-        let expected = halves(right_derive, 1);
+        let mut store = single_peer_store()?;
+        let ask = store.submit(split(&[("m", NEW)], 1, right_derive));
+        store.run_until_idle()?;
+        let expected = split_halves(right_derive, 1);
         let answer = ask.response().and_then(|response| response.admin_response);
         let kind = answer.as_ref().map(AdminResponse::cmd_type);
         ensure!(
@@ -110,9 +110,9 @@ pub fn both_halves_serve() -> Check {
                 half.id,
                 on_disk.map(|(state, region)| (state, describe_region(&region)))
             );
-            let write = asks(&mut store, half, command(&[put(new, "2")]))?;
+            let write = submit_and_run(&mut store, half, command(&[put(new, "2")]))?;
             ensure!(SERVE, write.succeeded(), "a put of {new} to region {}: {}", half.id, write.describe());
-            let wrong = asks(&mut store, half, command(&[put(other, "3")]))?.response();
+            let wrong = submit_and_run(&mut store, half, command(&[put(other, "3")]))?.response();
             let wrong =
                 wrong.as_ref().and_then(error_of).is_some_and(|error| error.key_not_in_region.is_some());
             ensure!(
@@ -121,7 +121,7 @@ pub fn both_halves_serve() -> Check {
                 "a put of {other} to region {} was not rejected with KeyNotInRegion",
                 half.id
             );
-            let read = asks(&mut store, half, command(&[get(old)]))?;
+            let read = submit_and_run(&mut store, half, command(&[get(old)]))?;
             let value = read.response().and_then(|response| response.responses.first()?.get.clone());
             let value = value.map(|get| get.value);
             ensure!(
@@ -138,9 +138,9 @@ pub fn both_halves_serve() -> Check {
 
 /// Tests that all four regions serve writes after a region is split at three keys at once.
 fn all_of_four_serve() -> Check {
-    let mut store = alone()?;
-    store.is_asked(split(&[("g", NEW), ("m", NEW + 1), ("t", NEW + 2)], 1, false));
-    store.runs()?;
+    let mut store = single_peer_store()?;
+    store.submit(split(&[("g", NEW), ("m", NEW + 1), ("t", NEW + 2)], 1, false));
+    store.run_until_idle()?;
     for (id, key) in [(REGION, "a"), (NEW, "h"), (NEW + 1, "p"), (NEW + 2, "z")] {
         let found = region_on(&store.data(), id);
         let Some((PeerState::Normal, region)) = found else {
@@ -148,7 +148,7 @@ fn all_of_four_serve() -> Check {
                 "the region was split at g, m and t, but the state of region {id} in kvdb is {found:?}"
             )));
         };
-        let write = asks(&mut store, &region, command(&[put(key, "2")]))?;
+        let write = submit_and_run(&mut store, &region, command(&[put(key, "2")]))?;
         ensure!(
             SERVE,
             write.succeeded(),
@@ -175,22 +175,22 @@ const REFUSED: Promise = Promise::new(
 pub fn refused_splits_are_answered() -> Check {
     let mut setup = Setup::new(3);
     (setup.region.start_key, setup.region.end_key) = (text("b"), text("y"));
-    let mut store = setup.serving()?;
+    let mut store = setup.start_as_leader()?;
     for (key, peers) in [("a", 3), ("b", 3), ("y", 3), ("z", 3), ("m", 2)] {
         story::forget();
         story::note(format!(
             "region {REGION} (keys b..y, 3 peers) is asked to split at {key}, with {peers} new peer ids"
         ));
-        refused(&mut store, &REFUSED, split(&[(key, NEW)], peers, false))?;
+        check_rejected_at_once(&mut store, &REFUSED, split(&[(key, NEW)], peers, false))?;
     }
     story::forget();
-    let fine = store.is_asked(split(&[("m", NEW)], 3, false));
-    store.replicates()?;
+    let fine = store.submit(split(&[("m", NEW)], 3, false));
+    store.replicate()?;
     ensure!(OWN_RESULT, fine.succeeded(), "a valid split should succeed; the client got {}", fine.describe());
-    let mut store = Setup::new(3).serving()?;
-    store.is_asked(transfer_leader(region(3).peers[1]));
+    let mut store = Setup::new(3).start_as_leader()?;
+    store.submit(transfer_leader(region(3).peers[1]));
     story::note("Raft rejects proposals during a leader transfer".to_owned());
-    refused(&mut store, &REFUSED, split(&[("m", NEW)], 3, false))?;
+    check_rejected_at_once(&mut store, &REFUSED, split(&[("m", NEW)], 3, false))?;
     check_proposal_after_pending_entry(&OWN_RESULT, &split(&[("m", NEW)], 3, false))
 }
 
@@ -219,10 +219,10 @@ pub fn commands_behind_a_split_are_refused() -> Check {
         ("p was put", put("p", "late")),
         ("a snapshot was requested", snap()),
     ] {
-        let mut store = alone()?;
-        store.is_asked(split(&[("m", NEW)], 1, false));
-        let late = store.is_asked(command(&[request]));
-        store.runs()?;
+        let mut store = single_peer_store()?;
+        store.submit(split(&[("m", NEW)], 1, false));
+        let late = store.submit(command(&[request]));
+        store.run_until_idle()?;
         let response = late.response();
         let told = response.as_ref().and_then(error_of).is_some_and(|error| error.epoch_not_match.is_some());
         ensure!(
@@ -251,13 +251,13 @@ const BOTH: Promise = Promise::new(
 /// that the client can update its region cache.
 pub fn old_maps_are_corrected() -> Check {
     for right_derive in [false, true] {
-        let mut store = alone()?;
-        store.is_asked(split(&[("m", NEW)], 1, right_derive));
-        store.runs()?;
-        let response = refused(&mut store, &BOTH, command(&[put("a", "2")]))?;
+        let mut store = single_peer_store()?;
+        store.submit(split(&[("m", NEW)], 1, right_derive));
+        store.run_until_idle()?;
+        let response = check_rejected_at_once(&mut store, &BOTH, command(&[put("a", "2")]))?;
         let told = error_of(&response).and_then(|error| error.epoch_not_match.clone()).unwrap_or_default();
         let told: Vec<String> = told.current_regions.iter().map(describe_region).collect();
-        let parts = halves(right_derive, 1).each_ref().map(describe_region);
+        let parts = split_halves(right_derive, 1).each_ref().map(describe_region);
         ensure!(
             BOTH,
             told == parts,
@@ -278,7 +278,7 @@ const FREE: Promise = Promise::new(
 );
 
 /// Returns the first heartbeat from a leader on store 2 to a peer on store 1 that does not exist yet.
-fn first_words(region_id: u64, start: &str, end: &str) -> RaftMessage {
+fn first_heartbeat(region_id: u64, start: &str, end: &str) -> RaftMessage {
     let (from, to) = (Peer::voter(region_id * 100 + 2, 2), Peer::voter(region_id * 100 + 1, 1));
     story::note(format!(
         "the leader of region {region_id} (\"{start}\"..\"{end}\") sends a message to its new peer {}",
@@ -304,9 +304,9 @@ fn first_words(region_id: u64, start: &str, end: &str) -> RaftMessage {
 /// sends the message again.
 pub fn each_region_holds_its_keys() -> Check {
     let mut store = split_follower()?;
-    store.receives(first_words(9, "n", "o"));
-    store.receives(first_words(10, "c", "d"));
-    store.runs()?;
+    store.deliver_envelope(first_heartbeat(9, "n", "o"));
+    store.deliver_envelope(first_heartbeat(10, "c", "d"));
+    store.run_until_idle()?;
     let mut regions = store.regions();
     regions.sort_unstable();
     ensure!(
@@ -317,7 +317,7 @@ pub fn each_region_holds_its_keys() -> Check {
     );
     let (from, to) = (Peer::voter(NEW * 100 + 2, 2), Peer::voter(NEW * 100 + 1, 1));
     story::note(format!("peer {} is told that it was removed from region {NEW}", to.id));
-    store.receives(RaftMessage {
+    store.deliver_envelope(RaftMessage {
         region_id: NEW,
         from_peer: Some(from),
         to_peer: Some(to),
@@ -325,9 +325,9 @@ pub fn each_region_holds_its_keys() -> Check {
         is_tombstone: true,
         ..RaftMessage::default()
     });
-    store.runs()?;
-    store.receives(first_words(9, "n", "o"));
-    store.runs()?;
+    store.run_until_idle()?;
+    store.deliver_envelope(first_heartbeat(9, "n", "o"));
+    store.run_until_idle()?;
     let mut regions = store.regions();
     regions.sort_unstable();
     ensure!(
@@ -357,7 +357,7 @@ pub fn peer_that_has_gone_is_not_born_again() -> Check {
             let peers = (1..=3).map(|n| Peer::voter(id * 100 + n, n)).collect();
             let tombstone = RegionLocalState {
                 state: PeerState::Tombstone.into(),
-                region: Some(Region { id: *id, peers, ..halves(false, 3)[1].clone() }),
+                region: Some(Region { id: *id, peers, ..split_halves(false, 3)[1].clone() }),
                 ..RegionLocalState::default()
             };
             batch.put_msg(Cf::Raft, keys::region_state_key(*id), &tombstone);
@@ -366,8 +366,8 @@ pub fn peer_that_has_gone_is_not_born_again() -> Check {
         story::note(format!("the store has tombstones of the regions {gone:?}"));
         let mut log: Vec<_> = (6..).zip(["a", "p", "x"]).map(|(n, key)| put_entry(n, 6, key, "1")).collect();
         log.push(entry(9, 6, &split(&[("m", NEW), ("t", NEW + 1)], 3, false)));
-        store.is_sent(6, (5, 5), &log, 9);
-        store.runs()?;
+        store.deliver_append(6, (5, 5), &log, 9);
+        store.run_until_idle()?;
         for id in gone {
             let state = region_on(&store.data(), *id).map(|(state, _)| state);
             ensure!(
@@ -405,27 +405,27 @@ const ANYWHERE: Promise = Promise::new(
 
 /// Tests that a store recovers from a power loss after any write or sync of a split, at one key or at two.
 pub fn power_cut_anywhere_in_a_split() -> Check {
-    power_cut_anywhere(&[("m", NEW)], false)?;
-    power_cut_anywhere(&[("g", NEW), ("m", NEW + 1)], true)
+    check_power_loss_at_each_step(&[("m", NEW)], false)?;
+    check_power_loss_at_each_step(&[("g", NEW), ("m", NEW + 1)], true)
 }
 
-fn power_cut_anywhere(cuts: &[(&str, u64)], right_derive: bool) -> Check {
+fn check_power_loss_at_each_step(cuts: &[(&str, u64)], right_derive: bool) -> Check {
     let request = split(cuts, 1, right_derive);
-    let mut whole = alone()?;
+    let mut whole = single_peer_store()?;
     whole.disks.power.forget();
-    whole.is_asked(request.clone());
-    whole.runs()?;
+    whole.submit(request.clone());
+    whole.run_until_idle()?;
     let calls = whole.disks.power.calls();
     for cut in 0..=calls {
-        let mut store = alone()?;
+        let mut store = single_peer_store()?;
         store.disks.power.forget();
         store.disks.power.cut_after(cut);
         let parts = cuts.len() + 1;
         let failure =
             format!("a split into {parts} regions loses power after {cut} of {calls} writes and syncs");
         story::note(failure.clone());
-        let ask = store.is_asked(request.clone());
-        store.runs()?;
+        let ask = store.submit(request.clone());
+        store.run_until_idle()?;
         let was_answered = ask.succeeded() && !ask.was_late();
         for (raft, kv) in Tail::ALL.into_iter().flat_map(|raft| Tail::ALL.map(|kv| (raft, kv))) {
             let when = format!(
@@ -434,15 +434,15 @@ fn power_cut_anywhere(cuts: &[(&str, u64)], right_derive: bool) -> Check {
             );
             story::forget();
             story::note(failure.clone());
-            let mut reborn = store.reborn(raft, kv)?;
-            reborn.ticks(2)?;
+            let mut reborn = store.copy_after_power_loss(raft, kv)?;
+            reborn.run_ticks(2)?;
             let stopped = reborn.why_it_stopped();
             ensure!(
                 ANYWHERE,
                 stopped.is_none(),
                 "{when}: the store stops right after the restart: {stopped:?}"
             );
-            goes_on(&mut reborn, &when, was_answered.then_some(parts))?;
+            check_regions_serve(&mut reborn, &when, was_answered.then_some(parts))?;
         }
     }
     Ok(())
@@ -450,7 +450,7 @@ fn power_cut_anywhere(cuts: &[(&str, u64)], right_derive: bool) -> Check {
 
 /// Checks that the store's regions cover every key exactly once and serve writes. If the split was
 /// acknowledged, `parts` is the number of regions that must exist. `when` starts the failure message.
-fn goes_on(store: &mut Store, when: &str, parts: Option<usize>) -> Check {
+fn check_regions_serve(store: &mut Store, when: &str, parts: Option<usize>) -> Check {
     let regions = regions_on(&store.data());
     let told: Vec<String> = regions.iter().map(describe_region).collect();
     let begins = regions.first().is_some_and(|first| first.start_key.is_empty());
@@ -469,7 +469,7 @@ fn goes_on(store: &mut Store, when: &str, parts: Option<usize>) -> Check {
     );
     for region in &regions {
         let key = format!("{}b", String::from_utf8_lossy(&region.start_key));
-        let ask = asks(store, region, command(&[put(&key, "2")]))?;
+        let ask = submit_and_run(store, region, command(&[put(&key, "2")]))?;
         ensure!(ANYWHERE, ask.succeeded(), "{when}: a put to region {}: {}", region.id, ask.describe());
     }
     let holds = data(&store.data(), Cf::Default);
@@ -489,9 +489,9 @@ fn regions_on(disk: &Image) -> Vec<Region> {
 
 /// A scheduler stub that records the region id and version of each split request.
 #[derive(Default)]
-struct Asked(Mutex<Vec<(u64, u64)>>);
+struct RecordingPlacement(Mutex<Vec<(u64, u64)>>);
 
-impl Placement for Asked {
+impl Placement for RecordingPlacement {
     fn ask_split(&self, region: Arc<Region>, _: Peer, _: Vec<Bytes>) {
         let version = region.region_epoch.unwrap_or_default().version;
         self.0.lock().map(|mut asked| asked.push((region.id, version))).unwrap_or_default();
@@ -513,20 +513,20 @@ const AGAIN: Promise = Promise::new(
 /// Tests that a region that is still too large after a split is split again. The test splits a quarter off a
 /// 4000-byte region whose size limit is 2000 bytes.
 pub fn half_that_is_too_large_is_split_again() -> Check {
-    let asked = Arc::new(Asked::default());
+    let asked = Arc::new(RecordingPlacement::default());
     let mut setup = Setup::new(1);
     setup.config.region_bytes_max = 2_000;
     setup.config.region_split_bytes = 1_000;
     setup.config.split_check_ticks = 2;
     setup.placement = asked.clone();
-    let mut store = setup.serving()?;
+    let mut store = setup.start_as_leader()?;
     // Let the region be measured while it is empty.
-    store.ticks(10)?;
+    store.run_ticks(10)?;
     for n in 10..50 {
-        store.is_asked(command(&[put(&format!("k{n}"), &"v".repeat(97))]));
-        store.runs()?;
+        store.submit(command(&[put(&format!("k{n}"), &"v".repeat(97))]));
+        store.run_until_idle()?;
     }
-    store.ticks(10)?;
+    store.run_ticks(10)?;
     let questions = || call(|| asked.0.lock().map(|asked| asked.clone()).unwrap_or_default());
     ensure!(
         AGAIN,
@@ -535,9 +535,9 @@ pub fn half_that_is_too_large_is_split_again() -> Check {
          id, epoch version), were {:?}",
         questions()
     );
-    store.is_asked(split(&[("k20", NEW)], 1, true));
-    store.runs()?;
-    store.ticks(10)?;
+    store.submit(split(&[("k20", NEW)], 1, true));
+    store.run_until_idle()?;
+    store.run_ticks(10)?;
     ensure!(
         AGAIN,
         questions().contains(&(REGION, 2)),

@@ -12,16 +12,16 @@ use crate::unit::fixture::words::{ME, REGION, THREE, TWO, change_entry, change_p
 use crate::unit::{Check, Promise, ensure, story};
 
 /// Returns the epoch with this `conf_ver` and version 1.
-fn members(conf_ver: u64) -> Option<RegionEpoch> {
+fn epoch_with_conf_ver(conf_ver: u64) -> Option<RegionEpoch> {
     Some(RegionEpoch { conf_ver, version: 1 })
 }
 
 /// Returns a store that leads a region whose third peer (id 103, on store 3) has just been removed.
-fn leader_without_three() -> Check<Store> {
-    let mut store = Setup::new(3).serving()?;
-    store.is_asked(change_peer(RemoveNode, Peer::voter(THREE, 3)));
-    store.replicates()?;
-    store.posts();
+fn leader_after_removing_peer() -> Check<Store> {
+    let mut store = Setup::new(3).start_as_leader()?;
+    store.submit(change_peer(RemoveNode, Peer::voter(THREE, 3)));
+    store.replicate()?;
+    store.take_envelopes();
     Ok(store)
 }
 
@@ -41,12 +41,12 @@ const TOLD: Promise = Promise::new(
 /// which tells it to destroy itself.
 pub fn removed_peer_is_told() -> Check {
     for kind in [MessageType::MsgRequestPreVote, MessageType::MsgRequestVote] {
-        let mut store = leader_without_three()?;
+        let mut store = leader_after_removing_peer()?;
         let term = store.term();
         let vote = Message { msg_type: kind.into(), ..msg::vote(THREE, ME, 50, msg::at(90, 40)) };
         story::note(format!("the removed peer {THREE} sends {}", msg::describe(&vote)));
-        store.receives(store.envelope(vote));
-        store.runs()?;
+        store.deliver_envelope(store.envelope(vote));
+        store.run_until_idle()?;
         let is_led = store.role() == Some(Role::Leader) && store.term() == term;
         ensure!(
             TOLD,
@@ -55,7 +55,7 @@ pub fn removed_peer_is_told() -> Check {
             store.role(),
             store.term()
         );
-        let sent = store.posts();
+        let sent = store.take_envelopes();
         let told = sent.iter().find(|sent| sent.is_tombstone);
         let to = told.and_then(|told| told.to_peer).map(|peer| (peer.id, peer.store_id));
         ensure!(
@@ -71,25 +71,27 @@ pub fn removed_peer_is_told() -> Check {
             epoch.conf_ver
         );
     }
-    followers_tell_as_well()
+    followers_send_tombstones()
 }
 
 /// Checks that followers send tombstone messages too, because the removed peer may be unable to reach the
 /// leader.
-fn followers_tell_as_well() -> Check {
+fn followers_send_tombstones() -> Check {
     let mut store = Setup::new(3).follower()?;
     let removal = change_entry(6, 6, &change_peer(RemoveNode, Peer::voter(THREE, 3)));
-    store.is_sent(6, (5, 5), &[removal], 6);
-    store.runs()?;
-    store.posts();
+    store.deliver_append(6, (5, 5), &[removal], 6);
+    store.run_until_idle()?;
+    store.take_envelopes();
     let vote = Message {
         msg_type: MessageType::MsgRequestPreVote.into(),
         ..msg::vote(THREE, ME, 50, msg::at(90, 40))
     };
-    store.receives(store.envelope(vote));
-    store.runs()?;
-    let told =
-        store.posts().iter().any(|sent| sent.is_tombstone && sent.to_peer == Some(Peer::voter(THREE, 3)));
+    store.deliver_envelope(store.envelope(vote));
+    store.run_until_idle()?;
+    let told = store
+        .take_envelopes()
+        .iter()
+        .any(|sent| sent.is_tombstone && sent.to_peer == Some(Peer::voter(THREE, 3)));
     ensure!(
         TOLD,
         told,
@@ -111,7 +113,7 @@ const ECHO: Promise = Promise::new(
 /// Tests that a removed peer's responses and heartbeats are dropped without a reply, even if they have a
 /// higher term. Only its vote requests get a reply.
 pub fn late_echoes_are_dropped() -> Check {
-    let mut store = leader_without_three()?;
+    let mut store = leader_after_removing_peer()?;
     let term = store.term();
     for message in [
         msg::append_ok(THREE, ME, term, 7),
@@ -124,9 +126,9 @@ pub fn late_echoes_are_dropped() -> Check {
             "peer {ME} is the leader of term {term}, and has applied the removal of peer {THREE}"
         ));
         story::note(format!("the removed peer {THREE} sends {}", msg::describe(&message)));
-        store.receives(store.envelope(message));
-        store.runs()?;
-        let sent = store.posts();
+        store.deliver_envelope(store.envelope(message));
+        store.run_until_idle()?;
+        let sent = store.take_envelopes();
         let to_three = sent.iter().filter(|sent| sent.to_peer.is_some_and(|peer| peer.id == THREE)).count();
         ensure!(ECHO, to_three == 0, "the leader sent {to_three} messages to the removed peer");
         let is_led = store.role() == Some(Role::Leader) && store.term() == term;
@@ -156,9 +158,14 @@ pub fn old_news_ends_nobody() -> Check {
             "peer {ME} has conf_ver 1, and receives a tombstone message with conf_ver {conf_ver}"
         ));
         let word = store.envelope(msg::heartbeat(TWO, ME, 6, 5));
-        let word = RaftMessage { is_tombstone: true, message: None, region_epoch: members(conf_ver), ..word };
-        store.receives(word);
-        store.runs()?;
+        let word = RaftMessage {
+            is_tombstone: true,
+            message: None,
+            region_epoch: epoch_with_conf_ver(conf_ver),
+            ..word
+        };
+        store.deliver_envelope(word);
+        store.run_until_idle()?;
         let state = region_on(&store.data(), REGION).map(|(state, _)| state);
         let expected = if ends { PeerState::Tombstone } else { PeerState::Normal };
         ensure!(
@@ -176,14 +183,14 @@ pub fn old_news_ends_nobody() -> Check {
     let mut store = Setup::new(3).follower()?;
     story::note(format!("peer {ME} receives a tombstone message from a member that it does not know"));
     let word = store.envelope(msg::heartbeat(TWO, ME, 6, 5));
-    store.receives(RaftMessage {
+    store.deliver_envelope(RaftMessage {
         from_peer: Some(Peer::voter(104, 4)),
         is_tombstone: true,
         message: None,
-        region_epoch: members(9),
+        region_epoch: epoch_with_conf_ver(9),
         ..word
     });
-    store.runs()?;
+    store.run_until_idle()?;
     ensure!(
         NEWER,
         store.regions().is_empty(),
@@ -211,30 +218,31 @@ pub fn later_peer_takes_the_place() -> Check {
     let first_words = |store: &Store, id: u64| {
         let to = Peer::voter(id, 1);
         let heartbeat = msg::heartbeat(TWO, to.id, 8, 0);
-        RaftMessage { to_peer: Some(to), region_epoch: members(3), ..store.envelope(heartbeat) }
+        RaftMessage { to_peer: Some(to), region_epoch: epoch_with_conf_ver(3), ..store.envelope(heartbeat) }
     };
     for _ in 0..2 {
         story::note(format!("peer {TWO} sends a message to peer 201 on this store"));
-        store.receives(first_words(&store, 201));
-        store.runs()?;
+        store.deliver_envelope(first_words(&store, 201));
+        store.run_until_idle()?;
     }
     let now = store.status().map(|status| status.peer.id);
     ensure!(LATER, now == Some(201), "the region's peer on this store is {now:?}, and should be 201");
-    store.sends();
+    store.take_messages();
     story::note(format!("peer {TWO}, as the leader of term 50, sends a message to the destroyed peer {ME}"));
-    store.receives(store.envelope(msg::heartbeat(TWO, ME, 50, 0)));
-    store.runs()?;
+    store.deliver_envelope(store.envelope(msg::heartbeat(TWO, ME, 50, 0)));
+    store.run_until_idle()?;
     ensure!(
         LATER,
-        store.term() < 50 && store.sends().is_empty(),
+        store.term() < 50 && store.take_messages().is_empty(),
         "peer 201 accepted a message for the old peer: it is in term {}",
         store.term()
     );
     story::note(format!("peer {TWO} sends a tombstone message to peer {ME}"));
     let word = first_words(&store, 201);
-    let told = RaftMessage { message: None, is_tombstone: true, region_epoch: members(4), ..word };
-    store.receives(RaftMessage { to_peer: Some(Peer::voter(ME, 1)), ..told });
-    store.runs()?;
+    let told =
+        RaftMessage { message: None, is_tombstone: true, region_epoch: epoch_with_conf_ver(4), ..word };
+    store.deliver_envelope(RaftMessage { to_peer: Some(Peer::voter(ME, 1)), ..told });
+    store.run_until_idle()?;
     let now = store.status().map(|status| status.peer.id);
     ensure!(
         LATER,
@@ -243,8 +251,8 @@ pub fn later_peer_takes_the_place() -> Check {
     );
     for _ in 0..2 {
         story::note(format!("peer {TWO} sends a message to peer 301 on this store"));
-        store.receives(first_words(&store, 301));
-        store.runs()?;
+        store.deliver_envelope(first_words(&store, 301));
+        store.run_until_idle()?;
     }
     let now = store.status().map(|status| status.peer.id);
     ensure!(
@@ -257,8 +265,13 @@ pub fn later_peer_takes_the_place() -> Check {
     ));
     for id in [201, 301] {
         let word = first_words(&store, id);
-        store.receives(RaftMessage { message: None, is_tombstone: true, region_epoch: members(5), ..word });
-        store.runs()?;
+        store.deliver_envelope(RaftMessage {
+            message: None,
+            is_tombstone: true,
+            region_epoch: epoch_with_conf_ver(5),
+            ..word
+        });
+        store.run_until_idle()?;
     }
     ensure!(
         NEWER,
@@ -296,11 +309,15 @@ pub fn new_members_are_heard() -> Check {
     let from = Peer::voter(104, 4);
     story::note("the newly added peer 104 sends a heartbeat as the leader of term 9".to_owned());
     let heartbeat = store.envelope(msg::heartbeat(from.id, ME, 9, 5));
-    store.receives(RaftMessage { from_peer: Some(from), region_epoch: members(2), ..heartbeat });
-    store.runs()?;
+    store.deliver_envelope(RaftMessage {
+        from_peer: Some(from),
+        region_epoch: epoch_with_conf_ver(2),
+        ..heartbeat
+    });
+    store.run_until_idle()?;
     let leader = store.status().map(|status| (status.raft.leader_id, status.raft.term));
     ensure!(UNKNOWN, leader == Some((104, 9)), "the leader and term should be (104, 9), but are {leader:?}");
-    let answers = store.posts();
+    let answers = store.take_envelopes();
     let to = answers.iter().find_map(|sent| sent.to_peer);
     ensure!(UNKNOWN, to == Some(from), "the response should go to peer 104 on store 4, but goes to {to:?}");
     Ok(())
@@ -311,11 +328,11 @@ pub fn new_members_are_heard() -> Check {
 pub fn members_that_are_behind_are_heard() -> Check {
     let mut store = Setup::new(3).follower()?;
     let added = change_entry(6, 6, &change_peer(AddNode, Peer::voter(104, 4)));
-    store.is_sent(6, (5, 5), &[added], 6);
-    store.runs()?;
+    store.deliver_append(6, (5, 5), &[added], 6);
+    store.run_until_idle()?;
     // The leader's messages still carry the original `conf_ver`.
-    store.is_sent(6, (6, 6), &[put_entry(7, 6, "a", "1")], 7);
-    store.runs()?;
+    store.deliver_append(6, (6, 6), &[put_entry(7, 6, "a", "1")], 7);
+    store.run_until_idle()?;
     let last = store.last_index();
     ensure!(
         LAGGING,
@@ -343,17 +360,17 @@ pub fn late_words_revive_nobody() -> Check {
         let mut store = Setup::new(3).follower()?;
         if is_told {
             let word = store.envelope(msg::heartbeat(TWO, ME, 6, 5));
-            store.receives(RaftMessage {
+            store.deliver_envelope(RaftMessage {
                 is_tombstone: true,
                 message: None,
-                region_epoch: members(since),
+                region_epoch: epoch_with_conf_ver(since),
                 ..word
             });
         } else {
             let removal = change_entry(6, 6, &change_peer(RemoveNode, Peer::voter(ME, 1)));
-            store.is_sent(6, (5, 5), &[removal], 6);
+            store.deliver_append(6, (5, 5), &[removal], 6);
         }
-        store.runs()?;
+        store.run_until_idle()?;
         for (id, conf_ver, comes) in [(ME, since - 1, false), (ME, since, false), (201, next, true)] {
             story::forget();
             story::note(format!(
@@ -361,8 +378,12 @@ pub fn late_words_revive_nobody() -> Check {
             ));
             let to = Some(Peer::voter(id, 1));
             let first_words = store.envelope(msg::heartbeat(TWO, id, 6, 0));
-            store.receives(RaftMessage { to_peer: to, region_epoch: members(conf_ver), ..first_words });
-            store.runs()?;
+            store.deliver_envelope(RaftMessage {
+                to_peer: to,
+                region_epoch: epoch_with_conf_ver(conf_ver),
+                ..first_words
+            });
+            store.run_until_idle()?;
             let is_there = !store.regions().is_empty();
             ensure!(
                 REVIVED,

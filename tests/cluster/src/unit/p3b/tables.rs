@@ -28,7 +28,7 @@ fn region(peers: &[Peer]) -> Region {
 }
 
 /// Sorts the region's peers by id, because an implementation may keep them in any order.
-fn in_order(mut region: Region) -> Region {
+fn with_sorted_peers(mut region: Region) -> Region {
     region.peers.sort_by_key(|peer| peer.id);
     region
 }
@@ -66,7 +66,7 @@ pub fn members_by_the_table() -> Check {
         expected.region_epoch = Some(RegionEpoch { conf_ver: 31, version: 7 });
         let changed = call(|| changed_region(&before, ChangePeer { change_type, peer }))
             .map_err(|error| CHANGED.broken(format!("{what}, but the change is rejected: {error}")))?;
-        let (changed, expected) = (in_order(changed), in_order(expected));
+        let (changed, expected) = (with_sorted_peers(changed), with_sorted_peers(expected));
         ensure!(
             CHANGED,
             changed == expected,
@@ -150,14 +150,14 @@ pub fn impossible_changes_by_the_table() -> Check {
 }
 
 /// Returns a split point at `key`, which creates the region `region_id` with `peers` new peers.
-fn cut(key: &str, region_id: u64, peers: u64) -> Cut {
+fn split_point(key: &str, region_id: u64, peers: u64) -> Cut {
     let peer_ids = (1..=peers).map(|n| region_id * 10 + n).collect();
     Cut { key: text(key), region_id, peer_ids }
 }
 
 /// Returns a split request for the split points `cuts`, sorted by key. Asserts that `Command::new` accepts it
 /// as well-formed, because students' code may assume that it only gets well-formed splits.
-fn split(mut cuts: Vec<Cut>, right_derive: bool) -> Split {
+fn split_request(mut cuts: Vec<Cut>, right_derive: bool) -> Split {
     cuts.sort_by(|a, b| a.key.cmp(&b.key));
     let split = Split { cuts, right_derive };
     let region_epoch = Some(RegionEpoch::default());
@@ -171,7 +171,7 @@ fn split(mut cuts: Vec<Cut>, right_derive: bool) -> Split {
 /// Returns a region that a test expects a split to produce, with the given id, key range and epoch version.
 /// Region 9 is the original region and keeps its peers. Any other region gets new peer ids on the same
 /// stores.
-fn part(region_id: u64, range: (&str, &str), version: u64) -> Region {
+fn expected_region(region_id: u64, range: (&str, &str), version: u64) -> Region {
     let peers = if region_id == 9 {
         vec![A, B, C]
     } else {
@@ -209,17 +209,33 @@ const PARTS: Promise = Promise::new(
 /// one key or at two. The original region's id goes to either the leftmost or the rightmost part.
 pub fn parts_by_the_table() -> Check {
     let table = [
-        (vec![cut("m", 60, 3)], false, vec![part(9, ("b", "m"), 8), part(60, ("m", "y"), 8)]),
-        (vec![cut("m", 60, 3)], true, vec![part(60, ("b", "m"), 8), part(9, ("m", "y"), 8)]),
         (
-            vec![cut("d", 70, 3), cut("m", 60, 3)],
+            vec![split_point("m", 60, 3)],
             false,
-            vec![part(9, ("b", "d"), 9), part(70, ("d", "m"), 9), part(60, ("m", "y"), 9)],
+            vec![expected_region(9, ("b", "m"), 8), expected_region(60, ("m", "y"), 8)],
         ),
         (
-            vec![cut("d", 70, 3), cut("m", 60, 3)],
+            vec![split_point("m", 60, 3)],
             true,
-            vec![part(70, ("b", "d"), 9), part(60, ("d", "m"), 9), part(9, ("m", "y"), 9)],
+            vec![expected_region(60, ("b", "m"), 8), expected_region(9, ("m", "y"), 8)],
+        ),
+        (
+            vec![split_point("d", 70, 3), split_point("m", 60, 3)],
+            false,
+            vec![
+                expected_region(9, ("b", "d"), 9),
+                expected_region(70, ("d", "m"), 9),
+                expected_region(60, ("m", "y"), 9),
+            ],
+        ),
+        (
+            vec![split_point("d", 70, 3), split_point("m", 60, 3)],
+            true,
+            vec![
+                expected_region(70, ("b", "d"), 9),
+                expected_region(60, ("d", "m"), 9),
+                expected_region(9, ("m", "y"), 9),
+            ],
         ),
     ];
     for (cuts, right_derive, expected) in table {
@@ -231,11 +247,13 @@ pub fn parts_by_the_table() -> Check {
         );
         story::forget();
         story::note(what.clone());
-        let split = split(cuts, right_derive);
+        let split = split_request(cuts, right_derive);
         let parts = call(|| split_region(&region(&[A, B, C]), &split))
             .map_err(|error| PARTS.broken(format!("{what}, but the split is rejected: {error}")))?;
         ensure!(PARTS, parts.len() == expected.len(), "{what}: the result has {} parts", parts.len());
-        for (part, expected) in parts.into_iter().map(in_order).zip(expected.into_iter().map(in_order)) {
+        for (part, expected) in
+            parts.into_iter().map(with_sorted_peers).zip(expected.into_iter().map(with_sorted_peers))
+        {
             let (is, should) = (describe_region(&part), describe_region(&expected));
             ensure!(PARTS, part == expected, "{what}: one resulting region is {is}, but should be {should}");
         }
@@ -259,7 +277,7 @@ pub fn impossible_splits_by_the_table() -> Check {
     let refused = |what: &str, cuts: Vec<Cut>| {
         story::forget();
         story::note(what.to_owned());
-        let split = split(cuts, false);
+        let split = split_request(cuts, false);
         match call(|| split_region(&region(&[A, B, C]), &split)) {
             Err(error) => Ok(error),
             Ok(parts) => Err(NO_SPLIT
@@ -268,22 +286,30 @@ pub fn impossible_splits_by_the_table() -> Check {
     };
     for key in ["a", "b", "y", "z"] {
         let what = format!("region 9 (keys b..y) is asked to split at {key}");
-        let with_two_others = vec![cut("c", 80, 3), cut(key, 60, 3), cut("m", 70, 3)];
-        for cuts in [vec![cut(key, 60, 3)], vec![cut(key, 60, 3), cut("m", 70, 3)], with_two_others] {
+        let with_two_others = vec![split_point("c", 80, 3), split_point(key, 60, 3), split_point("m", 70, 3)];
+        for cuts in [
+            vec![split_point(key, 60, 3)],
+            vec![split_point(key, 60, 3), split_point("m", 70, 3)],
+            with_two_others,
+        ] {
             let error = refused(&what, cuts)?;
             ensure!(NO_SPLIT, matches!(error, Error::KeyNotInRegion { .. }), "{what}; the error is {error}");
         }
     }
     for ids in [0, 2, 4] {
         let what = format!("region 9 has 3 peers, but a new region is given {ids} peer ids");
-        let in_the_middle = vec![cut("d", 70, 3), cut("m", 60, ids), cut("p", 80, 3)];
-        for cuts in [vec![cut("m", 60, ids)], vec![cut("d", 70, 3), cut("m", 60, ids)], in_the_middle] {
+        let in_the_middle = vec![split_point("d", 70, 3), split_point("m", 60, ids), split_point("p", 80, 3)];
+        for cuts in [
+            vec![split_point("m", 60, ids)],
+            vec![split_point("d", 70, 3), split_point("m", 60, ids)],
+            in_the_middle,
+        ] {
             let error = refused(&what, cuts)?;
             ensure!(NO_SPLIT, matches!(error, Error::Invalid(_)), "{what}; the error is {error}");
         }
     }
     let what = "region 9 has 3 peers, but one new region is given 2 peer ids, and another 4";
-    let error = refused(what, vec![cut("d", 70, 2), cut("m", 60, 4)])?;
+    let error = refused(what, vec![split_point("d", 70, 2), split_point("m", 60, 4)])?;
     ensure!(NO_SPLIT, matches!(error, Error::Invalid(_)), "{what}; the error is {error}");
     Ok(())
 }

@@ -9,7 +9,7 @@ use super::identity::check_every_transfer_target;
 use crate::unit::fixture::store::{Setup, answer_of};
 use crate::unit::fixture::stores::Stores;
 use crate::unit::fixture::words::{REGION, THREE, TWO, command, put, region, transfer_leader};
-use crate::unit::p2b::propose::refused;
+use crate::unit::p2b::propose::check_rejected_at_once;
 use crate::unit::{Check, Promise, ensure, story};
 
 /// > A leader transfer changes no replicated state, so it is not written to the log. The leader passes the
@@ -26,11 +26,11 @@ const NO_ENTRY: Promise = Promise::new(
 /// Tests that a leader transfer starts and gets a response without a log entry. The test transfers leadership
 /// to peer 102, which is up to date and only needs `MsgTimeoutNow`.
 pub fn transfer_is_no_entry() -> Check {
-    let mut store = Setup::new(3).serving()?;
-    store.sends();
+    let mut store = Setup::new(3).start_as_leader()?;
+    store.take_messages();
     let last = store.last_index();
-    let ask = store.is_asked(transfer_leader(region(3).peers[1]));
-    store.runs()?;
+    let ask = store.submit(transfer_leader(region(3).peers[1]));
+    store.run_until_idle()?;
     ensure!(
         NO_ENTRY,
         store.last_index() == last,
@@ -43,7 +43,7 @@ pub fn transfer_is_no_entry() -> Check {
     let answer = answer.and_then(|response| response.admin_response);
     let is_answered = answer.is_some_and(|answer| answer.cmd_type() == AdminCmdType::TransferLeader);
     ensure!(NO_ENTRY, ask.succeeded() && is_answered, "the client got {}", ask.describe());
-    let sent = store.sends();
+    let sent = store.take_messages();
     let told: Vec<u64> =
         msg::of_kind(&sent, MessageType::MsgTimeoutNow).iter().map(|message| message.to).collect();
     ensure!(
@@ -57,17 +57,17 @@ pub fn transfer_is_no_entry() -> Check {
 /// Tests that a leader transfer proceeds even if it is requested while an entry is in flight to the target,
 /// as is usual under a write load.
 fn peer_that_lags_may_lead() -> Check {
-    let mut store = Setup::new(3).serving()?;
-    store.is_asked(command(&[put("a", "1")]));
-    store.runs()?;
-    let ask = store.is_asked(transfer_leader(region(3).peers[1]));
+    let mut store = Setup::new(3).start_as_leader()?;
+    store.submit(command(&[put("a", "1")]));
+    store.run_until_idle()?;
+    let ask = store.submit(transfer_leader(region(3).peers[1]));
     let mut is_told = false;
     for _ in 0..5 {
-        store.runs()?;
-        let sent = store.sends();
+        store.run_until_idle()?;
+        let sent = store.take_messages();
         is_told |= msg::of_kind(&sent, MessageType::MsgTimeoutNow).iter().any(|message| message.to == TWO);
-        sent.iter().filter_map(answer_of).for_each(|answer| store.hears(answer));
-        store.ticks(1)?;
+        sent.iter().filter_map(answer_of).for_each(|answer| store.deliver(answer));
+        store.run_ticks(1)?;
     }
     ensure!(
         MOVES,
@@ -94,11 +94,11 @@ pub fn only_a_voter_is_asked_to_lead() -> Check {
     for to in [Peer::learner(THREE, 3), Peer::voter(THREE, 3), Peer::voter(109, 9)] {
         let mut setup = Setup::new(3);
         setup.region.peers[2] = Peer::learner(THREE, 3);
-        let mut store = setup.serving()?;
+        let mut store = setup.start_as_leader()?;
         story::note(format!("peer {THREE} is a learner, and the transfer's target is {to:?}"));
-        refused(&mut store, &VOTER, transfer_leader(to))?;
-        let ask = store.is_asked(command(&[put("a", "1")]));
-        store.replicates()?;
+        check_rejected_at_once(&mut store, &VOTER, transfer_leader(to))?;
+        let ask = store.submit(command(&[put("a", "1")]));
+        store.replicate()?;
         ensure!(VOTER, ask.succeeded(), "a put after the rejected transfer got {}", ask.describe());
     }
     check_every_transfer_target()
@@ -117,10 +117,10 @@ pub fn leadership_moves() -> Check {
     for n in 0..3 {
         let leader = stores.leader(REGION)?;
         let to = region(3).peers[leader as usize % 3];
-        stores.serves(&MOVES, REGION, &transfer_leader(to))?;
+        stores.request_ok(&MOVES, REGION, &transfer_leader(to))?;
         let what = format!("leadership to move from store {leader} to store {}", to.store_id);
-        stores.until(&MOVES, &what, |stores| stores.leader_of(REGION) == Some(to.store_id))?;
-        stores.serves(&MOVES, REGION, &command(&[put("a", &n.to_string())]))?;
+        stores.tick_until(&MOVES, &what, |stores| stores.leader_of(REGION) == Some(to.store_id))?;
+        stores.request_ok(&MOVES, REGION, &command(&[put("a", &n.to_string())]))?;
     }
     Ok(())
 }

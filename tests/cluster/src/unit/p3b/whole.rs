@@ -5,7 +5,7 @@ use proto::eraftpb::ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
 use proto::metapb::Peer;
 use proto::raft_serverpb::PeerState;
 
-use super::late::peer_that_is_here_already;
+use super::late::split_finds_existing_peer;
 use crate::unit::fixture::stores::Stores;
 use crate::unit::fixture::words::{
     REGION, change_peer, command, describe_region, put, region, region_on, split,
@@ -16,8 +16,8 @@ use crate::unit::{Check, Promise, ensure};
 const NEW: u64 = 8;
 
 /// Returns whether store `id` holds a tombstone of the region and no peers.
-fn is_gone(stores: &Stores, id: u64) -> bool {
-    let store = stores.at(id);
+fn is_destroyed_on(stores: &Stores, id: u64) -> bool {
+    let store = stores.store_mut(id);
     let state = region_on(&store.data(), REGION).map(|(state, _)| state);
     state == Some(PeerState::Tombstone) && store.regions().is_empty()
 }
@@ -35,16 +35,16 @@ const COMES: Promise = Promise::new(
 /// fourth store, and promotes it once it has the data.
 pub fn added_member_gets_the_data() -> Check {
     let mut stores = Stores::start(3)?;
-    stores.serves(&COMES, REGION, &command(&[put("a", "1")]))?;
-    stores.joins(4)?;
-    stores.serves(&COMES, REGION, &change_peer(AddLearnerNode, Peer::learner(104, 4)))?;
-    stores.until(&COMES, "store 4 to receive the key a", |stores| stores.holds(4, "a").is_some())?;
-    stores.serves(&COMES, REGION, &change_peer(AddNode, Peer::voter(104, 4)))?;
+    stores.request_ok(&COMES, REGION, &command(&[put("a", "1")]))?;
+    stores.add_store(4)?;
+    stores.request_ok(&COMES, REGION, &change_peer(AddLearnerNode, Peer::learner(104, 4)))?;
+    stores.tick_until(&COMES, "store 4 to receive the key a", |stores| stores.value_on(4, "a").is_some())?;
+    stores.request_ok(&COMES, REGION, &change_peer(AddNode, Peer::voter(104, 4)))?;
     let away = (1..4).find(|id| stores.leader_of(REGION) != Some(*id)).unwrap_or(1);
     stores.cut = [away].into();
     stores.note(&format!("store {away} is partitioned, so a majority of the four voters needs store 4"));
-    stores.serves(&COMES, REGION, &command(&[put("b", "2")]))?;
-    stores.until(&COMES, "store 4 to receive the key b", |stores| stores.holds(4, "b").is_some())
+    stores.request_ok(&COMES, REGION, &command(&[put("b", "2")]))?;
+    stores.tick_until(&COMES, "store 4 to receive the key b", |stores| stores.value_on(4, "b").is_some())
 }
 
 /// > A peer that applies its own removal sends its remaining messages and then destroys itself.
@@ -62,10 +62,10 @@ pub fn leaders_can_be_removed() -> Check {
     for left in [2, 1] {
         let leader = stores.leader(REGION)?;
         let leaving = region(3).peers[leader as usize - 1];
-        stores.serves(&GOES, REGION, &change_peer(RemoveNode, leaving))?;
+        stores.request_ok(&GOES, REGION, &change_peer(RemoveNode, leaving))?;
         let what = format!("the removed leader, peer {}, to be destroyed", leaving.id);
-        stores.until(&GOES, &what, |stores| is_gone(stores, leader))?;
-        stores.serves(&GOES, REGION, &command(&[put("a", &left.to_string())]))?;
+        stores.tick_until(&GOES, &what, |stores| is_destroyed_on(stores, leader))?;
+        stores.request_ok(&GOES, REGION, &command(&[put("a", &left.to_string())]))?;
         let now = stores.region(REGION)?;
         ensure!(
             GOES,
@@ -91,11 +91,13 @@ pub fn removed_while_away() -> Check {
     let away = leader % 3 + 1;
     stores.cut = [away].into();
     stores.note(&format!("store {away} is partitioned"));
-    stores.serves(&TOLD, REGION, &change_peer(RemoveNode, region(3).peers[away as usize - 1]))?;
-    stores.ticks(30)?;
+    stores.request_ok(&TOLD, REGION, &change_peer(RemoveNode, region(3).peers[away as usize - 1]))?;
+    stores.run_ticks(30)?;
     stores.cut.clear();
     stores.note(&format!("store {away} is reconnected"));
-    stores.until(&TOLD, &format!("the peer on store {away} to be destroyed"), |stores| is_gone(stores, away))
+    stores.tick_until(&TOLD, &format!("the peer on store {away} to be destroyed"), |stores| {
+        is_destroyed_on(stores, away)
+    })
 }
 
 /// > A store can therefore receive a new peer of a region even if it never learned that its old peer was
@@ -111,24 +113,24 @@ const REPLACED: Promise = Promise::new(
 /// peer twice: once while the store is connected, and once while it is partitioned.
 pub fn later_peer_comes_to_the_same_store() -> Check {
     let mut stores = Stores::start(3)?;
-    stores.serves(&REPLACED, REGION, &command(&[put("a", "1")]))?;
+    stores.request_ok(&REPLACED, REGION, &command(&[put("a", "1")]))?;
     let away = stores.leader(REGION)? % 3 + 1;
     let mut old = region(3).peers[away as usize - 1];
     for (id, is_away) in [(201, false), (301, true)] {
         stores.cut = is_away.then_some(away).into_iter().collect();
         stores.note(&format!("peer {} on store {away} is replaced by {id}; partitioned: {is_away}", old.id));
         let new = Peer::voter(id, away);
-        stores.serves(&REPLACED, REGION, &change_peer(RemoveNode, old))?;
-        stores.serves(&REPLACED, REGION, &change_peer(AddNode, new))?;
+        stores.request_ok(&REPLACED, REGION, &change_peer(RemoveNode, old))?;
+        stores.request_ok(&REPLACED, REGION, &change_peer(AddNode, new))?;
         stores.cut.clear();
-        stores.until(
+        stores.tick_until(
             &REPLACED,
             &format!("peer {id} to be created on store {away} and receive the data"),
             |stores| {
-                let status = stores.at(away).status_of(REGION);
+                let status = stores.store_mut(away).status_of(REGION);
                 let is_there =
                     status.is_some_and(|status| status.peer.id == id && !status.region.peers.is_empty());
-                is_there && stores.holds(away, "a").is_some()
+                is_there && stores.value_on(away, "a").is_some()
             },
         )?;
         old = new;
@@ -151,26 +153,27 @@ const LED: Promise = Promise::new(
 /// than an election timeout.
 pub fn split_region_is_led_at_once() -> Check {
     let mut stores = Stores::start(3)?;
-    stores.serves(&LED, REGION, &command(&[put("p", "1")]))?;
+    stores.request_ok(&LED, REGION, &command(&[put("p", "1")]))?;
     let leader = stores.leader(REGION)?;
-    stores.serves(&LED, REGION, &split(&[("m", NEW)], 3, false))?;
-    stores.ticks(5)?;
+    stores.request_ok(&LED, REGION, &split(&[("m", NEW)], 3, false))?;
+    stores.run_ticks(5)?;
     let led = stores.leader_of(NEW);
     ensure!(
         LED,
         led == Some(leader),
         "store {leader} leads region {REGION} and should also lead region {NEW}, but its leader is {led:?}"
     );
-    let on_disk = |id| region_on(&stores.at(id).data(), NEW).map(|(_, region)| describe_region(&region));
+    let on_disk =
+        |id| region_on(&stores.store_mut(id).data(), NEW).map(|(_, region)| describe_region(&region));
     let known = [1, 2, 3].map(on_disk);
     let agree = known[0].is_some() && known.iter().all(|region| *region == known[0]);
     ensure!(LED, agree, "the stores know region {NEW} as {known:?}");
     for id in stores.ids() {
-        let events = stores.at(id).events();
+        let events = stores.store_mut(id).events();
         let is_told = events.iter().any(|event| matches!(event, StoreEvent::RegionSplit { .. }));
         ensure!(LED, is_told, "store {id} reported no RegionSplit event for region {REGION}");
     }
-    stores.serves(&LED, NEW, &command(&[put("q", "2")]))?;
+    stores.request_ok(&LED, NEW, &command(&[put("q", "2")]))?;
     Ok(())
 }
 
@@ -188,13 +191,13 @@ pub fn store_that_splits_late_catches_up() -> Check {
     let late = stores.leader(REGION)? % 3 + 1;
     stores.lazy = [late].into();
     stores.note(&format!("store {late} applies nothing for a while"));
-    stores.serves(&LATE, REGION, &command(&[put("p", "1")]))?;
-    stores.serves(&LATE, REGION, &split(&[("m", NEW)], 3, true))?;
-    stores.serves(&LATE, NEW, &command(&[put("a", "2")]))?;
-    stores.serves(&LATE, REGION, &command(&[put("q", "3")]))?;
+    stores.request_ok(&LATE, REGION, &command(&[put("p", "1")]))?;
+    stores.request_ok(&LATE, REGION, &split(&[("m", NEW)], 3, true))?;
+    stores.request_ok(&LATE, NEW, &command(&[put("a", "2")]))?;
+    stores.request_ok(&LATE, REGION, &command(&[put("q", "3")]))?;
     stores.lazy.clear();
-    stores.until(&LATE, &format!("store {late} to hold the keys a, p and q"), |stores| {
-        ["a", "p", "q"].iter().all(|key| stores.holds(late, key).is_some())
+    stores.tick_until(&LATE, &format!("store {late} to hold the keys a, p and q"), |stores| {
+        ["a", "p", "q"].iter().all(|key| stores.value_on(late, key).is_some())
     })?;
-    peer_that_is_here_already()
+    split_finds_existing_peer()
 }

@@ -10,7 +10,7 @@ use crate::unit::{Check, Fail, Promise, ensure, story};
 use crate::witness::{Tested, call};
 
 /// Returns a region heartbeat from a leader in `term`. `epoch` is the version and the `conf_ver`.
-fn told(id: u64, range: (&str, &str), epoch: (u64, u64), term: u64) -> RegionInfo {
+fn region_heartbeat(id: u64, range: (&str, &str), epoch: (u64, u64), term: u64) -> RegionInfo {
     let peers = vec![Peer::voter(id * 10 + 1, 1), Peer::voter(id * 10 + 2, 2)];
     let region = Region {
         id,
@@ -34,7 +34,7 @@ const NEW: Promise = Promise::new(
 );
 
 /// Passes the region heartbeat `info` to the scheduler's region table, and fails the test if it is rejected.
-pub(super) fn learn(regions: &mut Tested<Regions>, info: &RegionInfo) {
+pub(super) fn accept_heartbeat(regions: &mut Tested<Regions>, info: &RegionInfo) {
     if let Some(why) =
         regions.call_mut(|regions| regions.update(info.clone()).err().map(|why| why.to_string()))
     {
@@ -43,19 +43,19 @@ pub(super) fn learn(regions: &mut Tested<Regions>, info: &RegionInfo) {
 }
 
 /// Returns a region table that has accepted these heartbeats in order. Clears the event log first.
-fn knowing(news: &[RegionInfo]) -> Tested<Regions> {
+fn table_with(news: &[RegionInfo]) -> Tested<Regions> {
     story::forget();
     let mut regions = call(|| Tested::new(Regions::default()));
     for info in news {
         story::note(format!("the scheduler knows {}, term {}", describe_region(&info.region), info.term));
-        learn(&mut regions, info);
+        accept_heartbeat(&mut regions, info);
     }
     regions
 }
 
 /// Checks that a scheduler that knows the heartbeats `known` accepts `info` exactly if `is_new` is set.
 fn check_heartbeat(promise: &Promise, known: &[RegionInfo], info: &RegionInfo, is_new: bool) -> Check {
-    let is_accepted = knowing(known).call(|regions| regions.check_newest(info).is_ok());
+    let is_accepted = table_with(known).call(|regions| regions.check_newest(info).is_ok());
     let [expected, actual] = [is_new, is_accepted].map(|is| if is { "accepted" } else { "rejected" });
     ensure!(
         promise,
@@ -87,7 +87,7 @@ const ERROR: Promise = Promise::new(
 /// Tests that the scheduler rejects a region heartbeat with a lower version or `conf_ver` than it knows.
 /// Covers lower, equal and higher values of both.
 pub fn old_epochs_are_refused() -> Check {
-    let known = [told(1, ("a", "m"), (5, 5), 7)];
+    let known = [region_heartbeat(1, ("a", "m"), (5, 5), 7)];
     for (epoch, is_new) in [
         ((5, 5), true),
         ((6, 5), true),
@@ -98,14 +98,15 @@ pub fn old_epochs_are_refused() -> Check {
         ((9, 4), false),
     ] {
         for term in [9, 7] {
-            check_heartbeat(&SAME, &known, &told(1, ("a", "m"), epoch, term), is_new)?;
+            check_heartbeat(&SAME, &known, &region_heartbeat(1, ("a", "m"), epoch, term), is_new)?;
         }
     }
-    let regions = knowing(&known);
-    let (stale, told) = regions.call(|regions| match regions.check_newest(&told(1, ("a", "m"), (4, 4), 7)) {
-        told @ Err(Error::Stale { region_id, .. }) => (Some(region_id), format!("{told:?}")),
-        told => (None, format!("{told:?}")),
-    });
+    let regions = table_with(&known);
+    let (stale, told) =
+        regions.call(|regions| match regions.check_newest(&region_heartbeat(1, ("a", "m"), (4, 4), 7)) {
+            told @ Err(Error::Stale { region_id, .. }) => (Some(region_id), format!("{told:?}")),
+            told => (None, format!("{told:?}")),
+        });
     ensure!(
         ERROR,
         stale == Some(1),
@@ -125,12 +126,12 @@ const TERMS: Promise = Promise::new(
 
 /// Tests that the scheduler rejects a region heartbeat whose leader has a lower term than the known leader.
 pub fn deposed_leaders_are_refused() -> Check {
-    let known = [told(1, ("a", "m"), (5, 5), 7)];
+    let known = [region_heartbeat(1, ("a", "m"), (5, 5), 7)];
     for (term, is_new) in [(7, true), (8, true), (6, false), (0, true)] {
-        check_heartbeat(&TERMS, &known, &told(1, ("a", "m"), (5, 5), term), is_new)?;
+        check_heartbeat(&TERMS, &known, &region_heartbeat(1, ("a", "m"), (5, 5), term), is_new)?;
     }
     // A newer epoch does not make up for a lower term.
-    check_heartbeat(&TERMS, &known, &told(1, ("a", "m"), (6, 6), 6), false)
+    check_heartbeat(&TERMS, &known, &region_heartbeat(1, ("a", "m"), (6, 6), 6), false)
 }
 
 /// > A heartbeat is stale if its range overlaps another known region whose `version` is equal or higher.
@@ -147,25 +148,37 @@ const OTHERS: Promise = Promise::new(
 /// equal or higher version.
 pub fn keys_that_others_hold_are_not_taken() -> Check {
     let known = [
-        told(1, ("", "d"), (3, 1), 7),
-        told(2, ("d", "m"), (5, 1), 7),
-        told(3, ("m", "t"), (5, 1), 7),
-        told(4, ("t", ""), (2, 1), 7),
+        region_heartbeat(1, ("", "d"), (3, 1), 7),
+        region_heartbeat(2, ("d", "m"), (5, 1), 7),
+        region_heartbeat(3, ("m", "t"), (5, 1), 7),
+        region_heartbeat(4, ("t", ""), (2, 1), 7),
     ];
     for (info, is_new, why) in [
-        (told(9, ("e", "f"), (5, 1), 7), false, "region 2 has version 5, and already holds these keys"),
-        (told(9, ("e", "f"), (6, 1), 7), true, "it is newer than region 2"),
-        (told(9, ("a", "e"), (4, 1), 7), false, "it is newer than region 1, and older than region 2"),
         (
-            told(9, ("a", "d"), (4, 1), 7),
+            region_heartbeat(9, ("e", "f"), (5, 1), 7),
+            false,
+            "region 2 has version 5, and already holds these keys",
+        ),
+        (region_heartbeat(9, ("e", "f"), (6, 1), 7), true, "it is newer than region 2"),
+        (
+            region_heartbeat(9, ("a", "e"), (4, 1), 7),
+            false,
+            "it is newer than region 1, and older than region 2",
+        ),
+        (
+            region_heartbeat(9, ("a", "d"), (4, 1), 7),
             true,
             "it shares no key with region 2, because end keys are exclusive",
         ),
-        (told(1, ("", "e"), (4, 1), 7), false, "it overlaps region 2, which is newer"),
-        (told(1, ("", "e"), (6, 1), 7), true, "region 1 has grown"),
-        (told(4, ("s", ""), (5, 1), 7), false, "region 3 has version 5, and holds the key s"),
-        (told(9, ("", ""), (5, 9), 9), false, "it covers all keys, and is no newer than regions 2 and 3"),
-        (told(9, ("", ""), (6, 1), 1), true, "it is newer than all known regions"),
+        (region_heartbeat(1, ("", "e"), (4, 1), 7), false, "it overlaps region 2, which is newer"),
+        (region_heartbeat(1, ("", "e"), (6, 1), 7), true, "region 1 has grown"),
+        (region_heartbeat(4, ("s", ""), (5, 1), 7), false, "region 3 has version 5, and holds the key s"),
+        (
+            region_heartbeat(9, ("", ""), (5, 9), 9),
+            false,
+            "it covers all keys, and is no newer than regions 2 and 3",
+        ),
+        (region_heartbeat(9, ("", ""), (6, 1), 1), true, "it is newer than all known regions"),
     ] {
         check_heartbeat(&OTHERS, &known, &info, is_new)
             .map_err(|fail| Fail { seen: format!("{}: {why}", fail.seen), ..fail })?;
@@ -187,8 +200,8 @@ const ANY_ORDER: Promise = Promise::new(
 pub fn news_in_any_order_end_in_the_newest() -> Check {
     let mut rng = Rng::new(0x3c, 1);
     for _ in 0..40 {
-        let (news, last) = a_lineage(&mut rng);
-        let mut regions = knowing(&[]);
+        let (news, last) = random_split_history(&mut rng);
+        let mut regions = table_with(&[]);
         let mut versions = [0; 26];
         for _ in 0..4 * news.len() {
             let info = &news[rng.below(news.len() as u64) as usize];
@@ -228,10 +241,11 @@ pub fn news_in_any_order_end_in_the_newest() -> Check {
 /// Starts with one region and splits it several times at random keys. Returns two lists of region heartbeats.
 /// The first has one for every region version that ever existed, oldest first. The second has one for each
 /// region that exists at the end.
-fn a_lineage(rng: &mut Rng) -> (Vec<RegionInfo>, Vec<RegionInfo>) {
+fn random_split_history(rng: &mut Rng) -> (Vec<RegionInfo>, Vec<RegionInfo>) {
     let mut now = vec![("a".to_owned(), String::new(), 1, 1)];
-    let tell =
-        |(start, end, id, version): &(String, String, u64, u64)| told(*id, (start, end), (*version, 1), 7);
+    let tell = |(start, end, id, version): &(String, String, u64, u64)| {
+        region_heartbeat(*id, (start, end), (*version, 1), 7)
+    };
     let mut news = vec![tell(&now[0])];
     for id in 2..8 {
         let cut = char::from(b'b' + rng.below(24) as u8).to_string();

@@ -88,7 +88,7 @@ struct Move {
 /// The test's own record of a cluster, from which it computes the legal moves.
 struct Model {
     /// The problem of each store, if it has one.
-    stores: BTreeMap<u64, Option<StoreProblem>>,
+    store_problems: BTreeMap<u64, Option<StoreProblem>>,
     regions: BTreeMap<u64, RegionInfo>,
 }
 
@@ -118,31 +118,35 @@ impl Model {
             }
             regions.insert(number, info);
         }
-        Model { stores, regions }
+        Model { store_problems: stores, regions }
     }
 
     /// Returns the scheduler's view of this cluster.
-    fn cluster(&self) -> TestCluster {
-        let mut cluster = TestCluster::new(self.stores.len() as u64).with_replicas(REPLICAS);
+    fn to_test_cluster(&self) -> TestCluster {
+        let mut cluster = TestCluster::new(self.store_problems.len() as u64).with_replicas(REPLICAS);
         self.regions.values().for_each(|info| cluster.learns(info.clone()));
-        let problems = self.stores.iter().filter_map(|(id, problem)| Some((*id, (*problem)?)));
+        let problems = self.store_problems.iter().filter_map(|(id, problem)| Some((*id, (*problem)?)));
         problems.fold(cluster, |cluster, (id, problem)| cluster.in_trouble(id, problem))
     }
 
     /// Returns the load of each store, in MiB.
-    fn loads(&self) -> BTreeMap<u64, u64> {
-        let mut loads: BTreeMap<u64, u64> = self.stores.keys().map(|id| (*id, 0)).collect();
+    fn store_loads_mib(&self) -> BTreeMap<u64, u64> {
+        let mut loads: BTreeMap<u64, u64> = self.store_problems.keys().map(|id| (*id, 0)).collect();
         for info in self.regions.values() {
-            info.region.peers.iter().for_each(|peer| *loads.entry(peer.store_id).or_default() += size(info));
+            info.region
+                .peers
+                .iter()
+                .for_each(|peer| *loads.entry(peer.store_id).or_default() += size_mib(info));
         }
         loads
     }
 
     /// Replaces the event log by the current state of the stores.
-    fn note_stores(&self) {
+    fn log_stores(&self) {
         story::forget();
-        for (id, load) in self.loads() {
-            let problem = self.stores[&id].map_or("healthy".to_owned(), |problem| format!("{problem:?}"));
+        for (id, load) in self.store_loads_mib() {
+            let problem =
+                self.store_problems[&id].map_or("healthy".to_owned(), |problem| format!("{problem:?}"));
             story::note(format!("store {id} has a load of {load} MiB; its condition is {problem}"));
         }
     }
@@ -150,22 +154,22 @@ impl Model {
     fn describe(&self, Move { region_id, source, target }: Move) -> String {
         let info = &self.regions[&region_id];
         let stores: Vec<u64> = info.region.peers.iter().map(|peer| peer.store_id).collect();
-        let size = size(info);
+        let size = size_mib(info);
         format!(
             "region {region_id} ({size} MiB, on the stores {stores:?}) from store {source} to store {target}"
         )
     }
 
     /// Returns the rule that a move breaks, if any. Any store is accepted as the source.
-    fn violation(&self, loads: &BTreeMap<u64, u64>, step: Move) -> Option<&'static str> {
+    fn violated_rule(&self, loads: &BTreeMap<u64, u64>, step: Move) -> Option<&'static str> {
         let info = &self.regions[&step.region_id];
         if !info.is_well(REPLICAS) {
             Some("the region is unhealthy")
-        } else if self.stores.get(&step.target) != Some(&None) {
+        } else if self.store_problems.get(&step.target) != Some(&None) {
             Some("the target is not eligible")
         } else if info.has_peer_on(step.target) {
             Some("the target already has a peer of the region")
-        } else if loads[&step.source] < loads[&step.target] + 2 * size(info) {
+        } else if loads[&step.source] < loads[&step.target] + 2 * size_mib(info) {
             Some("the target ends up more loaded than the source")
         } else {
             None
@@ -175,24 +179,28 @@ impl Model {
     /// Returns the legal moves that a balancer must consider. It may leave a region alone that has a peer on
     /// a store that is not working, because the scheduler does not start such a move.
     fn required_moves(&self, loads: &BTreeMap<u64, u64>) -> Vec<Move> {
-        let works = |peer: &Peer| self.stores[&peer.store_id].is_none_or(StoreProblem::keeps_working);
+        let works = |peer: &Peer| self.store_problems[&peer.store_id].is_none_or(StoreProblem::keeps_working);
         let mut moves = Vec::new();
         for info in self.regions.values().filter(|info| info.region.peers.iter().all(works)) {
             for source in info.region.peers.iter().map(|peer| peer.store_id) {
-                moves.extend(self.stores.keys().map(|id| Move {
+                moves.extend(self.store_problems.keys().map(|id| Move {
                     region_id: info.region.id,
                     source,
                     target: *id,
                 }));
             }
         }
-        moves.retain(|step| self.violation(loads, *step).is_none());
+        moves.retain(|step| self.violated_rule(loads, *step).is_none());
         moves
     }
 
     /// Carries out the instructions of `operator` until it ends, and checks that they are a legal move.
     /// Returns the move and the resulting region.
-    fn run(&self, cluster: &TestCluster, mut operator: Tested<Operator>) -> Check<(Move, RegionInfo)> {
+    fn run_operator(
+        &self,
+        cluster: &TestCluster,
+        mut operator: Tested<Operator>,
+    ) -> Check<(Move, RegionInfo)> {
         cluster.note_options();
         let (region_id, steps) = operator.call(|operator| (operator.region_id, operator.describe()));
         let Some(before) = self.regions.get(&region_id) else {
@@ -205,7 +213,7 @@ impl Model {
         for _ in 0..INSTRUCTIONS_MAX {
             progress = operator.call_mut(|operator| operator.advance(&info, &|_| true));
             let Progress::Next(instruction) = progress else { break };
-            carry_out(&mut info, instruction)?;
+            apply_instruction(&mut info, instruction)?;
         }
         let only_in = |one: &RegionInfo, other: &RegionInfo| -> Vec<Peer> {
             one.region.peers.iter().filter(|peer| !other.region.peers.contains(peer)).copied().collect()
@@ -222,7 +230,7 @@ impl Model {
         );
         diff.check(&COMPLETE)?;
         let step = Move { region_id, source: old[0].store_id, target: new[0].store_id };
-        match self.violation(&self.loads(), step) {
+        match self.violated_rule(&self.store_loads_mib(), step) {
             Some(rule) => {
                 Err(LEGAL.broken(format!("the balancer moves {}, but {rule}", self.describe(step))))
             }
@@ -232,7 +240,7 @@ impl Model {
 }
 
 /// Returns the size with which a region counts towards a store's load, in MiB.
-fn size(info: &RegionInfo) -> u64 {
+fn size_mib(info: &RegionInfo) -> u64 {
     (info.bytes / MIB).max(1)
 }
 
@@ -241,7 +249,7 @@ fn shuffle(rng: &mut Rng, ids: &mut [u64]) {
 }
 
 /// Changes `info` as the region's leader would for `instruction`.
-fn carry_out(info: &mut RegionInfo, instruction: Instruction) -> Check {
+fn apply_instruction(info: &mut RegionInfo, instruction: Instruction) -> Check {
     let after = match instruction {
         Instruction::ChangePeer(kind, peer) => changed(&info.region, kind, peer),
         Instruction::TransferLeader(peer) => {
@@ -272,11 +280,11 @@ pub fn random_clusters_are_balanced() -> Check {
 
 /// Finishes each move before it asks for the next.
 fn balance_one_by_one(mut model: Model) -> Check {
-    let mut cluster = model.cluster();
+    let mut cluster = model.to_test_cluster();
     let moves_max = 20 * REPLICAS as u64 * REGIONS;
     for _ in 0..moves_max {
-        model.note_stores();
-        let loads = model.loads();
+        model.log_stores();
+        let loads = model.store_loads_mib();
         let required = model.required_moves(&loads);
         let Some(operator) = cluster.propose() else {
             let missed = required.iter().find(|step| loads[&step.source] > loads[&step.target] + 2 * LARGEST);
@@ -286,7 +294,7 @@ fn balance_one_by_one(mut model: Model) -> Check {
                 EVEN.broken(format!("expected a move, such as {missed}, but the balancer returns None"))
             );
         };
-        let (chosen, info) = model.run(&cluster, operator)?;
+        let (chosen, info) = model.run_operator(&cluster, operator)?;
         // A move from a fuller source to a fuller target may be put off, so it does not count as better.
         let is_better = |other: &&Move| {
             let [source, target] = [(other.source, chosen.source), (other.target, chosen.target)]
@@ -307,13 +315,13 @@ fn balance_one_by_one(mut model: Model) -> Check {
 /// Lets the scheduler start as many moves as it can. Each must be legal for the loads that the earlier ones
 /// will leave.
 fn start_many_moves(mut model: Model, moves_max: usize) -> Check {
-    let mut cluster = model.cluster().limited(moves_max);
-    model.note_stores();
+    let mut cluster = model.to_test_cluster().limited(moves_max);
+    model.log_stores();
     let mut moves = BTreeMap::<u64, usize>::new();
     for (earlier, operator) in cluster.start_moves().into_iter().enumerate() {
-        model.note_stores();
+        model.log_stores();
         story::note(format!("these loads include {earlier} moves in progress, and moves_max is {moves_max}"));
-        let (step, info) = model.run(&cluster, operator)?;
+        let (step, info) = model.run_operator(&cluster, operator)?;
         for id in [step.source, step.target] {
             let count = moves.entry(id).or_default();
             *count += 1;

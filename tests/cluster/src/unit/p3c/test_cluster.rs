@@ -11,7 +11,7 @@ use scheduler::operator::{Instruction, Operator, Progress};
 use scheduler::placement::{Options, Placement, View};
 use scheduler::regions::{RegionInfo, Regions};
 
-use super::heartbeats::learn;
+use super::heartbeats::accept_heartbeat;
 use crate::unit::story;
 use crate::witness::{Tested, call};
 
@@ -107,7 +107,7 @@ impl TestCluster {
 
     /// Applies a region heartbeat, which must be accepted.
     pub fn learns(&mut self, info: RegionInfo) {
-        learn(&mut self.regions, &info);
+        accept_heartbeat(&mut self.regions, &info);
     }
 
     /// Returns what the scheduler knows about region `id`.
@@ -129,8 +129,8 @@ impl TestCluster {
             StoreProblem::Leaves => {
                 self.stores.entry(id).or_default().set_state(StoreState::Offline);
             }
-            StoreProblem::Silent => self.silence(id, self.options.disconnected_ms),
-            StoreProblem::Down => self.silence(id, self.options.down_ms),
+            StoreProblem::Silent => self.set_last_heartbeat_age(id, self.options.disconnected_ms),
+            StoreProblem::Down => self.set_last_heartbeat_age(id, self.options.down_ms),
             StoreProblem::Busy => stats.is_busy = true,
             StoreProblem::Full => stats.available = MIB,
             StoreProblem::BelowReserve => stats.set_disk_usage(DiskUsage::AlmostFull),
@@ -141,7 +141,7 @@ impl TestCluster {
     }
 
     /// Moves the last heartbeat of store `id` to `silent_ms` milliseconds ago.
-    fn silence(&mut self, id: u64, silent_ms: u64) {
+    fn set_last_heartbeat_age(&mut self, id: u64, silent_ms: u64) {
         let old = std::mem::take(&mut self.liveness);
         let silence = |other: u64| if other == id { silent_ms } else { old.silent_ms(other, NOW_MS) };
         let mut ids: Vec<u64> = self.stores.keys().copied().collect();

@@ -8,7 +8,10 @@ use super::mvcc_rows::{MvccRows, Row, done, lock, long, long_value, refused, rol
 use crate::unit::p1::describe::Describe;
 use crate::unit::{Check, Promise, ensure};
 
-fn commit(books: &MvccRows, keys: &[&'static str]) -> (String, kv::txn::Result<CommitResponse>, MvccRows) {
+fn commit(
+    mvcc_rows: &MvccRows,
+    keys: &[&'static str],
+) -> (String, kv::txn::Result<CommitResponse>, MvccRows) {
     let what = format!("transaction 5 commits the keys {} with commit timestamp 9", keys.join(", "));
     let request = CommitRequest {
         start_version: 5,
@@ -16,15 +19,15 @@ fn commit(books: &MvccRows, keys: &[&'static str]) -> (String, kv::txn::Result<C
         commit_version: 9,
         ..CommitRequest::default()
     };
-    let (answer, after) = books.run(&what, 5, |txn| commands::commit(txn, &request));
+    let (answer, after) = mvcc_rows.run(&what, 5, |txn| commands::commit(txn, &request));
     (what, answer, after)
 }
 
-fn check_done(promise: &Promise, before: &[Row], keys: &[&'static str], after: &[Row]) -> Check {
-    let (what, answer, books) = commit(&MvccRows::of(before), keys);
+fn check_commit_succeeds(promise: &Promise, before: &[Row], keys: &[&'static str], after: &[Row]) -> Check {
+    let (what, answer, mvcc_rows) = commit(&MvccRows::of(before), keys);
     let answer = done(promise, &what, answer)?;
     ensure!(promise, answer.error.is_none(), "{what}; the response is {}", answer.describe());
-    books.check(promise, &what, after)
+    mvcc_rows.check(promise, &what, after)
 }
 
 /// > A commit request replaces this transaction's lock on each requested key with a write record at the
@@ -58,7 +61,7 @@ pub fn commit_turns_locks_into_records() -> Check {
         lock("e", 5, Kind::Put, "not named"),
         write("f", 9, 5, Kind::Put, ""),
     ];
-    check_done(&RECORDS, &before, &["a", "b", "c", "d", "f"], &after)
+    check_commit_succeeds(&RECORDS, &before, &["a", "b", "c", "d", "f"], &after)
 }
 
 /// > The commit succeeds for such a key only if this transaction has already committed it. In that case the
@@ -79,14 +82,14 @@ pub fn commit_again_changes_nothing() -> Check {
         write("b", 9, 5, Kind::Delete, ""),
         write("c", 9, 5, Kind::Lock, ""),
     ];
-    check_done(&AGAIN, &rows, &["a", "b", "c"], &rows)?;
+    check_commit_succeeds(&AGAIN, &rows, &["a", "b", "c"], &rows)?;
     let a = write("a", 9, 5, Kind::Put, "new");
     for since in [lock("a", 12, Kind::Put, "later"), write("a", 15, 12, Kind::Put, "later")] {
         let before =
             [a.clone(), since.clone(), lock("b", 5, Kind::Put, "new"), lock("c", 5, Kind::Put, "new")];
         let after =
             [a.clone(), since, write("b", 9, 5, Kind::Put, "new"), write("c", 9, 5, Kind::Put, "new")];
-        check_done(&AGAIN, &before, &["b", "a", "c"], &after)?;
+        check_commit_succeeds(&AGAIN, &before, &["b", "a", "c"], &after)?;
     }
     Ok(())
 }
@@ -111,10 +114,10 @@ const WHICH_ERROR: Promise = Promise::new(
     "the client could not tell why its commit has failed",
 );
 
-fn check_refused(rows: &[Row]) -> Check<KeyError> {
-    let (what, answer, books) = commit(&MvccRows::of(rows), &["a", "b"]);
+fn check_commit_rejected(rows: &[Row]) -> Check<KeyError> {
+    let (what, answer, mvcc_rows) = commit(&MvccRows::of(rows), &["a", "b"]);
     let told = refused(&NO_LOCK, &what, answer)?;
-    books.check(&NO_LOCK, &what, rows)?;
+    mvcc_rows.check(&NO_LOCK, &what, rows)?;
     Ok(told)
 }
 
@@ -122,7 +125,7 @@ fn check_refused(rows: &[Row]) -> Check<KeyError> {
 /// another transaction.
 pub fn commit_needs_a_lock() -> Check {
     let a = lock("a", 5, Kind::Put, "new");
-    let told = check_refused(&[a.clone(), rollback("b", 5)])?;
+    let told = check_commit_rejected(&[a.clone(), rollback("b", 5)])?;
     ensure!(
         WHICH_ERROR,
         !told.abort.is_empty(),
@@ -137,7 +140,7 @@ pub fn commit_needs_a_lock() -> Check {
         Some(write("b", 9, 7, Kind::Put, "theirs")),
     ] {
         let rows: Vec<Row> = other.into_iter().chain([a.clone()]).collect();
-        let told = check_refused(&rows)?;
+        let told = check_commit_rejected(&rows)?;
         ensure!(
             WHICH_ERROR,
             !told.retryable.is_empty(),

@@ -24,7 +24,12 @@ fn roll_back(
     (what, answer, after)
 }
 
-fn check_done(promise: &Promise, rows: &[Row], keys: &[&'static str], expected: &[Row]) -> Check {
+fn check_rollback_succeeds(
+    promise: &Promise,
+    rows: &[Row],
+    keys: &[&'static str],
+    expected: &[Row],
+) -> Check {
     let (what, answer, after) = roll_back(rows, keys);
     let answer = done(promise, &what, answer)?;
     ensure!(promise, answer.error.is_none(), "{what}; the response is {}", answer.describe());
@@ -71,10 +76,10 @@ pub fn rollback_leaves_a_record() -> Check {
     let records = keys.map(|key| rollback(key, 5));
     let before: Vec<Row> = others.iter().chain(&own).cloned().collect();
     let after: Vec<Row> = others.iter().chain(&own[5..]).chain(&records).cloned().collect();
-    check_done(&RECORD, &before, &keys, &after)?;
-    check_done(&RECORD, &after, &keys, &after)?;
+    check_rollback_succeeds(&RECORD, &before, &keys, &after)?;
+    check_rollback_succeeds(&RECORD, &after, &keys, &after)?;
     let in_its_place = [write("a", 5, 3, Kind::Put, "theirs"), rollback("a", 6)];
-    check_done(&OCCUPIED, &in_its_place, &["a"], &in_its_place)
+    check_rollback_succeeds(&OCCUPIED, &in_its_place, &["a"], &in_its_place)
 }
 
 /// > If the transaction has committed any of the requested keys, the request fails with `Error::abort` and

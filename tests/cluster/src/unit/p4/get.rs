@@ -21,9 +21,10 @@ const SNAPSHOT: Promise = Promise::new(
 /// Tests that a read before, at or after a commit timestamp returns the value in the snapshot at its own
 /// timestamp.
 pub fn get_sees_its_snapshot() -> Check {
-    let books = MvccRows::of(&[write("k", 12, 10, Kind::Put, "one"), write("k", 22, 20, Kind::Delete, "")]);
+    let mvcc_rows =
+        MvccRows::of(&[write("k", 12, 10, Kind::Put, "one"), write("k", 22, 20, Kind::Delete, "")]);
     for (ts, expected) in [(11, None), (12, Some("one")), (21, Some("one")), (22, None)] {
-        let answer = books.read(|reader| commands::get(reader, b"k", ts));
+        let answer = mvcc_rows.read(|reader| commands::get(reader, b"k", ts));
         let found = done(&SNAPSHOT, &format!("k is read at timestamp {ts}"), answer)?;
         let right = found.as_deref() == expected.map(str::as_bytes);
         ensure!(
@@ -42,7 +43,7 @@ pub fn get_sees_its_snapshot() -> Check {
         "k has an empty value, but is read as {}",
         found.describe()
     );
-    let (answer, _) = books.read_in(ReadFault::Region, |reader| commands::get(reader, b"k", 30));
+    let (answer, _) = mvcc_rows.read_in(ReadFault::Region, |reader| commands::get(reader, b"k", 30));
     let told = answer == Err(kv::txn::Error::Storage(elsewhere()));
     ensure!(ERRORS, told, "the key is in another region, but the response is {}", answer.describe());
     Ok(())
@@ -72,9 +73,9 @@ const PASSES: Promise = Promise::new(
 pub fn get_waits_for_earlier_locks() -> Check {
     let before = write("k", 12, 10, Kind::Put, "one");
     for (kind, value) in [(Kind::Put, "two"), (Kind::Delete, "")] {
-        let books = MvccRows::of(&[before.clone(), lock("k", 20, kind, value)]);
+        let mvcc_rows = MvccRows::of(&[before.clone(), lock("k", 20, kind, value)]);
         for ts in [20, 21, u64::MAX] {
-            let answer = books.read(|reader| commands::get(reader, b"k", ts));
+            let answer = mvcc_rows.read(|reader| commands::get(reader, b"k", ts));
             let what =
                 format!("the key k is locked by transaction 20, and is read at timestamp {}", show_ts(ts));
             let told = refused(&WAITS, &what, answer)?.locked;
@@ -93,8 +94,11 @@ pub fn get_waits_for_earlier_locks() -> Check {
                 told.describe()
             );
         }
-        let found =
-            done(&PASSES, "k is read at timestamp 19", books.read(|reader| commands::get(reader, b"k", 19)))?;
+        let found = done(
+            &PASSES,
+            "k is read at timestamp 19",
+            mvcc_rows.read(|reader| commands::get(reader, b"k", 19)),
+        )?;
         ensure!(
             PASSES,
             found.as_deref() == Some(b"one"),
@@ -105,11 +109,11 @@ pub fn get_waits_for_earlier_locks() -> Check {
     let answer =
         MvccRows::of(&[lock("a", 20, Kind::Put, "x")]).read(|reader| commands::get(reader, b"a", 30));
     refused(&WAITS, "the key a is locked, and is its transaction's primary key", answer)?;
-    let books = MvccRows::of(&[before, lock("k", 20, Kind::Lock, "")]);
+    let mvcc_rows = MvccRows::of(&[before, lock("k", 20, Kind::Lock, "")]);
     let found = done(
         &PASSES,
         "k has a lock of kind Lock, which does not block reads",
-        books.read(|reader| commands::get(reader, b"k", 30)),
+        mvcc_rows.read(|reader| commands::get(reader, b"k", 30)),
     )?;
     ensure!(
         PASSES,

@@ -27,7 +27,7 @@ const VALUE: Promise = Promise::new(
 );
 
 /// Returns a history of the key `k` with every kind of record.
-fn a_history() -> Vec<Row> {
+fn sample_history() -> Vec<Row> {
     vec![
         write("k", 12, 10, Kind::Put, "one"),
         write("k", 22, 20, Kind::Put, &long('t')),
@@ -44,7 +44,7 @@ fn a_history() -> Vec<Row> {
 /// Tests that a read returns the version that was current at its timestamp, for a key that has every kind of
 /// MVCC record.
 pub fn value_by_the_table() -> Check {
-    let books = MvccRows::of(&a_history());
+    let mvcc_rows = MvccRows::of(&sample_history());
     let two = long('t');
     let table = [
         (11, None, "nothing was committed yet"),
@@ -59,7 +59,7 @@ pub fn value_by_the_table() -> Check {
         (u64::MAX, Some("four"), "the current lock does not affect the value"),
     ];
     for (ts, expected, why) in table {
-        let found = books.read(|reader| reader.get_value(b"k", ts));
+        let found = mvcc_rows.read(|reader| reader.get_value(b"k", ts));
         let right = found.as_ref().is_ok_and(|found| found.as_deref() == expected.map(str::as_bytes));
         ensure!(
             VALUE,
@@ -77,13 +77,13 @@ pub fn value_by_the_table() -> Check {
     rows.extend((10..300).map(|start_ts| rollback("l", start_ts)));
     // A pessimistic transaction may lock a key that was written after the transaction started.
     rows.extend([write("m", 6, 5, Kind::Put, "new"), write("m", 8, 3, Kind::Lock, "")]);
-    let books = MvccRows::of(&rows);
+    let mvcc_rows = MvccRows::of(&rows);
     for (key, expected, why) in [
         ("k", "", "the value is empty"),
         ("l", "old", "290 later writes were rolled back"),
         ("m", "new", "a transaction that started before the write only locked the key afterwards"),
     ] {
-        let found = books.read(|reader| reader.get_value(key.as_bytes(), 1000));
+        let found = mvcc_rows.read(|reader| reader.get_value(key.as_bytes(), 1000));
         ensure!(
             VALUE,
             found == Ok(Some(expected.into())),
@@ -109,10 +109,10 @@ pub fn neighbours_do_not_count() -> Check {
         .iter()
         .map(|key| write(key, 12, 10, Kind::Put, "other"))
         .collect();
-    let books = MvccRows::of(&rows);
+    let mvcc_rows = MvccRows::of(&rows);
     for key in ["k", "a key of more", "", "m"] {
         let key = key.as_bytes();
-        let value = books.read(|reader| reader.get_value(key, 20));
+        let value = mvcc_rows.read(|reader| reader.get_value(key, 20));
         ensure!(
             NEIGHBOURS,
             value == Ok(None),
@@ -120,7 +120,7 @@ pub fn neighbours_do_not_count() -> Check {
             show(key),
             value.describe()
         );
-        let newest = books.read(|reader| reader.most_recent_write(key));
+        let newest = mvcc_rows.read(|reader| reader.most_recent_write(key));
         ensure!(
             NEIGHBOURS,
             newest == Ok(None),
@@ -128,7 +128,7 @@ pub fn neighbours_do_not_count() -> Check {
             show(key),
             newest.describe()
         );
-        let current = books.read(|reader| reader.current_write(key, 10));
+        let current = mvcc_rows.read(|reader| reader.current_write(key, 10));
         ensure!(
             NEIGHBOURS,
             current == Ok(None),
@@ -157,8 +157,8 @@ pub fn most_recent_write_is_the_newest() -> Check {
         (vec![write("k", 12, 10, Kind::Put, "x"), rollback("k", 20)], Some((20, 20))),
         (vec![write("k", 12, 10, Kind::Put, "x"), write("k", 22, 20, Kind::Lock, "")], Some((22, 20))),
     ] {
-        let books = MvccRows::of(&rows);
-        let found = books.read(|reader| reader.most_recent_write(b"k"));
+        let mvcc_rows = MvccRows::of(&rows);
+        let found = mvcc_rows.read(|reader| reader.most_recent_write(b"k"));
         let right = found
             .as_ref()
             .is_ok_and(|found| found.as_ref().map(|(ts, write)| (*ts, write.start_ts)) == expected);
@@ -191,7 +191,7 @@ const CURRENT: Promise = Promise::new(
 /// nothing for a start timestamp that has no record.
 pub fn current_write_by_the_table() -> Check {
     let hours_later = at_ms(10_000_000);
-    let books = MvccRows::of(&[
+    let mvcc_rows = MvccRows::of(&[
         write("k", hours_later, 7, Kind::Put, "slow"),
         write("k", 25, 10, Kind::Put, "x"),
         write("k", 35, 30, Kind::Put, "y"),
@@ -212,7 +212,7 @@ pub fn current_write_by_the_table() -> Check {
         (95, None),
         (100, None),
     ] {
-        let found = books.read(|reader| reader.current_write(b"k", start_ts));
+        let found = mvcc_rows.read(|reader| reader.current_write(b"k", start_ts));
         let right =
             found.as_ref().is_ok_and(|found| found.as_ref().map(|(ts, write)| (*ts, write.kind)) == expected);
         ensure!(
@@ -315,13 +315,13 @@ pub fn any_history_is_read_as_it_was() -> Check {
                 }
             }
         }
-        let books = MvccRows::of(&rows);
+        let mvcc_rows = MvccRows::of(&rows);
         for (key, ts) in (0..40).map(|_| (rng.pick(&keys), rng.range(1, 220))) {
             let expected = was.range((key, 0)..=(key, ts)).next_back().and_then(|(_, value)| value.clone());
-            let found = books.read(|reader| reader.get_value(key.as_bytes(), ts));
+            let found = mvcc_rows.read(|reader| reader.get_value(key.as_bytes(), ts));
             let right = found == Ok(expected.clone().map(Bytes::from));
             if !right {
-                books.of_key(key).begin_case();
+                mvcc_rows.of_key(key).begin_case();
                 story::note("the records of other keys are not shown".to_owned());
             }
             ensure!(

@@ -26,12 +26,12 @@ const ROWS_TOLD: usize = 24;
 /// One row of a column family.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
-    place: (Cf, Vec<u8>),
+    cf_and_key: (Cf, Vec<u8>),
     value: Vec<u8>,
 }
 
 /// Returns the value to inline in a lock or write record, if it is a put of a short value.
-fn short(kind: Kind, value: &str) -> Option<Bytes> {
+fn short_value(kind: Kind, value: &str) -> Option<Bytes> {
     (kind == Kind::Put && value.len() < LONG).then(|| Bytes::copy_from_slice(value.as_bytes()))
 }
 
@@ -39,13 +39,13 @@ fn short(kind: Kind, value: &str) -> Option<Bytes> {
 /// `start_ts` has locked `key`, and that its primary key is `a`. If `kind` is a put and `value` is short
 /// enough, the value is stored inside the lock.
 pub fn lock(key: &str, start_ts: u64, kind: Kind, value: &str) -> Row {
-    let short_value = short(kind, value);
+    let short_value = short_value(kind, value);
     lock_row(key, &Lock { primary: "a".into(), ts: start_ts, ttl_ms: TTL_MS, kind, short_value })
 }
 
 /// Returns the row that stores `lock` on `key`.
 pub fn lock_row(key: &str, lock: &Lock) -> Row {
-    Row { place: (Cf::Lock, encode_key(key.as_bytes())), value: lock.encode().to_vec() }
+    Row { cf_and_key: (Cf::Lock, encode_key(key.as_bytes())), value: lock.encode().to_vec() }
 }
 
 /// Returns a lock on `key` whose TTL never expires.
@@ -55,7 +55,7 @@ pub fn endless_lock(key: &str, start_ts: u64) -> Row {
         ts: start_ts,
         ttl_ms: u64::MAX,
         kind: Kind::Put,
-        short_value: short(Kind::Put, "x"),
+        short_value: short_value(Kind::Put, "x"),
     };
     lock_row(key, &lock)
 }
@@ -63,13 +63,13 @@ pub fn endless_lock(key: &str, start_ts: u64) -> Row {
 /// Returns a corrupt row in the lock column family: it is stored under `key`, but cannot be decoded as a
 /// lock.
 pub fn no_lock(key: &str) -> Row {
-    Row { place: (Cf::Lock, encode_key(key.as_bytes())), value: b"?".to_vec() }
+    Row { cf_and_key: (Cf::Lock, encode_key(key.as_bytes())), value: b"?".to_vec() }
 }
 
 /// Returns the write record of the transaction `start_ts`, committed on `key` at `commit_ts`.
 pub fn write(key: &str, commit_ts: u64, start_ts: u64, kind: Kind, value: &str) -> Row {
-    let write = Write { kind, start_ts, short_value: short(kind, value) };
-    Row { place: (Cf::Write, encode_version(key.as_bytes(), commit_ts)), value: write.encode().to_vec() }
+    let write = Write { kind, start_ts, short_value: short_value(kind, value) };
+    Row { cf_and_key: (Cf::Write, encode_version(key.as_bytes(), commit_ts)), value: write.encode().to_vec() }
 }
 
 /// Builds a malformed record of the write column family, as a non-transactional client might write it. Its
@@ -77,7 +77,7 @@ pub fn write(key: &str, commit_ts: u64, start_ts: u64, kind: Kind, value: &str) 
 /// after the write record of `key` at `commit_ts`.
 pub fn no_version(key: &str, commit_ts: u64) -> Row {
     let mut row = write(key, commit_ts, commit_ts - 1, Kind::Put, "raw");
-    row.place.1.push(b'?');
+    row.cf_and_key.1.push(b'?');
     row
 }
 
@@ -88,7 +88,10 @@ pub fn rollback(key: &str, start_ts: u64) -> Row {
 
 /// Returns the row in the default column family that holds the transaction's long value for `key`.
 pub fn long_value(key: &str, start_ts: u64, value: &str) -> Row {
-    Row { place: (Cf::Default, encode_version(key.as_bytes(), start_ts)), value: value.as_bytes().to_vec() }
+    Row {
+        cf_and_key: (Cf::Default, encode_version(key.as_bytes(), start_ts)),
+        value: value.as_bytes().to_vec(),
+    }
 }
 
 /// Returns a value that is too long to be inlined, made of `letter`.
@@ -103,7 +106,7 @@ pub struct MvccRows(pub Table);
 impl MvccRows {
     /// Creates an in-memory MVCC database that holds the records in `rows`.
     pub fn of(rows: &[Row]) -> MvccRows {
-        MvccRows(rows.iter().cloned().map(|row| (row.place, row.value)).collect())
+        MvccRows(rows.iter().cloned().map(|row| (row.cf_and_key, row.value)).collect())
     }
 
     /// Returns the rows that belong to `key`.
@@ -133,16 +136,16 @@ impl MvccRows {
         call(|| read(MvccReader::new(&reader)))
     }
 
-    /// Runs the closure `read` with an `MvccReader` over this in-memory test database. `trouble` selects a
+    /// Runs the closure `read` with an `MvccReader` over this in-memory test database. `fault` selects a
     /// storage error to inject into the reads, if any. Returns the closure's result, and the number of
     /// key-value pairs that its scans consumed.
     pub fn read_in<T: Evidence>(
         &self,
-        trouble: ReadFault,
+        fault: ReadFault,
         read: impl FnOnce(MvccReader<'_>) -> T,
     ) -> (T, usize) {
         self.begin_case();
-        let shelf = TableReader::silent(self.0.clone(), trouble);
+        let shelf = TableReader::silent(self.0.clone(), fault);
         let answer = call(|| read(MvccReader::new(&shelf)));
         (answer, shelf.taken())
     }

@@ -30,14 +30,14 @@ pub fn request(start_ts: u64, mutations: &[(Op, &str, &str)]) -> PrewriteRequest
 /// Runs a prewrite, and returns its response and the resulting data.
 pub fn prewrite(
     promise: &Promise,
-    books: &MvccRows,
+    mvcc_rows: &MvccRows,
     start_ts: u64,
     mutations: &[(Op, &str, &str)],
 ) -> Check<(PrewriteResponse, MvccRows)> {
     let named: Vec<String> = mutations.iter().map(|(op, key, _)| format!("{op:?} {key}")).collect();
     let what = format!("transaction {start_ts} prewrites {}", named.join(", "));
     let request = request(start_ts, mutations);
-    let (answer, after) = books.run(&what, start_ts, |txn| commands::prewrite(txn, &request));
+    let (answer, after) = mvcc_rows.run(&what, start_ts, |txn| commands::prewrite(txn, &request));
     Ok((done(promise, &what, answer)?, after))
 }
 
@@ -91,7 +91,7 @@ pub fn prewrite_locks_every_key() -> Check {
     ];
     after.check(&LOCKS, "six keys were prewritten", &rows)?;
     for op in [Op::Rollback, Op::PessimisticLock] {
-        let told = check_refused(&INVALID, &[], 5, &[(Op::Put, "a", "x"), (op, "b", "")])?;
+        let told = check_prewrite_rejected(&INVALID, &[], 5, &[(Op::Put, "a", "x"), (op, "b", "")])?;
         ensure!(
             INVALID,
             !told.abort.is_empty(),
@@ -138,7 +138,7 @@ const FOREIGN: Promise = Promise::new(
 );
 
 /// Checks that a prewrite fails on exactly one key and writes nothing. Returns that key's error.
-fn check_refused(
+fn check_prewrite_rejected(
     promise: &Promise,
     rows: &[Row],
     start_ts: u64,
@@ -161,7 +161,7 @@ fn check_refused(
 pub fn prewrite_respects_foreign_locks() -> Check {
     for (theirs, op) in [3, 9].into_iter().flat_map(|theirs| OPERATIONS.map(|op| (theirs, op))) {
         let rows = [lock("a", theirs, Kind::Put, "theirs")];
-        let told = check_refused(&FOREIGN, &rows, 5, &[(op, "a", "ours")])?;
+        let told = check_prewrite_rejected(&FOREIGN, &rows, 5, &[(op, "a", "ours")])?;
         let named = told.locked.as_ref().is_some_and(|lock| lock.lock_version == theirs && lock.key == "a");
         ensure!(
             FOREIGN,
@@ -194,7 +194,7 @@ pub fn prewrite_meets_what_was_written_since() -> Check {
         (write("b", 9, 7, Kind::Lock, ""), (7, 9)),
         (rollback("b", 5), (5, 5)),
     ] {
-        let told = check_refused(&CONFLICT, std::slice::from_ref(&row), 5, &put)?;
+        let told = check_prewrite_rejected(&CONFLICT, std::slice::from_ref(&row), 5, &put)?;
         let named = told.conflict.as_ref().is_some_and(|conflict| {
             conflict.start_ts == 5
                 && (conflict.conflict_ts, conflict.conflict_commit_ts) == theirs
@@ -210,7 +210,7 @@ pub fn prewrite_meets_what_was_written_since() -> Check {
     }
     for op in OPERATIONS {
         let since = [write("b", 9, 7, Kind::Delete, "")];
-        let told = check_refused(&CONFLICT, &since, 5, &[(op, "b", "ours")])?;
+        let told = check_prewrite_rejected(&CONFLICT, &since, 5, &[(op, "b", "ours")])?;
         ensure!(
             CONFLICT,
             told.conflict.is_some(),
@@ -283,7 +283,7 @@ const INSERT: Promise = Promise::new(
 pub fn insert_needs_an_absent_key() -> Check {
     let rows = [write("a", 3, 2, Kind::Put, "there"), rollback("a", 4), write("b", 4, 3, Kind::Delete, "")];
     for op in [Op::Insert, Op::CheckNotExists] {
-        let told = check_refused(&INSERT, &rows, 5, &[(op, "a", "x"), (op, "b", "x")])?;
+        let told = check_prewrite_rejected(&INSERT, &rows, 5, &[(op, "a", "x"), (op, "b", "x")])?;
         let named = told.already_exist.as_ref().is_some_and(|found| found.key == "a");
         ensure!(INSERT, named, "{op:?}: the key a has a value, but the error is {}", told.describe());
     }

@@ -16,25 +16,25 @@ const LOCKS: Promise = Promise::new(
     "a second transaction would not see that the key is about to be written",
 );
 
-fn a_lock(ts: u64) -> Lock {
+fn sample_lock(ts: u64) -> Lock {
     Lock { primary: "a".into(), ts, ttl_ms: TTL_MS, kind: Kind::Put, short_value: Some("x".into()) }
 }
 
 /// Writes a lock, and checks that it is found under its key and no other.
 pub fn locks_are_found_again() -> Check {
     for key in ["a", "a key that is longer than eight bytes", "\u{0}"] {
-        let ((), books) = MvccRows::of(&[])
-            .after(&format!("put_lock of {key:?}"), 5, |txn| txn.put_lock(key.as_bytes(), &a_lock(5)));
-        books.check(&LOCKS, &format!("{key:?} was locked"), &[lock(key, 5, Kind::Put, "x")])?;
-        let found = books.read(|reader| reader.get_lock(key.as_bytes()));
+        let ((), mvcc_rows) = MvccRows::of(&[])
+            .after(&format!("put_lock of {key:?}"), 5, |txn| txn.put_lock(key.as_bytes(), &sample_lock(5)));
+        mvcc_rows.check(&LOCKS, &format!("{key:?} was locked"), &[lock(key, 5, Kind::Put, "x")])?;
+        let found = mvcc_rows.read(|reader| reader.get_lock(key.as_bytes()));
         ensure!(
             LOCKS,
-            found == Ok(Some(a_lock(5))),
+            found == Ok(Some(sample_lock(5))),
             "{key:?} was locked, but the lock is read as {}",
             found.describe()
         );
         let other = format!("{key}b");
-        let found = books.read(|reader| reader.get_lock(other.as_bytes()));
+        let found = mvcc_rows.read(|reader| reader.get_lock(other.as_bytes()));
         ensure!(
             LOCKS,
             found == Ok(None),
@@ -47,11 +47,12 @@ pub fn locks_are_found_again() -> Check {
 
 /// Checks that a new lock replaces the old one, and that deleting a lock affects only its key.
 pub fn a_key_has_one_lock() -> Check {
-    let books = MvccRows::of(&[lock("a", 5, Kind::Delete, ""), lock("b", 5, Kind::Put, "x")]);
-    let ((), after) = books.after("put_lock of a for transaction 7", 7, |txn| txn.put_lock(b"a", &a_lock(7)));
+    let mvcc_rows = MvccRows::of(&[lock("a", 5, Kind::Delete, ""), lock("b", 5, Kind::Put, "x")]);
+    let ((), after) =
+        mvcc_rows.after("put_lock of a for transaction 7", 7, |txn| txn.put_lock(b"a", &sample_lock(7)));
     let rows = [lock("a", 7, Kind::Put, "x"), lock("b", 5, Kind::Put, "x")];
     after.check(&LOCKS, "the key a was locked again", &rows)?;
-    let ((), after) = books.after("delete_lock of a", 5, |txn| txn.delete_lock(b"a"));
+    let ((), after) = mvcc_rows.after("delete_lock of a", 5, |txn| txn.delete_lock(b"a"));
     after.check(&LOCKS, "the lock on the key a was removed", &[lock("b", 5, Kind::Put, "x")])
 }
 
@@ -128,8 +129,8 @@ const MALFORMED: Promise = Promise::new(
 
 /// Injects region errors and corrupt records, and checks that every read reports them.
 pub fn errors_are_passed_on() -> Check {
-    let books = MvccRows::of(&[lock("a", 9, Kind::Put, "x"), write("a", 4, 3, Kind::Put, "x")]);
-    let (found, _) = books.read_in(ReadFault::Region, |reader| {
+    let mvcc_rows = MvccRows::of(&[lock("a", 9, Kind::Put, "x"), write("a", 4, 3, Kind::Put, "x")]);
+    let (found, _) = mvcc_rows.read_in(ReadFault::Region, |reader| {
         [
             reader.get_lock(b"a").err(),
             reader.get_value(b"a", 5).err(),
@@ -145,21 +146,21 @@ pub fn errors_are_passed_on() -> Check {
          current_write are: {}",
         found.iter().map(|error| describe_error(error.as_ref())).collect::<Vec<_>>().join("; ")
     );
-    let (found, _) = books.read_in(ReadFault::Corrupt(0), |reader| reader.get_value(b"a", 5));
+    let (found, _) = mvcc_rows.read_in(ReadFault::Corrupt(0), |reader| reader.get_value(b"a", 5));
     ensure!(
         ERRORS,
         found.is_err(),
         "a write record is corrupt, but the value is read as {}",
         found.describe()
     );
-    let (found, _) = books.read_in(ReadFault::Corrupt(0), |reader| reader.most_recent_write(b"a"));
+    let (found, _) = mvcc_rows.read_in(ReadFault::Corrupt(0), |reader| reader.most_recent_write(b"a"));
     ensure!(
         ERRORS,
         found.is_err(),
         "a write record is corrupt, but most_recent_write returns {}",
         found.describe()
     );
-    let (found, _) = books.read_in(ReadFault::Corrupt(0), |reader| reader.current_write(b"a", 3));
+    let (found, _) = mvcc_rows.read_in(ReadFault::Corrupt(0), |reader| reader.current_write(b"a", 3));
     ensure!(
         ERRORS,
         found.is_err(),
@@ -176,8 +177,8 @@ pub fn errors_are_passed_on() -> Check {
          read as {}",
         found.describe()
     );
-    let books = MvccRows::of(&[write("a", 4, 3, Kind::Put, &long('x'))]);
-    let found = books.read(|reader| reader.get_value(b"a", 5));
+    let mvcc_rows = MvccRows::of(&[write("a", 4, 3, Kind::Put, &long('x'))]);
+    let found = mvcc_rows.read(|reader| reader.get_value(b"a", 5));
     ensure!(
         MALFORMED,
         found.is_err(),

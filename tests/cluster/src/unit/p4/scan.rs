@@ -24,14 +24,14 @@ fn describe_found(found: &Found) -> String {
 
 fn scan(
     promise: &Promise,
-    books: &MvccRows,
+    mvcc_rows: &MvccRows,
     (start, end): (&str, &str),
     direction: Direction,
     ts: u64,
 ) -> Check<Found> {
     let what = format!("scan {direction:?} {start:?}..{end:?} at timestamp {ts}");
     let failed = |error: Error| promise.broken(format!("{what} fails: {}", error.describe()));
-    let pairs = books.read_as(&what, |reader| {
+    let pairs = mvcc_rows.read_as(&what, |reader| {
         let scanner = Scanner::new(reader, (start.as_bytes(), end.as_bytes()), direction, ts);
         scanner.map(pairs_of)
     });
@@ -68,11 +68,11 @@ pub(super) fn pairs_of(scanner: Scanner<'_>) -> Vec<kv::txn::Result<(Bytes, Byte
     pairs
 }
 
-/// Scans `range` in the MVCC data `books` at the timestamp `ts`. Checks that a forward scan returns the
+/// Scans `range` in the MVCC data `mvcc_rows` at the timestamp `ts`. Checks that a forward scan returns the
 /// `expected` pairs, and that a backward scan returns them in reverse order.
-fn check(
+fn check_scan(
     promise: &Promise,
-    books: &MvccRows,
+    mvcc_rows: &MvccRows,
     range: (&str, &str),
     ts: u64,
     expected: &[(&str, &str)],
@@ -80,7 +80,7 @@ fn check(
     let mut expected: Found =
         expected.iter().map(|(key, value)| ((*key).to_owned(), Ok(show(value.as_bytes())))).collect();
     for direction in [Direction::Forward, Direction::Backward] {
-        let found = scan(promise, books, range, direction, ts)?;
+        let found = scan(promise, mvcc_rows, range, direction, ts)?;
         ensure!(
             promise,
             found == expected,
@@ -106,7 +106,7 @@ const SNAPSHOT: Promise = Promise::new(
     "a scan would disagree with gets of the same keys",
 );
 
-fn versions() -> Vec<Row> {
+fn sample_rows() -> Vec<Row> {
     vec![
         write("a", 12, 10, Kind::Put, "a1"),
         write("a", 22, 20, Kind::Put, &long('a')),
@@ -122,16 +122,16 @@ fn versions() -> Vec<Row> {
 /// Tests that a scan returns the range's snapshot at its timestamp, in both directions, at several timestamps
 /// and with several bounds.
 pub fn scan_brings_the_snapshot() -> Check {
-    let (books, a) = (MvccRows::of(&versions()), long('a'));
+    let (mvcc_rows, a) = (MvccRows::of(&sample_rows()), long('a'));
     let d = ("d-more-than-eight", "d1");
-    check(&SNAPSHOT, &books, ("", ""), 11, &[])?;
-    check(&SNAPSHOT, &books, ("", ""), 12, &[("a", "a1"), ("b\\x00", "b0"), ("c", "c1"), d])?;
+    check_scan(&SNAPSHOT, &mvcc_rows, ("", ""), 11, &[])?;
+    check_scan(&SNAPSHOT, &mvcc_rows, ("", ""), 12, &[("a", "a1"), ("b\\x00", "b0"), ("c", "c1"), d])?;
     let all = [("a", a.as_str()), ("b", "b2"), ("b\\x00", "b0"), ("c", "c1"), d];
-    check(&SNAPSHOT, &books, ("", ""), 31, &all)?;
-    check(&SNAPSHOT, &books, ("a", "c"), 31, &all[..3])?;
-    check(&SNAPSHOT, &books, ("b", "b\u{0}"), 31, &all[1..2])?;
-    check(&SNAPSHOT, &books, ("aa", "d-more-than-eight"), 31, &all[1..4])?;
-    check(&SNAPSHOT, &books, ("c", "c"), 31, &[])?;
+    check_scan(&SNAPSHOT, &mvcc_rows, ("", ""), 31, &all)?;
+    check_scan(&SNAPSHOT, &mvcc_rows, ("a", "c"), 31, &all[..3])?;
+    check_scan(&SNAPSHOT, &mvcc_rows, ("b", "b\u{0}"), 31, &all[1..2])?;
+    check_scan(&SNAPSHOT, &mvcc_rows, ("aa", "d-more-than-eight"), 31, &all[1..4])?;
+    check_scan(&SNAPSHOT, &mvcc_rows, ("c", "c"), 31, &[])?;
     check_long_history()
 }
 
@@ -151,9 +151,9 @@ fn check_long_history() -> Check {
     ]);
     let other = ("b", "b1");
     for (ts, value) in [(15, "a1"), (25, "a2"), (35, "a2"), (45, "a4"), (55, "a4"), (65, "a4"), (85, "a8")] {
-        check(&SNAPSHOT, &rows, ("", ""), ts, &[("a", value), other])?;
+        check_scan(&SNAPSHOT, &rows, ("", ""), ts, &[("a", value), other])?;
     }
-    check(&SNAPSHOT, &rows, ("", ""), 75, &[other])
+    check_scan(&SNAPSHOT, &rows, ("", ""), 75, &[other])
 }
 
 /// > It skips keys that were deleted or not yet written at that timestamp. There may be very many of those in
@@ -181,13 +181,13 @@ pub fn scan_leaves_out_what_has_no_value() -> Check {
         write("f", 42, 40, Kind::Put, "f4"),
         write("g", 12, 10, Kind::Put, ""),
     ];
-    let books = MvccRows::of(&rows);
-    check(&NOTHING, &books, ("", ""), 30, &[("b", "b1"), ("e", "e1"), ("g", "")])?;
-    check(&NOTHING, &books, ("", ""), 21, &[("b", "b1"), ("c", "c1"), ("e", "e1"), ("g", "")])?;
+    let mvcc_rows = MvccRows::of(&rows);
+    check_scan(&NOTHING, &mvcc_rows, ("", ""), 30, &[("b", "b1"), ("e", "e1"), ("g", "")])?;
+    check_scan(&NOTHING, &mvcc_rows, ("", ""), 21, &[("b", "b1"), ("c", "c1"), ("e", "e1"), ("g", "")])?;
     // Scan across 50,000 deleted keys.
     let removed = (0..50_000).map(|n| write(&format!("k{n}"), 12, 10, Kind::Delete, ""));
     let rows: Vec<Row> = removed.chain([write("l", 12, 10, Kind::Put, "x")]).collect();
-    check(&NOTHING, &MvccRows::of(&rows), ("", ""), 30, &[("l", "x")])
+    check_scan(&NOTHING, &MvccRows::of(&rows), ("", ""), 30, &[("l", "x")])
 }
 
 /// > A lock blocks a scan under the same conditions as a read of one key, even if the key has no write record
@@ -215,14 +215,14 @@ pub fn scan_tells_of_locks() -> Check {
         lock("e", 20, Kind::Lock, ""),
         lock("f", 20, Kind::Put, "f2"),
     ];
-    let books = MvccRows::of(&rows);
+    let mvcc_rows = MvccRows::of(&rows);
     let good = |key: &str, value: &str| (key.to_owned(), Ok(value.to_owned()));
     let locked = |key: &str| (key.to_owned(), Err(20));
     let mut expected: Found =
         vec![good("a", "a1"), locked("b"), locked("c"), good("d", "d1"), good("e", "e1"), locked("f")];
     for direction in [Direction::Forward, Direction::Backward] {
         for ts in [20, 30] {
-            let found = scan(&LOCKED, &books, ("", ""), direction, ts)?;
+            let found = scan(&LOCKED, &mvcc_rows, ("", ""), direction, ts)?;
             ensure!(
                 LOCKED,
                 found == expected,
@@ -233,7 +233,7 @@ pub fn scan_tells_of_locks() -> Check {
         }
         expected.reverse();
     }
-    check(&LOCKED, &books, ("", ""), 19, &[("a", "a1"), ("b", "b1"), ("d", "d1"), ("e", "e1")])
+    check_scan(&LOCKED, &mvcc_rows, ("", ""), 19, &[("a", "a1"), ("b", "b1"), ("d", "d1"), ("e", "e1")])
 }
 
 /// > A scan is lazy: it reads only as far as its caller asks.
@@ -259,10 +259,10 @@ pub fn scan_reads_what_it_needs() -> Check {
     /// lock and write column families.
     const SLACK: usize = 6;
     let names: Vec<String> = (0..300).map(|n| format!("k{n:03}")).collect();
-    let books =
+    let mvcc_rows =
         MvccRows::of(&names.iter().map(|key| write(key, 12, 10, Kind::Put, "x")).collect::<Vec<Row>>());
-    let take = |trouble: ReadFault, count: usize| {
-        books.read_in(trouble, |reader| {
+    let take = |fault: ReadFault, count: usize| {
+        mvcc_rows.read_in(fault, |reader| {
             let scanner = Scanner::new(reader, (b"", b""), Direction::Forward, 20);
             scanner.map(|scanner| scanner.take(count).collect::<Vec<kv::txn::Result<(Bytes, Bytes)>>>())
         })

@@ -19,12 +19,16 @@ const BEGAN_MS: u64 = 1_000;
 /// milliseconds after the start of the transaction. Returns the response and the database afterwards.
 ///
 /// `promise` is the course requirement that the test's failure report cites if the request fails.
-fn ask(promise: &Promise, rows: &[Row], later_ms: u64) -> Check<(CheckTxnStatusResponse, MvccRows)> {
+fn check_txn_status_of(
+    promise: &Promise,
+    rows: &[Row],
+    later_ms: u64,
+) -> Check<(CheckTxnStatusResponse, MvccRows)> {
     let (lock_ts, current_ts) = (at_ms(BEGAN_MS) + 5, at_ms(BEGAN_MS.saturating_add(later_ms)));
-    ask_at(promise, rows, lock_ts, current_ts)
+    check_txn_status_at(promise, rows, lock_ts, current_ts)
 }
 
-fn ask_at(
+fn check_txn_status_at(
     promise: &Promise,
     rows: &[Row],
     lock_ts: u64,
@@ -82,7 +86,7 @@ pub fn ended_transactions_are_told() -> Check {
         for rows in [vec![ended.clone()], since.iter().cloned().chain([ended]).collect()] {
             // A delayed request can carry a `current_ts` from before the commit.
             for current_ts in [at_ms(BEGAN_MS + 10 * TTL_MS), start_ts + 1] {
-                let (answer, after) = ask_at(&ENDED, &rows, start_ts, current_ts)?;
+                let (answer, after) = check_txn_status_at(&ENDED, &rows, start_ts, current_ts)?;
                 let expected =
                     CheckTxnStatusResponse { commit_version: commit_ts, ..CheckTxnStatusResponse::default() };
                 ensure!(
@@ -131,7 +135,7 @@ pub fn living_transactions_are_left_alone() -> Check {
     let start_ts = at_ms(BEGAN_MS) + 5;
     let rows = [lock("a", start_ts, Kind::Put, "x")];
     for later_ms in [0, 1, TTL_MS - 1] {
-        let (answer, after) = ask(&ALIVE, &rows, later_ms)?;
+        let (answer, after) = check_txn_status_of(&ALIVE, &rows, later_ms)?;
         let told =
             answer.lock_info.as_ref().is_some_and(|lock| lock.lock_version == start_ts && lock.key == "a");
         let right = answer.lock_ttl == TTL_MS && answer.commit_version == 0 && told;
@@ -148,7 +152,7 @@ pub fn living_transactions_are_left_alone() -> Check {
     for (rows, current_ts, ttl_ms) in
         [(&rows, at_ms(BEGAN_MS - 500), TTL_MS), (&endless, at_ms(1 << 40), u64::MAX)]
     {
-        let (answer, after) = ask_at(&ALIVE, rows, start_ts, current_ts)?;
+        let (answer, after) = check_txn_status_at(&ALIVE, rows, start_ts, current_ts)?;
         ensure!(
             ALIVE,
             answer.lock_ttl == ttl_ms,
@@ -157,12 +161,12 @@ pub fn living_transactions_are_left_alone() -> Check {
         );
         after.check(&ALIVE, "the transaction is alive", rows)?;
     }
-    nobody_ends_what_may_begin()
+    missing_txn_is_not_rolled_back()
 }
 
 /// Tests that a status check does not roll back a transaction whose primary key has no lock or write record
 /// yet, if `rollback_if_not_exist` is not set. The check must fail with `TxnNotFound` instead.
-fn nobody_ends_what_may_begin() -> Check {
+fn missing_txn_is_not_rolled_back() -> Check {
     let start_ts = at_ms(BEGAN_MS) + 5;
     let what = "the transaction has no lock or record, and rollback_if_not_exist is not set";
     let old = write("a", 7, 5, Kind::Put, "old");
@@ -220,14 +224,14 @@ pub fn dead_transactions_are_rolled_back() -> Check {
         after.check(&promise, "the transaction must be rolled back", &after_all)
     };
     for later_ms in [TTL_MS, 10 * TTL_MS] {
-        check(ask(&DEAD, &locked, later_ms)?, Action::TtlExpireRollback)?;
+        check(check_txn_status_of(&DEAD, &locked, later_ms)?, Action::TtlExpireRollback)?;
     }
-    check(ask_at(&DEAD, &locked, start_ts, u64::MAX)?, Action::TtlExpireRollback)?;
-    check(ask(&NO_TRACE, std::slice::from_ref(&others), 0)?, Action::LockNotExistRollback)?;
+    check(check_txn_status_at(&DEAD, &locked, start_ts, u64::MAX)?, Action::TtlExpireRollback)?;
+    check(check_txn_status_of(&NO_TRACE, std::slice::from_ref(&others), 0)?, Action::LockNotExistRollback)?;
     // Only the physical part counts, even for the last timestamp of a millisecond.
     let last_ts = at_ms(BEGAN_MS + 1) - 1;
     let (answer, _) =
-        ask_at(&DEAD, &[lock("a", last_ts, Kind::Put, "x")], last_ts, at_ms(BEGAN_MS + TTL_MS))?;
+        check_txn_status_at(&DEAD, &[lock("a", last_ts, Kind::Put, "x")], last_ts, at_ms(BEGAN_MS + TTL_MS))?;
     ensure!(
         DEAD,
         answer.action() == Action::TtlExpireRollback,
@@ -236,7 +240,7 @@ pub fn dead_transactions_are_rolled_back() -> Check {
     );
     // Another transaction's lock does not count as this transaction's.
     let theirs = lock("a", start_ts + 50, Kind::Put, "theirs");
-    let (answer, after) = ask(&NO_TRACE, &[others.clone(), theirs.clone()], 0)?;
+    let (answer, after) = check_txn_status_of(&NO_TRACE, &[others.clone(), theirs.clone()], 0)?;
     let action = answer.action();
     ensure!(
         NO_TRACE,

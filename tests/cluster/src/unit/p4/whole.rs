@@ -36,11 +36,11 @@ const COMMITS: Promise = Promise::new(
 const AT_ONCE: usize = 4;
 
 /// A transaction in progress.
-struct Open {
-    seen: Seen,
+struct OpenTxn {
+    observed: Seen,
     /// The reads, prewrite and commit that this transaction still has to perform. The next step is at the end
     /// of the list.
-    steps: Vec<Step>,
+    remaining_steps: Vec<Step>,
 }
 
 #[derive(Clone, Copy)]
@@ -66,9 +66,9 @@ pub fn transactions_are_isolated() -> Check {
                 continue;
             }
             let at = rng.below(AT_ONCE as u64) as usize;
-            let open: &mut Open = &mut under_way[at];
+            let open: &mut OpenTxn = &mut under_way[at];
             if !take_step(&service, open, ts)? {
-                history.push(under_way.swap_remove(at).seen);
+                history.push(under_way.swap_remove(at).observed);
             }
         }
         if let Err(Anomaly::WrongRead(seen) | Anomaly::LostUpdate(seen) | Anomaly::NotAtomic(seen)) =
@@ -82,7 +82,7 @@ pub fn transactions_are_isolated() -> Check {
     Ok(())
 }
 
-fn begin(rng: &mut Rng, start_ts: u64) -> Open {
+fn begin(rng: &mut Rng, start_ts: u64) -> OpenTxn {
     let keys = ["a", "b", "c", "d", "e", "f", "g", "h"];
     let mut writes = BTreeMap::new();
     for _ in 0..rng.range(1, 2) {
@@ -91,14 +91,14 @@ fn begin(rng: &mut Rng, start_ts: u64) -> Open {
     }
     let mut steps = vec![Step::Commit, Step::Prewrite];
     steps.extend((0..rng.range(1, 3)).map(|_| Step::Read(rng.pick(&keys))));
-    Open { seen: Seen { start_ts, writes, ..Seen::default() }, steps }
+    OpenTxn { observed: Seen { start_ts, writes, ..Seen::default() }, remaining_steps: steps }
 }
 
 /// Runs the next step of the transaction `open`, such as a read, its prewrite or its commit at the timestamp
 /// `ts`. Returns whether the transaction is still in progress.
-fn take_step(service: &KvService, open: &mut Open, ts: u64) -> Check<bool> {
-    let start_ts = open.seen.start_ts;
-    match open.steps.pop() {
+fn take_step(service: &KvService, open: &mut OpenTxn, ts: u64) -> Check<bool> {
+    let start_ts = open.observed.start_ts;
+    match open.remaining_steps.pop() {
         None => Ok(false),
         Some(Step::Read(key)) => {
             let request = GetRequest { key: key.into(), version: start_ts, ..GetRequest::default() };
@@ -108,10 +108,10 @@ fn take_step(service: &KvService, open: &mut Open, ts: u64) -> Check<bool> {
             };
             story::note(format!(
                 "transaction {start_ts} reads {key}: {}",
-                told(answer.error.as_ref(), &answer.value)
+                describe_result(answer.error.as_ref(), &answer.value)
             ));
             if answer.error.is_none() {
-                open.seen.reads.push((key.into(), (!answer.not_found).then_some(answer.value)));
+                open.observed.reads.push((key.into(), (!answer.not_found).then_some(answer.value)));
             }
             Ok(true)
         }
@@ -121,7 +121,7 @@ fn take_step(service: &KvService, open: &mut Open, ts: u64) -> Check<bool> {
                 key: key.clone(),
                 value: value.clone().unwrap_or_default(),
             };
-            let mutations = open.seen.writes.iter().map(mutation).collect();
+            let mutations = open.observed.writes.iter().map(mutation).collect();
             let request = PrewriteRequest { mutations, ..request(start_ts, &[]) };
             let answer = once(|answer| service.kv_prewrite(request, answer))?;
             story::note(format!("transaction {start_ts} prewrites: {}", answer.describe()));
@@ -129,7 +129,7 @@ fn take_step(service: &KvService, open: &mut Open, ts: u64) -> Check<bool> {
             Ok(answer.is_ok_and(|answer| answer.errors.is_empty()))
         }
         Some(Step::Commit) => {
-            let keys = open.seen.writes.keys().cloned().collect();
+            let keys = open.observed.writes.keys().cloned().collect();
             let request = CommitRequest {
                 start_version: start_ts,
                 keys,
@@ -145,12 +145,12 @@ fn take_step(service: &KvService, open: &mut Open, ts: u64) -> Check<bool> {
                 "all keys of transaction {start_ts} are locked; its commit returns {}",
                 answer.describe()
             );
-            open.seen.commit_ts = ts;
+            open.observed.commit_ts = ts;
             Ok(false)
         }
     }
 }
 
-fn told(error: Option<&KeyError>, value: &Bytes) -> String {
+fn describe_result(error: Option<&KeyError>, value: &Bytes) -> String {
     error.map_or_else(|| show(value), Describe::describe)
 }

@@ -18,7 +18,7 @@ use crate::sim::world::event::{Duty, Event};
 use crate::sim::world::laws;
 use crate::sim::world::scheduler_core::Core;
 use crate::sim::world::store::Store;
-use crate::sim::world::story::What;
+use crate::sim::world::story::LoggedEvent;
 
 /// The number of entries by which a log may exceed its compaction thresholds at the end of a run, to allow
 /// for entries appended since the store last checked them.
@@ -30,7 +30,7 @@ const WAKE_US: u64 = 50 * WATCH_US;
 
 /// The current stage of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum Phase {
     /// The first stage of a run, in which faults are injected.
     Chaos,
     /// The faults have ended, or the crashed leader has restarted, and the run waits for the cluster to
@@ -51,26 +51,26 @@ enum Stage {
 /// The progress of a simulated run through its stages. A run injects faults, waits for the cluster to
 /// converge, and tests it with reads and writes. It then crashes the leader, repeats the wait and the test,
 /// and finally waits for log compaction.
-pub struct Acts {
-    stage: Stage,
+pub struct Phases {
+    current: Phase,
     /// Whether the run's final fault has been triggered. That fault is a power loss of the leader, after the
     /// cluster has recovered from all other faults.
-    fell: bool,
+    has_crashed_leader: bool,
     /// The earliest virtual time at which the cluster may count as having converged after the faults.
-    settles_at: u64,
+    converges_at_us: u64,
     /// The simulated time at which the current test of the recovered cluster began, in microseconds. In this
     /// test, the clients read every key, and each client writes once.
     ///
     /// A run does this test twice, with a leader crash in between. The value is `u64::MAX` before the first
     /// test, and again from that crash until the second test.
-    pub serves_since: u64,
+    pub serving_since_us: u64,
     progress_timeout: ProgressTimeout<Progress>,
     /// The latest reason why the cluster has not converged, and how often that reason has changed. A rising
     /// count shows that the cluster is still making progress. Only runs with several regions use this field.
     not_converged: (String, u64),
     /// The truncated index of each peer, by peer id. Removed peers stay in the map, so that the sum of these
     /// indexes, which measures progress, never decreases.
-    log_starts: BTreeMap<u64, u64>,
+    truncated_indexes: BTreeMap<u64, u64>,
 }
 
 /// Counters that measure the cluster's progress. An increase in any of them counts as progress.
@@ -79,8 +79,8 @@ struct Progress {
     applied: u64,
     committed: u64,
     truncated: u64,
-    done: u64,
-    calls: u64,
+    finished_requests: u64,
+    other_activity: u64,
 }
 
 impl progress_timeout::Progress for Progress {
@@ -93,47 +93,47 @@ impl progress_timeout::Progress for Progress {
             applied: self.applied.max(before.applied),
             committed: self.committed.max(before.committed),
             truncated: self.truncated.max(before.truncated),
-            done: self.done.max(before.done),
-            calls: self.calls.max(before.calls),
+            finished_requests: self.finished_requests.max(before.finished_requests),
+            other_activity: self.other_activity.max(before.other_activity),
         }
     }
 }
 
-impl Acts {
+impl Phases {
     /// Creates the state that tracks how far a simulated run has got. A run begins by injecting faults, and
     /// later checks that the cluster recovers. `knobs` holds the run's settings, which determine how long the
     /// cluster may go without progress.
-    pub fn new(knobs: &Knobs) -> Acts {
+    pub fn new(knobs: &Knobs) -> Phases {
         // Retries, such as resending a snapshot, take longer on a store with long ticks.
         let slowest = knobs.tick_percent.iter().copied().max().unwrap_or(100).max(100);
         let tick_us = TICK_US * slowest / 100;
-        Acts {
-            stage: Stage::Chaos,
-            fell: false,
-            settles_at: 0,
-            serves_since: u64::MAX,
+        Phases {
+            current: Phase::Chaos,
+            has_crashed_leader: false,
+            converges_at_us: 0,
+            serving_since_us: u64::MAX,
             progress_timeout: ProgressTimeout::new(
                 u64::from(knobs.election_ticks) * tick_us,
                 Progress::default(),
             ),
             not_converged: Default::default(),
-            log_starts: BTreeMap::new(),
+            truncated_indexes: BTreeMap::new(),
         }
     }
 
     /// Returns whether the run has ended.
     pub fn is_over(&self) -> bool {
-        self.stage == Stage::Over
+        self.current == Phase::Over
     }
 
     /// Returns whether the run may end at any moment, so that no new operation should start.
     pub fn is_closing(&self) -> bool {
-        self.stage == Stage::Tidy
+        self.current == Phase::Tidy
     }
 
     /// Returns whether the faults have ended.
-    pub fn healed(&self) -> bool {
-        self.stage != Stage::Chaos
+    pub fn is_healed(&self) -> bool {
+        self.current != Phase::Chaos
     }
 }
 
@@ -141,32 +141,33 @@ impl World<'_> {
     /// Checks periodically that the simulated cluster is making progress. Also moves the run on to its next
     /// stage when the current one is complete. For example, once the cluster has converged after the faults,
     /// the clients start to test it.
-    pub fn on_watch(&mut self) -> Result<(), Wrong> {
+    pub fn on_phase_check(&mut self) -> Result<(), Wrong> {
         self.queue.push(self.now + WATCH_US, Event::Watch);
-        match self.acts.stage {
-            Stage::Chaos => {
+        match self.phases.current {
+            Phase::Chaos => {
                 self.heal()?;
-                self.acts.settles_at = self.now + GRACE_US;
-                self.enter(Stage::Settle);
+                self.phases.converges_at_us = self.now + GRACE_US;
+                self.enter_phase(Phase::Settle);
             }
-            Stage::Settle => {
-                if self.now >= self.acts.settles_at && self.agrees() && self.are_clients_idle() {
-                    self.ask_everything();
-                    self.enter(Stage::Serve);
+            Phase::Settle => {
+                if self.now >= self.phases.converges_at_us && self.has_converged() && self.are_clients_idle()
+                {
+                    self.queue_final_requests();
+                    self.enter_phase(Phase::Serve);
                 } else if self.plan.knobs.store.beyond.limits.contains_key("hibernate_ticks") {
-                    self.wake_everybody();
+                    self.wake_regions_by_scan();
                 }
             }
-            Stage::Serve => self.serve()?,
-            Stage::Fall { leader, life } => self.fall(leader, life),
-            Stage::Tidy => {
-                if self.is_tidy() {
-                    self.enter(Stage::Over);
+            Phase::Serve => self.check_requests_served()?,
+            Phase::Fall { leader, life } => self.drive_failover(leader, life),
+            Phase::Tidy => {
+                if self.is_cleaned_up() {
+                    self.enter_phase(Phase::Over);
                 }
             }
-            Stage::Over => {}
+            Phase::Over => {}
         }
-        if self.acts.is_over() {
+        if self.phases.is_over() {
             return self.check_end();
         }
         self.check_progress()
@@ -174,44 +175,44 @@ impl World<'_> {
 
     /// Ends all faults: every store runs at normal speed, and every message arrives.
     fn heal(&mut self) -> Result<(), Wrong> {
-        self.told(usize::MAX, What::Heal);
+        self.log_event(usize::MAX, LoggedEvent::Heal);
         self.net.links.heal();
-        self.slow_machines = false;
+        self.has_slow_threads = false;
         let calls = {
-            let mut shared = self.shared();
+            let mut shared = self.lock_shared();
             shared.heal();
-            shared.stores.iter().map(|store| store.disk_calls).collect()
+            shared.stores.iter().map(|store| store.disk_op_count).collect()
         };
-        self.disk_calls = calls;
-        self.clients.forget_plans();
+        self.disk_op_counts = calls;
+        self.clients.drop_planned_requests();
         self.txn_clients.forget_plans();
-        self.scheduler.iter_mut().for_each(|scheduler| scheduler.call(Core::heal));
+        self.scheduler.iter_mut().for_each(|scheduler| scheduler.call(Core::catch_up_clock));
         for i in 0..self.stores.len() {
             self.stores[i].tick_us = TICK_US;
-            self.stores[i].clogs = 0;
+            self.stores[i].hold_fault_count = 0;
             (self.stores[i].slow_write_us, self.stores[i].slow_apply_us) = (0, 0);
-            self.unclog(i);
-            if self.stores[i].paused > 0 {
-                self.stores[i].paused = 0;
-                self.catch_up(i)?;
+            self.release_held_messages(i);
+            if self.stores[i].pause_count > 0 {
+                self.stores[i].pause_count = 0;
+                self.handle_backlog(i)?;
             }
             self.start(i)?;
         }
         Ok(())
     }
 
-    fn enter(&mut self, stage: Stage) {
-        self.acts.stage = stage;
+    fn enter_phase(&mut self, stage: Phase) {
+        self.phases.current = stage;
         let progress = self.progress();
-        self.acts.progress_timeout.renew(self.now, progress);
+        self.phases.progress_timeout.renew(self.now, progress);
     }
 
     /// Makes a client scan all keys at regular intervals, while the clients are idle and the cluster has not
     /// converged. The scan wakes hibernating regions, which do not notice on their own that their leader is
     /// down.
-    fn wake_everybody(&mut self) {
+    fn wake_regions_by_scan(&mut self) {
         let is_time = self.now.is_multiple_of(WAKE_US);
-        if is_time && self.are_clients_idle() && !self.agrees() {
+        if is_time && self.are_clients_idle() && !self.has_converged() {
             let keys = self.plan.knobs.store.keys;
             self.add_request(0, Request::Scan { from: 0, to: keys, limit: keys + 1, reverse: false });
         }
@@ -224,9 +225,9 @@ impl World<'_> {
 
     /// Tests that the cluster serves requests again after the faults. Queues a get of every key and one scan
     /// over all keys, and then one put from each client.
-    fn ask_everything(&mut self) {
-        self.acts.serves_since = self.now;
-        self.audit();
+    fn queue_final_requests(&mut self) {
+        self.phases.serving_since_us = self.now;
+        self.begin_final_read_txn();
         let (keys, clients) = (self.plan.knobs.store.keys, self.clients.all.len());
         for key in 0..keys {
             self.add_request(key as usize % clients, Request::Get { key });
@@ -242,7 +243,7 @@ impl World<'_> {
     ///
     /// Once all requests have completed and the cluster has converged, the run moves on. The first time, it
     /// crashes the leader to test one more recovery. The second time, it waits for log compaction.
-    fn serve(&mut self) -> Result<(), Wrong> {
+    fn check_requests_served(&mut self) -> Result<(), Wrong> {
         if let Some(request) = self.clients.unanswered.first()
             && self.layers.liveness
         {
@@ -253,11 +254,11 @@ impl World<'_> {
             );
             return Err(Violation { rule: &laws::ANSWERS, node: 0, seen }.into());
         }
-        if self.are_clients_idle() && self.agrees() {
-            if self.acts.fell {
-                self.enter(Stage::Tidy);
+        if self.are_clients_idle() && self.has_converged() {
+            if self.phases.has_crashed_leader {
+                self.enter_phase(Phase::Tidy);
             } else if let Some(leader) = self.leader() {
-                self.begin_fall(leader);
+                self.begin_failover(leader);
             }
         }
         Ok(())
@@ -265,16 +266,16 @@ impl World<'_> {
 
     /// Starts the last fault of a simulated run, a power loss of the leader. Each client sends a put, and the
     /// leader's store is set to lose power while it handles them. `leader` is the index of that store.
-    fn begin_fall(&mut self, leader: usize) {
-        self.acts.fell = true;
-        self.acts.serves_since = u64::MAX;
-        let life = self.stores[leader].life;
+    fn begin_failover(&mut self, leader: usize) {
+        self.phases.has_crashed_leader = true;
+        self.phases.serving_since_us = u64::MAX;
+        let life = self.stores[leader].incarnation;
         let calls = self.noise.below(Stream::Fuse, 0, 0, 16);
-        self.light_fuse(leader, calls, DOWN_MS);
+        self.schedule_power_loss(leader, calls, DOWN_MS);
         for client in 0..self.clients.all.len() {
             self.add_request(client, Request::Put { key: client as u64 % self.plan.knobs.store.keys });
         }
-        self.enter(Stage::Fall { leader, life });
+        self.enter_phase(Phase::Fall { leader, life });
     }
 
     /// Waits for the leader to crash and restart, which is the last fault of a simulated run.
@@ -284,39 +285,41 @@ impl World<'_> {
     ///
     /// `leader` is the index of the leader's store. `life` is how often that store had been started before
     /// the crash.
-    fn fall(&mut self, leader: usize, life: u64) {
-        if self.stores[leader].life == life && self.stores[leader].is_up() {
-            if self.now > self.acts.progress_timeout.since + 100_000 || self.are_clients_idle() {
-                self.die(leader, true, DOWN_MS);
+    fn drive_failover(&mut self, leader: usize, life: u64) {
+        if self.stores[leader].incarnation == life && self.stores[leader].is_up() {
+            if self.now > self.phases.progress_timeout.since + 100_000 || self.are_clients_idle() {
+                self.crash_store(leader, true, DOWN_MS);
             }
             return;
         }
         if self.stores[leader].is_up() {
-            self.acts.settles_at = self.now;
-            self.enter(Stage::Settle);
+            self.phases.converges_at_us = self.now;
+            self.enter_phase(Phase::Settle);
         }
     }
 
     /// Returns whether every peer follows its region's leader and has applied the leader's whole log.
-    fn agrees(&self) -> bool {
-        self.not_converged().is_none()
+    fn has_converged(&self) -> bool {
+        self.why_not_converged().is_none()
     }
 
     /// Returns whether all logs are compacted and the data of removed regions is deleted.
-    fn is_tidy(&self) -> bool {
+    fn is_cleaned_up(&self) -> bool {
         let knobs = &self.plan.knobs;
         let most = knobs.compact_entries.max(knobs.store.log_gc_count_limit) + SPARE_ENTRIES;
         // The data of removed regions is deleted in the background.
-        let clears =
-            |store: &Store| self.scheduler.is_some() && store.is_up() && store.due[Duty::Region as usize];
+        let clears = |store: &Store| {
+            self.scheduler.is_some() && store.is_up() && store.is_work_scheduled[Duty::Region as usize]
+        };
         if self.stores.iter().any(clears) {
             return false;
         }
         knobs.store.log_gc_ticks == 0
-            || (self.agrees()
-                && self
-                    .statuses()
-                    .all(|peer| self.may_rest(&peer) || peer.raft.last.index <= truncated(&peer) + most))
+            || (self.has_converged()
+                && self.all_peer_statuses().all(|peer| {
+                    self.is_exempt_from_compaction(&peer)
+                        || peer.raft.last.index <= truncated_index(&peer) + most
+                }))
     }
 
     /// Returns whether `peer` is exempt from the check that all logs are compacted at the end of a run.
@@ -324,27 +327,29 @@ impl World<'_> {
     /// Followers are exempt if regions split or change members during the run. In such a run, the leader may
     /// have started from a snapshot and have a short log. It then proposes no compaction, so its followers'
     /// logs stay long.
-    fn may_rest(&self, peer: &PeerStatus) -> bool {
+    fn is_exempt_from_compaction(&self, peer: &PeerStatus) -> bool {
         self.scheduler.is_some() && peer.raft.role != Role::Leader
     }
 
     fn progress(&mut self) -> Progress {
-        let mut progress = Progress { done: self.clients.done() as u64, ..Progress::default() };
+        let mut progress =
+            Progress { finished_requests: self.clients.finished_count() as u64, ..Progress::default() };
         if self.scheduler.is_some() {
             // With many regions, logs grow on their own and disappear with their peers. Count a change in the
             // obstacle to convergence as progress instead.
-            let log_starts: Vec<_> = self.statuses().map(|peer| (peer.peer.id, truncated(&peer))).collect();
-            self.acts.log_starts.extend(log_starts);
-            progress.truncated = self.acts.log_starts.values().sum();
-            progress.calls = self.acts.not_converged.1 + self.pieces;
+            let log_starts: Vec<_> =
+                self.all_peer_statuses().map(|peer| (peer.peer.id, truncated_index(&peer))).collect();
+            self.phases.truncated_indexes.extend(log_starts);
+            progress.truncated = self.phases.truncated_indexes.values().sum();
+            progress.other_activity = self.phases.not_converged.1 + self.transfer_step_count;
             return progress;
         }
-        for peer in self.statuses() {
+        for peer in self.all_peer_statuses() {
             progress.applied += peer.apply_state.applied_index;
             progress.committed += peer.raft.commit;
-            progress.truncated += truncated(&peer);
+            progress.truncated += truncated_index(&peer);
         }
-        progress.calls = self.transfers.len() as u64 + self.comings_and_goings;
+        progress.other_activity = self.transfers.len() as u64 + self.peer_start_and_destroy_count;
         progress
     }
 
@@ -352,39 +357,39 @@ impl World<'_> {
     fn check_progress(&mut self) -> Result<(), Wrong> {
         if self.scheduler.is_some() {
             let not_converged =
-                self.not_converged().map_or(String::new(), |not_converged| not_converged.place());
-            if self.acts.not_converged.0 != not_converged {
-                self.acts.not_converged = (not_converged, self.acts.not_converged.1 + 1);
+                self.why_not_converged().map_or(String::new(), |not_converged| not_converged.summary());
+            if self.phases.not_converged.0 != not_converged {
+                self.phases.not_converged = (not_converged, self.phases.not_converged.1 + 1);
             }
         }
         let progress = self.progress();
-        if !self.acts.progress_timeout.is_over(self.now, progress) {
+        if !self.phases.progress_timeout.is_over(self.now, progress) {
             return Ok(());
         }
         if !self.layers.liveness {
-            self.acts.stage = Stage::Over;
+            self.phases.current = Phase::Over;
             return self.check_end();
         }
-        let (rule, node, seen) = self.why_stuck();
+        let (rule, node, seen) = self.diagnose_stall();
         Err(Violation { rule, node, seen }.into())
     }
 
     /// Returns the liveness rule that a stuck cluster violates, the store at fault, and a description.
-    fn why_stuck(&self) -> (&'static Rule, u64, String) {
-        let ms = self.acts.progress_timeout.most_ms();
-        let state = self.statuses().map(|peer| describe(&peer)).collect::<Vec<_>>().join("; ");
+    fn diagnose_stall(&self) -> (&'static Rule, u64, String) {
+        let ms = self.phases.progress_timeout.most_ms();
+        let state = self.all_peer_statuses().map(|peer| describe(&peer)).collect::<Vec<_>>().join("; ");
         let quiet = format!(
             "for {ms} virtual ms, although all stores are running and every message arrives: {state}"
         );
-        if let Some(not_converged) = self.not_converged() {
-            let (rule, node, seen) = not_converged.told();
+        if let Some(not_converged) = self.why_not_converged() {
+            let (rule, node, seen) = not_converged.explain();
             return (rule, node, format!("{seen} {quiet}{}", self.describe_outlier(&not_converged)));
         }
         let leads = self.leader().map_or(0, |i| i as u64 + 1);
-        if self.acts.stage == Stage::Tidy {
+        if self.phases.current == Phase::Tidy {
             return (&laws::COMPACTS, leads, format!("the log is not compacted {quiet}"));
         }
-        let waiting = self.clients.under_way().join("; ");
+        let waiting = self.clients.describe_in_flight().join("; ");
         (&laws::ANSWERS, leads, format!("{waiting}: no response {quiet}"))
     }
 
@@ -392,7 +397,7 @@ impl World<'_> {
     fn check_end(&mut self) -> Result<(), Wrong> {
         self.close_history();
         {
-            let mut shared = self.shared();
+            let mut shared = self.lock_shared();
             shared.checker.end_of_run();
             if let Some(violation) = shared.checker.violation().filter(|_| self.layers.invariants) {
                 return Err(violation.clone().into());
@@ -400,13 +405,13 @@ impl World<'_> {
         }
         if self.layers.invariants {
             self.check_replicas()?;
-            self.check_leftovers()?;
+            self.check_compacted_entries_deleted()?;
         }
         self.check_transactions()?;
         self.check_history()
     }
 }
 
-fn truncated(peer: &PeerStatus) -> u64 {
+fn truncated_index(peer: &PeerStatus) -> u64 {
     peer.apply_state.truncated_state.as_ref().map_or(0, |state| state.index)
 }

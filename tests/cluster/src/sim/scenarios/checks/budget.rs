@@ -18,12 +18,12 @@ use crate::sim::world::laws;
 const ROUNDS: u32 = 20_000;
 impl World<'_> {
     /// Fails the run if it has processed more simulation events than its limit allows.
-    pub fn check_events(&self) -> Result<(), Wrong> {
+    pub fn check_event_limit(&self) -> Result<(), Wrong> {
         match over_events(self.cost.events, self.now, self.layers.liveness) {
             None => Ok(()),
             Some(mut seen) => {
-                if let Some(not_converged) = self.not_converged() {
-                    seen = format!("{seen}; {}", not_converged.told().2);
+                if let Some(not_converged) = self.why_not_converged() {
+                    seen = format!("{seen}; {}", not_converged.explain().2);
                 }
                 Err(Violation { rule: &laws::ENDS, node: 0, seen }.into())
             }
@@ -31,7 +31,7 @@ impl World<'_> {
     }
 
     /// Counts a message sent by store `i`, and fails the run on a message storm.
-    pub fn spend_message(&mut self, i: usize, message: &RaftMessage) -> Result<(), Wrong> {
+    pub fn count_message(&mut self, i: usize, message: &RaftMessage) -> Result<(), Wrong> {
         if let Some(answer) = &message.message
             && answer.msg_type() == MessageType::MsgAppendResponse
         {
@@ -48,9 +48,9 @@ impl World<'_> {
     /// Counts one iteration of a poller or worker on store `i`, to detect a busy loop. Fails the run after
     /// more than `ROUNDS` iterations in which the store gets no tick, message or request and applies no
     /// entry.
-    pub fn spend_round(&mut self, i: usize) -> Result<(), Wrong> {
-        let applied = self.applied(i);
-        if applied != std::mem::replace(&mut self.stores[i].applied, applied) {
+    pub fn count_poll_round(&mut self, i: usize) -> Result<(), Wrong> {
+        let applied = self.applied_index_sum(i);
+        if applied != std::mem::replace(&mut self.stores[i].applied_index_sum, applied) {
             self.stores[i].busy_rounds = 0;
         }
         self.stores[i].busy_rounds += 1;

@@ -13,8 +13,8 @@ use crate::sim::world::laws;
 impl World<'_> {
     /// Checks the run's liveness requirement number `index`, such as that clients are still served during a
     /// fault. It is called at the time for which the requirement is scheduled.
-    pub fn on_demand(&mut self, index: usize) -> Result<(), Wrong> {
-        if self.acts.healed() || !self.layers.liveness {
+    pub fn check_liveness_demand(&mut self, index: usize) -> Result<(), Wrong> {
+        if self.phases.is_healed() || !self.layers.liveness {
             return Ok(());
         }
         match self.plan.knobs.store.beyond.demands[index].what {
@@ -33,11 +33,11 @@ impl World<'_> {
         (lag_entries, snapshots_max): (u64, u64),
     ) -> Result<(), Wrong> {
         let i = node as usize - 1;
-        let committed = self.statuses().map(|peer| peer.raft.commit).max().unwrap_or(0);
-        let lacks = committed.saturating_sub(self.applied(i));
-        let sent = self.snapshots_to(i, since_ms);
+        let committed = self.all_peer_statuses().map(|peer| peer.raft.commit).max().unwrap_or(0);
+        let lacks = committed.saturating_sub(self.applied_index_sum(i));
+        let sent = self.snapshots_sent_to(i, since_ms);
         let spent = (self.now / 1_000).saturating_sub(since_ms);
-        let held_up = self.status_in(i, self.region.id).is_none_or(|peer| peer.applying_snapshot);
+        let held_up = self.peer_status(i, self.region.id).is_none_or(|peer| peer.applying_snapshot);
         let seen = if lacks > lag_entries || held_up {
             format!(
                 "n{node} has been back for {spent} virtual ms under a write load, and still lacks {lacks} of \
@@ -56,7 +56,7 @@ impl World<'_> {
     fn check_served(&self, since_ms: u64, gap_ms: u64, reads: bool) -> Result<(), Wrong> {
         let since = since_ms * 1_000;
         let answered = self.clients.history.operations.iter();
-        let answered = answered.filter(|done| request::writes(&done.call) != reads);
+        let answered = answered.filter(|done| request::is_write(&done.call) != reads);
         let answered = answered.filter(|done| matches!(done.outcome, Outcome::Ok(_)));
         let mut times: Vec<u64> = answered.map(|done| done.returned).filter(|at| *at >= since).collect();
         times.push(self.now);
@@ -90,9 +90,9 @@ impl World<'_> {
     }
 
     /// Returns the number of snapshots sent to store `i` since `since_ms`.
-    fn snapshots_to(&self, i: usize, since_ms: u64) -> u64 {
+    fn snapshots_sent_to(&self, i: usize, since_ms: u64) -> u64 {
         let since = since_ms * 1_000;
-        self.stores[i].snapshots.iter().filter(|at| **at >= since).count() as u64
+        self.stores[i].snapshot_send_times.iter().filter(|at| **at >= since).count() as u64
     }
 }
 

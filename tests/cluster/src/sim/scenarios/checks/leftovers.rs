@@ -13,7 +13,7 @@ use crate::sim::world::laws;
 impl World<'_> {
     /// Checks that no store's disk still holds log entries that the store has recorded as deleted. This must
     /// hold even after power losses.
-    pub fn check_leftovers(&self) -> Result<(), Wrong> {
+    pub fn check_compacted_entries_deleted(&self) -> Result<(), Wrong> {
         for store in &self.stores {
             let Some(machine) = &store.machine else { continue };
             let image = machine.raft.image();

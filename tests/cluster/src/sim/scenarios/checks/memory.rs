@@ -41,7 +41,7 @@ pub struct MemoryUsage {
 }
 
 impl MemoryUsage {
-    fn parts(self) -> [(&'static str, u64); 6] {
+    fn bytes_by_purpose(self) -> [(&'static str, u64); 6] {
         [
             ("mailboxes", self.mailboxes),
             ("messages in flight", self.in_flight),
@@ -54,14 +54,14 @@ impl MemoryUsage {
 
     /// Returns the total bytes that the store holds in outgoing messages, mailboxes, its Raft log and
     /// snapshot files.
-    pub fn sum(self) -> u64 {
-        self.parts().iter().map(|(_, bytes)| bytes).sum()
+    pub fn total_bytes(self) -> u64 {
+        self.bytes_by_purpose().iter().map(|(_, bytes)| bytes).sum()
     }
 
     /// Formats the bytes used for each purpose (mailboxes, messages in flight, snapshot files and so on) as a
     /// comma-separated list, largest first.
-    pub fn in_words(self) -> String {
-        let mut parts = self.parts();
+    pub fn describe(self) -> String {
+        let mut parts = self.bytes_by_purpose();
         parts.sort_by_key(|(_, bytes)| std::cmp::Reverse(*bytes));
         parts.map(|(name, bytes)| format!("{name} {bytes}")).join(", ")
     }
@@ -70,18 +70,18 @@ impl MemoryUsage {
 impl World<'_> {
     /// Measures the bytes that each store holds in messages, its log and snapshot files, and fails the run if
     /// a store exceeds the run's limit.
-    pub fn on_weigh(&mut self) -> Result<(), Wrong> {
+    pub fn check_memory_usage(&mut self) -> Result<(), Wrong> {
         self.queue.push(self.now + WEIGH_US, Event::Weigh);
         let most = self.plan.knobs.store.beyond.held_bytes_max;
         for i in 0..self.stores.len() {
-            let held = self.held(i);
-            if held.sum() > most && self.layers.invariants {
+            let held = self.memory_usage(i);
+            if held.total_bytes() > most && self.layers.invariants {
                 let node = i as u64 + 1;
                 let seen = format!(
                     "n{node} holds {} bytes in messages, logs and snapshot files, but the limit is {most} \
                      bytes: {}",
-                    held.sum(),
-                    held.in_words()
+                    held.total_bytes(),
+                    held.describe()
                 );
                 return Err(Violation { rule: &laws::HOLDS_LITTLE, node, seen }.into());
             }
@@ -90,15 +90,15 @@ impl World<'_> {
     }
 
     /// Returns the bytes that store `i` now holds in messages, its log and snapshot files.
-    pub fn held(&mut self, i: usize) -> MemoryUsage {
+    pub fn memory_usage(&mut self, i: usize) -> MemoryUsage {
         let store = &mut self.stores[i];
         let mut held = MemoryUsage {
             in_flight: self.net.bytes_from(i),
-            files: answer(|| store.directory.bytes()),
+            files: answer(|| store.snapshot_dir.bytes()),
             ..MemoryUsage::default()
         };
         let Some(machine) = &mut store.machine else { return held };
-        (held.mailboxes, held.unapplied) = machine.ask(|running| running.router.waiting_bytes());
+        (held.mailboxes, held.unapplied) = machine.call(|running| running.router.waiting_bytes());
         let (image, kv) = (machine.raft.image(), machine.kv.image());
         let marks = |region: u64| {
             let applied = states::load_apply_state(&kv, region).ok().flatten();
@@ -128,7 +128,7 @@ mod tests {
     #[test]
     fn what_grew_is_named_first() {
         let held = MemoryUsage { log: 3, unapplied: 9, ..MemoryUsage::default() };
-        assert_eq!(held.sum(), 12);
-        assert!(held.in_words().starts_with("unapplied entries 9, applied log entries 3"), "{held:?}");
+        assert_eq!(held.total_bytes(), 12);
+        assert!(held.describe().starts_with("unapplied entries 9, applied log entries 3"), "{held:?}");
     }
 }

@@ -15,7 +15,7 @@ use raft_tests::check::role_name;
 use crate::check::words::describe_region;
 use crate::sim::World;
 use crate::sim::world::laws;
-use crate::sim::world::story::of_region;
+use crate::sim::world::story::region_prefix;
 
 /// The number of entries by which a peer may lag and still count as caught up, in a region that proposes
 /// entries continuously.
@@ -46,9 +46,9 @@ impl World<'_> {
     /// Returns why the cluster has not converged, or `None` if it has. It has converged when every peer
     /// follows its leader and has applied its whole log, the regions cover all keys, and the scheduler knows
     /// every region.
-    pub fn not_converged(&self) -> Option<NotConverged> {
+    pub fn why_not_converged(&self) -> Option<NotConverged> {
         let mut regions: BTreeMap<u64, Vec<PeerStatus>> = BTreeMap::from([(self.region.id, Vec::new())]);
-        for peer in self.statuses() {
+        for peer in self.all_peer_statuses() {
             regions.entry(peer.region.id).or_default().push(peer);
         }
         let (mut found, mut lagging) = (Vec::new(), None);
@@ -60,11 +60,11 @@ impl World<'_> {
             let Some(leader) = leading.max_by_key(|peer| peer.raft.term) else {
                 return Some(NotConverged::NoLeader(region_id));
             };
-            if let Some(not_converged) = strangeness(leader, &peers) {
+            if let Some(not_converged) = find_disagreement(leader, &peers) {
                 return Some(not_converged);
             }
             // Logs keep growing a little, so report a lagging peer only if nothing else is wrong.
-            lagging = lagging.or_else(|| who_lags(leader, &peers, spare));
+            lagging = lagging.or_else(|| find_lagging_peer(leader, &peers, spare));
             found.push(Region::clone(&leader.region));
         }
         found.sort_by(|a, b| a.start_key.cmp(&b.start_key));
@@ -81,7 +81,8 @@ impl World<'_> {
         unknown.map(|region| NotConverged::Unknown(region.into())).or(lagging)
     }
 
-    /// Returns a sentence with the facts about the peer at fault that [`describe`] leaves out, if they matter.
+    /// Returns a sentence with the facts about the peer at fault that [`describe`] leaves out, if they
+    /// matter.
     pub(super) fn describe_outlier(&self, not_converged: &NotConverged) -> String {
         match not_converged {
             NotConverged::Strays(peer, _) => {
@@ -91,8 +92,10 @@ impl World<'_> {
                 )
             }
             NotConverged::Lags(peer) => {
-                let leader =
-                    self.leaders().get(&peer.region.id).and_then(|(_, i)| self.status_in(*i, peer.region.id));
+                let leader = self
+                    .leaders()
+                    .get(&peer.region.id)
+                    .and_then(|(_, i)| self.peer_status(*i, peer.region.id));
                 let leader = leader.filter(|leader| !is_same_region(&peer.region, &leader.region));
                 leader.map_or(String::new(), |leader| {
                     let [own, other] = [&peer.region, &leader.region].map(|region| describe_region(region));
@@ -108,19 +111,25 @@ impl World<'_> {
         let mut seen: BTreeMap<(u64, u64), usize> = BTreeMap::new();
         for i in 0..self.stores.len() {
             let Some(machine) = &self.stores[i].machine else { continue };
-            for peer in self.peers(i).iter().filter(|peer| !peer.applying_snapshot) {
+            for peer in self.peer_statuses(i).iter().filter(|peer| !peer.applying_snapshot) {
                 // Read the index from kvdb, because a peer learns its applied index only after it is written.
                 let state = states::load_apply_state(&machine.kv.image(), peer.region.id).ok().flatten();
                 let applied = state.unwrap_or_default().applied_index;
                 if let Some(other) = seen.insert((peer.region.id, applied), i) {
-                    self.check_equal(&peer.region, applied, other, i)?;
+                    self.check_same_data(&peer.region, applied, other, i)?;
                 }
             }
         }
         Ok(())
     }
 
-    fn check_equal(&self, region: &Region, applied: Index, one: usize, other: usize) -> Result<(), Wrong> {
+    fn check_same_data(
+        &self,
+        region: &Region,
+        applied: Index,
+        one: usize,
+        other: usize,
+    ) -> Result<(), Wrong> {
         let image = |i: usize| self.stores[i].machine.as_ref().map(|machine| machine.kv.image());
         let (Some(left), Some(right)) = (image(one), image(other)) else { return Ok(()) };
         for cf in Cf::DATA {
@@ -151,7 +160,7 @@ impl World<'_> {
 
 /// Compares a region's running `peers` with its `leader`, and returns the first problem found: a peer is no
 /// longer a member, a peer does not follow this leader, or a member has no running peer.
-fn strangeness(leader: &PeerStatus, peers: &[PeerStatus]) -> Option<NotConverged> {
+fn find_disagreement(leader: &PeerStatus, peers: &[PeerStatus]) -> Option<NotConverged> {
     for peer in peers {
         if leader.region.peers.iter().all(|member| member.id != peer.peer.id) {
             return Some(NotConverged::Removed(peer.clone().into()));
@@ -167,7 +176,7 @@ fn strangeness(leader: &PeerStatus, peers: &[PeerStatus]) -> Option<NotConverged
 
 /// Returns the first peer that lags behind `leader` by more than `spare` entries, is installing a snapshot,
 /// or has different region metadata.
-fn who_lags(leader: &PeerStatus, peers: &[PeerStatus], spare: u64) -> Option<NotConverged> {
+fn find_lagging_peer(leader: &PeerStatus, peers: &[PeerStatus], spare: u64) -> Option<NotConverged> {
     let last = leader.raft.last;
     let has_all = |peer: &&PeerStatus| {
         let is_equal = peer.raft.last == last && peer.raft.commit == last.index;
@@ -183,18 +192,18 @@ impl NotConverged {
     /// Returns a short description of why the cluster has not converged yet, such as which peer lags and at
     /// which applied index. The caller compares successive descriptions: if they differ, the cluster is
     /// making progress.
-    pub fn place(&self) -> String {
+    pub fn summary(&self) -> String {
         match self {
             NotConverged::Lags(peer) => {
                 format!("{} {} {}", peer.region.id, peer.peer.id, peer.apply_state.applied_index)
             }
-            other => other.told().2,
+            other => other.explain().2,
         }
     }
 
     /// Explains why the cluster has not converged, for a failure report. Returns the liveness rule that is
     /// violated if the problem persists, the id of the store at fault, and a message for the user.
-    pub fn told(&self) -> (&'static Rule, u64, String) {
+    pub fn explain(&self) -> (&'static Rule, u64, String) {
         match self {
             NotConverged::NoLeader(region) => (&laws::LEADER, 0, format!("region {region} has no leader")),
             NotConverged::Strays(peer, leads) => {
@@ -253,7 +262,7 @@ pub fn describe(peer: &PeerStatus) -> String {
     let installing = if peer.applying_snapshot { ", installing a snapshot" } else { "" };
     format!(
         "{}n{} is {} of term {}, log {}..{}, commit {}, applied {}{installing}",
-        of_region(peer.region.id),
+        region_prefix(peer.region.id),
         peer.peer.store_id,
         role_name(raft.role),
         raft.term,

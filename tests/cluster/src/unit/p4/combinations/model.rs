@@ -23,7 +23,7 @@ pub struct Outcome {
 type Choices = Vec<Result<KeyState, Error>>;
 
 /// Returns the allowed results of `command` for `keys`.
-pub fn allowed(command: &Command, keys: &[KeyState]) -> Vec<Outcome> {
+pub fn allowed_outcomes(command: &Command, keys: &[KeyState]) -> Vec<Outcome> {
     let first = &keys[0];
     let record = |record: &Record| Reply::Record(record.ts, record.stored(first.key));
     let read = |reply: Option<Reply>| vec![Outcome { replies: Vec::from_iter(reply), keys: keys.to_vec() }];
@@ -36,7 +36,7 @@ pub fn allowed(command: &Command, keys: &[KeyState]) -> Vec<Outcome> {
         Command::Scan { direction, ts } => vec![scan(keys, direction, ts)],
         Command::Prewrite { start_ts, primary, ref mutations } => {
             let choices = |(state, &mutation)| prewrite(state, start_ts, primary, mutation);
-            listing_every_error(keys, keys.iter().zip(mutations).map(choices))
+            with_all_errors(keys, keys.iter().zip(mutations).map(choices))
         }
         Command::Commit { commit_ts } => all_or_one_error(keys, |state| commit(state, commit_ts)),
         Command::Status { current_ts, rollback_if_not_exist } => {
@@ -59,7 +59,7 @@ fn all_or_one_error(keys: &[KeyState], apply: impl Fn(&KeyState) -> Result<KeySt
 
 /// Combines the choices of single keys for a request that lists one error for each failed key, and then
 /// writes nothing.
-fn listing_every_error(keys: &[KeyState], choices: impl Iterator<Item = Choices>) -> Vec<Outcome> {
+fn with_all_errors(keys: &[KeyState], choices: impl Iterator<Item = Choices>) -> Vec<Outcome> {
     let mut outcomes = vec![Outcome { replies: Vec::new(), keys: Vec::new() }];
     for choices in choices {
         let extend = |outcome: &Outcome, choice: &Result<KeyState, Error>| {
@@ -87,14 +87,14 @@ fn value_at(state: &KeyState, ts: u64) -> Option<String> {
     visible.change.value(state.key, visible.start_ts)
 }
 
-fn locked(state: &KeyState, lock: KeyLock) -> Error {
+fn locked_error(state: &KeyState, lock: KeyLock) -> Error {
     Error::locked(state.key.as_bytes(), &lock.stored(state.key))
 }
 
 fn get(state: &KeyState, ts: u64) -> Option<Reply> {
     match state.lock {
         Some(lock) if lock.start_ts <= ts && lock.change != Change::Lock => {
-            Some(Reply::Failed(locked(state, lock)))
+            Some(Reply::Failed(locked_error(state, lock)))
         }
         _ => value_at(state, ts).map(|value| Reply::Value(value.into())),
     }
@@ -125,7 +125,7 @@ fn prewrite(state: &KeyState, start_ts: u64, primary: &'static str, (op, size): 
     };
     let exists = matches!(op, Op::Insert | Op::CheckNotExists) && value_at(state, start_ts).is_some();
     let mut choices: Choices = Vec::new();
-    choices.extend(state.lock.map(|lock| Err(locked(state, lock))));
+    choices.extend(state.lock.map(|lock| Err(locked_error(state, lock))));
     choices.extend(conflicts.clone().map(|record| Err(conflict(record))));
     choices.extend(exists.then(|| Err(Error::already_exists(key))));
 
@@ -147,19 +147,19 @@ fn prewrite(state: &KeyState, start_ts: u64, primary: &'static str, (op, size): 
     choices
 }
 
-fn committed(state: &KeyState, lock: KeyLock, commit_ts: u64) -> KeyState {
+fn state_after_commit(state: &KeyState, lock: KeyLock, commit_ts: u64) -> KeyState {
     state.finished_with(Record { start_ts: lock.start_ts, ts: commit_ts, change: lock.change })
 }
 
 /// Rolls back the transaction `start_ts`. A record that is already stored at `start_ts` stays.
-fn rolled_back(state: &KeyState, start_ts: u64) -> KeyState {
+fn state_after_rollback(state: &KeyState, start_ts: u64) -> KeyState {
     let is_occupied = state.records.iter().any(|record| record.ts == start_ts);
     if is_occupied { state.clone() } else { state.finished_with(Record::rollback(start_ts)) }
 }
 
 fn commit(state: &KeyState, commit_ts: u64) -> Result<KeyState, Error> {
     match (state.lock_of(START), state.record_of(START)) {
-        (Some(lock), _) => Ok(committed(state, lock, commit_ts)),
+        (Some(lock), _) => Ok(state_after_commit(state, lock, commit_ts)),
         (None, Some(record)) if record.is_commit() => Ok(state.clone()),
         (None, Some(_)) => Err(Error::abort(ANY_TEXT.to_owned())),
         (None, None) => Err(Error::retry(ANY_TEXT.to_owned())),
@@ -170,14 +170,14 @@ fn rollback(state: &KeyState, start_ts: u64) -> Result<KeyState, Error> {
     if state.record_of(start_ts).is_some_and(Record::is_commit) {
         return Err(Error::abort(ANY_TEXT.to_owned()));
     }
-    Ok(rolled_back(state, start_ts))
+    Ok(state_after_rollback(state, start_ts))
 }
 
 fn resolve(state: &KeyState, commit_ts: u64) -> KeyState {
     match state.lock_of(START) {
         None => state.clone(),
-        Some(_) if commit_ts == 0 => rolled_back(state, START),
-        Some(lock) => committed(state, lock, commit_ts),
+        Some(_) if commit_ts == 0 => state_after_rollback(state, START),
+        Some(lock) => state_after_commit(state, lock, commit_ts),
     }
 }
 
@@ -195,6 +195,10 @@ fn status(state: &KeyState, current_ts: u64, rollback_if_not_exist: bool) -> (Re
         (None, None) if rollback_if_not_exist => response.set_action(Action::LockNotExistRollback),
         (None, None) => return (Reply::Failed(Error::not_found(state.key.as_bytes(), START)), state.clone()),
     }
-    let after = if response.action() == Action::NoAction { state.clone() } else { rolled_back(state, START) };
+    let after = if response.action() == Action::NoAction {
+        state.clone()
+    } else {
+        state_after_rollback(state, START)
+    };
     (Reply::Status(Box::new(response)), after)
 }

@@ -10,7 +10,7 @@ use super::command::Command;
 use super::region::{Execution, Region, data_of, read_error};
 use super::reply::{Reply, describe_response, is_same_response};
 use super::states::{
-    COMMIT, Change, KEY, KeyState, LATE, LONG_PUT, SHORT_PUT, START, Size, key_triples, single_keys,
+    COMMIT, Change, KEY, KeyState, LATE, LONG_PUT, SHORT_PUT, START, Size, key_triples, single_key_states,
 };
 use crate::unit::p1::describe::Describe;
 use crate::unit::p1::table_reader::elsewhere;
@@ -69,7 +69,7 @@ pub fn commands_return_read_errors() -> Check {
     check_outside_region(&[KeyState::new(None, &[])], &commands)?;
 
     let commands = [prewrite(&[Op::Del, Op::Insert, Op::Lock]), commit];
-    check_triples(&commands)?;
+    check_key_triples(&commands)?;
     check_triples_outside_region(&commands)
 }
 
@@ -86,16 +86,16 @@ pub fn recovery_returns_read_errors() -> Check {
     ];
     check_single_keys(&[&scans[..], &status_checks, &writes].concat())?;
     check_outside_region(&[KeyState::new(None, &[])], &[&status_checks[..], &writes].concat())?;
-    check_triples(&[&scans[..], &writes].concat())?;
+    check_key_triples(&[&scans[..], &writes].concat())?;
     check_triples_outside_region(&writes)
 }
 
 fn check_single_keys(commands: &[Command]) -> Check {
-    let states = single_keys(&[LONG_PUT, Change::Delete]);
+    let states = single_key_states(&[LONG_PUT, Change::Delete]);
     states.into_iter().try_for_each(|state| check_faults(&[state], commands))
 }
 
-fn check_triples(commands: &[Command]) -> Check {
+fn check_key_triples(commands: &[Command]) -> Check {
     let states = [
         KeyState::new(Some((START, SHORT_PUT)), &[(10, 15, LONG_PUT)]),
         KeyState::new(None, &[(10, 15, LONG_PUT)]),
@@ -112,15 +112,12 @@ fn check_faults(keys: &[KeyState], commands: &[Command]) -> Check {
     let injected = Reply::Failed(read_error().into());
     for command in commands.iter().filter(|command| command.can_be_sent(keys)) {
         let normal = region.run(command, keys, None);
-        let check = |fault: &str, actual: Execution, is_the_error: &dyn Fn(&Reply) -> bool| match deviation(
-            &region,
-            &normal,
-            &actual,
-            is_the_error,
-        ) {
-            None => Ok(()),
-            Some(deviation) => {
-                Err(ERRORS.broken(format!("{}, {fault}: {deviation}", command.describe(keys))))
+        let check = |fault: &str, actual: Execution, is_the_error: &dyn Fn(&Reply) -> bool| {
+            match describe_wrong_result(&region, &normal, &actual, is_the_error) {
+                None => Ok(()),
+                Some(deviation) => {
+                    Err(ERRORS.broken(format!("{}, {fault}: {deviation}", command.describe(keys))))
+                }
             }
         };
         for failing in normal.reads.iter().copied().enumerate() {
@@ -155,7 +152,7 @@ fn damaged_copies(data: &MvccRows) -> impl Iterator<Item = MvccRows> {
 /// Describes what is wrong with `actual`, the result of a command under a fault. Returns `None` if the
 /// command returned the error, or if it has the same response and effect as `normal`, its result without the
 /// fault.
-fn deviation(
+fn describe_wrong_result(
     region: &Region,
     normal: &Execution,
     actual: &Execution,

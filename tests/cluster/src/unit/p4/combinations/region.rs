@@ -99,11 +99,11 @@ impl Region {
             let reader = FallibleReader {
                 table: &self.table,
                 range: KeyRange { start: encode_key(start).into(), end: encode_key(end).into() },
-                failing: failing.map(|(position, _)| position),
+                failing_read: failing.map(|(position, _)| position),
                 reads: Mutex::default(),
             };
             let result = command.run(MvccReader::new(&reader), keys);
-            (result, std::mem::take(&mut *reader.reads()))
+            (result, std::mem::take(&mut *reader.lock_reads()))
         });
         Execution { replies, writes, reads }
     }
@@ -120,23 +120,23 @@ struct FallibleReader<'a> {
     table: &'a TableReader,
     range: KeyRange,
     /// The position of the read that fails, counted from 0.
-    failing: Option<usize>,
+    failing_read: Option<usize>,
     reads: Mutex<Vec<Read>>,
 }
 
 impl FallibleReader<'_> {
-    fn reads(&self) -> MutexGuard<'_, Vec<Read>> {
+    fn lock_reads(&self) -> MutexGuard<'_, Vec<Read>> {
         self.reads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records `read`, and returns an error if it is the one that fails.
-    fn attempt(&self, read: Read) -> engine::Result<()> {
-        let mut reads = self.reads();
+    fn record_read(&self, read: Read) -> engine::Result<()> {
+        let mut reads = self.lock_reads();
         let position = reads.len();
         if position < READS_MAX {
             reads.push(read);
         }
-        if self.failing == Some(position) { Err(read_error()) } else { Ok(()) }
+        if self.failing_read == Some(position) { Err(read_error()) } else { Ok(()) }
     }
 }
 
@@ -145,15 +145,15 @@ impl Reader for FallibleReader<'_> {
         if !self.range.contains(key) {
             return Err(elsewhere());
         }
-        self.attempt(Read::Get(cf))?;
+        self.record_read(Read::Get(cf))?;
         self.table.get_cf(cf, key)
     }
 
     fn scan_cf(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<Iter<'_>> {
-        self.attempt(Read::Seek(cf))?;
+        self.record_read(Read::Seek(cf))?;
         let end = if end.is_empty() { &self.range.end[..] } else { end.min(&self.range.end[..]) };
         let pairs = self.table.scan_cf(cf, start.max(&self.range.start[..]), end)?;
-        Ok(Box::new(Steps { reader: self, cf, pairs }))
+        Ok(Box::new(FallibleIter { reader: self, cf, pairs }))
     }
 
     fn term(&self) -> u64 {
@@ -162,7 +162,7 @@ impl Reader for FallibleReader<'_> {
 }
 
 /// A scan in which each step counts as a read. A failed step loses its pair, like a damaged block.
-struct Steps<'a> {
+struct FallibleIter<'a> {
     reader: &'a FallibleReader<'a>,
     cf: Cf,
     pairs: Iter<'a>,
@@ -170,13 +170,13 @@ struct Steps<'a> {
 
 type Pair = engine::Result<(Bytes, Bytes)>;
 
-impl Steps<'_> {
+impl FallibleIter<'_> {
     fn step(&self, pair: Option<Pair>) -> Option<Pair> {
-        self.reader.attempt(Read::Step(self.cf)).err().map(Err).or(pair)
+        self.reader.record_read(Read::Step(self.cf)).err().map(Err).or(pair)
     }
 }
 
-impl Iterator for Steps<'_> {
+impl Iterator for FallibleIter<'_> {
     type Item = Pair;
 
     fn next(&mut self) -> Option<Pair> {
@@ -185,7 +185,7 @@ impl Iterator for Steps<'_> {
     }
 }
 
-impl DoubleEndedIterator for Steps<'_> {
+impl DoubleEndedIterator for FallibleIter<'_> {
     fn next_back(&mut self) -> Option<Pair> {
         let pair = self.pairs.next_back();
         self.step(pair)

@@ -5,22 +5,22 @@ use kv::txn::time::at_ms;
 use proto::kvrpcpb::Op;
 
 use super::command::Command;
-use super::model::allowed;
+use super::model::allowed_outcomes;
 use super::region::{Region, data_of};
 use super::reply::{describe_response, is_same_response};
 use super::states::{
     COMMIT, Change, KEY, KeyState, LATE, LONG_PUT, RequestKeys, SHORT_PUT, START, Size, key_triples,
-    single_keys,
+    single_key_states,
 };
 use crate::unit::p4::mvcc_rows::TTL_MS;
 use crate::unit::{Check, Promise};
 
 /// Runs each of `commands` on the state `keys`, and checks that the model allows its result.
-fn check(promise: &Promise, keys: &[KeyState], commands: &[Command]) -> Check {
+fn check_against_model(promise: &Promise, keys: &[KeyState], commands: &[Command]) -> Check {
     let region = Region::around(keys, data_of(keys));
     for command in commands.iter().filter(|command| command.can_be_sent(keys)) {
         let actual = region.run(command, keys, None);
-        let allowed = allowed(command, keys);
+        let allowed = allowed_outcomes(command, keys);
         let Some(expected) =
             allowed.iter().find(|outcome| is_same_response(&outcome.replies, &actual.replies))
         else {
@@ -46,12 +46,14 @@ fn check(promise: &Promise, keys: &[KeyState], commands: &[Command]) -> Check {
 
 /// Checks `commands` on every reachable state of one key.
 fn check_single_keys(promise: &Promise, commands: &[Command]) -> Check {
-    single_keys(&Change::ALL).into_iter().try_for_each(|state| check(promise, &[state], commands))
+    single_key_states(&Change::ALL)
+        .into_iter()
+        .try_for_each(|state| check_against_model(promise, &[state], commands))
 }
 
 /// Checks `commands` on every combination of `states` for three keys.
-fn check_triples(promise: &Promise, states: &[KeyState], commands: &[Command]) -> Check {
-    key_triples(states).iter().try_for_each(|request| check(promise, &request.keys, commands))
+fn check_key_triples(promise: &Promise, states: &[KeyState], commands: &[Command]) -> Check {
+    key_triples(states).iter().try_for_each(|request| check_against_model(promise, &request.keys, commands))
 }
 
 /// Returns one state for each way in which a command that writes can treat a key.
@@ -164,7 +166,7 @@ pub fn prewrite_in_every_state() -> Check {
             let mutations = (first..first + 3).map(|index| MUTATIONS[index % MUTATIONS.len()]).collect();
             Command::Prewrite { start_ts: START, primary, mutations }
         });
-        check(&PREWRITE, &keys, &commands)?;
+        check_against_model(&PREWRITE, &keys, &commands)?;
     }
     Ok(())
 }
@@ -190,7 +192,7 @@ const COMMITS: Promise = Promise::new(
 /// keys.
 pub fn commit_in_every_state() -> Check {
     check_single_keys(&COMMITS, &[COMMIT, LATE].map(|commit_ts| Command::Commit { commit_ts }))?;
-    check_triples(&COMMITS, &states_for_writes(), &[Command::Commit { commit_ts: COMMIT }])
+    check_key_triples(&COMMITS, &states_for_writes(), &[Command::Commit { commit_ts: COMMIT }])
 }
 
 /// > A scan returns, in key order, every key of its range that has a value at the scan's timestamp, together
@@ -225,7 +227,7 @@ pub fn scan_in_every_state() -> Check {
         KeyState::new(Some((35, Change::Lock)), &[(10, 15, SHORT_PUT)]),
         KeyState::new(Some((95, SHORT_PUT)), &[]),
     ];
-    check_triples(&SCAN, &states, &scans(START))
+    check_key_triples(&SCAN, &states, &scans(START))
 }
 
 /// > Locks and records of other transactions on the same key say nothing about it, and are left alone.
@@ -275,7 +277,7 @@ const ROLLBACK: Promise = Promise::new(
 /// Tests rollbacks in every state of a key, and rollbacks of three keys.
 pub fn rollback_in_every_state() -> Check {
     check_single_keys(&ROLLBACK, &[START, LATE].map(|start_ts| Command::Rollback { start_ts }))?;
-    check_triples(&ROLLBACK, &states_for_writes(), &[Command::Rollback { start_ts: START }])
+    check_key_triples(&ROLLBACK, &states_for_writes(), &[Command::Rollback { start_ts: START }])
 }
 
 /// > `resolve_lock` applies the outcome to the transaction's locks on the requested keys: it commits them all
@@ -292,5 +294,5 @@ const RESOLVE: Promise = Promise::new(
 pub fn resolve_in_every_state() -> Check {
     let commands = [0, COMMIT, LATE].map(|commit_ts| Command::Resolve { commit_ts });
     check_single_keys(&RESOLVE, &commands)?;
-    check_triples(&RESOLVE, &states_for_writes(), &commands[..2])
+    check_key_triples(&RESOLVE, &states_for_writes(), &commands[..2])
 }

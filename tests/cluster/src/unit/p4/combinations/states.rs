@@ -147,7 +147,7 @@ impl KeyLock {
 
     /// Returns whether a key can have both this lock and `record`. A commit after the lock's start would have
     /// made the prewrite fail, but another transaction can leave a rollback record on a locked key.
-    fn can_join(&self, record: &Record) -> bool {
+    fn can_coexist_with(&self, record: &Record) -> bool {
         if record.is_commit() { record.ts < self.start_ts } else { record.ts != self.start_ts }
     }
 }
@@ -212,14 +212,14 @@ impl KeyState {
 
 /// Returns the reachable states of [`KEY`] with at most one lock and two write records, simplest first. The
 /// locks and commit records take each of `changes`.
-pub fn single_keys(changes: &[Change]) -> Vec<KeyState> {
+pub fn single_key_states(changes: &[Change]) -> Vec<KeyState> {
     let mut states = Vec::new();
-    for records in histories(changes) {
+    for records in write_histories(changes) {
         states.push(KeyState { key: KEY, lock: None, records: records.clone() });
         for (start_ts, primary) in LOCKS {
             for &change in changes {
                 let lock = KeyLock { start_ts, change, primary, ttl_ms: TTL_MS };
-                if records.iter().all(|record| lock.can_join(record)) {
+                if records.iter().all(|record| lock.can_coexist_with(record)) {
                     states.push(KeyState { key: KEY, lock: Some(lock), records: records.clone() });
                 }
             }
@@ -229,7 +229,7 @@ pub fn single_keys(changes: &[Change]) -> Vec<KeyState> {
 }
 
 /// Returns the reachable sequences of at most two write records, each newest first.
-fn histories(changes: &[Change]) -> Vec<Vec<Record>> {
+fn write_histories(changes: &[Change]) -> Vec<Vec<Record>> {
     let mut records = Vec::new();
     for (start_ts, ts) in COMMITS {
         records.extend(changes.iter().map(|&change| Record { start_ts, ts, change }));
