@@ -27,7 +27,8 @@ const GARBAGE_BYTES_MIN: u64 = 256 << 10;
 /// The minimum total size of the journals (write-ahead logs), in bytes, at which the compactor deletes them.
 const JOURNAL_BYTES_MIN: u64 = 8 << 20;
 /// A database is idle if its journal has grown by less than this many bytes since the compactor last ran.
-const IDLE_BYTES_MAX: u64 = 1 << 20;
+/// One client that writes all the time must exceed this, or most of its disk writes would be padding.
+const IDLE_BYTES_MAX: u64 = 32 << 10;
 /// The number of bytes of new table files that one compaction pass reads per column family to estimate their
 /// garbage. A forced pass has no such limit.
 const SAMPLED_BYTES_MAX: u64 = 1 << 30;

@@ -206,6 +206,26 @@ fn the_journals_of_an_idle_database_are_deleted() {
 }
 
 #[test]
+fn the_journal_of_a_database_with_one_slow_client_is_not_padded() {
+    let root = super::directory();
+    let engine = FjallEngine::open(root.path(), &Cf::ALL).unwrap();
+    let put = |bytes: usize| {
+        let mut batch = WriteBatch::new();
+        batch.put(Cf::Default, "key", vec![7; bytes]);
+        engine.write(batch).unwrap();
+    };
+    put(9 << 20);
+    let mut compactor = Compactor::new(engine.clone());
+    for _ in 0..3 {
+        // Fifty small puts a second, in the ten seconds between two passes.
+        (0..500).for_each(|_| put(128));
+        compactor.run_pass(CompactionPolicy::default(), &|| true).unwrap();
+    }
+    let journals = super::journals(root.path());
+    assert!(journals[0].ends_with("0.jnl") && super::written_length(&journals[0]) < 10 << 20, "{journals:?}");
+}
+
+#[test]
 fn concurrent_writes_and_restarts_lose_nothing_and_revive_nothing() {
     let root = super::directory();
     let (mut model, mut random, mut steps) = (Model::new(), 1u64, 0);
