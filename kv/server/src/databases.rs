@@ -23,6 +23,8 @@ use crate::status::Board;
 const HEALTH_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The interval between the fsyncs that test whether the disk still responds.
 const DISK_PROBE_INTERVAL: Duration = Duration::from_secs(3);
+/// The interval between calls of [`FjallEngine::maintain_table_files`].
+const TABLE_FILES_INTERVAL: Duration = Duration::from_millis(50);
 
 /// An open database and its threads.
 pub struct Database {
@@ -31,6 +33,7 @@ pub struct Database {
     untimed: FjallEngine,
     compaction: Option<CompactionThread>,
     disk_probe: Option<Periodic>,
+    _table_files: Periodic,
     _watch: Periodic,
 }
 
@@ -60,7 +63,19 @@ impl Database {
         let engine: Arc<dyn Engine> = Arc::new(Timed { engine: untimed.clone(), times });
         board.merges.add(&engine);
         let watch = start_watchdog(engine.clone(), path.display().to_string(), board)?;
-        Ok(Database { engine, untimed, compaction: None, disk_probe: None, _watch: watch })
+        let files = untimed.clone();
+        // After an error, the health check stops the store.
+        let maintain =
+            move || files.maintain_table_files().map_or(ControlFlow::Break(()), ControlFlow::Continue);
+        let table_files = Periodic::start("table-files", TABLE_FILES_INTERVAL, maintain)?;
+        Ok(Database {
+            engine,
+            untimed,
+            compaction: None,
+            disk_probe: None,
+            _table_files: table_files,
+            _watch: watch,
+        })
     }
 
     /// Starts the database's compaction thread, which frees the disk space of deleted data. `is_raftdb` says

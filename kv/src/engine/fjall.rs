@@ -14,6 +14,7 @@ mod compactor;
 mod files;
 mod garbage;
 mod merges;
+mod table_files;
 
 pub use compactor::{CompactionPolicy, CompactionReport, Compactor};
 
@@ -29,6 +30,7 @@ use bytes::Bytes;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable, SeqNo};
 
 use self::backpressure::ENTRY_OVERHEAD_BYTES;
+use self::table_files::PinnedTables;
 use super::directory::{Directory, at};
 use super::{
     Cf, Engine, Error, Iter, KEY_BYTES_MAX, Op, Read, Result, Snapshot, WriteBatch, check_key, is_empty_range,
@@ -70,6 +72,7 @@ struct Open {
     // Use the keyspaces only through `Open`: a keyspace that outlives its database accepts writes and
     // silently loses them.
     keyspaces: Keyspaces,
+    pinned_tables: [Mutex<PinnedTables>; Cf::ALL.len()],
     /// A snapshot from just before the write batch that is being committed, if there is one. Readers use it
     /// so that they never see half of that batch. This `RwLock` is never held during I/O.
     before_commit: RwLock<Option<fjall::Snapshot>>,
@@ -138,6 +141,7 @@ impl Open {
         db.supervisor.snapshot_tracker.publish(db.supervisor.seqno.next());
         Open {
             keyspaces,
+            pinned_tables: Default::default(),
             before_commit: RwLock::default(),
             db,
             failure: OnceLock::new(),

@@ -26,11 +26,11 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use fjall::{AbstractTree as _, AnyTree, Keyspace, PersistMode};
+use fjall::{AbstractTree as _, Keyspace, PersistMode};
 use lsm_tree::compaction::PullDown;
 
 use super::Open;
-use super::merges::{self, LEVEL_0_TABLES, TABLE_BYTES};
+use super::merges::{self, LEVEL_0_TABLES, TABLE_BYTES, is_merging};
 use crate::engine::Result;
 
 /// Maximum number of sealed memtables per column family at the start of a commit.
@@ -185,9 +185,4 @@ impl Open {
         Ok(bytes == 0
             || bytes.saturating_add(free_bytes_min.max(self.memtable_bytes)) <= self.free_bytes()?)
     }
-}
-
-/// Returns whether any thread is merging tables of `keyspace`.
-pub(super) fn is_merging(keyspace: &Keyspace) -> bool {
-    matches!(&keyspace.tree, AnyTree::Standard(tree) if tree.is_compacting())
 }

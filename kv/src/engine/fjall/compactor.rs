@@ -15,10 +15,9 @@ use std::collections::BTreeMap;
 use fjall::{AbstractTree as _, Keyspace, SeqNo};
 use lsm_tree::{Table, TableId};
 
-use super::backpressure::is_merging;
 use super::files::{JOURNAL_BYTES, Journals, PADDING_BYTES};
 use super::garbage::{Overlap, Samples, tables_of};
-use super::merges::{self, LEVEL_0_TABLES, TABLE_BYTES};
+use super::merges::{self, LEVEL_0_TABLES, TABLE_BYTES, is_merging};
 use super::{FjallEngine, Open};
 use crate::engine::{Cf, Result};
 

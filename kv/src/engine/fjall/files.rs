@@ -10,7 +10,7 @@ use std::sync::MutexGuard;
 use fjall::{AbstractTree as _, Keyspace, OwnedWriteBatch, PersistMode, SeqNo, Slice};
 use lsm_tree::Table;
 
-use super::backpressure::{LEVEL_0_RUNS_MAX, is_merging};
+use super::backpressure::LEVEL_0_RUNS_MAX;
 use super::garbage::{Kept, Overlap, tables_of};
 use super::{Open, from_io, merges};
 use crate::engine::{Cf, Error, KEY_BYTES_MAX, Result};
@@ -98,6 +98,7 @@ impl Open {
     pub(super) fn delete_obsolete_tables(&self) -> Result<()> {
         let keyspaces = || self.keyspaces.iter().flatten();
         if keyspaces().all(|keyspace| keyspace.tree.version_free_list_len() == 0) {
+            self.unpin_replaced_tables();
             return Ok(());
         }
         let supervisor = &self.db.supervisor;
@@ -111,6 +112,7 @@ impl Open {
             let mut versions = keyspace.tree.get_version_history_lock();
             self.checked(versions.maintenance(keyspace.path(), self.gc_watermark()))?;
         }
+        self.unpin_replaced_tables();
         Ok(())
     }
 
@@ -164,7 +166,7 @@ impl Open {
         if tree.sealed_memtable_count() > 1
             || tree.l0_run_count() >= LEVEL_0_RUNS_MAX
             || self.db.active_compactions() > 0
-            || is_merging(keyspace)
+            || merges::is_merging(keyspace)
             || merges::due_bytes(keyspace).is_some()
         {
             return Ok(false);

@@ -8,7 +8,7 @@
 //! 0, and are then merged into the first level below it, all at once. A level that exceeds its target size
 //! merges one of its tables into the next level.
 
-use fjall::{AbstractTree as _, Keyspace};
+use fjall::{AbstractTree as _, AnyTree, Keyspace};
 use lsm_tree::compaction::Choice;
 use lsm_tree::{KeyRange, Table};
 
@@ -23,6 +23,11 @@ const LEVEL_RATIO: u64 = 10;
 
 /// The key range and the size in bytes of each table in one level.
 type Level = Vec<(KeyRange, u64)>;
+
+/// Returns whether any thread is merging tables of `keyspace`.
+pub(super) fn is_merging(keyspace: &Keyspace) -> bool {
+    matches!(&keyspace.tree, AnyTree::Standard(tree) if tree.is_compacting())
+}
 
 /// Returns the input size in bytes of the merge that fjall would start now in `keyspace`, or `None` if none is
 /// due. Moving tables to another level counts as a merge of 0 bytes.

@@ -226,6 +226,31 @@ fn the_journal_of_a_database_with_one_slow_client_is_not_padded() {
 }
 
 #[test]
+fn replaced_tables_are_deleted_by_maintenance_and_not_under_the_lock_of_reads() {
+    let root = super::directory();
+    let (engine, mut model) = filled(root.path());
+    let keyspace = engine.keyspace_of(Cf::Default);
+    let tables: Vec<_> =
+        keyspace.tree.current_version().iter_tables().map(|table| table.path.clone()).collect();
+    engine.maintain_table_files().unwrap();
+    keyspace.major_compact().unwrap();
+    engine.maintain_table_files().unwrap();
+    // fjall forgets old versions when it seals a memtable.
+    super::wait_until("fjall has forgotten the old tables", || {
+        keyspace.remove("absent").unwrap();
+        keyspace.rotate_memtable_and_wait().unwrap();
+        keyspace.tree.version_free_list_len() <= 1
+    });
+    assert!(tables.iter().all(|path| path.exists()), "fjall has deleted a table");
+    engine.maintain_table_files().unwrap();
+    assert!(!tables.iter().any(|path| path.exists()), "a replaced table remains");
+    // The compactor sees the space that it frees at once.
+    (0..KEYS).for_each(|number| set(&engine, &mut model, number, None));
+    finish(&mut Compactor::new(engine.clone()), CompactionPolicy::default());
+    assert!(table_bytes(&engine) < DATA_BYTES / 6, "{} bytes", table_bytes(&engine));
+}
+
+#[test]
 fn concurrent_writes_and_restarts_lose_nothing_and_revive_nothing() {
     let root = super::directory();
     let (mut model, mut random, mut steps) = (Model::new(), 1u64, 0);

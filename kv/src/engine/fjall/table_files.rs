@@ -1,0 +1,96 @@
+//! Keeps slow file operations out of the lock that all reads and writes of a column family take.
+//!
+//! lsm-tree holds that lock exclusively while it does two things, each of which can take 100 ms per table:
+//!
+//! - At the end of a merge, it fsyncs the last output table. So the output is synced here while it grows, as
+//!   with RocksDB's `bytes_per_sync`.
+//! - When it forgets an old *version* (a set of tables), it drops the version's table handles, and the last
+//!   handle of a replaced table deletes the file. So one more handle of each table is kept here.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::sync::{MutexGuard, PoisonError};
+
+use fjall::{AbstractTree as _, Keyspace};
+use lsm_tree::file::TABLES_FOLDER;
+use lsm_tree::{Table, TableId};
+
+use super::merges::is_merging;
+use super::{FjallEngine, Open};
+use crate::engine::{Cf, Result};
+
+/// The extra handles of one column family's tables.
+#[derive(Default)]
+pub(super) struct PinnedTables {
+    /// The id of the version that `current` mirrors. Ids are consecutive.
+    version_id: Option<u64>,
+    current: BTreeMap<TableId, Table>,
+    /// The replaced tables, each with the id of a version that no longer has it.
+    replaced: Vec<(Table, u64)>,
+}
+
+impl PinnedTables {
+    /// Pins the new tables of `keyspace`, and unpins the replaced ones that lsm-tree has forgotten.
+    fn update(&mut self, keyspace: &Keyspace) {
+        let version = keyspace.tree.current_version();
+        if self.version_id.replace(version.id()) != Some(version.id()) {
+            let tables = version.iter_tables().map(|table| (table.id(), table.clone())).collect();
+            let before = std::mem::replace(&mut self.current, tables);
+            let replaced = before.into_values().filter(|table| !self.current.contains_key(&table.id()));
+            self.replaced.extend(replaced.map(|table| (table, version.id())));
+        }
+        let oldest_id = version.id().saturating_sub(keyspace.tree.version_free_list_len() as u64);
+        self.replaced.retain(|(_, version_id)| *version_id > oldest_id);
+    }
+}
+
+impl FjallEngine {
+    /// Syncs the output of running merges, and deletes the table files that merges have replaced, so that
+    /// reads and writes do not wait for either. After a first call, it must be called periodically, about 20
+    /// times a second, because replaced files stay until the next call.
+    ///
+    /// # Errors
+    /// An fsync has failed. All later calls to the engine then fail too.
+    pub fn maintain_table_files(&self) -> Result<()> {
+        for (cf, keyspace) in self.0.families() {
+            self.0.pinned(cf).update(keyspace);
+            if is_merging(keyspace) {
+                self.0.sync_new_tables(cf, keyspace)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Open {
+    /// Does the deletions of [`FjallEngine::maintain_table_files`] now, if that function is in use.
+    pub(super) fn unpin_replaced_tables(&self) {
+        for (cf, keyspace) in self.families() {
+            let mut pinned = self.pinned(cf);
+            if pinned.version_id.is_some() {
+                pinned.update(keyspace);
+            }
+        }
+    }
+
+    /// Syncs the table files of `keyspace` that belong to no version yet.
+    fn sync_new_tables(&self, cf: Cf, keyspace: &Keyspace) -> Result<()> {
+        for entry in fs::read_dir(keyspace.path().join(TABLES_FOLDER)).into_iter().flatten().flatten() {
+            let id = entry.file_name().to_str().and_then(|name| name.parse().ok());
+            let is_new = id.is_some_and(|id| !self.pinned(cf).current.contains_key(&id));
+            // The file may have been deleted since it was listed.
+            if is_new && let Ok(file) = File::open(entry.path()) {
+                self.poison_if_failed(file.sync_data().map_err(fjall::Error::from))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn families(&self) -> impl Iterator<Item = (Cf, &Keyspace)> {
+        Cf::ALL.into_iter().filter_map(|cf| Some((cf, self.keyspaces[cf as usize].as_ref()?)))
+    }
+
+    fn pinned(&self, cf: Cf) -> MutexGuard<'_, PinnedTables> {
+        self.pinned_tables[cf as usize].lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
