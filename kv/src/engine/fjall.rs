@@ -15,6 +15,7 @@ mod files;
 mod garbage;
 mod merges;
 mod table_files;
+mod versions;
 
 pub use compactor::{CompactionPolicy, CompactionReport, Compactor};
 
@@ -31,6 +32,7 @@ use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable, Se
 
 use self::backpressure::ENTRY_OVERHEAD_BYTES;
 use self::table_files::PinnedTables;
+use self::versions::Versions;
 use super::directory::{Directory, at};
 use super::{
     Cf, Engine, Error, Iter, KEY_BYTES_MAX, Op, Read, Result, Snapshot, WriteBatch, check_key, is_empty_range,
@@ -469,6 +471,18 @@ impl Read for View {
     }
 
     fn range(&self, cf: Cf, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> Result<Iter<'_>> {
+        let seqno = self.snapshot.seqno();
+        // The sentinel does not stop the search from stepping over writes that are newer than the snapshot.
+        if let (Cf::Write, Bound::Included(start), Bound::Excluded(end)) = (cf, lower, upper)
+            && versions::is_one_key(start, end)
+            && self.open.db.seqno() == seqno
+        {
+            self.open.check_usable()?;
+            let pairs = Watched(Versions::new(&self.open.keyspace(cf)?.tree, seqno, start, end));
+            return Ok(Box::new(
+                pairs.map(|pair| self.open.checked(pair).map(|(key, value)| (key.into(), value.into()))),
+            ));
+        }
         self.pairs(cf, lower, upper)
     }
 }

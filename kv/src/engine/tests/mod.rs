@@ -11,6 +11,7 @@ mod mirror;
 mod resources;
 mod room;
 mod snapshots;
+mod versions;
 
 use std::fs;
 use std::path::{Path, PathBuf};
