@@ -36,7 +36,7 @@ const URGENT_GARBAGE_PERCENT: u64 = 10;
 const RAFT_STEP_BYTES_MAX: u64 = 8 << 20;
 /// After a compaction pass that found nothing to compact, the compaction thread waits at least this many
 /// times as long as the pass took.
-const FRUITLESS_WAIT_FACTOR: u32 = 10;
+const IDLE_BACKOFF_FACTOR: u32 = 10;
 /// The maximum number of compaction passes for one `tinykv-ctl compact` request. The limit is needed because
 /// under load every pass finds new work.
 const REQUEST_PASSES_MAX: usize = 12;
@@ -121,10 +121,10 @@ impl Worker {
                 Err(mpsc::RecvTimeoutError::Timeout) => {
                     let began = Instant::now();
                     // If the database has failed, its watchdog stops the store.
-                    let report = self.pass(false).inspect_err(|error| log::warn!("cannot compact: {error}"));
-                    let is_fruitless = !report.is_ok_and(|report| report.steps > 0);
-                    let pause =
-                        if is_fruitless { began.elapsed() * FRUITLESS_WAIT_FACTOR } else { Duration::ZERO };
+                    let report =
+                        self.run_pass(false).inspect_err(|error| log::warn!("cannot compact: {error}"));
+                    let is_idle = !report.is_ok_and(|report| report.steps > 0);
+                    let pause = if is_idle { began.elapsed() * IDLE_BACKOFF_FACTOR } else { Duration::ZERO };
                     wait = interval.max(pause);
                 }
             }
@@ -132,18 +132,18 @@ impl Worker {
     }
 
     fn compact_on_request(&mut self) -> engine::Result<CompactionReport> {
-        let mut report = self.pass(true)?;
+        let mut report = self.run_pass(true)?;
         for _ in 1..REQUEST_PASSES_MAX {
             if !report.is_pending || self.is_stopping.load(Ordering::Relaxed) {
                 break;
             }
             thread::sleep(REQUEST_PAUSE);
-            report = self.pass(true)?;
+            report = self.run_pass(true)?;
         }
         Ok(report)
     }
 
-    fn pass(&mut self, is_forced: bool) -> engine::Result<CompactionReport> {
+    fn run_pass(&mut self, is_forced: bool) -> engine::Result<CompactionReport> {
         let policy = self.policy(is_forced);
         let report = self.compactor.run_pass(policy, &|| !self.is_stopping.load(Ordering::Relaxed))?;
         let name = if self.is_raftdb { "raftdb" } else { "kvdb" };

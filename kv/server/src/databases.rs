@@ -60,7 +60,7 @@ impl Database {
         };
         let opened = tokio::task::spawn_blocking(open).await?;
         let untimed = opened.with_context(|| format!("cannot open {}", path.display()))?;
-        let engine: Arc<dyn Engine> = Arc::new(Timed { engine: untimed.clone(), times });
+        let engine: Arc<dyn Engine> = Arc::new(TimedEngine { engine: untimed.clone(), times });
         board.merges.add(&engine);
         let watch = start_watchdog(engine.clone(), path.display().to_string(), board)?;
         let files = untimed.clone();
@@ -107,12 +107,12 @@ impl Database {
 }
 
 /// An engine whose writes and syncs are timed.
-struct Timed {
+struct TimedEngine {
     engine: FjallEngine,
     times: Arc<DatabaseTimes>,
 }
 
-impl Read for Timed {
+impl Read for TimedEngine {
     fn get(&self, cf: Cf, key: &[u8]) -> engine::Result<Option<Bytes>> {
         self.engine.get(cf, key)
     }
@@ -122,7 +122,7 @@ impl Read for Timed {
     }
 }
 
-impl Engine for Timed {
+impl Engine for TimedEngine {
     fn write(&self, batch: WriteBatch) -> engine::Result<()> {
         let began = Instant::now();
         let written = self.engine.write(batch);

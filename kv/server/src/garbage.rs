@@ -31,7 +31,7 @@ use crate::status::Board;
 use crate::stopping::Stopping;
 
 /// The maximum interval between two requests for the safe point.
-const ASK_AGAIN_MAX: Duration = Duration::from_secs(10);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(10);
 
 /// The garbage collector of one store.
 pub struct Collector {
@@ -49,13 +49,13 @@ pub struct Collector {
 
 /// The state of a region at the last GC pass, used to skip regions that have no garbage.
 #[derive(Clone, Copy, Default)]
-struct Looked {
+struct RegionGcState {
     /// The region's applied index at the last GC pass.
-    applied: u64,
+    applied_index: u64,
     /// An upper bound on the time of the region's last write: all its writes were applied before this
     /// timestamp. Once garbage has been collected up to this timestamp, the region can be skipped until it is
     /// written again.
-    before: u64,
+    written_before: u64,
     /// Whether the region has no garbage left. This holds until its next write.
     is_clean: bool,
 }
@@ -70,40 +70,40 @@ impl Collector {
     }
 
     async fn collect(&self) {
-        let (told, heard) = watch::channel(0);
+        let (sender, safe_points) = watch::channel(0);
         let service = self.service.clone();
         tokio::join!(
-            listen(self.pd.clone(), self.wait(), |safe_point| {
+            poll_safe_point(self.pd.clone(), self.poll_interval(), |safe_point| {
                 service.set_safe_point(safe_point);
-                told.send_if_modified(|known| std::mem::replace(known, safe_point) != safe_point);
+                sender.send_if_modified(|known| std::mem::replace(known, safe_point) != safe_point);
             }),
-            self.move_again_and_again(),
-            self.clean_again_and_again(heard),
+            self.advance_safe_point_loop(),
+            self.gc_loop(safe_points),
         );
     }
 
     /// Returns the interval at which this store fetches the GC safe point from the scheduler.
-    fn wait(&self) -> Duration {
+    fn poll_interval(&self) -> Duration {
         match self.life_ms {
-            0 => ASK_AGAIN_MAX,
-            life_ms => ASK_AGAIN_MAX.min(Duration::from_millis(life_ms.div_ceil(10))),
+            0 => POLL_INTERVAL_MAX,
+            life_ms => POLL_INTERVAL_MAX.min(Duration::from_millis(life_ms.div_ceil(10))),
         }
     }
 
-    async fn clean_again_and_again(&self, mut heard: watch::Receiver<u64>) {
+    async fn gc_loop(&self, mut safe_points: watch::Receiver<u64>) {
         let (mut before, mut regions) = (0, BTreeMap::new());
-        while heard.changed().await.is_ok() {
-            let safe_point = *heard.borrow_and_update();
-            self.clean(&mut regions, before).await;
+        while safe_points.changed().await.is_ok() {
+            let safe_point = *safe_points.borrow_and_update();
+            self.gc_regions(&mut regions, before).await;
             before = safe_point;
         }
     }
 
-    async fn move_again_and_again(&self) {
+    async fn advance_safe_point_loop(&self) {
         loop {
-            tokio::time::sleep(self.wait()).await;
+            tokio::time::sleep(self.poll_interval()).await;
             if self.life_ms > 0 && self.leads_the_first_region() {
-                self.move_on().await;
+                self.advance_safe_point().await;
             }
         }
     }
@@ -127,29 +127,33 @@ impl Collector {
     ///
     /// The safe point moves only in steps of at least `life_ms`. If the step would be smaller, this does
     /// nothing.
-    async fn move_on(&self) {
+    async fn advance_safe_point(&self) {
         let mut pd = self.pd.clone();
         // Another store may have moved it a moment ago.
         let Ok(safe_point) = pd.gc_safe_point().await else { return };
         let Ok(now) = pd.timestamp().await else { return };
-        let wanted = time::at_ms(time::physical_ms(now).saturating_sub(self.life_ms));
-        if time::physical_ms(wanted) < time::physical_ms(safe_point).saturating_add(self.life_ms)
+        let target_ts = time::at_ms(time::physical_ms(now).saturating_sub(self.life_ms));
+        if time::physical_ms(target_ts) < time::physical_ms(safe_point).saturating_add(self.life_ms)
             || !self.may_collect().await
         {
             return;
         }
         let mut client = Client::new(self.pd.clone(), Options::default());
-        let moved = match resolve_locks(&mut client, wanted).await {
-            Ok(ended) => {
-                if ended < wanted {
+        let moved = match resolve_locks(&mut client, target_ts).await {
+            Ok(resolved_ts) => {
+                if resolved_ts < target_ts {
                     // The hold makes the live transaction visible in `tinykv-ctl status`. GC does not depend
                     // on it.
                     drop(
-                        pd.hold_safe_point(&format!("transaction {}", ended + 1), ended, 2 * self.wait())
-                            .await,
+                        pd.hold_safe_point(
+                            &format!("transaction {}", resolved_ts + 1),
+                            resolved_ts,
+                            2 * self.poll_interval(),
+                        )
+                        .await,
                     );
                 }
-                pd.update_gc_safe_point(ended).await.map_err(|error| error.to_string())
+                pd.update_gc_safe_point(resolved_ts).await.map_err(|error| error.to_string())
             }
             Err(error) => Err(error.to_string()),
         };
@@ -164,35 +168,35 @@ impl Collector {
     /// Deletes the versions that no transaction after `safe_point` can read, in the regions that this store
     /// leads. `known` holds each region's state from the previous pass, by region id, so that regions without
     /// new garbage are skipped.
-    async fn clean(&self, known: &mut BTreeMap<u64, Looked>, safe_point: u64) {
+    async fn gc_regions(&self, known: &mut BTreeMap<u64, RegionGcState>, safe_point: u64) {
         let Ok(now) = self.pd.clone().timestamp().await else { return };
         let service = View::Transactional.of(&self.service);
         let led = self.board.leaders();
         known.retain(|region_id, _| led.binary_search_by_key(region_id, |peer| peer.region.id).is_ok());
         for peer in led.into_iter().filter(|_| safe_point > 0) {
             let applied = peer.apply_state.applied_index;
-            let looked = known.entry(peer.region.id).or_default();
-            if looked.applied != applied {
-                *looked = Looked { applied, before: now, is_clean: false };
+            let state = known.entry(peer.region.id).or_default();
+            if state.applied_index != applied {
+                *state = RegionGcState { applied_index: applied, written_before: now, is_clean: false };
             }
-            if !looked.is_clean && self.may_collect().await {
+            if !state.is_clean && self.may_collect().await {
                 let (sender, done) = oneshot::channel();
                 service.collect_garbage(&peer, safe_point, Box::new(|result| drop(sender.send(result))));
                 // A failed pass is retried at the next safe point.
-                looked.is_clean = matches!(done.await, Ok(Ok(()))) && safe_point >= looked.before;
+                state.is_clean = matches!(done.await, Ok(Ok(()))) && safe_point >= state.written_before;
             }
         }
     }
 }
 
-/// Fetches the GC safe point from the scheduler at intervals of `wait`, and passes it to the callback
-/// `on_heard`.
-async fn listen(mut pd: Pd, wait: Duration, on_heard: impl Fn(u64)) {
+/// Fetches the GC safe point from the scheduler at intervals of `interval`, and passes it to the callback
+/// `on_safe_point`.
+async fn poll_safe_point(mut pd: Pd, interval: Duration, on_safe_point: impl Fn(u64)) {
     loop {
-        tokio::time::sleep(wait).await;
+        tokio::time::sleep(interval).await;
         // If the scheduler is unavailable, the next iteration retries.
         if let Ok(safe_point) = pd.gc_safe_point().await {
-            on_heard(safe_point);
+            on_safe_point(safe_point);
         }
     }
 }

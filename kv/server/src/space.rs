@@ -63,11 +63,11 @@ pub fn watch(config: &ServerConfig, board: Arc<Board>, stopping: Stopping) -> (A
     if is_low.load(Ordering::Relaxed) {
         board.log_event(reason.clone());
     }
-    tokio::spawn(look(path, reserve, is_low.clone(), board, stopping, reason.clone()));
+    tokio::spawn(poll_free_space(path, reserve, is_low.clone(), board, stopping, reason.clone()));
     (is_low, reason)
 }
 
-async fn look(
+async fn poll_free_space(
     path: PathBuf,
     reserve: u64,
     is_low: Arc<AtomicBool>,

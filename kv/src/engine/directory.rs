@@ -24,7 +24,7 @@ const MAGIC: &str = "tinykv engine";
 
 const LOCK: &str = "lock";
 const DATA: &str = "data";
-const MAKING: &str = "making";
+const CREATION_MARKER: &str = "making";
 const FORMAT_FILE: &str = "format";
 const DB: &str = "db";
 
@@ -52,15 +52,15 @@ impl Directory {
     /// # Errors
     /// [`Error::Foreign`], [`Error::Locked`], [`Error::NewerFormat`], [`Error::Corrupt`], or a file system
     /// error.
-    pub(super) fn take<T>(
+    pub(super) fn open_or_create<T>(
         path: &Path,
         cfs: &[Cf],
         make: impl FnOnce(&Path) -> Result<T>,
     ) -> Result<(Directory, Option<T>)> {
-        fs::create_dir_all(path).map_err(|error| at(path, error))?;
-        check_entries(path)?;
+        fs::create_dir_all(path).map_err(|error| convert_io_error(path, error))?;
+        check_no_foreign_files(path)?;
         let directory = Directory { path: path.to_owned(), lock: lock(path)? };
-        if path.join(MAKING).exists() || !path.join(DATA).exists() {
+        if path.join(CREATION_MARKER).exists() || !path.join(DATA).exists() {
             let made = create(path, cfs, make)?;
             return Ok((directory, Some(made)));
         }
@@ -86,7 +86,7 @@ impl Directory {
         let text = match fs::read(&file) {
             Ok(bytes) => String::from_utf8(bytes).map_err(|_| corrupt("the file is not valid UTF-8"))?,
             Err(error) if error.kind() == ErrorKind::NotFound => return Err(corrupt("the file is missing")),
-            Err(error) => return Err(at(&file, error)),
+            Err(error) => return Err(convert_io_error(&file, error)),
         };
         let mut lines = text.lines();
         if lines.next() != Some(MAGIC) {
@@ -98,9 +98,9 @@ impl Directory {
             return Err(Error::NewerFormat { path: self.path.clone(), found, known: FORMAT });
         }
         match lines.next() {
-            Some(line) if line == holds(cfs) => Ok(()),
+            Some(line) if line == cfs_line(cfs) => Ok(()),
             Some(line) if line.starts_with("holds ") => {
-                Err(foreign(format!("it {line}, not {}", names(cfs))))
+                Err(foreign(format!("it {line}, not {}", cf_names(cfs))))
             }
             _ => Err(corrupt("the file lists no column families")),
         }
@@ -108,7 +108,7 @@ impl Directory {
 }
 
 /// Converts a file system error into an engine error that includes `path`.
-pub(super) fn at(path: &Path, error: io::Error) -> Error {
+pub(super) fn convert_io_error(path: &Path, error: io::Error) -> Error {
     match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Error::Full(path.to_owned()),
         kind => Error::Io(io::Error::new(kind, format!("{}: {error}", path.display()))),
@@ -116,14 +116,14 @@ pub(super) fn at(path: &Path, error: io::Error) -> Error {
 }
 
 /// Refuses to create an engine among unrelated files. Hidden files, such as `.DS_Store`, do not count.
-fn check_entries(path: &Path) -> Result<()> {
+fn check_no_foreign_files(path: &Path) -> Result<()> {
     if path.join(DATA).join(FORMAT_FILE).exists() {
         return Ok(());
     }
-    for entry in fs::read_dir(path).map_err(|error| at(path, error))? {
-        let name = entry.map_err(|error| at(path, error))?.file_name();
+    for entry in fs::read_dir(path).map_err(|error| convert_io_error(path, error))? {
+        let name = entry.map_err(|error| convert_io_error(path, error))?.file_name();
         let is_hidden = name.as_encoded_bytes().starts_with(b".");
-        if !is_hidden && ![LOCK, DATA, MAKING, "lost+found"].iter().any(|known| name == *known) {
+        if !is_hidden && ![LOCK, DATA, CREATION_MARKER, "lost+found"].iter().any(|known| name == *known) {
             let what = format!("it holds {}", name.display());
             return Err(Error::Foreign { path: path.to_owned(), what });
         }
@@ -134,45 +134,45 @@ fn check_entries(path: &Path) -> Result<()> {
 fn lock(path: &Path) -> Result<File> {
     let file = path.join(LOCK);
     let lock = File::options().create(true).truncate(false).write(true).open(&file);
-    let lock = lock.map_err(|error| at(&file, error))?;
+    let lock = lock.map_err(|error| convert_io_error(&file, error))?;
     match lock.try_lock() {
         Ok(()) => Ok(lock),
         Err(TryLockError::WouldBlock) => Err(Error::Locked(path.to_owned())),
-        Err(TryLockError::Error(error)) => Err(at(&file, error)),
+        Err(TryLockError::Error(error)) => Err(convert_io_error(&file, error)),
     }
 }
 
 fn create<T>(path: &Path, cfs: &[Cf], make: impl FnOnce(&Path) -> Result<T>) -> Result<T> {
-    let (making, data) = (path.join(MAKING), path.join(DATA));
-    File::create(&making).map_err(|error| at(&making, error))?;
+    let (making, data) = (path.join(CREATION_MARKER), path.join(DATA));
+    File::create(&making).map_err(|error| convert_io_error(&making, error))?;
     sync_directory(path)?;
     match fs::remove_dir_all(&data) {
-        Err(error) if error.kind() != ErrorKind::NotFound => return Err(at(&data, error)),
+        Err(error) if error.kind() != ErrorKind::NotFound => return Err(convert_io_error(&data, error)),
         _ => {}
     }
-    fs::create_dir(&data).map_err(|error| at(&data, error))?;
+    fs::create_dir(&data).map_err(|error| convert_io_error(&data, error))?;
     let made = make(&data.join(DB))?;
     let file = data.join(FORMAT_FILE);
-    let text = format!("{MAGIC}\nformat {FORMAT}\n{}\n", holds(cfs));
+    let text = format!("{MAGIC}\nformat {FORMAT}\n{}\n", cfs_line(cfs));
     let written = fs::write(&file, text).and_then(|()| File::open(&file)?.sync_all());
-    written.map_err(|error| at(&file, error))?;
+    written.map_err(|error| convert_io_error(&file, error))?;
     // Persist all files first, and only then remove the marker, which declares the engine complete.
     sync_directory(&data)?;
     sync_directory(path)?;
-    fs::remove_file(&making).map_err(|error| at(&making, error))?;
+    fs::remove_file(&making).map_err(|error| convert_io_error(&making, error))?;
     sync_directory(path)?;
     Ok(made)
 }
 
 fn sync_directory(path: &Path) -> Result<()> {
-    File::open(path).and_then(|directory| directory.sync_all()).map_err(|error| at(path, error))
+    File::open(path).and_then(|directory| directory.sync_all()).map_err(|error| convert_io_error(path, error))
 }
 
-fn holds(cfs: &[Cf]) -> String {
-    format!("holds {}", names(cfs))
+fn cfs_line(cfs: &[Cf]) -> String {
+    format!("holds {}", cf_names(cfs))
 }
 
-fn names(cfs: &[Cf]) -> String {
+fn cf_names(cfs: &[Cf]) -> String {
     let names: Vec<&str> = Cf::ALL.iter().filter(|cf| cfs.contains(cf)).map(|cf| cf.name()).collect();
     names.join(" ")
 }

@@ -3,8 +3,8 @@
 //! fjall alone does not keep the durability contract while its background thread runs. This module adds two
 //! rules:
 //!
-//! - No fjall snapshot is taken during a commit: see `Open::commit`.
-//! - No memtable is flushed before the journal is synced up to its last batch: see `Open::seal`.
+//! - No fjall snapshot is taken during a commit: see `EngineInner::commit`.
+//! - No memtable is flushed before the journal is synced up to its last batch: see `EngineInner::seal`.
 //!
 //! fjall also frees disk space only as a side effect of later writes. The [`Compactor`] frees it without
 //! them. Both use fjall's hidden API; the module `backpressure` lists the duties that come with it.
@@ -33,7 +33,7 @@ use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable, Se
 use self::backpressure::ENTRY_OVERHEAD_BYTES;
 use self::table_files::PinnedTables;
 use self::versions::Versions;
-use super::directory::{Directory, at};
+use super::directory::{self, Directory};
 use super::{
     Cf, Engine, Error, Iter, KEY_BYTES_MAX, Op, Read, Result, Snapshot, WriteBatch, check_key, is_empty_range,
 };
@@ -42,7 +42,7 @@ use crate::watchdog::{Watched, watch};
 /// An on-disk engine backed by the LSM-tree library fjall. Clones share the database. It is closed, and its
 /// directory unlocked, when the last clone and the last snapshot are dropped.
 #[derive(Clone)]
-pub struct FjallEngine(Arc<Open>);
+pub struct FjallEngine(Arc<EngineInner>);
 
 /// Tuning options of a [`FjallEngine`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,8 +70,8 @@ impl Default for FjallOptions {
 }
 
 /// An open database. Fields are dropped in declaration order, so the directory lock is released last.
-struct Open {
-    // Use the keyspaces only through `Open`: a keyspace that outlives its database accepts writes and
+struct EngineInner {
+    // Use the keyspaces only through `EngineInner`: a keyspace that outlives its database accepts writes and
     // silently loses them.
     keyspaces: Keyspaces,
     pinned_tables: [Mutex<PinnedTables>; Cf::ALL.len()],
@@ -115,14 +115,14 @@ impl FjallEngine {
     /// The same as [`FjallEngine::open`].
     pub fn open_with(path: impl AsRef<Path>, cfs: &[Cf], options: &FjallOptions) -> Result<FjallEngine> {
         let path = path.as_ref();
-        let make = |db: &Path| make_database(path, db, cfs, options);
-        let (directory, made) = Directory::take(path, cfs, make)?;
-        if let Some(database) = made {
-            return Ok(FjallEngine(Arc::new(Open::new(directory, database, options))));
+        let make = |db: &Path| create_database(path, db, cfs, options);
+        let (directory, created) = Directory::open_or_create(path, cfs, make)?;
+        if let Some(database) = created {
+            return Ok(FjallEngine(Arc::new(EngineInner::new(directory, database, options))));
         }
-        let open = |directory: Directory, threads: usize| -> Result<Open> {
+        let open = |directory: Directory, threads: usize| -> Result<EngineInner> {
             let database = open_database(path, &directory.db(), cfs, options, threads)?;
-            Ok(Open::new(directory, database, options))
+            Ok(EngineInner::new(directory, database, options))
         };
         // fjall's thread starts merging as soon as the database is open, whether or not there is space.
         let directory = if files::may_lack_merge_space(&directory.db()) {
@@ -136,12 +136,16 @@ impl FjallEngine {
     }
 }
 
-impl Open {
-    fn new(directory: Directory, (db, keyspaces): (Database, Keyspaces), options: &FjallOptions) -> Open {
+impl EngineInner {
+    fn new(
+        directory: Directory,
+        (db, keyspaces): (Database, Keyspaces),
+        options: &FjallOptions,
+    ) -> EngineInner {
         // An empty database reopens at sequence number 0. While a snapshot with that number is open, fjall
         // miscalculates the oldest open snapshot and discards versions that other snapshots need.
         db.supervisor.snapshot_tracker.publish(db.supervisor.seqno.next());
-        Open {
+        EngineInner {
             keyspaces,
             pinned_tables: Default::default(),
             before_commit: RwLock::default(),
@@ -168,14 +172,14 @@ type Keyspaces = [Option<Keyspace>; Cf::ALL.len()];
 /// The database is returned open, because reopening it would make fsyncs slower. fjall preallocates 64 MiB
 /// only for a new journal. After a reopen, the journal file grows with each write, and each fsync then costs
 /// an extra file system transaction.
-fn make_database(
+fn create_database(
     path: &Path,
     db: &Path,
     cfs: &[Cf],
     options: &FjallOptions,
 ) -> Result<(Database, Keyspaces)> {
     let opened = builder(db, options, options.worker_threads.max(1)).open();
-    let database = opened.map_err(|error| convert(path, error))?;
+    let database = opened.map_err(|error| convert_error(path, error))?;
     let keyspaces = open_keyspaces(path, &database, cfs, options)?;
     Ok((database, keyspaces))
 }
@@ -190,17 +194,17 @@ fn open_database(
     threads: usize,
 ) -> Result<(Database, Keyspaces)> {
     let corrupt = |what: String| Error::Corrupt { place: path.display().to_string(), what };
-    remove_journal_attributes(db).map_err(|error| from_io(path, error))?;
+    remove_journal_attributes(db).map_err(|error| convert_io_error(path, error))?;
     // A database always has a journal. If it is missing, fjall would silently continue with only the flushed
     // data.
-    if !has_journal(db).map_err(|error| from_io(path, error))? {
+    if !has_journal(db).map_err(|error| convert_io_error(path, error))? {
         return Err(corrupt("the database's journal is missing".to_owned()));
     }
     // fjall reports most corruption as an error, but panics on some.
     let opened = panic::catch_unwind(|| builder(db, options, threads).open());
     let opened = opened
         .map_err(|_| corrupt("the database's journal or one of its files cannot be read".to_owned()))?;
-    let database = opened.map_err(|error| convert(path, error))?;
+    let database = opened.map_err(|error| convert_error(path, error))?;
     // If the database's files are missing, fjall treats it as new, and would start empty.
     if let Some(gone) = cfs.iter().find(|cf| !database.keyspace_exists(cf.name())) {
         return Err(corrupt(format!("the column family {} is missing", gone.name())));
@@ -233,13 +237,13 @@ fn has_journal(db: &Path) -> io::Result<bool> {
 /// Maximum total size of a database's journals, in bytes. A journal is deleted once all of its data is
 /// flushed. With fjall's default, a rarely written column family, such as `raft` in the data engine, would
 /// retain 512 MiB of journals, which take disk space and are replayed at every start.
-const JOURNALS_BYTES: u64 = 128 << 20;
+const JOURNALS_TOTAL_BYTES_MAX: u64 = 128 << 20;
 
 fn builder(db: &Path, options: &FjallOptions, threads: usize) -> fjall::DatabaseBuilder<Database> {
     Database::builder(db)
         .worker_threads_unchecked(threads)
         .cache_size(options.cache_bytes)
-        .max_journaling_size(JOURNALS_BYTES)
+        .max_journaling_size(JOURNALS_TOTAL_BYTES_MAX)
         .max_cached_files(Some(options.open_files.max(1)))
 }
 
@@ -250,7 +254,7 @@ fn open_keyspaces(path: &Path, database: &Database, cfs: &[Cf], options: &FjallO
     let mut keyspaces = Keyspaces::default();
     for &cf in cfs {
         let opened = database.keyspace(cf.name(), settings);
-        keyspaces[cf as usize] = Some(opened.map_err(|error| convert(path, error))?);
+        keyspaces[cf as usize] = Some(opened.map_err(|error| convert_error(path, error))?);
     }
     Ok(keyspaces)
 }
@@ -259,11 +263,11 @@ impl Read for FjallEngine {
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>> {
         // Read through a snapshot. A plain get could see one key of a batch that is still being written,
         // while the next get misses another.
-        self.view().get(cf, key)
+        self.current_snapshot().get(cf, key)
     }
 
     fn range(&self, cf: Cf, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> Result<Iter<'_>> {
-        self.view().pairs(cf, lower, upper)
+        self.current_snapshot().pairs(cf, lower, upper)
     }
 }
 
@@ -307,7 +311,7 @@ impl Engine for FjallEngine {
     }
 
     fn snapshot(&self) -> Snapshot {
-        Arc::new(self.view())
+        Arc::new(self.current_snapshot())
     }
 
     /// Checks that the engine has not failed. fjall reports a failure of its background thread only to
@@ -344,15 +348,15 @@ impl FjallEngine {
         &self.0.db
     }
 
-    fn view(&self) -> View {
+    fn current_snapshot(&self) -> FjallSnapshot {
         // The guard keeps a commit from starting until the snapshot is taken.
         let before_commit = self.0.before_commit.read().unwrap_or_else(PoisonError::into_inner);
         let snapshot = before_commit.clone().unwrap_or_else(|| self.0.db.snapshot());
-        View { snapshot, open: self.0.clone() }
+        FjallSnapshot { snapshot, inner: self.0.clone() }
     }
 }
 
-impl Open {
+impl EngineInner {
     /// Commits `batch`, and hides it from readers until all of it is in the memtables.
     ///
     /// fjall alone does not guarantee this. Its snapshots show all writes up to a global sequence number. A
@@ -405,7 +409,7 @@ impl Open {
                     "{}: a background flush or compaction failed; see the log for the cause",
                     self.directory.path().display()
                 )),
-                error => self.convert(error),
+                error => self.convert_error(error),
             };
             // Only the first failure is recorded.
             let _ = self.failure.set(error.to_string());
@@ -418,22 +422,22 @@ impl Open {
         self.keyspaces[cf as usize].as_ref().ok_or_else(missing)
     }
 
-    fn convert(&self, error: fjall::Error) -> Error {
-        convert(self.directory.path(), error)
+    fn convert_error(&self, error: fjall::Error) -> Error {
+        convert_error(self.directory.path(), error)
     }
 }
 
 /// A snapshot of the engine. It keeps the database open.
-struct View {
-    // Declared before `open`, so that the snapshot is dropped while the database is still open.
+struct FjallSnapshot {
+    // Declared before `inner`, so that the snapshot is dropped while the database is still open.
     snapshot: fjall::Snapshot,
-    open: Arc<Open>,
+    inner: Arc<EngineInner>,
 }
 
-impl View {
+impl FjallSnapshot {
     fn pairs(&self, cf: Cf, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> Result<Iter<'static>> {
-        self.open.check_usable()?;
-        let keyspace = self.open.keyspace(cf)?;
+        self.inner.check_usable()?;
+        let keyspace = self.inner.keyspace(cf)?;
         // fjall panics on a bound that is longer than any key. No key lies between such a bound and its
         // prefix.
         let lower = prefix_if_too_long(lower).map_or(lower, Bound::Excluded);
@@ -441,11 +445,11 @@ impl View {
         if is_empty_range(lower, upper) {
             return Ok(Box::new(iter::empty()));
         }
-        let open = self.open.clone();
+        let inner = self.inner.clone();
         let pairs = Watched(self.snapshot.range::<&[u8], _>(keyspace, (lower, upper)));
         Ok(Box::new(pairs.map(move |pair| match pair.into_inner() {
             Ok((key, value)) => Ok((key.into(), value.into())),
-            Err(error) => open.poison_if_failed(Err(error)),
+            Err(error) => inner.poison_if_failed(Err(error)),
         })))
     }
 }
@@ -461,13 +465,13 @@ fn prefix_if_too_long(bound: Bound<&[u8]>) -> Option<&[u8]> {
     }
 }
 
-impl Read for View {
+impl Read for FjallSnapshot {
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>> {
         let _watched = watch();
         check_key(key)?;
-        self.open.check_usable()?;
-        let value = self.snapshot.get(self.open.keyspace(cf)?, key);
-        self.open.poison_if_failed(value.map(|value| value.map(Bytes::from)))
+        self.inner.check_usable()?;
+        let value = self.snapshot.get(self.inner.keyspace(cf)?, key);
+        self.inner.poison_if_failed(value.map(|value| value.map(Bytes::from)))
     }
 
     fn range(&self, cf: Cf, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> Result<Iter<'_>> {
@@ -475,25 +479,25 @@ impl Read for View {
         // The sentinel does not stop the search from stepping over writes that are newer than the snapshot.
         if let (Cf::Write, Bound::Included(start), Bound::Excluded(end)) = (cf, lower, upper)
             && versions::is_one_key(start, end)
-            && self.open.db.seqno() == seqno
+            && self.inner.db.seqno() == seqno
         {
-            self.open.check_usable()?;
-            let pairs = Watched(Versions::new(&self.open.keyspace(cf)?.tree, seqno, start, end));
-            return Ok(Box::new(
-                pairs.map(|pair| self.open.checked(pair).map(|(key, value)| (key.into(), value.into()))),
-            ));
+            self.inner.check_usable()?;
+            let pairs = Watched(Versions::new(&self.inner.keyspace(cf)?.tree, seqno, start, end));
+            return Ok(Box::new(pairs.map(|pair| {
+                self.inner.poison_if_lsm_failed(pair).map(|(key, value)| (key.into(), value.into()))
+            })));
         }
         self.pairs(cf, lower, upper)
     }
 }
 
 /// Converts a fjall error into an engine error for the directory `path`.
-fn convert(path: &Path, error: fjall::Error) -> Error {
+fn convert_error(path: &Path, error: fjall::Error) -> Error {
     use fjall::Error as Fjall;
     let corrupt = |what: String| Error::Corrupt { place: path.display().to_string(), what };
     match error {
-        Fjall::Io(error) => from_io(path, error),
-        Fjall::Storage(error) => from_tree(path, error),
+        Fjall::Io(error) => convert_io_error(path, error),
+        Fjall::Storage(error) => convert_lsm_error(path, error),
         Fjall::Locked => Error::Locked(path.to_owned()),
         Fjall::Poisoned => Error::Poisoned,
         Fjall::JournalRecovery(what) => corrupt(format!("the database's journal cannot be read ({what:?})")),
@@ -507,9 +511,9 @@ fn convert(path: &Path, error: fjall::Error) -> Error {
     }
 }
 
-fn from_tree(path: &Path, error: fjall::LsmError) -> Error {
+fn convert_lsm_error(path: &Path, error: fjall::LsmError) -> Error {
     match error {
-        fjall::LsmError::Io(error) => from_io(path, error),
+        fjall::LsmError::Io(error) => convert_io_error(path, error),
         error => Error::Corrupt {
             place: path.display().to_string(),
             what: format!("a file is damaged ({error:?})"),
@@ -517,7 +521,7 @@ fn from_tree(path: &Path, error: fjall::LsmError) -> Error {
     }
 }
 
-fn from_io(path: &Path, error: io::Error) -> Error {
+fn convert_io_error(path: &Path, error: io::Error) -> Error {
     match error.kind() {
         // These errors mean that a file of the database was removed or truncated. `AlreadyExists` occurs if
         // the file that marks the database is missing, so that fjall tries to create the others again.
@@ -528,6 +532,6 @@ fn from_io(path: &Path, error: io::Error) -> Error {
             place: path.display().to_string(),
             what: format!("a file is missing or too short ({error})"),
         },
-        _ => at(path, error),
+        _ => directory::convert_io_error(path, error),
     }
 }

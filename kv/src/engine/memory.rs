@@ -31,18 +31,18 @@ impl MemEngine {
         MemEngine::default()
     }
 
-    fn now(&self) -> Arc<Data> {
+    fn current(&self) -> Arc<Data> {
         self.data.read().expect("the lock is not poisoned").clone()
     }
 }
 
 impl Read for MemEngine {
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>> {
-        self.now().get(cf, key)
+        self.current().get(cf, key)
     }
 
     fn range(&self, cf: Cf, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> Result<Iter<'_>> {
-        Ok(Box::new(self.now().pairs(cf, lower, upper)))
+        Ok(Box::new(self.current().pairs(cf, lower, upper)))
     }
 }
 
@@ -62,7 +62,7 @@ impl Engine for MemEngine {
     }
 
     fn snapshot(&self) -> Snapshot {
-        self.now()
+        self.current()
     }
 }
 
@@ -105,7 +105,7 @@ struct Pairs {
 }
 
 impl Pairs {
-    fn rest(&self) -> Option<std::collections::btree_map::Range<'_, Bytes, Bytes>> {
+    fn remaining(&self) -> Option<std::collections::btree_map::Range<'_, Bytes, Bytes>> {
         let lower = self.lower.as_ref().map(Bytes::as_ref);
         let upper = self.upper.as_ref().map(Bytes::as_ref);
         // `BTreeMap::range` panics on a range that ends before it begins.
@@ -117,7 +117,7 @@ impl Iterator for Pairs {
     type Item = Result<(Bytes, Bytes)>;
 
     fn next(&mut self) -> Option<Result<(Bytes, Bytes)>> {
-        let (key, value) = self.rest()?.next().map(|(key, value)| (key.clone(), value.clone()))?;
+        let (key, value) = self.remaining()?.next().map(|(key, value)| (key.clone(), value.clone()))?;
         self.lower = Bound::Excluded(key.clone());
         Some(Ok((key, value)))
     }
@@ -125,7 +125,7 @@ impl Iterator for Pairs {
 
 impl DoubleEndedIterator for Pairs {
     fn next_back(&mut self) -> Option<Result<(Bytes, Bytes)>> {
-        let (key, value) = self.rest()?.next_back().map(|(key, value)| (key.clone(), value.clone()))?;
+        let (key, value) = self.remaining()?.next_back().map(|(key, value)| (key.clone(), value.clone()))?;
         self.upper = Bound::Excluded(key.clone());
         Some(Ok((key, value)))
     }

@@ -43,14 +43,17 @@ impl KeyRange {
 
     /// Returns whether the two ranges have a key in common.
     pub fn overlaps(&self, other: &KeyRange) -> bool {
-        let begins_in_time = |a: &KeyRange, b: &KeyRange| b.end.is_empty() || a.start < b.end;
-        !self.is_empty() && !other.is_empty() && begins_in_time(self, other) && begins_in_time(other, self)
+        let starts_before_end = |a: &KeyRange, b: &KeyRange| b.end.is_empty() || a.start < b.end;
+        !self.is_empty()
+            && !other.is_empty()
+            && starts_before_end(self, other)
+            && starts_before_end(other, self)
     }
 
     /// Returns whether this range contains every key of `other`.
     pub fn covers(&self, other: &KeyRange) -> bool {
-        let ends_late = self.end.is_empty() || (!other.end.is_empty() && other.end <= self.end);
-        other.is_empty() || (self.start <= other.start && ends_late)
+        let covers_end = self.end.is_empty() || (!other.end.is_empty() && other.end <= self.end);
+        other.is_empty() || (self.start <= other.start && covers_end)
     }
 
     /// Returns the range as a pair of `Bound`s. Check [`KeyRange::is_empty`] first, because `BTreeMap::range`
@@ -97,8 +100,8 @@ impl From<errorpb::Error> for Error {
     /// [`Error::Invalid`]. If any other field is set, such as `not_leader`, it becomes a region error, which
     /// the client's region cache handles.
     fn from(error: errorpb::Error) -> Error {
-        let words = errorpb::Error { message: error.message.clone(), ..errorpb::Error::default() };
-        if words == error { Error::Invalid(error.message) } else { Error::Region(Box::new(error)) }
+        let message_only = errorpb::Error { message: error.message.clone(), ..errorpb::Error::default() };
+        if message_only == error { Error::Invalid(error.message) } else { Error::Region(Box::new(error)) }
     }
 }
 

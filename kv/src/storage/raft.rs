@@ -30,13 +30,13 @@ impl RaftStorage {
         context: &Context,
         guard_term: u64,
         body: CommandBody,
-        answer: impl FnOnce(Result<CmdResult>) + Send + 'static,
+        on_result: impl FnOnce(Result<CmdResult>) + Send + 'static,
     ) {
         let command = match Command::new(header(context), body) {
             Ok(command) => command,
-            Err(refusal) => return answer(Err(errorpb::Error::from(&refusal).into())),
+            Err(error) => return on_result(Err(errorpb::Error::from(&error).into())),
         };
-        let callback = msg::Callback::new(move |result| answer(outcome(result)));
+        let callback = msg::Callback::new(move |result| on_result(to_storage_result(result)));
         self.commands.send_command(RaftCommand { command, guard_term, callback });
     }
 }
@@ -55,8 +55,11 @@ impl Storage for RaftStorage {
     }
 
     fn writable_range(&self, context: &Context) -> Result<KeyRange> {
-        let told = |error: raftstore::Error| Error::from(errorpb::Error::from(&error));
-        let region = self.commands.writable_region(context.region_id, context.region_epoch).map_err(told)?;
+        let to_storage_error = |error: raftstore::Error| Error::from(errorpb::Error::from(&error));
+        let region = self
+            .commands
+            .writable_region(context.region_id, context.region_epoch)
+            .map_err(to_storage_error)?;
         let range = |region: &metapb::Region| KeyRange {
             start: region.start_key.clone(),
             end: region.end_key.clone(),
@@ -67,7 +70,7 @@ impl Storage for RaftStorage {
 
 /// Converts a command's result into a storage result. If the callback was dropped without a response, the
 /// outcome is undetermined.
-fn outcome(result: std::result::Result<CmdResult, Dropped>) -> Result<CmdResult> {
+fn to_storage_result(result: std::result::Result<CmdResult, Dropped>) -> Result<CmdResult> {
     let Ok(result) = result else {
         let why = "the store stopped, or a snapshot replaced the command's log entry";
         return Err(Error::Undetermined(why.to_owned()));

@@ -24,7 +24,7 @@ impl RegionReader {
 
 impl Reader for RegionReader {
     fn get_cf(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>> {
-        check_key_in_region(key, &self.view.region).map_err(told)?;
+        check_key_in_region(key, &self.view.region).map_err(to_storage_error)?;
         Ok(self.view.snapshot.get(cf, key)?)
     }
 
@@ -50,6 +50,6 @@ impl Reader for RegionReader {
     }
 }
 
-fn told(error: raftstore::Error) -> Error {
+fn to_storage_error(error: raftstore::Error) -> Error {
     Error::Region(Box::new((&error).into()))
 }

@@ -7,12 +7,12 @@
 //!
 //! | fjall's thread | this engine |
 //! |---|---|
-//! | Syncs the journal before each flush. | [`Open::flush`] does too. |
+//! | Syncs the journal before each flush. | [`EngineInner::flush`] does too. |
 //! | Runs one merge after each flush, and never otherwise. Nothing else shrinks level 0. | The compactor flushes only while no merge is due or running. A writer that finds level 0 full and fjall idle merges it. |
-//! | Shrinks level 0 and the sealed memtables. `commit` sleeps at 30 runs or 4 sealed memtables, without checking that the thread is alive or has work. | Every commit stays below both limits: see [`Open::throttle`]. |
+//! | Shrinks level 0 and the sealed memtables. `commit` sleeps at 30 runs or 4 sealed memtables, without checking that the thread is alive or has work. | Every commit stays below both limits: see [`EngineInner::throttle`]. |
 //! | Replaces a full journal, and deletes flushed ones, but only around its own flushes. | Full memtables are normally flushed by fjall, and the compactor asks it for a flush when the database is idle. |
-//! | Advances the oldest visible sequence number, and deletes replaced tables. | [`Open::delete_obsolete_tables`] does. |
-//! | Stops the database after an error. | [`Open::poison_if_failed`] does. |
+//! | Advances the oldest visible sequence number, and deletes replaced tables. | [`EngineInner::delete_obsolete_tables`] does. |
+//! | Stops the database after an error. | [`EngineInner::poison_if_failed`] does. |
 //! | Counts the bytes in memtables. | Nothing reads that count. |
 //!
 //! # Disk space
@@ -29,7 +29,7 @@ use std::time::Duration;
 use fjall::{AbstractTree as _, Keyspace, PersistMode};
 use lsm_tree::compaction::PullDown;
 
-use super::Open;
+use super::EngineInner;
 use super::merges::{self, LEVEL_0_TABLES, TABLE_BYTES, is_merging};
 use crate::engine::Result;
 
@@ -44,7 +44,7 @@ pub(super) const ENTRY_OVERHEAD_BYTES: u64 = 128;
 /// The interval at which a stalled writer checks whether a merge has finished.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-impl Open {
+impl EngineInner {
     /// Blocks until a batch of `batch_bytes` can be committed to `keyspace` without stalling inside fjall.
     /// The caller holds the column family's lock.
     ///
@@ -108,7 +108,7 @@ impl Open {
     pub(super) fn flush(&self, keyspace: &Keyspace) -> Result<()> {
         let flush_lock = keyspace.tree.get_flush_lock();
         self.sync()?;
-        self.checked(keyspace.tree.flush(&flush_lock, self.gc_watermark())).map(drop)
+        self.poison_if_lsm_failed(keyspace.tree.flush(&flush_lock, self.gc_watermark())).map(drop)
     }
 
     /// Returns whether the merge that follows the next flush of `keyspace` leaves `free_bytes_min` of the
@@ -159,7 +159,7 @@ impl Open {
         // The result becomes the newest run, so it would hide a table that is flushed in the meantime.
         let flush_lock = keyspace.tree.get_flush_lock();
         if !is_merging(keyspace) && keyspace.l0_table_count() > 1 {
-            self.checked(keyspace.tree.compact(Arc::new(PullDown(0, 0)), self.gc_watermark()))?;
+            self.poison_if_lsm_failed(keyspace.tree.compact(Arc::new(PullDown(0, 0)), self.gc_watermark()))?;
         }
         drop(flush_lock);
         self.delete_obsolete_tables()

@@ -15,10 +15,10 @@ use std::collections::BTreeMap;
 use fjall::{AbstractTree as _, Keyspace, SeqNo};
 use lsm_tree::{Table, TableId};
 
-use super::files::{JOURNAL_BYTES, Journals, PADDING_BYTES};
+use super::files::{JOURNAL_ROTATION_BYTES, JournalSizes, PADDING_BYTES};
 use super::garbage::{Overlap, Samples, tables_of};
 use super::merges::{self, LEVEL_0_TABLES, TABLE_BYTES, is_merging};
-use super::{FjallEngine, Open};
+use super::{EngineInner, FjallEngine};
 use crate::engine::{Cf, Result};
 
 /// The minimum size of deleted and overwritten data, in bytes, for which a column family is compacted.
@@ -88,18 +88,18 @@ pub struct CompactionReport {
 /// called. It persists nothing, because it finds garbage by reading the tables.
 pub struct Compactor {
     engine: FjallEngine,
-    families: [Family; Cf::ALL.len()],
+    cf_garbage: [CfGarbage; Cf::ALL.len()],
     /// The size and the active file of the journals (write-ahead logs) when the compactor last ran.
-    journals: Journals,
+    journals: JournalSizes,
     /// The state of the journals (write-ahead logs) at the last attempt to delete them. No new attempt is
     /// made while that state is unchanged.
-    journals_tried: Journals,
+    journals_at_last_deletion: JournalSizes,
 }
 
 /// The compactor's garbage estimates for the table files of one column family.
 #[derive(Default)]
-struct Family {
-    tables: BTreeMap<TableId, Known>,
+struct CfGarbage {
+    tables: BTreeMap<TableId, TableGarbage>,
     /// The state in which the compactor last found nothing to do in this column family. It skips the column
     /// family until one of the three values changes:
     ///
@@ -112,7 +112,7 @@ struct Family {
 /// The compactor's knowledge of one table file: a sample of its keys, and the amount of deleted or
 /// overwritten data that it has estimated from that sample.
 #[derive(Default)]
-struct Known {
+struct TableGarbage {
     samples: Option<Samples>,
     /// The estimated size of the table's deleted and overwritten data, in bytes.
     garbage_bytes: u64,
@@ -127,9 +127,9 @@ struct Known {
 
 /// The state of one pass, that is, one run of the compactor over all column families.
 struct Pass<'a> {
-    open: &'a Open,
+    inner: &'a EngineInner,
     policy: CompactionPolicy,
-    go_on: &'a dyn Fn() -> bool,
+    should_continue: &'a dyn Fn() -> bool,
     report: CompactionReport,
     /// Whether work remains in the current column family, so that the compactor's next run must not skip it.
     is_unfinished: bool,
@@ -140,49 +140,59 @@ impl Compactor {
     pub fn new(engine: FjallEngine) -> Compactor {
         Compactor {
             engine,
-            families: Default::default(),
-            journals: Journals::default(),
-            journals_tried: Journals::default(),
+            cf_garbage: Default::default(),
+            journals: JournalSizes::default(),
+            journals_at_last_deletion: JournalSizes::default(),
         }
     }
 
     /// Compacts the key ranges that `policy` selects, and deletes the files that are no longer needed. Blocks
-    /// until that is done, or until `go_on` returns `false`.
+    /// until that is done, or until `should_continue` returns `false`.
     ///
     /// # Errors
     /// The engine has failed, or its directory cannot be read.
     pub fn run_pass(
         &mut self,
         policy: CompactionPolicy,
-        go_on: &dyn Fn() -> bool,
+        should_continue: &dyn Fn() -> bool,
     ) -> Result<CompactionReport> {
-        let open = &*self.engine.0;
-        open.check_usable()?;
-        open.delete_obsolete_tables()?;
-        let mut pass =
-            Pass { open, policy, go_on, report: CompactionReport::default(), is_unfinished: false };
-        for cf in pass.families() {
-            let family = &mut self.families[cf as usize];
-            pass.compact(cf, family)?;
-            pass.report.garbage_bytes += family.tables.values().map(|known| known.garbage_bytes).sum::<u64>();
+        let inner = &*self.engine.0;
+        inner.check_usable()?;
+        inner.delete_obsolete_tables()?;
+        let mut pass = Pass {
+            inner,
+            policy,
+            should_continue,
+            report: CompactionReport::default(),
+            is_unfinished: false,
+        };
+        for cf in pass.column_families() {
+            let cf_garbage = &mut self.cf_garbage[cf as usize];
+            pass.compact(cf, cf_garbage)?;
+            pass.report.garbage_bytes +=
+                cf_garbage.tables.values().map(|estimate| estimate.garbage_bytes).sum::<u64>();
         }
-        let before = std::mem::replace(&mut self.journals, open.journals()?);
-        if self.journals != self.journals_tried && pass.delete_journals(before, self.journals)? {
-            self.journals_tried = self.journals;
+        let before = std::mem::replace(&mut self.journals, inner.journal_sizes()?);
+        if self.journals != self.journals_at_last_deletion && pass.delete_journals(before, self.journals)? {
+            self.journals_at_last_deletion = self.journals;
         }
         Ok(pass.report)
     }
 }
 
-impl Family {
-    fn garbage_in(&self, tables: &[Table]) -> u64 {
-        tables.iter().filter_map(|table| self.tables.get(&table.id())).map(|known| known.garbage_bytes).sum()
+impl CfGarbage {
+    fn garbage_bytes_of(&self, tables: &[Table]) -> u64 {
+        tables
+            .iter()
+            .filter_map(|table| self.tables.get(&table.id()))
+            .map(|estimate| estimate.garbage_bytes)
+            .sum()
     }
 }
 
 impl Pass<'_> {
-    fn families(&self) -> Vec<Cf> {
-        Cf::ALL.into_iter().filter(|cf| self.open.keyspace(*cf).is_ok()).collect()
+    fn column_families(&self) -> Vec<Cf> {
+        Cf::ALL.into_iter().filter(|cf| self.inner.keyspace(*cf).is_ok()).collect()
     }
 
     /// Records that work remains for the compactor's next run.
@@ -193,12 +203,12 @@ impl Pass<'_> {
     /// Returns how many bytes of disk space are missing to write `bytes`, and still keep the policy's minimum.
     fn shortage(&self, bytes: u64) -> Result<u64> {
         let needed = if bytes == 0 { 0 } else { bytes.saturating_add(self.policy.free_bytes_min) };
-        Ok(needed.saturating_sub(self.open.free_bytes()?))
+        Ok(needed.saturating_sub(self.inner.free_bytes()?))
     }
 
     /// Returns whether `bytes` more bytes can be written without going below the policy's minimum of free
     /// disk space. If not, records the shortage in the compaction report.
-    fn fits(&mut self, bytes: u64) -> Result<bool> {
+    fn check_space(&mut self, bytes: u64) -> Result<bool> {
         let missing = self.shortage(bytes)?;
         if missing == 0 {
             return Ok(true);
@@ -210,17 +220,17 @@ impl Pass<'_> {
     }
 
     /// Compacts the key ranges of the column family `cf` that hold enough deleted or overwritten data.
-    /// `family` holds the estimates of that data for each table file, and is updated.
-    fn compact(&mut self, cf: Cf, family: &mut Family) -> Result<()> {
-        let keyspace = self.open.keyspace(cf)?;
+    /// `cf_garbage` holds the estimates of that data for each table file, and is updated.
+    fn compact(&mut self, cf: Cf, cf_garbage: &mut CfGarbage) -> Result<()> {
+        let keyspace = self.inner.keyspace(cf)?;
         let tree = &keyspace.tree;
         let state =
             (tree.current_version().id(), tree.get_highest_memtable_seqno(), self.policy.garbage_percent);
-        if family.finished_at == Some(state) {
+        if cf_garbage.finished_at == Some(state) {
             return Ok(());
         }
         self.is_unfinished = false;
-        let chosen = self.choose(keyspace, family)?;
+        let chosen = self.pick_tables(keyspace, cf_garbage)?;
         if chosen.is_empty() {
             // fjall runs one merge per flush, so some may still be due when the writes have ended.
             self.is_unfinished |= !self.run_due_merges(keyspace)?;
@@ -232,11 +242,11 @@ impl Pass<'_> {
                 if !is_flushed || !self.run_due_merges(keyspace)? {
                     break;
                 }
-                self.step(cf, family, id)?;
-                self.open.delete_obsolete_tables()?;
+                self.compact_table_range(cf, cf_garbage, id)?;
+                self.inner.delete_obsolete_tables()?;
             }
         }
-        family.finished_at = (!self.is_unfinished).then_some(state);
+        cf_garbage.finished_at = (!self.is_unfinished).then_some(state);
         Ok(())
     }
 
@@ -245,19 +255,19 @@ impl Pass<'_> {
     ///
     /// The files with the least live data come first. A compaction copies the live data, so these files need
     /// the least free disk space. Compacting them frees space for the larger ones.
-    fn choose(&mut self, keyspace: &Keyspace, family: &mut Family) -> Result<Vec<TableId>> {
+    fn pick_tables(&mut self, keyspace: &Keyspace, cf_garbage: &mut CfGarbage) -> Result<Vec<TableId>> {
         let tables = tables_of(&keyspace.tree);
-        self.sample(&tables, family)?;
-        for table in tables.iter().take_while(|_| (self.go_on)()) {
-            let Some(known) = family.tables.get_mut(&table.id()) else { continue };
-            let Some(samples) = &known.samples else { continue };
-            let bytes = self.open.checked(samples.estimate(table, &keyspace.tree, &tables))?;
-            known.is_changing = std::mem::replace(&mut known.garbage_bytes, bytes) != bytes;
+        self.sample(&tables, cf_garbage)?;
+        for table in tables.iter().take_while(|_| (self.should_continue)()) {
+            let Some(estimate) = cf_garbage.tables.get_mut(&table.id()) else { continue };
+            let Some(samples) = &estimate.samples else { continue };
+            let bytes = self.inner.poison_if_lsm_failed(samples.estimate(table, &keyspace.tree, &tables))?;
+            estimate.is_changing = std::mem::replace(&mut estimate.garbage_bytes, bytes) != bytes;
         }
         let (mut chosen, mut garbage) = (Vec::new(), 0);
         for table in &tables {
-            if let Some((overlap, live_bytes)) = self.worth_compacting(table, &tables, family)? {
-                garbage += family.garbage_in(std::slice::from_ref(table));
+            if let Some((overlap, live_bytes)) = self.worth_compacting(table, &tables, cf_garbage)? {
+                garbage += cf_garbage.garbage_bytes_of(std::slice::from_ref(table));
                 chosen.push((live_bytes, overlap.inside.len(), table.id()));
             }
         }
@@ -268,18 +278,18 @@ impl Pass<'_> {
     /// Samples the keys of each table file (SST) that has not been sampled yet. The samples are used to
     /// estimate how much of the file is deleted or overwritten data. Also forgets the files that no longer
     /// exist.
-    fn sample(&mut self, tables: &[Table], family: &mut Family) -> Result<()> {
-        let mut before = std::mem::take(&mut family.tables);
+    fn sample(&mut self, tables: &[Table], cf_garbage: &mut CfGarbage) -> Result<()> {
+        let mut before = std::mem::take(&mut cf_garbage.tables);
         let mut due = Vec::new();
         for table in tables {
-            let known = before.remove(&table.id());
-            match &known {
-                Some(Known { samples: Some(_), .. }) => {}
+            let estimate = before.remove(&table.id());
+            match &estimate {
+                Some(TableGarbage { samples: Some(_), .. }) => {}
                 // Under load, fjall merges most tables soon after it has written them.
                 None if !self.policy.is_forced => self.postpone(),
                 _ => due.push(table),
             }
-            family.tables.insert(table.id(), known.unwrap_or_default());
+            cf_garbage.tables.insert(table.id(), estimate.unwrap_or_default());
         }
         // After a restart, all tables are due. Start with those that tombstones overlap.
         let deleting: Vec<&Table> = tables.iter().filter(|table| table.tombstone_count() > 0).collect();
@@ -291,19 +301,19 @@ impl Pass<'_> {
         });
         let mut bytes = 0;
         for table in due {
-            if !(self.go_on)() || (bytes >= SAMPLED_BYTES_MAX && !self.policy.is_forced) {
+            if !(self.should_continue)() || (bytes >= SAMPLED_BYTES_MAX && !self.policy.is_forced) {
                 self.postpone();
                 break;
             }
             bytes += table.metadata.file_size;
-            let samples = self.open.checked(Samples::draw(table))?;
-            family.tables.entry(table.id()).or_default().samples = Some(samples);
+            let samples = self.inner.poison_if_lsm_failed(Samples::from_table(table))?;
+            cf_garbage.tables.entry(table.id()).or_default().samples = Some(samples);
         }
         Ok(())
     }
 
     /// Decides whether to compact the key range of the table file `table` now, from the estimates of deleted
-    /// and overwritten data in `family`. `tables` are all table files of the column family.
+    /// and overwritten data in `cf_garbage`. `tables` are all table files of the column family.
     ///
     /// If so, returns the files that overlap the range, and the estimated bytes of live data that must be
     /// rewritten.
@@ -311,53 +321,56 @@ impl Pass<'_> {
         &mut self,
         table: &Table,
         tables: &[Table],
-        family: &Family,
+        cf_garbage: &CfGarbage,
     ) -> Result<Option<(Overlap, u64)>> {
         let percent = self.policy.garbage_percent;
-        let has_enough = |known: &&Known| known.garbage_bytes * 100 >= table.metadata.file_size * percent;
-        let Some(known) = family.tables.get(&table.id()).filter(has_enough) else { return Ok(None) };
+        let has_enough =
+            |estimate: &&TableGarbage| estimate.garbage_bytes * 100 >= table.metadata.file_size * percent;
+        let Some(estimate) = cf_garbage.tables.get(&table.id()).filter(has_enough) else { return Ok(None) };
         let overlap = Overlap::of(&table.metadata.key_range, tables);
-        let garbage = family.garbage_in(&overlap.inside);
+        let garbage = cf_garbage.garbage_bytes_of(&overlap.inside);
         let live_bytes = overlap.bytes() - garbage;
         if garbage * 100 < overlap.bytes() * percent
             || live_bytes > self.policy.step_bytes_max
-            || known.rejected_at == Some((garbage, percent))
+            || estimate.rejected_at == Some((garbage, percent))
         {
             return Ok(None);
         }
         // Do not copy entries that a running deletion is about to reach.
-        if live_bytes > 0 && known.is_changing && !self.policy.is_forced {
+        if live_bytes > 0 && estimate.is_changing && !self.policy.is_forced {
             self.postpone();
             return Ok(None);
         }
         // The live entries are written twice: to the journal, and to a table.
-        Ok(self.fits(2 * live_bytes)?.then_some((overlap, live_bytes)))
+        Ok(self.check_space(2 * live_bytes)?.then_some((overlap, live_bytes)))
     }
 
     /// Compacts the key range that the table file `id` covers: rewrites its live entries, and deletes the
     /// files within it. Does nothing if the range turns out to hold too small a share of deleted or
     /// overwritten data.
-    fn step(&mut self, cf: Cf, family: &mut Family, id: TableId) -> Result<()> {
-        let keyspace = self.open.keyspace(cf)?;
+    fn compact_table_range(&mut self, cf: Cf, cf_garbage: &mut CfGarbage, id: TableId) -> Result<()> {
+        let keyspace = self.inner.keyspace(cf)?;
         let tables = tables_of(&keyspace.tree);
         let Some(table) = tables.iter().find(|table| table.id() == id) else { return Ok(()) };
-        let Some((overlap, _)) = self.worth_compacting(table, &tables, family)? else { return Ok(()) };
+        let Some((overlap, _)) = self.worth_compacting(table, &tables, cf_garbage)? else { return Ok(()) };
         let percent = self.policy.garbage_percent;
-        let kept = self.open.checked(overlap.kept(self.policy.step_bytes_max, self.go_on))?;
+        let live = self
+            .inner
+            .poison_if_lsm_failed(overlap.live_entries(self.policy.step_bytes_max, self.should_continue))?;
         // The estimate is coarse. The range has been read by now, so half of the percentage is enough.
-        let Some(kept) =
-            kept.filter(|kept| (kept.out_of_bytes - kept.bytes) * 200 >= kept.out_of_bytes * percent)
+        let Some(live) =
+            live.filter(|live| (live.scanned_bytes - live.bytes) * 200 >= live.scanned_bytes * percent)
         else {
-            family.tables.entry(id).or_default().rejected_at =
-                Some((family.garbage_in(&overlap.inside), percent));
+            cf_garbage.tables.entry(id).or_default().rejected_at =
+                Some((cf_garbage.garbage_bytes_of(&overlap.inside), percent));
             return Ok(());
         };
         let ids: Vec<TableId> = overlap.inside.iter().map(Table::id).collect();
-        let (deleted_bytes, rewritten_bytes) = (overlap.bytes(), kept.bytes);
-        if !self.can_rewrite(keyspace, rewritten_bytes)? || !self.open.delete_tables(cf, overlap, kept)? {
+        let (deleted_bytes, rewritten_bytes) = (overlap.bytes(), live.bytes);
+        if !self.can_rewrite(keyspace, rewritten_bytes)? || !self.inner.delete_tables(cf, overlap, live)? {
             return Ok(());
         }
-        family.tables.retain(|id, _| !ids.contains(id));
+        cf_garbage.tables.retain(|id, _| !ids.contains(id));
         self.report.steps += 1;
         self.report.deleted_bytes += deleted_bytes;
         self.report.rewritten_bytes += rewritten_bytes;
@@ -376,28 +389,28 @@ impl Pass<'_> {
         // A large level 0 cannot be merged within itself, so its merge into the next level has to fit.
         let is_large = merges::level_0_bytes(keyspace) + bytes > (LEVEL_0_TABLES - 2) * TABLE_BYTES;
         let merge_bytes = if is_large { merges::level_0_merge_bytes(keyspace) } else { 0 };
-        Ok(self.fits(bytes + bytes.max(merge_bytes))? && self.prepare_flush(keyspace, bytes)?)
+        Ok(self.check_space(bytes + bytes.max(merge_bytes))? && self.prepare_flush(keyspace, bytes)?)
     }
 
     /// Flushes the memtables of `cf`, which adds a table to level 0. Returns `false`, and flushes nothing, if
     /// a merge is running or remains due, or if the flush would make a merge due that does not fit.
     fn flush(&mut self, cf: Cf) -> Result<bool> {
-        let keyspace = self.open.keyspace(cf)?;
+        let keyspace = self.inner.keyspace(cf)?;
         if keyspace.tree.get_highest_memtable_seqno().is_none() {
             return Ok(true);
         }
         let may_flush = self.run_due_merges(keyspace)? && self.prepare_flush(keyspace, 0)?;
         if may_flush {
-            self.open.flush_now(cf)?;
+            self.inner.flush_now(cf)?;
         }
         Ok(may_flush)
     }
 
-    /// Calls [`Open::prepare_flush`] with the policy's minimum of free space, and records a shortage.
+    /// Calls [`EngineInner::prepare_flush`] with the policy's minimum of free space, and records a shortage.
     fn prepare_flush(&mut self, keyspace: &Keyspace, batch_bytes: u64) -> Result<bool> {
-        let is_prepared = self.open.prepare_flush(keyspace, batch_bytes, self.policy.free_bytes_min)?;
+        let is_prepared = self.inner.prepare_flush(keyspace, batch_bytes, self.policy.free_bytes_min)?;
         if !is_prepared {
-            self.fits(merges::bytes_after_flush(keyspace, batch_bytes, self.open.memtable_bytes))?;
+            self.check_space(merges::bytes_after_flush(keyspace, batch_bytes, self.inner.memtable_bytes))?;
         }
         Ok(is_prepared)
     }
@@ -406,11 +419,11 @@ impl Pass<'_> {
     /// before it adds or deletes a table. Returns `false` if another thread is merging, if the disk has no
     /// space for a merge, or if the pass is cancelled.
     fn run_due_merges(&mut self, keyspace: &Keyspace) -> Result<bool> {
-        while (self.go_on)() && self.open.db.active_compactions() == 0 && !is_merging(keyspace) {
+        while (self.should_continue)() && self.inner.db.active_compactions() == 0 && !is_merging(keyspace) {
             let Some(bytes) = merges::due_bytes(keyspace) else { return Ok(true) };
             if self.shortage(bytes)? == 0 {
-                self.open.run_due_merge(keyspace)?;
-            } else if !self.open.shrink_level_0(keyspace, LEVEL_0_TABLES - 1)? && !self.fits(bytes)? {
+                self.inner.run_due_merge(keyspace)?;
+            } else if !self.inner.shrink_level_0(keyspace, LEVEL_0_TABLES - 1)? && !self.check_space(bytes)? {
                 break;
             }
         }
@@ -426,13 +439,13 @@ impl Pass<'_> {
     /// - The disk lacks the space, or a column family cannot be flushed now.
     /// - The database is still being written to. This case does not apply if the compaction was explicitly
     ///   requested (`is_forced`).
-    fn delete_journals(&mut self, before: Journals, now: Journals) -> Result<bool> {
-        let mut families = self.families();
-        let bytes_of = |cf: &Cf| self.open.keyspace(*cf).map_or(0, Keyspace::disk_space);
+    fn delete_journals(&mut self, before: JournalSizes, now: JournalSizes) -> Result<bool> {
+        let mut families = self.column_families();
+        let bytes_of = |cf: &Cf| self.inner.keyspace(*cf).map_or(0, Keyspace::disk_space);
         families.sort_by_cached_key(bytes_of);
         let Some((smallest, others)) = families.split_first() else { return Ok(false) };
         let (table_bytes, free_bytes): (u64, u64) =
-            (families.iter().map(bytes_of).sum(), self.open.free_bytes()?);
+            (families.iter().map(bytes_of).sum(), self.inner.free_bytes()?);
         let is_negligible = now.bytes * 8 < table_bytes.min(free_bytes) && !self.policy.is_forced;
         if now.bytes < JOURNAL_BYTES_MIN || is_negligible {
             return Ok(false);
@@ -446,11 +459,12 @@ impl Pass<'_> {
         // fjall replaces only a full journal, so the rest of it is padded. Its thread may start a merge after
         // a flush, so the smallest column family is used for that.
         let is_replaced = now.active_bytes >= JOURNAL_BYTES_MIN / 2;
-        let mut padding = if is_replaced { JOURNAL_BYTES.saturating_sub(now.active_bytes) } else { 0 };
+        let mut padding =
+            if is_replaced { JOURNAL_ROTATION_BYTES.saturating_sub(now.active_bytes) } else { 0 };
         let unflushed =
-            |cf: &Cf| self.open.keyspace(*cf).map_or(0, |keyspace| keyspace.tree.active_memtable().size());
+            |cf: &Cf| self.inner.keyspace(*cf).map_or(0, |keyspace| keyspace.tree.active_memtable().size());
         let unflushed_bytes = families.iter().map(unflushed).sum::<u64>();
-        if padding > 0 && !self.fits(padding + bytes_of(smallest) + unflushed_bytes)? {
+        if padding > 0 && !self.check_space(padding + bytes_of(smallest) + unflushed_bytes)? {
             // Older journals need no padding.
             padding = 0;
             if now.bytes == now.active_bytes {
@@ -462,17 +476,17 @@ impl Pass<'_> {
             return Ok(false);
         }
         for cf in others {
-            self.open.write_marker(*cf, 0)?;
+            self.inner.write_marker(*cf, 0)?;
             if !self.flush(*cf)? {
                 self.report.is_pending |= self.report.missing_bytes == 0;
                 return Ok(false);
             }
         }
         self.postpone();
-        for _ in (0..padding.div_ceil(PADDING_BYTES)).take_while(|_| (self.go_on)()) {
-            self.open.write_marker(*smallest, PADDING_BYTES)?;
+        for _ in (0..padding.div_ceil(PADDING_BYTES)).take_while(|_| (self.should_continue)()) {
+            self.inner.write_marker(*smallest, PADDING_BYTES)?;
         }
-        self.open.flush_in_background(*smallest)?;
+        self.inner.flush_in_background(*smallest)?;
         Ok(true)
     }
 }

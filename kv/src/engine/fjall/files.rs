@@ -11,12 +11,12 @@ use fjall::{AbstractTree as _, Keyspace, OwnedWriteBatch, PersistMode, SeqNo, Sl
 use lsm_tree::Table;
 
 use super::backpressure::LEVEL_0_RUNS_MAX;
-use super::garbage::{Kept, Overlap, tables_of};
-use super::{Open, from_io, merges};
+use super::garbage::{LiveEntries, Overlap, tables_of};
+use super::{EngineInner, convert_io_error, merges};
 use crate::engine::{Cf, Error, KEY_BYTES_MAX, Result};
 
 /// fjall starts a new journal at the first flush after the current one has about this size, in bytes.
-pub(super) const JOURNAL_BYTES: u64 = 64 << 20;
+pub(super) const JOURNAL_ROTATION_BYTES: u64 = 64 << 20;
 /// The size of one batch of filler data, in bytes. fjall starts a new journal file only when the current one
 /// is full, so the compactor writes filler until the old file can be deleted. It writes in batches of this
 /// size, so that a concurrent write is delayed by at most one batch.
@@ -25,14 +25,14 @@ pub(super) const PADDING_BYTES: u64 = 1 << 20;
 ///
 /// fjall keeps those files until it notices that no open snapshot needs them. It looks for its oldest open
 /// snapshot only each time this many snapshots have been closed.
-const SNAPSHOTS_PER_SEARCH: usize = 10_000;
+const SNAPSHOT_CLOSES_PER_GC: usize = 10_000;
 
 /// More bytes than any one merge writes: fjall limits its input to about 50 tables.
 const MERGE_BYTES_MAX: u64 = 4 << 30;
 
 /// The disk space that a database's journals use.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Journals {
+pub(super) struct JournalSizes {
     /// The number in the file name of the journal that is being written.
     pub(super) active_id: u64,
     pub(super) active_bytes: u64,
@@ -58,28 +58,28 @@ fn used_bytes(path: &Path) -> u64 {
     own + entries.map(|entry| used_bytes(&entry.path())).sum::<u64>()
 }
 
-impl Open {
+impl EngineInner {
     /// Converts the result of a call to lsm-tree, the library under fjall. After an error, all later calls to
     /// the engine fail.
-    pub(super) fn checked<T>(&self, result: lsm_tree::Result<T>) -> Result<T> {
+    pub(super) fn poison_if_lsm_failed<T>(&self, result: lsm_tree::Result<T>) -> Result<T> {
         self.poison_if_failed(result.map_err(fjall::Error::from))
     }
 
-    fn lock(&self, cf: Cf) -> Result<MutexGuard<'_, ()>> {
+    fn lock_cf(&self, cf: Cf) -> Result<MutexGuard<'_, ()>> {
         self.cf_locks[cf as usize].lock().map_err(|_| Error::Poisoned)
     }
 
     /// Returns the free space of the database's file system, in bytes.
     pub(super) fn free_bytes(&self) -> Result<u64> {
         let path = self.directory.path();
-        free_bytes(path).map_err(|error| from_io(path, error))
+        free_bytes(path).map_err(|error| convert_io_error(path, error))
     }
 
     /// Measures the journals. It counts allocated blocks, because a new journal is a sparse file.
-    pub(super) fn journals(&self) -> Result<Journals> {
-        let mut journals = Journals::default();
-        let entries =
-            fs::read_dir(self.directory.db()).map_err(|error| from_io(self.directory.path(), error))?;
+    pub(super) fn journal_sizes(&self) -> Result<JournalSizes> {
+        let mut journals = JournalSizes::default();
+        let entries = fs::read_dir(self.directory.db())
+            .map_err(|error| convert_io_error(self.directory.path(), error))?;
         for entry in entries.flatten() {
             let id = entry.file_name().to_str().and_then(|name| name.strip_suffix(".jnl")?.parse().ok());
             // fjall may delete a journal at any time.
@@ -107,10 +107,10 @@ impl Open {
         let commit = self.commit_lock.lock().map_err(|_| Error::Poisoned)?;
         supervisor.snapshot_tracker.publish(supervisor.seqno.next());
         drop(commit);
-        (0..SNAPSHOTS_PER_SEARCH).for_each(|_| drop(self.db.snapshot()));
+        (0..SNAPSHOT_CLOSES_PER_GC).for_each(|_| drop(self.db.snapshot()));
         for keyspace in keyspaces() {
             let mut versions = keyspace.tree.get_version_history_lock();
-            self.checked(versions.maintenance(keyspace.path(), self.gc_watermark()))?;
+            self.poison_if_lsm_failed(versions.maintenance(keyspace.path(), self.gc_watermark()))?;
         }
         self.unpin_replaced_tables();
         Ok(())
@@ -120,7 +120,7 @@ impl Open {
     /// follows, so the caller must keep level 0 small.
     pub(super) fn flush_now(&self, cf: Cf) -> Result<()> {
         let keyspace = self.keyspace(cf)?;
-        let writers = self.lock(cf)?;
+        let writers = self.lock_cf(cf)?;
         self.sync()?;
         keyspace.tree.rotate_memtable();
         drop(writers);
@@ -129,17 +129,17 @@ impl Open {
 
     /// Runs the merge or move of tables that is due in `keyspace`, on the calling thread.
     pub(super) fn run_due_merge(&self, keyspace: &Keyspace) -> Result<()> {
-        self.checked(
+        self.poison_if_lsm_failed(
             keyspace.tree.compact(keyspace.config.compaction_strategy.clone(), self.gc_watermark()),
         )?;
         self.delete_obsolete_tables()
     }
 
     /// Frees disk space by deleting the table files that lie entirely within the key range of `overlap`.
-    /// `kept` holds the entries of those files that reads still need. They are written to the database again
+    /// `live` holds the entries of those files that reads still need. They are written to the database again
     /// before the files are deleted.
     ///
-    /// Returns `false`, and changes nothing, if the set of table files has changed since `kept` was
+    /// Returns `false`, and changes nothing, if the set of table files has changed since `live` was
     /// collected, or may be about to change.
     ///
     /// # Concurrency
@@ -149,17 +149,17 @@ impl Open {
     /// - A merge. This function checks that none is running or due. A merge becomes due only when the set of
     ///   files changes, so none can start later.
     ///
-    /// The function also holds the column family's lock. Otherwise an old value from `kept` could overwrite a
+    /// The function also holds the column family's lock. Otherwise an old value from `live` could overwrite a
     /// concurrent write of the same key.
     ///
     /// # Crash
     /// The journal is synced before the tables are deleted, so the rewritten entries survive a crash. An
-    /// entry of `kept` is not rewritten if the memtable has a newer write of its key. The same sync makes
+    /// entry of `live` is not rewritten if the memtable has a newer write of its key. The same sync makes
     /// that newer write durable.
-    pub(super) fn delete_tables(&self, cf: Cf, overlap: Overlap, kept: Kept) -> Result<bool> {
+    pub(super) fn delete_tables(&self, cf: Cf, overlap: Overlap, live: LiveEntries) -> Result<bool> {
         let keyspace = self.keyspace(cf)?;
         let tree = &keyspace.tree;
-        let _writers = self.lock(cf)?;
+        let _writers = self.lock_cf(cf)?;
         let _flushes = tree.get_flush_lock();
         let memtable = tree.active_memtable();
         // With more sealed memtables or runs, fjall could stall the commit.
@@ -175,27 +175,29 @@ impl Open {
         let are_same = |a: &[Table], b: &[Table]| a.iter().map(Table::id).eq(b.iter().map(Table::id));
         // Garbage stays garbage, but an entry that was needed may have been replaced since.
         let is_current = are_same(&now.outside, &overlap.outside) && tree.sealed_memtable_count() == 0;
-        if !are_same(&now.inside, &overlap.inside) || !(is_current || kept.entries.is_empty()) {
+        if !are_same(&now.inside, &overlap.inside) || !(is_current || live.entries.is_empty()) {
             return Ok(false);
         }
         let mut batch = self.marker(keyspace, 0)?;
-        for (key, value) in kept.entries {
+        for (key, value) in live.entries {
             if memtable.get(&key, SeqNo::MAX).is_none() {
                 set(&mut batch, keyspace, key, value);
             }
         }
         self.commit(batch)?;
         self.sync()?;
-        self.checked(tree.drop_range(overlap.range.min().clone()..=overlap.range.max().clone()))?;
+        self.poison_if_lsm_failed(
+            tree.drop_range(overlap.range.min().clone()..=overlap.range.max().clone()),
+        )?;
         Ok(true)
     }
 
     /// Writes and syncs a batch that changes no data in `cf`, but adds `padding_bytes` of filler to the
     /// journal (write-ahead log). The compactor uses such batches to make fjall delete old journal files; see
-    /// [`Open::marker`].
+    /// [`EngineInner::marker`].
     pub(super) fn write_marker(&self, cf: Cf, padding_bytes: u64) -> Result<()> {
         let keyspace = self.keyspace(cf)?;
-        let writers = self.lock(cf)?;
+        let writers = self.lock_cf(cf)?;
         self.throttle(keyspace, padding_bytes)?;
         self.commit(self.marker(keyspace, padding_bytes)?)?;
         drop(writers);
@@ -209,7 +211,7 @@ impl Open {
     /// have all been flushed.
     pub(super) fn flush_in_background(&self, cf: Cf) -> Result<()> {
         let keyspace = self.keyspace(cf)?;
-        let _writers = self.lock(cf)?;
+        let _writers = self.lock_cf(cf)?;
         self.throttle(keyspace, 0)?;
         self.commit(self.marker(keyspace, 0)?)?;
         self.seal(keyspace)

@@ -14,7 +14,7 @@ const SAMPLES: u64 = 32;
 const ENTRY_BYTES: u64 = 8;
 /// The memory overhead of one memtable entry in bytes, in addition to its key and value. The compactor saves
 /// live entries by writing them to the memtable again, and uses this value to estimate the memory for that.
-const KEPT_ENTRY_BYTES: u64 = 128;
+const MEMTABLE_ENTRY_BYTES: u64 = 128;
 
 /// Returns the tables of `tree`, from the newest to the oldest.
 pub(super) fn tables_of(tree: &AnyTree) -> Vec<Table> {
@@ -40,7 +40,7 @@ impl Samples {
     /// Picks sample entries from the table file (SST) `table`, to estimate later how much of it is garbage.
     /// Reads the whole file, and spreads the samples evenly over its bytes. A table file never changes, so
     /// this is needed only once.
-    pub(super) fn draw(table: &Table) -> Result<Samples> {
+    pub(super) fn from_table(table: &Table) -> Result<Samples> {
         let stride = (table.metadata.file_size / SAMPLES).max(1);
         // The position varies within each stride. A fixed one could match a pattern in the deletions, such as
         // every second key.
@@ -108,14 +108,14 @@ pub(super) struct Overlap {
 /// [`Overlap`]). The compactor writes them to the database again before it deletes those files, so that no
 /// data is lost.
 #[derive(Default)]
-pub(super) struct Kept {
+pub(super) struct LiveEntries {
     /// The keys with their values. `None` is a tombstone.
     pub(super) entries: Vec<(Slice, Option<Slice>)>,
     /// The size of `entries` on disk, in bytes.
     pub(super) bytes: u64,
     /// The size in bytes of all entries that were examined to find the live ones. This is the live data plus
     /// the garbage in the table files that are about to be deleted.
-    pub(super) out_of_bytes: u64,
+    pub(super) scanned_bytes: u64,
 }
 
 impl Overlap {
@@ -140,19 +140,23 @@ impl Overlap {
     /// again.
     ///
     /// Returns `None` if the entries would take more than `memory_bytes_max` bytes of memory. Also returns
-    /// `None` if the callback `go_on` cancels the work by returning `false`.
-    pub(super) fn kept(&self, memory_bytes_max: u64, go_on: &dyn Fn() -> bool) -> Result<Option<Kept>> {
+    /// `None` if the callback `should_continue` cancels the work by returning `false`.
+    pub(super) fn live_entries(
+        &self,
+        memory_bytes_max: u64,
+        should_continue: &dyn Fn() -> bool,
+    ) -> Result<Option<LiveEntries>> {
         let bounds = || self.range.min().clone()..=self.range.max().clone();
         let merge =
             |tables: &[Table]| Merger::new(tables.iter().map(|table| table.range(bounds())).collect());
         // Both sides yield their entries by key, and the entries of one key from the newest to the oldest.
         let mut outside = merge(&self.outside);
         let mut other = outside.next().transpose()?;
-        let (mut kept, mut previous) = (Kept::default(), None);
+        let (mut live, mut previous) = (LiveEntries::default(), None);
         for entry in merge(&self.inside) {
             let entry = entry?;
             let key = &entry.key.user_key;
-            kept.out_of_bytes += bytes_of(&entry);
+            live.scanned_bytes += bytes_of(&entry);
             if previous.replace(key.clone()).is_some_and(|previous: Slice| previous == *key) {
                 continue;
             }
@@ -166,13 +170,15 @@ impl Overlap {
             };
             if is_needed {
                 let value = (!entry.key.is_tombstone()).then(|| Slice::from(&entry.value[..]));
-                kept.entries.push((Slice::from(&key[..]), value));
-                kept.bytes += bytes_of(&entry);
+                live.entries.push((Slice::from(&key[..]), value));
+                live.bytes += bytes_of(&entry);
             }
-            if kept.bytes + kept.entries.len() as u64 * KEPT_ENTRY_BYTES > memory_bytes_max || !go_on() {
+            if live.bytes + live.entries.len() as u64 * MEMTABLE_ENTRY_BYTES > memory_bytes_max
+                || !should_continue()
+            {
                 return Ok(None);
             }
         }
-        Ok(Some(kept))
+        Ok(Some(live))
     }
 }

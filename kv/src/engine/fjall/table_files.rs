@@ -16,7 +16,7 @@ use lsm_tree::file::TABLES_FOLDER;
 use lsm_tree::{Table, TableId};
 
 use super::merges::is_merging;
-use super::{FjallEngine, Open};
+use super::{EngineInner, FjallEngine};
 use crate::engine::{Cf, Result};
 
 /// The extra handles of one column family's tables.
@@ -52,7 +52,7 @@ impl FjallEngine {
     /// # Errors
     /// An fsync has failed. All later calls to the engine then fail too.
     pub fn maintain_table_files(&self) -> Result<()> {
-        for (cf, keyspace) in self.0.families() {
+        for (cf, keyspace) in self.0.column_families() {
             self.0.pinned(cf).update(keyspace);
             if is_merging(keyspace) {
                 self.0.sync_new_tables(cf, keyspace)?;
@@ -62,10 +62,10 @@ impl FjallEngine {
     }
 }
 
-impl Open {
+impl EngineInner {
     /// Does the deletions of [`FjallEngine::maintain_table_files`] now, if that function is in use.
     pub(super) fn unpin_replaced_tables(&self) {
-        for (cf, keyspace) in self.families() {
+        for (cf, keyspace) in self.column_families() {
             let mut pinned = self.pinned(cf);
             if pinned.version_id.is_some() {
                 pinned.update(keyspace);
@@ -86,7 +86,7 @@ impl Open {
         Ok(())
     }
 
-    fn families(&self) -> impl Iterator<Item = (Cf, &Keyspace)> {
+    fn column_families(&self) -> impl Iterator<Item = (Cf, &Keyspace)> {
         Cf::ALL.into_iter().filter_map(|cf| Some((cf, self.keyspaces[cf as usize].as_ref()?)))
     }
 

@@ -73,7 +73,7 @@ impl OnDisk {
     }
 
     /// Copies the engine's directory, lets `change` modify the copy, and reopens the engine on the copy.
-    fn go_on_with_a_copy(&mut self, change: impl FnOnce(&Watched, PathBuf)) -> bool {
+    fn reopen_from_copy(&mut self, change: impl FnOnce(&Watched, PathBuf)) -> bool {
         self.lives += 1;
         let next = self.root.path().join(self.lives.to_string());
         copy_directory(&self.engine.path, &next);
@@ -93,7 +93,7 @@ impl Rig for OnDisk {
         if self.engine.layout != Layout::Memtables {
             self.engine.engine = None;
         }
-        self.go_on_with_a_copy(|_, _| {})
+        self.reopen_from_copy(|_, _| {})
     }
 
     fn cut_power(&mut self) -> bool {
@@ -101,7 +101,7 @@ impl Rig for OnDisk {
             return false;
         }
         let round = self.lives;
-        self.go_on_with_a_copy(|watched, copy| {
+        self.reopen_from_copy(|watched, copy| {
             let journal = journals(&copy).pop().unwrap();
             let (synced, written) = (watched.synced.load(Ordering::SeqCst), written_length(&journal));
             // Keep a different share of the unsynced tail each time, from none of it to all of it.

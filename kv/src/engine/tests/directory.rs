@@ -51,7 +51,7 @@ fn a_directory_in_use_is_refused_until_the_last_handle_is_gone() {
 }
 
 #[test]
-fn a_directory_of_somebody_else_is_refused_and_left_alone() {
+fn a_foreign_directory_is_rejected_and_left_unchanged() {
     let root = super::directory();
     fs::write(root.path().join("thesis.tex"), "years of work").unwrap();
     let error = refusal(root.path());
@@ -118,7 +118,7 @@ fn a_damaged_format_file_is_corrupt() {
 }
 
 #[test]
-fn a_half_made_engine_is_made_again() {
+fn an_interrupted_creation_is_restarted() {
     let (root, path) = closed_engine(0);
     for stage in ["nothing but a lock", "nothing made", "a database without format", "all but complete"] {
         let half = root.path().join(stage);

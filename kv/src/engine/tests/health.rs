@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use super::super::{Cf, Engine, Error, FjallEngine, FjallOptions, WriteBatch};
 
-/// The pause between two checks while a test waits for the engine to fail. After `LOOKS` checks, which take
+/// The pause between two checks while a test waits for the engine to fail. After `CHECKS_MAX` checks, which take
 /// half a minute, the test times out.
 const PAUSE: Duration = Duration::from_millis(5);
-const LOOKS: u32 = 6000;
+const CHECKS_MAX: u32 = 6000;
 
 /// Renames the directories into which the engine at `path` writes its tables, so that flushes fail.
-fn take_tables(path: &std::path::Path) {
+fn break_table_directories(path: &std::path::Path) {
     let keyspaces = path.join("data/db/keyspaces");
     for keyspace in std::fs::read_dir(keyspaces).unwrap() {
         let tables = keyspace.unwrap().path().join("tables");
@@ -50,7 +50,7 @@ fn a_damaged_file_that_only_a_reader_sees_is_a_failure_of_the_engine() {
     }
     let keyspace = engine.keyspace_of(Cf::Default);
     let (_quiet, pause) = mpsc::channel::<()>();
-    let is_written = (0..LOOKS).any(|_| {
+    let is_written = (0..CHECKS_MAX).any(|_| {
         assert!(pause.recv_timeout(PAUSE).is_err());
         keyspace.sealed_memtable_count() == 0
     });
@@ -67,13 +67,13 @@ fn a_failure_in_the_background_is_found_without_a_write() {
     let options = FjallOptions { memtable_bytes: 1 << 10, ..FjallOptions::default() };
     let engine = FjallEngine::open_with(&path, &Cf::ALL, &options).unwrap();
     engine.check_health().unwrap();
-    take_tables(&path);
+    break_table_directories(&path);
     let mut batch = WriteBatch::new();
     batch.put(Cf::Default, "k".to_owned(), vec![7; 4 << 10]);
     engine.write(batch).unwrap();
     // Nothing is sent on this channel. Receiving with a timeout only serves as a pause.
     let (_quiet, pause) = mpsc::channel::<()>();
-    let looks = (0..LOOKS).find_map(|_| {
+    let looks = (0..CHECKS_MAX).find_map(|_| {
         assert!(pause.recv_timeout(PAUSE).is_err());
         engine.check_health().err()
     });

@@ -132,7 +132,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
 
     #[test]
-    fn both_engines_answer_alike(steps in vec(step(), 1..60)) {
+    fn both_engines_return_the_same_results(steps in vec(step(), 1..60)) {
         let mut pair = Pair::new();
         for step in steps {
             pair.take(step);

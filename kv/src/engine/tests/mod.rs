@@ -1,6 +1,7 @@
 //! Tests of the storage engines: the conformance suite, a comparison of the two engines, and the on-disk
 //! engine's directory and failure handling.
 
+mod backpressure;
 mod compaction;
 mod conform;
 mod crash;
@@ -9,7 +10,6 @@ mod health;
 mod low_space;
 mod mirror;
 mod resources;
-mod room;
 mod snapshots;
 mod versions;
 

@@ -51,7 +51,7 @@ pub fn collect_garbage(
         let (version, record) = record?;
         let (encoded, commit_ts) = split_version(&version).ok_or_else(|| not_of_a_transaction(&version))?;
         if encoded != &garbage.key[..] {
-            garbage.begin(version.slice(..encoded.len()));
+            garbage.start_key(version.slice(..encoded.len()));
         }
         let is_enough = garbage.removals.len() >= max.removals || garbage.bytes >= max.bytes;
         if looks >= max.looks || is_enough {
@@ -59,10 +59,10 @@ pub fn collect_garbage(
             return Ok((garbage.removals, Some(position)));
         }
         if commit_ts <= safe_point {
-            garbage.take(version, commit_ts, Write::decode(record)?);
+            garbage.visit_version(version, commit_ts, Write::decode(record)?);
         }
     }
-    garbage.begin(Bytes::new());
+    garbage.start_key(Bytes::new());
     Ok((garbage.removals, None))
 }
 
@@ -105,11 +105,11 @@ impl Garbage {
         let Some(length) = encoded_len(position) else { return Ok((garbage, position)) };
         let (key, timestamps) = position.split_at(length);
         let ([next, decided_at], []) = timestamps.as_chunks::<8>() else { return Ok((garbage, position)) };
-        garbage.begin(Bytes::copy_from_slice(key));
+        garbage.start_key(Bytes::copy_from_slice(key));
         let version = [key, decided_at].concat();
         // The record is missing if another scan has removed it. That scan removes the older versions too.
         if let Some(record) = reader.raw().get_cf(Cf::Write, &version)? {
-            garbage.take(version.into(), !u64::from_be_bytes(*decided_at), Write::decode(record)?);
+            garbage.visit_version(version.into(), !u64::from_be_bytes(*decided_at), Write::decode(record)?);
         }
         Ok((garbage, &position[..length + next.len()]))
     }
@@ -122,7 +122,7 @@ impl Garbage {
 
     /// Moves the garbage collection scan on to `key`. If the previous key was deleted as of the safe point,
     /// its tombstone (the write record of that delete) is removed now, after all its older versions.
-    fn begin(&mut self, key: Bytes) {
+    fn start_key(&mut self, key: Bytes) {
         if let Some(key) = self.deletion.take() {
             self.remove(Cf::Write, key);
         }
@@ -132,7 +132,7 @@ impl Garbage {
     /// Decides whether `write`, the current key's next older write record, is garbage, and if so selects it
     /// for deletion. `version` is the key under which the record is stored. Its `commit_ts` is at or before
     /// the GC safe point.
-    fn take(&mut self, version: Bytes, commit_ts: u64, write: Write) {
+    fn visit_version(&mut self, version: Bytes, commit_ts: u64, write: Write) {
         let decides = self.decided_at.is_none() && matches!(write.kind, Kind::Put | Kind::Delete);
         if decides {
             self.decided_at = Some(commit_ts);
@@ -200,7 +200,7 @@ mod tests {
     }
 
     /// Returns the value of every key at every timestamp from `safe_point` on.
-    fn seen(storage: &StandaloneStorage, safe_point: u64) -> Vec<Option<Bytes>> {
+    fn visible_values(storage: &StandaloneStorage, safe_point: u64) -> Vec<Option<Bytes>> {
         let reader = storage.reader();
         let at = |ts| (0..3).map(move |number| (number, ts));
         let all = (safe_point..=END + 1).flat_map(at);
@@ -209,13 +209,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nobody_after_the_safe_point_sees_a_difference(
+        fn gc_changes_no_read_at_or_after_the_safe_point(
             history in history(), safe_point in 0..END, looks in 2usize..9, removals in 1usize..5
         ) {
             let engine = MemEngine::new();
             let storage = StandaloneStorage::new(Arc::new(engine.clone()));
             write(&storage, &history);
-            let before = seen(&storage, safe_point);
+            let before = visible_values(&storage, safe_point);
             let mut next = Some(Bytes::new());
             for _ in 0..10 * END {
                 let Some(start) = next.take() else { break };
@@ -226,16 +226,19 @@ mod tests {
                 next = rest;
                 storage.write(modifies).unwrap();
                 // Check after every batch, because clients can read between batches.
-                prop_assert_eq!(&seen(&storage, safe_point), &before);
+                prop_assert_eq!(&visible_values(&storage, safe_point), &before);
             }
             prop_assert_eq!(next, None, "garbage collection must terminate");
-            check_rest(&engine, safe_point)?;
+            check_remaining_versions(&engine, safe_point)?;
         }
     }
 
     /// Verifies that each key has at most one version at or before the safe point, that this version is a
     /// put, and that no value is left without its write record.
-    fn check_rest(engine: &MemEngine, safe_point: u64) -> std::result::Result<(), TestCaseError> {
+    fn check_remaining_versions(
+        engine: &MemEngine,
+        safe_point: u64,
+    ) -> std::result::Result<(), TestCaseError> {
         let all = std::ops::Bound::Unbounded;
         let (mut old, mut values) = (BTreeSet::new(), BTreeSet::new());
         for pair in engine.range(Cf::Write, all, all).unwrap() {

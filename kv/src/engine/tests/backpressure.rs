@@ -20,7 +20,7 @@ fn open(path: &Path) -> FjallEngine {
 
 /// Writes 16 times the capacity of a memtable. Returns the peak size of the active memtable, and the peak
 /// number of sealed memtables.
-fn write_much(engine: &FjallEngine) -> Result<(u64, usize)> {
+fn write_16_memtables(engine: &FjallEngine) -> Result<(u64, usize)> {
     let keyspace = engine.keyspace_of(Cf::Default);
     let mut most = (0, 0);
     for n in 0..256 {
@@ -36,11 +36,11 @@ fn write_much(engine: &FjallEngine) -> Result<(u64, usize)> {
 /// Simulates a stalled disk: blocks all flushes, and runs a writer thread until it stalls or finishes. Then
 /// calls `meanwhile` and unblocks the flushes. Returns what the writer has measured: the peak size of the
 /// active memtable, and the peak number of memtables that waited to be flushed.
-fn write_while_the_disk_stands_still(engine: &FjallEngine, meanwhile: impl FnOnce()) -> Result<(u64, usize)> {
+fn write_with_flushes_blocked(engine: &FjallEngine, meanwhile: impl FnOnce()) -> Result<(u64, usize)> {
     let keyspace = engine.keyspace_of(Cf::Default);
-    let stands_still = keyspace.tree.get_flush_lock();
+    let flush_lock = keyspace.tree.get_flush_lock();
     thread::scope(|scope| {
-        let writer = scope.spawn(|| write_much(engine));
+        let writer = scope.spawn(|| write_16_memtables(engine));
         let waits = || {
             keyspace.sealed_memtable_count() >= 1
                 && keyspace.tree.active_memtable().size() >= MEMTABLE * 7 / 8
@@ -50,7 +50,7 @@ fn write_while_the_disk_stands_still(engine: &FjallEngine, meanwhile: impl FnOnc
             thread::sleep(Duration::from_millis(1));
         }
         meanwhile();
-        drop(stands_still);
+        drop(flush_lock);
         writer.join().unwrap()
     })
 }
@@ -59,24 +59,24 @@ fn write_while_the_disk_stands_still(engine: &FjallEngine, meanwhile: impl FnOnc
 fn memory_is_bounded_however_slow_the_disk_is() {
     let root = super::directory();
     let engine = open(&root.path().join("kv"));
-    let (active, waiting) = write_while_the_disk_stands_still(&engine, || ()).unwrap();
+    let (active, waiting) = write_with_flushes_blocked(&engine, || ()).unwrap();
     assert!(active <= MEMTABLE + 2 * VALUE as u64, "a memtable of {active} bytes");
     assert!(waiting <= 3, "{waiting} memtables waited at once");
 }
 
 #[test]
-fn a_writer_does_not_wait_for_what_else_the_background_has_to_do() {
+fn a_writer_does_not_wait_for_other_background_work() {
     let root = super::directory();
     let engine = open(&root.path().join("kv"));
     let other = engine.keyspace_of(Cf::Lock);
-    let keeps_it_busy = other.tree.get_flush_lock();
+    let flush_lock = other.tree.get_flush_lock();
     other.insert("k", "v").unwrap();
     other.rotate_memtable().unwrap();
     let (done, is_done) = mpsc::channel();
     let written = thread::scope(|scope| {
-        scope.spawn(|| done.send(write_much(&engine)));
+        scope.spawn(|| done.send(write_16_memtables(&engine)));
         let written = is_done.recv_timeout(Duration::from_secs(60));
-        drop(keeps_it_busy);
+        drop(flush_lock);
         written
     });
     written.expect("it waits").unwrap();
@@ -99,7 +99,7 @@ fn small_changes_count_with_what_they_take_in_memory() {
 }
 
 #[test]
-fn what_is_written_keeps_nothing_else_in_memory() {
+fn a_write_does_not_pin_the_buffers_of_its_batch() {
     let root = super::directory();
     let engine = open(&root.path().join("kv"));
     let block = Bytes::from(vec![7; 4 << 10]);
@@ -111,17 +111,17 @@ fn what_is_written_keeps_nothing_else_in_memory() {
 }
 
 #[test]
-fn a_writer_that_waits_hears_that_the_disk_is_gone() {
+fn a_stalled_writer_gets_the_error_of_a_failed_flush() {
     let root = super::directory();
     let path = root.path().join("kv");
     let engine = open(&path);
-    let take_tables = || {
+    let break_table_directories = || {
         for keyspace in std::fs::read_dir(path.join("data/db/keyspaces")).unwrap() {
             let tables = keyspace.unwrap().path().join("tables");
             std::fs::rename(&tables, tables.with_extension("gone")).unwrap();
         }
     };
-    let error = write_while_the_disk_stands_still(&engine, take_tables).unwrap_err();
+    let error = write_with_flushes_blocked(&engine, break_table_directories).unwrap_err();
     // Either the writer or fjall's background thread is the first to find that the directory is missing.
     assert!(matches!(error, Error::Corrupt { .. } | Error::Other(_)), "{error:?}");
     assert!(matches!(engine.sync(), Err(Error::Poisoned)));
