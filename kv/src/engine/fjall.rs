@@ -28,6 +28,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
 use bytes::Bytes;
+use fjall::config::PartitioningPolicy;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable, SeqNo};
 
 use self::backpressure::ENTRY_OVERHEAD_BYTES;
@@ -250,7 +251,12 @@ fn builder(db: &Path, options: &FjallOptions, threads: usize) -> fjall::Database
 /// Opens the keyspaces for `cfs`, and creates those that are missing. `path` is the engine's directory, for
 /// error messages.
 fn open_keyspaces(path: &Path, database: &Database, cfs: &[Cf], options: &FjallOptions) -> Result<Keyspaces> {
-    let settings = || KeyspaceCreateOptions::default().max_memtable_size(options.memtable_bytes);
+    // Merges build partitioned Bloom filters as they go: see the module `table_files`.
+    let settings = || {
+        KeyspaceCreateOptions::default()
+            .max_memtable_size(options.memtable_bytes)
+            .filter_block_partitioning_policy(PartitioningPolicy::new([false, true]))
+    };
     let mut keyspaces = Keyspaces::default();
     for &cf in cfs {
         let opened = database.keyspace(cf.name(), settings);

@@ -1,25 +1,27 @@
-//! Keeps slow file operations out of the lock that all reads and writes of a column family take.
+//! Keeps slow work out of the lock that all reads and writes of a column family take.
 //!
-//! lsm-tree holds that lock exclusively while it does two things, each of which can take 100 ms per table:
+//! lsm-tree holds that lock exclusively during the following steps, each of which can take 100 ms or more:
 //!
-//! - At the end of a merge, it fsyncs the last output table. So the output is synced here while it grows, as
-//!   with RocksDB's `bytes_per_sync`.
-//! - When it forgets an old *version* (a set of tables), it drops the version's table handles, and the last
-//!   handle of a replaced table deletes the file. So one more handle of each table is kept here.
+//! - At the end of a merge, it builds the Bloom filter of the last output table, which may hold millions of
+//!   tombstones. So new keyspaces use partitioned filters, which are built while the table grows.
+//! - It then fsyncs that table. So the table is synced here while it grows, as with RocksDB's
+//!   `bytes_per_sync`.
+//! - When it forgets an old *version* (a set of tables and memtables), it drops the version's handles. The last
+//!   handle deletes a replaced table, or frees a flushed memtable. So one more handle of each is kept here.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 
 use fjall::{AbstractTree as _, Keyspace};
 use lsm_tree::file::TABLES_FOLDER;
-use lsm_tree::{Table, TableId};
+use lsm_tree::{Memtable, Table, TableId};
 
 use super::merges::is_merging;
 use super::{EngineInner, FjallEngine};
 use crate::engine::{Cf, Result};
 
-/// The extra handles of one column family's tables.
+/// The extra handles of one column family's tables and memtables.
 #[derive(Default)]
 pub(super) struct PinnedTables {
     /// The id of the version that `current` mirrors. Ids are consecutive.
@@ -27,10 +29,12 @@ pub(super) struct PinnedTables {
     current: BTreeMap<TableId, Table>,
     /// The replaced tables, each with the id of a version that no longer has it.
     replaced: Vec<(Table, u64)>,
+    /// The memtables by id.
+    memtables: BTreeMap<u64, Arc<Memtable>>,
 }
 
 impl PinnedTables {
-    /// Pins the new tables of `keyspace`, and unpins the replaced ones that lsm-tree has forgotten.
+    /// Pins the new tables and memtables of `keyspace`, and unpins those that lsm-tree has forgotten.
     fn update(&mut self, keyspace: &Keyspace) {
         let version = keyspace.tree.current_version();
         if self.version_id.replace(version.id()) != Some(version.id()) {
@@ -41,6 +45,9 @@ impl PinnedTables {
         }
         let oldest_id = version.id().saturating_sub(keyspace.tree.version_free_list_len() as u64);
         self.replaced.retain(|(_, version_id)| *version_id > oldest_id);
+        let active = keyspace.tree.active_memtable();
+        self.memtables.insert(active.id(), active);
+        self.memtables.retain(|_, memtable| Arc::strong_count(memtable) > 1);
     }
 }
 

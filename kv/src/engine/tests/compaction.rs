@@ -251,6 +251,25 @@ fn replaced_tables_are_deleted_by_maintenance_and_not_under_the_lock_of_reads() 
 }
 
 #[test]
+fn a_merge_writes_partitioned_filters_that_admit_every_key() {
+    let root = super::directory();
+    let engine = FjallEngine::open(root.path(), &Cf::ALL).unwrap();
+    let keyspace = engine.keyspace_of(Cf::Default);
+    let key = |number: u64| format!("{number:05}");
+    // The first table moves to the last level, and the next four are merged into it.
+    for table in 0..5 {
+        let mut batch = WriteBatch::new();
+        (table..12_000).step_by(5).for_each(|number| batch.put(Cf::Default, key(number), ""));
+        engine.write(batch).unwrap();
+        keyspace.rotate_memtable_and_wait().unwrap();
+        super::wait_until("fjall has merged", || engine.database().compactions_completed() as u64 > table);
+    }
+    let version = keyspace.tree.current_version();
+    assert!(version.iter_tables().all(|table| table.regions.filter_tli.is_some()));
+    assert!((0..12_000).all(|number| engine.get(Cf::Default, key(number).as_bytes()).unwrap().is_some()));
+}
+
+#[test]
 fn concurrent_writes_and_restarts_lose_nothing_and_revive_nothing() {
     let root = super::directory();
     let (mut model, mut random, mut steps) = (Model::new(), 1u64, 0);
