@@ -1,5 +1,6 @@
 //! Tests that neither the compactor nor a lack of disk space can stall the engine, or make it fill the disk.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Bound::Unbounded;
 use std::path::Path;
@@ -256,6 +257,9 @@ fn the_padding_of_a_journal_is_freed_although_writes_continue() {
     super::wait_until("the journal is replaced", || super::journals(&path).len() == 2);
     // Other files have taken the rest of the space that the compactor may spend.
     let policy = CompactionPolicy { free_bytes_min: free_bytes(&path), ..policy };
-    compactor.run_pass(policy, &|| true).unwrap();
-    super::wait_until("the old journal is deleted", || free_bytes(&path) > JOURNAL_BYTES);
+    let compactor = RefCell::new(compactor);
+    super::wait_until("the old journal is deleted", || {
+        compactor.borrow_mut().run_pass(policy, &|| true).unwrap();
+        free_bytes(&path) > JOURNAL_BYTES
+    });
 }
