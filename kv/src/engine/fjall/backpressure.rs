@@ -179,10 +179,10 @@ impl EngineInner {
         }
     }
 
-    /// Returns whether writing `bytes` leaves `free_bytes_min` of the disk free, and at least the space for
-    /// one flush.
+    /// Returns whether writing `bytes` leaves `free_bytes_min` of the disk free, and a margin for
+    /// concurrent writes: as much again, but at most one memtable.
     fn has_space(&self, bytes: u64, free_bytes_min: u64) -> Result<bool> {
-        Ok(bytes == 0
-            || bytes.saturating_add(free_bytes_min.max(self.memtable_bytes)) <= self.free_bytes()?)
+        let margin = bytes.min(self.memtable_bytes);
+        Ok(bytes == 0 || bytes.saturating_add(free_bytes_min.max(margin)) <= self.free_bytes()?)
     }
 }
