@@ -16,19 +16,26 @@
 
 mod router;
 mod store;
+mod transaction;
 mod verdict;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use kv::client::{Call, Failure, Link, Lost, Retry, backoff};
 use proto::kvrpcpb::*;
 use proto::metapb::Region;
 use runtime::tls::Security;
+use tokio::sync::Semaphore;
 
 use crate::pd::{self, Pd};
 use router::{ATTEMPT_TIMEOUT_DEFAULT, Router};
+pub use transaction::{TransactError, Transaction, TransactionError};
+
+/// Maximum number of requests that one transaction has in flight.
+const CONCURRENCY: usize = 32;
 
 /// A client's timeouts and retry policy.
 #[derive(Clone, Copy, Debug)]
@@ -71,8 +78,8 @@ pub enum Error {
     Refused(String),
 }
 
-/// A gRPC client of a cluster. It runs one operation at a time; clone it for concurrent operations. Clones
-/// are cheap, and share the region cache and the connections.
+/// A gRPC client of a cluster. It runs any number of transactions at once, but only one raw operation.
+/// Clones are cheap, and share the region cache and the connections.
 #[derive(Clone)]
 pub struct Client {
     pd: Pd,
@@ -84,6 +91,8 @@ pub struct Client {
     router: Arc<Router>,
     /// The region that served the last request. A clone may have replaced it in the shared cache since.
     last_region: Option<Region>,
+    /// The permits for background tasks that release the locks of finished transactions.
+    cleanups: Arc<Semaphore>,
 }
 
 impl Client {
@@ -117,6 +126,7 @@ impl Client {
             first_attempt: Instant::now(),
             options,
             last_region: None,
+            cleanups: Arc::new(Semaphore::new(transaction::CLEANUPS_MAX as usize)),
         }
     }
 
@@ -224,11 +234,15 @@ impl Client {
     /// or cannot safely be retried.
     async fn call<R: Call>(&mut self, key: &[u8], request: R) -> Result<R::Answer, Error> {
         let start = Instant::now();
-        let mut retry = Retry::new(R::IS_READ, self.options.repeat_unknown && R::MAY_REPEAT);
+        let is_repeatable = R::IS_READ || (self.options.repeat_unknown && R::MAY_REPEAT);
+        let mut retry = Retry::new(R::IS_READ, is_repeatable);
         let lost = loop {
-            let lost = match self.send(key, request.clone()).await {
-                Ok(answer) => return Ok(answer),
-                Err(lost) => lost,
+            let lost = match self.router.send(key, request.clone(), is_repeatable).await {
+                Ok((answer, region)) => {
+                    self.last_region = Some(region);
+                    return Ok(answer);
+                }
+                Err(failure) => Lost::from(failure),
             };
             match retry.on_failure(&lost) {
                 Some(wait) if start.elapsed() + wait <= self.options.timeout => {
@@ -261,9 +275,22 @@ impl Link for Client {
 
     async fn send<C: Call>(&mut self, key: &[u8], call: C) -> Result<C::Answer, Lost> {
         self.last_region = None;
-        let (response, region) = self.router.send(key, call).await?;
+        let (response, region) = self.router.send(key, call, C::MAY_REPEAT).await?;
         self.last_region = Some(region);
         Ok(response)
+    }
+
+    async fn send_all<C: Call>(&mut self, calls: Vec<(Bytes, C)>) -> Vec<Result<C::Answer, Lost>> {
+        self.last_region = None;
+        let (router, mut sends) = (&*self.router, Vec::with_capacity(calls.len()));
+        for (key, call) in calls {
+            sends.push(async move { Ok(router.send(&key, call, C::MAY_REPEAT).await?.0) });
+        }
+        join_all(sends).await
+    }
+
+    fn concurrency(&self) -> usize {
+        CONCURRENCY
     }
 
     fn now_ms(&self) -> u64 {

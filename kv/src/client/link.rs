@@ -20,6 +20,29 @@ pub trait Link: Send {
     /// Sends `call` to the leader of the region that holds `key`, and returns the response.
     fn send<C: Call>(&mut self, key: &[u8], call: C) -> impl Future<Output = Result<C::Answer, Lost>> + Send;
 
+    /// Sends each call as [`Link::send`] does, to the region that holds its key, and returns the results in the
+    /// same order. A link whose [`Link::concurrency`] is above 1 sends them all at once.
+    fn send_all<C: Call>(
+        &mut self,
+        calls: Vec<(Bytes, C)>,
+    ) -> impl Future<Output = Vec<Result<C::Answer, Lost>>> + Send {
+        async move {
+            let mut results = Vec::with_capacity(calls.len());
+            for (key, call) in calls {
+                results.push(self.send(&key, call).await);
+            }
+            results
+        }
+    }
+
+    /// Returns the maximum number of calls for one [`Link::send_all`], which must be at least 1.
+    ///
+    /// With 1, a transaction visits its regions one after another, and takes none of the shortcuts that
+    /// parallel requests call for. The course's graded simulations depend on that sequence of requests.
+    fn concurrency(&self) -> usize {
+        1
+    }
+
     /// Returns the time on the client's monotonic clock, in milliseconds.
     fn now_ms(&self) -> u64;
 
@@ -45,6 +68,11 @@ pub trait Link: Send {
     fn offers_one_phase_commit(&self) -> bool {
         false
     }
+}
+
+/// Returns whether `link` sends requests to several regions at once.
+pub(super) fn is_parallel(link: &impl Link) -> bool {
+    link.concurrency() > 1
 }
 
 /// The error for a request that failed or got no response.

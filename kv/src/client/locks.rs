@@ -2,9 +2,10 @@
 //! those that are old enough to block garbage collection.
 //!
 //! If a response reports several locks of one transaction, the client checks that transaction's status only
-//! once, and resolves the locks with one request per region.
+//! once, and resolves the locks with one request per region. The requests for different transactions and
+//! regions are sent at once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use proto::kvrpcpb::*;
@@ -13,12 +14,17 @@ use super::batch::{REQUEST_KEYS_MAX, group};
 use super::call::Call;
 use super::error::{Error, Result, describe};
 use super::link::{Link, Lost};
-use super::retry::{region_end, rest, timestamp};
+use super::retry::{Backoff, RetryReason, region_end, timestamp};
 use crate::codec::{encode_key, first_key_from};
 use crate::txn::time::physical_ms;
 
 /// Maximum number of locks that one `ScanLock` request asks for.
 const LOCKS_AT_ONCE: u32 = REQUEST_KEYS_MAX as u32;
+
+/// The result of one attempt at a transaction's request: its response, or the reason to retry it.
+pub(super) type Attempt<A> = std::result::Result<A, RetryReason>;
+/// The result of one attempt to resolve a transaction's locks: whether they are gone, or the failed request.
+type Resolution = std::result::Result<bool, Lost>;
 
 /// Sends a request with [`send_once`], which also tries to resolve the locks of other transactions that block
 /// it. Retries until no lock blocks the request.
@@ -29,11 +35,11 @@ pub(super) async fn send_until_unlocked<C: Call>(
     request: C,
     take_errors: impl Fn(&mut C::Answer) -> Vec<KeyError>,
 ) -> Result<C::Answer> {
-    let mut attempts = 0;
+    let mut backoff = Backoff::default();
     loop {
         match send_once(link, start_ts, key, request.clone(), &take_errors).await? {
             Ok(answer) => return Ok(answer),
-            Err(why) => rest(link, &mut attempts, why).await?,
+            Err(reason) => backoff.wait(link, reason).await?,
         }
     }
 }
@@ -49,7 +55,7 @@ pub(super) async fn send_once<C: Call>(
     key: &[u8],
     request: C,
     take_errors: impl Fn(&mut C::Answer) -> Vec<KeyError>,
-) -> Result<std::result::Result<C::Answer, String>> {
+) -> Result<Attempt<C::Answer>> {
     let sent = link.send(&encode_key(key), request).await;
     check_response(link, start_ts, sent, take_errors).await
 }
@@ -67,23 +73,45 @@ pub(super) async fn check_response<A>(
     start_ts: u64,
     sent: std::result::Result<A, Lost>,
     take_errors: impl Fn(&mut A) -> Vec<KeyError>,
-) -> Result<std::result::Result<A, String>> {
-    let mut answer = match sent {
-        Ok(answer) => answer,
-        Err(Lost { is_refused: true, why, .. }) => return Err(Error::Refused(why)),
-        Err(Lost { why, .. }) => return Ok(Err(why)),
-    };
-    let errors = take_errors(&mut answer);
-    let locks = errors.iter().map_while(|error| error.locked.clone()).collect();
-    for locks in by_transaction(link, locks) {
+) -> Result<Attempt<A>> {
+    check_responses(link, start_ts, vec![sent], take_errors).await.remove(0)
+}
+
+/// Works like [`check_response`] for each request of a round, but resolves the locks of all responses together.
+pub(super) async fn check_responses<A>(
+    link: &mut impl Link,
+    start_ts: u64,
+    sent: Vec<std::result::Result<A, Lost>>,
+    take_errors: impl Fn(&mut A) -> Vec<KeyError>,
+) -> Vec<Result<Attempt<A>>> {
+    let (mut results, mut locks) = (Vec::new(), Vec::new());
+    for result in sent {
+        results.push(result.map(|mut response| {
+            let errors = take_errors(&mut response);
+            locks.extend(errors.iter().map_while(|error| error.locked.clone()));
+            (response, errors)
+        }));
+    }
+    let mut is_unblocked = results.iter().all(std::result::Result::is_ok);
+    for groups in by_transaction(link, locks).chunks(link.concurrency()) {
         // A failure here does no harm, because the next attempt finds the locks again.
-        let _ = resolve(link, &locks, start_ts).await;
+        is_unblocked &= resolve(link, groups, start_ts).await.iter().all(|result| *result == Ok(true));
     }
-    if let Some(error) = errors.iter().find(|error| error.locked.is_none()) {
-        let why = describe(error);
-        return Err(if error.abort.is_empty() { Error::Conflict(why) } else { Error::Refused(why) });
-    }
-    Ok(errors.last().map(describe).map_or(Ok(answer), Err))
+    let decide = |result: std::result::Result<(A, Vec<KeyError>), Lost>| {
+        let (response, errors) = match result {
+            Ok(received) => received,
+            Err(Lost { is_refused: true, why, .. }) => return Err(Error::Refused(why)),
+            Err(Lost { why, .. }) => return Ok(Err(why.into())),
+        };
+        if let Some(error) = errors.iter().find(|error| error.locked.is_none()) {
+            let why = describe(error);
+            return Err(if error.abort.is_empty() { Error::Conflict(why) } else { Error::Refused(why) });
+        }
+        Ok(errors
+            .last()
+            .map_or(Ok(response), |error| Err(RetryReason { why: describe(error), is_unblocked })))
+    };
+    results.into_iter().map(decide).collect()
 }
 
 /// Groups `locks` so that one check of a transaction's status decides the outcome of a whole group. The locks
@@ -96,22 +124,62 @@ fn by_transaction(link: &impl Link, mut locks: Vec<LockInfo>) -> Vec<Vec<LockInf
     locks.sort_by(|a, b| a.key.cmp(&b.key));
     let mut groups: BTreeMap<_, Vec<LockInfo>> = BTreeMap::new();
     for lock in locks {
-        let is_pessimistic = lock.lock_type() == Op::PessimisticLock;
-        groups.entry((lock.lock_version, lock.primary_lock.clone(), is_pessimistic)).or_default().push(lock);
+        groups
+            .entry((lock.lock_version, lock.primary_lock.clone(), is_pessimistic(&lock)))
+            .or_default()
+            .push(lock);
     }
     groups.into_values().collect()
 }
 
-/// Checks the status of the transaction that holds `locks`, a group from [`by_transaction`]. Commits or rolls
-/// back the locks if that transaction has finished, and returns whether it has. `caller_ts` is the start
-/// timestamp of the transaction that the locks block.
-async fn resolve(
-    link: &mut impl Link,
-    locks: &[LockInfo],
-    caller_ts: u64,
-) -> std::result::Result<bool, Lost> {
-    let Some(lock) = locks.iter().max_by_key(|lock| lock.lock_ttl) else { return Ok(true) };
-    let current_ts = link.timestamp().await?;
+/// Checks the status of the transaction of each of `groups`, which come from [`by_transaction`]. Commits or
+/// rolls back the locks of those that have finished. `caller_ts` is the start timestamp of the transaction
+/// that the locks block.
+async fn resolve(link: &mut impl Link, groups: &[Vec<LockInfo>], caller_ts: u64) -> Vec<Resolution> {
+    let current_ts = match link.timestamp().await {
+        Ok(current_ts) => current_ts,
+        Err(lost) => return vec![Err(lost); groups.len()],
+    };
+    let checks = groups.iter().map(|locks| status_check(locks, caller_ts, current_ts)).collect();
+    let statuses = link.send_all(checks).await;
+    let (mut results, mut pending) = (Vec::new(), VecDeque::new());
+    for (group, status) in statuses.into_iter().enumerate() {
+        results.push(match status {
+            Ok(status) if status.lock_ttl > 0 || status.error.is_some() => Ok(false),
+            Ok(status) => by_region(link, &groups[group]).await.map(|batches| {
+                let commit_version = status.commit_version;
+                pending.extend(batches.into_iter().map(|locks| Unlock { group, locks, commit_version }));
+                true
+            }),
+            Err(lost) => Err(lost),
+        });
+    }
+    while let Some(first) = pending.front() {
+        let is_same_kind =
+            |next: &&Unlock<'_>| is_pessimistic(&next.locks[0]) == is_pessimistic(&first.locks[0]);
+        let count = pending.iter().take(link.concurrency()).take_while(is_same_kind).count();
+        let round: Vec<Unlock<'_>> = pending.drain(..count).collect();
+        for (result, batch) in unlock(link, &round).await.into_iter().zip(round) {
+            match result {
+                Ok(true) => {}
+                // The store has a lower limit on the size of a write.
+                Err(Lost { is_refused: true, .. }) if batch.locks.len() > 1 => {
+                    let (left, right) = batch.locks.split_at(batch.locks.len() / 2);
+                    pending.extend([left, right].map(|locks| Unlock { locks, ..batch }));
+                }
+                failed => {
+                    results[batch.group] = failed;
+                    pending.retain(|other| other.group != batch.group);
+                }
+            }
+        }
+    }
+    results
+}
+
+/// Returns the request that checks the status of the transaction that holds `locks`, with its routing key.
+fn status_check(locks: &[LockInfo], caller_ts: u64, current_ts: u64) -> (Bytes, CheckTxnStatusRequest) {
+    let (lock, ttl_ms) = (&locks[0], locks.iter().map(|lock| lock.lock_ttl).fold(0, u64::max));
     let request = CheckTxnStatusRequest {
         primary_key: lock.primary_lock.clone(),
         lock_ts: lock.lock_version,
@@ -119,46 +187,69 @@ async fn resolve(
         current_ts,
         // The lock's owner may not have prewritten its primary key yet.
         rollback_if_not_exist: physical_ms(current_ts)
-            >= physical_ms(lock.lock_version).saturating_add(lock.lock_ttl),
-        resolving_pessimistic_lock: lock.lock_type() == Op::PessimisticLock,
+            >= physical_ms(lock.lock_version).saturating_add(ttl_ms),
+        resolving_pessimistic_lock: is_pessimistic(lock),
         ..CheckTxnStatusRequest::default()
     };
-    let status = link.send(&encode_key(&lock.primary_lock), request).await?;
-    if status.lock_ttl > 0 || status.error.is_some() {
-        return Ok(false);
-    }
-    let keys: Vec<Bytes> = locks.iter().map(|lock| lock.key.clone()).collect();
-    let (mut left, mut at_once) = (&keys[..], keys.len());
-    while let Some(first) = left.first() {
-        let end = if left.len() > 1 { link.region_end(&encode_key(first)).await? } else { Bytes::new() };
-        let count = group(left, &end, |_| 0).min(at_once);
-        match unlock(link, lock, &left[..count], status.commit_version).await {
-            Ok(true) => left = &left[count..],
-            // The store has a lower limit on the size of a write.
-            Err(Lost { is_refused: true, .. }) if count > 1 => at_once = count / 2,
-            failed => return failed,
-        }
-    }
-    Ok(true)
+    (encode_key(&lock.primary_lock).into(), request)
 }
 
-/// Sends one request that commits the locks on `keys` at `commit_version`, or rolls them back if that is 0.
-/// `lock` is one of the locks, and `keys` must be in one region. Returns whether the request succeeded.
-async fn unlock(
+/// Splits `locks`, which are sorted by key, into batches that each fit into one request to one region.
+async fn by_region<'a>(
     link: &mut impl Link,
-    lock: &LockInfo,
-    keys: &[Bytes],
-    commit_version: u64,
-) -> std::result::Result<bool, Lost> {
-    let (first, start_version, keys) = (encode_key(&keys[0]), lock.lock_version, keys.to_vec());
-    if lock.lock_type() == Op::PessimisticLock {
-        // Such a lock holds no change, so it is removed whatever the outcome is.
-        let request =
-            PessimisticRollbackRequest { start_version, for_update_ts: u64::MAX, keys, ..Default::default() };
-        return link.send(&first, request).await.map(|response| response.errors.is_empty());
+    locks: &'a [LockInfo],
+) -> std::result::Result<Vec<&'a [LockInfo]>, Lost> {
+    let (keys, mut batches, mut start) = (keys_of(locks), Vec::new(), 0);
+    while start < keys.len() {
+        let is_last = start + 1 == keys.len();
+        let end = if is_last { Bytes::new() } else { link.region_end(&encode_key(&keys[start])).await? };
+        let count = group(&keys[start..], &end, |_| 0);
+        batches.push(&locks[start..start + count]);
+        start += count;
     }
-    let request = ResolveLockRequest { start_version, commit_version, keys, ..Default::default() };
-    link.send(&first, request).await.map(|response| response.error.is_none())
+    Ok(batches)
+}
+
+/// The locks of a finished transaction that one request resolves.
+#[derive(Clone, Copy)]
+struct Unlock<'a> {
+    /// The index of the locks' group in the call of [`resolve`].
+    group: usize,
+    locks: &'a [LockInfo],
+    /// The transaction's commit timestamp, or 0 if it was rolled back.
+    commit_version: u64,
+}
+
+/// Sends one request for each of `batches`, and returns whether it succeeded. Either all or none of the locks
+/// must be pessimistic.
+async fn unlock(link: &mut impl Link, batches: &[Unlock<'_>]) -> Vec<Resolution> {
+    let (mut rollbacks, mut resolves) = (Vec::new(), Vec::new());
+    for &Unlock { locks, commit_version, .. } in batches {
+        let (first, start_version, keys) =
+            (Bytes::from(encode_key(&locks[0].key)), locks[0].lock_version, keys_of(locks));
+        if is_pessimistic(&locks[0]) {
+            // Such a lock holds no change, so it is removed whatever the outcome is.
+            let request =
+                PessimisticRollbackRequest { start_version, for_update_ts: u64::MAX, keys, context: None };
+            rollbacks.push((first, request));
+        } else {
+            let request = ResolveLockRequest { start_version, commit_version, keys, ..Default::default() };
+            resolves.push((first, request));
+        }
+    }
+    if resolves.is_empty() {
+        link.send_all(rollbacks).await.into_iter().map(|sent| Ok(sent?.errors.is_empty())).collect()
+    } else {
+        link.send_all(resolves).await.into_iter().map(|sent| Ok(sent?.error.is_none())).collect()
+    }
+}
+
+fn keys_of(locks: &[LockInfo]) -> Vec<Bytes> {
+    locks.iter().map(|lock| lock.key.clone()).collect()
+}
+
+pub(super) fn is_pessimistic(lock: &LockInfo) -> bool {
+    lock.lock_type() == Op::PessimisticLock
 }
 
 /// Resolves the locks of all transactions that started at or before `safe_point`, in all regions. Returns the
@@ -200,16 +291,24 @@ pub async fn resolve_all(
     caller_ts: u64,
 ) -> Result<Vec<LockInfo>> {
     let mut live = Vec::new();
-    for locks in by_transaction(link, locks) {
-        let mut attempts = 0;
-        let has_ended = loop {
-            match resolve(link, &locks, caller_ts).await {
-                Ok(has_ended) => break has_ended,
-                Err(Lost { why, .. }) => rest(link, &mut attempts, why).await?,
+    for groups in by_transaction(link, locks).chunks(link.concurrency()) {
+        let (mut groups, mut backoff) = (groups.to_vec(), Backoff::default());
+        loop {
+            let mut failure = None;
+            for (result, locks) in
+                resolve(link, &groups, caller_ts).await.into_iter().zip(std::mem::take(&mut groups))
+            {
+                match result {
+                    Ok(true) => {}
+                    Ok(false) => live.extend(locks),
+                    Err(lost) => {
+                        failure = Some(lost.why);
+                        groups.push(locks);
+                    }
+                }
             }
-        };
-        if !has_ended {
-            live.extend(locks);
+            let Some(why) = failure else { break };
+            backoff.wait(link, why).await?;
         }
     }
     Ok(live)
@@ -248,7 +347,7 @@ async fn locks_from(link: &mut impl Link, from: &Bytes, max_version: u64) -> Res
         limit: LOCKS_AT_ONCE,
         ..ScanLockRequest::default()
     };
-    let mut attempts = 0;
+    let mut backoff = Backoff::default();
     loop {
         match link.send(&encode_key(from), request.clone()).await {
             Ok(ScanLockResponse { error: None, locks, .. }) => return Ok((locks, request.limit)),
@@ -256,7 +355,7 @@ async fn locks_from(link: &mut impl Link, from: &Bytes, max_version: u64) -> Res
             // The locks' keys are too long to fit into one response.
             Err(Lost { is_refused: true, .. }) if request.limit > 1 => request.limit /= 2,
             Err(Lost { is_refused: true, why, .. }) => return Err(Error::Refused(why)),
-            Err(Lost { why, .. }) => rest(link, &mut attempts, why).await?,
+            Err(Lost { why, .. }) => backoff.wait(link, why).await?,
         }
     }
 }

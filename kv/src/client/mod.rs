@@ -9,7 +9,7 @@
 //! | `transaction.rs`, `transaction/commit.rs` | a transaction's reads and writes, and its two-phase commit |
 //! | `transaction/one_phase.rs` | committing a transaction inside one region with a single request |
 //! | `transaction/pessimistic.rs` | locking keys before the commit |
-//! | `batch.rs`, `locks.rs`, `error.rs` | grouping keys into requests, resolving locks, and the errors |
+//! | `batch.rs`, `locks.rs`, `error.rs` | sending keys to their regions in batches, resolving locks, and the errors |
 //!
 //! The same code runs over gRPC (`tinykv-client`) and in the simulator, where every step can fail.
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::error::{Error, Result};
-use super::link::{Link, Lost};
+use super::link::{Link, Lost, is_parallel};
 
 /// The backoff before the first retry.
 const BACKOFF_MIN: Duration = Duration::from_millis(5);
@@ -53,11 +53,11 @@ impl Retry {
 
 /// Gets a timestamp, with retries.
 pub(super) async fn timestamp(link: &mut impl Link) -> Result<u64> {
-    let mut attempts = 0;
+    let mut backoff = Backoff::default();
     loop {
         match link.timestamp().await {
             Ok(ts) => return Ok(ts),
-            Err(Lost { why, .. }) => rest(link, &mut attempts, why).await?,
+            Err(Lost { why, .. }) => backoff.wait(link, why).await?,
         }
     }
 }
@@ -65,21 +65,49 @@ pub(super) async fn timestamp(link: &mut impl Link) -> Result<u64> {
 /// Returns the end key of the region that holds `key` ([`Link::region_end`]), and retries if the lookup
 /// fails.
 pub(super) async fn region_end(link: &mut impl Link, key: &[u8]) -> Result<Bytes> {
-    let mut attempts = 0;
+    let mut backoff = Backoff::default();
     loop {
         match link.region_end(key).await {
             Ok(end) => return Ok(end),
-            Err(Lost { why, .. }) => rest(link, &mut attempts, why).await?,
+            Err(Lost { why, .. }) => backoff.wait(link, why).await?,
         }
     }
 }
 
-/// Backs off before the next attempt, and increments `attempts`. Returns [`Error::Timeout`] with the message
-/// `why` if `link` says to give up.
-pub(super) async fn rest(link: &mut impl Link, attempts: &mut u32, why: String) -> Result<()> {
-    if !link.rest(*attempts).await {
-        return Err(Error::Timeout(why));
+/// The reason why a transaction's request must be sent again.
+pub(super) struct RetryReason {
+    /// A human-readable description.
+    pub why: String,
+    /// Whether only locks blocked the request, and the client has resolved them all since.
+    pub is_unblocked: bool,
+}
+
+impl From<String> for RetryReason {
+    fn from(why: String) -> RetryReason {
+        RetryReason { why, is_unblocked: false }
     }
-    *attempts += 1;
-    Ok(())
+}
+
+/// The backoff state of one retry loop of a transaction.
+#[derive(Default)]
+pub(super) struct Backoff {
+    retries: u32,
+    has_skipped: bool,
+}
+
+impl Backoff {
+    /// Backs off before the next attempt. Returns [`Error::Timeout`] if `link` says to give up.
+    pub(super) async fn wait(&mut self, link: &mut impl Link, reason: impl Into<RetryReason>) -> Result<()> {
+        let RetryReason { why, is_unblocked } = reason.into();
+        // Skip at most every second backoff, so that the loop still times out.
+        self.has_skipped = is_unblocked && is_parallel(link) && !self.has_skipped;
+        if self.has_skipped {
+            return Ok(());
+        }
+        if !link.rest(self.retries).await {
+            return Err(Error::Timeout(why));
+        }
+        self.retries += 1;
+        Ok(())
+    }
 }

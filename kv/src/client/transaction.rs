@@ -6,15 +6,16 @@ mod one_phase;
 mod pessimistic;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Deref, DerefMut};
 
 use bytes::Bytes;
 use proto::kvrpcpb::*;
 
-use super::batch::{REQUEST_KEYS_MAX, group};
+use super::batch::{PendingKeys, requests_for};
 use super::error::{Error, Result};
 use super::link::Link;
-use super::locks::{send_once, send_until_unlocked};
-use super::retry::{region_end, rest, timestamp};
+use super::locks::{check_responses, send_until_unlocked};
+use super::retry::{Backoff, region_end, timestamp};
 use crate::codec::{encode_key, first_key_from};
 
 pub use commit::Committed;
@@ -31,7 +32,7 @@ const SCAN_LIMIT: usize = 1_024;
 /// It is optimistic: the commit fails if another transaction has written one of the same keys since the
 /// start. [`Transaction::get_for_update`] avoids that for a key by locking it early.
 pub struct Transaction<'a, L> {
-    link: &'a mut L,
+    link: LinkHandle<'a, L>,
     start_ts: u64,
     began_ms: u64,
     lock_ttl_ms: u64,
@@ -45,6 +46,32 @@ pub struct Transaction<'a, L> {
     /// The timestamp of the latest attempt to take a pessimistic lock, or 0 if there was none.
     for_update_ts: u64,
     tries_one_phase: bool,
+}
+
+/// A pointer to a transaction's link, which the transaction either borrows or owns.
+enum LinkHandle<'a, L> {
+    Borrowed(&'a mut L),
+    Owned(Box<L>),
+}
+
+impl<L> Deref for LinkHandle<'_, L> {
+    type Target = L;
+
+    fn deref(&self) -> &L {
+        match self {
+            LinkHandle::Borrowed(link) => link,
+            LinkHandle::Owned(link) => link,
+        }
+    }
+}
+
+impl<L> DerefMut for LinkHandle<'_, L> {
+    fn deref_mut(&mut self) -> &mut L {
+        match self {
+            LinkHandle::Borrowed(link) => link,
+            LinkHandle::Owned(link) => link,
+        }
+    }
 }
 
 /// A pessimistic lock that a transaction holds on a key.
@@ -62,7 +89,19 @@ impl<'a, L: Link> Transaction<'a, L> {
     /// # Errors
     /// [`Error::Timeout`] if the scheduler does not respond.
     pub async fn begin(link: &'a mut L) -> Result<Transaction<'a, L>> {
-        let (began_ms, start_ts) = (link.now_ms(), timestamp(link).await?);
+        Transaction::start(LinkHandle::Borrowed(link)).await
+    }
+
+    /// Works like [`Transaction::begin`], but the transaction owns its link.
+    ///
+    /// # Errors
+    /// [`Error::Timeout`] if the scheduler does not respond.
+    pub async fn begin_owned(link: L) -> Result<Transaction<'a, L>> {
+        Transaction::start(LinkHandle::Owned(Box::new(link))).await
+    }
+
+    async fn start(mut link: LinkHandle<'a, L>) -> Result<Transaction<'a, L>> {
+        let (began_ms, start_ts) = (link.now_ms(), timestamp(&mut *link).await?);
         Ok(Transaction {
             tries_one_phase: link.offers_one_phase_commit(),
             link,
@@ -115,7 +154,7 @@ impl<'a, L: Link> Transaction<'a, L> {
         let request =
             GetRequest { key: Bytes::copy_from_slice(key), version: self.start_ts, ..GetRequest::default() };
         let errors = |answer: &mut GetResponse| errors_of(&mut answer.error, &mut []);
-        let found = send_until_unlocked(self.link, self.start_ts, key, request, errors).await?;
+        let found = send_until_unlocked(&mut *self.link, self.start_ts, key, request, errors).await?;
         let value = (!found.not_found).then_some(found.value);
         self.on_snapshot_read(key, value.as_ref());
         Ok(value)
@@ -128,26 +167,39 @@ impl<'a, L: Link> Transaction<'a, L> {
     pub async fn get_all(&mut self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
         let wanted: BTreeSet<&Bytes> = keys.iter().filter(|key| !self.writes.contains_key(*key)).collect();
         let wanted: Vec<Bytes> = wanted.into_iter().cloned().collect();
-        let (mut found, mut left, mut attempts) = (BTreeMap::new(), &wanted[..], 0);
-        let mut at_once = REQUEST_KEYS_MAX;
-        while let Some(first) = left.first() {
-            // Group the keys again for each attempt, because the region may have split.
-            let count = self.first_group(left).await?.min(at_once);
-            let request = BatchGetRequest {
-                keys: left[..count].to_vec(),
-                version: self.start_ts,
-                ..BatchGetRequest::default()
-            };
+        let (link, version) = (&mut *self.link, self.start_ts);
+        let (mut found, mut pending, mut backoff) =
+            (BTreeMap::new(), PendingKeys::new(wanted.clone()), Backoff::default());
+        while !pending.is_empty() {
+            let batches = pending.next_round(link, |_| 0).await?;
+            let requests = requests_for(&batches, |keys| BatchGetRequest {
+                keys: keys.to_vec(),
+                version,
+                context: None,
+            });
+            let sent = link.send_all(requests).await;
             let errors = |answer: &mut BatchGetResponse| errors_of(&mut answer.error, &mut answer.pairs);
-            match send_once(self.link, self.start_ts, first, request, errors).await {
-                Ok(Ok(answer)) => {
-                    found.extend(answer.pairs.into_iter().map(|pair| (pair.key, pair.value)));
-                    left = &left[count..];
+            let (mut failed, mut retry) = (Vec::new(), None);
+            for (attempt, batch) in
+                check_responses(link, version, sent, errors).await.into_iter().zip(batches)
+            {
+                match attempt {
+                    Ok(Ok(answer)) => {
+                        found.extend(answer.pairs.into_iter().map(|pair| (pair.key, pair.value)));
+                        continue;
+                    }
+                    Ok(Err(reason)) => retry = Some(reason),
+                    // The values are too long to fit into one response.
+                    Err(Error::Refused(_)) if batch.len() > 1 => {
+                        pending.batch_keys_max = pending.batch_keys_max.min(batch.len() / 2);
+                    }
+                    Err(error) => return Err(error),
                 }
-                Ok(Err(why)) => rest(self.link, &mut attempts, why).await?,
-                // The values are too long to fit into one response.
-                Err(Error::Refused(_)) if count > 1 => at_once = count / 2,
-                Err(error) => return Err(error),
+                failed.push(batch);
+            }
+            pending.put_back(failed);
+            if let Some(reason) = retry {
+                backoff.wait(link, reason).await?;
             }
         }
         wanted.iter().for_each(|key| self.on_snapshot_read(key, found.get(key)));
@@ -178,17 +230,18 @@ impl<'a, L: Link> Transaction<'a, L> {
                 ..ScanRequest::default()
             };
             let errors = |answer: &mut ScanResponse| errors_of(&mut answer.error, &mut answer.pairs);
-            let answer = match send_until_unlocked(self.link, self.start_ts, &from, request, errors).await {
-                Ok(answer) => answer,
-                // The values are too long to fit into one response.
-                Err(Error::Refused(_)) if at_once > 1 => {
-                    at_once_max = at_once / 2;
-                    continue;
-                }
-                Err(error) => return Err(error),
-            };
+            let answer =
+                match send_until_unlocked(&mut *self.link, self.start_ts, &from, request, errors).await {
+                    Ok(answer) => answer,
+                    // The values are too long to fit into one response.
+                    Err(Error::Refused(_)) if at_once > 1 => {
+                        at_once_max = at_once / 2;
+                        continue;
+                    }
+                    Err(error) => return Err(error),
+                };
             // Look up the region's end after the response. An earlier lookup could predate a split.
-            let region_end = region_end(self.link, &encode_key(&from)).await?;
+            let region_end = region_end(&mut *self.link, &encode_key(&from)).await?;
             let is_full = answer.pairs.len() == at_once;
             found.extend(answer.pairs.into_iter().map(|pair| (pair.key, pair.value)));
             from = match found.last_key_value() {
@@ -222,19 +275,14 @@ impl<'a, L: Link> Transaction<'a, L> {
         }
     }
 
-    /// Returns how many leading `keys` can go into one request: they must be in one region, and within the
-    /// request size limits.
-    async fn first_group(&mut self, keys: &[Bytes]) -> Result<usize> {
-        let Some(first) = keys.first() else { return Ok(0) };
-        let end = region_end(self.link, &encode_key(first)).await?;
+    /// Removes the next round of prewrite requests from `pending`, and returns the keys of each request.
+    async fn next_prewrites(&mut self, pending: &mut PendingKeys) -> Result<Vec<Vec<Bytes>>> {
         // Every lock stores a copy of the primary key.
         let primary = self.primary_key().map_or(0, Bytes::len);
-        let more = |key: &Bytes| match self.writes.get(key) {
-            Some(value) => primary + value.as_ref().map_or(0, Bytes::len),
-            None if self.locked.contains_key(key) => primary,
-            None => 0,
-        };
-        Ok(group(keys, &end, more))
+        let writes = &self.writes;
+        let extra_bytes =
+            |key: &Bytes| primary + writes.get(key).and_then(Option::as_ref).map_or(0, Bytes::len);
+        pending.next_round(&mut *self.link, extra_bytes).await
     }
 
     /// Returns the key that would be the primary key if the transaction committed now, or `None` if there is

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use client::Client;
-use kv::client::{Result, Transaction};
+use kv::client::Result;
 
 /// A set of accounts, numbered from 0.
 #[derive(Clone, Copy, Debug)]
@@ -33,11 +33,11 @@ impl Bank {
         const ACCOUNTS_PER_TXN: usize = 4096;
         let accounts: Vec<u64> = (0..self.accounts).collect();
         for batch in accounts.chunks(ACCOUNTS_PER_TXN) {
-            let mut txn = Transaction::begin(client).await?;
+            let mut txn = client.begin().await?;
             for account in batch {
                 txn.put(Bank::key(*account), self.balance.to_string());
             }
-            txn.commit().await?.tidy(client).await;
+            txn.commit().await?;
         }
         Ok(())
     }
@@ -50,7 +50,7 @@ impl Bank {
         amount: u64,
         receipt: Option<(Bytes, Bytes)>,
     ) -> Result<u64> {
-        let mut txn = Transaction::begin(client).await?;
+        let mut txn = client.begin().await?;
         let (from, to) = (Bank::key(from), Bank::key(to));
         let mut found = txn.get_all(&[from.clone(), to.clone()]).await?.into_iter().map(balance);
         let (from_balance, to_balance) = (found.next().unwrap_or(0), found.next().unwrap_or(0));
@@ -60,13 +60,13 @@ impl Bank {
         if let Some((key, value)) = receipt {
             txn.put(key, value);
         }
-        txn.commit().await?.tidy(client).await;
+        txn.commit().await?;
         Ok(amount)
     }
 
     /// Reads the balances of all accounts from one snapshot.
     pub async fn balances(&self, client: &mut Client) -> Result<Vec<u64>> {
-        let mut txn = Transaction::begin(client).await?;
+        let mut txn = client.begin().await?;
         let (first, last) = (Bank::key(0), Bank::key(self.accounts));
         let pairs = txn.scan(&first, &last, self.accounts as usize).await?;
         Ok(pairs.into_iter().map(|(_, value)| balance(Some(value))).collect())

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use client::{Client, Options};
-use kv::client::{Error, Transaction};
+use client::{Client, Options, TransactionError};
 use kv::codec::encode_key;
 use tools::local::{LocalCluster, LocalStore, Programs, Scheduler};
 use tools::regions::Regions;
@@ -59,8 +58,8 @@ impl Drop for Ours {
 
 /// Returns a client with its own connection, which has already cached the region and its leader.
 async fn client(scheduler: &str) -> Result<Client> {
-    let mut client = Client::connect(scheduler, Options::default()).await?;
-    Transaction::begin(&mut client).await?.get(b"?").await?;
+    let client = Client::connect(scheduler, Options::default()).await?;
+    client.begin().await?.get(b"?").await?;
     Ok(client)
 }
 
@@ -97,37 +96,33 @@ impl cluster::Client for Client {
 
     async fn put_all(&mut self, pairs: Vec<(Bytes, Bytes)>) -> Result<()> {
         loop {
-            let mut txn = Transaction::begin(self).await?;
+            let mut txn = self.begin().await?;
             pairs.iter().cloned().for_each(|(key, value)| txn.put(key, value));
             match txn.commit().await {
-                Ok(committed) => {
-                    committed.tidy(self).await;
-                    return Ok(());
-                }
+                Ok(_) => return Ok(()),
                 // Another transaction committed first, so this one loses the write conflict.
-                Err(Error::Conflict(_)) => {}
+                Err(TransactionError::Conflict(_)) => {}
                 Err(error) => return Err(error.into()),
             }
         }
     }
 
     async fn transfer(&mut self, from: Bytes, to: Bytes) -> Result<bool> {
-        let mut txn = Transaction::begin(self).await?;
+        let mut txn = self.begin().await?;
         let found = txn.get_all(&[from.clone(), to.clone()]).await?;
         let (has, gets) = (balance(found[0].as_ref())?, balance(found[1].as_ref())?);
         let moved = has.min(1);
         txn.put(from, (has - moved).to_string());
         txn.put(to, (gets + moved).to_string());
         match txn.commit().await {
-            Ok(committed) => committed.tidy(self).await,
-            Err(Error::Conflict(_)) => return Ok(false),
-            Err(error) => return Err(error.into()),
+            Ok(_) => Ok(true),
+            Err(TransactionError::Conflict(_)) => Ok(false),
+            Err(error) => Err(error.into()),
         }
-        Ok(true)
     }
 
     async fn get_all(&mut self, keys: Vec<Bytes>) -> Result<usize> {
-        let mut txn = Transaction::begin(self).await?;
+        let mut txn = self.begin().await?;
         Ok(txn.get_all(&keys).await?.into_iter().flatten().count())
     }
 }

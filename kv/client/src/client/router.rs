@@ -51,10 +51,12 @@ impl Router {
     }
 
     /// Sends `request` to the leader of the region that holds `key`. Returns the response and that region.
+    /// `is_repeatable` says whether the caller may retry the request after an unknown outcome.
     pub(super) async fn send<R: Call>(
         &self,
         key: &[u8],
         mut request: R,
+        is_repeatable: bool,
     ) -> Result<(R::Answer, Region), Failure> {
         let route = self.route(key).await?;
         let store_id = route.peer.store_id;
@@ -63,7 +65,7 @@ impl Router {
             Ok(store) => tokio::select! {
                 biased;
                 sent = store.send(request, self.attempt_timeout) => sent.map_err(|failure| failure.of_store(store_id)),
-                () = self.until_leader_is_replaced(key, &route) => {
+                () = self.until_leader_is_replaced(key, &route, is_repeatable) => {
                     let why = "the request got no response, and the region has a new leader";
                     return Err(Failure::Unknown(why.to_owned()).of_store(store_id));
                 }
@@ -128,16 +130,13 @@ impl Router {
     }
 
     /// Waits until another peer than that of `route` leads the region that holds `key`.
-    async fn until_leader_is_replaced(&self, key: &[u8], route: &Route) {
+    async fn until_leader_is_replaced(&self, key: &[u8], route: &Route, is_repeatable: bool) {
         sleep(self.probe_interval).await;
-        loop {
-            let is_replaced = Box::pin(self.find_new_leader(key, route)).await;
-            // A former leader that is alive responds soon, and so spares the caller an unknown outcome.
+        while !Box::pin(self.find_new_leader(key, route)).await {
             sleep(self.probe_interval).await;
-            if is_replaced {
-                return;
-            }
         }
+        // A former leader that is only slow still responds, which spares the caller an unknown outcome.
+        sleep(if is_repeatable { self.probe_interval } else { self.attempt_timeout / 2 }).await;
     }
 
     /// Sends a read to the peers of the region that holds `key`, except to the peer of `old`. The peers are the

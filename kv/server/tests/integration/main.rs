@@ -4,6 +4,7 @@
 
 mod backup;
 mod broken_connections;
+mod client_library;
 mod client_numbers;
 mod cluster;
 mod commands;

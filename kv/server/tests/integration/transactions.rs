@@ -29,7 +29,7 @@ async fn a_transaction_is_seen_whole_or_not_at_all() {
     txn.put("b", long.clone());
     assert_eq!(txn.get(b"a").await.unwrap(), Some("1".into()), "it sees its own writes");
     assert_eq!(early.get(b"a").await.unwrap(), None, "nobody else does");
-    txn.commit().await.unwrap().tidy(&mut one).await;
+    txn.commit().await.unwrap().commit_secondaries(&mut one).await;
     assert_eq!(early.get(b"b").await.unwrap(), None, "nor do those who began before");
     early.put("a", "2");
     assert!(matches!(early.commit().await, Err(Error::Conflict(_))), "the first to commit wins");
@@ -78,7 +78,7 @@ async fn only_a_transaction_inside_one_region_commits_in_one_phase() {
         let mut txn = Transaction::begin(&mut client).await.unwrap();
         txn.set_one_phase_commit(is_allowed);
         keys.into_iter().for_each(|key| txn.put(key, "value"));
-        txn.commit().await.unwrap().tidy(&mut client).await;
+        txn.commit().await.unwrap().commit_secondaries(&mut client).await;
         let mut reader = Transaction::begin(&mut client).await.unwrap();
         assert_eq!(reader.get_all(&keys.map(Into::into)).await.unwrap(), vec![Some("value".into()); 2]);
         let (_, metrics) = support::http(status_addr, "/metrics").await;
@@ -147,7 +147,7 @@ async fn old_versions_go_and_old_transactions_are_told() {
         txn.put("a", format!("{round}"));
         txn.put("b", vec![round; 1000]);
         txn.put("c", "");
-        txn.commit().await.unwrap().tidy(&mut client).await;
+        txn.commit().await.unwrap().commit_secondaries(&mut client).await;
     }
     // This transaction commits only its primary key, as if its client had crashed. Garbage collection must
     // first resolve the remaining locks, so that none of its writes is lost.
@@ -252,11 +252,7 @@ async fn a_deadlock_with_a_commit_is_detected_before_any_lock_expires() {
             tokio::join!(cross(&mut one, "a", "z", false), cross(&mut other, "z", "a", locks_both)).into();
         let is_victim =
             |outcome: &_| matches!(outcome, Err(Error::Conflict(why)) if why.contains("deadlock"));
-        assert!(outcomes.iter().any(is_victim), "{outcomes:?}");
-        assert!(
-            outcomes.iter().all(|outcome| matches!(outcome, Ok(()) | Err(Error::Conflict(_)))),
-            "{outcomes:?}"
-        );
+        assert!(outcomes.iter().any(is_victim) && outcomes.contains(&Ok(())), "{outcomes:?}");
     }
     cluster.stop().await;
 }
@@ -284,7 +280,7 @@ async fn a_commit_covers_the_keys_that_were_only_locked() {
     txn.get_for_update(b"written").await.unwrap();
     txn.get_for_update(b"only locked").await.unwrap();
     txn.put("written", "first");
-    txn.commit().await.unwrap().tidy(&mut other).await;
+    txn.commit().await.unwrap().commit_secondaries(&mut other).await;
     assert_eq!(other.scan("lock", b"", b"", 10).await.unwrap(), [], "the commit releases all locks");
 
     // This time, the lock on the key that is only read is removed, as if it had expired.

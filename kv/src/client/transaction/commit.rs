@@ -1,4 +1,9 @@
 //! Two-phase commit: prewrite every key, commit the primary key, and then commit the secondary keys.
+//!
+//! The prewrites go to all regions at once, so two transactions can each lock a key that the other needs. The
+//! older one then gives up instead of waiting, which it loses nothing by: the younger one's commit or rollback
+//! record would make it conflict anyway. Transactions thus wait only for older ones, and never in a cycle. A
+//! pessimistic lock may be released without a record, so waits for those are left to the deadlock detector.
 
 use std::collections::BTreeSet;
 
@@ -7,11 +12,11 @@ use proto::kvrpcpb::prewrite_request::PessimisticAction;
 use proto::kvrpcpb::*;
 
 use crate::client::Transaction;
-use crate::client::batch::group;
+use crate::client::batch::{PendingKeys, group, release_locks, requests_for};
 use crate::client::error::{Error, Result, describe};
-use crate::client::link::Link;
-use crate::client::locks::send_once;
-use crate::client::retry::{region_end, rest, timestamp};
+use crate::client::link::{Link, is_parallel};
+use crate::client::locks::{check_responses, is_pessimistic};
+use crate::client::retry::{Backoff, timestamp};
 use crate::codec::encode_key;
 
 /// A committed transaction, whose secondary keys may still be locked.
@@ -22,7 +27,7 @@ pub struct Committed {
     pub commit_ts: u64,
     /// The secondary keys that are still locked. Their writes already count as committed, because the primary
     /// key is committed. Any client that finds one of these locks can commit it.
-    left: Vec<Bytes>,
+    secondaries: Vec<Bytes>,
     start_ts: u64,
 }
 
@@ -37,37 +42,38 @@ impl<L: Link> Transaction<'_, L> {
         let start_ts = self.start_ts;
         let mut keys = self.keys_from_primary();
         if keys.is_empty() {
-            return Ok(Committed { commit_ts: 0, left: keys, start_ts });
+            return Ok(Committed { commit_ts: 0, secondaries: keys, start_ts });
         }
         let one_phase = if self.tries_one_phase { self.commit_in_one_phase(&keys).await } else { Ok(None) };
+        let mut prewritten = BTreeSet::new();
         let locked = match one_phase {
-            Ok(Some(commit_ts)) => return Ok(Committed { commit_ts, left: Vec::new(), start_ts }),
-            Ok(None) => self.prewrite(&keys).await,
+            Ok(Some(commit_ts)) => return Ok(Committed { commit_ts, secondaries: Vec::new(), start_ts }),
+            Ok(None) => self.prewrite(&keys, &mut prewritten).await,
             // A failed request writes no locks, and rollback records would only make other transactions
             // conflict.
             Err(error) if self.locked.is_empty() => return Err(error),
             Err(error) => Err(error),
         };
         let commit_ts = match locked {
-            Ok(()) => timestamp(self.link).await,
+            Ok(()) => timestamp(&mut *self.link).await,
             Err(error) => Err(error),
         };
         let commit_ts = match commit_ts {
             Ok(commit_ts) => commit_ts,
             Err(error) => {
-                self.roll_back(&keys).await;
+                self.abort(keys, &prewritten).await;
                 return Err(error);
             }
         };
-        let left = self.commit_primary(&mut keys, commit_ts).await?;
-        Ok(Committed { commit_ts, left, start_ts })
+        let secondaries = self.commit_primary(&mut keys, commit_ts).await?;
+        Ok(Committed { commit_ts, secondaries, start_ts })
     }
 
     /// Aborts the transaction and releases its pessimistic locks, best effort. Dropping the transaction also
     /// aborts it, but leaves these locks in place until their TTL expires.
     pub async fn rollback(mut self) {
         let keys: Vec<Bytes> = self.locked.keys().cloned().collect();
-        self.roll_back(&keys).await;
+        self.abort(keys, &BTreeSet::new()).await;
     }
 
     /// Returns all keys that the transaction writes or has locked. They are sorted, and then rotated so that
@@ -81,15 +87,40 @@ impl<L: Link> Transaction<'_, L> {
         keys
     }
 
-    async fn prewrite(&mut self, keys: &[Bytes]) -> Result<()> {
-        let (mut left, mut attempts, lock_ttl) = (keys, 0, self.lock_ttl());
-        while let Some(first) = left.first() {
-            let count = self.first_group(left).await?;
-            let request = self.prewrite_request(&keys[0], &left[..count], lock_ttl);
-            let errors = |answer: &mut PrewriteResponse| std::mem::take(&mut answer.errors);
-            match send_once(self.link, self.start_ts, first, request, errors).await? {
-                Ok(_) => left = &left[count..],
-                Err(why) => rest(self.link, &mut attempts, why).await?,
+    /// Prewrites `keys`, which start with the primary key. Adds each key that a request may have locked to
+    /// `prewritten`, even if this function fails.
+    async fn prewrite(&mut self, keys: &[Bytes], prewritten: &mut BTreeSet<Bytes>) -> Result<()> {
+        let (mut pending, mut backoff) = (PendingKeys::new(keys.to_vec()), Backoff::default());
+        let (start_ts, lock_ttl) = (self.start_ts, self.lock_ttl());
+        while !pending.is_empty() {
+            let batches = self.next_prewrites(&mut pending).await?;
+            let requests = requests_for(&batches, |batch| self.prewrite_request(&keys[0], batch, lock_ttl));
+            let link = &mut *self.link;
+            let sent = link.send_all(requests).await;
+            for (result, batch) in sent.iter().zip(&batches) {
+                if result
+                    .as_ref()
+                    .map_or_else(|lost| lost.may_have_effect, |response| response.errors.is_empty())
+                {
+                    prewritten.extend(batch.iter().cloned());
+                }
+            }
+            if is_parallel(link) {
+                sent.iter().flatten().try_for_each(|response| check_no_younger_lock(response, start_ts))?;
+            }
+            let errors = |response: &mut PrewriteResponse| std::mem::take(&mut response.errors);
+            let (mut failed, mut retry) = (Vec::new(), None);
+            for (attempt, batch) in
+                check_responses(link, start_ts, sent, errors).await.into_iter().zip(batches)
+            {
+                if let Err(reason) = attempt? {
+                    retry = Some(reason);
+                    failed.push(batch);
+                }
+            }
+            pending.put_back(failed);
+            if let Some(reason) = retry {
+                backoff.wait(link, reason).await?;
             }
         }
         Ok(())
@@ -161,40 +192,54 @@ impl<L: Link> Transaction<'_, L> {
         }
     }
 
+    /// Releases the transaction's locks on `keys`, best effort. `prewritten` holds the keys that may
+    /// have been prewritten.
+    async fn abort(&mut self, keys: Vec<Bytes>, prewritten: &BTreeSet<Bytes>) {
+        if !is_parallel(&*self.link) {
+            return self.roll_back(keys).await;
+        }
+        // A rollback record makes older transactions conflict, so write one only where it is needed.
+        let (prewritten, mut others): (Vec<_>, Vec<_>) =
+            keys.into_iter().partition(|key| prewritten.contains(key));
+        self.roll_back(prewritten).await;
+        others.retain(|key| self.locked.contains_key(key));
+        let (start_version, for_update_ts) = (self.start_ts, self.for_update_ts);
+        let request = |keys| PessimisticRollbackRequest { start_version, for_update_ts, keys, context: None };
+        release_locks(&mut *self.link, others, request).await;
+    }
+
     /// Rolls back the locks on `keys`, best effort. Other clients roll back any remaining locks, but only
     /// after their TTL has expired.
-    async fn roll_back(&mut self, keys: &[Bytes]) {
-        let mut left = keys;
-        while let Some(first) = left.first() {
-            let Ok(count) = self.first_group(left).await else { return };
-            let request = BatchRollbackRequest {
-                start_version: self.start_ts,
-                keys: left[..count].to_vec(),
-                ..BatchRollbackRequest::default()
-            };
-            let _ = self.link.send(&encode_key(first), request).await;
-            left = &left[count..];
-        }
+    async fn roll_back(&mut self, keys: Vec<Bytes>) {
+        let start_version = self.start_ts;
+        let request = |keys| BatchRollbackRequest { start_version, keys, context: None };
+        release_locks(&mut *self.link, keys, request).await;
     }
 }
 
+/// Fails with a conflict if a transaction that started after `start_ts` has prewritten one of the keys.
+fn check_no_younger_lock(response: &PrewriteResponse, start_ts: u64) -> Result<()> {
+    let is_younger = |lock: &LockInfo| lock.lock_version > start_ts && !is_pessimistic(lock);
+    let found = response.errors.iter().find(|error| error.locked.as_ref().is_some_and(is_younger));
+    found.map_or(Ok(()), |error| Err(Error::Conflict(describe(error))))
+}
+
 impl Committed {
+    /// Returns whether any secondary key is still locked.
+    pub fn has_secondaries(&self) -> bool {
+        !self.secondaries.is_empty()
+    }
+
     /// Commits the secondary keys, best effort. The transaction is already committed, so this only saves
     /// later readers from resolving its locks.
+    pub async fn commit_secondaries(self, link: &mut impl Link) {
+        let Committed { commit_ts: commit_version, secondaries, start_ts: start_version } = self;
+        let request = |keys| CommitRequest { start_version, keys, commit_version, context: None };
+        release_locks(link, secondaries, request).await;
+    }
+
+    #[doc(hidden)]
     pub async fn tidy(self, link: &mut impl Link) {
-        let Committed { commit_ts, left, start_ts } = self;
-        let mut left = &left[..];
-        while let Some(first) = left.first() {
-            let Ok(end) = region_end(link, &encode_key(first)).await else { return };
-            let count = group(left, &end, |_| 0);
-            let request = CommitRequest {
-                start_version: start_ts,
-                keys: left[..count].to_vec(),
-                commit_version: commit_ts,
-                ..CommitRequest::default()
-            };
-            let _ = link.send(&encode_key(first), request).await;
-            left = &left[count..];
-        }
+        self.commit_secondaries(link).await;
     }
 }

@@ -5,11 +5,12 @@ use bytes::Bytes;
 use proto::kvrpcpb::*;
 
 use crate::client::Transaction;
+use crate::client::batch::PendingKeys;
 use crate::client::call::PrewriteOrCommit;
 use crate::client::error::{Error, Result};
 use crate::client::link::Link;
 use crate::client::locks::{check_response, send_until_unlocked};
-use crate::client::retry::rest;
+use crate::client::retry::Backoff;
 use crate::codec::encode_key;
 
 impl<L: Link> Transaction<'_, L> {
@@ -40,16 +41,16 @@ impl<L: Link> Transaction<'_, L> {
     ///
     /// Sets `may_have_effect` if an attempt got no response and may have been executed.
     async fn send_one_phase(&mut self, keys: &[Bytes], may_have_effect: &mut bool) -> Result<Option<u64>> {
-        let mut attempts = 0;
-        while self.first_group(keys).await? == keys.len() {
+        let mut backoff = Backoff::default();
+        while self.next_prewrites(&mut PendingKeys::new(keys.to_vec())).await?[0].len() == keys.len() {
             let request = self.prewrite_request(&keys[0], keys, self.lock_ttl());
             let request = PrewriteOrCommit(PrewriteRequest { try_one_pc: true, ..request });
             let sent = self.link.send(&encode_key(&keys[0]), request).await;
             *may_have_effect |= sent.as_ref().is_err_and(|lost| lost.may_have_effect);
             let errors = |response: &mut FullPrewriteResponse| std::mem::take(&mut response.errors);
-            match check_response(self.link, self.start_ts, sent, errors).await? {
+            match check_response(&mut *self.link, self.start_ts, sent, errors).await? {
                 Ok(response) => return Ok(Some(response.one_pc_commit_ts)),
-                Err(why) => rest(self.link, &mut attempts, why).await?,
+                Err(reason) => backoff.wait(&mut *self.link, reason).await?,
             }
         }
         Ok(None)
@@ -71,7 +72,7 @@ impl<L: Link> Transaction<'_, L> {
             ..CheckTxnStatusRequest::default()
         };
         let errors = |response: &mut CheckTxnStatusResponse| Vec::from_iter(response.error.take());
-        let status = send_until_unlocked(self.link, start_ts, primary, request, errors).await;
+        let status = send_until_unlocked(&mut *self.link, start_ts, primary, request, errors).await;
         let commit_ts = status.map_err(unknown)?.commit_version;
         if commit_ts > 0 {
             return Ok(commit_ts);
@@ -82,7 +83,7 @@ impl<L: Link> Transaction<'_, L> {
         let errors = |response: &mut GetResponse| {
             Vec::from_iter(response.error.take_if(|error| error.locked.is_none()))
         };
-        send_until_unlocked(self.link, start_ts, primary, request, errors).await.map_err(unknown)?;
+        send_until_unlocked(&mut *self.link, start_ts, primary, request, errors).await.map_err(unknown)?;
         Err(Error::Conflict("the commit got no response, so the transaction was rolled back".to_owned()))
     }
 }

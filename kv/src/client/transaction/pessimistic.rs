@@ -8,7 +8,7 @@ use super::{HeldLock, Transaction};
 use crate::client::error::{Error, Result};
 use crate::client::link::Link;
 use crate::client::locks::send_once;
-use crate::client::retry::{rest, timestamp};
+use crate::client::retry::{Backoff, timestamp};
 use crate::codec::encode_key;
 
 impl<L: Link> Transaction<'_, L> {
@@ -56,9 +56,9 @@ impl<L: Link> Transaction<'_, L> {
     }
 
     async fn lock(&mut self, key: &Bytes) -> Result<Option<Bytes>> {
-        let mut attempts = 0;
+        let mut backoff = Backoff::default();
         loop {
-            self.for_update_ts = timestamp(self.link).await?;
+            self.for_update_ts = timestamp(&mut *self.link).await?;
             let request = PessimisticLockRequest {
                 mutations: vec![KeyToLock { key: key.clone(), ..KeyToLock::default() }],
                 primary_lock: self.primary.as_ref().unwrap_or(key).clone(),
@@ -73,14 +73,14 @@ impl<L: Link> Transaction<'_, L> {
             let errors = |response: &mut PessimisticLockResponse| {
                 response.errors.extract_if(.., |error| error.conflict.is_none()).collect()
             };
-            let why = match send_once(self.link, self.start_ts, key, request, errors).await? {
+            let reason = match send_once(&mut *self.link, self.start_ts, key, request, errors).await? {
                 Ok(response) if !response.errors.is_empty() => {
-                    "other transactions keep writing the key".to_owned()
+                    "other transactions keep writing the key".to_owned().into()
                 }
                 Ok(response) => return value_of(response),
-                Err(why) => why,
+                Err(reason) => reason,
             };
-            rest(self.link, &mut attempts, why).await?;
+            backoff.wait(&mut *self.link, reason).await?;
         }
     }
 }

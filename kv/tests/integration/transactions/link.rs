@@ -7,6 +7,7 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use kv::client::{Call, Link, Lost};
+use kv::codec::encode_key;
 use kv::engine::MemEngine;
 use kv::service::{KvService, TimestampOracle};
 use kv::storage::StandaloneStorage;
@@ -27,11 +28,18 @@ impl TimestampOracle for Counter {
     }
 }
 
-/// A link to an in-memory store. Clones reach the same store.
+/// A link to an in-memory store. Clones reach the same store. The client believes that each first byte of a key
+/// has a region of its own.
 #[derive(Clone)]
 pub struct LocalLink {
     service: KvService,
     oracle: Arc<Counter>,
+    /// The number of requests that the client may send at once.
+    pub concurrency: usize,
+    /// The client's waits so far: its backoffs, and its round trips with the number of requests in each.
+    pub waits: Vec<String>,
+    /// The first bytes of the keys whose next requests fail without an effect. Each entry fails one request.
+    pub failing: Vec<u8>,
 }
 
 impl LocalLink {
@@ -39,7 +47,8 @@ impl LocalLink {
     pub fn new() -> LocalLink {
         let (storage, oracle) =
             (StandaloneStorage::new(Arc::new(MemEngine::new())), Arc::new(Counter::default()));
-        LocalLink { service: KvService::new(Arc::new(storage)).with_oracle(oracle.clone()), oracle }
+        let service = KvService::new(Arc::new(storage)).with_oracle(oracle.clone());
+        LocalLink { service, oracle, concurrency: 16, waits: Vec::new(), failing: Vec::new() }
     }
 
     /// Executes `request` on the store.
@@ -52,15 +61,34 @@ impl LocalLink {
 
 impl Link for LocalLink {
     async fn timestamp(&mut self) -> Result<u64, Lost> {
+        self.waits.push("timestamp".to_owned());
         Ok(self.oracle.next())
     }
 
-    async fn region_end(&mut self, _: &[u8]) -> Result<Bytes, Lost> {
-        Ok(Bytes::new())
+    async fn region_end(&mut self, key: &[u8]) -> Result<Bytes, Lost> {
+        // A scan from the empty key sees the whole store as one region.
+        Ok(if (1..b'z').contains(&key[0]) { encode_key(&[key[0] + 1]).into() } else { Bytes::new() })
     }
 
-    async fn send<C: Call>(&mut self, _: &[u8], request: C) -> Result<C::Answer, Lost> {
-        Ok(self.serve(request))
+    async fn send<C: Call>(&mut self, key: &[u8], request: C) -> Result<C::Answer, Lost> {
+        self.send_all(vec![(Bytes::copy_from_slice(key), request)]).await.remove(0)
+    }
+
+    async fn send_all<C: Call>(&mut self, calls: Vec<(Bytes, C)>) -> Vec<Result<C::Answer, Lost>> {
+        assert!(calls.len() <= self.concurrency);
+        self.waits.push(format!("{} {}", calls.len(), C::PATH.trim_start_matches("/tikvpb.Tikv/Kv")));
+        let send = |(key, request): (Bytes, C)| {
+            let Some(position) = self.failing.iter().position(|first| *first == key[0]) else {
+                return Ok(self.serve(request));
+            };
+            self.failing.remove(position);
+            Err(Lost { may_have_effect: false, is_refused: false, why: "not the leader".to_owned() })
+        };
+        calls.into_iter().map(send).collect()
+    }
+
+    fn concurrency(&self) -> usize {
+        self.concurrency
     }
 
     fn now_ms(&self) -> u64 {
@@ -68,6 +96,7 @@ impl Link for LocalLink {
     }
 
     async fn rest(&mut self, attempts: u32) -> bool {
+        self.waits.push("backoff".to_owned());
         attempts < 3
     }
 }

@@ -1,4 +1,5 @@
 //! Tests the client's transactions against a store in the same process.
 
 mod link;
+mod rounds;
 mod sequences;

@@ -109,7 +109,7 @@ fn check(steps: &[Step], is_one_phase: bool) {
     let must_conflict = model.written.is_some() && model.last_read != model.newest;
     let expected = match run(txn.commit()) {
         Ok(committed) if !must_conflict => {
-            run(committed.tidy(&mut link));
+            run(committed.commit_secondaries(&mut link));
             model.written.unwrap_or(model.newest)
         }
         Err(Error::Conflict(_)) if must_conflict => model.newest,

@@ -230,7 +230,7 @@ async fn commit_txn_prefix(cluster: &mut Cluster, mut records: &[Record]) -> Res
         };
         match attempt.await {
             Ok(committed) => {
-                committed.tidy(&mut cluster.client).await;
+                committed.commit_secondaries(&mut cluster.client).await;
                 return Ok(records.len());
             }
             // The batch may exceed a limit that is configured lower than its default.

@@ -141,7 +141,7 @@ async fn load_batch(mut client: Client, numbers: Range<u64>) -> Result<Client> {
     for (key, value) in pairs(TXN, numbers.clone()) {
         txn.put(key, value);
     }
-    txn.commit().await?.tidy(&mut client).await;
+    txn.commit().await?.commit_secondaries(&mut client).await;
     let (mut left, mut attempts) = (&pairs(RAW, numbers)[..], 0);
     while let Some((first, _)) = left.first() {
         let region_end = client.region_end(first).await.unwrap_or_default();

@@ -247,7 +247,7 @@ impl Trial {
                     None => txn.delete(key),
                 }
             }
-            txn.commit().await?.tidy(&mut self.client).await;
+            txn.commit().await?.commit_secondaries(&mut self.client).await;
         }
         Ok(())
     }

@@ -88,7 +88,7 @@ impl Cluster {
     pub async fn commit(&mut self, pairs: &[(Bytes, Bytes)]) {
         let mut txn = Transaction::begin(&mut self.client).await.unwrap();
         pairs.iter().for_each(|(key, value)| txn.put(key.clone(), value.clone()));
-        txn.commit().await.unwrap().tidy(&mut self.client).await;
+        txn.commit().await.unwrap().commit_secondaries(&mut self.client).await;
     }
 
     pub async fn put_raw(&mut self, cf: &str, pairs: &[(Bytes, Bytes)]) {

@@ -18,6 +18,9 @@ use crate::sim::world::reply::Reply;
 
 /// The number of attempts after which a client gives up.
 const ATTEMPTS_MAX: u32 = 60;
+/// The number of requests that a transaction with the real client's policy has in flight. It is low, so that
+/// some transactions need several rounds.
+const CONCURRENCY: usize = 3;
 
 /// A request from a running transaction's client code to the simulation, which stands in for the cluster and
 /// the clock.
@@ -29,10 +32,22 @@ pub enum LinkRequest {
     /// A request to send an RPC to a store and get its answer. The first field is a key, which determines the
     /// region to contact. The second field is the function that executes the RPC on the receiving store.
     Answer(Bytes, Serve),
+    /// A request to send several RPCs at once, and to get all their results.
+    Round(Vec<RoundRpc>),
     /// A request to back off before the next retry. It holds the number of attempts made so far.
     Rest(u32),
     /// A request to advance the GC safe point to this timestamp.
     SafePoint(u64),
+}
+
+/// One of several RPCs that are sent at once.
+pub struct RoundRpc {
+    /// The key that determines the region to contact.
+    pub key: Bytes,
+    /// The function that executes the RPC on the receiving store.
+    pub serve: Serve,
+    /// The RPC's value for `LinkSlot::rpc`.
+    pub recorded: Option<(&'static str, Bytes)>,
 }
 
 /// A function that runs an RPC on a store, and passes the encoded response or the failure to a callback.
@@ -47,6 +62,8 @@ pub enum LinkResponse {
     RegionEnd(Bytes),
     /// The encoded response to an RPC.
     Answer(Bytes),
+    /// The results of RPCs that were sent at once, in the order of the requests.
+    Round(Vec<LinkResponse>),
     /// The request failed, for example because it timed out or because the client found no region for its
     /// key. The value describes the failure.
     Lost(Lost),
@@ -73,7 +90,7 @@ pub struct LinkSlot {
     /// Whether the client routes and retries requests as the real gRPC client does. If not, it uses the retry
     /// policy of graded tests, which never changes so that their seeds keep producing the same runs.
     /// `routing.rs` lists the differences.
-    is_shipped: bool,
+    pub is_shipped: bool,
     /// Whether the run's events are being recorded.
     pub is_recorded: bool,
     /// The gRPC method path and the encoded request of the latest RPC, if `is_recorded` is set.
@@ -117,6 +134,10 @@ impl SimLink {
         self.ask(LinkRequest::SafePoint(safe_point)).await;
     }
 
+    fn record<C: Call>(&self, call: &C) -> Option<(&'static str, Bytes)> {
+        self.lock().is_recorded.then(|| (C::PATH, call.encode_to_vec().into()))
+    }
+
     fn ask(&self, want: LinkRequest) -> impl Future<Output = LinkResponse> + Send + use<> {
         let link_slot = self.clone();
         link_slot.lock().want = Some(want);
@@ -126,6 +147,34 @@ impl SimLink {
 
 fn lost(why: &str) -> Lost {
     Lost { may_have_effect: true, is_refused: false, why: why.to_owned() }
+}
+
+/// Returns the function that executes `call` on a store.
+fn serve<C: Call>(mut call: C) -> Serve {
+    Box::new(move |service, context, respond| {
+        call.set_context(context);
+        let callback = move |answer: storage::Result<C::Answer>| {
+            respond(match answer {
+                Ok(mut answer) => match C::take_region_error(&mut answer) {
+                    Some(error) => Err(Reply::RegionError(error.into())),
+                    None => Ok(answer.encode_to_vec().into()),
+                },
+                Err(error) => Err(error.into()),
+            });
+        };
+        call.serve(service, Box::new(callback));
+    })
+}
+
+/// Decodes the result of an RPC of the type `C`.
+fn decode<C: Call>(result: LinkResponse) -> Result<C::Answer, Lost> {
+    match result {
+        LinkResponse::Answer(answer) => {
+            C::Answer::decode(answer).map_err(|_| lost("the response cannot be decoded"))
+        }
+        LinkResponse::Lost(lost) => Err(lost),
+        _ => Err(lost("no response")),
+    }
 }
 
 impl Link for SimLink {
@@ -143,30 +192,31 @@ impl Link for SimLink {
         }
     }
 
-    async fn send<C: Call>(&mut self, key: &[u8], mut call: C) -> Result<C::Answer, Lost> {
-        if self.lock().is_recorded {
-            self.lock().rpc = Some((C::PATH, call.encode_to_vec().into()));
+    async fn send<C: Call>(&mut self, key: &[u8], call: C) -> Result<C::Answer, Lost> {
+        let recorded = self.record(&call);
+        self.lock().rpc = recorded;
+        decode::<C>(self.ask(LinkRequest::Answer(Bytes::copy_from_slice(key), serve(call))).await)
+    }
+
+    async fn send_all<C: Call>(&mut self, mut calls: Vec<(Bytes, C)>) -> Vec<Result<C::Answer, Lost>> {
+        if calls.len() == 1 {
+            let (key, call) = calls.remove(0);
+            return vec![self.send(&key, call).await];
         }
-        let serve: Serve = Box::new(move |service, context, told| {
-            call.set_context(context);
-            let callback = move |answer: storage::Result<C::Answer>| {
-                told(match answer {
-                    Ok(mut answer) => match C::take_region_error(&mut answer) {
-                        Some(error) => Err(Reply::RegionError(error.into())),
-                        None => Ok(answer.encode_to_vec().into()),
-                    },
-                    Err(error) => Err(error.into()),
-                });
-            };
-            call.serve(service, Box::new(callback));
-        });
-        match self.ask(LinkRequest::Answer(Bytes::copy_from_slice(key), serve)).await {
-            LinkResponse::Answer(answer) => {
-                C::Answer::decode(answer).map_err(|_| lost("the response cannot be decoded"))
-            }
-            LinkResponse::Lost(lost) => Err(lost),
-            _ => Err(lost("no response")),
+        let mut rpcs = Vec::new();
+        for (key, call) in calls {
+            // This caches the region. If that fails, so does the RPC.
+            let _ = self.region_end(&key).await;
+            rpcs.push(RoundRpc { key, recorded: self.record(&call), serve: serve(call) });
         }
+        match self.ask(LinkRequest::Round(rpcs)).await {
+            LinkResponse::Round(results) => results.into_iter().map(decode::<C>).collect(),
+            other => unreachable!("a round of RPCs got the response {other:?}"),
+        }
+    }
+
+    fn concurrency(&self) -> usize {
+        if self.lock().is_shipped { CONCURRENCY } else { 1 }
     }
 
     fn now_ms(&self) -> u64 {

@@ -90,15 +90,13 @@ pub async fn run(mut link_slot: SimLink, act: TxnAct, notes: Notes) {
 async fn transact(link_slot: &mut SimLink, act: TxnAct, notes: &Notes) -> kv::client::Result<u64> {
     let note =
         |change: &dyn Fn(&mut Seen)| change(&mut notes.lock().expect("no panic poisons this lock").seen);
+    let is_shipped = link_slot.lock().is_shipped;
     let mut txn = Transaction::begin(link_slot).await?;
     let start_ts = txn.start_ts();
     note(&|seen| seen.start_ts = start_ts);
     txn.set_lock_ttl(act.ttl_ms);
     txn.set_one_phase_commit(act.one_phase);
-    for key in keys(act.reads) {
-        let found = txn.get(&key).await?;
-        note(&|seen| seen.reads.push((key.clone(), found.clone())));
-    }
+    read_keys(&mut txn, keys(act.reads).collect(), is_shipped, notes).await?;
     if act.scans {
         let pairs = txn.scan(&key(0), &key(KEYS), KEYS as usize + 1).await?;
         let pairs: BTreeMap<Bytes, Bytes> = pairs.into_iter().collect();
@@ -148,8 +146,28 @@ async fn transact(link_slot: &mut SimLink, act: TxnAct, notes: &Notes) -> kv::cl
     let committed = txn.commit().await?;
     let commit_ts = committed.commit_ts;
     notes.lock().expect("no panic poisons this lock").told = Told::Committed(commit_ts);
-    committed.tidy(link_slot).await;
+    committed.commit_secondaries(link_slot).await;
     Ok(commit_ts)
+}
+
+/// Reads `keys`, with batch gets if `is_batched` is set, and records the values.
+async fn read_keys(
+    txn: &mut Transaction<'_, SimLink>,
+    keys: Vec<Bytes>,
+    is_batched: bool,
+    notes: &Notes,
+) -> kv::client::Result<()> {
+    let record = |read| notes.lock().expect("no panic poisons this lock").seen.reads.push(read);
+    if is_batched {
+        let values = txn.get_all(&keys).await?;
+        keys.into_iter().zip(values).for_each(record);
+    } else {
+        for key in keys {
+            let found = txn.get(&key).await?;
+            record((key, found));
+        }
+    }
+    Ok(())
 }
 
 /// Takes a pessimistic lock on each key in `act.locks`, and returns the value read from each key. Half of the

@@ -9,6 +9,7 @@
 //! | [`CachePolicy`] | `AskScheduler` | `ProbePeers` |
 //! | delay before a retry | [`kv::client::backoff`] | random |
 //! | resolving several locks of one transaction | together | one by one |
+//! | requests to several regions | at once | one after another |
 //! | cached region after a busy error | evicted | kept |
 //! | cached region after a timeout or an unknown outcome | evicted | kept, except after a raw read with an unknown outcome |
 //! | regions listed in an epoch error | cached | cached by half of the clients |

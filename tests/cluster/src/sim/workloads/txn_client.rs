@@ -16,7 +16,7 @@ use scheduler::regions::RegionInfo;
 use verdict::{Operation, Plan, TxnAct};
 
 use super::garbage::{self, SafePoint};
-use super::link::{LinkRequest, LinkResponse, SentRequest, Serve, SimLink};
+use super::link::{LinkRequest, LinkResponse, RoundRpc, SentRequest, Serve, SimLink};
 use super::money::{self, AUDIT, Notes, Told};
 use super::routing::Routing;
 use crate::sim::World;
@@ -61,6 +61,8 @@ pub struct TxnClient {
     routing: Routing,
     /// The route of the request in flight.
     sent: Option<Route>,
+    /// The RPCs that the client has sent at once and is waiting for. Each has its result, or else its route.
+    round: Vec<Result<LinkResponse, Route>>,
     tries: u64,
     draw_count: u64,
 }
@@ -69,6 +71,8 @@ pub struct TxnClient {
 struct TxnMessage {
     txn_client: usize,
     wish: u64,
+    /// The request's index in `TxnClient::round`, if it was sent together with others.
+    position: Option<usize>,
     store: usize,
     route: Route,
     serve: Option<Serve>,
@@ -83,6 +87,16 @@ impl TxnClient {
     pub fn progress(&self) -> (u64, Told) {
         let memory = self.notes.lock().expect("no panic poisons this lock");
         (memory.seen.start_ts, memory.told)
+    }
+
+    /// Stops waiting for the RPCs that were sent at once, and returns their results. Those without a response
+    /// have timed out.
+    fn end_round(&mut self) -> LinkResponse {
+        let mut time_out = |route: Route| {
+            self.routing.on_timeout(&route);
+            LinkResponse::Lost(Failure::Unknown("no response".to_owned()).into())
+        };
+        LinkResponse::Round(self.round.drain(..).map(|result| result.unwrap_or_else(&mut time_out)).collect())
     }
 }
 
@@ -140,26 +154,44 @@ impl World<'_> {
             TxnClientEvent::Next => self.begin_transaction(at),
             TxnClientEvent::SafePoint { store } => self.hear_safe_point(store),
             TxnClientEvent::Arrive { slot } => self.on_letter(slot),
-            TxnClientEvent::Answer { slot } => match self.txn_clients.letters.take(slot) {
-                TxnMessage { wish, answer: Ok(answer), .. } => {
-                    self.give(at, wish, LinkResponse::Answer(answer))
-                }
-                TxnMessage { wish, route, answer: Err(reply), .. } => {
-                    let txn_client = &mut self.txn_clients.all[at];
-                    let awaited = Some(&route).filter(|_| txn_client.wish == wish);
-                    let failure = txn_client.routing.on_failure(awaited, route.peer.store_id, reply, false);
-                    self.fail(at, wish, failure)
-                }
-            },
+            TxnClientEvent::Answer { slot } => self.on_response(at, slot),
             TxnClientEvent::Rested { wish } => self.give(at, wish, LinkResponse::Rested),
             TxnClientEvent::Timeout { wish } => {
                 let txn_client = &mut self.txn_clients.all[at];
+                if txn_client.wish == wish && !txn_client.round.is_empty() {
+                    let results = txn_client.end_round();
+                    return self.give(at, wish, results);
+                }
                 if let Some(route) = txn_client.sent.take_if(|_| txn_client.wish == wish) {
                     txn_client.routing.on_timeout(&route);
                 }
                 self.fail(at, wish, Failure::Unknown("no response".to_owned()))
             }
         }
+    }
+
+    /// Delivers a store's response to the transaction client with index `at`. `slot` is the request's index in
+    /// the table of requests in flight.
+    fn on_response(&mut self, at: usize, slot: usize) -> Result<(), Wrong> {
+        let TxnMessage { wish, position, route, answer, .. } = self.txn_clients.letters.take(slot);
+        let txn_client = &mut self.txn_clients.all[at];
+        let is_awaited = txn_client.wish == wish;
+        let result = answer.map_or_else(
+            |reply| {
+                let awaited = Some(&route).filter(|_| is_awaited);
+                LinkResponse::Lost(
+                    txn_client.routing.on_failure(awaited, route.peer.store_id, reply, false).into(),
+                )
+            },
+            LinkResponse::Answer,
+        );
+        let Some(position) = position.filter(|_| is_awaited) else { return self.give(at, wish, result) };
+        txn_client.round[position] = Ok(result);
+        if txn_client.round.iter().any(Result::is_err) {
+            return Ok(());
+        }
+        let results = txn_client.end_round();
+        self.give(at, wish, results)
     }
 
     /// Tells the transaction client with index `at` that one of its requests has failed. `wish` is the
@@ -265,6 +297,7 @@ impl World<'_> {
                 self.txn_clients.all[at].held = Some(LinkRequest::RegionEnd(key));
             }
             LinkRequest::Answer(key, serve) => self.post(at, wish, key, serve),
+            LinkRequest::Round(rpcs) => return self.send_round(at, rpcs),
             LinkRequest::Rest(_) | LinkRequest::SafePoint(_) => {}
         }
         None
@@ -280,18 +313,49 @@ impl World<'_> {
             txn_client.held = Some(LinkRequest::Answer(key.clone(), serve));
             return self.say(SchedulerMsg::Find { txn_client: at, wish, key });
         };
-        txn_client.tries += 1;
         txn_client.sent = Some(route.clone());
+        self.send_on_route(at, None, route, serve, way);
+    }
+
+    /// Sends `rpcs` at once from the client at index `at`. Returns their results if none could be sent.
+    fn send_round(&mut self, at: usize, rpcs: Vec<RoundRpc>) -> Option<LinkResponse> {
+        for (position, RoundRpc { key, serve, recorded }) in rpcs.into_iter().enumerate() {
+            let delay_us = 1 + self.txn_client_draw(at, WAY_US);
+            let txn_client = &mut self.txn_clients.all[at];
+            let Some(route) = txn_client.routing.cache.route(&key, 0) else {
+                let failure = Failure::NoEffect("the region's leader is unknown".to_owned());
+                txn_client.round.push(Ok(LinkResponse::Lost(failure.into())));
+                continue;
+            };
+            txn_client.round.push(Err(route.clone()));
+            txn_client.link_slot.lock().rpc = recorded;
+            self.send_on_route(at, Some(position), route, serve, delay_us);
+        }
+        let txn_client = &mut self.txn_clients.all[at];
+        txn_client.round.iter().all(Result::is_ok).then(|| txn_client.end_round())
+    }
+
+    /// Puts an RPC of the client at index `at` on the network. It arrives after `delay_us` microseconds.
+    fn send_on_route(
+        &mut self,
+        at: usize,
+        position: Option<usize>,
+        route: Route,
+        serve: Serve,
+        delay_us: u64,
+    ) {
+        let txn_client = &mut self.txn_clients.all[at];
+        txn_client.tries += 1;
         let store = (route.peer.store_id as usize).saturating_sub(1).min(self.stores.len() - 1);
         let rpc = txn_client.link_slot.lock().rpc.take();
         let recorded = rpc.map(|(path, request)| {
             let (start_ts, region) = (txn_client.progress().0, Region::clone(&route.region));
             Box::new(SentRequest { client: at, start_ts, region, path, request })
         });
-        let (serve, answer) = (Some(serve), Err(Reply::Broken));
-        let letter = TxnMessage { txn_client: at, wish, store, route, serve, answer, recorded };
+        let (wish, serve, answer) = (txn_client.wish, Some(serve), Err(Reply::Broken));
+        let letter = TxnMessage { txn_client: at, wish, position, store, route, serve, answer, recorded };
         let slot = self.txn_clients.letters.hold(letter);
-        self.ring(at, way, TxnClientEvent::Arrive { slot });
+        self.ring(at, delay_us, TxnClientEvent::Arrive { slot });
     }
 
     /// Delivers the scheduler's timestamp `ts` to the transaction client with index `at`. `wish` is the
