@@ -36,6 +36,12 @@ async fn the_example_runs() {
     cluster.stop().await;
 }
 
+#[test]
+fn the_book_shows_the_example() {
+    let (_, program) = include_str!("../../../client/examples/transfer.rs").split_once("\n\n").unwrap();
+    assert!(include_str!("../../../../docs/src/clients.md").contains(program), "update docs/src/clients.md");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn no_lock_outlives_its_transaction() {
     let (cluster, mut client) = three_regions().await;
