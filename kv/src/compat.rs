@@ -1,5 +1,7 @@
 //! The names that earlier releases gave to renamed methods. Programs and students' solutions may use them.
 
+use std::sync::Arc;
+
 use proto::disk_usage::DiskUsage;
 use proto::eraftpb::Message;
 use proto::metapb::{self, Region};
@@ -7,6 +9,7 @@ use proto::raft_cmdpb::RaftCmdResponse;
 use raft::Ticks;
 
 use crate::batch::{Fsm, Router, SendError};
+use crate::client::{Committed, Link};
 use crate::clock::Micros;
 use crate::modify::Modify;
 use crate::raftstore::apply::Apply;
@@ -29,7 +32,9 @@ use crate::raftstore::peer_message::PeerMessage;
 use crate::raftstore::peer_storage::{PeerStorage, RoundWrites};
 use crate::raftstore::router::RaftRouter;
 use crate::raftstore::{Error, RegionId, StoreContext, StoreId};
+use crate::service::{BoundedReader, CancelGuard, CommandId, KvService, Latches, MemoryBudget, Reservation};
 use crate::snap::{Backoff, SnapManager};
+use crate::storage::{self, Storage};
 
 #[doc(hidden)]
 impl<N: Fsm, C: Fsm> Router<N, C> {
@@ -347,5 +352,63 @@ impl Backoff {
 impl SnapManager {
     pub fn forget_cut_off(&self, region_id: u64, truncated: u64) {
         self.delete_compacted(region_id, truncated)
+    }
+}
+
+#[doc(hidden)]
+impl Committed {
+    pub async fn tidy(self, link: &mut impl Link) {
+        self.commit_secondaries(link).await
+    }
+}
+
+#[doc(hidden)]
+impl KvService {
+    pub fn by_way_of(&self, storage: Arc<dyn Storage>) -> KvService {
+        self.with_storage(storage)
+    }
+
+    pub fn with_answer_bytes_max(&self, bytes_max: u64) -> KvService {
+        self.with_response_bytes_max(bytes_max)
+    }
+
+    pub fn caller(&self) -> CancelGuard {
+        self.cancel_guard()
+    }
+
+    pub fn for_caller(&self, caller: &CancelGuard) -> KvService {
+        self.with_cancel_guard(caller)
+    }
+
+    pub fn answers(&self) -> &MemoryBudget {
+        self.response_budget()
+    }
+}
+
+#[doc(hidden)]
+impl CancelGuard {
+    pub fn answer_charge(&self) -> Arc<Reservation> {
+        self.response_reservation()
+    }
+}
+
+#[doc(hidden)]
+impl MemoryBudget {
+    pub fn open(&self) -> Reservation {
+        self.new_reservation()
+    }
+}
+
+#[doc(hidden)]
+impl BoundedReader {
+    pub fn verdict(&self) -> storage::Result<()> {
+        self.check_limits()
+    }
+}
+
+#[doc(hidden)]
+impl Latches {
+    pub fn give_up(&self, id: CommandId) {
+        self.cancel(id)
     }
 }

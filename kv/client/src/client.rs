@@ -11,20 +11,20 @@
 //! | a broken connection or a timeout *after* a write was sent | retries only with [`Options::repeat_unknown`] |
 //!
 //! A region error guarantees that the request had no effect. Only some gRPC errors give the same guarantee,
-//! and `verdict.rs` lists them. A compare-and-swap with an unknown outcome is never retried, because the
+//! and `status.rs` lists them. A compare-and-swap with an unknown outcome is never retried, because the
 //! retry would see its own write.
 
+mod connection;
 mod router;
-mod store;
+mod status;
 mod transaction;
-mod verdict;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use kv::client::{Call, Failure, Link, Lost, Retry, backoff};
+use kv::client::{Call, Failure, Link, Retry, RpcError, backoff};
 use proto::kvrpcpb::*;
 use proto::metapb::Region;
 use runtime::tls::Security;
@@ -83,7 +83,7 @@ pub enum Error {
 #[derive(Clone)]
 pub struct Client {
     pd: Pd,
-    began: Instant,
+    created: Instant,
     /// The time at which the first attempt of the current retry loop failed. The operation's timeout is
     /// measured from this time.
     first_attempt: Instant,
@@ -122,7 +122,7 @@ impl Client {
         Client {
             router: Arc::new(Router::new(pd.clone(), options.timeout, options.attempt_timeout)),
             pd,
-            began: Instant::now(),
+            created: Instant::now(),
             first_attempt: Instant::now(),
             options,
             last_region: None,
@@ -149,9 +149,9 @@ impl Client {
     /// See [`Error`].
     pub async fn get(&mut self, cf: &str, key: &[u8]) -> Result<Option<Bytes>, Error> {
         let request = RawGetRequest { context: None, key: key.to_vec().into(), cf: cf.to_owned() };
-        let answer = self.call(key, request).await?;
-        refused(&answer.error)?;
-        Ok((!answer.not_found).then_some(answer.value))
+        let response = self.call(key, request).await?;
+        check_error(&response.error)?;
+        Ok((!response.not_found).then_some(response.value))
     }
 
     /// Sets `key` to `value`.
@@ -161,7 +161,7 @@ impl Client {
     pub async fn put(&mut self, cf: &str, key: &[u8], value: &[u8]) -> Result<(), Error> {
         let (cf, value) = (cf.to_owned(), value.to_vec().into());
         let request = RawPutRequest { context: None, key: key.to_vec().into(), value, cf, ttl: 0 };
-        refused(&self.call(key, request).await?.error)
+        check_error(&self.call(key, request).await?.error)
     }
 
     /// Deletes the raw key `key`. Succeeds even if it does not exist.
@@ -170,7 +170,7 @@ impl Client {
     /// See [`Error`].
     pub async fn delete(&mut self, cf: &str, key: &[u8]) -> Result<(), Error> {
         let request = RawDeleteRequest { context: None, key: key.to_vec().into(), cf: cf.to_owned() };
-        refused(&self.call(key, request).await?.error)
+        check_error(&self.call(key, request).await?.error)
     }
 
     /// Atomically sets `key` to `value` if its current value is `previous`, where `None` means that the key
@@ -193,9 +193,9 @@ impl Client {
             previous_value: previous.unwrap_or_default().to_vec().into(),
             cf: cf.to_owned(),
         };
-        let answer = self.call(key, request).await?;
-        refused(&answer.error)?;
-        Ok((answer.succeed, (!answer.previous_not_exist).then_some(answer.previous_value)))
+        let response = self.call(key, request).await?;
+        check_error(&response.error)?;
+        Ok((response.succeed, (!response.previous_not_exist).then_some(response.previous_value)))
     }
 
     /// Returns at most `limit` pairs of `start..end` in key order, across region boundaries. An empty `end`
@@ -219,8 +219,8 @@ impl Client {
                 end_key: Bytes::copy_from_slice(end),
                 ..RawScanRequest::default()
             };
-            let answer = self.call(&from, request).await?;
-            found.extend(answer.kvs.into_iter().map(|pair| (pair.key, pair.value)));
+            let response = self.call(&from, request).await?;
+            found.extend(response.kvs.into_iter().map(|pair| (pair.key, pair.value)));
             let region_end = self.last_region.take().unwrap_or_default().end_key;
             let is_last = region_end.is_empty() || (!end.is_empty() && region_end.as_ref() >= end);
             if is_last || found.len() as u32 >= limit {
@@ -236,35 +236,35 @@ impl Client {
         let start = Instant::now();
         let is_repeatable = R::IS_READ || (self.options.repeat_unknown && R::MAY_REPEAT);
         let mut retry = Retry::new(R::IS_READ, is_repeatable);
-        let lost = loop {
-            let lost = match self.router.send(key, request.clone(), is_repeatable).await {
-                Ok((answer, region)) => {
+        let rpc_error = loop {
+            let rpc_error = match self.router.send(key, request.clone(), is_repeatable).await {
+                Ok((response, region)) => {
                     self.last_region = Some(region);
-                    return Ok(answer);
+                    return Ok(response);
                 }
-                Err(failure) => Lost::from(failure),
+                Err(failure) => RpcError::from(failure),
             };
-            match retry.on_failure(&lost) {
+            match retry.on_failure(&rpc_error) {
                 Some(wait) if start.elapsed() + wait <= self.options.timeout => {
                     tokio::time::sleep(wait).await
                 }
-                _ => break lost,
+                _ => break rpc_error,
             }
         };
-        Err(match lost {
-            Lost { why, .. } if retry.may_have_effect() => Error::Unknown(why),
-            Lost { why, is_refused: true, .. } => Error::Refused(why),
-            Lost { why, .. } => Error::Timeout { seconds: start.elapsed().as_secs_f64(), last: why },
+        Err(match rpc_error {
+            RpcError { why, .. } if retry.may_have_effect() => Error::Unknown(why),
+            RpcError { why, is_refused: true, .. } => Error::Refused(why),
+            RpcError { why, .. } => Error::Timeout { seconds: start.elapsed().as_secs_f64(), last: why },
         })
     }
 }
 
 impl Link for Client {
-    async fn timestamp(&mut self) -> Result<u64, Lost> {
+    async fn timestamp(&mut self) -> Result<u64, RpcError> {
         self.pd.timestamp().await.map_err(|error| Failure::NoEffect(error.to_string()).into())
     }
 
-    async fn region_end(&mut self, key: &[u8]) -> Result<Bytes, Lost> {
+    async fn region_end(&mut self, key: &[u8]) -> Result<Bytes, RpcError> {
         let holds_key =
             |region: &Region| region.start_key <= key && (region.end_key.is_empty() || region.end_key > key);
         match self.last_region.take().filter(holds_key) {
@@ -273,14 +273,14 @@ impl Link for Client {
         }
     }
 
-    async fn send<C: Call>(&mut self, key: &[u8], call: C) -> Result<C::Answer, Lost> {
+    async fn send<C: Call>(&mut self, key: &[u8], call: C) -> Result<C::Answer, RpcError> {
         self.last_region = None;
         let (response, region) = self.router.send(key, call, C::MAY_REPEAT).await?;
         self.last_region = Some(region);
         Ok(response)
     }
 
-    async fn send_all<C: Call>(&mut self, calls: Vec<(Bytes, C)>) -> Vec<Result<C::Answer, Lost>> {
+    async fn send_all<C: Call>(&mut self, calls: Vec<(Bytes, C)>) -> Vec<Result<C::Answer, RpcError>> {
         self.last_region = None;
         let (router, mut sends) = (&*self.router, Vec::with_capacity(calls.len()));
         for (key, call) in calls {
@@ -294,7 +294,7 @@ impl Link for Client {
     }
 
     fn now_ms(&self) -> u64 {
-        self.began.elapsed().as_millis() as u64
+        self.created.elapsed().as_millis() as u64
     }
 
     async fn rest(&mut self, attempts: u32) -> bool {
@@ -317,6 +317,6 @@ impl Link for Client {
     }
 }
 
-fn refused(error: &str) -> Result<(), Error> {
+fn check_error(error: &str) -> Result<(), Error> {
     if error.is_empty() { Ok(()) } else { Err(Error::Refused(error.to_owned())) }
 }

@@ -21,6 +21,7 @@
 //! ```
 
 mod client;
+mod compat;
 pub mod pd;
 
 pub use bytes::Bytes;

@@ -61,11 +61,11 @@ impl Pd {
     /// # Errors
     /// Returns an error if an address is invalid, the scheduler does not respond, or the TLS handshake fails.
     pub async fn connect_with(address: &str, security: Security) -> Result<Pd> {
-        let (leader, timestamps) = (Leader::among(address, security)?, Timestamps::default());
+        let (leader, timestamps) = (Leader::new(address, security)?, Timestamps::default());
         let mut pd = Pd { leader, header: RequestHeader::default(), timestamps };
         let members = pd.client().await.get_members(GetMembersRequest { header: None }).await;
         let members = pd.received(members)?;
-        pd.leader.learn(&members);
+        pd.leader.update_members(&members);
         pd.header.cluster_id = members.header.unwrap_or_default().cluster_id;
         Ok(pd)
     }
@@ -103,7 +103,7 @@ impl Pd {
         if let Ok(timestamp) = timestamps.next(self.client().await, self.header).await {
             return Ok(timestamp);
         }
-        self.leader.doubt(&Status::unavailable(""));
+        self.leader.on_failure(&Status::unavailable(""));
         let again = timestamps.next(self.client().await, self.header).await;
         again.map_err(|status| self.unavailable(&status))
     }
@@ -114,9 +114,9 @@ impl Pd {
     /// See [`Error`].
     pub async fn alloc_id(&mut self) -> Result<u64> {
         let request = AllocIdRequest { header: Some(self.header) };
-        let answer = self.received(self.client().await.alloc_id(request).await)?;
-        check(answer.header)?;
-        Ok(answer.id)
+        let response = self.received(self.client().await.alloc_id(request).await)?;
+        check(response.header)?;
+        Ok(response.id)
     }
 
     /// Registers a store, or its new address.
@@ -143,9 +143,11 @@ impl Pd {
     /// See [`Error`].
     pub async fn store(&mut self, store_id: u64) -> Result<Store> {
         let request = GetStoreRequest { header: Some(self.header), store_id };
-        let answer = self.received(self.client().await.get_store(request).await)?;
-        check(answer.header)?;
-        answer.store.ok_or_else(|| Error::Refused(format!("the scheduler knows no store with id {store_id}")))
+        let response = self.received(self.client().await.get_store(request).await)?;
+        check(response.header)?;
+        response
+            .store
+            .ok_or_else(|| Error::Refused(format!("the scheduler knows no store with id {store_id}")))
     }
 
     /// Returns all stores of the cluster, except tombstones.
@@ -154,9 +156,9 @@ impl Pd {
     /// See [`Error`].
     pub async fn stores(&mut self) -> Result<Vec<Store>> {
         let request = GetAllStoresRequest { header: Some(self.header), exclude_tombstone_stores: true };
-        let answer = self.received(self.client().await.get_all_stores(request).await)?;
-        check(answer.header)?;
-        Ok(answer.stores)
+        let response = self.received(self.client().await.get_all_stores(request).await)?;
+        check(response.header)?;
+        Ok(response.stores)
     }
 
     /// Allocates region and peer ids for `count` new regions that will be split off `region`.
@@ -166,9 +168,9 @@ impl Pd {
     pub async fn ask_split(&mut self, region: Region, count: usize) -> Result<Vec<SplitId>> {
         let split_count = u32::try_from(count).unwrap_or(u32::MAX);
         let request = AskBatchSplitRequest { header: Some(self.header), region: Some(region), split_count };
-        let answer = self.received(self.client().await.ask_batch_split(request).await)?;
-        check(answer.header)?;
-        Ok(answer.ids)
+        let response = self.received(self.client().await.ask_batch_split(request).await)?;
+        check(response.header)?;
+        Ok(response.ids)
     }
 
     /// Returns whether the scheduler runs TinyKV's first release. That is the only release without the RPC
@@ -204,12 +206,12 @@ impl Pd {
             start_key: start.to_vec().into(),
             ..ScanRegionsRequest::default()
         };
-        let answer = self.received(self.client().await.scan_regions(request).await)?;
-        check(answer.header)?;
+        let response = self.received(self.client().await.scan_regions(request).await)?;
+        check(response.header)?;
         let info = |found: proto::pdpb::Region| {
             Some(RegionInfo { region: found.region?, leader: found.leader.filter(|leader| leader.id != 0) })
         };
-        Ok(answer.regions.into_iter().filter_map(info).collect())
+        Ok(response.regions.into_iter().filter_map(info).collect())
     }
 
     /// Returns all regions in key order.
@@ -238,8 +240,8 @@ impl Pd {
     /// See [`Error`].
     pub async fn store_heartbeat(&mut self, stats: StoreStats) -> Result<Vec<u64>> {
         let request = StoreHeartbeatRequest { header: Some(self.header), stats: Some(stats) };
-        let answer = self.received(self.client().await.store_heartbeat(request).await)?;
-        check(answer.header).map(|()| answer.told_of)
+        let response = self.received(self.client().await.store_heartbeat(request).await)?;
+        check(response.header).map(|()| response.told_of)
     }
 
     /// Starts decommissioning a store, or cancels it if `leaving` is `false`.
@@ -297,8 +299,8 @@ impl Pd {
     /// See [`Error`].
     pub async fn gc_safe_point(&mut self) -> Result<u64> {
         let request = GetGcSafePointRequest { header: Some(self.header) };
-        let answer = self.received(self.client().await.get_gc_safe_point(request).await)?;
-        check(answer.header).map(|()| answer.safe_point)
+        let response = self.received(self.client().await.get_gc_safe_point(request).await)?;
+        check(response.header).map(|()| response.safe_point)
     }
 
     /// Advances the GC safe point to `safe_point`, and returns its resulting value. The safe point never
@@ -308,8 +310,8 @@ impl Pd {
     /// See [`Error`].
     pub async fn update_gc_safe_point(&mut self, safe_point: u64) -> Result<u64> {
         let request = UpdateGcSafePointRequest { header: Some(self.header), safe_point };
-        let answer = self.received(self.client().await.update_gc_safe_point(request).await)?;
-        check(answer.header).map(|()| answer.new_safe_point)
+        let response = self.received(self.client().await.update_gc_safe_point(request).await)?;
+        check(response.header).map(|()| response.new_safe_point)
     }
 
     /// Opens the stream on which a store sends heartbeats for the regions that it leads. The stream ends if
@@ -319,9 +321,9 @@ impl Pd {
     /// See [`Error`].
     pub async fn open_heartbeats(&mut self) -> Result<Heartbeats> {
         let (requests, receiver) = mpsc::channel(STREAM_BUFFER);
-        let answers = self.client().await.region_heartbeat(ReceiverStream::new(receiver)).await;
-        let answers = self.received(answers)?;
-        Ok(Heartbeats { pd: self.clone(), requests, answers })
+        let responses = self.client().await.region_heartbeat(ReceiverStream::new(receiver)).await;
+        let responses = self.received(responses)?;
+        Ok(Heartbeats { pd: self.clone(), requests, responses })
     }
 
     /// Returns the message of a response, or the [`Error`] for the gRPC status of a failed call.
@@ -329,7 +331,7 @@ impl Pd {
         response.map(Response::into_inner).map_err(|status| self.unavailable(&status))
     }
 
-    fn broken(&self, why: &str) -> Error {
+    fn stream_error(&self, why: &str) -> Error {
         self.unavailable(&Status::unavailable(why))
     }
 
@@ -340,7 +342,7 @@ impl Pd {
             tonic::Code::Aborted => Error::NotYet(why),
             _ => {
                 let address = self.leader.address().to_string();
-                self.leader.doubt(status);
+                self.leader.on_failure(status);
                 Error::Unavailable { address, why }
             }
         }
@@ -351,7 +353,7 @@ impl Pd {
 pub struct Heartbeats {
     pd: Pd,
     requests: mpsc::Sender<RegionHeartbeatRequest>,
-    answers: Streaming<RegionHeartbeatResponse>,
+    responses: Streaming<RegionHeartbeatResponse>,
 }
 
 impl Heartbeats {
@@ -361,7 +363,7 @@ impl Heartbeats {
     /// # Errors
     /// See [`Error`]. The stream is unusable after an error. A stale heartbeat is not an error, because the
     /// peer that sent it will learn of the newer leader through Raft.
-    pub async fn tell(
+    pub async fn exchange(
         &mut self,
         heartbeats: Vec<RegionHeartbeatRequest>,
     ) -> Result<Vec<RegionHeartbeatResponse>> {
@@ -373,19 +375,20 @@ impl Heartbeats {
             }
         };
         let receive = async {
-            let mut wishes = Vec::new();
+            let mut operators = Vec::new();
             for _ in 0..count {
-                let answer = tokio::time::timeout(TIMEOUT, self.answer()).await;
-                let answer = answer.map_err(|_| self.pd.broken("a region heartbeat timed out"))??;
-                if answer.change_peer.is_some() || answer.transfer_leader.is_some() {
-                    wishes.push(answer);
+                let response = tokio::time::timeout(TIMEOUT, self.next_response()).await;
+                let response =
+                    response.map_err(|_| self.pd.stream_error("a region heartbeat timed out"))??;
+                if response.change_peer.is_some() || response.transfer_leader.is_some() {
+                    operators.push(response);
                 }
             }
-            Ok(wishes)
+            Ok(operators)
         };
         tokio::pin!(receive);
         tokio::select! {
-            told = &mut receive => return told,
+            result = &mut receive => return result,
             () = send => {}
         }
         receive.await
@@ -394,28 +397,29 @@ impl Heartbeats {
     /// Waits until the stream ends, and returns the reason.
     pub async fn ended(&mut self) -> Error {
         loop {
-            if let Err(error) = self.answer().await {
+            if let Err(error) = self.next_response().await {
                 return error;
             }
         }
     }
 
-    async fn answer(&mut self) -> Result<RegionHeartbeatResponse> {
-        let answer = self.answers.message().await.map_err(|status| self.pd.unavailable(&status))?;
-        let answer = answer.ok_or_else(|| self.pd.broken("the scheduler closed the heartbeat stream"))?;
-        if let Err(refused) = check(answer.header.clone()) {
-            log::info!("the heartbeat of region {} failed: {refused}", answer.region_id);
+    async fn next_response(&mut self) -> Result<RegionHeartbeatResponse> {
+        let response = self.responses.message().await.map_err(|status| self.pd.unavailable(&status))?;
+        let response =
+            response.ok_or_else(|| self.pd.stream_error("the scheduler closed the heartbeat stream"))?;
+        if let Err(refused) = check(response.header.clone()) {
+            log::info!("the heartbeat of region {} failed: {refused}", response.region_id);
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
-fn region_of(answer: GetRegionResponse) -> Result<RegionInfo> {
-    check(answer.header)?;
-    let region = answer
+fn region_of(response: GetRegionResponse) -> Result<RegionInfo> {
+    check(response.header)?;
+    let region = response
         .region
         .ok_or_else(|| Error::Refused("the scheduler's response contains no region".to_owned()))?;
-    Ok(RegionInfo { region, leader: answer.leader })
+    Ok(RegionInfo { region, leader: response.leader })
 }
 
 fn check(header: Option<ResponseHeader>) -> Result<()> {

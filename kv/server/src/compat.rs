@@ -8,6 +8,7 @@ use crate::backend::Backend;
 use crate::control::Control;
 use crate::node::Node;
 use crate::resolver::Resolver;
+use crate::service::{InFlightRequests, LongReads};
 use crate::status::Board;
 
 #[doc(hidden)]
@@ -46,5 +47,23 @@ impl Board {
 
     pub fn leads_others(&self) -> bool {
         self.leads_replicated_region()
+    }
+}
+
+#[doc(hidden)]
+impl InFlightRequests {
+    pub fn begun(&self) -> u64 {
+        self.started()
+    }
+
+    pub fn is_open(&self) -> bool {
+        self.any_in_flight()
+    }
+}
+
+#[doc(hidden)]
+impl LongReads {
+    pub fn without_rest(self) -> LongReads {
+        self.without_throttling()
     }
 }

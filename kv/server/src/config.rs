@@ -13,7 +13,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail};
 use kv::config::RaftStoreConfig;
-use kv::service::{AnswerLimits, LatchLimits, ServiceLimits};
+use kv::service::{LatchLimits, ResponseLimits, ServiceLimits};
 use runtime::address;
 use serde::{Deserialize, Serialize};
 
@@ -176,7 +176,7 @@ impl Config {
     pub fn service_limits(&self) -> ServiceLimits {
         let server = &self.server;
         ServiceLimits {
-            answer: AnswerLimits { bytes_max: server.answer_bytes_max, ..ServiceLimits::default().answer },
+            answer: ResponseLimits { bytes_max: server.answer_bytes_max, ..ServiceLimits::default().answer },
             answers_bytes_max: server.answers_bytes_max,
             write_bytes_max: self.raftstore.raft_entry_bytes_max,
             writes: LatchLimits {

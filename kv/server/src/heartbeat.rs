@@ -171,7 +171,7 @@ impl Sources {
     ) -> pd::Result<()> {
         self.board.stall.wait_for_progress().await;
         let leaders = peers.into_iter().filter(|peer| peer.raft.role == raft::Role::Leader);
-        for step in stream.tell(leaders.map(|leader| heartbeat(leader, config)).collect()).await? {
+        for step in stream.exchange(leaders.map(|leader| heartbeat(leader, config)).collect()).await? {
             self.control.execute_operator_step(step);
         }
         Ok(())

@@ -47,8 +47,8 @@ use crate::garbage::Collector;
 use crate::metrics::Metrics;
 use crate::periodic::Periodic;
 use crate::service::{
-    CommandStreams, Gate, LongReads, OffThread, ReadPools, RequestMemoryLayer, ResponseMemoryLayer,
-    SchedulerOracle, Service, Work,
+    CommandStreams, InFlightRequests, LongReads, OffThread, ReadPools, RequestMemoryLayer,
+    ResponseMemoryLayer, SchedulerOracle, Service, TimeoutLayer,
 };
 use crate::stall::Stall;
 use crate::status::{self, Board, Disk, SERVING, Status};
@@ -236,12 +236,12 @@ impl Parts {
         stopping: Stopping,
         close: Stop,
     ) -> Result<()> {
-        let work = Arc::new(Work::default());
+        let requests_in_flight = Arc::new(InFlightRequests::default());
         let requests = self.requests(&backend);
         let (health, health_service) = tonic_health::server::health_reporter();
         health.set_serving::<TikvServer<Service>>().await;
         let (end, ended) = stopping::channel();
-        let service = self.service(&backend, &requests, &work, ended.clone());
+        let service = self.service(&backend, &requests, &requests_in_flight, ended.clone());
         let router =
             self.server().add_routes(unsupported_routes()).add_service(service).add_service(health_service);
         let router = router.add_optional_service(backend.control().map(ControlServer::from_arc));
@@ -259,7 +259,8 @@ impl Parts {
         health.set_not_serving::<TikvServer<Service>>().await;
         if outcome.is_ok() {
             let grace = Duration::from_millis(self.config.server.shutdown_grace_ms);
-            let shutdown = shut_down_gracefully(&backend, &work, &end, &close, &mut server, grace);
+            let shutdown =
+                shut_down_gracefully(&backend, &requests_in_flight, &end, &close, &mut server, grace);
             outcome = self.unless_it_fails(shutdown).await;
         }
         end.stop();
@@ -321,18 +322,24 @@ impl Parts {
         &self,
         backend: &Backend,
         requests: &KvService,
-        work: &Arc<Work>,
+        requests_in_flight: &Arc<InFlightRequests>,
         ended: Stopping,
-    ) -> Gate<ResponseMemoryLayer<RequestMemoryLayer<TikvServer<Service>>>> {
+    ) -> TimeoutLayer<ResponseMemoryLayer<RequestMemoryLayer<TikvServer<Service>>>> {
         let timeout = Duration::from_millis(self.config.server.request_timeout_ms);
-        let ways = ReadPools::new(requests, backend.storage());
+        let pools = ReadPools::new(requests, backend.storage());
         let admission = backend.admission(ended.clone());
         let commands = CommandStreams {
             requests_max: self.config.server.requests_per_connection_max as usize,
             stopping: ended,
         };
-        let service =
-            Service::new(ways, backend.streams(), backend.control(), self.metrics.clone(), timeout, commands);
+        let service = Service::new(
+            pools,
+            backend.streams(),
+            backend.control(),
+            self.metrics.clone(),
+            timeout,
+            commands,
+        );
         let service = service.with_commit_counter(self.board.one_phase_commits.clone());
         let service = TikvServer::new(service.with_admission(admission))
             .max_decoding_message_size(self.config.server.request_bytes_max)
@@ -340,7 +347,7 @@ impl Parts {
             .accept_compressed(CompressionEncoding::Gzip);
         // A request gets one `timeout` to arrive, and another to be executed.
         let service = RequestMemoryLayer::new(service, self.config.server.requests_bytes_max);
-        Gate::new(ResponseMemoryLayer(service), work.clone(), timeout * 2)
+        TimeoutLayer::new(ResponseMemoryLayer(service), requests_in_flight.clone(), timeout * 2)
     }
 
     fn serve(
@@ -403,7 +410,7 @@ async fn wait_for_shutdown(
 ///
 /// 1. Transfers the leadership of the store's regions, and gives clients time to move to the new leaders.
 /// 2. Stops the gRPC server from taking new requests, by firing the signal `end`.
-/// 3. Waits for the requests in flight, which `work` counts, to finish.
+/// 3. Waits for the requests in flight, which `requests_in_flight` counts, to finish.
 /// 4. Closes the Raft streams from other stores, by firing the signal `close`.
 /// 5. Waits for the gRPC server's task, `server`, to exit.
 ///
@@ -411,7 +418,7 @@ async fn wait_for_shutdown(
 /// write only after the new leader has told it that the write is committed.
 async fn shut_down_gracefully(
     backend: &Backend,
-    work: &Work,
+    requests_in_flight: &InFlightRequests,
     end: &Stop,
     close: &Stop,
     server: &mut JoinHandle<Result<(), tonic::transport::Error>>,
@@ -421,12 +428,12 @@ async fn shut_down_gracefully(
     if backend.transfer_leaders(grace / 2).await {
         // Keep serving for a while. A client that gets `NotLeader` moves to the new leader, but one whose
         // connection is closed does not know the outcome of its request.
-        wait_until_idle(work, deadline.min(Instant::now() + IDLE_WAIT_MAX)).await;
+        wait_until_idle(requests_in_flight, deadline.min(Instant::now() + IDLE_WAIT_MAX)).await;
         // A transfer that was already in flight, or an election, may have made this store a leader again.
         backend.transfer_leaders(deadline.saturating_duration_since(Instant::now()) / 2).await;
     }
     end.stop();
-    while work.is_open() && Instant::now() < deadline {
+    while requests_in_flight.any_in_flight() && Instant::now() < deadline {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     close.stop();
@@ -437,12 +444,12 @@ async fn shut_down_gracefully(
 }
 
 /// Waits until the store has had no request in flight for `IDLE_TIME`, or until `deadline`.
-async fn wait_until_idle(work: &Work, deadline: Instant) {
-    let (mut begun, mut since) = (work.begun(), Instant::now());
+async fn wait_until_idle(requests_in_flight: &InFlightRequests, deadline: Instant) {
+    let (mut started, mut since) = (requests_in_flight.started(), Instant::now());
     while Instant::now() < deadline && since.elapsed() < IDLE_TIME {
         tokio::time::sleep(POLL_INTERVAL).await;
-        if work.is_open() || work.begun() != begun {
-            (begun, since) = (work.begun(), Instant::now());
+        if requests_in_flight.any_in_flight() || requests_in_flight.started() != started {
+            (started, since) = (requests_in_flight.started(), Instant::now());
         }
     }
 }

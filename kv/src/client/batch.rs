@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::call::Call;
 use super::error::Result;
-use super::link::{Link, Lost, is_parallel};
+use super::link::{Link, RpcError, is_parallel};
 use super::retry::region_end;
 use crate::codec::encode_key;
 
@@ -41,7 +41,7 @@ impl PendingKeys {
         self.keys.is_empty()
     }
 
-    /// Removes and returns the batches of the next round. `extra_bytes` is as in [`group`].
+    /// Removes and returns the batches of the next round. `extra_bytes` is as in [`batch_len`].
     pub(super) async fn next_round(
         &mut self,
         link: &mut impl Link,
@@ -50,7 +50,7 @@ impl PendingKeys {
         let (mut batches, mut bytes) = (Vec::new(), 0);
         while let Some(first) = self.keys.front() {
             let end = region_end(link, &encode_key(first)).await?;
-            let count = group(self.keys.make_contiguous(), &end, &extra_bytes).min(self.batch_keys_max);
+            let count = batch_len(self.keys.make_contiguous(), &end, &extra_bytes).min(self.batch_keys_max);
             let batch: Vec<Bytes> = self.keys.drain(..count).collect();
             bytes += batch.iter().map(|key| key.len() + extra_bytes(key)).sum::<usize>();
             batches.push(batch);
@@ -74,8 +74,8 @@ pub(super) fn requests_for<C>(batches: &[Vec<Bytes>], request: impl Fn(&[Bytes])
     batches.iter().map(|batch| (encode_key(&batch[0]).into(), request(batch))).collect()
 }
 
-/// Sends a `request` that releases a finished transaction's locks for each batch of `keys`, best effort. Other
-/// clients resolve the locks that remain.
+/// Sends a `request` that releases a finished transaction's locks for each batch of `keys`, best effort.
+/// Other clients resolve the locks that remain.
 pub(super) async fn release_locks<C: Call>(
     link: &mut impl Link,
     keys: Vec<Bytes>,
@@ -86,7 +86,7 @@ pub(super) async fn release_locks<C: Call>(
         let Ok(batches) = pending.next_round(link, |_| 0).await else { return };
         let results = link.send_all(requests_for(&batches, |batch| request(batch.to_vec()))).await;
         // Retry after a routing error, but do not wait again for a store that has not responded.
-        let is_misrouted = |lost: &Lost| !lost.may_have_effect && !lost.is_refused;
+        let is_misrouted = |rpc_error: &RpcError| !rpc_error.may_have_effect && !rpc_error.is_refused;
         let failed =
             batches.into_iter().zip(results).filter(|(_, result)| result.as_ref().is_err_and(is_misrouted));
         let failed: Vec<Vec<Bytes>> = failed.map(|(batch, _)| batch).collect();
@@ -106,7 +106,7 @@ pub(super) async fn release_locks<C: Call>(
 /// The request goes to the region of `keys[0]`, and `end` is that region's end key. `extra_bytes` returns the
 /// bytes that the request carries for a key, such as its value. Counting also stops at a key that sorts
 /// before `keys[0]`, because that key may be in an earlier region.
-pub(super) fn group(keys: &[Bytes], end: &[u8], extra_bytes: impl Fn(&Bytes) -> usize) -> usize {
+pub(super) fn batch_len(keys: &[Bytes], end: &[u8], extra_bytes: impl Fn(&Bytes) -> usize) -> usize {
     let mut bytes = 0;
     let fits = |key: &&Bytes| {
         bytes += key.len() + extra_bytes(key);

@@ -34,14 +34,14 @@ pub trait Call: Message + Clone + 'static {
 
     /// Extracts this request's response from a `BatchCommands` response. Returns `None` if that is a response
     /// of another type.
-    fn from_command(answer: responses::response::Cmd) -> Option<Self::Answer>;
+    fn from_command(response: responses::response::Cmd) -> Option<Self::Answer>;
 
     /// Calls the method of `service` that handles this request, in the same process and without gRPC. The
-    /// callback `answer` receives the response.
-    fn serve(self, service: &KvService, answer: Callback<Self::Answer>);
+    /// callback `response` receives the response.
+    fn serve(self, service: &KvService, response: Callback<Self::Answer>);
 
     /// Removes and returns the region error of a response, if it has one.
-    fn take_region_error(answer: &mut Self::Answer) -> Option<errorpb::Error>;
+    fn take_region_error(response: &mut Self::Answer) -> Option<errorpb::Error>;
 }
 
 macro_rules! as_command {
@@ -54,9 +54,9 @@ macro_rules! as_command {
 }
 
 macro_rules! calls {
-    ($($request:ident $answer:ident $method:ident $name:literal $is_read:literal $may_repeat:literal $($cmd:ident)?;)*) => {$(
+    ($($request:ident $response:ident $method:ident $name:literal $is_read:literal $may_repeat:literal $($cmd:ident)?;)*) => {$(
         impl Call for $request {
-            type Answer = $answer;
+            type Answer = $response;
             const PATH: &'static str = concat!("/tikvpb.Tikv/", $name);
             const IS_READ: bool = $is_read;
             const MAY_REPEAT: bool = $may_repeat;
@@ -69,19 +69,19 @@ macro_rules! calls {
                 as_command!(self $($cmd)?)
             }
 
-            fn from_command(answer: responses::response::Cmd) -> Option<$answer> {
-                match answer {
-                    $(responses::response::Cmd::$cmd(answer) => Some($answer::from(answer)),)?
+            fn from_command(response: responses::response::Cmd) -> Option<$response> {
+                match response {
+                    $(responses::response::Cmd::$cmd(response) => Some($response::from(response)),)?
                     _ => None,
                 }
             }
 
-            fn serve(self, service: &KvService, answer: Callback<$answer>) {
-                service.$method(self, answer);
+            fn serve(self, service: &KvService, response: Callback<$response>) {
+                service.$method(self, response);
             }
 
-            fn take_region_error(answer: &mut $answer) -> Option<errorpb::Error> {
-                answer.region_error.take()
+            fn take_region_error(response: &mut $response) -> Option<errorpb::Error> {
+                response.region_error.take()
             }
         }
     )*};
@@ -129,16 +129,16 @@ impl Call for PrewriteOrCommit {
         self.0.into_command().map_err(PrewriteOrCommit)
     }
 
-    fn from_command(answer: responses::response::Cmd) -> Option<FullPrewriteResponse> {
-        if let responses::response::Cmd::Prewrite(answer) = answer { Some(answer) } else { None }
+    fn from_command(response: responses::response::Cmd) -> Option<FullPrewriteResponse> {
+        if let responses::response::Cmd::Prewrite(response) = response { Some(response) } else { None }
     }
 
-    fn serve(self, service: &KvService, answer: Callback<FullPrewriteResponse>) {
-        service.kv_prewrite_or_commit(self.0, answer);
+    fn serve(self, service: &KvService, response: Callback<FullPrewriteResponse>) {
+        service.kv_prewrite_or_commit(self.0, response);
     }
 
-    fn take_region_error(answer: &mut FullPrewriteResponse) -> Option<errorpb::Error> {
-        answer.region_error.take()
+    fn take_region_error(response: &mut FullPrewriteResponse) -> Option<errorpb::Error> {
+        response.region_error.take()
     }
 }
 

@@ -4,7 +4,7 @@
 use proto::errorpb;
 use proto::metapb::{Peer, Region};
 
-use super::link::Lost;
+use super::link::RpcError;
 
 /// The reason why one attempt at a request failed.
 #[derive(Clone, Debug, PartialEq)]
@@ -44,8 +44,8 @@ impl Failure {
     }
 }
 
-impl From<Failure> for Lost {
-    fn from(failure: Failure) -> Lost {
+impl From<Failure> for RpcError {
+    fn from(failure: Failure) -> RpcError {
         let may_have_effect = matches!(failure, Failure::Unknown(_));
         let is_refused = matches!(failure, Failure::Rejected(_));
         let why = match failure {
@@ -53,6 +53,6 @@ impl From<Failure> for Lost {
             Failure::RegionChanged(_) => "the region's range or membership has changed".to_owned(),
             Failure::NoEffect(why) | Failure::Rejected(why) | Failure::Unknown(why) => why,
         };
-        Lost { may_have_effect, is_refused, why }
+        RpcError { may_have_effect, is_refused, why }
     }
 }

@@ -10,22 +10,26 @@ use super::Call;
 /// region boundaries.
 pub trait Link: Send {
     /// Gets a timestamp from the scheduler. It is greater than every timestamp issued before.
-    fn timestamp(&mut self) -> impl Future<Output = Result<u64, Lost>> + Send;
+    fn timestamp(&mut self) -> impl Future<Output = Result<u64, RpcError>> + Send;
 
     /// Returns the end key of the region that holds `key`, according to the client's region cache. An empty
     /// result means that the region has no upper bound. If this is called right after a request for `key` got
     /// a response, it describes the region that served that request.
-    fn region_end(&mut self, key: &[u8]) -> impl Future<Output = Result<Bytes, Lost>> + Send;
+    fn region_end(&mut self, key: &[u8]) -> impl Future<Output = Result<Bytes, RpcError>> + Send;
 
     /// Sends `call` to the leader of the region that holds `key`, and returns the response.
-    fn send<C: Call>(&mut self, key: &[u8], call: C) -> impl Future<Output = Result<C::Answer, Lost>> + Send;
+    fn send<C: Call>(
+        &mut self,
+        key: &[u8],
+        call: C,
+    ) -> impl Future<Output = Result<C::Answer, RpcError>> + Send;
 
-    /// Sends each call as [`Link::send`] does, to the region that holds its key, and returns the results in the
-    /// same order. A link whose [`Link::concurrency`] is above 1 sends them all at once.
+    /// Sends each call as [`Link::send`] does, to the region that holds its key, and returns the results in
+    /// the same order. A link whose [`Link::concurrency`] is above 1 sends them all at once.
     fn send_all<C: Call>(
         &mut self,
         calls: Vec<(Bytes, C)>,
-    ) -> impl Future<Output = Vec<Result<C::Answer, Lost>>> + Send {
+    ) -> impl Future<Output = Vec<Result<C::Answer, RpcError>>> + Send {
         async move {
             let mut results = Vec::with_capacity(calls.len());
             for (key, call) in calls {
@@ -77,7 +81,7 @@ pub(super) fn is_parallel(link: &impl Link) -> bool {
 
 /// The error for a request that failed or got no response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Lost {
+pub struct RpcError {
     /// Whether the request may have taken effect, or may still do so. If `false`, it certainly has no effect.
     pub may_have_effect: bool,
     /// Whether the store rejected the request as invalid or too large, so that retrying it unchanged will not

@@ -10,21 +10,21 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use proto::kvrpcpb::*;
 
-use super::batch::{REQUEST_KEYS_MAX, group};
+use super::batch::{REQUEST_KEYS_MAX, batch_len};
 use super::call::Call;
 use super::error::{Error, Result, describe};
-use super::link::{Link, Lost};
+use super::link::{Link, RpcError};
 use super::retry::{Backoff, RetryReason, region_end, timestamp};
 use crate::codec::{encode_key, first_key_from};
 use crate::txn::time::physical_ms;
 
 /// Maximum number of locks that one `ScanLock` request asks for.
-const LOCKS_AT_ONCE: u32 = REQUEST_KEYS_MAX as u32;
+const SCAN_LOCK_LIMIT: u32 = REQUEST_KEYS_MAX as u32;
 
 /// The result of one attempt at a transaction's request: its response, or the reason to retry it.
 pub(super) type Attempt<A> = std::result::Result<A, RetryReason>;
 /// The result of one attempt to resolve a transaction's locks: whether they are gone, or the failed request.
-type Resolution = std::result::Result<bool, Lost>;
+type Resolution = std::result::Result<bool, RpcError>;
 
 /// Sends a request with [`send_once`], which also tries to resolve the locks of other transactions that block
 /// it. Retries until no lock blocks the request.
@@ -38,7 +38,7 @@ pub(super) async fn send_until_unlocked<C: Call>(
     let mut backoff = Backoff::default();
     loop {
         match send_once(link, start_ts, key, request.clone(), &take_errors).await? {
-            Ok(answer) => return Ok(answer),
+            Ok(response) => return Ok(response),
             Err(reason) => backoff.wait(link, reason).await?,
         }
     }
@@ -71,17 +71,18 @@ pub(super) async fn send_once<C: Call>(
 pub(super) async fn check_response<A>(
     link: &mut impl Link,
     start_ts: u64,
-    sent: std::result::Result<A, Lost>,
+    sent: std::result::Result<A, RpcError>,
     take_errors: impl Fn(&mut A) -> Vec<KeyError>,
 ) -> Result<Attempt<A>> {
     check_responses(link, start_ts, vec![sent], take_errors).await.remove(0)
 }
 
-/// Works like [`check_response`] for each request of a round, but resolves the locks of all responses together.
+/// Works like [`check_response`] for each request of a round, but resolves the locks of all responses
+/// together.
 pub(super) async fn check_responses<A>(
     link: &mut impl Link,
     start_ts: u64,
-    sent: Vec<std::result::Result<A, Lost>>,
+    sent: Vec<std::result::Result<A, RpcError>>,
     take_errors: impl Fn(&mut A) -> Vec<KeyError>,
 ) -> Vec<Result<Attempt<A>>> {
     let (mut results, mut locks) = (Vec::new(), Vec::new());
@@ -93,15 +94,15 @@ pub(super) async fn check_responses<A>(
         }));
     }
     let mut is_unblocked = results.iter().all(std::result::Result::is_ok);
-    for groups in by_transaction(link, locks).chunks(link.concurrency()) {
+    for groups in group_by_transaction(link, locks).chunks(link.concurrency()) {
         // A failure here does no harm, because the next attempt finds the locks again.
         is_unblocked &= resolve(link, groups, start_ts).await.iter().all(|result| *result == Ok(true));
     }
-    let decide = |result: std::result::Result<(A, Vec<KeyError>), Lost>| {
+    let decide = |result: std::result::Result<(A, Vec<KeyError>), RpcError>| {
         let (response, errors) = match result {
             Ok(received) => received,
-            Err(Lost { is_refused: true, why, .. }) => return Err(Error::Refused(why)),
-            Err(Lost { why, .. }) => return Ok(Err(why.into())),
+            Err(RpcError { is_refused: true, why, .. }) => return Err(Error::Refused(why)),
+            Err(RpcError { why, .. }) => return Ok(Err(why.into())),
         };
         if let Some(error) = errors.iter().find(|error| error.locked.is_none()) {
             let why = describe(error);
@@ -117,7 +118,7 @@ pub(super) async fn check_responses<A>(
 /// Groups `locks` so that one check of a transaction's status decides the outcome of a whole group. The locks
 /// of a group have the same transaction and primary key, and either all or none of them are pessimistic. Each
 /// group is sorted by key.
-fn by_transaction(link: &impl Link, mut locks: Vec<LockInfo>) -> Vec<Vec<LockInfo>> {
+fn group_by_transaction(link: &impl Link, mut locks: Vec<LockInfo>) -> Vec<Vec<LockInfo>> {
     if !link.resolves_locks_together() {
         return locks.into_iter().map(|lock| vec![lock]).collect();
     }
@@ -132,13 +133,13 @@ fn by_transaction(link: &impl Link, mut locks: Vec<LockInfo>) -> Vec<Vec<LockInf
     groups.into_values().collect()
 }
 
-/// Checks the status of the transaction of each of `groups`, which come from [`by_transaction`]. Commits or
-/// rolls back the locks of those that have finished. `caller_ts` is the start timestamp of the transaction
-/// that the locks block.
+/// Checks the status of the transaction of each of `groups`, which come from [`group_by_transaction`].
+/// Commits or rolls back the locks of those that have finished. `caller_ts` is the start timestamp of the
+/// transaction that the locks block.
 async fn resolve(link: &mut impl Link, groups: &[Vec<LockInfo>], caller_ts: u64) -> Vec<Resolution> {
     let current_ts = match link.timestamp().await {
         Ok(current_ts) => current_ts,
-        Err(lost) => return vec![Err(lost); groups.len()],
+        Err(rpc_error) => return vec![Err(rpc_error); groups.len()],
     };
     let checks = groups.iter().map(|locks| status_check(locks, caller_ts, current_ts)).collect();
     let statuses = link.send_all(checks).await;
@@ -146,12 +147,12 @@ async fn resolve(link: &mut impl Link, groups: &[Vec<LockInfo>], caller_ts: u64)
     for (group, status) in statuses.into_iter().enumerate() {
         results.push(match status {
             Ok(status) if status.lock_ttl > 0 || status.error.is_some() => Ok(false),
-            Ok(status) => by_region(link, &groups[group]).await.map(|batches| {
+            Ok(status) => split_by_region(link, &groups[group]).await.map(|batches| {
                 let commit_version = status.commit_version;
                 pending.extend(batches.into_iter().map(|locks| Unlock { group, locks, commit_version }));
                 true
             }),
-            Err(lost) => Err(lost),
+            Err(rpc_error) => Err(rpc_error),
         });
     }
     while let Some(first) = pending.front() {
@@ -163,7 +164,7 @@ async fn resolve(link: &mut impl Link, groups: &[Vec<LockInfo>], caller_ts: u64)
             match result {
                 Ok(true) => {}
                 // The store has a lower limit on the size of a write.
-                Err(Lost { is_refused: true, .. }) if batch.locks.len() > 1 => {
+                Err(RpcError { is_refused: true, .. }) if batch.locks.len() > 1 => {
                     let (left, right) = batch.locks.split_at(batch.locks.len() / 2);
                     pending.extend([left, right].map(|locks| Unlock { locks, ..batch }));
                 }
@@ -195,15 +196,15 @@ fn status_check(locks: &[LockInfo], caller_ts: u64, current_ts: u64) -> (Bytes, 
 }
 
 /// Splits `locks`, which are sorted by key, into batches that each fit into one request to one region.
-async fn by_region<'a>(
+async fn split_by_region<'a>(
     link: &mut impl Link,
     locks: &'a [LockInfo],
-) -> std::result::Result<Vec<&'a [LockInfo]>, Lost> {
+) -> std::result::Result<Vec<&'a [LockInfo]>, RpcError> {
     let (keys, mut batches, mut start) = (keys_of(locks), Vec::new(), 0);
     while start < keys.len() {
         let is_last = start + 1 == keys.len();
         let end = if is_last { Bytes::new() } else { link.region_end(&encode_key(&keys[start])).await? };
-        let count = group(&keys[start..], &end, |_| 0);
+        let count = batch_len(&keys[start..], &end, |_| 0);
         batches.push(&locks[start..start + count]);
         start += count;
     }
@@ -291,7 +292,7 @@ pub async fn resolve_all(
     caller_ts: u64,
 ) -> Result<Vec<LockInfo>> {
     let mut live = Vec::new();
-    for groups in by_transaction(link, locks).chunks(link.concurrency()) {
+    for groups in group_by_transaction(link, locks).chunks(link.concurrency()) {
         let (mut groups, mut backoff) = (groups.to_vec(), Backoff::default());
         loop {
             let mut failure = None;
@@ -301,8 +302,8 @@ pub async fn resolve_all(
                 match result {
                     Ok(true) => {}
                     Ok(false) => live.extend(locks),
-                    Err(lost) => {
-                        failure = Some(lost.why);
+                    Err(rpc_error) => {
+                        failure = Some(rpc_error.why);
                         groups.push(locks);
                     }
                 }
@@ -325,7 +326,7 @@ pub async fn scan_locks(
     from: &Bytes,
     max_version: u64,
 ) -> Result<(Vec<LockInfo>, Option<Bytes>)> {
-    let (locks, limit) = locks_from(link, from, max_version).await?;
+    let (locks, limit) = scan_locks_in_region(link, from, max_version).await?;
     let end = region_end(link, &encode_key(from)).await?;
     let next = match locks.last().filter(|_| locks.len() == limit as usize) {
         Some(last) => Some([&last.key[..], &[0]].concat().into()),
@@ -340,11 +341,15 @@ pub async fn scan_locks(
 ///
 /// Returns the locks, and the maximum number of locks that the request asked for. That maximum is halved
 /// whenever the store rejects the request, because the response may have been too large.
-async fn locks_from(link: &mut impl Link, from: &Bytes, max_version: u64) -> Result<(Vec<LockInfo>, u32)> {
+async fn scan_locks_in_region(
+    link: &mut impl Link,
+    from: &Bytes,
+    max_version: u64,
+) -> Result<(Vec<LockInfo>, u32)> {
     let mut request = ScanLockRequest {
         max_version,
         start_key: from.clone(),
-        limit: LOCKS_AT_ONCE,
+        limit: SCAN_LOCK_LIMIT,
         ..ScanLockRequest::default()
     };
     let mut backoff = Backoff::default();
@@ -353,9 +358,9 @@ async fn locks_from(link: &mut impl Link, from: &Bytes, max_version: u64) -> Res
             Ok(ScanLockResponse { error: None, locks, .. }) => return Ok((locks, request.limit)),
             Ok(ScanLockResponse { error: Some(error), .. }) => return Err(Error::Refused(error.abort)),
             // The locks' keys are too long to fit into one response.
-            Err(Lost { is_refused: true, .. }) if request.limit > 1 => request.limit /= 2,
-            Err(Lost { is_refused: true, why, .. }) => return Err(Error::Refused(why)),
-            Err(Lost { why, .. }) => backoff.wait(link, why).await?,
+            Err(RpcError { is_refused: true, .. }) if request.limit > 1 => request.limit /= 2,
+            Err(RpcError { is_refused: true, why, .. }) => return Err(Error::Refused(why)),
+            Err(RpcError { why, .. }) => backoff.wait(link, why).await?,
         }
     }
 }

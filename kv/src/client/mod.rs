@@ -26,8 +26,11 @@ mod transaction;
 pub use call::Call;
 pub use error::{Error, Result};
 pub use failure::Failure;
-pub use link::{Link, Lost};
+pub use link::{Link, RpcError};
 pub use locks::{resolve_all, resolve_lock, resolve_locks, scan_locks};
 pub use region_cache::{CachePolicy, RegionCache, Route};
 pub use retry::{Retry, backoff};
 pub use transaction::{Committed, Transaction};
+
+#[doc(hidden)]
+pub use self::RpcError as Lost;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::error::{Error, Result};
-use super::link::{Link, Lost, is_parallel};
+use super::link::{Link, RpcError, is_parallel};
 
 /// The backoff before the first retry.
 const BACKOFF_MIN: Duration = Duration::from_millis(5);
@@ -36,9 +36,9 @@ impl Retry {
 
     /// Records a failed attempt. Returns the backoff before the next attempt, or `None` if the request must
     /// not be retried.
-    pub fn on_failure(&mut self, lost: &Lost) -> Option<Duration> {
-        self.may_have_effect |= lost.may_have_effect && !self.is_read;
-        if lost.is_refused || (self.may_have_effect && !self.may_repeat) {
+    pub fn on_failure(&mut self, rpc_error: &RpcError) -> Option<Duration> {
+        self.may_have_effect |= rpc_error.may_have_effect && !self.is_read;
+        if rpc_error.is_refused || (self.may_have_effect && !self.may_repeat) {
             return None;
         }
         self.retries += 1;
@@ -57,7 +57,7 @@ pub(super) async fn timestamp(link: &mut impl Link) -> Result<u64> {
     loop {
         match link.timestamp().await {
             Ok(ts) => return Ok(ts),
-            Err(Lost { why, .. }) => backoff.wait(link, why).await?,
+            Err(RpcError { why, .. }) => backoff.wait(link, why).await?,
         }
     }
 }
@@ -69,7 +69,7 @@ pub(super) async fn region_end(link: &mut impl Link, key: &[u8]) -> Result<Bytes
     loop {
         match link.region_end(key).await {
             Ok(end) => return Ok(end),
-            Err(Lost { why, .. }) => backoff.wait(link, why).await?,
+            Err(RpcError { why, .. }) => backoff.wait(link, why).await?,
         }
     }
 }

@@ -78,8 +78,8 @@ impl<L> DerefMut for LinkHandle<'_, L> {
 struct HeldLock {
     /// The value that the key had when it was locked.
     value: Option<Bytes>,
-    /// Whether the commit must still check that the key has not been written since the start timestamp. That is
-    /// the case if the transaction's write of the key may be based on the snapshot instead of on `value`.
+    /// Whether the commit must still check that the key has not been written since the start timestamp. That
+    /// is the case if the transaction's write of the key may be based on the snapshot instead of on `value`.
     needs_conflict_check: bool,
 }
 
@@ -153,7 +153,7 @@ impl<'a, L: Link> Transaction<'a, L> {
         }
         let request =
             GetRequest { key: Bytes::copy_from_slice(key), version: self.start_ts, ..GetRequest::default() };
-        let errors = |answer: &mut GetResponse| errors_of(&mut answer.error, &mut []);
+        let errors = |response: &mut GetResponse| take_key_errors(&mut response.error, &mut []);
         let found = send_until_unlocked(&mut *self.link, self.start_ts, key, request, errors).await?;
         let value = (!found.not_found).then_some(found.value);
         self.on_snapshot_read(key, value.as_ref());
@@ -178,14 +178,15 @@ impl<'a, L: Link> Transaction<'a, L> {
                 context: None,
             });
             let sent = link.send_all(requests).await;
-            let errors = |answer: &mut BatchGetResponse| errors_of(&mut answer.error, &mut answer.pairs);
+            let errors =
+                |response: &mut BatchGetResponse| take_key_errors(&mut response.error, &mut response.pairs);
             let (mut failed, mut retry) = (Vec::new(), None);
             for (attempt, batch) in
                 check_responses(link, version, sent, errors).await.into_iter().zip(batches)
             {
                 match attempt {
-                    Ok(Ok(answer)) => {
-                        found.extend(answer.pairs.into_iter().map(|pair| (pair.key, pair.value)));
+                    Ok(Ok(response)) => {
+                        found.extend(response.pairs.into_iter().map(|pair| (pair.key, pair.value)));
                         continue;
                     }
                     Ok(Err(reason)) => retry = Some(reason),
@@ -219,31 +220,32 @@ impl<'a, L: Link> Transaction<'a, L> {
         // This transaction's buffered deletions may hide some of the stored pairs, so ask for more.
         let wanted = limit.saturating_add(own.len());
         let (mut found, mut from) = (BTreeMap::new(), Bytes::copy_from_slice(start));
-        let mut at_once_max = SCAN_LIMIT;
+        let mut page_size_max = SCAN_LIMIT;
         while found.len() < wanted {
-            let at_once = at_once_max.min(wanted - found.len());
+            let page_size = page_size_max.min(wanted - found.len());
             let request = ScanRequest {
                 start_key: from.clone(),
                 end_key: Bytes::copy_from_slice(end),
-                limit: at_once as u32,
+                limit: page_size as u32,
                 version: self.start_ts,
                 ..ScanRequest::default()
             };
-            let errors = |answer: &mut ScanResponse| errors_of(&mut answer.error, &mut answer.pairs);
-            let answer =
+            let errors =
+                |response: &mut ScanResponse| take_key_errors(&mut response.error, &mut response.pairs);
+            let response =
                 match send_until_unlocked(&mut *self.link, self.start_ts, &from, request, errors).await {
-                    Ok(answer) => answer,
+                    Ok(response) => response,
                     // The values are too long to fit into one response.
-                    Err(Error::Refused(_)) if at_once > 1 => {
-                        at_once_max = at_once / 2;
+                    Err(Error::Refused(_)) if page_size > 1 => {
+                        page_size_max = page_size / 2;
                         continue;
                     }
                     Err(error) => return Err(error),
                 };
             // Look up the region's end after the response. An earlier lookup could predate a split.
             let region_end = region_end(&mut *self.link, &encode_key(&from)).await?;
-            let is_full = answer.pairs.len() == at_once;
-            found.extend(answer.pairs.into_iter().map(|pair| (pair.key, pair.value)));
+            let is_full = response.pairs.len() == page_size;
+            found.extend(response.pairs.into_iter().map(|pair| (pair.key, pair.value)));
             from = match found.last_key_value() {
                 Some((last, _)) if is_full => [&last[..], &[0]].concat().into(),
                 _ if region_end.is_empty() => break,
@@ -267,8 +269,8 @@ impl<'a, L: Link> Transaction<'a, L> {
         Ok(found.into_iter().take(limit).collect())
     }
 
-    /// Records that a read of the snapshot has returned `value` for `key`. If the key is locked and has a newer
-    /// value, a write that follows may be based on the outdated one.
+    /// Records that a read of the snapshot has returned `value` for `key`. If the key is locked and has a
+    /// newer value, a write that follows may be based on the outdated one.
     fn on_snapshot_read(&mut self, key: &[u8], value: Option<&Bytes>) {
         if let Some(lock) = self.locked.get_mut(key).filter(|_| !self.writes.contains_key(key)) {
             lock.needs_conflict_check = lock.value.as_ref() != value;
@@ -300,7 +302,7 @@ impl<'a, L: Link> Transaction<'a, L> {
 
 /// Removes all `KeyError`s from the response to a read, and returns them. A typical one says that a key is
 /// locked. `error` is the response's top-level error, and each of its `pairs` may carry another.
-fn errors_of(error: &mut Option<KeyError>, pairs: &mut [KvPair]) -> Vec<KeyError> {
+fn take_key_errors(error: &mut Option<KeyError>, pairs: &mut [KvPair]) -> Vec<KeyError> {
     error
         .take()
         .into_iter()

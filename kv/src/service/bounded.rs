@@ -11,7 +11,7 @@ use bytes::Bytes;
 use proto::errorpb;
 use proto::kvrpcpb::KvPair;
 
-use super::budget::Charge;
+use super::budget::Reservation;
 use crate::engine::{self, Cf, Iter};
 use crate::storage::{Error, Reader, Result};
 
@@ -24,21 +24,21 @@ const COPY_BELOW_BYTES: usize = 16 << 10;
 /// The engine returns keys and values as slices of its blocks. Without the copy, a short slice would keep its
 /// whole block in memory, including any large value in that block. The memory budget for responses does not
 /// count such blocks.
-pub(super) fn detach(bytes: Bytes) -> Bytes {
+pub(super) fn copy_if_short(bytes: Bytes) -> Bytes {
     if bytes.len() < COPY_BELOW_BYTES { Bytes::copy_from_slice(&bytes) } else { bytes }
 }
 
 /// Limits on the size of one response. A response may always hold its first key-value pair, even if that pair
 /// exceeds `bytes_max`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AnswerLimits {
+pub struct ResponseLimits {
     /// The maximum total size of all keys and values in one response, in bytes.
     pub bytes_max: u64,
     /// Maximum number of pairs. Each pair takes memory in addition to its key and value.
     pub pairs_max: u64,
 }
 
-impl AnswerLimits {
+impl ResponseLimits {
     /// Checks that a batch read asks for at most `pairs_max` keys. Keys that do not exist count too, because
     /// each costs a lookup.
     ///
@@ -57,7 +57,7 @@ impl AnswerLimits {
 
 /// The parts of each key-value pair that a response includes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kept {
+pub enum Projection {
     /// Both the key and the value.
     Pairs,
     /// The response includes only the key of each key-value pair, without the value.
@@ -65,31 +65,31 @@ pub enum Kept {
 }
 
 /// A reader that counts the pairs it returns against the response limits. A scan that exceeds them ends as if
-/// there were no more pairs, so the caller must use [`BoundedReader::verdict`] to detect truncation.
+/// there were no more pairs, so the caller must use [`BoundedReader::check_limits`] to detect truncation.
 pub struct BoundedReader {
     reader: Box<dyn Reader>,
-    meter: Meter,
+    meter: ResponseMeter,
 }
 
 /// A counter of the pairs and bytes in one response, which enforces the response limits.
-pub struct Meter {
-    limits: AnswerLimits,
-    kept: Kept,
-    charge: Arc<Charge>,
-    tally: Mutex<Tally>,
+pub struct ResponseMeter {
+    limits: ResponseLimits,
+    projection: Projection,
+    reservation: Arc<Reservation>,
+    size: Mutex<ResponseSize>,
 }
 
 #[derive(Default)]
-struct Tally {
+struct ResponseSize {
     bytes: u64,
     pairs: u64,
-    refused: Option<Error>,
+    error: Option<Error>,
 }
 
 impl BoundedReader {
     /// Wraps `reader` to enforce the size limits of a response. Each key-value pair that is read is added to
     /// `meter`, which tracks the size of the response so far.
-    pub fn new(reader: Box<dyn Reader>, meter: Meter) -> BoundedReader {
+    pub fn new(reader: Box<dyn Reader>, meter: ResponseMeter) -> BoundedReader {
         BoundedReader { reader, meter }
     }
 
@@ -98,29 +98,33 @@ impl BoundedReader {
     /// # Errors
     /// [`Error::TooLarge`] if the response exceeds its limits. The region error `ServerIsBusy` if other
     /// responses have used up the store's memory budget for responses.
-    pub fn verdict(&self) -> Result<()> {
-        self.meter.tally().refused.clone().map_or(Ok(()), Err)
+    pub fn check_limits(&self) -> Result<()> {
+        self.meter.size().error.clone().map_or(Ok(()), Err)
     }
 }
 
-impl Meter {
+impl ResponseMeter {
     /// Creates a counter for the size of one response.
     ///
     /// - `limits` gives the maximum number of bytes and pairs in the response.
-    /// - `kept` says whether the response includes the values, or only the keys.
-    /// - `charge` reserves the counted bytes from the store's memory budget. The caller must keep it for as
-    ///   long as the response is in memory.
-    pub fn new(limits: AnswerLimits, kept: Kept, charge: Arc<Charge>) -> Meter {
-        Meter { limits, kept, charge, tally: Mutex::default() }
+    /// - `projection` says whether the response includes the values, or only the keys.
+    /// - `reservation` reserves the counted bytes from the store's memory budget. The caller must keep it for
+    ///   as long as the response is in memory.
+    pub fn new(
+        limits: ResponseLimits,
+        projection: Projection,
+        reservation: Arc<Reservation>,
+    ) -> ResponseMeter {
+        ResponseMeter { limits, projection, reservation, size: Mutex::default() }
     }
 
     /// Counts a pair that is about to be added to the response. After one pair is rejected, all later pairs
     /// are too.
     ///
     /// # Errors
-    /// The same as [`BoundedReader::verdict`].
+    /// The same as [`BoundedReader::check_limits`].
     pub fn count(&self, key: &[u8], value: &[u8]) -> Result<()> {
-        let value = if self.kept == Kept::Pairs { value.len() } else { 0 };
+        let value = if self.projection == Projection::Pairs { value.len() } else { 0 };
         self.count_bytes(key.len() + value)
     }
 
@@ -129,44 +133,44 @@ impl Meter {
     ///
     /// # Errors
     /// Fails if the response would exceed its size limits, or the store's memory budget for responses.
-    /// [`BoundedReader::verdict`] returns the same errors.
+    /// [`BoundedReader::check_limits`] returns the same errors.
     pub fn count_bytes(&self, bytes: usize) -> Result<()> {
-        let mut tally = self.tally();
-        if let Some(refused) = &tally.refused {
-            return Err(refused.clone());
+        let mut size = self.size();
+        if let Some(error) = &size.error {
+            return Err(error.clone());
         }
         let bytes = bytes as u64;
-        let (all_bytes, all_pairs) = (tally.bytes + bytes, tally.pairs + 1);
+        let (all_bytes, all_pairs) = (size.bytes + bytes, size.pairs + 1);
         let is_too_large = all_bytes > self.limits.bytes_max || all_pairs > self.limits.pairs_max;
-        let (memory, budget) = (bytes + size_of::<KvPair>() as u64, self.charge.budget_bytes());
-        let outcome = if is_too_large && tally.pairs > 0 {
-            Err(self.too_large(tally.pairs))
-        } else if self.charge.bytes() + memory > budget {
+        let (memory, budget) = (bytes + size_of::<KvPair>() as u64, self.reservation.budget_bytes());
+        let outcome = if is_too_large && size.pairs > 0 {
+            Err(self.too_large(size.pairs))
+        } else if self.reservation.bytes() + memory > budget {
             // Waiting for other responses would not help.
             Err(Error::TooLarge(format!(
                 "the response would need more than the {budget} bytes of memory that the store allows for \
                  responses: raise the store option answers_bytes_max, or ask for {} or fewer pairs per \
                  request",
-                tally.pairs
+                size.pairs
             )))
-        } else if self.charge.grow(memory) {
+        } else if self.reservation.grow(memory) {
             Ok(())
         } else {
             Err(busy("responses in flight have used up the memory budget (answers_bytes_max)"))
         };
         match &outcome {
-            Ok(()) => (tally.bytes, tally.pairs) = (all_bytes, all_pairs),
-            Err(refused) => {
-                tally.refused = Some(refused.clone());
+            Ok(()) => (size.bytes, size.pairs) = (all_bytes, all_pairs),
+            Err(error) => {
+                size.error = Some(error.clone());
                 // The pairs read so far will not be sent, so release their memory.
-                self.charge.clear();
+                self.reservation.clear();
             }
         }
         outcome
     }
 
     fn too_large(&self, fit: u64) -> Error {
-        let AnswerLimits { bytes_max, pairs_max } = self.limits;
+        let ResponseLimits { bytes_max, pairs_max } = self.limits;
         Error::TooLarge(format!(
             "the response would exceed {bytes_max} bytes or {pairs_max} pairs: raise the store's options \
              answer_bytes_max and answers_bytes_max, or ask for {fit} or fewer per request"
@@ -175,8 +179,8 @@ impl Meter {
 
     /// Locks the counts of the response's pairs and bytes. Poisoning is ignored, because they are consistent
     /// after every update.
-    fn tally(&self) -> MutexGuard<'_, Tally> {
-        self.tally.lock().unwrap_or_else(PoisonError::into_inner)
+    fn size(&self) -> MutexGuard<'_, ResponseSize> {
+        self.size.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -186,11 +190,11 @@ impl Reader for BoundedReader {
         if let Some(value) = &value {
             self.meter.count(key, value)?;
         }
-        Ok(value.map(detach))
+        Ok(value.map(copy_if_short))
     }
 
     fn scan_cf(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<Iter<'_>> {
-        Ok(Box::new(Counted { meter: &self.meter, pairs: self.reader.scan_cf(cf, start, end)? }))
+        Ok(Box::new(MeteredIter { meter: &self.meter, pairs: self.reader.scan_cf(cf, start, end)? }))
     }
 
     fn term(&self) -> u64 {
@@ -200,19 +204,20 @@ impl Reader for BoundedReader {
 
 /// An iterator that counts the pairs of a scan, and ends at the first pair that would exceed the response's
 /// size limits or the memory budget.
-struct Counted<'a> {
-    meter: &'a Meter,
+struct MeteredIter<'a> {
+    meter: &'a ResponseMeter,
     pairs: Iter<'a>,
 }
 
 type Pair = engine::Result<(Bytes, Bytes)>;
 
-impl Counted<'_> {
+impl MeteredIter<'_> {
     fn counted(&self, pair: Option<Pair>) -> Option<Pair> {
         match pair? {
             Ok((key, value)) => {
                 self.meter.count(&key, &value).ok()?;
-                let value = if self.meter.kept == Kept::Pairs { detach(value) } else { value };
+                let value =
+                    if self.meter.projection == Projection::Pairs { copy_if_short(value) } else { value };
                 Some(Ok((Bytes::copy_from_slice(&key), value)))
             }
             error => Some(error),
@@ -220,7 +225,7 @@ impl Counted<'_> {
     }
 }
 
-impl Iterator for Counted<'_> {
+impl Iterator for MeteredIter<'_> {
     type Item = Pair;
 
     fn next(&mut self) -> Option<Pair> {
@@ -229,7 +234,7 @@ impl Iterator for Counted<'_> {
     }
 }
 
-impl DoubleEndedIterator for Counted<'_> {
+impl DoubleEndedIterator for MeteredIter<'_> {
     fn next_back(&mut self) -> Option<Pair> {
         let pair = self.pairs.next_back();
         self.counted(pair)

@@ -1,6 +1,6 @@
 //! A memory budget in bytes that all requests of a store share.
 //!
-//! A request adds bytes to its [`Charge`] before it keeps data, and must drop the data if the budget is
+//! A request adds bytes to its [`Reservation`] before it keeps data, and must drop the data if the budget is
 //! exhausted. Requests never wait for the budget, because a waiting request would itself hold memory.
 
 use std::sync::Arc;
@@ -8,30 +8,31 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A limit on the total number of bytes in use. Clones share the same budget.
 #[derive(Clone, Debug)]
-pub struct Budget(Arc<Account>);
+pub struct MemoryBudget(Arc<BudgetState>);
 
 #[derive(Debug)]
-struct Account {
+struct BudgetState {
     used: AtomicU64,
     max: u64,
 }
 
-/// A reservation of bytes from a [`Budget`], for example for one response. Dropping it releases the bytes.
+/// A reservation of bytes from a [`MemoryBudget`], for example for one response. Dropping it releases the
+/// bytes.
 #[derive(Debug)]
-pub struct Charge {
-    budget: Budget,
+pub struct Reservation {
+    budget: MemoryBudget,
     bytes: AtomicU64,
 }
 
-impl Budget {
+impl MemoryBudget {
     /// Creates an unused budget of `bytes_max` bytes.
-    pub fn new(bytes_max: u64) -> Budget {
-        Budget(Arc::new(Account { used: AtomicU64::new(0), max: bytes_max }))
+    pub fn new(bytes_max: u64) -> MemoryBudget {
+        MemoryBudget(Arc::new(BudgetState { used: AtomicU64::new(0), max: bytes_max }))
     }
 
     /// Returns a new reservation of 0 bytes from this budget, which can then grow.
-    pub fn open(&self) -> Charge {
-        Charge { budget: self.clone(), bytes: AtomicU64::new(0) }
+    pub fn new_reservation(&self) -> Reservation {
+        Reservation { budget: self.clone(), bytes: AtomicU64::new(0) }
     }
 
     /// Returns the number of bytes that are currently reserved from the budget.
@@ -45,7 +46,7 @@ impl Budget {
     }
 }
 
-impl Charge {
+impl Reservation {
     /// Reserves `bytes` more bytes. Returns `false` and reserves nothing if that would exceed the budget.
     pub fn grow(&self, bytes: u64) -> bool {
         let account = &self.budget.0;
@@ -67,14 +68,14 @@ impl Charge {
         self.budget.bytes_max()
     }
 
-    /// Releases all the memory that this `Charge` has reserved from its shared memory budget, so that other
-    /// requests can use it.
+    /// Releases all the memory that this `Reservation` has reserved from its shared memory budget, so that
+    /// other requests can use it.
     pub fn clear(&self) {
         self.budget.0.used.fetch_sub(self.bytes.swap(0, Ordering::Relaxed), Ordering::Relaxed);
     }
 }
 
-impl Drop for Charge {
+impl Drop for Reservation {
     fn drop(&mut self) {
         self.clear();
     }
@@ -86,8 +87,8 @@ mod tests {
 
     #[test]
     fn a_charge_takes_what_is_left_and_gives_it_back() {
-        let budget = Budget::new(10);
-        let (a, b) = (budget.open(), budget.open());
+        let budget = MemoryBudget::new(10);
+        let (a, b) = (budget.new_reservation(), budget.new_reservation());
         assert!(a.grow(6) && b.grow(4) && !b.grow(1), "{budget:?}");
         assert_eq!((a.bytes(), b.bytes(), budget.used()), (6, 4, 10));
         assert!(!a.grow(u64::MAX), "no overflow");

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use proto::kvrpcpb::{BatchGetRequest, Context, GetRequest, ScanLockRequest, ScanRequest};
 
 use super::KvService;
-use super::message::{Request, Response, settle};
+use super::message::{Request, Response, into_response};
 use super::write::admit_wait;
 use crate::storage::{Callback, KeyRange};
 
@@ -19,23 +19,23 @@ type Keys = BTreeMap<Bytes, u64>;
 
 /// The list of the keys that one-phase commits are currently writing on a store. Clones share the list.
 #[derive(Clone, Default)]
-pub(super) struct Committing(Arc<Mutex<Keys>>);
+pub(super) struct CommittingKeys(Arc<Mutex<Keys>>);
 
-/// A guard for one transaction's entries in `Committing`, the store's list of the keys that one-phase commits
-/// are writing. Dropping the guard removes the entries. Drop it before releasing the latches of those keys,
-/// because the next transaction to get the latches may list the same keys.
-pub(super) struct Listed {
-    committing: Committing,
+/// A guard for one transaction's entries in `CommittingKeys`, the store's list of the keys that one-phase
+/// commits are writing. Dropping the guard removes the entries. Drop it before releasing the latches of those
+/// keys, because the next transaction to get the latches may list the same keys.
+pub(super) struct CommittingGuard {
+    committing: CommittingKeys,
     keys: Vec<Bytes>,
 }
 
-impl Committing {
+impl CommittingKeys {
     /// Lists `keys` as being committed by the transaction that started at `start_ts`, until the returned
     /// guard is dropped. The caller must hold the latches of the keys.
-    pub fn list<'a>(&self, keys: impl Iterator<Item = &'a Bytes>, start_ts: u64) -> Listed {
+    pub fn list<'a>(&self, keys: impl Iterator<Item = &'a Bytes>, start_ts: u64) -> CommittingGuard {
         let keys: Vec<Bytes> = keys.cloned().collect();
         self.lock().extend(keys.iter().map(|key| (key.clone(), start_ts)));
-        Listed { committing: self.clone(), keys }
+        CommittingGuard { committing: self.clone(), keys }
     }
 
     /// Returns the keys for which `request`, a read at the timestamp `ts`, must wait. These are the keys that
@@ -43,7 +43,7 @@ impl Committing {
     /// transaction's start timestamp.
     pub fn blocking(&self, request: &impl TxnRead, ts: u64) -> Vec<(Bytes, u64)> {
         let keys = self.lock();
-        let earlier = request.among(&keys).filter(|(_, start_ts)| **start_ts < ts);
+        let earlier = request.overlapping(&keys).filter(|(_, start_ts)| **start_ts < ts);
         earlier.map(|(key, start_ts)| (key.clone(), *start_ts)).collect()
     }
 
@@ -57,11 +57,11 @@ impl Committing {
     }
 }
 
-impl Drop for Listed {
+impl Drop for CommittingGuard {
     fn drop(&mut self) {
-        let mut listed = self.committing.lock();
+        let mut committing_keys = self.committing.lock();
         for key in &self.keys {
-            listed.remove(key);
+            committing_keys.remove(key);
         }
     }
 }
@@ -70,23 +70,23 @@ impl KvService {
     /// Calls `read` once the one-phase commits of the keys in `blocking` have ended. The read waits by
     /// queueing for latches that those commits hold. It uses the latch queue because that queue already
     /// limits the memory of waiting requests, and lets clients cancel them.
-    pub(super) fn after_commits<A: Response>(
+    pub(super) fn after_one_phase_commits<A: Response>(
         &self,
         context: &Context,
         blocking: Vec<(Bytes, u64)>,
-        answer: Callback<A>,
+        respond: Callback<A>,
         read: impl FnOnce(&KvService, Callback<A>) + Send + 'static,
     ) {
         if blocking.is_empty() {
-            return read(self, answer);
+            return read(self, respond);
         }
         let service = self.clone();
         match admit_wait(&*self.storage, context, blocking) {
-            Ok(admitted) => self.queue(admitted, answer, move |_, held, answer| {
-                drop(held);
-                read(&service, answer);
+            Ok(admitted) => self.acquire_latches(admitted, respond, move |_, latches, respond| {
+                drop(latches);
+                read(&service, respond);
             }),
-            Err(error) => answer(settle(Err(error))),
+            Err(error) => respond(into_response(Err(error))),
         }
     }
 }
@@ -95,23 +95,23 @@ impl KvService {
 pub(super) trait TxnRead: Request {
     /// Returns those keys in `keys` that this request may read, each with its transaction's start timestamp.
     /// `keys` holds the keys that one-phase commits are currently writing.
-    fn among<'a>(&self, keys: &'a Keys) -> impl Iterator<Item = (&'a Bytes, &'a u64)>;
+    fn overlapping<'a>(&self, keys: &'a Keys) -> impl Iterator<Item = (&'a Bytes, &'a u64)>;
 }
 
 impl TxnRead for GetRequest {
-    fn among<'a>(&self, keys: &'a Keys) -> impl Iterator<Item = (&'a Bytes, &'a u64)> {
+    fn overlapping<'a>(&self, keys: &'a Keys) -> impl Iterator<Item = (&'a Bytes, &'a u64)> {
         keys.get_key_value(&self.key).into_iter()
     }
 }
 
 impl TxnRead for BatchGetRequest {
-    fn among<'a>(&self, keys: &'a Keys) -> impl Iterator<Item = (&'a Bytes, &'a u64)> {
+    fn overlapping<'a>(&self, keys: &'a Keys) -> impl Iterator<Item = (&'a Bytes, &'a u64)> {
         self.keys.iter().filter_map(|key| keys.get_key_value(key))
     }
 }
 
 impl TxnRead for ScanRequest {
-    fn among<'a>(&self, keys: &'a Keys) -> impl Iterator<Item = (&'a Bytes, &'a u64)> {
+    fn overlapping<'a>(&self, keys: &'a Keys) -> impl Iterator<Item = (&'a Bytes, &'a u64)> {
         let (from, to) = (self.start_key.clone(), self.end_key.clone());
         let (start, end) = if self.reverse { (to, from) } else { (from, to) };
         let range = KeyRange { start, end };
@@ -120,7 +120,7 @@ impl TxnRead for ScanRequest {
 }
 
 impl TxnRead for ScanLockRequest {
-    fn among<'a>(&self, _: &'a Keys) -> impl Iterator<Item = (&'a Bytes, &'a u64)> {
+    fn overlapping<'a>(&self, _: &'a Keys) -> impl Iterator<Item = (&'a Bytes, &'a u64)> {
         std::iter::empty()
     }
 }

@@ -3,46 +3,46 @@
 
 use bytes::Bytes;
 
-use super::pieces::{Find, Piece, PieceMax};
+use super::pieces::{BatchLimits, NextBatch, RangeBatch};
 use crate::codec::encode_key;
 use crate::engine::Cf;
 use crate::storage::{Modify, Reader, Result};
 
 /// Returns a function that yields the next batch of deletions for `start..end` on each call. An empty `end`
 /// means the end of the region.
-pub(super) fn deletions(cf: Cf, mut start: Bytes, end: Bytes, max: PieceMax) -> Find {
+pub(super) fn deletions(cf: Cf, mut start: Bytes, end: Bytes, max: BatchLimits) -> NextBatch {
     Box::new(move |reader| {
-        let (modifies, next) = first_deletions(reader, cf, (&start, &end), max)?;
+        let (modifies, next) = next_deletions(reader, cf, (&start, &end), max)?;
         let is_last = next.is_none();
         start = next.unwrap_or_default();
-        Ok(Piece { modifies, is_last })
+        Ok(RangeBatch { modifies, is_last })
     })
 }
 
 /// Returns a function that yields, batch by batch, the deletions of all locks and versions of the
 /// transactional keys in `start..end`. The values in the column family `default` are deleted last, so that no
 /// remaining lock or write record refers to a deleted value.
-pub(super) fn all_versions(start: &[u8], end: &[u8], max: PieceMax) -> Find {
+pub(super) fn version_deletions(start: &[u8], end: &[u8], max: BatchLimits) -> NextBatch {
     let encode = |key: &[u8]| if key.is_empty() { Bytes::new() } else { encode_key(key).into() };
     let mut left = Vec::from(
         [Cf::Lock, Cf::Write, Cf::Default].map(|cf| deletions(cf, encode(start), encode(end), max)),
     );
     Box::new(move |reader| {
-        let Piece { modifies, is_last } = left[0](reader)?;
+        let RangeBatch { modifies, is_last } = left[0](reader)?;
         if is_last {
             drop(left.remove(0));
         }
-        Ok(Piece { modifies, is_last: left.is_empty() })
+        Ok(RangeBatch { modifies, is_last: left.is_empty() })
     })
 }
 
 /// Returns one batch of deletions for the first keys of `start..end`, as many as the size limits in `max`
 /// allow. Also returns the key at which the next batch starts, or `None` if no key remains.
-fn first_deletions(
+fn next_deletions(
     reader: &dyn Reader,
     cf: Cf,
     (start, end): (&[u8], &[u8]),
-    max: PieceMax,
+    max: BatchLimits,
 ) -> Result<(Vec<Modify>, Option<Bytes>)> {
     let (mut deletions, mut bytes) = (Vec::new(), 0);
     for pair in reader.scan_cf(cf, start, end)? {
@@ -65,8 +65,8 @@ mod tests {
     use proto::errorpb;
     use proto::kvrpcpb::Context;
 
-    use super::super::latches::{LatchLimits, Latches, Wanted};
-    use super::super::pieces::Pieces;
+    use super::super::latches::{LatchLimits, LatchSet, Latches};
+    use super::super::pieces::RangeTask;
     use super::*;
     use crate::engine::{Engine as _, MemEngine, Read as _, WriteBatch};
     use crate::storage::{Callback, Error, KeyRange, StandaloneStorage, Storage};
@@ -137,16 +137,16 @@ mod tests {
         );
         let (noted, there) = (storage.clone(), told.clone());
         let range = KeyRange { start: Bytes::from_static(b"k"), end: Bytes::from_static(b"l") };
-        latches.acquire(Wanted::Range(Cf::Default, range), 2, move |held| {
+        latches.acquire(LatchSet::Range(Cf::Default, range), 2, move |held| {
             let held = held.expect("there is room for one");
             let (start, end) = (Bytes::from_static(b"k"), Bytes::from_static(b"l"));
-            let deletion = Pieces {
+            let deletion = RangeTask {
                 storage: noted,
                 context: Context::default(),
-                find: deletions(Cf::Default, start, end, PieceMax { keys: 10, bytes: 1000 }),
-                held: Some(held),
+                next_batch: deletions(Cf::Default, start, end, BatchLimits { keys: 10, bytes: 1000 }),
+                latches: Some(held),
                 done: Box::new(move |result| there.lock().unwrap().push(result)),
-                go_on: Box::new(move || asked.fetch_add(1, Ordering::Relaxed) < asked_max),
+                should_continue: Box::new(move || asked.fetch_add(1, Ordering::Relaxed) < asked_max),
             };
             deletion.run();
         });

@@ -32,7 +32,7 @@ use bytes::Bytes;
 use proto::kvrpcpb::Context;
 
 use super::KvService;
-use super::pieces::{Find, Piece, Pieces};
+use super::pieces::{NextBatch, RangeBatch, RangeTask};
 use crate::raftstore::context::PeerStatus;
 use crate::storage::{Callback, Error, Result};
 use crate::txn::commands::{GarbageMax, collect_garbage};
@@ -41,7 +41,7 @@ use crate::txn::mvcc::MvccReader;
 /// Limits on one batch of garbage collection: the write records examined (`looks`), the deletions
 /// (`removals`), and the size of the deletions in bytes. A batch must be quick, because other requests queue
 /// behind it.
-const GARBAGE_MAX: GarbageMax = GarbageMax { looks: 16_384, removals: 1_024, bytes: 4 << 20 };
+const GC_BATCH_LIMITS: GarbageMax = GarbageMax { looks: 16_384, removals: 1_024, bytes: 4 << 20 };
 
 /// The latest GC safe point that this store has learned, or 0 if there is none yet. Clones share the value.
 #[derive(Clone, Default)]
@@ -95,13 +95,21 @@ impl KvService {
             term: 0,
         };
         let mut start = Bytes::new();
-        let find: Find = Box::new(move |reader| {
-            let (modifies, next) = collect_garbage(MvccReader::new(reader), &start, safe_point, GARBAGE_MAX)?;
+        let next_batch: NextBatch = Box::new(move |reader| {
+            let (modifies, next) =
+                collect_garbage(MvccReader::new(reader), &start, safe_point, GC_BATCH_LIMITS)?;
             let is_last = next.is_none();
             start = next.unwrap_or_default();
-            Ok(Piece { modifies, is_last })
+            Ok(RangeBatch { modifies, is_last })
         });
-        Pieces { storage: self.storage.clone(), context, find, held: None, done, go_on: Box::new(|| true) }
-            .run();
+        RangeTask {
+            storage: self.storage.clone(),
+            context,
+            next_batch,
+            latches: None,
+            done,
+            should_continue: Box::new(|| true),
+        }
+        .run();
     }
 }

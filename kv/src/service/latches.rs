@@ -37,7 +37,7 @@ pub struct LatchLimits {
 
 /// The keys or key range that a command needs exclusive access to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Wanted {
+pub enum LatchSet {
     /// A set of keys in one column family.
     Keys(Cf, BTreeSet<Bytes>),
     /// A key range in one column family. While a command latches the range, other commands can neither change
@@ -48,10 +48,10 @@ pub enum Wanted {
 /// The error for a command that was rejected because the latch table is at its limits. The command had no
 /// effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Full;
+pub struct LatchTableFull;
 
 /// A guard for the latches that a command holds. Dropping it releases them.
-pub struct Held {
+pub struct LatchGuard {
     latches: Latches,
     id: CommandId,
 }
@@ -62,7 +62,7 @@ pub type CommandId = u64;
 /// Maximum number of edges in the wait-for graph between commands.
 const EDGES_MAX: usize = 1 << 17;
 
-type Continuation = Box<dyn FnOnce(Held) + Send>;
+type Continuation = Box<dyn FnOnce(LatchGuard) + Send>;
 
 /// The latch table and its wait-for graph. Invariants:
 ///
@@ -73,7 +73,7 @@ type Continuation = Box<dyn FnOnce(Held) + Send>;
 #[derive(Default)]
 struct State {
     last_id: CommandId,
-    families: BTreeMap<Cf, Family>,
+    families: BTreeMap<Cf, CfLatches>,
     commands: BTreeMap<CommandId, Command>,
     /// Number of commands that are still waiting for their latches, or have them but have not started to run.
     waiting: usize,
@@ -89,19 +89,19 @@ struct State {
 
 /// The commands that hold or wait for each key and range of one column family.
 #[derive(Default)]
-struct Family {
+struct CfLatches {
     keys: BTreeMap<Bytes, BTreeSet<CommandId>>,
     ranges: BTreeMap<CommandId, KeyRange>,
 }
 
 /// A command that holds latches or waits for them.
 struct Command {
-    wanted: Wanted,
+    latch_set: LatchSet,
     bytes: u64,
     /// The earlier commands that this command waits for.
-    before: BTreeSet<CommandId>,
+    waits_for: BTreeSet<CommandId>,
     /// The later commands that wait for this command.
-    after: BTreeSet<CommandId>,
+    waiters: BTreeSet<CommandId>,
     /// The function to run once the latches are acquired, or `None` after it has been started.
     continuation: Option<Continuation>,
 }
@@ -112,29 +112,29 @@ impl Latches {
         Latches(Arc::new(Shared { limits, state: Mutex::default() }))
     }
 
-    /// Runs `continuation` once the latches for `wanted` are acquired: immediately if they are free, or else
-    /// when the last conflicting earlier command releases them. `bytes` is the size of the command. Returns
-    /// the command's id, for [`Latches::give_up`].
+    /// Runs `continuation` once the latches for `latch_set` are acquired: immediately if they are free, or
+    /// else when the last conflicting earlier command releases them. `bytes` is the size of the command.
+    /// Returns the command's id, for [`Latches::cancel`].
     ///
-    /// If the command would exceed the limits, immediately runs `continuation` with [`Full`] and returns
-    /// `None`. An empty table accepts a command of any size.
+    /// If the command would exceed the limits, immediately runs `continuation` with [`LatchTableFull`] and
+    /// returns `None`. An empty table accepts a command of any size.
     pub fn acquire(
         &self,
-        wanted: Wanted,
+        latch_set: LatchSet,
         bytes: u64,
-        continuation: impl FnOnce(Result<Held, Full>) + Send + 'static,
+        continuation: impl FnOnce(Result<LatchGuard, LatchTableFull>) + Send + 'static,
     ) -> Option<CommandId> {
         let mut state = self.lock();
-        let before = state.before(&wanted, CommandId::MAX);
+        let waits_for = state.waits_for(&latch_set, CommandId::MAX);
         let LatchLimits { waiting_max, bytes_max } = self.0.limits;
-        let has_no_place = state.waiting >= waiting_max || state.edges + before.len() > EDGES_MAX;
-        let is_crowded = !before.is_empty() && has_no_place;
-        if is_crowded || (state.bytes > 0 && state.bytes.saturating_add(bytes) > bytes_max) {
+        let is_queue_full = state.waiting >= waiting_max || state.edges + waits_for.len() > EDGES_MAX;
+        let cannot_wait = !waits_for.is_empty() && is_queue_full;
+        if cannot_wait || (state.bytes > 0 && state.bytes.saturating_add(bytes) > bytes_max) {
             drop(state);
-            continuation(Err(Full));
+            continuation(Err(LatchTableFull));
             return None;
         }
-        let id = state.enqueue(wanted, bytes, before, Box::new(move |held| continuation(Ok(held))));
+        let id = state.enqueue(latch_set, bytes, waits_for, Box::new(move |guard| continuation(Ok(guard))));
         drop(state);
         self.run_ready();
         Some(id)
@@ -142,13 +142,13 @@ impl Latches {
 
     /// Cancels a command that is still waiting for its latches. Does nothing if the command has already
     /// started.
-    pub fn give_up(&self, id: CommandId) {
+    pub fn cancel(&self, id: CommandId) {
         let mut state = self.lock();
         let waits = state.commands.get(&id).is_some_and(|command| command.continuation.is_some());
-        let given_up = if waits { state.remove(id) } else { None };
+        let cancelled = if waits { state.remove(id) } else { None };
         drop(state);
         // Dropping the continuation can run arbitrary destructors, so do it after the mutex is unlocked.
-        drop(given_up);
+        drop(cancelled);
         self.run_ready();
     }
 
@@ -180,7 +180,7 @@ impl Latches {
             let Some(continuation) = state.start(id) else { continue };
             state.running = true;
             drop(state);
-            continuation(Held { latches: self.clone(), id });
+            continuation(LatchGuard { latches: self.clone(), id });
             self.lock().running = false;
         }
     }
@@ -190,7 +190,7 @@ impl Latches {
     }
 }
 
-impl Drop for Held {
+impl Drop for LatchGuard {
     fn drop(&mut self) {
         self.latches.release(self.id);
     }
@@ -198,79 +198,80 @@ impl Drop for Held {
 
 impl State {
     /// Returns the earlier commands that the command `id` must wait for before it gets the latches in
-    /// `wanted`.
+    /// `latch_set`.
     ///
     /// The search goes from the newest conflicting command to the oldest. It stops at one whose range covers
-    /// all of `wanted`, because that command already waits for the older ones. So `n` commands on the same
+    /// all of `latch_set`, because that command already waits for the older ones. So `n` commands on the same
     /// range need about `n` dependencies, not `n²`.
-    fn before(&self, wanted: &Wanted, id: CommandId) -> BTreeSet<CommandId> {
-        let Some(family) = self.families.get(&wanted.family()) else { return BTreeSet::new() };
-        let mut before = BTreeSet::new();
-        for rival in family.rivals(wanted, id).into_iter().rev() {
-            before.insert(rival);
-            if self.commands.get(&rival).is_some_and(|rival| rival.wanted.covers(wanted)) {
+    fn waits_for(&self, latch_set: &LatchSet, id: CommandId) -> BTreeSet<CommandId> {
+        let Some(family) = self.families.get(&latch_set.family()) else { return BTreeSet::new() };
+        let mut waits_for = BTreeSet::new();
+        for conflict in family.conflicts(latch_set, id).into_iter().rev() {
+            waits_for.insert(conflict);
+            if self.commands.get(&conflict).is_some_and(|conflict| conflict.latch_set.covers(latch_set)) {
                 break;
             }
         }
-        before
+        waits_for
     }
 
     fn enqueue(
         &mut self,
-        wanted: Wanted,
+        latch_set: LatchSet,
         bytes: u64,
-        before: BTreeSet<CommandId>,
+        waits_for: BTreeSet<CommandId>,
         continuation: Continuation,
     ) -> CommandId {
         self.last_id += 1;
         let id = self.last_id;
-        match &wanted {
-            Wanted::Keys(cf, keys) => {
+        match &latch_set {
+            LatchSet::Keys(cf, keys) => {
                 let family = self.families.entry(*cf).or_default();
                 for key in keys {
                     family.keys.entry(key.clone()).or_default().insert(id);
                 }
             }
-            Wanted::Range(cf, range) => {
+            LatchSet::Range(cf, range) => {
                 self.families.entry(*cf).or_default().ranges.insert(id, range.clone());
             }
         }
-        if before.is_empty() {
+        if waits_for.is_empty() {
             self.ready.push_back(id);
         }
         self.waiting += 1;
         self.bytes += bytes;
-        let (after, continuation) = (BTreeSet::new(), Some(continuation));
-        self.commands.insert(id, Command { wanted, bytes, before: BTreeSet::new(), after, continuation });
-        self.wait_for(id, before);
+        let (waiters, continuation) = (BTreeSet::new(), Some(continuation));
+        self.commands
+            .insert(id, Command { latch_set, bytes, waits_for: BTreeSet::new(), waiters, continuation });
+        self.wait_for(id, waits_for);
         id
     }
 
-    /// Records in the wait-for graph that the command `id` must wait for each command in `before` to release
-    /// its latches.
-    fn wait_for(&mut self, id: CommandId, before: BTreeSet<CommandId>) {
-        self.edges += before.len();
-        for earlier in &before {
+    /// Records in the wait-for graph that the command `id` must wait for each command in `waits_for` to
+    /// release its latches.
+    fn wait_for(&mut self, id: CommandId, waits_for: BTreeSet<CommandId>) {
+        self.edges += waits_for.len();
+        for earlier in &waits_for {
             if let Some(earlier) = self.commands.get_mut(earlier) {
-                earlier.after.insert(id);
+                earlier.waiters.insert(id);
             }
         }
         if let Some(command) = self.commands.get_mut(&id) {
-            command.before = before;
+            command.waits_for = waits_for;
         }
     }
 
     /// Removes all wait-for edges from command `id`, and returns the commands that it waited for.
-    fn wait_no_more(&mut self, id: CommandId) -> BTreeSet<CommandId> {
-        let before = self.commands.get_mut(&id).map(|command| std::mem::take(&mut command.before));
-        let before = before.unwrap_or_default();
-        self.edges -= before.len();
-        for earlier in &before {
+    fn remove_edges(&mut self, id: CommandId) -> BTreeSet<CommandId> {
+        let waits_for = self.commands.get_mut(&id).map(|command| std::mem::take(&mut command.waits_for));
+        let waits_for = waits_for.unwrap_or_default();
+        self.edges -= waits_for.len();
+        for earlier in &waits_for {
             if let Some(earlier) = self.commands.get_mut(earlier) {
-                earlier.after.remove(&id);
+                earlier.waiters.remove(&id);
             }
         }
-        before
+        waits_for
     }
 
     /// Takes the function to run for a command that has acquired its latches. Returns `None` if the command
@@ -284,33 +285,33 @@ impl State {
     /// Removes the command `id` from the latch table, and returns it. A command that was waiting for it
     /// becomes ready to run, unless it must still wait for another command's latches.
     fn remove(&mut self, id: CommandId) -> Option<Command> {
-        let waited = !self.wait_no_more(id).is_empty();
+        let waited = !self.remove_edges(id).is_empty();
         let command = self.commands.remove(&id)?;
         self.waiting -= usize::from(command.continuation.is_some());
         self.bytes -= command.bytes;
-        self.withdraw(id, &command.wanted);
-        for later_id in &command.after {
+        self.remove_latches(id, &command.latch_set);
+        for later_id in &command.waiters {
             let Some(later) = self.commands.get_mut(later_id) else { continue };
-            self.edges -= usize::from(later.before.remove(&id));
+            self.edges -= usize::from(later.waits_for.remove(&id));
             if waited {
                 // The removed command was still waiting, so `later` may have waited for earlier commands
                 // through it. Recompute the edges of `later`.
-                let wanted = later.wanted.clone();
-                self.wait_no_more(*later_id);
-                let before = self.before(&wanted, *later_id);
-                self.wait_for(*later_id, before);
+                let latch_set = later.latch_set.clone();
+                self.remove_edges(*later_id);
+                let waits_for = self.waits_for(&latch_set, *later_id);
+                self.wait_for(*later_id, waits_for);
             }
-            if self.commands.get(later_id).is_some_and(|later| later.before.is_empty()) {
+            if self.commands.get(later_id).is_some_and(|later| later.waits_for.is_empty()) {
                 self.ready.push_back(*later_id);
             }
         }
         Some(command)
     }
 
-    fn withdraw(&mut self, id: CommandId, wanted: &Wanted) {
-        let Some(family) = self.families.get_mut(&wanted.family()) else { return };
-        match wanted {
-            Wanted::Keys(_, keys) => {
+    fn remove_latches(&mut self, id: CommandId, latch_set: &LatchSet) {
+        let Some(family) = self.families.get_mut(&latch_set.family()) else { return };
+        match latch_set {
+            LatchSet::Keys(_, keys) => {
                 for key in keys {
                     let Some(queue) = family.keys.get_mut(key) else { continue };
                     queue.remove(&id);
@@ -319,49 +320,49 @@ impl State {
                     }
                 }
             }
-            Wanted::Range(..) => {
+            LatchSet::Range(..) => {
                 family.ranges.remove(&id);
             }
         }
     }
 }
 
-impl Wanted {
+impl LatchSet {
     fn family(&self) -> Cf {
-        let (Wanted::Keys(cf, _) | Wanted::Range(cf, _)) = self;
+        let (LatchSet::Keys(cf, _) | LatchSet::Range(cf, _)) = self;
         *cf
     }
 
     /// Returns whether `self` is a key range that contains every key of `other`. If so, any command that must
     /// wait for a latch on `other` must also wait for a latch on `self`. Both must be in the same column
     /// family.
-    fn covers(&self, other: &Wanted) -> bool {
+    fn covers(&self, other: &LatchSet) -> bool {
         match (self, other) {
-            (Wanted::Range(_, own), Wanted::Keys(_, keys)) => keys.iter().all(|key| own.contains(key)),
-            (Wanted::Range(_, own), Wanted::Range(_, other)) => own.covers(other),
-            (Wanted::Keys(..), _) => false,
+            (LatchSet::Range(_, own), LatchSet::Keys(_, keys)) => keys.iter().all(|key| own.contains(key)),
+            (LatchSet::Range(_, own), LatchSet::Range(_, other)) => own.covers(other),
+            (LatchSet::Keys(..), _) => false,
         }
     }
 }
 
-impl Family {
-    /// Returns the commands earlier than `id` whose latches conflict with `wanted`. Every conflicting command
-    /// that latches a key range is included. Of the commands that latch the same single key, only the latest
-    /// is included, because it already waits for the others.
-    fn rivals(&self, wanted: &Wanted, id: CommandId) -> BTreeSet<CommandId> {
+impl CfLatches {
+    /// Returns the commands earlier than `id` whose latches conflict with `latch_set`. Every conflicting
+    /// command that latches a key range is included. Of the commands that latch the same single key, only the
+    /// latest is included, because it already waits for the others.
+    fn conflicts(&self, latch_set: &LatchSet, id: CommandId) -> BTreeSet<CommandId> {
         let last = |queue: &BTreeSet<CommandId>| queue.range(..id).next_back().copied();
         let ranges = self.ranges.range(..id);
-        match wanted {
-            Wanted::Keys(_, keys) => {
+        match latch_set {
+            LatchSet::Keys(_, keys) => {
                 let same = keys.iter().filter_map(|key| self.keys.get(key)).filter_map(last);
                 let has_one = |range: &KeyRange| keys.iter().any(|key| range.contains(key));
                 let around = ranges.filter(|(_, range)| has_one(range)).map(|(id, _)| *id);
                 same.chain(around).collect()
             }
-            Wanted::Range(_, wanted) if wanted.is_empty() => BTreeSet::new(),
-            Wanted::Range(_, wanted) => {
-                let inside = self.keys.range::<[u8], _>(wanted.bounds()).map(|(_, queue)| queue);
-                let across = ranges.filter(|(_, range)| range.overlaps(wanted)).map(|(id, _)| *id);
+            LatchSet::Range(_, latch_set) if latch_set.is_empty() => BTreeSet::new(),
+            LatchSet::Range(_, latch_set) => {
+                let inside = self.keys.range::<[u8], _>(latch_set.bounds()).map(|(_, queue)| queue);
+                let across = ranges.filter(|(_, range)| range.overlaps(latch_set)).map(|(id, _)| *id);
                 inside.filter_map(last).chain(across).collect()
             }
         }

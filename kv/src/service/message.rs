@@ -32,7 +32,7 @@ pub trait Response: Default + Send + 'static {
 ///
 /// # Errors
 /// Returns the original error if the response has no field for it.
-pub fn settle<R: Response>(result: Result<R>) -> Result<R> {
+pub fn into_response<R: Response>(result: Result<R>) -> Result<R> {
     match result {
         Err(Error::Region(error)) => Ok(R::of_region_error(*error)),
         Err(Error::Invalid(why)) => R::of_invalid(why),
@@ -50,9 +50,9 @@ pub trait TxnResponse: Response {
 ///
 /// # Errors
 /// Returns a storage error unchanged.
-pub fn settle_txn<R: TxnResponse>(result: txn::Result<R>) -> Result<R> {
+pub fn into_txn_response<R: TxnResponse>(result: txn::Result<R>) -> Result<R> {
     match result {
-        Ok(answer) => Ok(answer),
+        Ok(response) => Ok(response),
         Err(txn::Error::Key(error)) => Ok(R::of_key_error(*error)),
         Err(txn::Error::Storage(error)) => Err(error),
     }
@@ -104,7 +104,7 @@ macro_rules! responses {
 ///
 /// An entry may have a second `field: wrap`, which also puts the error into the response's key-value pairs.
 macro_rules! txn_responses {
-    ($($name:ident { $field:ident: $told:path $(, $pairs:ident: $as_pair:path)? })*) => {$(
+    ($($name:ident { $field:ident: $wrap:path $(, $pairs:ident: $as_pair:path)? })*) => {$(
         impl Response for $name {
             fn of_region_error(error: errorpb::Error) -> $name {
                 $name { region_error: Some(error), ..$name::default() }
@@ -117,7 +117,7 @@ macro_rules! txn_responses {
 
         impl TxnResponse for $name {
             fn of_key_error(error: KeyError) -> $name {
-                $name { $($pairs: $as_pair(&error),)? $field: $told(error), ..$name::default() }
+                $name { $($pairs: $as_pair(&error),)? $field: $wrap(error), ..$name::default() }
             }
         }
     )*};
@@ -142,7 +142,7 @@ fn as_pair(error: &KeyError) -> Vec<KvPair> {
     vec![KvPair { error: Some(Box::new(error.clone())), ..KvPair::default() }]
 }
 
-fn only(error: KeyError) -> Vec<KeyError> {
+fn as_list(error: KeyError) -> Vec<KeyError> {
     vec![error]
 }
 
@@ -150,10 +150,10 @@ txn_responses! {
     GetResponse { error: Some }
     BatchGetResponse { error: Some, pairs: as_pair }
     ScanResponse { error: Some, pairs: as_pair }
-    PrewriteResponse { errors: only }
-    FullPrewriteResponse { errors: only }
-    PessimisticLockResponse { errors: only }
-    PessimisticRollbackResponse { errors: only }
+    PrewriteResponse { errors: as_list }
+    FullPrewriteResponse { errors: as_list }
+    PessimisticLockResponse { errors: as_list }
+    PessimisticRollbackResponse { errors: as_list }
     CommitResponse { error: Some }
     BatchRollbackResponse { error: Some }
     CheckTxnStatusResponse { error: Some }

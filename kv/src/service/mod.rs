@@ -41,14 +41,21 @@ mod txn;
 mod txn_requests;
 mod write;
 
-pub use bounded::{AnswerLimits, BoundedReader, Kept, Meter};
-pub use budget::{Budget, Charge};
-pub use caller::Caller;
-pub use latches::{CommandId, Full, Held, LatchLimits, Latches, Wanted};
+pub use bounded::{BoundedReader, Projection, ResponseLimits, ResponseMeter};
+pub use budget::{MemoryBudget, Reservation};
+pub use caller::CancelGuard;
+pub use latches::{CommandId, LatchGuard, LatchLimits, LatchSet, LatchTableFull, Latches};
 pub use limits::ServiceLimits;
 pub use lock_hints::LockHints;
-pub use message::{Request, Response, TxnResponse, settle};
+pub use message::{Request, Response, TxnResponse, into_response};
 pub use one_phase::TimestampOracle;
+
+#[doc(hidden)]
+pub use self::{
+    CancelGuard as Caller, LatchGuard as Held, LatchSet as Wanted, LatchTableFull as Full,
+    MemoryBudget as Budget, Projection as Kept, Reservation as Charge, ResponseLimits as AnswerLimits,
+    ResponseMeter as Meter, into_response as settle,
+};
 
 use std::sync::Arc;
 
@@ -62,11 +69,11 @@ use proto::kvrpcpb::{
 use crate::engine::Cf;
 use crate::storage::{Callback, Modify, Reader, Result, Storage};
 use bounded::busy;
-use caller::{CallerState, attended, nobody_waits};
-use committing::Committing;
+use caller::{RequestState, cancellable, cancelled_error};
+use committing::CommittingKeys;
 use delete_range::deletions;
 use garbage::SafePoint;
-use pieces::{PieceMax, Pieces};
+use pieces::{BatchLimits, RangeTask};
 use write::Admitted;
 
 /// The service that handles raw and transactional client requests. All connections of a server share it, and
@@ -86,11 +93,11 @@ pub struct KvService {
     storage: Arc<dyn Storage>,
     limits: ServiceLimits,
     latches: Latches,
-    answers: Budget,
+    response_budget: MemoryBudget,
     safe_point: SafePoint,
-    committing: Committing,
+    committing: CommittingKeys,
     oracle: Option<Arc<dyn TimestampOracle>>,
-    caller: Option<Arc<CallerState>>,
+    request_state: Option<Arc<RequestState>>,
     lock_hints: Option<Arc<LockHints>>,
 }
 
@@ -107,30 +114,30 @@ impl KvService {
     /// Creates a service on top of `storage`, with the given limits.
     pub fn with_limits(storage: Arc<dyn Storage>, limits: ServiceLimits) -> KvService {
         let latches = Latches::new(limits.writes);
-        let answers = Budget::new(limits.answers_bytes_max);
-        let (safe_point, committing) = (SafePoint::default(), Committing::default());
+        let response_budget = MemoryBudget::new(limits.answers_bytes_max);
+        let (safe_point, committing) = (SafePoint::default(), CommittingKeys::default());
         KvService {
             storage,
             limits,
             latches,
-            answers,
+            response_budget,
             safe_point,
             committing,
             oracle: None,
-            caller: None,
+            request_state: None,
             lock_hints: None,
         }
     }
 
     /// Returns a service that shares this one's latches and its memory budget for responses, but accesses the
     /// data through `storage`. Both storages must hold the same data.
-    pub fn by_way_of(&self, storage: Arc<dyn Storage>) -> KvService {
+    pub fn with_storage(&self, storage: Arc<dyn Storage>) -> KvService {
         KvService { storage, ..self.clone() }
     }
 
     /// Returns a service like this one, except that it rejects a response with more than `bytes_max` bytes of
     /// keys and values. It cannot raise the limit.
-    pub fn with_answer_bytes_max(&self, bytes_max: u64) -> KvService {
+    pub fn with_response_bytes_max(&self, bytes_max: u64) -> KvService {
         let mut service = self.clone();
         service.limits.answer.bytes_max = bytes_max.min(self.limits.answer.bytes_max);
         service
@@ -141,19 +148,19 @@ impl KvService {
         self.storage.clone()
     }
 
-    /// Creates the cancellation handle for one request. Pass it to [`KvService::for_caller`].
-    pub fn caller(&self) -> Caller {
-        Caller::new(self.latches.clone(), &self.answers)
+    /// Creates the cancellation handle for one request. Pass it to [`KvService::with_cancel_guard`].
+    pub fn cancel_guard(&self) -> CancelGuard {
+        CancelGuard::new(self.latches.clone(), &self.response_budget)
     }
 
-    /// Returns a clone of the service for handling one request from the client `caller`. The request is
-    /// cancelled if `caller` is dropped, and the memory of its response counts against the store's limit
+    /// Returns a clone of the service for handling one request. The request is
+    /// cancelled if `guard` is dropped, and the memory of its response counts against the store's limit
     /// until then.
     ///
     /// Requests on a service that was not obtained from this function are never cancelled. Their responses
     /// count against the limit only until the response callback returns.
-    pub fn for_caller(&self, caller: &Caller) -> KvService {
-        KvService { caller: Some(caller.state()), ..self.clone() }
+    pub fn with_cancel_guard(&self, guard: &CancelGuard) -> KvService {
+        KvService { request_state: Some(guard.state()), ..self.clone() }
     }
 
     /// Returns this service, changed so that its transactional reads pass the locks that `lock_hints` lists.
@@ -162,8 +169,8 @@ impl KvService {
     }
 
     /// Returns the memory budget that all responses in flight share.
-    pub fn answers(&self) -> &Budget {
-        &self.answers
+    pub fn response_budget(&self) -> &MemoryBudget {
+        &self.response_budget
     }
 
     /// Returns the latch table that this service's writes use.
@@ -172,78 +179,87 @@ impl KvService {
     }
 
     /// Reads one raw key. See [`raw::raw_get`].
-    pub fn raw_get(&self, request: RawGetRequest, answer: Callback<RawGetResponse>) {
-        self.read(request, Kept::Pairs, raw::raw_get, answer);
+    pub fn raw_get(&self, request: RawGetRequest, respond: Callback<RawGetResponse>) {
+        self.read(request, Projection::Pairs, raw::raw_get, respond);
     }
 
     /// Scans a range of raw keys. See [`raw::raw_scan`].
-    pub fn raw_scan(&self, request: RawScanRequest, answer: Callback<RawScanResponse>) {
-        let kept = if request.key_only { Kept::Keys } else { Kept::Pairs };
+    pub fn raw_scan(&self, request: RawScanRequest, respond: Callback<RawScanResponse>) {
+        let projection = if request.key_only { Projection::Keys } else { Projection::Pairs };
         // A backup scans the locks to find unfinished commits, and one-phase commits have none.
         let blocking = if request.cf == Cf::Lock.name() { self.committing.all() } else { Vec::new() };
-        self.after_commits(&request.context(), blocking, answer, move |service, answer| {
-            service.read(request, kept, raw::raw_scan, answer);
+        self.after_one_phase_commits(&request.context(), blocking, respond, move |service, respond| {
+            service.read(request, projection, raw::raw_scan, respond);
         });
     }
 
     /// Reads several raw keys. See [`raw_batch::raw_batch_get`].
-    pub fn raw_batch_get(&self, request: RawBatchGetRequest, answer: Callback<RawBatchGetResponse>) {
+    pub fn raw_batch_get(&self, request: RawBatchGetRequest, respond: Callback<RawBatchGetResponse>) {
         match self.limits.answer.check_keys(request.keys.len()) {
-            Ok(()) => self.read(request, Kept::Pairs, raw_batch::raw_batch_get, answer),
-            Err(error) => answer(Err(error)),
+            Ok(()) => self.read(request, Projection::Pairs, raw_batch::raw_batch_get, respond),
+            Err(error) => respond(Err(error)),
         }
     }
 
     /// Scans several ranges of raw keys. See [`raw_batch::raw_batch_scan`].
-    pub fn raw_batch_scan(&self, request: RawBatchScanRequest, answer: Callback<RawBatchScanResponse>) {
-        let kept = if request.key_only { Kept::Keys } else { Kept::Pairs };
+    pub fn raw_batch_scan(&self, request: RawBatchScanRequest, respond: Callback<RawBatchScanResponse>) {
+        let projection = if request.key_only { Projection::Keys } else { Projection::Pairs };
         match self.limits.answer.check_keys(request.ranges.len()) {
-            Ok(()) => self.read(request, kept, raw_batch::raw_batch_scan, answer),
-            Err(error) => answer(Err(error)),
+            Ok(()) => self.read(request, projection, raw_batch::raw_batch_scan, respond),
+            Err(error) => respond(Err(error)),
         }
     }
 
     /// Writes one raw key. See [`raw::raw_put`].
-    pub fn raw_put(&self, request: RawPutRequest, answer: Callback<RawPutResponse>) {
-        self.write(&request, raw::raw_put, answer);
+    pub fn raw_put(&self, request: RawPutRequest, respond: Callback<RawPutResponse>) {
+        self.write(&request, raw::raw_put, respond);
     }
 
     /// Deletes one raw key. See [`raw::raw_delete`].
-    pub fn raw_delete(&self, request: RawDeleteRequest, answer: Callback<RawDeleteResponse>) {
-        self.write(&request, raw::raw_delete, answer);
+    pub fn raw_delete(&self, request: RawDeleteRequest, respond: Callback<RawDeleteResponse>) {
+        self.write(&request, raw::raw_delete, respond);
     }
 
     /// Writes several raw keys. See [`raw_batch::raw_batch_put`].
-    pub fn raw_batch_put(&self, request: RawBatchPutRequest, answer: Callback<RawBatchPutResponse>) {
-        self.write(&request, raw_batch::raw_batch_put, answer);
+    pub fn raw_batch_put(&self, request: RawBatchPutRequest, respond: Callback<RawBatchPutResponse>) {
+        self.write(&request, raw_batch::raw_batch_put, respond);
     }
 
     /// Deletes several raw keys. See [`raw_batch::raw_batch_delete`].
-    pub fn raw_batch_delete(&self, request: RawBatchDeleteRequest, answer: Callback<RawBatchDeleteResponse>) {
-        self.write(&request, raw_batch::raw_batch_delete, answer);
+    pub fn raw_batch_delete(
+        &self,
+        request: RawBatchDeleteRequest,
+        respond: Callback<RawBatchDeleteResponse>,
+    ) {
+        self.write(&request, raw_batch::raw_batch_delete, respond);
     }
 
     /// Deletes a range of raw keys. See [`raw_batch::raw_delete_range`]. A large range is deleted in batches,
     /// so the deletion is not atomic: after any error, including a region error, part of the range may
     /// already be deleted.
-    pub fn raw_delete_range(&self, request: RawDeleteRangeRequest, answer: Callback<RawDeleteRangeResponse>) {
+    pub fn raw_delete_range(
+        &self,
+        request: RawDeleteRangeRequest,
+        respond: Callback<RawDeleteRangeResponse>,
+    ) {
         let context = request.context();
         let admitted = raw_batch::raw_delete_range(&request)
             .and_then(|modifies| write::admit(&*self.storage, &self.limits, &context, modifies));
         let admitted = match admitted {
             Ok(Some(admitted)) => admitted,
-            Ok(None) => return answer(Ok(RawDeleteRangeResponse::default())),
-            Err(error) => return answer(settle(Err(error))),
+            Ok(None) => return respond(Ok(RawDeleteRangeResponse::default())),
+            Err(error) => return respond(into_response(Err(error))),
         };
-        let (storage, caller) = (self.storage.clone(), self.caller.clone());
-        let max = PieceMax::within(self.limits.write_bytes_max);
-        self.queue(admitted, answer, move |modifies, held, answer| {
+        let (storage, request_state) = (self.storage.clone(), self.request_state.clone());
+        let max = BatchLimits::within(self.limits.write_bytes_max);
+        self.acquire_latches(admitted, respond, move |modifies, latches, respond| {
             let Some(Modify::DeleteRange { cf, start, end }) = modifies.into_iter().next() else {
                 unreachable!("raw_delete_range returns one DeleteRange, and admission keeps it");
             };
-            let find = deletions(cf, start, end, max);
-            let (held, done, go_on) = (Some(held), when_done(answer), still_waits(caller));
-            Pieces { storage, context, find, held, done, go_on }.run();
+            let next_batch = deletions(cf, start, end, max);
+            let (latches, done, should_continue) =
+                (Some(latches), empty_response(respond), is_still_awaited(request_state));
+            RangeTask { storage, context, next_batch, latches, done, should_continue }.run();
         });
     }
 
@@ -253,52 +269,53 @@ impl KvService {
     /// latch from before the read until the write completes. Another store could write the key only by
     /// becoming the leader. That would change the Raft term, and the swap fails if the term has changed since
     /// the read.
-    pub fn raw_compare_and_swap(&self, request: RawCasRequest, answer: Callback<RawCasResponse>) {
+    pub fn raw_compare_and_swap(&self, request: RawCasRequest, respond: Callback<RawCasResponse>) {
         let admitted = match write::admit_swap(&*self.storage, &self.limits, &request) {
             Ok(admitted) => admitted,
-            Err(error) => return answer(settle(Err(error))),
+            Err(error) => return respond(into_response(Err(error))),
         };
-        let (storage, meter) = (self.storage.clone(), self.meter(Kept::Pairs));
-        self.queue(admitted, answer, move |_, held, answer| {
+        let (storage, meter) = (self.storage.clone(), self.meter(Projection::Pairs));
+        self.acquire_latches(admitted, respond, move |_, latches, respond| {
             let context = request.context();
-            let decide = move |reader: Box<dyn Reader>| {
+            let compute_write = move |reader: Box<dyn Reader>| {
                 raw_batch::raw_compare_and_swap(&BoundedReader::new(reader, meter), &request)
             };
-            read_then_write(storage, context, held, decide, answer);
+            read_then_write(storage, context, latches, compute_write, respond);
         });
     }
 
     fn read<Q: Request, A: Response>(
         &self,
         request: Q,
-        kept: Kept,
+        projection: Projection,
         handler: fn(&dyn Reader, &Q) -> Result<A>,
-        answer: Callback<A>,
+        respond: Callback<A>,
     ) {
-        let meter = self.meter(kept);
-        self.look(&request.context(), answer, move |reader| {
+        let meter = self.meter(projection);
+        self.read_snapshot(&request.context(), respond, move |reader| {
             let reader = BoundedReader::new(reader, meter);
-            let answered = handler(&reader, &request)?;
-            reader.verdict()?;
-            Ok(answered)
+            let result = handler(&reader, &request)?;
+            reader.check_limits()?;
+            Ok(result)
         });
     }
 
-    /// Serves a read request: takes a snapshot of the region in `context`, calls `find` to compute the
-    /// response from it, and passes the result to `answer`. Skips `find` if the request has been cancelled by
-    /// then.
-    fn look<A: Response>(
+    /// Serves a read request: takes a snapshot of the region in `context`, calls `read` to compute the
+    /// response from it, and passes the result to `respond`. Skips `read` if the request has been cancelled
+    /// by then.
+    fn read_snapshot<A: Response>(
         &self,
         context: &Context,
-        answer: Callback<A>,
-        find: impl FnOnce(Box<dyn Reader>) -> Result<A> + Send + 'static,
+        respond: Callback<A>,
+        read: impl FnOnce(Box<dyn Reader>) -> Result<A> + Send + 'static,
     ) {
-        let caller = self.caller.clone();
+        let request_state = self.request_state.clone();
         let callback = move |reader: Result<Box<dyn Reader>>| {
-            if caller.as_ref().is_some_and(|caller| caller.is_gone()) {
-                return answer(Err(nobody_waits()));
+            if request_state.as_ref().is_some_and(|request_state| request_state.is_cancelled()) {
+                return respond(Err(cancelled_error()));
             }
-            answer(settle(reader.map(|reader| attended(reader, caller)).and_then(find)));
+            let result = reader.and_then(|reader| read(cancellable(reader, request_state)));
+            respond(into_response(result));
         };
         self.storage.async_snapshot(context, Box::new(callback));
     }
@@ -307,21 +324,21 @@ impl KvService {
         &self,
         request: &Q,
         handler: fn(&Q) -> Result<Vec<Modify>>,
-        answer: Callback<A>,
+        respond: Callback<A>,
     ) {
         let context = request.context();
         let admitted = handler(request)
             .and_then(|modifies| write::admit(&*self.storage, &self.limits, &context, modifies));
         let admitted = match admitted {
             Ok(Some(admitted)) => admitted,
-            Ok(None) => return answer(Ok(A::default())),
-            Err(error) => return answer(settle(Err(error))),
+            Ok(None) => return respond(Ok(A::default())),
+            Err(error) => return respond(into_response(Err(error))),
         };
         let storage = self.storage.clone();
-        self.queue(admitted, answer, move |modifies, held, answer| {
-            let done = when_done(answer);
+        self.acquire_latches(admitted, respond, move |modifies, latches, respond| {
+            let done = empty_response(respond);
             let callback = move |result: Result<()>| {
-                drop(held);
+                drop(latches);
                 done(result);
             };
             storage.async_write(&context, 0, modifies, Box::new(callback));
@@ -330,87 +347,87 @@ impl KvService {
 
     /// Waits in the background until a validated write has the latches of its keys, and then calls `run`.
     ///
-    /// `admitted` holds the write's changes and names the latches that it needs. `answer` is the callback
-    /// that sends the response. `run` receives the changes, the guard that holds the latches, and `answer`.
+    /// `admitted` holds the write's changes and names the latches that it needs. `respond` is the callback
+    /// that sends the response. `run` receives the changes, the guard that holds the latches, and `respond`.
     ///
     /// If the latch table is full, responds with `ServerIsBusy` instead.
-    fn queue<A: Response>(
+    fn acquire_latches<A: Response>(
         &self,
         admitted: Admitted,
-        answer: Callback<A>,
-        run: impl FnOnce(Vec<Modify>, Held, Callback<A>) + Send + 'static,
+        respond: Callback<A>,
+        run: impl FnOnce(Vec<Modify>, LatchGuard, Callback<A>) + Send + 'static,
     ) {
-        let Admitted { wanted, bytes, modifies } = admitted;
-        let queued = self.latches.acquire(wanted, bytes, move |held| match held {
-            Ok(held) => run(modifies, held, answer),
-            Err(Full) => {
-                answer(settle(Err(busy("too many writes, or too many bytes, are waiting for latches"))))
-            }
+        let Admitted { latch_set, bytes, modifies } = admitted;
+        let queued = self.latches.acquire(latch_set, bytes, move |latches| match latches {
+            Ok(latches) => run(modifies, latches, respond),
+            Err(LatchTableFull) => respond(into_response(Err(busy(
+                "too many writes, or too many bytes, are waiting for latches",
+            )))),
         });
-        if let (Some(id), Some(caller)) = (queued, &self.caller) {
-            caller.is_queued(id);
+        if let (Some(id), Some(request_state)) = (queued, &self.request_state) {
+            request_state.on_queued(id);
         }
     }
 
-    /// Creates a `Meter`, which counts the size of one response against the size limits and the store's
-    /// memory budget. `kept` says whether the response includes keys and values, or only keys.
-    fn meter(&self, kept: Kept) -> Meter {
-        let charge = self
-            .caller
-            .as_ref()
-            .map_or_else(|| Arc::new(self.answers.open()), |caller| caller.answer_charge());
-        Meter::new(self.limits.answer, kept, charge)
+    /// Creates a `ResponseMeter`, which counts the size of one response against the size limits and the
+    /// store's memory budget. `projection` says whether the response includes keys and values, or only keys.
+    fn meter(&self, projection: Projection) -> ResponseMeter {
+        let reservation = self.request_state.as_ref().map_or_else(
+            || Arc::new(self.response_budget.new_reservation()),
+            |request_state| request_state.response_reservation(),
+        );
+        ResponseMeter::new(self.limits.answer, projection, reservation)
     }
 }
 
 /// Returns a callback that sends an empty response on success, and the error otherwise.
-fn when_done<A: Response>(answer: Callback<A>) -> Callback<()> {
-    Box::new(move |result| answer(settle(result.map(|()| A::default()))))
+fn empty_response<A: Response>(respond: Callback<A>) -> Callback<()> {
+    Box::new(move |result| respond(into_response(result.map(|()| A::default()))))
 }
 
 /// Returns a function that reports whether the client is still waiting for the response.
-fn still_waits(caller: Option<Arc<CallerState>>) -> Box<dyn Fn() -> bool + Send> {
-    Box::new(move || !caller.as_ref().is_some_and(|caller| caller.is_gone()))
+fn is_still_awaited(request_state: Option<Arc<RequestState>>) -> Box<dyn Fn() -> bool + Send> {
+    Box::new(move || !request_state.as_ref().is_some_and(|request_state| request_state.is_cancelled()))
 }
 
-/// Performs an atomic read-modify-write: takes a snapshot, runs `decide` on it, and writes the resulting
-/// changes.
+/// Performs an atomic read-modify-write: takes a snapshot, runs `compute_write` on it, and writes the
+/// resulting changes.
 ///
 /// The latches are held throughout, so no other write on this store can intervene. A leader on another store
 /// cannot intervene either, because the write is rejected if the Raft term has changed since the snapshot.
 fn read_then_write<A: Response>(
     storage: Arc<dyn Storage>,
     context: Context,
-    held: Held,
-    decide: impl FnOnce(Box<dyn Reader>) -> Result<(A, Vec<Modify>)> + Send + 'static,
-    answer: Callback<A>,
+    latches: LatchGuard,
+    compute_write: impl FnOnce(Box<dyn Reader>) -> Result<(A, Vec<Modify>)> + Send + 'static,
+    respond: Callback<A>,
 ) {
     let writer = storage.clone();
     let callback = move |reader: Result<Box<dyn Reader>>| match reader
-        .and_then(|reader| Ok((reader.term(), decide(reader)?)))
+        .and_then(|reader| Ok((reader.term(), compute_write(reader)?)))
     {
-        Ok((term, outcome)) => write_then_answer(&*writer, &context, term, outcome, held, answer),
-        Err(error) => answer(settle(Err(error))),
+        Ok((term, outcome)) => write_then_respond(&*writer, &context, term, outcome, latches, respond),
+        Err(error) => respond(into_response(Err(error))),
     };
     storage.async_snapshot(&context, Box::new(callback));
 }
 
-/// Writes the changes `modifies` to `storage`, and then responds to the client through the callback `answer`.
-/// The client gets `response` if the write succeeds, and the error otherwise.
+/// Writes the changes `modifies` to `storage`, and then responds to the client through the callback
+/// `respond`. The client gets `response` if the write succeeds, and the error otherwise.
 ///
 /// The write fails if the region is no longer in the Raft term `term`. `guard` holds the latches of the keys,
 /// and is dropped just before the response is sent.
-fn write_then_answer<A: Response>(
+fn write_then_respond<A: Response>(
     storage: &dyn Storage,
     context: &Context,
     term: u64,
     (response, modifies): (A, Vec<Modify>),
     guard: impl Send + 'static,
-    answer: Callback<A>,
+    respond: Callback<A>,
 ) {
     let callback = move |result: Result<()>| {
         drop(guard);
-        answer(settle(result.map(|()| response)));
+        respond(into_response(result.map(|()| response)));
     };
     if modifies.is_empty() {
         callback(Ok(()));

@@ -25,10 +25,10 @@ use std::sync::Arc;
 
 use proto::kvrpcpb::{FullPrewriteResponse, PrewriteRequest};
 
-use super::message::{Request, settle, settle_txn};
+use super::message::{Request, into_response, into_txn_response};
 use super::txn::prewrite;
 use super::txn_requests::TxnWrite;
-use super::{Held, KvService, write_then_answer};
+use super::{KvService, LatchGuard, write_then_respond};
 use crate::storage::{Callback, Modify, Reader, Result};
 use crate::txn;
 use crate::txn::mvcc::MvccReader;
@@ -66,15 +66,15 @@ impl KvService {
     /// returns no timestamp, or one outside the request's bounds, such as `max_commit_ts`.
     ///
     /// A prewrite of a transaction that has already committed succeeds, and changes nothing.
-    pub fn kv_prewrite_or_commit(&self, request: PrewriteRequest, answer: Callback<FullPrewriteResponse>) {
+    pub fn kv_prewrite_or_commit(&self, request: PrewriteRequest, respond: Callback<FullPrewriteResponse>) {
         let service = self.clone();
-        self.with_latches(request, answer, move |request, held, answer| {
+        self.with_latches(request, respond, move |request, latches, respond| {
             let (storage, context) = (service.storage.clone(), request.context());
             let callback = move |reader: Result<Box<dyn Reader>>| match reader
                 .and_then(|reader| service.run_prewrite(&*reader, &request))
             {
-                Ok(prewritten) => service.write_prewritten(request, prewritten, held, answer),
-                Err(error) => answer(settle(Err(error))),
+                Ok(prewritten) => service.write_prewritten(request, prewritten, latches, respond),
+                Err(error) => respond(into_response(Err(error))),
             };
             storage.async_snapshot(&context, Box::new(callback));
         });
@@ -85,7 +85,7 @@ impl KvService {
         let checked = self.safe_point.check(request.start_version).map_err(txn::Error::Storage);
         let (response, modifies) = match checked.and_then(|()| prewrite(reader, request)) {
             Ok((response, modifies)) => (response.into(), modifies),
-            Err(error) => (settle(settle_txn(Err(error)))?, Vec::new()),
+            Err(error) => (into_response(into_txn_response(Err(error)))?, Vec::new()),
         };
         let mut prewritten = Prewritten { response, modifies, may_commit: None, term: snapshot.term() };
         if prewritten.response.errors.is_empty() {
@@ -105,15 +105,15 @@ impl KvService {
         self,
         request: PrewriteRequest,
         prewritten: Prewritten,
-        held: Held,
-        answer: Callback<FullPrewriteResponse>,
+        latches: LatchGuard,
+        respond: Callback<FullPrewriteResponse>,
     ) {
         let Prewritten { response, modifies, may_commit, term } = prewritten;
         let (storage, context) = (self.storage, request.context());
         let Some((oracle, own_locks)) = self.oracle.zip(may_commit) else {
-            return write_then_answer(&*storage, &context, term, (response, modifies), held, answer);
+            return write_then_respond(&*storage, &context, term, (response, modifies), latches, respond);
         };
-        let listed = self.committing.list(request.keys(), request.start_version);
+        let committing_keys = self.committing.list(request.keys(), request.start_version);
         oracle.timestamp(Box::new(move |commit_ts| {
             let outcome = match commit_ts.filter(|commit_ts| allows(&request, *commit_ts)) {
                 Some(ts) => {
@@ -122,8 +122,15 @@ impl KvService {
                 None => Ok((response, modifies)),
             };
             match outcome {
-                Ok(outcome) => write_then_answer(&*storage, &context, term, outcome, (listed, held), answer),
-                Err(error) => answer(settle(Err(error))),
+                Ok(outcome) => write_then_respond(
+                    &*storage,
+                    &context,
+                    term,
+                    outcome,
+                    (committing_keys, latches),
+                    respond,
+                ),
+                Err(error) => respond(into_response(Err(error))),
             }
         }));
     }

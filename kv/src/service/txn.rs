@@ -20,16 +20,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use proto::kvrpcpb::*;
 
-use super::bounded::detach;
+use super::bounded::copy_if_short;
 use super::check::{check_txn_key, check_txn_scan_key};
 use super::committing::TxnRead;
-use super::delete_range::all_versions;
+use super::delete_range::version_deletions;
 use super::lock_hints::read_past_lock;
-use super::message::{Request, Response, TxnResponse, settle, settle_txn};
-use super::pieces::{Find, Piece, PieceMax, Pieces};
-use super::txn_requests::{TxnWrite, check_resolve, ended};
+use super::message::{Request, Response, TxnResponse, into_response, into_txn_response};
+use super::pieces::{BatchLimits, NextBatch, RangeBatch, RangeTask};
+use super::txn_requests::{TxnWrite, check_resolve, finished_txns};
 use super::write;
-use super::{Held, Kept, KvService, Meter, read_then_write, still_waits, when_done};
+use super::{
+    KvService, LatchGuard, Projection, ResponseMeter, empty_response, is_still_awaited, read_then_write,
+};
 use crate::codec::encode_key;
 use crate::engine::Cf;
 use crate::storage::{Callback, Error, Modify, Reader, Result};
@@ -40,13 +42,13 @@ use crate::txn::{commands, pessimistic};
 
 /// The maximum number of locks that a request which scans all locks of a region, such as `ResolveLock`,
 /// examines in one batch. The limit is needed because other requests wait while a batch runs.
-const LOOKS_MAX: usize = 16_384;
+const LOCKS_PER_BATCH_MAX: usize = 16_384;
 
 impl KvService {
     /// Reads the value of a key at the timestamp `version`.
-    pub fn kv_get(&self, request: GetRequest, answer: Callback<GetResponse>) {
+    pub fn kv_get(&self, request: GetRequest, respond: Callback<GetResponse>) {
         let (ts, hints) = (request.version, self.lock_hints.clone());
-        self.txn_read(ts, request, Kept::Pairs, answer, move |reader, meter, request| {
+        self.txn_read(ts, request, Projection::Pairs, respond, move |reader, meter, request| {
             check_txn_key(&request.key)?;
             let found = get_pair(reader, &request.key, ts);
             let found = found.and_then(|found| read_past_lock(hints.as_deref(), reader, ts, found));
@@ -60,16 +62,16 @@ impl KvService {
 
     /// Reads several keys at the timestamp `version`. Keys without a value are omitted. A locked key is
     /// returned with its lock as the pair's error.
-    pub fn kv_batch_get(&self, request: BatchGetRequest, answer: Callback<BatchGetResponse>) {
+    pub fn kv_batch_get(&self, request: BatchGetRequest, respond: Callback<BatchGetResponse>) {
         if let Err(error) = self.limits.answer.check_keys(request.keys.len()) {
-            return answer(Err(error));
+            return respond(Err(error));
         }
         let (ts, hints) = (request.version, self.lock_hints.clone());
-        self.txn_read(ts, request, Kept::Pairs, answer, move |reader, meter, request| {
+        self.txn_read(ts, request, Projection::Pairs, respond, move |reader, meter, request| {
             request.keys.iter().try_for_each(|key| check_txn_key(key))?;
             let found = request.keys.iter().filter_map(|key| get_pair(reader, key, ts));
             let found = found.filter_map(|found| read_past_lock(hints.as_deref(), reader, ts, found));
-            let pairs = collect(found, meter, Kept::Pairs)?;
+            let pairs = collect(found, meter, Projection::Pairs)?;
             Ok(BatchGetResponse { pairs, ..BatchGetResponse::default() })
         });
     }
@@ -81,10 +83,10 @@ impl KvService {
     /// |---|---|---|---|
     /// | forward | `start_key`, inclusive | `end_key`, exclusive | ascending |
     /// | `reverse` | `start_key`, exclusive | `end_key`, inclusive | descending |
-    pub fn kv_scan(&self, request: ScanRequest, answer: Callback<ScanResponse>) {
-        let kept = if request.key_only { Kept::Keys } else { Kept::Pairs };
+    pub fn kv_scan(&self, request: ScanRequest, respond: Callback<ScanResponse>) {
+        let projection = if request.key_only { Projection::Keys } else { Projection::Pairs };
         let (ts, hints) = (request.version, self.lock_hints.clone());
-        self.txn_read(ts, request, kept, answer, move |reader, meter, request| {
+        self.txn_read(ts, request, projection, respond, move |reader, meter, request| {
             let (start, end) = (&request.start_key[..], &request.end_key[..]);
             check_txn_scan_key(start)?;
             check_txn_scan_key(end)?;
@@ -103,15 +105,15 @@ impl KvService {
                 if hints.is_some() { usize::MAX } else { limit },
             );
             let found = found.filter_map(|found| read_past_lock(hints.as_deref(), reader, ts, found));
-            let pairs = collect(found.take(limit), meter, kept)?;
+            let pairs = collect(found.take(limit), meter, projection)?;
             Ok(ScanResponse { pairs, ..ScanResponse::default() })
         });
     }
 
     /// Returns up to `limit` locks in a key range whose transactions started at or before `max_version`. A
     /// limit of 0 means all locks.
-    pub fn kv_scan_lock(&self, request: ScanLockRequest, answer: Callback<ScanLockResponse>) {
-        self.txn_read(u64::MAX, request, Kept::Pairs, answer, |reader, meter, request| {
+    pub fn kv_scan_lock(&self, request: ScanLockRequest, respond: Callback<ScanLockResponse>) {
+        self.txn_read(u64::MAX, request, Projection::Pairs, respond, |reader, meter, request| {
             let limit = if request.limit == 0 { usize::MAX } else { request.limit as usize };
             check_txn_scan_key(&request.start_key)?;
             check_txn_scan_key(&request.end_key)?;
@@ -131,13 +133,13 @@ impl KvService {
     }
 
     /// Runs the first phase of two-phase commit. See [`commands::prewrite`] and [`pessimistic::prewrite`].
-    pub fn kv_prewrite(&self, request: PrewriteRequest, answer: Callback<PrewriteResponse>) {
-        self.txn_write_with(request, prewrite, answer);
+    pub fn kv_prewrite(&self, request: PrewriteRequest, respond: Callback<PrewriteResponse>) {
+        self.txn_write_with(request, prewrite, respond);
     }
 
     /// Runs the second phase of two-phase commit. See [`commands::commit`].
-    pub fn kv_commit(&self, request: CommitRequest, answer: Callback<CommitResponse>) {
-        self.txn_write(request, commit, answer);
+    pub fn kv_commit(&self, request: CommitRequest, respond: Callback<CommitResponse>) {
+        self.txn_write(request, commit, respond);
     }
 
     /// Takes pessimistic locks on the request's keys. If another transaction holds a lock on one of them,
@@ -145,13 +147,13 @@ impl KvService {
     pub fn kv_pessimistic_lock(
         &self,
         request: PessimisticLockRequest,
-        answer: Callback<PessimisticLockResponse>,
+        respond: Callback<PessimisticLockResponse>,
     ) {
-        let meter = self.meter(Kept::Pairs);
+        let meter = self.meter(Projection::Pairs);
         let lock = move |txn: &mut MvccTxn<'_>, request: &PessimisticLockRequest| {
             pessimistic::lock(txn, request, &|bytes| meter.count_bytes(bytes))
         };
-        self.txn_write(request, lock, answer);
+        self.txn_write(request, lock, respond);
     }
 
     /// Releases pessimistic locks. See [`pessimistic::rollback`]. If the request lists no keys, releases
@@ -159,10 +161,10 @@ impl KvService {
     pub fn kv_pessimistic_rollback(
         &self,
         request: PessimisticRollbackRequest,
-        answer: Callback<PessimisticRollbackResponse>,
+        respond: Callback<PessimisticRollbackResponse>,
     ) {
         if !request.keys.is_empty() {
-            return self.txn_write(request, pessimistic::rollback, answer);
+            return self.txn_write(request, pessimistic::rollback, respond);
         }
         let (context, checked) = (request.context(), request.check());
         let release = move |txn: &mut MvccTxn<'_>, key: Bytes, lock: &Lock| {
@@ -171,24 +173,24 @@ impl KvService {
             }
             Ok(())
         };
-        self.in_batches(context, checked, |max| each_lock(release, max), answer);
+        self.in_batches(context, checked, |max| lock_batches(release, max), respond);
     }
 
     /// Deletes all locks and versions of the region's keys from `start_key` (inclusive) to `end_key`
     /// (exclusive). The deletion is not atomic, and also removes versions that running transactions could
     /// still read. So the caller must ensure that no transaction uses the range any more.
-    pub fn kv_delete_range(&self, request: DeleteRangeRequest, answer: Callback<DeleteRangeResponse>) {
+    pub fn kv_delete_range(&self, request: DeleteRangeRequest, respond: Callback<DeleteRangeResponse>) {
         let (context, start, end) = (request.context(), request.start_key, request.end_key);
         if request.notify_only || (!end.is_empty() && start >= end) {
-            return answer(Ok(DeleteRangeResponse::default()));
+            return respond(Ok(DeleteRangeResponse::default()));
         }
         let checked = check_txn_scan_key(&start).and(check_txn_scan_key(&end));
-        self.in_batches(context, checked, |max| all_versions(&start, &end, max), answer);
+        self.in_batches(context, checked, |max| version_deletions(&start, &end, max), respond);
     }
 
     /// Rolls back a transaction on several keys. See [`commands::batch_rollback`].
-    pub fn kv_batch_rollback(&self, request: BatchRollbackRequest, answer: Callback<BatchRollbackResponse>) {
-        self.txn_write(request, commands::batch_rollback, answer);
+    pub fn kv_batch_rollback(&self, request: BatchRollbackRequest, respond: Callback<BatchRollbackResponse>) {
+        self.txn_write(request, commands::batch_rollback, respond);
     }
 
     /// Determines a transaction's status from its primary key. See [`commands::check_txn_status`] and
@@ -196,32 +198,39 @@ impl KvService {
     pub fn kv_check_txn_status(
         &self,
         request: CheckTxnStatusRequest,
-        answer: Callback<CheckTxnStatusResponse>,
+        respond: Callback<CheckTxnStatusResponse>,
     ) {
-        self.txn_write(request, pessimistic::check_txn_status, answer);
+        self.txn_write(request, pessimistic::check_txn_status, respond);
     }
 
     /// Rolls back an expired transaction for an older client. See [`commands::cleanup`].
-    pub fn kv_cleanup(&self, request: CleanupRequest, answer: Callback<CleanupResponse>) {
-        self.txn_write(request, commands::cleanup, answer);
+    pub fn kv_cleanup(&self, request: CleanupRequest, respond: Callback<CleanupResponse>) {
+        self.txn_write(request, commands::cleanup, respond);
     }
 
     /// Extends the TTL of a primary lock. See [`commands::txn_heart_beat`].
-    pub fn kv_txn_heart_beat(&self, request: TxnHeartBeatRequest, answer: Callback<TxnHeartBeatResponse>) {
-        self.txn_write(request, commands::txn_heart_beat, answer);
+    pub fn kv_txn_heart_beat(&self, request: TxnHeartBeatRequest, respond: Callback<TxnHeartBeatResponse>) {
+        self.txn_write(request, commands::txn_heart_beat, respond);
     }
 
     /// Commits or rolls back the locks of finished transactions. See [`commands::resolve_lock`]. If the
     /// request lists no keys, resolves all locks that its transactions hold in the region, in batches.
-    pub fn kv_resolve_lock(&self, request: ResolveLockRequest, answer: Callback<ResolveLockResponse>) {
+    pub fn kv_resolve_lock(&self, request: ResolveLockRequest, respond: Callback<ResolveLockResponse>) {
         if !request.keys.is_empty() {
-            return self.txn_write(request, resolve_keys, answer);
+            return self.txn_write(request, resolve_keys, respond);
         }
-        let ended: BTreeMap<u64, u64> = ended(&request).into_iter().collect();
+        let finished_txns: BTreeMap<u64, u64> = finished_txns(&request).into_iter().collect();
         let resolve = move |txn: &mut MvccTxn<'_>, key: Bytes, lock: &Lock| {
-            ended.get(&lock.ts).map_or(Ok(()), |commit_ts| commands::resolve_lock(txn, &[key], *commit_ts))
+            finished_txns
+                .get(&lock.ts)
+                .map_or(Ok(()), |commit_ts| commands::resolve_lock(txn, &[key], *commit_ts))
         };
-        self.in_batches(request.context(), check_resolve(&request), |max| each_lock(resolve, max), answer);
+        self.in_batches(
+            request.context(),
+            check_resolve(&request),
+            |max| lock_batches(resolve, max),
+            respond,
+        );
     }
 
     /// Serves a request that changes many keys of a region, in several write batches. No other transactional
@@ -230,43 +239,44 @@ impl KvService {
     /// - `checked` is the result of validating the request. If it is an error, the client gets that error.
     /// - `batches` is called once, with the size limit of a batch. It creates the scan that produces the
     ///   batches.
-    /// - `answer` receives the response.
+    /// - `respond` receives the response.
     fn in_batches<A: Response>(
         &self,
         context: Context,
         checked: Result<()>,
-        batches: impl FnOnce(PieceMax) -> Find,
-        answer: Callback<A>,
+        batches: impl FnOnce(BatchLimits) -> NextBatch,
+        respond: Callback<A>,
     ) {
         let admitted = match checked.and_then(|()| write::admit_region(&*self.storage, &context)) {
             Ok(admitted) => admitted,
-            Err(error) => return answer(settle(Err(error))),
+            Err(error) => return respond(into_response(Err(error))),
         };
-        let (storage, caller) = (self.storage.clone(), self.caller.clone());
-        let find = batches(PieceMax::within(self.limits.write_bytes_max));
-        self.queue(admitted, answer, move |_, held, answer| {
-            let (held, done, go_on) = (Some(held), when_done(answer), still_waits(caller));
-            Pieces { storage, context, find, held, done, go_on }.run();
+        let (storage, request_state) = (self.storage.clone(), self.request_state.clone());
+        let next_batch = batches(BatchLimits::within(self.limits.write_bytes_max));
+        self.acquire_latches(admitted, respond, move |_, latches, respond| {
+            let (latches, done, should_continue) =
+                (Some(latches), empty_response(respond), is_still_awaited(request_state));
+            RangeTask { storage, context, next_batch, latches, done, should_continue }.run();
         });
     }
 
-    /// Serves a transactional read: calls `find` to compute the response from a snapshot, and passes it to
-    /// `answer`. `kept` says whether the response includes values or only keys. Rejects the request if `ts`,
-    /// the start timestamp of the reading transaction, is before the GC safe point.
+    /// Serves a transactional read: calls `read` to compute the response from a snapshot, and passes it to
+    /// `respond`. `projection` says whether the response includes values or only keys. Rejects the request if
+    /// `ts`, the start timestamp of the reading transaction, is before the GC safe point.
     fn txn_read<Q: TxnRead, A: TxnResponse>(
         &self,
         ts: u64,
         request: Q,
-        kept: Kept,
-        answer: Callback<A>,
-        find: impl FnOnce(MvccReader<'_>, &Meter, &Q) -> txn::Result<A> + Send + 'static,
+        projection: Projection,
+        respond: Callback<A>,
+        read: impl FnOnce(MvccReader<'_>, &ResponseMeter, &Q) -> txn::Result<A> + Send + 'static,
     ) {
-        let (meter, safe_point) = (self.meter(kept), self.safe_point.clone());
+        let (meter, safe_point) = (self.meter(projection), self.safe_point.clone());
         let (context, blocking) = (request.context(), self.committing.blocking(&request, ts));
-        self.after_commits(&context, blocking, answer, move |service, answer| {
-            service.look(&context, answer, move |reader| {
+        self.after_one_phase_commits(&context, blocking, respond, move |service, respond| {
+            service.read_snapshot(&context, respond, move |reader| {
                 safe_point.check_read(ts)?;
-                settle_txn(find(MvccReader::new(&ValueReader(reader)), &meter, &request))
+                into_txn_response(read(MvccReader::new(&ValueReader(reader)), &meter, &request))
             });
         });
     }
@@ -277,9 +287,9 @@ impl KvService {
         &self,
         request: Q,
         command: impl FnOnce(&mut MvccTxn<'_>, &Q) -> txn::Result<A> + Send + 'static,
-        answer: Callback<A>,
+        respond: Callback<A>,
     ) {
-        self.txn_write_with(request, |reader, request| run(reader, request, command), answer);
+        self.txn_write_with(request, |reader, request| run(reader, request, command), respond);
     }
 
     /// Serves the transactional write `request`, in these steps:
@@ -287,30 +297,30 @@ impl KvService {
     /// 1. Acquires the latches of the request's keys.
     /// 2. Runs `command` on a snapshot. It returns the response and the changes to write.
     /// 3. Writes those changes.
-    /// 4. Sends the response through the callback `answer`.
+    /// 4. Sends the response through the callback `respond`.
     fn txn_write_with<Q: TxnWrite, A: TxnResponse>(
         &self,
         request: Q,
         command: impl FnOnce(MvccReader<'_>, &Q) -> txn::Result<(A, Vec<Modify>)> + Send + 'static,
-        answer: Callback<A>,
+        respond: Callback<A>,
     ) {
         let (storage, safe_point) = (self.storage.clone(), self.safe_point.clone());
-        self.with_latches(request, answer, move |request, held, answer| {
+        self.with_latches(request, respond, move |request, latches, respond| {
             let context = request.context();
-            let decide = move |reader: Box<dyn Reader>| {
-                if Q::LOCKS {
+            let compute_write = move |reader: Box<dyn Reader>| {
+                if Q::CREATES_LOCKS {
                     safe_point.check(request.start_ts())?;
                 }
-                let answered = command(MvccReader::new(&*reader), &request);
-                let is_forgotten = Q::ENDS && safe_point.check(request.start_ts()).is_err();
-                answered.or_else(|error| match error {
-                    txn::Error::Key(_) if is_forgotten => Err(Error::Undetermined(
+                let result = command(MvccReader::new(&*reader), &request);
+                let may_be_collected = Q::ENDS_TRANSACTION && safe_point.check(request.start_ts()).is_err();
+                result.or_else(|error| match error {
+                    txn::Error::Key(_) if may_be_collected => Err(Error::Undetermined(
                         "the transaction is too old: its records may have been garbage collected".to_owned(),
                     )),
-                    error => Ok((settle_txn(Err(error))?, Vec::new())),
+                    error => Ok((into_txn_response(Err(error))?, Vec::new())),
                 })
             };
-            read_then_write(storage, context, held, decide, answer);
+            read_then_write(storage, context, latches, compute_write, respond);
         });
     }
 
@@ -318,21 +328,24 @@ impl KvService {
     pub(super) fn with_latches<Q: TxnWrite, A: Response>(
         &self,
         request: Q,
-        answer: Callback<A>,
-        run: impl FnOnce(Q, Held, Callback<A>) + Send + 'static,
+        respond: Callback<A>,
+        run: impl FnOnce(Q, LatchGuard, Callback<A>) + Send + 'static,
     ) {
         let admitted = request.check().and_then(|()| {
             let keys: BTreeSet<Bytes> = request.keys().map(|key| encode_key(key).into()).collect();
             write::admit_keys(&*self.storage, &self.limits, &request.context(), keys, request.value_bytes())
         });
         match admitted {
-            Ok(admitted) => self.queue(admitted, answer, move |_, held, answer| run(request, held, answer)),
-            Err(error) => answer(settle(Err(error))),
+            Ok(admitted) => self.acquire_latches(admitted, respond, move |_, latches, respond| {
+                run(request, latches, respond)
+            }),
+            Err(error) => respond(into_response(Err(error))),
         }
     }
 }
 
-/// Reads `key` at `ts`, and returns the result in the form of a scan's item, or `None` if the key has no value.
+/// Reads `key` at `ts`, and returns the result in the form of a scan's item, or `None` if the key has no
+/// value.
 fn get_pair(reader: MvccReader<'_>, key: &Bytes, ts: u64) -> Option<txn::Result<(Bytes, Bytes)>> {
     Some(commands::get(reader, key, ts).transpose()?.map(|value| (key.clone(), value)))
 }
@@ -344,10 +357,10 @@ fn run<Q: TxnWrite, A: TxnResponse>(
     command: impl FnOnce(&mut MvccTxn<'_>, &Q) -> txn::Result<A>,
 ) -> txn::Result<(A, Vec<Modify>)> {
     let mut txn = MvccTxn::new(reader, request.start_ts());
-    let answer = command(&mut txn, request)?;
+    let response = command(&mut txn, request)?;
     let mut modifies = txn.into_modifies();
     add_pointers(reader, &mut modifies)?;
-    Ok((answer, modifies))
+    Ok((response, modifies))
 }
 
 /// Runs the prewrite of an optimistic or a pessimistic transaction, and returns its response and changes.
@@ -398,20 +411,20 @@ fn commit(txn: &mut MvccTxn<'_>, request: &CommitRequest) -> txn::Result<CommitR
     })
 }
 
-/// Collects the key-value pairs in `found` for a response, without their values if `kept` is `Kept::Keys`.
-/// Fails if they exceed the response size limits that `meter` enforces. A key error, such as a lock, becomes
-/// a pair that carries the error.
+/// Collects the key-value pairs in `found` for a response, without their values if `projection` is
+/// `Projection::Keys`. Fails if they exceed the response size limits that `meter` enforces. A key error, such
+/// as a lock, becomes a pair that carries the error.
 fn collect(
     found: impl Iterator<Item = txn::Result<(Bytes, Bytes)>>,
-    meter: &Meter,
-    kept: Kept,
+    meter: &ResponseMeter,
+    projection: Projection,
 ) -> Result<Vec<KvPair>> {
     let mut pairs = Vec::new();
     for pair in found {
         pairs.push(match pair {
             Ok((key, value)) => {
                 meter.count(&key, &value)?;
-                let value = if kept == Kept::Keys { Bytes::new() } else { detach(value) };
+                let value = if projection == Projection::Keys { Bytes::new() } else { copy_if_short(value) };
                 KvPair { key, value, error: None }
             }
             Err(txn::Error::Key(error)) => {
@@ -440,19 +453,19 @@ fn resolve_keys(txn: &mut MvccTxn<'_>, request: &ResolveLockRequest) -> txn::Res
 ///
 /// The caller holds a latch on the whole region. No new lock can therefore appear in the part that has
 /// already been scanned.
-fn each_lock(
+fn lock_batches(
     change: impl Fn(&mut MvccTxn<'_>, Bytes, &Lock) -> txn::Result<()> + Send + 'static,
-    max: PieceMax,
-) -> Find {
+    max: BatchLimits,
+) -> NextBatch {
     let mut start = Bytes::new();
     Box::new(move |reader| {
         let reader = MvccReader::new(reader);
         let (mut modifies, mut bytes) = (Vec::new(), 0);
-        for (looks, found) in storage_error(commands::scan_lock(reader, &start, b""))?.enumerate() {
+        for (examined, found) in storage_error(commands::scan_lock(reader, &start, b""))?.enumerate() {
             let (key, lock) = storage_error(found)?;
-            if looks >= LOOKS_MAX || modifies.len() >= max.keys || bytes >= max.bytes {
+            if examined >= LOCKS_PER_BATCH_MAX || modifies.len() >= max.keys || bytes >= max.bytes {
                 start = key;
-                return Ok(Piece { modifies, is_last: false });
+                return Ok(RangeBatch { modifies, is_last: false });
             }
             let mut txn = MvccTxn::new(reader, lock.ts);
             storage_error(change(&mut txn, key, &lock))?;
@@ -461,7 +474,7 @@ fn each_lock(
             bytes += changes.iter().map(Modify::bytes).sum::<u64>();
             modifies.extend(changes);
         }
-        Ok(Piece { modifies, is_last: true })
+        Ok(RangeBatch { modifies, is_last: true })
     })
 }
 

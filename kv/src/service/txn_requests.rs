@@ -14,14 +14,14 @@ use crate::storage::{Error, Result};
 pub(super) trait TxnWrite: Request {
     /// Whether the request creates locks. Such a request is rejected if its transaction started at or before
     /// the GC safe point.
-    const LOCKS: bool = false;
+    const CREATES_LOCKS: bool = false;
     /// Whether this kind of request ends a transaction, so that the client takes a key error to mean "rolled
     /// back".
     ///
     /// For a transaction that started at or before the GC safe point, that could be wrong. The transaction
     /// may have committed, and garbage collection may have deleted its records since. The store then responds
     /// that the outcome is undetermined, instead of sending the key error.
-    const ENDS: bool = false;
+    const ENDS_TRANSACTION: bool = false;
 
     /// Returns the transaction's start timestamp.
     fn start_ts(&self) -> u64;
@@ -67,7 +67,7 @@ fn check_commit(start_ts: u64, commit_ts: u64) -> Result<()> {
 }
 
 impl TxnWrite for PrewriteRequest {
-    const LOCKS: bool = true;
+    const CREATES_LOCKS: bool = true;
 
     fn start_ts(&self) -> u64 {
         self.start_version
@@ -120,7 +120,7 @@ impl TxnWrite for PrewriteRequest {
 }
 
 impl TxnWrite for PessimisticLockRequest {
-    const LOCKS: bool = true;
+    const CREATES_LOCKS: bool = true;
 
     fn start_ts(&self) -> u64 {
         self.start_version
@@ -164,7 +164,7 @@ impl TxnWrite for PessimisticRollbackRequest {
 }
 
 impl TxnWrite for CommitRequest {
-    const ENDS: bool = true;
+    const ENDS_TRANSACTION: bool = true;
 
     fn start_ts(&self) -> u64 {
         self.start_version
@@ -241,7 +241,7 @@ impl TxnWrite for ResolveLockRequest {
 
 /// Returns the finished transactions that `request` names, as (start timestamp, commit timestamp). A commit
 /// timestamp of 0 means rolled back.
-pub(super) fn ended(request: &ResolveLockRequest) -> Vec<(u64, u64)> {
+pub(super) fn finished_txns(request: &ResolveLockRequest) -> Vec<(u64, u64)> {
     if request.txn_infos.is_empty() {
         return vec![(request.start_version, request.commit_version)];
     }
@@ -249,7 +249,7 @@ pub(super) fn ended(request: &ResolveLockRequest) -> Vec<(u64, u64)> {
 }
 
 pub(super) fn check_resolve(request: &ResolveLockRequest) -> Result<()> {
-    ended(request).into_iter().try_for_each(|(start_ts, commit_ts)| {
+    finished_txns(request).into_iter().try_for_each(|(start_ts, commit_ts)| {
         check_start(start_ts)?;
         if commit_ts == 0 { Ok(()) } else { check_commit(start_ts, commit_ts) }
     })

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use proto::errorpb;
 use proto::kvrpcpb::{Context, RawCasRequest};
 
-use super::latches::Wanted;
+use super::latches::LatchSet;
 use super::{Request, ServiceLimits, check};
 use crate::codec::encode_key;
 use crate::engine::Cf;
@@ -15,15 +15,15 @@ use crate::storage::{Error, KeyRange, Modify, Result, Storage};
 
 /// Approximate memory overhead of one change, in bytes: its share of the Raft entry and its latch, excluding
 /// key and value.
-const CHANGE_BYTES: u64 = 128;
+const MEMORY_OVERHEAD_BYTES: u64 = 128;
 
 /// Minimum encoding overhead of one change in a Raft entry, in bytes, excluding key and value.
-const ENCODED_BYTES: u64 = 12;
+const ENCODING_OVERHEAD_BYTES: u64 = 12;
 
 /// A write that has passed the admission checks and may queue for its latches.
 pub(super) struct Admitted {
     /// The latches that the write needs.
-    pub wanted: Wanted,
+    pub latch_set: LatchSet,
     /// The bytes that the write counts against the memory limit for writes.
     pub bytes: u64,
     /// The changes to write. Empty for a compare-and-swap or a transaction command, which computes its
@@ -52,11 +52,11 @@ pub(super) fn admit(
     let bytes: u64 = modifies.iter().map(bytes_of).sum();
     // Include the per-change overhead: many small changes take much more space than their keys and values,
     // both in the entry and in memory.
-    check_bytes(limits, context, bytes + ENCODED_BYTES * modifies.len() as u64)?;
+    check_bytes(limits, context, bytes + ENCODING_OVERHEAD_BYTES * modifies.len() as u64)?;
     let region = storage.writable_range(context)?;
-    let modifies: Vec<Modify> = modifies.into_iter().map(|modify| within(modify, &region)).collect();
-    let memory = bytes + CHANGE_BYTES * modifies.len() as u64;
-    Ok(wanted(&modifies).map(|wanted| Admitted { wanted, bytes: memory, modifies }))
+    let modifies: Vec<Modify> = modifies.into_iter().map(|modify| fill_bounds(modify, &region)).collect();
+    let memory = bytes + MEMORY_OVERHEAD_BYTES * modifies.len() as u64;
+    Ok(latch_set(&modifies).map(|latch_set| Admitted { latch_set, bytes: memory, modifies }))
 }
 
 /// Checks that a compare-and-swap fits into one Raft entry, and that this store can take writes for its
@@ -74,9 +74,9 @@ pub(super) fn admit_swap(
     let bytes = (request.key.len() + request.value.len()) as u64;
     check_bytes(limits, &context, bytes)?;
     storage.writable_range(&context)?;
-    let memory = bytes + request.previous_value.len() as u64 + CHANGE_BYTES;
-    let wanted = Wanted::Keys(cf, BTreeSet::from([request.key.clone()]));
-    Ok(Admitted { wanted, bytes: memory, modifies: Vec::new() })
+    let memory = bytes + request.previous_value.len() as u64 + MEMORY_OVERHEAD_BYTES;
+    let latch_set = LatchSet::Keys(cf, BTreeSet::from([request.key.clone()]));
+    Ok(Admitted { latch_set, bytes: memory, modifies: Vec::new() })
 }
 
 /// Runs the admission checks for a transaction command on the encoded `keys`, whose values total
@@ -92,10 +92,10 @@ pub(super) fn admit_keys(
     value_bytes: u64,
 ) -> Result<Admitted> {
     let bytes = value_bytes + keys.iter().map(|key| key.len() as u64).sum::<u64>();
-    check_bytes(limits, context, bytes + ENCODED_BYTES * keys.len() as u64)?;
+    check_bytes(limits, context, bytes + ENCODING_OVERHEAD_BYTES * keys.len() as u64)?;
     storage.writable_range(context)?;
-    let memory = bytes + CHANGE_BYTES * keys.len() as u64;
-    Ok(Admitted { wanted: Wanted::Keys(Cf::Lock, keys), bytes: memory, modifies: Vec::new() })
+    let memory = bytes + MEMORY_OVERHEAD_BYTES * keys.len() as u64;
+    Ok(Admitted { latch_set: LatchSet::Keys(Cf::Lock, keys), bytes: memory, modifies: Vec::new() })
 }
 
 /// Runs the admission checks for a command that may affect any transaction in the region, and so latches the
@@ -105,7 +105,11 @@ pub(super) fn admit_keys(
 /// The errors of [`Storage::writable_range`].
 pub(super) fn admit_region(storage: &dyn Storage, context: &Context) -> Result<Admitted> {
     let region = storage.writable_range(context)?;
-    Ok(Admitted { wanted: Wanted::Range(Cf::Lock, region), bytes: CHANGE_BYTES, modifies: Vec::new() })
+    Ok(Admitted {
+        latch_set: LatchSet::Range(Cf::Lock, region),
+        bytes: MEMORY_OVERHEAD_BYTES,
+        modifies: Vec::new(),
+    })
 }
 
 /// Returns the latches that a read must acquire in order to wait for one-phase commits that are in progress.
@@ -125,8 +129,12 @@ pub(super) fn admit_wait(
     let region = storage.writable_range(context)?;
     let keys = committing.iter().map(|(key, start_ts)| (*start_ts, Bytes::from(encode_key(key))));
     let keys: BTreeMap<u64, Bytes> = keys.filter(|(_, key)| region.contains(key)).collect();
-    let bytes = keys.values().map(|key| key.len() as u64 + CHANGE_BYTES).sum();
-    Ok(Admitted { wanted: Wanted::Keys(Cf::Lock, keys.into_values().collect()), bytes, modifies: Vec::new() })
+    let bytes = keys.values().map(|key| key.len() as u64 + MEMORY_OVERHEAD_BYTES).sum();
+    Ok(Admitted {
+        latch_set: LatchSet::Keys(Cf::Lock, keys.into_values().collect()),
+        bytes,
+        modifies: Vec::new(),
+    })
 }
 
 fn bytes_of(modify: &Modify) -> u64 {
@@ -154,7 +162,7 @@ fn check_bytes(limits: &ServiceLimits, context: &Context, bytes: u64) -> Result<
 ///
 /// A bound that lies outside the region is left unchanged, so that the region rejects the deletion. Shrinking
 /// the range instead would report success for keys that were never deleted.
-fn within(modify: Modify, region: &KeyRange) -> Modify {
+fn fill_bounds(modify: Modify, region: &KeyRange) -> Modify {
     let or = |bound: Bytes, of_region: &Bytes| if bound.is_empty() { of_region.clone() } else { bound };
     match modify {
         Modify::DeleteRange { cf, start, end } => {
@@ -165,14 +173,14 @@ fn within(modify: Modify, region: &KeyRange) -> Modify {
 }
 
 /// Returns the latches that `modifies` needs, or `None` if it is empty.
-fn wanted(modifies: &[Modify]) -> Option<Wanted> {
+fn latch_set(modifies: &[Modify]) -> Option<LatchSet> {
     let mut keys: BTreeSet<Bytes> = BTreeSet::new();
     let mut family: Option<Cf> = None;
     for modify in modifies {
         match modify {
             // A request has only one column family and at most one range, so this is the only latch.
             Modify::DeleteRange { cf, start, end } => {
-                return Some(Wanted::Range(*cf, KeyRange { start: start.clone(), end: end.clone() }));
+                return Some(LatchSet::Range(*cf, KeyRange { start: start.clone(), end: end.clone() }));
             }
             Modify::Put { cf, key, .. } | Modify::Delete { cf, key } => {
                 family = Some(*cf);
@@ -180,5 +188,5 @@ fn wanted(modifies: &[Modify]) -> Option<Wanted> {
             }
         }
     }
-    family.map(|cf| Wanted::Keys(cf, keys))
+    family.map(|cf| LatchSet::Keys(cf, keys))
 }

@@ -60,7 +60,8 @@ pub struct ExtraFields {
 pub struct Decoded<T> {
     /// The request, or the batch.
     pub message: T,
-    /// The extra fields of each request that has any, by its index. The index is 0 unless `message` is a batch.
+    /// The extra fields of each request that has any, by its index. The index is 0 unless `message` is a
+    /// batch.
     pub extra_fields: BTreeMap<usize, ExtraFields>,
 }
 

@@ -39,7 +39,8 @@ pub mod tikvpb {
 }
 
 /// The server side of the service `Tikv`, as a store serves it. Unlike the plain server in [`tikvpb`], it
-/// decodes each request as a [`fields::Decoded`], which includes the fields that the `.proto` files leave out.
+/// decodes each request as a [`fields::Decoded`], which includes the fields that the `.proto` files leave
+/// out.
 #[allow(missing_docs, clippy::all, clippy::too_many_lines, rust_2018_idioms)]
 pub mod served {
     include!(concat!(env!("OUT_DIR"), "/served/tikvpb.rs"));

@@ -19,7 +19,7 @@ use proto::kvrpcpb::RawGetRequest;
 use proto::metapb::Region;
 use tokio::time::{sleep, timeout};
 
-use super::store::Store;
+use super::connection::Connection;
 use crate::pd::{self, Pd};
 
 /// The default timeout for a single attempt.
@@ -34,7 +34,7 @@ pub(super) struct Router {
     /// The time between two searches for a new leader, and the timeout of each step of a search.
     probe_interval: Duration,
     regions: Mutex<RegionCache>,
-    connections: Mutex<BTreeMap<u64, Store>>,
+    connections: Mutex<BTreeMap<u64, Connection>>,
 }
 
 impl Router {
@@ -98,13 +98,13 @@ impl Router {
 
     /// Returns the cached connection to a store, or opens one. The caller's request has not been sent yet, so
     /// it has had no effect if this fails.
-    pub(super) async fn connection(&self, store_id: u64) -> Result<Store, Failure> {
+    pub(super) async fn connection(&self, store_id: u64) -> Result<Connection, Failure> {
         if let Some(known) = lock(&self.connections).get(&store_id) {
             return Ok(known.clone());
         }
         let store =
             self.pd.clone().store(store_id).await.map_err(|error| Failure::NoEffect(error.to_string()))?;
-        let connected = Box::pin(Store::connect(&store.address, self.pd.security())).await;
+        let connected = Box::pin(Connection::connect(&store.address, self.pd.security())).await;
         let connected = connected.map_err(|failure| failure.of_store(store_id))?;
         Ok(lock(&self.connections).entry(store_id).or_insert(connected).clone())
     }
@@ -139,8 +139,9 @@ impl Router {
         sleep(if is_repeatable { self.probe_interval } else { self.attempt_timeout / 2 }).await;
     }
 
-    /// Sends a read to the peers of the region that holds `key`, except to the peer of `old`. The peers are the
-    /// newest that the scheduler knows. If one of them turns out to be the leader, caches it and returns `true`.
+    /// Sends a read to the peers of the region that holds `key`, except to the peer of `old`. The peers are
+    /// the newest that the scheduler knows. If one of them turns out to be the leader, caches it and returns
+    /// `true`.
     async fn find_new_leader(&self, key: &[u8], old: &Route) -> bool {
         let newest = timeout(self.probe_interval, self.pd.clone().region_at(key)).await;
         let region = newest.ok().and_then(Result::ok).map_or_else(|| old.region.clone(), |info| info.region);

@@ -40,8 +40,8 @@ impl Client {
     }
 
     /// Runs `body` in a transaction, commits it, and returns the result of `body`. After a conflict, starts
-    /// again with a new transaction, until [`Options::timeout`](super::Options::timeout) has passed. So `body`
-    /// may run several times, and should have no effect outside the transaction.
+    /// again with a new transaction, until [`Options::timeout`](super::Options::timeout) has passed. So
+    /// `body` may run several times, and should have no effect outside the transaction.
     ///
     /// # Errors
     /// See [`TransactError`].
@@ -86,8 +86,8 @@ impl Client {
 /// A transaction with snapshot isolation, from [`Client::begin`]. It reads the data as of its start, plus its
 /// own writes. Its writes become visible to others atomically when it commits. Dropping it rolls it back.
 ///
-/// The commit fails with [`TransactionError::Conflict`] if another transaction has written one of the same keys
-/// since the start. [`Transaction::get_for_update`] avoids that for a key by locking it early.
+/// The commit fails with [`TransactionError::Conflict`] if another transaction has written one of the same
+/// keys since the start. [`Transaction::get_for_update`] avoids that for a key by locking it early.
 pub struct Transaction {
     /// The transaction's state. It is `None` only while the transaction ends.
     inner: Option<Inner>,
@@ -131,7 +131,8 @@ impl Transaction {
     /// [`kv::client::Transaction::get_for_update`].
     ///
     /// # Errors
-    /// As [`Transaction::get`], and [`TransactionError::Conflict`] if waiting for the key would be a deadlock.
+    /// As [`Transaction::get`], and [`TransactionError::Conflict`] if waiting for the key would be a
+    /// deadlock.
     pub async fn get_for_update(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
         self.inner().get_for_update(key.as_ref()).await
     }
@@ -156,8 +157,8 @@ impl Transaction {
     /// method returns when the primary key is committed, and a background task commits the other keys.
     ///
     /// # Errors
-    /// [`TransactionError::Unknown`] if the transaction may or may not be committed. After any other error, it
-    /// had no effect.
+    /// [`TransactionError::Unknown`] if the transaction may or may not be committed. After any other error,
+    /// it had no effect.
     pub async fn commit(mut self) -> Result<u64> {
         let committed = self.take_inner().commit().await?;
         let commit_ts = committed.commit_ts;

@@ -27,13 +27,13 @@ const NOT_LEADER: &str = "not leader";
 /// The last known scheduler leader and the connection to it. Clones share this state.
 #[derive(Clone)]
 pub(super) struct Leader {
-    known: Arc<Mutex<Known>>,
+    known: Arc<Mutex<Members>>,
     /// A lock that lets only one task search for the leader at a time.
     search: Arc<tokio::sync::Mutex<()>>,
     pub(super) security: Security,
 }
 
-struct Known {
+struct Members {
     /// The addresses of all schedulers, both configured and discovered.
     addresses: Vec<String>,
     /// The address of the last known leader.
@@ -41,13 +41,13 @@ struct Known {
     /// The connection to the last known leader.
     channel: Channel,
     /// Whether the leader may have changed, so that the next request must search for it first.
-    is_doubtful: bool,
+    needs_search: bool,
 }
 
 impl Leader {
     /// Creates a tracker of the scheduler leader. `urls` is a comma-separated list of scheduler addresses,
     /// any of which may be the leader.
-    pub(super) fn among(urls: &str, security: Security) -> Result<Leader> {
+    pub(super) fn new(urls: &str, security: Security) -> Result<Leader> {
         let mut addresses = Vec::new();
         for url in urls.split(',') {
             let address =
@@ -56,37 +56,37 @@ impl Leader {
             addresses.push(address.to_owned());
         }
         let address = addresses.first().cloned().unwrap_or_default();
-        let (channel, is_doubtful) = (connect(&address, &security)?, addresses.len() > 1);
-        let known = Known { addresses, address: address.into(), channel, is_doubtful };
+        let (channel, needs_search) = (connect(&address, &security)?, addresses.len() > 1);
+        let known = Members { addresses, address: address.into(), channel, needs_search };
         Ok(Leader { known: Arc::new(Mutex::new(known)), search: Arc::default(), security })
     }
 
     /// Returns the connection to the leader. If the leader may have changed, one task searches for it first,
     /// and the others wait for the result.
     pub(super) async fn channel(&self) -> Channel {
-        if self.lock().is_doubtful {
+        if self.lock().needs_search {
             let _search = self.search.lock().await;
             // Another task may have found the leader while this one waited for the lock.
-            let doubted =
-                Some(self.lock()).filter(|known| known.is_doubtful).map(|known| known.addresses.clone());
-            if let Some(addresses) = doubted {
-                self.look_among(addresses).await;
-                self.lock().is_doubtful = false;
+            let candidates =
+                Some(self.lock()).filter(|known| known.needs_search).map(|known| known.addresses.clone());
+            if let Some(addresses) = candidates {
+                self.search_among(addresses).await;
+                self.lock().needs_search = false;
             }
         }
         self.lock().channel.clone()
     }
 
-    async fn look_among(&self, addresses: Vec<String>) {
-        let mut asked = JoinSet::new();
+    async fn search_among(&self, addresses: Vec<String>) {
+        let mut pending = JoinSet::new();
         for channel in addresses.iter().filter_map(|address| connect(address, &self.security).ok()) {
-            let answer =
+            let response =
                 async move { PdClient::new(channel).get_members(GetMembersRequest { header: None }).await };
-            asked.spawn(tokio::time::timeout(MEMBERS_TIMEOUT, answer));
+            pending.spawn(tokio::time::timeout(MEMBERS_TIMEOUT, response));
         }
-        while let Some(answer) = asked.join_next().await {
-            if let Ok(Ok(Ok(members))) = answer
-                && self.learn(&members.into_inner())
+        while let Some(response) = pending.join_next().await {
+            if let Ok(Ok(Ok(members))) = response
+                && self.update_members(&members.into_inner())
             {
                 return;
             }
@@ -100,14 +100,14 @@ impl Leader {
 
     /// Records that a request to the scheduler failed with `status`, so that the next request first looks up
     /// which scheduler leads. If only one scheduler is known, only a "not leader" error has this effect.
-    pub(super) fn doubt(&self, status: &Status) {
+    pub(super) fn on_failure(&self, status: &Status) {
         let mut known = self.lock();
-        known.is_doubtful |= known.addresses.len() > 1 || status.message().starts_with(NOT_LEADER);
+        known.needs_search |= known.addresses.len() > 1 || status.message().starts_with(NOT_LEADER);
     }
 
     /// Updates the known addresses and the leader from a `GetMembers` response. Returns whether the response
     /// names a leader.
-    pub(super) fn learn(&self, members: &GetMembersResponse) -> bool {
+    pub(super) fn update_members(&self, members: &GetMembersResponse) -> bool {
         let address = |member: &proto::pdpb::Member| {
             let url = member.client_urls.first()?;
             Some(url.split_once("://").map_or(url.as_str(), |(_, address)| address).to_owned())
@@ -133,7 +133,7 @@ impl Leader {
         true
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
+    fn lock(&self) -> MutexGuard<'_, Members> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

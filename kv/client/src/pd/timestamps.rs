@@ -14,15 +14,15 @@ use tonic::transport::Channel;
 use super::leader::TIMEOUT;
 
 /// Maximum number of timestamps in one request.
-const AT_ONCE_MAX: usize = 4096;
+const BATCH_MAX: usize = 4096;
 
 /// The channel on which a caller receives its timestamp. It is dropped if the stream breaks.
-type Waiting = oneshot::Sender<u64>;
+type TimestampSender = oneshot::Sender<u64>;
 
 /// A handle to the background task that owns the TSO stream. The task starts on first use, and clones share
 /// it.
 #[derive(Clone, Default)]
-pub(super) struct Timestamps(Arc<Mutex<Option<mpsc::UnboundedSender<Waiting>>>>);
+pub(super) struct Timestamps(Arc<Mutex<Option<mpsc::UnboundedSender<TimestampSender>>>>);
 
 impl Timestamps {
     /// Gets a new timestamp, and opens the stream first if necessary.
@@ -31,41 +31,41 @@ impl Timestamps {
     /// `Unavailable` if the stream ends or times out before the timestamp arrives.
     pub async fn next(&self, client: PdClient<Channel>, header: RequestHeader) -> Result<u64, Status> {
         let (sender, receiver) = oneshot::channel();
-        let refused = match self.asks() {
-            Some(asks) => asks.send(sender).err().map(|unsent| unsent.0),
+        let refused = match self.queue() {
+            Some(queue) => queue.send(sender).err().map(|unsent| unsent.0),
             None => Some(sender),
         };
         if let Some(sender) = refused {
             // This is the first request, or the stream has broken: start a new task.
-            let (asks, asked) = mpsc::unbounded_channel();
-            let _ = asks.send(sender);
-            *self.lock() = Some(asks);
-            tokio::spawn(answer(client, header, asked));
+            let (queue, pending) = mpsc::unbounded_channel();
+            let _ = queue.send(sender);
+            *self.lock() = Some(queue);
+            tokio::spawn(run_stream(client, header, pending));
         }
         receiver.await.map_err(|_| Status::unavailable("the timestamp stream to the scheduler was closed"))
     }
 
-    fn asks(&self) -> Option<mpsc::UnboundedSender<Waiting>> {
+    fn queue(&self) -> Option<mpsc::UnboundedSender<TimestampSender>> {
         self.lock().clone()
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Option<mpsc::UnboundedSender<Waiting>>> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, Option<mpsc::UnboundedSender<TimestampSender>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Fetches timestamps from the scheduler for the callers that queue up in `asked`, until the gRPC stream to
+/// Fetches timestamps from the scheduler for the callers that queue up in `pending`, until the gRPC stream to
 /// the scheduler ends. Then fails the requests of all callers that still wait, by dropping their reply
 /// channels.
-async fn answer(
+async fn run_stream(
     client: PdClient<Channel>,
     header: RequestHeader,
-    mut asked: mpsc::UnboundedReceiver<Waiting>,
+    mut pending: mpsc::UnboundedReceiver<TimestampSender>,
 ) {
     let mut waiting = Vec::new();
-    stream(client, header, &mut asked, &mut waiting).await;
+    stream(client, header, &mut pending, &mut waiting).await;
     // Close the queue before waking the callers, so that an immediate retry starts a new stream.
-    drop(asked);
+    drop(pending);
     drop(waiting);
 }
 
@@ -74,29 +74,29 @@ async fn answer(
 async fn stream(
     mut client: PdClient<Channel>,
     header: RequestHeader,
-    asked: &mut mpsc::UnboundedReceiver<Waiting>,
-    waiting: &mut Vec<Waiting>,
+    pending: &mut mpsc::UnboundedReceiver<TimestampSender>,
+    waiting: &mut Vec<TimestampSender>,
 ) {
     let (requests, receiver) = mpsc::channel(1);
-    if asked.recv_many(waiting, AT_ONCE_MAX).await == 0 {
+    if pending.recv_many(waiting, BATCH_MAX).await == 0 {
         return;
     }
     let first = TsoRequest { header: Some(header), count: waiting.len() as u32 };
     if requests.send(first).await.is_err() {
         return;
     }
-    let answers = tokio::time::timeout(TIMEOUT, client.tso(ReceiverStream::new(receiver))).await;
-    let Ok(Ok(answers)) = answers else { return };
-    let mut answers = answers.into_inner();
+    let responses = tokio::time::timeout(TIMEOUT, client.tso(ReceiverStream::new(receiver))).await;
+    let Ok(Ok(responses)) = responses else { return };
+    let mut responses = responses.into_inner();
     loop {
-        let Ok(Ok(Some(answer))) = tokio::time::timeout(TIMEOUT, answers.message()).await else { return };
-        let Some(last) = answer.timestamp else { return };
+        let Ok(Ok(Some(response))) = tokio::time::timeout(TIMEOUT, responses.message()).await else { return };
+        let Some(last) = response.timestamp else { return };
         // The response carries the highest timestamp of the batch. The others directly precede it.
         let first = at_ms(last.physical as u64) + last.logical as u64 + 1 - waiting.len() as u64;
         for (ts, sender) in (first..).zip(waiting.drain(..)) {
             let _ = sender.send(ts);
         }
-        if asked.recv_many(waiting, AT_ONCE_MAX).await == 0 {
+        if pending.recv_many(waiting, BATCH_MAX).await == 0 {
             return;
         }
         let next = TsoRequest { header: Some(header), count: waiting.len() as u32 };
@@ -114,27 +114,27 @@ mod tests {
 
     /// A waker for testing that a failed timestamp request can be retried immediately. When the failure wakes
     /// it, it checks whether a retry would open a new stream to the scheduler. It sends the result on
-    /// `begins_anew`.
-    struct AsksAgain {
+    /// `opens_new_stream`.
+    struct RetryingWaker {
         timestamps: Timestamps,
-        begins_anew: mpsc::UnboundedSender<bool>,
+        opens_new_stream: mpsc::UnboundedSender<bool>,
     }
 
-    impl Wake for AsksAgain {
+    impl Wake for RetryingWaker {
         fn wake(self: Arc<Self>) {
-            let _ = self.begins_anew.send(self.timestamps.asks().is_none_or(|asks| asks.is_closed()));
+            let _ = self.opens_new_stream.send(self.timestamps.queue().is_none_or(|queue| queue.is_closed()));
         }
     }
 
     #[tokio::test]
     async fn who_hears_of_the_end_can_ask_again_at_once() {
         let timestamps = Timestamps::default();
-        let (begins_anew, mut told) = mpsc::unbounded_channel();
-        let asker = Waker::from(Arc::new(AsksAgain { timestamps: timestamps.clone(), begins_anew }));
+        let (opens_new_stream, mut result) = mpsc::unbounded_channel();
+        let asker = Waker::from(Arc::new(RetryingWaker { timestamps: timestamps.clone(), opens_new_stream }));
         // Nothing listens on port 1.
         let nobody = PdClient::new(Channel::from_static("http://127.0.0.1:1").connect_lazy());
         let mut question = Box::pin(timestamps.next(nobody, RequestHeader::default()));
         assert!(question.as_mut().poll(&mut Context::from_waker(&asker)).is_pending());
-        assert_eq!(told.recv().await, Some(true));
+        assert_eq!(result.recv().await, Some(true));
     }
 }

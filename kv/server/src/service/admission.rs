@@ -63,7 +63,7 @@ impl Admission {
     /// the cluster allows, and an invalid request must not make that decision.
     pub(super) async fn admit(&self, access: Access<'_>) -> Result<(), Rejection> {
         match access {
-            Access::Harmless => return Ok(()),
+            Access::Unchecked => return Ok(()),
             Access::RawWrite(cf) => return self.formats.admit_raw_write(cf).await,
             Access::Read => return self.formats.admit_transactional_read().await,
             Access::Lock { start_ts, for_update_ts, ttl_ms } => {
@@ -71,7 +71,7 @@ impl Admission {
                 self.check_timestamp(for_update_ts).await?;
             }
             Access::Finish { start_ts, commit_ts } => self.check_timestamp(start_ts.max(commit_ts)).await?,
-            Access::Erase => {}
+            Access::DeleteRange => {}
             Access::Resolve(request) => self.check_resolve(request).await?,
         }
         self.formats.admit_transactional_write().await
@@ -122,7 +122,7 @@ impl From<Rejection> for Error {
 pub(super) enum Access<'a> {
     /// A raw (non-transactional) request that cannot overwrite any data of transactions, such as a read. It
     /// needs no check.
-    Harmless,
+    Unchecked,
     /// A raw write whose keys could damage the data of transactions. The field is the column family that it
     /// writes to.
     RawWrite(Cf),
@@ -136,7 +136,7 @@ pub(super) enum Access<'a> {
     /// is 0 unless the request commits the transaction.
     Finish { start_ts: u64, commit_ts: u64 },
     /// A `DeleteRange` request, which deletes the transactional data in a key range.
-    Erase,
+    DeleteRange,
     /// A `ResolveLock` request, which stores commit or rollback records for the locks of finished
     /// transactions.
     Resolve(&'a ResolveLockRequest),
@@ -144,7 +144,7 @@ pub(super) enum Access<'a> {
 
 impl Access<'_> {
     /// Returns the start timestamp of the transaction whose locks the request may release, if it names one.
-    pub(super) fn finishing(self) -> Option<u64> {
+    pub(super) fn releasing_txn(self) -> Option<u64> {
         match self {
             Access::Finish { start_ts, .. } => Some(start_ts),
             Access::Resolve(request) => Some(request.start_version),
@@ -153,32 +153,32 @@ impl Access<'_> {
     }
 
     pub(super) fn is_transactional(self) -> bool {
-        !matches!(self, Access::Harmless | Access::RawWrite(_))
+        !matches!(self, Access::Unchecked | Access::RawWrite(_))
     }
 }
 
 /// A request type that the store checks before execution. Its method `access` describes what the request
 /// reads or writes. The store uses that description to choose which checks to run.
-pub(super) trait Admit {
+pub(super) trait HasAccess {
     fn access(&self) -> Access<'_>;
 }
 
 /// Classifies a raw write of `keys` to the column family `cf`. Returns `Access::RawWrite` if the write could
-/// damage the data of transactions, and otherwise `Access::Harmless`, which needs no check.
+/// damage the data of transactions, and otherwise `Access::Unchecked`, which needs no check.
 ///
-/// A write with an invalid column family or key is `Harmless` too, because it will fail anyway. As a
+/// A write with an invalid column family or key is `Unchecked` too, because it will fail anyway. As a
 /// `RawWrite`, it could make a new cluster decide to serve only raw requests and reject all transactions.
 fn raw_write<'a>(cf: &str, mut keys: impl Iterator<Item = &'a Bytes> + Clone) -> Access<'static> {
     let conflicts = |cf: &Cf| keys.clone().any(|key| conflicts_with_transactions(*cf, key));
     match Cf::of_client(cf).filter(conflicts) {
         Some(cf) if keys.all(|key| check_key(key).is_ok()) => Access::RawWrite(cf),
-        _ => Access::Harmless,
+        _ => Access::Unchecked,
     }
 }
 
 macro_rules! accesses {
     ($($($name:ident)|+ => |$request:pat_param| $access:expr;)*) => {$($(
-        impl Admit for $name {
+        impl HasAccess for $name {
             fn access(&self) -> Access<'_> {
                 let $request = self;
                 $access
@@ -188,7 +188,7 @@ macro_rules! accesses {
 }
 
 accesses! {
-    RawGetRequest | RawBatchGetRequest | RawScanRequest | RawBatchScanRequest => |_| Access::Harmless;
+    RawGetRequest | RawBatchGetRequest | RawScanRequest | RawBatchScanRequest => |_| Access::Unchecked;
     RawPutRequest | RawDeleteRequest | RawCasRequest => |request| {
         raw_write(&request.cf, [&request.key].into_iter())
     };
@@ -196,7 +196,7 @@ accesses! {
     RawBatchDeleteRequest => |request| raw_write(&request.cf, request.keys.iter());
     // In `default`, `Service::delete_raw_range` skips the values of transactions.
     RawDeleteRangeRequest => |request| {
-        Cf::of_client(&request.cf).filter(|cf| *cf != Cf::Default).map_or(Access::Harmless, Access::RawWrite)
+        Cf::of_client(&request.cf).filter(|cf| *cf != Cf::Default).map_or(Access::Unchecked, Access::RawWrite)
     };
     GetRequest | BatchGetRequest | ScanRequest | ScanLockRequest => |_| Access::Read;
     PrewriteRequest | PessimisticLockRequest => |request| Access::Lock {
@@ -215,6 +215,6 @@ accesses! {
         Access::Finish { start_ts: request.start_version, commit_ts: 0 }
     };
     CheckTxnStatusRequest => |request| Access::Finish { start_ts: request.lock_ts, commit_ts: 0 };
-    DeleteRangeRequest => |_| Access::Erase;
+    DeleteRangeRequest => |_| Access::DeleteRange;
     ResolveLockRequest => |request| Access::Resolve(request);
 }

@@ -10,7 +10,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use client::pd::Pd;
 use client::{Client, Options};
-use kv::client::{Link, Lost};
+use kv::client::{Link, RpcError};
 use kv::codec::encode_key;
 use kv::txn::time::physical_ms;
 use proto::kvrpcpb::{CheckTxnStatusRequest, ScanLockRequest};
@@ -70,7 +70,7 @@ impl ClusterTime {
 
     /// Returns the milliseconds by which `time_ms` is ahead of the scheduler's time, or `None` if that is at
     /// most `allowed_ms`.
-    async fn excess(&self, time_ms: u64, allowed_ms: u64) -> Result<Option<u64>, Rejection> {
+    async fn ahead_by_more_than(&self, time_ms: u64, allowed_ms: u64) -> Result<Option<u64>, Rejection> {
         let last = *self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let estimate_ms = last.map_or(0, |(last_ms, arrived)| last_ms + arrived.elapsed().as_millis() as u64);
         if time_ms <= estimate_ms + allowed_ms {
@@ -82,7 +82,9 @@ impl ClusterTime {
 
     /// Checks that the timestamp `ts` is not in the future.
     pub(super) async fn check_timestamp(&self, ts: u64) -> Result<(), Rejection> {
-        let Some(ahead_ms) = self.excess(physical_ms(ts), TOLERANCE_MS).await? else { return Ok(()) };
+        let Some(ahead_ms) = self.ahead_by_more_than(physical_ms(ts), TOLERANCE_MS).await? else {
+            return Ok(());
+        };
         Err(Rejection::Invalid(format!(
             "the timestamp {ts} is {ahead_ms} ms in the future. Use a timestamp that the scheduler has \
              allocated"
@@ -93,7 +95,9 @@ impl ClusterTime {
     /// [`LOCK_REMAINING_MS_MAX`] from now.
     pub(super) async fn check_expiry(&self, start_ts: u64, ttl_ms: u64) -> Result<(), Rejection> {
         let expiry_ms = physical_ms(start_ts).saturating_add(ttl_ms);
-        let Some(ahead_ms) = self.excess(expiry_ms, LOCK_REMAINING_MS_MAX).await? else { return Ok(()) };
+        let Some(ahead_ms) = self.ahead_by_more_than(expiry_ms, LOCK_REMAINING_MS_MAX).await? else {
+            return Ok(());
+        };
         Err(Rejection::Invalid(format!(
             "the lock TTL of {ttl_ms} ms is too long: the lock would expire in {ahead_ms} ms, and the \
              limit is {LOCK_REMAINING_MS_MAX} ms. Use a short TTL, and extend it with heartbeats"
@@ -113,7 +117,7 @@ impl ClusterTime {
         commit_ts: u64,
     ) -> Result<bool, Rejection> {
         let unavailable =
-            |lost: Lost| Rejection::Unavailable(format!("cannot check a commit timestamp: {}", lost.why));
+            |lost: RpcError| Rejection::Unavailable(format!("cannot check a commit timestamp: {}", lost.why));
         let mut client = Client::new(self.pd.clone(), Options::default());
         let scan =
             ScanLockRequest { max_version: start_ts, start_key: key.clone(), limit: 1, ..Default::default() };

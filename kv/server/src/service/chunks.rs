@@ -28,7 +28,7 @@ use tonic::{Request, Response, Status};
 /// element, such as a key-value pair, is never split between two chunks.
 const CHUNK_BYTES: usize = 64 << 10;
 /// The size in bytes up to which a response is encoded in one buffer.
-const WHOLE_BYTES_MAX: usize = 256 << 10;
+const UNCHUNKED_BYTES_MAX: usize = 256 << 10;
 /// The size of the header of a gRPC message: a compression flag, and the length in four bytes.
 const HEADER_BYTES: usize = 5;
 
@@ -53,9 +53,12 @@ impl AcceptsChunks {
     ///
     /// For a large response, this replaces the protobuf payload with an empty one, and attaches the real
     /// payload as a [`ChunkedBody`]. The server's middleware later sends that body instead.
-    pub(super) fn split<A: Listing>(self, mut response: Response<A>) -> Result<Response<A>, Status> {
+    pub(super) fn split<A: ChunkableResponse>(
+        self,
+        mut response: Response<A>,
+    ) -> Result<Response<A>, Status> {
         let length = response.get_ref().encoded_len();
-        if length > WHOLE_BYTES_MAX {
+        if length > UNCHUNKED_BYTES_MAX {
             let chunks = encode(header(length)?, std::mem::take(response.get_mut()));
             response.extensions_mut().insert(ChunkedBody::new(stream::iter(chunks.map(Ok))));
         }
@@ -97,7 +100,7 @@ fn trailers(status: &Status) -> Result<Frame<Bytes>, Status> {
 
 /// A response that can be encoded in chunks, by splitting up its long repeated field (such as the pairs of a
 /// scan) if it has one.
-pub(super) trait Listing: Message + Default + 'static {
+pub(super) trait ChunkableResponse: Message + Default + 'static {
     /// Removes the list of results, such as a scan's key-value pairs, from this response. Returns one new
     /// response for each result, which holds only that result.
     fn take_elements(&mut self) -> Box<dyn Iterator<Item = Self> + Send> {
@@ -105,7 +108,8 @@ pub(super) trait Listing: Message + Default + 'static {
     }
 }
 
-/// Implements [`Listing`], the trait for encoding a response in chunks, for two groups of response types:
+/// Implements [`ChunkableResponse`], the trait for encoding a response in chunks, for two groups of response
+/// types:
 ///
 /// - `long:` types hold a list of results that can be large. Each is written as `Type.field in Variant`.
 ///   `field` is that list, and `Variant` is the variant of [`Cmd`] that wraps the type in a batch of
@@ -113,9 +117,9 @@ pub(super) trait Listing: Message + Default + 'static {
 /// - `short:` types have no such list, and are encoded in one piece.
 macro_rules! listings {
     (long: $($long:ident.$field:ident in $cmd:ident,)*; short: $($short:ident,)*) => {
-        $(impl Listing for $short {})*
+        $(impl ChunkableResponse for $short {})*
 
-        $(impl Listing for $long {
+        $(impl ChunkableResponse for $long {
             fn take_elements(&mut self) -> Box<dyn Iterator<Item = Self> + Send> {
                 let elements = std::mem::take(&mut self.$field).into_iter();
                 Box::new(elements.map(|element| $long { $field: vec![element], ..$long::default() }))
@@ -131,7 +135,7 @@ macro_rules! listings {
                     begin_field(&mut head, &empty, inner.encoded_len());
                     encode(head, inner)
                 })*
-                response => whole(head, &response),
+                response => encode_unchunked(head, &response),
             }
         }
     };
@@ -162,8 +166,8 @@ listings! {
 pub(super) fn encode_batch(mut batch: BatchCommandsResponse) -> Result<Chunks, Status> {
     let length = batch.encoded_len();
     let mut head = header(length)?;
-    let Some(last) = batch.responses.pop_if(|_| length > WHOLE_BYTES_MAX) else {
-        return Ok(whole(head, &batch));
+    let Some(last) = batch.responses.pop_if(|_| length > UNCHUNKED_BYTES_MAX) else {
+        return Ok(encode_unchunked(head, &batch));
     };
     append(&mut head, &batch);
     let empty = BatchCommandsResponse { responses: vec![Batched::default()], request_ids: Vec::new() };
@@ -174,7 +178,7 @@ pub(super) fn encode_batch(mut batch: BatchCommandsResponse) -> Result<Chunks, S
 /// Encodes `response` in chunks. The later chunks hold the response's list of results, such as a scan's
 /// key-value pairs, and are encoded on demand. The first chunk holds the bytes `head`, followed by all other
 /// fields.
-fn encode(mut head: Vec<u8>, mut response: impl Listing) -> Chunks {
+fn encode(mut head: Vec<u8>, mut response: impl ChunkableResponse) -> Chunks {
     let mut elements = response.take_elements();
     let next = move || {
         let mut chunk = Vec::with_capacity(CHUNK_BYTES);
@@ -190,7 +194,7 @@ fn encode(mut head: Vec<u8>, mut response: impl Listing) -> Chunks {
 }
 
 /// Returns a single chunk that holds the bytes `head`, followed by the encoded `message`.
-fn whole(mut head: Vec<u8>, message: &impl Message) -> Chunks {
+fn encode_unchunked(mut head: Vec<u8>, message: &impl Message) -> Chunks {
     append(&mut head, message);
     Box::new(iter::once(head.into()))
 }
@@ -200,7 +204,7 @@ fn header(length: usize) -> Result<Vec<u8>, Status> {
     let too_large = |_| {
         Status::out_of_range(format!("a response of {length} bytes exceeds gRPC's 4 GiB: ask for fewer keys"))
     };
-    let mut header = Vec::with_capacity(HEADER_BYTES + length.min(WHOLE_BYTES_MAX));
+    let mut header = Vec::with_capacity(HEADER_BYTES + length.min(UNCHUNKED_BYTES_MAX));
     header.push(0);
     header.extend(u32::try_from(length).map_err(too_large)?.to_be_bytes());
     Ok(header)

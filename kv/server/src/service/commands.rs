@@ -12,10 +12,10 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, FuturesUnordered};
 use futures_util::{StreamExt, TryStreamExt};
-use kv::service::Charge;
+use kv::service::Reservation;
 use proto::errorpb;
 use proto::tikvpb::batch_commands_request::Request as Command;
-use proto::tikvpb::batch_commands_response::{Response as Answer, response::Cmd};
+use proto::tikvpb::batch_commands_response::{Response as BatchedResponse, response::Cmd};
 use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse, Refusal};
 use rpc::fields::{Decoded, ExtraFields};
 use tokio_stream::Stream;
@@ -23,17 +23,17 @@ use tonic::{Code, Request, Response, Status};
 
 use super::Service;
 use super::chunks::encode_batch;
-use super::gate::{Counting, Open};
-use super::response_memory::hold;
+use super::gate::{InFlightGuard, RequestTracker};
+use super::response_memory::with_reservations;
 
 /// The size in bytes at which a `BatchCommands` message of responses is full. The store adds responses to the
 /// message until their memory use reaches this size, and then sends it.
-const TOGETHER_BYTES: u64 = 1 << 20;
+const BATCH_BYTES_MAX: u64 = 1 << 20;
 
 /// A lower bound for the limit on requests per `BatchCommands` message. A store accepts 128 requests in one
 /// message even if `requests_per_connection_max` is lower, because the official TiKV clients do not know that
 /// option.
-const TOGETHER_MAX: usize = 128;
+const BATCH_LIMIT_MIN: usize = 128;
 
 /// The server side of a `BatchCommands` stream. It reads the client's requests, runs them concurrently, and
 /// yields their responses in the order in which they complete.
@@ -41,29 +41,29 @@ pub struct Commands {
     service: Service,
     messages: BoxStream<'static, Result<Decoded<BatchCommandsRequest>, Status>>,
     /// The memory that is reserved for the request message that is being received.
-    coming: Option<Arc<Charge>>,
-    counting: Option<Counting>,
+    receive_reservation: Option<Arc<Reservation>>,
+    tracker: Option<RequestTracker>,
     stopping: BoxFuture<'static, ()>,
     /// Whether the stream has stopped reading requests.
-    is_over: bool,
+    is_input_closed: bool,
     /// The error, if any, that made the store stop reading requests from the client's stream. The client gets
     /// this error after the responses to all requests that had already started.
-    broken: Option<Status>,
-    under_way: FuturesUnordered<BoxFuture<'static, Answered>>,
+    input_error: Option<Status>,
+    in_flight: FuturesUnordered<BoxFuture<'static, Completed>>,
     /// One pair of guards for each response that is being sent. One guard keeps the response's memory
     /// reserved. The other keeps its request counted as in flight.
-    leaving: Vec<Reservations>,
+    sending: Vec<ResponseGuards>,
 }
 
-struct Answered {
+struct Completed {
     id: u64,
-    answer: Answer,
-    held: Reservations,
+    response: BatchedResponse,
+    guards: ResponseGuards,
 }
 
 /// Two guards that are kept until a response is sent: one reserves the response's memory, and the other
 /// counts its request as in flight.
-type Reservations = (Option<Arc<Charge>>, Option<Arc<Open>>);
+type ResponseGuards = (Option<Arc<Reservation>>, Option<Arc<InFlightGuard>>);
 
 impl Commands {
     /// Creates the response stream for the requests that arrive on `request`.
@@ -76,15 +76,15 @@ impl Commands {
         let stopping = service.commands.stopping.clone();
         let extensions = request.extensions_mut();
         Commands {
-            coming: extensions.remove(),
-            counting: extensions.remove(),
+            receive_reservation: extensions.remove(),
+            tracker: extensions.remove(),
             messages: request.into_inner().boxed(),
             service,
             stopping: Box::pin(async move { stopping.wait().await }),
-            is_over: false,
-            broken: None,
-            under_way: FuturesUnordered::new(),
-            leaving: Vec::new(),
+            is_input_closed: false,
+            input_error: None,
+            in_flight: FuturesUnordered::new(),
+            sending: Vec::new(),
         }
     }
 
@@ -93,32 +93,35 @@ impl Commands {
     pub(super) fn into_chunks(mut self) -> impl Stream<Item = Result<Bytes, Status>> + Send {
         let batches = stream::poll_fn(move |context| {
             let batch = ready!(self.poll_next_unpin(context));
-            let charges: Arc<[_]> = self.leaving.iter_mut().filter_map(|(charge, _)| charge.take()).collect();
-            let held = move |chunk| Ok::<_, Status>(hold(chunk, charges.clone()));
-            Poll::Ready(batch.map(|batch| encode_batch(batch?).map(|chunks| stream::iter(chunks.map(held)))))
+            let reservations: Arc<[_]> =
+                self.sending.iter_mut().filter_map(|(reservation, _)| reservation.take()).collect();
+            let guards = move |chunk| Ok::<_, Status>(with_reservations(chunk, reservations.clone()));
+            Poll::Ready(
+                batch.map(|batch| encode_batch(batch?).map(|chunks| stream::iter(chunks.map(guards)))),
+            )
         });
         batches.try_flatten()
     }
 
     /// Starts the requests that have arrived, until the limit on requests in flight is reached.
-    fn take_messages(&mut self, context: &mut Context<'_>) -> Result<(), Status> {
-        self.is_over = self.is_over || self.stopping.as_mut().poll(context).is_ready();
-        while !self.is_over && self.under_way.len() < self.service.commands.requests_max {
+    fn start_arrived(&mut self, context: &mut Context<'_>) -> Result<(), Status> {
+        self.is_input_closed = self.is_input_closed || self.stopping.as_mut().poll(context).is_ready();
+        while !self.is_input_closed && self.in_flight.len() < self.service.commands.requests_max {
             match self.messages.poll_next_unpin(context) {
-                Poll::Ready(Some(message)) => self.begin(message?)?,
-                Poll::Ready(None) => self.is_over = true,
+                Poll::Ready(Some(message)) => self.start_batch(message?)?,
+                Poll::Ready(None) => self.is_input_closed = true,
                 Poll::Pending => break,
             }
         }
         Ok(())
     }
 
-    fn begin(&mut self, batch: Decoded<BatchCommandsRequest>) -> Result<(), Status> {
+    fn start_batch(&mut self, batch: Decoded<BatchCommandsRequest>) -> Result<(), Status> {
         let Decoded { message, mut extra_fields, .. } = batch;
-        if let Some(coming) = &self.coming {
-            coming.clear();
+        if let Some(receive_reservation) = &self.receive_reservation {
+            receive_reservation.clear();
         }
-        let (requests, max) = (message.requests, self.service.commands.requests_max.max(TOGETHER_MAX));
+        let (requests, max) = (message.requests, self.service.commands.requests_max.max(BATCH_LIMIT_MIN));
         if requests.len() != message.request_ids.len() {
             return Err(Status::invalid_argument(
                 "a BatchCommands message must have as many request_ids as requests",
@@ -129,23 +132,23 @@ impl Commands {
                 "a BatchCommands message may have at most {max} requests"
             )));
         }
-        let open = self.counting.as_ref().map(|counting| Arc::new(counting.begin()));
+        let in_flight_guard = self.tracker.as_ref().map(|tracker| Arc::new(tracker.begin()));
         for (index, (id, command)) in message.request_ids.into_iter().zip(requests).enumerate() {
             let (service, extra) = (self.service.clone(), extra_fields.remove(&index).unwrap_or_default());
-            self.under_way.push(Box::pin(answer(service, id, command, extra, open.clone())));
+            self.in_flight.push(Box::pin(serve_one(service, id, command, extra, in_flight_guard.clone())));
         }
         Ok(())
     }
 }
 
-async fn answer(
+async fn serve_one(
     service: Service,
     id: u64,
     command: Command,
     extra: ExtraFields,
-    open: Option<Arc<Open>>,
-) -> Answered {
-    let Outcome { answer: cmd, status, charge } = match command.cmd {
+    in_flight_guard: Option<Arc<InFlightGuard>>,
+) -> Completed {
+    let Outcome { response: cmd, status, reservation } = match command.cmd {
         Some(command) => service.serve_command(command, extra).await,
         None => {
             Status::unimplemented("this kind of request is not supported on a BatchCommands stream").into()
@@ -153,25 +156,25 @@ async fn answer(
     };
     let refusal =
         status.map(|status| Refusal { code: status.code().into(), message: status.message().to_owned() });
-    Answered { id, answer: Answer { cmd, refusal }, held: (charge, open) }
+    Completed { id, response: BatchedResponse { cmd, refusal }, guards: (reservation, in_flight_guard) }
 }
 
 /// The result of one request on a `BatchCommands` stream.
 pub(super) struct Outcome {
     /// The response, if there is one. TiKV's official clients treat a missing response as a network failure,
     /// and retry.
-    pub answer: Option<Cmd>,
+    pub response: Option<Cmd>,
     /// The gRPC error status of this request, if it failed with one. A request that is sent as its own gRPC
     /// call returns this status directly. In a batch, the status is sent as data, which only TinyKV's own
     /// client reads.
     pub status: Option<Status>,
     /// The memory that is reserved for the response.
-    pub charge: Option<Arc<Charge>>,
+    pub reservation: Option<Arc<Reservation>>,
 }
 
 impl From<Status> for Outcome {
     fn from(status: Status) -> Outcome {
-        Outcome { answer: None, status: Some(status), charge: None }
+        Outcome { response: None, status: Some(status), reservation: None }
     }
 }
 
@@ -183,8 +186,8 @@ pub(super) fn outcome<A: kv::service::Response>(
 ) -> Outcome {
     match result {
         Ok(mut response) => {
-            let charge = response.extensions_mut().remove();
-            Outcome { answer: Some(wrap(response.into_inner())), status: None, charge }
+            let reservation = response.extensions_mut().remove();
+            Outcome { response: Some(wrap(response.into_inner())), status: None, reservation }
         }
         Err(status) if matches!(status.code(), Code::InvalidArgument | Code::OutOfRange) => {
             rejection(status, wrap)
@@ -200,11 +203,11 @@ pub(super) fn outcome<A: kv::service::Response>(
 pub(super) fn rejection<A: kv::service::Response>(status: Status, wrap: fn(A) -> Cmd) -> Outcome {
     let message = status.message().to_owned();
     // Raw scans have no error field. The Go client returns this one region error to its caller at once.
-    let answer = A::of_invalid(message.clone()).unwrap_or_else(|_| {
+    let response = A::of_invalid(message.clone()).unwrap_or_else(|_| {
         let raft_entry_too_large = Some(errorpb::RaftEntryTooLarge::default());
         A::of_region_error(errorpb::Error { message, raft_entry_too_large, ..errorpb::Error::default() })
     });
-    Outcome { answer: Some(wrap(answer)), status: Some(status), charge: None }
+    Outcome { response: Some(wrap(response)), status: Some(status), reservation: None }
 }
 
 impl Stream for Commands {
@@ -214,23 +217,23 @@ impl Stream for Commands {
     /// the guards that kept its memory reserved and its requests counted as in flight.
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
-        this.leaving.clear();
-        if let Err(status) = this.take_messages(context) {
-            (this.is_over, this.broken) = (true, Some(status));
+        this.sending.clear();
+        if let Err(status) = this.start_arrived(context) {
+            (this.is_input_closed, this.input_error) = (true, Some(status));
         }
         let (mut message, mut bytes) = (BatchCommandsResponse::default(), 0);
-        while bytes < TOGETHER_BYTES
-            && let Poll::Ready(Some(answered)) = this.under_way.poll_next_unpin(context)
+        while bytes < BATCH_BYTES_MAX
+            && let Poll::Ready(Some(completed)) = this.in_flight.poll_next_unpin(context)
         {
-            bytes += answered.held.0.as_ref().map_or(0, |charge| charge.bytes());
-            message.request_ids.push(answered.id);
-            message.responses.push(answered.answer);
-            this.leaving.push(answered.held);
+            bytes += completed.guards.0.as_ref().map_or(0, |reservation| reservation.bytes());
+            message.request_ids.push(completed.id);
+            message.responses.push(completed.response);
+            this.sending.push(completed.guards);
         }
         if !message.responses.is_empty() {
             Poll::Ready(Some(Ok(message)))
-        } else if this.is_over && this.under_way.is_empty() {
-            Poll::Ready(this.broken.take().map(Err))
+        } else if this.is_input_closed && this.in_flight.is_empty() {
+            Poll::Ready(this.input_error.take().map(Err))
         } else {
             Poll::Pending
         }

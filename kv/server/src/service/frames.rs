@@ -8,7 +8,7 @@ use tonic::Status;
 use tonic::body::Body;
 
 /// Returns a body that passes each frame of `body` through `pass`. An error from `pass` ends the body.
-pub fn each_frame(
+pub fn map_frames(
     body: Body,
     mut pass: impl FnMut(Frame<Bytes>) -> Result<Frame<Bytes>, Status> + Send + 'static,
 ) -> Body {

@@ -30,34 +30,34 @@ pub(super) fn is_stream<B>(request: &http::Request<B>) -> bool {
 
 /// Counts the client requests that have started and finished. Streams from other stores are not counted.
 #[derive(Debug, Default)]
-pub struct Work {
-    begun: AtomicU64,
+pub struct InFlightRequests {
+    started: AtomicU64,
     ended: AtomicU64,
 }
 
-impl Work {
+impl InFlightRequests {
     /// Returns the number of requests that have started so far.
-    pub fn begun(&self) -> u64 {
-        self.begun.load(Ordering::SeqCst)
+    pub fn started(&self) -> u64 {
+        self.started.load(Ordering::SeqCst)
     }
 
     /// Returns whether any request is in flight.
-    pub fn is_open(&self) -> bool {
+    pub fn any_in_flight(&self) -> bool {
         // Read `ended` first, so that a request that starts between the two reads cannot make the store look
         // idle.
         let ended = self.ended.load(Ordering::SeqCst);
-        self.begun() != ended
+        self.started() != ended
     }
 
-    fn begin(self: &Arc<Work>) -> Request {
-        self.begun.fetch_add(1, Ordering::SeqCst);
+    fn begin(self: &Arc<InFlightRequests>) -> Request {
+        self.started.fetch_add(1, Ordering::SeqCst);
         Request(self.clone())
     }
 }
 
 /// A guard for a request in flight. Dropping it counts the request as finished, even if its client
 /// disconnected.
-struct Request(Arc<Work>);
+struct Request(Arc<InFlightRequests>);
 
 impl Drop for Request {
     fn drop(&mut self) {
@@ -68,47 +68,50 @@ impl Drop for Request {
 /// A handle with which a `BatchCommands` stream adds each request that it receives to the server's count of
 /// in-flight requests.
 #[derive(Clone)]
-pub(super) struct Counting {
-    work: Arc<Work>,
-    seat: Option<Arc<ConnectionSlot>>,
+pub(super) struct RequestTracker {
+    in_flight: Arc<InFlightRequests>,
+    slot: Option<Arc<ConnectionSlot>>,
 }
 
 /// A guard that marks a batch of requests as in flight, and their connection as busy.
-pub(super) struct Open {
+pub(super) struct InFlightGuard {
     _busy: Option<RequestGuard>,
     _request: Request,
 }
 
-impl Counting {
+impl RequestTracker {
     /// Counts a `BatchCommands` message that has just arrived as in flight, and its connection as busy, until
     /// the returned guard is dropped.
-    pub(super) fn begin(&self) -> Open {
-        Open { _busy: self.seat.as_ref().map(ConnectionSlot::begin_request), _request: self.work.begin() }
+    pub(super) fn begin(&self) -> InFlightGuard {
+        InFlightGuard {
+            _busy: self.slot.as_ref().map(ConnectionSlot::begin_request),
+            _request: self.in_flight.begin(),
+        }
     }
 }
 
 /// Middleware that abandons a request unless it is received and served within `timeout`. Otherwise, a client
 /// that stalls in mid-request would hold its resources forever. Streams from other stores have no deadline.
 #[derive(Clone)]
-pub struct Gate<S> {
+pub struct TimeoutLayer<S> {
     inner: S,
-    work: Arc<Work>,
+    in_flight: Arc<InFlightRequests>,
     timeout: Duration,
 }
 
-impl<S> Gate<S> {
+impl<S> TimeoutLayer<S> {
     /// Wraps the gRPC service `inner` in middleware that abandons a request if it takes longer than
-    /// `timeout`. The middleware also counts the requests in flight in `work`.
-    pub fn new(inner: S, work: Arc<Work>, timeout: Duration) -> Gate<S> {
-        Gate { inner, work, timeout }
+    /// `timeout`. The middleware also counts the requests in flight in `in_flight`.
+    pub fn new(inner: S, in_flight: Arc<InFlightRequests>, timeout: Duration) -> TimeoutLayer<S> {
+        TimeoutLayer { inner, in_flight, timeout }
     }
 }
 
-impl<S: NamedService> NamedService for Gate<S> {
+impl<S: NamedService> NamedService for TimeoutLayer<S> {
     const NAME: &'static str = S::NAME;
 }
 
-impl<S> Service<http::Request<Body>> for Gate<S>
+impl<S> Service<http::Request<Body>> for TimeoutLayer<S>
 where
     S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>,
     S::Future: Send + 'static,
@@ -122,32 +125,36 @@ where
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
-        let seat = request.extensions().get::<Arc<ConnectionSlot>>().cloned();
-        let busy = seat.as_ref().map(ConnectionSlot::begin_request);
+        let slot = request.extensions().get::<Arc<ConnectionSlot>>().cloned();
+        let busy = slot.as_ref().map(ConnectionSlot::begin_request);
         let is_stream = is_stream(&request);
         if is_command_stream(&request) {
-            request.extensions_mut().insert(Counting { work: self.work.clone(), seat: seat.clone() });
+            request
+                .extensions_mut()
+                .insert(RequestTracker { in_flight: self.in_flight.clone(), slot: slot.clone() });
         }
-        if let Some(seat) = seat.filter(|_| is_stream) {
+        if let Some(slot) = slot.filter(|_| is_stream) {
             // Attach the sender's address, which is logged if the stream is rejected.
-            request.extensions_mut().insert(seat.ends.clone());
+            request.extensions_mut().insert(slot.ends.clone());
         }
-        let open = (!is_stream).then(|| self.work.begin());
+        let guard = (!is_stream).then(|| self.in_flight.begin());
         let uri = request.uri().clone();
-        let (answer, timeout) = (self.inner.call(request), self.timeout);
+        let (response, timeout) = (self.inner.call(request), self.timeout);
         Box::pin(async move {
-            let answer = if is_stream {
-                answer.await
+            let response = if is_stream {
+                response.await
             } else {
-                tokio::time::timeout(timeout, answer).await.unwrap_or_else(|_| Ok(too_late(timeout)))
+                tokio::time::timeout(timeout, response)
+                    .await
+                    .unwrap_or_else(|_| Ok(deadline_exceeded(timeout)))
             };
-            drop((busy, open));
-            answer.map(|response| rpc::unsupported::explain(uri.path(), response))
+            drop((busy, guard));
+            response.map(|response| rpc::unsupported::explain(uri.path(), response))
         })
     }
 }
 
-fn too_late(timeout: Duration) -> http::Response<Body> {
+fn deadline_exceeded(timeout: Duration) -> http::Response<Body> {
     let why = format!("the request was not received and served within {} ms", timeout.as_millis());
     Status::deadline_exceeded(why + ": a write may or may not take effect").into_http()
 }

@@ -8,15 +8,15 @@
 //! A wait that lasts longer than `REPORT_AFTER` is reported to the deadlock detector. If the wait would close
 //! a cycle of waiting transactions, its request fails with a deadlock error.
 //!
-//! A blocked prewrite does not wait on the store: its client backs off and retries. That wait is reported too,
-//! when a retry meets a lock of the same transaction again.
+//! A blocked prewrite does not wait on the store: its client backs off and retries. That wait is reported
+//! too, when a retry meets a lock of the same transaction again.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use client::pd::Pd;
-use kv::service::Budget;
+use kv::service::MemoryBudget;
 use prost::Message as _;
 use proto::kvrpcpb::*;
 use runtime::deadlocks::WaitGraph;
@@ -50,7 +50,7 @@ pub(super) struct LockWaits {
     /// lock's transaction.
     blocked_prewrites: Mutex<BTreeMap<(u64, u64), Instant>>,
     detector: Detector,
-    memory: Budget,
+    memory: MemoryBudget,
 }
 
 #[derive(Clone)]
@@ -106,7 +106,7 @@ impl LockWaits {
     /// itself if `pd` is `None`.
     pub(super) fn new(pd: Option<Pd>) -> LockWaits {
         let detector = pd.map_or_else(|| Detector::Local(Arc::default()), Detector::Scheduler);
-        let memory = Budget::new(WAITING_BYTES_MAX);
+        let memory = MemoryBudget::new(WAITING_BYTES_MAX);
         LockWaits { holders: Mutex::default(), blocked_prewrites: Mutex::default(), detector, memory }
     }
 
@@ -130,9 +130,9 @@ impl LockWaits {
                 0 => WAIT_MAX,
                 ms => WAIT_MAX.min(Duration::from_millis(u64::try_from(ms).unwrap_or(0))),
             };
-        let (mut watch, charge): (Option<Watch<'_>>, _) = (None, self.memory.open());
+        let (mut watch, reservation): (Option<Watch<'_>>, _) = (None, self.memory.new_reservation());
         let keys_bytes = size_of_val(&request.mutations[..]) + request.encoded_len();
-        let fits = || charge.bytes() > 0 || charge.grow(REQUEST_BYTES + keys_bytes as u64);
+        let fits = || reservation.bytes() > 0 || reservation.grow(REQUEST_BYTES + keys_bytes as u64);
         loop {
             let response = attempt().await?;
             let lock = response.get_ref().errors.first().and_then(|error| error.locked.clone());
@@ -152,8 +152,8 @@ impl LockWaits {
         }
     }
 
-    /// Examines the `errors` of a prewrite of the transaction `waiter`. If they report a lock, and waiting for
-    /// it would be a deadlock, replaces them with a deadlock error.
+    /// Examines the `errors` of a prewrite of the transaction `waiter`. If they report a lock, and waiting
+    /// for it would be a deadlock, replaces them with a deadlock error.
     pub(super) async fn check_prewrite(&self, waiter: u64, errors: &mut Vec<KeyError>) {
         let Some(lock) = errors.first().and_then(|error| error.locked.as_ref()) else { return };
         let holder = lock.lock_version;

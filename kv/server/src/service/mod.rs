@@ -5,7 +5,7 @@
 //! | `admission.rs` | checks a request against the key format and the bounds |
 //! | `bounds.rs` | the bounds on timestamps and lock TTLs |
 //! | `views.rs` | how raw requests and transactions skip each other's records |
-//! | `answer.rs` | turns a callback's result into a response; request metrics and timeouts |
+//! | `execute.rs` | runs one request and builds its response; request metrics and timeouts |
 //! | `request_memory.rs` | limits the memory of requests that are being received |
 //! | `response_memory.rs` | counts the memory of a response until its last byte is sent |
 //! | `frames.rs` | intercepts body frames for those two files |
@@ -31,10 +31,10 @@
 
 mod adapters;
 mod admission;
-mod answer;
 mod bounds;
 mod chunks;
 mod commands;
+mod execute;
 mod frames;
 mod gate;
 mod lock_waits;
@@ -49,7 +49,7 @@ mod tikv;
 mod views;
 
 pub use commands::Commands;
-pub use gate::{Gate, Work};
+pub use gate::{InFlightRequests, TimeoutLayer};
 pub use off_thread::{LongReads, OffThread};
 pub use read_pools::ReadPools;
 pub use request_memory::RequestMemoryLayer;
@@ -59,8 +59,8 @@ pub use streams::RaftStreams;
 // The names of these types in earlier releases.
 #[doc(hidden)]
 pub use self::{
-    read_pools::ReadPools as Ways, request_memory::RequestMemoryLayer as Coming,
-    response_memory::ResponseMemoryLayer as Held,
+    gate::InFlightRequests as Work, gate::TimeoutLayer as Gate, read_pools::ReadPools as Ways,
+    request_memory::RequestMemoryLayer as Coming, response_memory::ResponseMemoryLayer as Held,
 };
 
 pub(crate) use admission::Admission;
@@ -81,7 +81,7 @@ use crate::stopping::Stopping;
 /// clone.
 #[derive(Clone)]
 pub struct Service {
-    ways: Arc<ReadPools>,
+    pools: Arc<ReadPools>,
     streams: Option<Arc<RaftStreams>>,
     control: Option<Arc<Control>>,
     metrics: Arc<Metrics>,
@@ -109,7 +109,7 @@ impl Service {
     /// snapshots from other stores, and `control` executes region splits. A standalone store passes `None`
     /// for both, and then rejects those calls. `commands` configures the `BatchCommands` streams.
     pub fn new(
-        ways: ReadPools,
+        pools: ReadPools,
         streams: Option<Arc<RaftStreams>>,
         control: Option<Arc<Control>>,
         metrics: Arc<Metrics>,
@@ -117,9 +117,9 @@ impl Service {
         commands: CommandStreams,
     ) -> Service {
         let lock_waits = Arc::new(LockWaits::new(control.as_ref().map(|control| control.pd())));
-        let ways = Arc::new(ways);
+        let pools = Arc::new(pools);
         Service {
-            ways,
+            pools,
             streams,
             control,
             metrics,

@@ -11,60 +11,60 @@ use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 /// The maximum number of write callbacks that run in one batch.
-const TOLD_AT_ONCE: usize = 256;
+const CALLBACK_BATCH_MAX: usize = 256;
 /// The maximum number of long reads, such as scans, that run concurrently. Further long reads wait, and hold
 /// no engine snapshot while they do.
 pub(super) const LONG_READS_MAX: usize = 16;
 
-type Answer = Box<dyn FnOnce() + Send>;
+type ReadyCallback = Box<dyn FnOnce() + Send>;
 
 /// A storage whose read and write callbacks run on a Tokio runtime. The raftstore would call them on the
 /// thread that applies the log, where a long scan would delay all regions of that thread.
 pub struct OffThread {
     storage: Arc<dyn Storage>,
     runtime: Handle,
-    answers: UnboundedSender<Answer>,
+    callbacks: UnboundedSender<ReadyCallback>,
 }
 
 impl OffThread {
     /// Wraps `storage`, so that its callbacks run on the current runtime.
     pub fn new(storage: Arc<dyn Storage>) -> OffThread {
-        let (answers, waiting) = unbounded_channel();
-        tokio::spawn(tell(waiting));
-        OffThread { storage, runtime: Handle::current(), answers }
+        let (callbacks, waiting) = unbounded_channel();
+        tokio::spawn(run_callbacks(waiting));
+        OffThread { storage, runtime: Handle::current(), callbacks }
     }
 }
 
 /// Runs the callbacks of completed writes as they arrive in `waiting`. The raftstore completes many writes at
 /// a time, often from one connection. Running their callbacks in one task lets the responses be sent
 /// together, without waking a thread for each.
-async fn tell(mut waiting: UnboundedReceiver<Answer>) {
+async fn run_callbacks(mut waiting: UnboundedReceiver<ReadyCallback>) {
     let mut round = Vec::new();
-    while waiting.recv_many(&mut round, TOLD_AT_ONCE).await > 0 {
-        round.drain(..).for_each(|answer| answer());
+    while waiting.recv_many(&mut round, CALLBACK_BATCH_MAX).await > 0 {
+        round.drain(..).for_each(|callback| callback());
     }
 }
 
 impl Storage for OffThread {
     fn async_snapshot(&self, context: &Context, callback: Callback<Box<dyn Reader>>) {
         let runtime = self.runtime.clone();
-        let hand_over = move |reader| {
+        let forward = move |reader| {
             // A read that was served immediately is already on a runtime thread.
             if Handle::try_current().is_ok() {
                 return callback(reader);
             }
             runtime.spawn(async move { callback(reader) });
         };
-        self.storage.async_snapshot(context, Box::new(hand_over));
+        self.storage.async_snapshot(context, Box::new(forward));
     }
 
     fn async_write(&self, context: &Context, guard_term: u64, modifies: Vec<Modify>, callback: Callback<()>) {
-        let answers = self.answers.clone();
-        let hand_over = move |result| {
+        let callbacks = self.callbacks.clone();
+        let forward = move |result| {
             // An error means that the runtime has ended, and all connections with it.
-            let _ = answers.send(Box::new(move || callback(result)));
+            let _ = callbacks.send(Box::new(move || callback(result)));
         };
-        self.storage.async_write(context, guard_term, modifies, Box::new(hand_over));
+        self.storage.async_write(context, guard_term, modifies, Box::new(forward));
     }
 
     fn writable_range(&self, context: &Context) -> Result<KeyRange> {
@@ -80,22 +80,22 @@ impl Storage for OffThread {
 pub struct LongReads {
     storage: Arc<dyn Storage>,
     runtime: Handle,
-    places: Arc<Semaphore>,
-    rests: bool,
+    permits: Arc<Semaphore>,
+    is_throttled: bool,
 }
 
 impl LongReads {
     /// Wraps `storage`, so that its reads run on the blocking threads of the current runtime.
     pub fn new(storage: Arc<dyn Storage>) -> LongReads {
-        let places = Arc::new(Semaphore::new(LONG_READS_MAX));
-        LongReads { storage, runtime: Handle::current(), places, rests: true }
+        let permits = Arc::new(Semaphore::new(LONG_READS_MAX));
+        LongReads { storage, runtime: Handle::current(), permits, is_throttled: true }
     }
 
     /// Returns this storage with write throttling turned off. Normally, the storage pauses after each write
     /// in order to slow down range deletions, which write many batches. For a request that writes only once,
     /// the pause would only add latency.
-    pub fn without_rest(self) -> LongReads {
-        LongReads { rests: false, ..self }
+    pub fn without_throttling(self) -> LongReads {
+        LongReads { is_throttled: false, ..self }
     }
 }
 
@@ -106,13 +106,13 @@ impl Storage for LongReads {
 
     fn async_snapshot(&self, context: &Context, callback: Callback<Box<dyn Reader>>) {
         let (storage, runtime, context) = (self.storage.clone(), self.runtime.clone(), *context);
-        let places = self.places.clone();
+        let permits = self.permits.clone();
         self.runtime.spawn(async move {
-            let place = places.acquire_owned().await.expect("the semaphore is never closed");
+            let permit = permits.acquire_owned().await.expect("the semaphore is never closed");
             let read = move |reader| {
                 runtime.spawn_blocking(move || {
                     callback(reader);
-                    drop(place);
+                    drop(permit);
                 });
             };
             // Take the snapshot only after the permit, because an engine snapshot keeps old data on disk.
@@ -127,7 +127,7 @@ impl Storage for LongReads {
     /// threads and the disk only half of the time. Without it, other clients' writes would fall behind until
     /// the deletion ends.
     fn async_write(&self, context: &Context, guard_term: u64, modifies: Vec<Modify>, callback: Callback<()>) {
-        if !self.rests {
+        if !self.is_throttled {
             return self.storage.async_write(context, guard_term, modifies, callback);
         }
         let (runtime, began) = (self.runtime.clone(), Instant::now());

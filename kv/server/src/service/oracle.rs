@@ -12,7 +12,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the store stops asking the scheduler for commit timestamps after such a request has failed.
 /// During this time, one-phase commits fall back to two-phase commit at once, instead of each waiting for a
 /// timeout.
-const PAUSE: Duration = Duration::from_secs(2);
+const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 /// A client of the scheduler's timestamp oracle. Concurrent commits get their timestamps with one shared
 /// request.
@@ -30,7 +30,7 @@ impl SchedulerOracle {
 impl TimestampOracle for SchedulerOracle {
     fn timestamp(&self, done: Box<dyn FnOnce(Option<u64>) + Send>) {
         let failed_at = *self.failed_at.lock().unwrap_or_else(PoisonError::into_inner);
-        if failed_at.is_some_and(|failed_at| failed_at.elapsed() < PAUSE) {
+        if failed_at.is_some_and(|failed_at| failed_at.elapsed() < RETRY_AFTER) {
             return done(None);
         }
         let (mut pd, failed_at) = (self.pd.clone(), self.failed_at.clone());

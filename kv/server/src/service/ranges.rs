@@ -7,13 +7,13 @@ use client::{Client, Options};
 use kv::client::Link;
 use kv::codec::{encode_key, first_key_from};
 use kv::engine::Cf;
-use kv::service::{KvService, settle};
+use kv::service::{KvService, into_response};
 use proto::kvrpcpb::*;
 use proto::recoverypb::KeyFormat;
 use tonic::{Response, Status};
 
 use super::Service;
-use super::answer::{answer, status};
+use super::execute::{execute, status};
 use super::views::View;
 
 impl Service {
@@ -31,15 +31,15 @@ impl Service {
         request: RawDeleteRangeRequest,
     ) -> Result<Response<RawDeleteRangeResponse>, Status> {
         const NAME: &str = "RawDeleteRange";
-        let way = self.ways.delete_range(&request);
+        let pool = self.pools.delete_range(&request);
         if let Some(admission) = &self.admission
             && Cf::of_client(&request.cf) == Some(Cf::Default)
             && !matches!(admission.formats.cached(), KeyFormat::Raw | KeyFormat::Mixed)
         {
             let has_skipped = Arc::new(AtomicBool::new(false));
-            let raw_only = way.with_raw_view(View::Raw(has_skipped.clone()));
+            let raw_only = pool.with_raw_view(View::Raw(has_skipped.clone()));
             let response =
-                answer(self, &raw_only, NAME, request.clone(), KvService::raw_delete_range).await?;
+                execute(self, &raw_only, NAME, request.clone(), KvService::raw_delete_range).await?;
             if !has_skipped.load(Ordering::Relaxed)
                 || *response.get_ref() != RawDeleteRangeResponse::default()
             {
@@ -49,11 +49,13 @@ impl Service {
                 Ok(true) => {}
                 Ok(false) => return Ok(response),
                 Err(error) => {
-                    return settle(Err(error.into())).map(Response::new).map_err(|error| status(&error));
+                    return into_response(Err(error.into()))
+                        .map(Response::new)
+                        .map_err(|error| status(&error));
                 }
             }
         }
-        answer(self, way, NAME, request, KvService::raw_delete_range).await
+        execute(self, pool, NAME, request, KvService::raw_delete_range).await
     }
 
     /// Deletes all versions of a range of transactional keys, in all regions. The deletion goes through each
@@ -70,8 +72,8 @@ impl Service {
         } else if let Some(control) = &self.control {
             delete_in_all_regions(Client::new(control.pd(), Options::default()), request).await?
         } else {
-            let way = self.ways.delete_range(&request);
-            let response = answer(self, way, "KvDeleteRange", request, KvService::kv_delete_range).await?;
+            let pool = self.pools.delete_range(&request);
+            let response = execute(self, pool, "KvDeleteRange", request, KvService::kv_delete_range).await?;
             let DeleteRangeResponse { region_error, error } = response.into_inner();
             region_error.map_or(error, |error| error.message)
         };

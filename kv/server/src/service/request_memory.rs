@@ -8,16 +8,16 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use http_body::Frame;
-use kv::service::Budget;
+use kv::service::MemoryBudget;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::server::NamedService;
 
-use super::frames::each_frame;
+use super::frames::map_frames;
 use super::gate::{is_command_stream, is_stream};
 
-const NO_ROOM: &str =
+const BUDGET_EXHAUSTED: &str =
     "the requests that the store is receiving exceed its memory limit (requests_bytes_max): retry later";
 
 /// Middleware that counts a request's bytes against a budget until the request has been read. Streams from
@@ -25,13 +25,13 @@ const NO_ROOM: &str =
 #[derive(Clone)]
 pub struct RequestMemoryLayer<S> {
     inner: S,
-    budget: Budget,
+    budget: MemoryBudget,
 }
 
 impl<S> RequestMemoryLayer<S> {
     /// Wraps `inner`, allowing at most `bytes_max` bytes of partly received requests.
     pub fn new(inner: S, bytes_max: u64) -> RequestMemoryLayer<S> {
-        RequestMemoryLayer { inner, budget: Budget::new(bytes_max) }
+        RequestMemoryLayer { inner, budget: MemoryBudget::new(bytes_max) }
     }
 }
 
@@ -53,15 +53,19 @@ impl<S: Service<http::Request<Body>>> Service<http::Request<Body>> for RequestMe
             return self.inner.call(request);
         }
         // The reader drops the body after reading it, which releases the charge.
-        let charge = Arc::new(self.budget.open());
+        let reservation = Arc::new(self.budget.new_reservation());
         if is_command_stream(&request) {
             // The stream's handler clears the charge after each message that it has read.
-            request.extensions_mut().insert(charge.clone());
+            request.extensions_mut().insert(reservation.clone());
         }
         let counted = move |frame: Frame<Bytes>| {
             let bytes = frame.data_ref().map_or(0, Bytes::len);
-            if charge.grow(bytes as u64) { Ok(frame) } else { Err(Status::resource_exhausted(NO_ROOM)) }
+            if reservation.grow(bytes as u64) {
+                Ok(frame)
+            } else {
+                Err(Status::resource_exhausted(BUDGET_EXHAUSTED))
+            }
         };
-        self.inner.call(request.map(|body| each_frame(body, counted)))
+        self.inner.call(request.map(|body| map_frames(body, counted)))
     }
 }

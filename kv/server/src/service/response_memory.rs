@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use kv::service::Charge;
+use kv::service::Reservation;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service, http};
 use tonic::server::NamedService;
 
 use super::chunks::{AcceptsChunks, ChunkedBody};
-use super::frames::each_frame;
+use super::frames::map_frames;
 
 /// Middleware that keeps a response counted against the store's memory budget until its body has been sent.
 #[derive(Clone)]
@@ -45,27 +45,27 @@ where
             if let Some(chunked) = response.extensions_mut().remove::<ChunkedBody>() {
                 *response.body_mut() = chunked.take();
             }
-            let charge = response.extensions_mut().remove::<Arc<Charge>>();
-            let Some(charge) = charge else { return Ok(response) };
-            let held = move |bytes| hold(bytes, charge.clone());
-            Ok(response.map(|body| each_frame(body, move |frame| Ok(frame.map_data(&held)))))
+            let reservation = response.extensions_mut().remove::<Arc<Reservation>>();
+            let Some(reservation) = reservation else { return Ok(response) };
+            let held = move |bytes| with_reservations(bytes, reservation.clone());
+            Ok(response.map(|body| map_frames(body, move |frame| Ok(frame.map_data(&held)))))
         })
     }
 }
 
-/// Attaches the memory reservations `charges` to `bytes`, so that they are released only when the returned
-/// bytes are dropped.
-pub(super) fn hold(bytes: Bytes, charges: impl Send + 'static) -> Bytes {
-    Bytes::from_owner(HeldBytes { bytes, _charges: charges })
+/// Attaches the memory reservations `reservations` to `bytes`, so that they are released only when the
+/// returned bytes are dropped.
+pub(super) fn with_reservations(bytes: Bytes, reservations: impl Send + 'static) -> Bytes {
+    Bytes::from_owner(ReservedBytes { bytes, _reservations: reservations })
 }
 
 /// A chunk of a response body. While it exists, the response stays counted against the store's memory budget.
-struct HeldBytes<C> {
+struct ReservedBytes<C> {
     bytes: Bytes,
-    _charges: C,
+    _reservations: C,
 }
 
-impl<C> AsRef<[u8]> for HeldBytes<C> {
+impl<C> AsRef<[u8]> for ReservedBytes<C> {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
@@ -80,14 +80,14 @@ mod tests {
 
     use http_body::Frame;
     use http_body_util::{BodyExt, StreamBody};
-    use kv::service::Budget;
+    use kv::service::MemoryBudget;
     use tonic::Status;
 
     use super::*;
 
-    /// A fake HTTP service for these tests. For each response, it reserves memory in the `Budget` and
+    /// A fake HTTP service for these tests. For each response, it reserves memory in the `MemoryBudget` and
     /// attaches the reservation. The response's body consists of two data frames.
-    struct Answers(Budget);
+    struct Answers(MemoryBudget);
 
     impl Service<http::Request<()>> for Answers {
         type Response = http::Response<Body>;
@@ -99,19 +99,19 @@ mod tests {
         }
 
         fn call(&mut self, _: http::Request<()>) -> Self::Future {
-            let charge = self.0.open();
-            assert!(charge.grow(9));
+            let reservation = self.0.new_reservation();
+            assert!(reservation.grow(9));
             let frames = ["one", "two"].map(|text| Ok::<_, Status>(Frame::data(Bytes::from(text))));
             let body = Body::new(StreamBody::new(tokio_stream::iter(frames)));
             let mut response = http::Response::new(body);
-            response.extensions_mut().insert(Arc::new(charge));
+            response.extensions_mut().insert(Arc::new(reservation));
             ready(Ok(response))
         }
     }
 
     #[tokio::test]
     async fn an_answer_counts_until_its_last_byte_is_gone() {
-        let budget = Budget::new(100);
+        let budget = MemoryBudget::new(100);
         let mut service = ResponseMemoryLayer(Answers(budget.clone()));
         let (parts, mut body) = service.call(http::Request::new(())).await.unwrap().into_parts();
         // Drop the response's head, as the HTTP library does after writing it.

@@ -1,7 +1,7 @@
 //! Implements the gRPC service `tikvpb.Tikv`. A macro generates its methods from a table of request types.
 //!
-//! A request arrives either as a unary call or on a `BatchCommands` stream. In both cases, the store rejects it
-//! if it sets an unsupported field ([`rpc::fields`]), and otherwise runs the handler that its row names.
+//! A request arrives either as a unary call or on a `BatchCommands` stream. In both cases, the store rejects
+//! it if it sets an unsupported field ([`rpc::fields`]), and otherwise runs the handler that its row names.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use kv::service::{KvService, LockHints};
 use proto::kvrpcpb::*;
 use proto::raft_serverpb::{Done, RaftMessage, SnapshotChunk};
 use proto::tikvpb::batch_commands_request::request::Cmd as Command;
-use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
+use proto::tikvpb::batch_commands_response::response::Cmd as BatchedResponse;
 use proto::tikvpb::{
     BatchCommandsRequest, BatchCommandsResponse, CoprocessorRejection, KeyRejection, TextRejection,
 };
@@ -21,9 +21,9 @@ use rpc::served::tikv_server::Tikv;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::Service;
-use super::answer::{answer, answer_batch_get, status};
-use super::chunks::{AcceptsChunks, ChunkedBody, Listing};
+use super::chunks::{AcceptsChunks, ChunkableResponse, ChunkedBody};
 use super::commands::{Commands, Outcome, outcome, rejection};
+use super::execute::{execute, execute_batch_get, status};
 use super::streams::RaftStreams;
 
 pub(super) type Reply<T> = Result<Response<T>, Status>;
@@ -31,9 +31,9 @@ pub(super) type Batches = BoxStream<'static, Result<BatchCommandsResponse, Statu
 
 /// Passes the table of RPC methods to the macro `$define`. The braces in a row say how the request is served:
 ///
-/// - `{ metric: NAME, pool: POOL }` calls the [`KvService`] method of the same name. `NAME` labels the request
-///   in the metrics, and `POOL` is the method of `ReadPools` that chooses its threads. The pool `batch_get`
-///   depends on the size of the response too.
+/// - `{ metric: NAME, pool: POOL }` calls the [`KvService`] method of the same name. `NAME` labels the
+///   request in the metrics, and `POOL` is the method of `ReadPools` that chooses its threads. The pool
+///   `batch_get` depends on the size of the response too.
 /// - `{ handler: METHOD }` calls that method of [`Service`].
 ///
 /// `batched VARIANT` names the enum variant that carries the request on a `BatchCommands` stream.
@@ -88,10 +88,10 @@ pub(super) use with_methods;
 /// Expands to the call that serves one request, as the braces in its row of the table say.
 macro_rules! serve {
     ($service:ident, $request:ident, $method:ident, { metric: $name:literal, pool: batch_get }) => {
-        answer_batch_get(&$service, $name, $request, KvService::$method)
+        execute_batch_get(&$service, $name, $request, KvService::$method)
     };
     ($service:ident, $request:ident, $method:ident, { metric: $name:literal, pool: $pool:ident }) => {
-        answer(&$service, $service.ways.$pool(&$request), $name, $request, KvService::$method)
+        execute(&$service, $service.pools.$pool(&$request), $name, $request, KvService::$method)
     };
     ($service:ident, $request:ident, $method:ident, { handler: $handler:ident }) => {
         $service.$handler($request)
@@ -138,29 +138,29 @@ macro_rules! define_service {
                 let service = self.for_request(extra);
                 match command {
                     $($(Command::$variant(request) => match (service, *request) {
-                        (Ok(service), request) => outcome(serve!(service, request, $method, $how).await, Answer::$variant),
-                        (Err(why), _) => rejection(Status::invalid_argument(why), Answer::$variant),
+                        (Ok(service), request) => outcome(serve!(service, request, $method, $how).await, BatchedResponse::$variant),
+                        (Err(why), _) => rejection(Status::invalid_argument(why), BatchedResponse::$variant),
                     },)?)*
                     Command::Prewrite(request) => match service {
-                        Ok(service) => outcome(service.prewrite(*request).await, Answer::Prewrite),
-                        Err(why) => rejection(Status::invalid_argument(why), Answer::Prewrite),
+                        Ok(service) => outcome(service.prewrite(*request).await, BatchedResponse::Prewrite),
+                        Err(why) => rejection(Status::invalid_argument(why), BatchedResponse::Prewrite),
                     },
-                    Command::Import(_) => unsupported("KvImport", |error| Answer::Import(TextRejection { error })),
-                    Command::Gc(_) => unsupported("KvGC", |why| Answer::Gc(abort(why))),
+                    Command::Import(_) => unsupported("KvImport", |error| BatchedResponse::Import(TextRejection { error })),
+                    Command::Gc(_) => unsupported("KvGC", |why| BatchedResponse::Gc(abort(why))),
                     Command::Coprocessor(_) => unsupported("Coprocessor", |other_error| {
-                        Answer::Coprocessor(CoprocessorRejection { other_error })
+                        BatchedResponse::Coprocessor(CoprocessorRejection { other_error })
                     }),
                     Command::CheckSecondaryLocks(_) => {
-                        unsupported("KvCheckSecondaryLocks", |why| Answer::CheckSecondaryLocks(abort(why)))
+                        unsupported("KvCheckSecondaryLocks", |why| BatchedResponse::CheckSecondaryLocks(abort(why)))
                     }
                     Command::RawCoprocessor(_) => {
-                        unsupported("RawCoprocessor", |error| Answer::RawCoprocessor(TextRejection { error }))
+                        unsupported("RawCoprocessor", |error| BatchedResponse::RawCoprocessor(TextRejection { error }))
                     }
                     Command::FlashbackToVersion(_) => unsupported("KvFlashbackToVersion", |error| {
-                        Answer::FlashbackToVersion(TextRejection { error })
+                        BatchedResponse::FlashbackToVersion(TextRejection { error })
                     }),
                     Command::PrepareFlashbackToVersion(_) => unsupported("KvPrepareFlashbackToVersion", |error| {
-                        Answer::PrepareFlashbackToVersion(TextRejection { error })
+                        BatchedResponse::PrepareFlashbackToVersion(TextRejection { error })
                     }),
                 }
             }
@@ -173,7 +173,12 @@ with_methods!(define_service);
 impl Service {
     /// Passes a unary `request` to `serve`, unless it sets an unsupported field. A large response is sent in
     /// chunks.
-    async fn serve_unary<'a, Q, A: kv::service::Response + Listing, F: Future<Output = Reply<A>>>(
+    async fn serve_unary<
+        'a,
+        Q,
+        A: kv::service::Response + ChunkableResponse,
+        F: Future<Output = Reply<A>>,
+    >(
         &'a self,
         request: Request<Decoded<Q>>,
         serve: impl FnOnce(Cow<'a, Service>, Q) -> F,
@@ -220,17 +225,18 @@ impl Service {
     /// Serves a request for pessimistic locks. If another transaction holds a lock on one of the keys, waits
     /// a limited time for its release.
     async fn pessimistic_lock(&self, request: PessimisticLockRequest) -> Reply<PessimisticLockResponse> {
-        let way = self.ways.by_key_count(&request);
+        let pool = self.pools.by_key_count(&request);
         let attempt =
-            || answer(self, way, "KvPessimisticLock", request.clone(), KvService::kv_pessimistic_lock);
+            || execute(self, pool, "KvPessimisticLock", request.clone(), KvService::kv_pessimistic_lock);
         self.lock_waits.run(&request, attempt).await
     }
 
     /// Serves a prewrite. If the request asks for one-phase commit and that is possible, also commits the
     /// transaction.
     async fn prewrite(&self, request: PrewriteRequest) -> Reply<FullPrewriteResponse> {
-        let (way, start_ts) = (self.ways.by_key_count(&request), request.start_version);
-        let mut response = answer(self, way, "KvPrewrite", request, KvService::kv_prewrite_or_commit).await?;
+        let (pool, start_ts) = (self.pools.by_key_count(&request), request.start_version);
+        let mut response =
+            execute(self, pool, "KvPrewrite", request, KvService::kv_prewrite_or_commit).await?;
         if response.get_ref().one_pc_commit_ts > 0 {
             self.one_phase_commits.add(1);
             self.lock_waits.wake(start_ts);
@@ -259,11 +265,11 @@ impl Service {
 }
 
 /// Returns the error response for a command in a `BatchCommands` stream that TinyKV does not implement.
-/// `method` is the name of the equivalent unary RPC, and `answer` builds the command's response from the
+/// `method` is the name of the equivalent unary RPC, and `wrap` builds the command's response from the
 /// error message.
-fn unsupported(method: &str, answer: impl FnOnce(String) -> Answer) -> Outcome {
+fn unsupported(method: &str, wrap: impl FnOnce(String) -> BatchedResponse) -> Outcome {
     let status = rpc::unsupported::status(&format!("/tikvpb.Tikv/{method}"));
-    Outcome { answer: Some(answer(status.message().to_owned())), status: Some(status), charge: None }
+    Outcome { response: Some(wrap(status.message().to_owned())), status: Some(status), reservation: None }
 }
 
 fn abort(why: String) -> KeyRejection {

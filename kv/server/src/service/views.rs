@@ -39,10 +39,10 @@ impl View {
     /// Returns a copy of `service` that reads the storage through the filter `self`, and so does not see the
     /// records that the filter hides.
     pub(crate) fn of(self, service: &KvService) -> KvService {
-        service.by_way_of(Arc::new(Viewed { inner: service.storage(), view: self }))
+        service.with_storage(Arc::new(Filtered { inner: service.storage(), view: self }))
     }
 
-    fn shows(&self, cf: Cf, key: &[u8]) -> bool {
+    fn is_visible(&self, cf: Cf, key: &[u8]) -> bool {
         match self {
             View::Transactional => is_transactional_key(cf, key),
             View::Raw(has_hidden) if is_transactional_key(cf, key) => {
@@ -67,15 +67,15 @@ impl View {
 
 /// A storage or a reader whose records are filtered by a `View`, which hides either raw or transactional
 /// records.
-struct Viewed<T> {
+struct Filtered<T> {
     inner: T,
     view: View,
 }
 
-impl Storage for Viewed<Arc<dyn Storage>> {
+impl Storage for Filtered<Arc<dyn Storage>> {
     fn async_snapshot(&self, context: &Context, callback: Callback<Box<dyn Reader>>) {
         let view = self.view.clone();
-        let apply = move |inner| -> Box<dyn Reader> { Box::new(Viewed { inner, view }) };
+        let apply = move |inner| -> Box<dyn Reader> { Box::new(Filtered { inner, view }) };
         self.inner.async_snapshot(context, Box::new(move |reader| callback(reader.map(apply))));
     }
 
@@ -88,7 +88,7 @@ impl Storage for Viewed<Arc<dyn Storage>> {
     }
 }
 
-impl Reader for Viewed<Box<dyn Reader>> {
+impl Reader for Filtered<Box<dyn Reader>> {
     fn get_cf(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>> {
         Ok(self.inner.get_cf(cf, key)?.map(|value| self.view.value(cf, value)))
     }
@@ -96,7 +96,7 @@ impl Reader for Viewed<Box<dyn Reader>> {
     fn scan_cf(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<Iter<'_>> {
         let view = &self.view;
         Ok(Box::new(self.inner.scan_cf(cf, start, end)?.filter_map(move |pair| match pair {
-            Ok((key, value)) => view.shows(cf, &key).then(|| Ok((key, view.value(cf, value)))),
+            Ok((key, value)) => view.is_visible(cf, &key).then(|| Ok((key, view.value(cf, value)))),
             Err(error) => Some(Err(error)),
         })))
     }

@@ -98,7 +98,7 @@ async fn register(scheduler: &str, address: String) {
     let leader = Some(region.peers[0]);
     let heartbeat =
         RegionHeartbeatRequest { region: Some(region), leader, term: 6, ..RegionHeartbeatRequest::default() };
-    pd.open_heartbeats().await.unwrap().tell(vec![heartbeat]).await.unwrap();
+    pd.open_heartbeats().await.unwrap().exchange(vec![heartbeat]).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -159,7 +159,8 @@ impl Storage for Late {
 async fn what_is_under_way_when_the_store_stops_is_answered() {
     let (late, (stop, stopping)) = (Arc::new(Late::default()), server::stopping::channel());
     let commands = CommandStreams { requests_max: 8, stopping };
-    let service = Service::new(support::ways(late.clone()), None, None, Arc::default(), PATIENCE, commands);
+    let service =
+        Service::new(support::read_pools(late.clone()), None, None, Arc::default(), PATIENCE, commands);
     let (requests, mut answers) = open(support::serve(service).await).await;
     let request = |id: u64| BatchCommandsRequest {
         requests: vec![Request { cmd: put(&id.to_string()) }],

@@ -187,8 +187,8 @@ async fn scans_leave_the_threads_that_carry_connections_free() {
     let slow = Slow::default();
     let storage = slow.clone();
     let addr = runtime.spawn(async move {
-        let ways = support::ways(Arc::new(storage));
-        let service = Service::new(ways, None, None, Arc::default(), PATIENCE, support::no_streams());
+        let read_pools = support::read_pools(Arc::new(storage));
+        let service = Service::new(read_pools, None, None, Arc::default(), PATIENCE, support::no_streams());
         support::serve(service).await.to_string()
     });
     let addr = addr.await.unwrap();

@@ -1,8 +1,8 @@
 //! Replays the loop in which TiKV's Go client, client-go, retries a read that has met locks.
 //!
 //! The client checks the status of each lock's transaction, lists the finished ones in the next request's
-//! context, and retries without a backoff. It resolves their locks in the background. Here that never happens,
-//! as when the store rejects writes.
+//! context, and retries without a backoff. It resolves their locks in the background. Here that never
+//! happens, as when the store rejects writes.
 
 use bytes::Bytes;
 use prost::Message;
@@ -156,7 +156,8 @@ async fn reads_pass_the_locks_of_finished_transactions() {
     let dir = tempfile::tempdir().unwrap();
     let running = server::server::start(support::standalone(dir.path())).await.unwrap();
     let (store, long) = (channel(running.addr).await, "long".repeat(100));
-    // Columns: key, its old value, start timestamp, new value, whether that is committed, and the visible value.
+    // Columns: key, its old value, start timestamp, new value, whether that is committed, and the visible
+    // value.
     let cases = [
         ("a", Some("old"), 20, None, true, None),
         ("b", Some("old"), 21, Some("new"), true, Some("new")),

@@ -83,7 +83,7 @@ async fn a_put_finds_the_next_leader_with_any_attempt_timeout() {
         let hung = Replica::Hung(Mutex::default());
         for replica in [hung, Replica::follower(usize::MAX), Replica::follower(REQUESTS_UNTIL_ELECTED)] {
             let streams = CommandStreams { requests_max: 128, stopping: stopping.clone() };
-            let (pools, metrics) = (support::ways(Arc::new(replica)), Arc::new(Metrics::default()));
+            let (pools, metrics) = (support::read_pools(Arc::new(replica)), Arc::new(Metrics::default()));
             let address =
                 support::serve(Service::new(pools, None, None, metrics, HOUR, streams)).await.to_string();
             let id = pd.alloc_id().await.unwrap();
@@ -94,7 +94,7 @@ async fn a_put_finds_the_next_leader_with_any_attempt_timeout() {
         let leader = region.peers.iter().find(|peer| peer.store_id == ids[0]).copied();
         let heartbeat =
             RegionHeartbeatRequest { region: Some(region), leader, term: 6, ..Default::default() };
-        pd.open_heartbeats().await.unwrap().tell(vec![heartbeat]).await.unwrap();
+        pd.open_heartbeats().await.unwrap().exchange(vec![heartbeat]).await.unwrap();
 
         let mut client = Client::new(pd, Options { timeout: HOUR, attempt_timeout, repeat_unknown: true });
         let put = tokio::time::timeout(support::wait::TIMEOUT, client.put("", b"k", b"v")).await;

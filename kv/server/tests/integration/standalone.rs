@@ -151,10 +151,10 @@ impl Storage for Silent {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_without_an_answer_are_given_up() {
-    let ways = support::ways(Arc::new(Silent::default()));
+    let read_pools = support::read_pools(Arc::new(Silent::default()));
     let metrics = Arc::new(Metrics::default());
     let timeout = Duration::from_millis(200);
-    let service = Service::new(ways, None, None, metrics.clone(), timeout, support::no_streams());
+    let service = Service::new(read_pools, None, None, metrics.clone(), timeout, support::no_streams());
     let mut client = TikvClient::new(channel(support::serve(service).await).await);
     let refused = client.raw_get(get("k")).await.unwrap_err();
     assert_eq!(refused.code(), Code::DeadlineExceeded);

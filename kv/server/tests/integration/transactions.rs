@@ -227,8 +227,8 @@ async fn a_deadlock_across_stores_aborts_one_transaction_before_any_lock_expires
     cluster.stop().await;
 }
 
-/// Each transaction locks one key, and writes the other's key without locking it. So at least one of the waits
-/// is that of a prewrite.
+/// Each transaction locks one key, and writes the other's key without locking it. So at least one of the
+/// waits is that of a prewrite.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deadlock_with_a_commit_is_detected_before_any_lock_expires() {
     let cluster = Cluster::start(1).await;

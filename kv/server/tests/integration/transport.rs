@@ -149,8 +149,8 @@ fn snap_manager() -> SnapManager {
 /// stream, so that every sender passes the cluster id check. That simulates a store of TinyKV's first
 /// release, which has no such check.
 fn serve(listener: tokio::net::TcpListener, streams: RaftStreams, cluster_id: Option<u64>) {
-    let (ways, streams) = (support::ways(Arc::new(NoStorage)), Some(Arc::new(streams)));
-    let service = Service::new(ways, streams, None, Arc::default(), PATIENCE, support::no_streams());
+    let (read_pools, streams) = (support::read_pools(Arc::new(NoStorage)), Some(Arc::new(streams)));
+    let service = Service::new(read_pools, streams, None, Arc::default(), PATIENCE, support::no_streams());
     let service = TikvServer::new(service).max_decoding_message_size(usize::MAX);
     let service = InterceptedService::new(service, move |mut request: tonic::Request<()>| {
         cluster_id.map(|id| request.metadata_mut().insert("tinykv-cluster-id", id.into()));

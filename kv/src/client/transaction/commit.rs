@@ -1,9 +1,10 @@
 //! Two-phase commit: prewrite every key, commit the primary key, and then commit the secondary keys.
 //!
 //! The prewrites go to all regions at once, so two transactions can each lock a key that the other needs. The
-//! older one then gives up instead of waiting, which it loses nothing by: the younger one's commit or rollback
-//! record would make it conflict anyway. Transactions thus wait only for older ones, and never in a cycle. A
-//! pessimistic lock may be released without a record, so waits for those are left to the deadlock detector.
+//! older one then gives up instead of waiting, which it loses nothing by: the younger one's commit or
+//! rollback record would make it conflict anyway. Transactions thus wait only for older ones, and never in a
+//! cycle. A pessimistic lock may be released without a record, so waits for those are left to the deadlock
+//! detector.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,7 @@ use proto::kvrpcpb::prewrite_request::PessimisticAction;
 use proto::kvrpcpb::*;
 
 use crate::client::Transaction;
-use crate::client::batch::{PendingKeys, group, release_locks, requests_for};
+use crate::client::batch::{PendingKeys, batch_len, release_locks, requests_for};
 use crate::client::error::{Error, Result, describe};
 use crate::client::link::{Link, is_parallel};
 use crate::client::locks::{check_responses, is_pessimistic};
@@ -100,7 +101,7 @@ impl<L: Link> Transaction<'_, L> {
             for (result, batch) in sent.iter().zip(&batches) {
                 if result
                     .as_ref()
-                    .map_or_else(|lost| lost.may_have_effect, |response| response.errors.is_empty())
+                    .map_or_else(|rpc_error| rpc_error.may_have_effect, |response| response.errors.is_empty())
                 {
                     prewritten.extend(batch.iter().cloned());
                 }
@@ -164,7 +165,7 @@ impl<L: Link> Transaction<'_, L> {
         let (key, mut attempts, mut may_have_effect) = (encode_key(&keys[0]), 0, false);
         loop {
             let count = match self.link.region_end(&key).await {
-                Ok(end) => group(keys, &end, |_| 0),
+                Ok(end) => batch_len(keys, &end, |_| 0),
                 // The primary key alone decides the outcome, whichever regions hold the other keys.
                 Err(_) => 1,
             };
@@ -180,9 +181,9 @@ impl<L: Link> Transaction<'_, L> {
                 Ok(CommitResponse { error: Some(error), .. }) => {
                     return Err(Error::Conflict(describe(&error)));
                 }
-                Err(lost) => {
-                    may_have_effect |= lost.may_have_effect;
-                    lost.why
+                Err(rpc_error) => {
+                    may_have_effect |= rpc_error.may_have_effect;
+                    rpc_error.why
                 }
             };
             if !self.link.rest(attempts).await {
@@ -236,10 +237,5 @@ impl Committed {
         let Committed { commit_ts: commit_version, secondaries, start_ts: start_version } = self;
         let request = |keys| CommitRequest { start_version, keys, commit_version, context: None };
         release_locks(link, secondaries, request).await;
-    }
-
-    #[doc(hidden)]
-    pub async fn tidy(self, link: &mut impl Link) {
-        self.commit_secondaries(link).await;
     }
 }

@@ -25,7 +25,7 @@ impl<L: Link> Transaction<'_, L> {
             // The timestamp 0 means that the store has written locks, which also stop any delayed attempt.
             Ok(Some(commit_ts)) => Ok((commit_ts > 0).then_some(commit_ts)),
             // An attempt without a response may have committed, or may still do so.
-            _ if may_have_effect => self.decide(&keys[0]).await.map(Some),
+            _ if may_have_effect => self.resolve_own_outcome(&keys[0]).await.map(Some),
             // A store of an earlier release rejects the flag. An invalid request is rejected again.
             Err(Error::Refused(_)) => Ok(None),
             outcome => outcome,
@@ -46,7 +46,7 @@ impl<L: Link> Transaction<'_, L> {
             let request = self.prewrite_request(&keys[0], keys, self.lock_ttl());
             let request = PrewriteOrCommit(PrewriteRequest { try_one_pc: true, ..request });
             let sent = self.link.send(&encode_key(&keys[0]), request).await;
-            *may_have_effect |= sent.as_ref().is_err_and(|lost| lost.may_have_effect);
+            *may_have_effect |= sent.as_ref().is_err_and(|rpc_error| rpc_error.may_have_effect);
             let errors = |response: &mut FullPrewriteResponse| std::mem::take(&mut response.errors);
             match check_response(&mut *self.link, self.start_ts, sent, errors).await? {
                 Ok(response) => return Ok(Some(response.one_pc_commit_ts)),
@@ -62,7 +62,7 @@ impl<L: Link> Transaction<'_, L> {
     ///
     /// # Errors
     /// [`Error::Conflict`] if the transaction is rolled back, or [`Error::Unknown`].
-    async fn decide(&mut self, primary: &Bytes) -> Result<u64> {
+    async fn resolve_own_outcome(&mut self, primary: &Bytes) -> Result<u64> {
         let (start_ts, unknown) = (self.start_ts, |error: Error| Error::Unknown(error.to_string()));
         let request = CheckTxnStatusRequest {
             primary_key: primary.clone(),

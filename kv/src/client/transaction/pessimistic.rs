@@ -16,8 +16,8 @@ impl<L: Link> Transaction<'_, L> {
     /// transaction's snapshot. Waits while another transaction holds a lock on the key.
     ///
     /// A later write of the key causes no write conflict at the commit, provided that the lock's TTL has not
-    /// expired by then. A write that may be based on the snapshot is still checked for conflicts: one that was
-    /// buffered before the lock, or after a read that returned an older value than the lock did.
+    /// expired by then. A write that may be based on the snapshot is still checked for conflicts: one that
+    /// was buffered before the lock, or after a read that returned an older value than the lock did.
     ///
     /// # Errors
     /// After an error the key is not locked, and the transaction may go on or be rolled back.

@@ -7,25 +7,25 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use crate::engine::Cf;
-use crate::service::{CommandId, Full, Held, LatchLimits, Latches, Wanted};
+use crate::service::{CommandId, LatchGuard, LatchLimits, LatchSet, LatchTableFull, Latches};
 use crate::storage::KeyRange;
 
 type Done = Arc<Mutex<Vec<&'static str>>>;
-type Slot = Arc<Mutex<Option<Held>>>;
+type Slot = Arc<Mutex<Option<LatchGuard>>>;
 
 const NO_LIMITS: LatchLimits = LatchLimits { waiting_max: usize::MAX, bytes_max: u64::MAX };
 
-fn keys(keys: &[&'static str]) -> Wanted {
-    Wanted::Keys(Cf::Default, keys.iter().map(|key| Bytes::from_static(key.as_bytes())).collect())
+fn keys(keys: &[&'static str]) -> LatchSet {
+    LatchSet::Keys(Cf::Default, keys.iter().map(|key| Bytes::from_static(key.as_bytes())).collect())
 }
 
-fn range(start: &'static str, end: &'static str) -> Wanted {
-    Wanted::Range(Cf::Default, KeyRange { start: start.into(), end: end.into() })
+fn range(start: &'static str, end: &'static str) -> LatchSet {
+    LatchSet::Range(Cf::Default, KeyRange { start: start.into(), end: end.into() })
 }
 
 /// Requests the `wanted` latches. Once they are acquired, appends `name` to `done` and stores the guard in
 /// the returned slot, from which the test can release it.
-fn take(latches: &Latches, name: &'static str, wanted: Wanted, done: &Done) -> Slot {
+fn take(latches: &Latches, name: &'static str, wanted: LatchSet, done: &Done) -> Slot {
     let slot = Slot::default();
     let (kept, done) = (slot.clone(), done.clone());
     latches.acquire(wanted, 1, move |held| {
@@ -47,7 +47,7 @@ fn keys_are_taken_in_the_order_of_arrival_and_others_pass_by() {
     let ab = take(&latches, "ab", keys(&["a", "b"]), &done);
     let b = take(&latches, "b", keys(&["b"]), &done);
     let c = take(&latches, "c", keys(&["c"]), &done);
-    let lock_a = Wanted::Keys(Cf::Lock, BTreeSet::from([Bytes::from_static(b"a")]));
+    let lock_a = LatchSet::Keys(Cf::Lock, BTreeSet::from([Bytes::from_static(b"a")]));
     let other_family = take(&latches, "lock", lock_a, &done);
     assert_eq!(*done.lock().unwrap(), ["a", "c", "lock"], "b waits behind ab, which came first");
     let_go(&a);
@@ -68,7 +68,7 @@ fn a_range_keeps_its_own_keys_away_and_no_others() {
     let c = take(&latches, "c", keys(&["c"]), &done);
     let others = ["a", "d", "z"].map(|key| take(&latches, key, keys(&[key]), &done));
     let beside = take(&latches, "d..", range("e", "f"), &done);
-    let other_family = Wanted::Range(Cf::Lock, KeyRange::default());
+    let other_family = LatchSet::Range(Cf::Lock, KeyRange::default());
     let other_family = take(&latches, "lock", other_family, &done);
     assert_eq!(*done.lock().unwrap(), ["b", "a", "d", "z", "d..", "lock"]);
     let_go(&b);
@@ -99,7 +99,7 @@ fn a_long_queue_does_not_overflow_the_stack() {
 #[test]
 fn what_is_too_much_is_refused_at_once_and_leaves_nothing_behind() {
     let latches = Latches::new(LatchLimits { waiting_max: 2, bytes_max: 10 });
-    let told: Arc<Mutex<Vec<Option<Full>>>> = Arc::default();
+    let told: Arc<Mutex<Vec<Option<LatchTableFull>>>> = Arc::default();
     let (held, done) = (Slot::default(), Done::default());
     let ask = |key: &'static str, bytes| {
         let (told, held) = (told.clone(), held.clone());
@@ -119,7 +119,7 @@ fn what_is_too_much_is_refused_at_once_and_leaves_nothing_behind() {
     assert_eq!(ask("a", 1), None, "two wait already");
     assert!(ask("z", 1).is_some(), "one that need not wait");
     assert_eq!(ask("z", 9), None, "bytes");
-    latches.give_up(second);
+    latches.cancel(second);
     assert!(ask("a", 1).is_some(), "who has gone has left his place");
     let refused = told.lock().unwrap().iter().filter(|told| told.is_some()).count();
     assert_eq!(refused, 3);
@@ -131,7 +131,7 @@ fn what_is_too_much_is_refused_at_once_and_leaves_nothing_behind() {
 /// commands that `ends` selects.
 #[derive(Clone, Debug)]
 struct Step {
-    wanted: Vec<Wanted>,
+    wanted: Vec<LatchSet>,
     /// The commands to end in the second half of this test step. Each pair picks one command by a random
     /// index:
     ///
@@ -144,9 +144,9 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let key = || prop::sample::select(vec!["", "a", "b", "c", "d", "e"]);
     let cf = || prop::sample::select(vec![Cf::Default, Cf::Default, Cf::Lock]);
     let some = (cf(), prop::collection::btree_set(key().prop_map(Bytes::from), 1..4))
-        .prop_map(|(cf, keys)| Wanted::Keys(cf, keys));
+        .prop_map(|(cf, keys)| LatchSet::Keys(cf, keys));
     let range = (cf(), key(), key())
-        .prop_map(|(cf, start, end)| Wanted::Range(cf, KeyRange { start: start.into(), end: end.into() }));
+        .prop_map(|(cf, start, end)| LatchSet::Range(cf, KeyRange { start: start.into(), end: end.into() }));
     let wanted = prop_oneof![3 => some, 1 => range];
     let ends = prop::collection::vec(any::<(bool, prop::sample::Index)>(), 0..4);
     let step = (prop::collection::vec(wanted, 1..4), ends);
@@ -160,15 +160,15 @@ type Here = BTreeMap<u64, (CommandId, BTreeSet<Key>)>;
 
 /// Returns the keys that lie in `wanted`, which is a set of keys or a key range. A range holds infinitely
 /// many keys, so the result is limited to eleven sample keys: the six that the test uses, and five near them.
-fn touches(wanted: &Wanted) -> BTreeSet<Key> {
+fn touches(wanted: &LatchSet) -> BTreeSet<Key> {
     let universe = ["", "a", "aa", "b", "bb", "c", "cc", "d", "dd", "e", "ee"];
     let is_wanted = |key: &str| match wanted {
-        Wanted::Keys(_, keys) => keys.contains(key.as_bytes()),
-        Wanted::Range(_, KeyRange { start, end }) => {
+        LatchSet::Keys(_, keys) => keys.contains(key.as_bytes()),
+        LatchSet::Range(_, KeyRange { start, end }) => {
             key.as_bytes() >= start && (end.is_empty() || key.as_bytes() < end)
         }
     };
-    let (Wanted::Keys(cf, _) | Wanted::Range(cf, _)) = wanted;
+    let (LatchSet::Keys(cf, _) | LatchSet::Range(cf, _)) = wanted;
     universe.into_iter().filter(|key| is_wanted(key)).map(|key| (*cf, key)).collect()
 }
 
@@ -180,7 +180,7 @@ proptest! {
     #[test]
     fn exactly_those_run_whose_keys_no_earlier_one_has(steps in steps()) {
         let latches = Latches::new(NO_LIMITS);
-        let running: Arc<Mutex<BTreeMap<u64, Held>>> = Arc::default();
+        let running: Arc<Mutex<BTreeMap<u64, LatchGuard>>> = Arc::default();
         // The reference model: a plain list of the commands that have not ended.
         let mut here = Here::new();
         let mut count = 0;
@@ -207,7 +207,7 @@ proptest! {
                     let held = running.lock().unwrap().remove(&name);
                     drop(held);
                 } else {
-                    latches.give_up(id);
+                    latches.cancel(id);
                 }
                 check(&latches, &running, &here)?;
             }
@@ -225,7 +225,7 @@ proptest! {
 
 fn check(
     latches: &Latches,
-    running: &Mutex<BTreeMap<u64, Held>>,
+    running: &Mutex<BTreeMap<u64, LatchGuard>>,
     here: &Here,
 ) -> std::result::Result<(), TestCaseError> {
     let mut taken: BTreeSet<Key> = BTreeSet::new();

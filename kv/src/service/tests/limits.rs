@@ -12,11 +12,11 @@ use proto::kvrpcpb::{
 
 use super::{Slow, answer, swap, taken};
 use crate::engine::{Cf, Engine, MemEngine, WriteBatch};
-use crate::service::{AnswerLimits, KvService, LatchLimits, ServiceLimits};
+use crate::service::{KvService, LatchLimits, ResponseLimits, ServiceLimits};
 use crate::storage::{Error, Result, StandaloneStorage};
 
 const LIMITS: ServiceLimits = ServiceLimits {
-    answer: AnswerLimits { bytes_max: 1000, pairs_max: 50 },
+    answer: ResponseLimits { bytes_max: 1000, pairs_max: 50 },
     answers_bytes_max: 100_000,
     write_bytes_max: 500,
     writes: LatchLimits { waiting_max: 3, bytes_max: 2000 },
@@ -85,7 +85,7 @@ proptest! {
                 prop_assert_eq!(again.kvs.len(), pairs as usize);
             }
         }
-        prop_assert_eq!(service.answers().used(), 0, "an answer that is gone still counts");
+        prop_assert_eq!(service.response_budget().used(), 0, "an answer that is gone still counts");
     }
 }
 
@@ -143,21 +143,21 @@ fn all_answers_together_are_bounded_until_their_last_byte_is_gone() {
     let request = RawScanRequest { limit: 1, ..RawScanRequest::default() };
     let mut kept = Vec::new();
     let refused = loop {
-        let caller = service.caller();
-        let answer = scan(&service.for_caller(&caller), request.clone()).unwrap();
+        let caller = service.cancel_guard();
+        let answer = scan(&service.with_cancel_guard(&caller), request.clone()).unwrap();
         if let Some(error) = answer.region_error {
             break error;
         }
-        assert!(caller.answer_charge().bytes() > 900);
-        kept.push(caller.answer_charge());
+        assert!(caller.response_reservation().bytes() > 900);
+        kept.push(caller.response_reservation());
         assert!(kept.len() < 6, "nothing is ever refused");
     };
     assert!(refused.server_is_busy.is_some(), "{refused:?}");
-    assert!(!kept.is_empty() && service.answers().used() <= 5000);
+    assert!(!kept.is_empty() && service.response_budget().used() <= 5000);
     kept.pop();
     assert!(scan(&service, request).unwrap().region_error.is_none(), "what is gone has made room");
     kept.clear();
-    assert_eq!(service.answers().used(), 0);
+    assert_eq!(service.response_budget().used(), 0);
 }
 
 #[test]
@@ -237,9 +237,9 @@ fn writes_that_wait_are_bounded_and_whoever_goes_away_leaves_his_place() {
         ..RawPutRequest::default()
     };
     service.raw_put(put("first"), answer().0);
-    let callers = [service.caller(), service.caller(), service.caller()];
+    let callers = [service.cancel_guard(), service.cancel_guard(), service.cancel_guard()];
     for caller in &callers {
-        service.for_caller(caller).raw_put(put("waits"), answer().0);
+        service.with_cancel_guard(caller).raw_put(put("waits"), answer().0);
     }
     let (callback, slot) = answer();
     service.raw_put(put("refused"), callback);
@@ -273,9 +273,9 @@ fn writes_that_wait_are_bounded_and_whoever_goes_away_leaves_his_place() {
 fn a_write_that_has_begun_goes_on_without_its_caller() {
     let (storage, engine) = Slow::new(0);
     let service = KvService::new(Arc::new(storage.clone()));
-    let caller = service.caller();
+    let caller = service.cancel_guard();
     service
-        .for_caller(&caller)
+        .with_cancel_guard(&caller)
         .raw_put(RawPutRequest { key: "k".into(), ..RawPutRequest::default() }, answer().0);
     drop(caller);
     assert_eq!(service.latches().len(), 1);

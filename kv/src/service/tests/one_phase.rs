@@ -196,7 +196,7 @@ fn reads_wait_from_before_the_timestamp_until_after_the_write() {
         service.kv_prewrite_or_commit(one_phase(vec![put("k")]), done);
         storage.serve(7);
 
-        let readers = service.by_way_of(storage.storage.clone());
+        let readers = service.with_storage(storage.storage.clone());
         let early = read(&readers, kind, version);
         oracle.respond(Some(20));
         let late = read(&readers, kind, version);

@@ -6,7 +6,7 @@ use std::task::{Poll, Waker};
 
 use super::txn::{everything, service};
 use super::*;
-use crate::client::{self, Call, Link, Lost, Transaction};
+use crate::client::{self, Call, Link, RpcError, Transaction};
 use crate::codec::encode_key;
 use crate::engine::{Engine, WriteBatch};
 use crate::service::TimestampOracle;
@@ -70,16 +70,16 @@ impl Flaky {
 }
 
 impl Link for Flaky {
-    async fn timestamp(&mut self) -> std::result::Result<u64, Lost> {
+    async fn timestamp(&mut self) -> std::result::Result<u64, RpcError> {
         Ok(self.oracle.next())
     }
 
-    async fn region_end(&mut self, key: &[u8]) -> std::result::Result<Bytes, Lost> {
+    async fn region_end(&mut self, key: &[u8]) -> std::result::Result<Bytes, RpcError> {
         let boundary = encode_key(b"m");
         Ok(if self.is_split && key < &boundary[..] { boundary.into() } else { Bytes::new() })
     }
 
-    async fn send<C: Call>(&mut self, _: &[u8], call: C) -> std::result::Result<C::Answer, Lost> {
+    async fn send<C: Call>(&mut self, _: &[u8], call: C) -> std::result::Result<C::Answer, RpcError> {
         let (service, (done, response)) = (self.service.clone(), answer());
         let serve = move || call.serve(&service, done);
         let Some((fate, then)) = self.script.take() else {
@@ -96,7 +96,7 @@ impl Link for Flaky {
             self.collect_garbage();
         }
         let is_refused = fate == Fate::Rejected;
-        Err(Lost { may_have_effect: !is_refused, is_refused, why: format!("{fate:?}") })
+        Err(RpcError { may_have_effect: !is_refused, is_refused, why: format!("{fate:?}") })
     }
 
     fn now_ms(&self) -> u64 {

@@ -240,7 +240,8 @@ fn long_keys_are_resolved_and_collected_in_entries_of_a_bounded_size() {
         ask(&service, KvService::kv_prewrite, prewrite(vec![put(key(n))])).unwrap();
     }
     let longest = Arc::new(std::sync::atomic::AtomicU64::new(0));
-    let bounded = service.by_way_of(Arc::new(Longest { engine: engine.clone(), longest: longest.clone() }));
+    let bounded =
+        service.with_storage(Arc::new(Longest { engine: engine.clone(), longest: longest.clone() }));
     let request = ResolveLockRequest { start_version: 10, commit_version: 20, ..Default::default() };
     assert_eq!(ask(&bounded, KvService::kv_resolve_lock, request).unwrap().error, None);
     assert!(everything(&engine).iter().all(|(cf, ..)| *cf != Cf::Lock), "all of them");

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::task::{self, Poll, Waker};
 
 use bytes::Bytes;
-use kv::client::{Call, Link, Lost, Transaction, resolve_locks};
+use kv::client::{Call, Link, RpcError, Transaction, resolve_locks};
 use kv::codec::encode_key;
 use kv::service::ServiceLimits;
 use kv::txn::time;
@@ -21,18 +21,18 @@ const SPLIT_KEY: &[u8] = b"z";
 struct TwoRegions(Store);
 
 impl Link for TwoRegions {
-    async fn timestamp(&mut self) -> Result<u64, Lost> {
+    async fn timestamp(&mut self) -> Result<u64, RpcError> {
         Ok(self.0.timestamp())
     }
 
-    async fn region_end(&mut self, key: &[u8]) -> Result<Bytes, Lost> {
+    async fn region_end(&mut self, key: &[u8]) -> Result<Bytes, RpcError> {
         Ok(Some(encode_key(SPLIT_KEY)).filter(|end| key < &end[..]).unwrap_or_default().into())
     }
 
-    async fn send<C: Call>(&mut self, _: &[u8], call: C) -> Result<C::Answer, Lost> {
+    async fn send<C: Call>(&mut self, _: &[u8], call: C) -> Result<C::Answer, RpcError> {
         let mut response = self.0.send(call);
         match C::take_region_error(&mut response) {
-            Some(error) => Err(Lost { may_have_effect: false, is_refused: true, why: error.message }),
+            Some(error) => Err(RpcError { may_have_effect: false, is_refused: true, why: error.message }),
             None => Ok(response),
         }
     }

@@ -6,7 +6,7 @@ use std::sync::{Arc, mpsc};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use kv::client::{Call, Link, Lost};
+use kv::client::{Call, Link, RpcError};
 use kv::codec::encode_key;
 use kv::engine::MemEngine;
 use kv::service::{KvService, TimestampOracle};
@@ -28,8 +28,8 @@ impl TimestampOracle for Counter {
     }
 }
 
-/// A link to an in-memory store. Clones reach the same store. The client believes that each first byte of a key
-/// has a region of its own.
+/// A link to an in-memory store. Clones reach the same store. The client believes that each first byte of a
+/// key has a region of its own.
 #[derive(Clone)]
 pub struct LocalLink {
     service: KvService,
@@ -60,21 +60,21 @@ impl LocalLink {
 }
 
 impl Link for LocalLink {
-    async fn timestamp(&mut self) -> Result<u64, Lost> {
+    async fn timestamp(&mut self) -> Result<u64, RpcError> {
         self.waits.push("timestamp".to_owned());
         Ok(self.oracle.next())
     }
 
-    async fn region_end(&mut self, key: &[u8]) -> Result<Bytes, Lost> {
+    async fn region_end(&mut self, key: &[u8]) -> Result<Bytes, RpcError> {
         // A scan from the empty key sees the whole store as one region.
         Ok(if (1..b'z').contains(&key[0]) { encode_key(&[key[0] + 1]).into() } else { Bytes::new() })
     }
 
-    async fn send<C: Call>(&mut self, key: &[u8], request: C) -> Result<C::Answer, Lost> {
+    async fn send<C: Call>(&mut self, key: &[u8], request: C) -> Result<C::Answer, RpcError> {
         self.send_all(vec![(Bytes::copy_from_slice(key), request)]).await.remove(0)
     }
 
-    async fn send_all<C: Call>(&mut self, calls: Vec<(Bytes, C)>) -> Vec<Result<C::Answer, Lost>> {
+    async fn send_all<C: Call>(&mut self, calls: Vec<(Bytes, C)>) -> Vec<Result<C::Answer, RpcError>> {
         assert!(calls.len() <= self.concurrency);
         self.waits.push(format!("{} {}", calls.len(), C::PATH.trim_start_matches("/tikvpb.Tikv/Kv")));
         let send = |(key, request): (Bytes, C)| {
@@ -82,7 +82,7 @@ impl Link for LocalLink {
                 return Ok(self.serve(request));
             };
             self.failing.remove(position);
-            Err(Lost { may_have_effect: false, is_refused: false, why: "not the leader".to_owned() })
+            Err(RpcError { may_have_effect: false, is_refused: false, why: "not the leader".to_owned() })
         };
         calls.into_iter().map(send).collect()
     }

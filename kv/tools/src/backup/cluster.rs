@@ -10,7 +10,7 @@ use anyhow::{Result, bail};
 use bytes::Bytes;
 use client::pd::{self, Pd};
 use client::{Client, Options, Security};
-use kv::client::{Call, Link, Lost};
+use kv::client::{Call, Link, RpcError};
 use kv::engine::{Cf, KEY_BYTES_MAX};
 use proto::kvrpcpb::{KvPair, RawScanRequest};
 use tokio::time::Instant;
@@ -127,12 +127,12 @@ impl Cluster {
             };
             match attempt.await {
                 Ok((response, region_end)) => return Ok((count, response, region_end)),
-                Err(Lost { is_refused: true, .. }) if count > 1 => count_max = count / 2,
-                Err(Lost { is_refused: true, why, .. }) => return Err(Rejected(why).into()),
-                Err(Lost { why, .. }) if !self.waits_for_space && why.contains(DISK_FULL_TEXT) => {
+                Err(RpcError { is_refused: true, .. }) if count > 1 => count_max = count / 2,
+                Err(RpcError { is_refused: true, why, .. }) => return Err(Rejected(why).into()),
+                Err(RpcError { why, .. }) if !self.waits_for_space && why.contains(DISK_FULL_TEXT) => {
                     return Err(DiskFull(why).into());
                 }
-                Err(Lost { why, .. }) => backoff.wait(why).await?,
+                Err(RpcError { why, .. }) => backoff.wait(why).await?,
             }
         }
     }

@@ -77,7 +77,7 @@ pub fn spawn_store(path: &Path, flags: &[&str]) -> Process {
 }
 
 /// Returns the thread pools on which a gRPC service runs its reads of `storage`.
-pub fn ways(storage: Arc<dyn Storage>) -> ReadPools {
+pub fn read_pools(storage: Arc<dyn Storage>) -> ReadPools {
     ReadPools::new(&KvService::new(storage.clone()), storage)
 }
 

@@ -19,7 +19,7 @@ use crate::check::records::{Records, parse};
 use crate::check::words::{shorten_timestamps, timestamp};
 use crate::sim::World;
 use crate::sim::workloads::link::SentRequest;
-use crate::sim::workloads::money::{Told, is_of_transactions};
+use crate::sim::workloads::money::{ReportedOutcome, is_of_transactions};
 use crate::sim::world::reply::Reply;
 
 /// The records of all keys at one moment, by user key.
@@ -126,16 +126,16 @@ impl World<'_> {
         if self.recorder.is_none() {
             return;
         }
-        let (start_ts, told) = self.txn_clients.all[client].progress();
-        let outcome = match told {
+        let (start_ts, reported) = self.txn_clients.all[client].progress();
+        let outcome = match reported {
             _ if start_ts == 0 => return,
             _ if has_crashed => "its client crashes".to_owned(),
-            Told::Committed(commit_ts) if commit_ts > start_ts => {
+            ReportedOutcome::Committed(commit_ts) if commit_ts > start_ts => {
                 format!("ends, committed at {}", timestamp(commit_ts))
             }
-            Told::Committed(_) => "ends without writing".to_owned(),
-            Told::Failed => "ends with an error, and must have no effect".to_owned(),
-            Told::Nothing => "ends, and its client does not know the outcome".to_owned(),
+            ReportedOutcome::Committed(_) => "ends without writing".to_owned(),
+            ReportedOutcome::Failed => "ends with an error, and must have no effect".to_owned(),
+            ReportedOutcome::Nothing => "ends, and its client does not know the outcome".to_owned(),
         };
         let transaction = timestamp(start_ts);
         let text = format!("txn {transaction}: {outcome}");

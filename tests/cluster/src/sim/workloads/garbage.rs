@@ -16,11 +16,11 @@ use crate::sim::World;
 use crate::sim::world::event::TxnClientEvent;
 
 /// The maximum time until a store learns of a new safe point, in microseconds.
-const HEARD_US: u64 = 5_000;
+const PROPAGATION_US_MAX: u64 = 5_000;
 /// The minimum interval between two advances of the GC safe point, in microseconds. It is longer than the
-/// time that a new safe point needs to reach every store (`HEARD_US`). So all stores learn of one safe point
-/// before the next is set.
-const APART_US: u64 = 12_000;
+/// time that a new safe point needs to reach every store (`PROPAGATION_US_MAX`). So all stores learn of one
+/// safe point before the next is set.
+const ADVANCE_INTERVAL_US_MIN: u64 = 12_000;
 
 /// The GC safe point of a cluster.
 #[derive(Clone, Copy, Default)]
@@ -49,22 +49,22 @@ impl World<'_> {
     /// the index of the transaction client that requested the advance.
     ///
     /// Does nothing if `safe_point` is not above the current safe point, or if the last advance was less than
-    /// `APART_US` microseconds ago.
+    /// `ADVANCE_INTERVAL_US_MIN` microseconds ago.
     pub fn move_safe_point(&mut self, txn_client: usize, safe_point: u64) {
         let known = self.txn_clients.safe_point;
-        if safe_point <= known.now || (known.now > 0 && self.now < known.moved_us + APART_US) {
+        if safe_point <= known.now || (known.now > 0 && self.now < known.moved_us + ADVANCE_INTERVAL_US_MIN) {
             return;
         }
         self.txn_clients.safe_point = SafePoint { now: safe_point, before: known.now, moved_us: self.now };
         for store in 0..self.stores.len() {
-            let after = 1 + self.txn_client_draw(txn_client, HEARD_US);
-            self.ring(txn_client, after, TxnClientEvent::SafePoint { store });
+            let after = 1 + self.txn_client_draw(txn_client, PROPAGATION_US_MAX);
+            self.schedule_txn_event(txn_client, after, TxnClientEvent::SafePoint { store });
         }
     }
 
     /// Delivers the cluster's latest GC safe point to the store with index `store`, if that store is running.
     /// In each region that the store leads, it then deletes old versions up to the previous safe point.
-    pub fn hear_safe_point(&mut self, store: usize) -> Result<(), Wrong> {
+    pub fn on_safe_point(&mut self, store: usize) -> Result<(), Wrong> {
         let SafePoint { now, before, .. } = self.txn_clients.safe_point;
         let mut led = self.peer_statuses(store);
         led.retain(|peer| peer.raft.role == Role::Leader && before > 0);

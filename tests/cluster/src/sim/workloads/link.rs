@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 
 use bytes::Bytes;
-use kv::client::{Call, Link, Lost};
+use kv::client::{Call, Link, RpcError};
 use kv::service::KvService;
 use kv::storage;
 use prost::Message as _;
@@ -31,11 +31,11 @@ pub enum LinkRequest {
     RegionEnd(Bytes),
     /// A request to send an RPC to a store and get its answer. The first field is a key, which determines the
     /// region to contact. The second field is the function that executes the RPC on the receiving store.
-    Answer(Bytes, Serve),
+    Rpc(Bytes, Serve),
     /// A request to send several RPCs at once, and to get all their results.
     Round(Vec<RoundRpc>),
     /// A request to back off before the next retry. It holds the number of attempts made so far.
-    Rest(u32),
+    Backoff(u32),
     /// A request to advance the GC safe point to this timestamp.
     SafePoint(u64),
 }
@@ -61,14 +61,14 @@ pub enum LinkResponse {
     /// The end key of a region.
     RegionEnd(Bytes),
     /// The encoded response to an RPC.
-    Answer(Bytes),
+    Rpc(Bytes),
     /// The results of RPCs that were sent at once, in the order of the requests.
     Round(Vec<LinkResponse>),
     /// The request failed, for example because it timed out or because the client found no region for its
     /// key. The value describes the failure.
-    Lost(Lost),
-    /// The end of a backoff.
-    Rested,
+    Failed(RpcError),
+    /// The end of a request without a result, such as a backoff.
+    Done,
 }
 
 /// The mailbox through which a transaction's client code and the simulation exchange one request and response
@@ -77,10 +77,10 @@ pub enum LinkResponse {
 pub struct LinkSlot {
     /// The request that a running transaction is waiting on, such as an RPC or a request for a timestamp. The
     /// simulation takes it out, leaving `None`, when it starts to serve it.
-    pub want: Option<LinkRequest>,
+    pub request: Option<LinkRequest>,
     /// The response to the transaction's latest request. The simulation puts it here, and the transaction
     /// takes it out when it resumes.
-    pub got: Option<LinkResponse>,
+    pub response: Option<LinkResponse>,
     /// The virtual time, in microseconds.
     pub now_us: u64,
     /// The drift of the client's clock, in percent.
@@ -131,22 +131,22 @@ impl SimLink {
 
     /// Asks the scheduler to advance the GC safe point.
     pub async fn move_safe_point(&self, safe_point: u64) {
-        self.ask(LinkRequest::SafePoint(safe_point)).await;
+        self.request_and_wait(LinkRequest::SafePoint(safe_point)).await;
     }
 
     fn record<C: Call>(&self, call: &C) -> Option<(&'static str, Bytes)> {
         self.lock().is_recorded.then(|| (C::PATH, call.encode_to_vec().into()))
     }
 
-    fn ask(&self, want: LinkRequest) -> impl Future<Output = LinkResponse> + Send + use<> {
+    fn request_and_wait(&self, request: LinkRequest) -> impl Future<Output = LinkResponse> + Send + use<> {
         let link_slot = self.clone();
-        link_slot.lock().want = Some(want);
-        poll_fn(move |_| link_slot.lock().got.take().map_or(Poll::Pending, Poll::Ready))
+        link_slot.lock().request = Some(request);
+        poll_fn(move |_| link_slot.lock().response.take().map_or(Poll::Pending, Poll::Ready))
     }
 }
 
-fn lost(why: &str) -> Lost {
-    Lost { may_have_effect: true, is_refused: false, why: why.to_owned() }
+fn lost(why: &str) -> RpcError {
+    RpcError { may_have_effect: true, is_refused: false, why: why.to_owned() }
 }
 
 /// Returns the function that executes `call` on a store.
@@ -167,38 +167,38 @@ fn serve<C: Call>(mut call: C) -> Serve {
 }
 
 /// Decodes the result of an RPC of the type `C`.
-fn decode<C: Call>(result: LinkResponse) -> Result<C::Answer, Lost> {
+fn decode<C: Call>(result: LinkResponse) -> Result<C::Answer, RpcError> {
     match result {
-        LinkResponse::Answer(answer) => {
+        LinkResponse::Rpc(answer) => {
             C::Answer::decode(answer).map_err(|_| lost("the response cannot be decoded"))
         }
-        LinkResponse::Lost(lost) => Err(lost),
+        LinkResponse::Failed(lost) => Err(lost),
         _ => Err(lost("no response")),
     }
 }
 
 impl Link for SimLink {
-    async fn timestamp(&mut self) -> Result<u64, Lost> {
-        match self.ask(LinkRequest::Timestamp).await {
+    async fn timestamp(&mut self) -> Result<u64, RpcError> {
+        match self.request_and_wait(LinkRequest::Timestamp).await {
             LinkResponse::Timestamp(ts) => Ok(ts),
             _ => Err(lost("no timestamp")),
         }
     }
 
-    async fn region_end(&mut self, key: &[u8]) -> Result<Bytes, Lost> {
-        match self.ask(LinkRequest::RegionEnd(Bytes::copy_from_slice(key))).await {
+    async fn region_end(&mut self, key: &[u8]) -> Result<Bytes, RpcError> {
+        match self.request_and_wait(LinkRequest::RegionEnd(Bytes::copy_from_slice(key))).await {
             LinkResponse::RegionEnd(end) => Ok(end),
             _ => Err(lost("no region")),
         }
     }
 
-    async fn send<C: Call>(&mut self, key: &[u8], call: C) -> Result<C::Answer, Lost> {
+    async fn send<C: Call>(&mut self, key: &[u8], call: C) -> Result<C::Answer, RpcError> {
         let recorded = self.record(&call);
         self.lock().rpc = recorded;
-        decode::<C>(self.ask(LinkRequest::Answer(Bytes::copy_from_slice(key), serve(call))).await)
+        decode::<C>(self.request_and_wait(LinkRequest::Rpc(Bytes::copy_from_slice(key), serve(call))).await)
     }
 
-    async fn send_all<C: Call>(&mut self, mut calls: Vec<(Bytes, C)>) -> Vec<Result<C::Answer, Lost>> {
+    async fn send_all<C: Call>(&mut self, mut calls: Vec<(Bytes, C)>) -> Vec<Result<C::Answer, RpcError>> {
         if calls.len() == 1 {
             let (key, call) = calls.remove(0);
             return vec![self.send(&key, call).await];
@@ -209,7 +209,7 @@ impl Link for SimLink {
             let _ = self.region_end(&key).await;
             rpcs.push(RoundRpc { key, recorded: self.record(&call), serve: serve(call) });
         }
-        match self.ask(LinkRequest::Round(rpcs)).await {
+        match self.request_and_wait(LinkRequest::Round(rpcs)).await {
             LinkResponse::Round(results) => results.into_iter().map(decode::<C>).collect(),
             other => unreachable!("a round of RPCs got the response {other:?}"),
         }
@@ -225,7 +225,7 @@ impl Link for SimLink {
     }
 
     async fn rest(&mut self, attempts: u32) -> bool {
-        self.ask(LinkRequest::Rest(attempts)).await;
+        self.request_and_wait(LinkRequest::Backoff(attempts)).await;
         attempts < ATTEMPTS_MAX
     }
 

@@ -45,7 +45,7 @@ fn keys(set: u64) -> impl Iterator<Item = Bytes> {
 
 /// The outcome of a transaction, as its client saw it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Told {
+pub enum ReportedOutcome {
     /// The client has learned nothing about whether its transaction committed.
     #[default]
     Nothing,
@@ -57,13 +57,13 @@ pub enum Told {
 
 /// A client's record of one transaction.
 #[derive(Clone, Debug, Default)]
-pub struct Memory {
+pub struct TxnRecord {
     /// The transaction's timestamps, reads and writes.
     pub seen: Seen,
     /// The positions in `seen.reads` of the values that the transaction's scan returned or left out.
     pub scanned: Range<usize>,
     /// The outcome that the client saw.
-    pub told: Told,
+    pub reported: ReportedOutcome,
     /// The transaction's primary key, whose write record decides whether the transaction has committed. It is
     /// chosen just before the commit.
     pub primary: Bytes,
@@ -72,22 +72,22 @@ pub struct Memory {
 /// A record of one transaction's timestamps, reads, writes and outcome. The simulated client writes it, and
 /// the simulation reads it to check the run. The client updates it after each step, because the client may
 /// crash at any point.
-pub type Notes = Arc<Mutex<Memory>>;
+pub type SharedTxnRecord = Arc<Mutex<TxnRecord>>;
 
 /// Runs one simulated transaction with the real client code. `act` describes what the transaction does, and
 /// `link_slot` is its connection to the simulated cluster. Its reads, writes and outcome are recorded in
 /// `notes`, so that they can be checked later.
-pub async fn run(mut link_slot: SimLink, act: TxnAct, notes: Notes) {
+pub async fn run(mut link_slot: SimLink, act: TxnAct, notes: SharedTxnRecord) {
     link_slot.lock().skew_percent = act.skew_percent;
-    let told = transact(&mut link_slot, act, &notes).await;
-    notes.lock().expect("no panic poisons this lock").told = match told {
-        Ok(commit_ts) => Told::Committed(commit_ts),
-        Err(Error::Unknown(_)) => Told::Nothing,
-        Err(_) => Told::Failed,
+    let reported = transact(&mut link_slot, act, &notes).await;
+    notes.lock().expect("no panic poisons this lock").reported = match reported {
+        Ok(commit_ts) => ReportedOutcome::Committed(commit_ts),
+        Err(Error::Unknown(_)) => ReportedOutcome::Nothing,
+        Err(_) => ReportedOutcome::Failed,
     };
 }
 
-async fn transact(link_slot: &mut SimLink, act: TxnAct, notes: &Notes) -> kv::client::Result<u64> {
+async fn transact(link_slot: &mut SimLink, act: TxnAct, notes: &SharedTxnRecord) -> kv::client::Result<u64> {
     let note =
         |change: &dyn Fn(&mut Seen)| change(&mut notes.lock().expect("no panic poisons this lock").seen);
     let is_shipped = link_slot.lock().is_shipped;
@@ -104,9 +104,9 @@ async fn transact(link_slot: &mut SimLink, act: TxnAct, notes: &Notes) -> kv::cl
         let all = keys(u64::MAX).chain(pairs.keys().cloned());
         let reads: Vec<(Bytes, Option<Bytes>)> =
             all.map(|key| (key.clone(), pairs.get(&key).cloned())).collect();
-        let mut memory = notes.lock().expect("no panic poisons this lock");
-        memory.scanned = memory.seen.reads.len()..memory.seen.reads.len() + reads.len();
-        memory.seen.reads.extend(reads);
+        let mut record = notes.lock().expect("no panic poisons this lock");
+        record.scanned = record.seen.reads.len()..record.seen.reads.len() + reads.len();
+        record.seen.reads.extend(reads);
     }
     let locked = lock_keys(&mut txn, act, notes).await?;
     let mut writes = BTreeMap::new();
@@ -145,7 +145,7 @@ async fn transact(link_slot: &mut SimLink, act: TxnAct, notes: &Notes) -> kv::cl
         txn.primary_key().cloned().unwrap_or_default();
     let committed = txn.commit().await?;
     let commit_ts = committed.commit_ts;
-    notes.lock().expect("no panic poisons this lock").told = Told::Committed(commit_ts);
+    notes.lock().expect("no panic poisons this lock").reported = ReportedOutcome::Committed(commit_ts);
     committed.commit_secondaries(link_slot).await;
     Ok(commit_ts)
 }
@@ -155,7 +155,7 @@ async fn read_keys(
     txn: &mut Transaction<'_, SimLink>,
     keys: Vec<Bytes>,
     is_batched: bool,
-    notes: &Notes,
+    notes: &SharedTxnRecord,
 ) -> kv::client::Result<()> {
     let record = |read| notes.lock().expect("no panic poisons this lock").seen.reads.push(read);
     if is_batched {
@@ -176,7 +176,7 @@ async fn read_keys(
 async fn lock_keys(
     txn: &mut Transaction<'_, SimLink>,
     act: TxnAct,
-    notes: &Notes,
+    notes: &SharedTxnRecord,
 ) -> kv::client::Result<BTreeMap<Bytes, Option<Bytes>>> {
     let (mut wanted, mut locked) = (Vec::from_iter(keys(act.locks)), BTreeMap::new());
     if act.client.is_multiple_of(2) {
@@ -234,11 +234,11 @@ impl World<'_> {
         records::check(log.iter().filter(|entry| is_of_transactions(entry)), one_phase)?;
         let (mut history, commits) = (Vec::new(), committed_writes(&log));
         for notes in &self.txn_clients.notes {
-            let memory = notes.lock().expect("no panic poisons this lock").clone();
-            let primary = encode_key(&memory.primary);
-            let commit_ts = commits.get(&(memory.seen.start_ts, primary)).copied().unwrap_or(0);
-            let seen = Seen { commit_ts, ..memory.seen };
-            check_told(&seen, memory.told)?;
+            let record = notes.lock().expect("no panic poisons this lock").clone();
+            let primary = encode_key(&record.primary);
+            let commit_ts = commits.get(&(record.seen.start_ts, primary)).copied().unwrap_or(0);
+            let seen = Seen { commit_ts, ..record.seen };
+            check_reported_outcome(&seen, record.reported)?;
             history.push(seen);
         }
         let audit = history.last().map(|seen| &seen.reads[..]).unwrap_or_default();
@@ -247,8 +247,8 @@ impl World<'_> {
             cycles::check(&self.appenders())?;
         }
         let source = |transaction: usize, read: usize| {
-            let memory = self.txn_clients.notes[transaction].lock().expect("no panic poisons this lock");
-            if memory.scanned.contains(&read) { "a scan" } else { "a get" }.to_owned()
+            let record = self.txn_clients.notes[transaction].lock().expect("no panic poisons this lock");
+            if record.scanned.contains(&read) { "a scan" } else { "a get" }.to_owned()
         };
         harness::isolation::check_with_sources(&history, &source).map_err(isolation::to_violation)?;
         if self.has_transaction(|act| act.pays) {
@@ -270,10 +270,10 @@ impl World<'_> {
     /// whether it failed. Each value is a list to which earlier writers have appended their ids. A checker
     /// searches these records for dependency cycles that violate snapshot isolation.
     fn appenders(&self) -> Vec<Appender> {
-        let appender = |notes: &Notes| {
-            let Memory { seen, told, .. } = notes.lock().expect("no panic poisons this lock").clone();
+        let appender = |notes: &SharedTxnRecord| {
+            let TxnRecord { seen, reported, .. } = notes.lock().expect("no panic poisons this lock").clone();
             let reads = seen.reads.iter().map(|(key, list)| (key.clone(), names(list.as_ref()))).collect();
-            Appender { name: seen.start_ts, has_failed: told == Told::Failed, reads }
+            Appender { name: seen.start_ts, has_failed: reported == ReportedOutcome::Failed, reads }
         };
         self.txn_clients.notes.iter().map(appender).collect()
     }
@@ -294,10 +294,10 @@ fn committed_writes(log: &[Applied]) -> BTreeMap<(u64, Vec<u8>), u64> {
 
 /// Checks that the outcome reported to a transaction's client matches the outcome recorded on its primary
 /// key.
-fn check_told(seen: &Seen, told: Told) -> Result<(), Violation> {
+fn check_reported_outcome(seen: &Seen, reported: ReportedOutcome) -> Result<(), Violation> {
     let (start_ts, is) = (seen.start_ts, seen.commit_ts);
-    let seen = match told {
-        Told::Committed(ts) if ts != is && !seen.writes.is_empty() => format!(
+    let seen = match reported {
+        ReportedOutcome::Committed(ts) if ts != is && !seen.writes.is_empty() => format!(
             "the client of transaction {start_ts} was told that it committed at timestamp {ts}, but on its \
              primary key {}",
             if is == 0 {
@@ -306,7 +306,7 @@ fn check_told(seen: &Seen, told: Told) -> Result<(), Violation> {
                 format!("it is committed at timestamp {is}")
             }
         ),
-        Told::Failed if is > 0 => format!(
+        ReportedOutcome::Failed if is > 0 => format!(
             "the client of transaction {start_ts} was told that it had no effect, but on its primary key it \
              is committed at timestamp {is}"
         ),

@@ -17,7 +17,7 @@ use verdict::{Operation, Plan, TxnAct};
 
 use super::garbage::{self, SafePoint};
 use super::link::{LinkRequest, LinkResponse, RoundRpc, SentRequest, Serve, SimLink};
-use super::money::{self, AUDIT, Notes, Told};
+use super::money::{self, AUDIT, ReportedOutcome, SharedTxnRecord};
 use super::routing::Routing;
 use crate::sim::World;
 use crate::sim::world::event::{Event, TxnClientEvent};
@@ -25,11 +25,11 @@ use crate::sim::world::reply::Reply;
 use crate::sim::world::scheduler_msg::SchedulerMsg;
 
 /// The maximum network delay between a client and a store, in microseconds.
-const WAY_US: u64 = 1_500;
+const DELAY_US_MAX: u64 = 1_500;
 /// The timeout of a request, in microseconds.
-const PATIENCE_US: u64 = 200_000;
+const TIMEOUT_US: u64 = 200_000;
 /// The upper limit of the random delay before a transaction client retries a request, in microseconds.
-const REST_US: u64 = 40_000;
+const BACKOFF_US_MAX: u64 = 40_000;
 
 type Program = Pin<Box<dyn Future<Output = ()> + Send>>;
 
@@ -39,25 +39,25 @@ pub struct TxnClients {
     /// The transaction clients. Simulation events refer to a client by its index in this list.
     pub all: Vec<TxnClient>,
     /// The records of all transactions, in the order in which they started.
-    pub notes: Vec<Notes>,
+    pub notes: Vec<SharedTxnRecord>,
     /// The GC safe point. All transactions that started before it have ended.
     pub safe_point: SafePoint,
-    letters: Slab<TxnMessage>,
+    in_flight: Slab<TxnMessage>,
 }
 
 /// One transaction client.
 #[derive(Default)]
 pub struct TxnClient {
-    todo: VecDeque<(u64, TxnAct)>,
+    planned: VecDeque<(u64, TxnAct)>,
     program: Option<(Program, TxnAct)>,
     link_slot: SimLink,
     /// The record of the running transaction. It is empty while the client runs garbage collection.
-    notes: Notes,
+    notes: SharedTxnRecord,
     /// The sequence number of the request or backoff that the client is waiting for. Responses with an
     /// earlier number are ignored.
     wish: u64,
     /// The request that is waiting until the scheduler has told the client which region holds its key.
-    held: Option<LinkRequest>,
+    awaiting_region: Option<LinkRequest>,
     routing: Routing,
     /// The route of the request in flight.
     sent: Option<Route>,
@@ -84,9 +84,9 @@ struct TxnMessage {
 impl TxnClient {
     /// Returns the start timestamp of the client's latest transaction, and the outcome that the client knows.
     /// The timestamp is 0 if the client has not received one, or runs garbage collection.
-    pub fn progress(&self) -> (u64, Told) {
-        let memory = self.notes.lock().expect("no panic poisons this lock");
-        (memory.seen.start_ts, memory.told)
+    pub fn progress(&self) -> (u64, ReportedOutcome) {
+        let record = self.notes.lock().expect("no panic poisons this lock");
+        (record.seen.start_ts, record.reported)
     }
 
     /// Stops waiting for the RPCs that were sent at once, and returns their results. Those without a response
@@ -94,7 +94,7 @@ impl TxnClient {
     fn end_round(&mut self) -> LinkResponse {
         let mut time_out = |route: Route| {
             self.routing.on_timeout(&route);
-            LinkResponse::Lost(Failure::Unknown("no response".to_owned()).into())
+            LinkResponse::Failed(Failure::Unknown("no response".to_owned()).into())
         };
         LinkResponse::Round(self.round.drain(..).map(|result| result.unwrap_or_else(&mut time_out)).collect())
     }
@@ -110,7 +110,7 @@ impl TxnClients {
                 && !all.is_empty()
             {
                 let at = (act.client.max(1) as usize - 1) % all.len();
-                all[at].todo.push_back((timed.at_us, act));
+                all[at].planned.push_back((timed.at_us, act));
             }
         }
         TxnClients { all, ..TxnClients::default() }
@@ -118,18 +118,18 @@ impl TxnClients {
 
     /// Discards all planned transactions. Transactions in progress continue.
     pub fn forget_plans(&mut self) {
-        self.all.iter_mut().for_each(|txn_client| txn_client.todo.clear());
+        self.all.iter_mut().for_each(|txn_client| txn_client.planned.clear());
     }
 
     /// Returns whether no transaction is in progress or planned.
     pub fn are_idle(&self) -> bool {
-        self.all.iter().all(|txn_client| txn_client.program.is_none() && txn_client.todo.is_empty())
+        self.all.iter().all(|txn_client| txn_client.program.is_none() && txn_client.planned.is_empty())
     }
 
     /// Returns the index of the store to which a transaction client has sent a request. `slot` identifies
     /// that request among those in flight.
     pub fn store_of(&self, slot: usize) -> usize {
-        self.letters.get(slot).store
+        self.in_flight.get(slot).store
     }
 }
 
@@ -137,30 +137,30 @@ impl World<'_> {
     /// Makes the first client run a final transaction that reads all keys.
     pub fn begin_final_read_txn(&mut self) {
         if let Some(txn_client) = self.txn_clients.all.first_mut() {
-            txn_client.todo.push_back((self.now, AUDIT));
-            self.ring(0, 1, TxnClientEvent::Next);
+            txn_client.planned.push_back((self.now, AUDIT));
+            self.schedule_txn_event(0, 1, TxnClientEvent::Next);
         }
     }
 
     /// Schedules an event for a transaction client, `after_us` microseconds from now.
-    pub fn ring(&mut self, txn_client: usize, after_us: u64, what: TxnClientEvent) {
+    pub fn schedule_txn_event(&mut self, txn_client: usize, after_us: u64, what: TxnClientEvent) {
         self.queue.push(self.now + after_us, Event::TxnClient { txn_client, what });
     }
 
     /// Handles the event `what`, such as a response or a timeout, for one simulated transaction client. `at`
     /// is the client's index in the list of transaction clients.
-    pub fn on_bell(&mut self, at: usize, what: TxnClientEvent) -> Result<(), Wrong> {
+    pub fn on_txn_client_event(&mut self, at: usize, what: TxnClientEvent) -> Result<(), Wrong> {
         match what {
             TxnClientEvent::Next => self.begin_transaction(at),
-            TxnClientEvent::SafePoint { store } => self.hear_safe_point(store),
-            TxnClientEvent::Arrive { slot } => self.on_letter(slot),
+            TxnClientEvent::SafePoint { store } => self.on_safe_point(store),
+            TxnClientEvent::Arrive { slot } => self.on_txn_rpc_arrival(slot),
             TxnClientEvent::Answer { slot } => self.on_response(at, slot),
-            TxnClientEvent::Rested { wish } => self.give(at, wish, LinkResponse::Rested),
+            TxnClientEvent::Rested { wish } => self.resume(at, wish, LinkResponse::Done),
             TxnClientEvent::Timeout { wish } => {
                 let txn_client = &mut self.txn_clients.all[at];
                 if txn_client.wish == wish && !txn_client.round.is_empty() {
                     let results = txn_client.end_round();
-                    return self.give(at, wish, results);
+                    return self.resume(at, wish, results);
                 }
                 if let Some(route) = txn_client.sent.take_if(|_| txn_client.wish == wish) {
                     txn_client.routing.on_timeout(&route);
@@ -170,71 +170,71 @@ impl World<'_> {
         }
     }
 
-    /// Delivers a store's response to the transaction client with index `at`. `slot` is the request's index in
-    /// the table of requests in flight.
+    /// Delivers a store's response to the transaction client with index `at`. `slot` is the request's index
+    /// in the table of requests in flight.
     fn on_response(&mut self, at: usize, slot: usize) -> Result<(), Wrong> {
-        let TxnMessage { wish, position, route, answer, .. } = self.txn_clients.letters.take(slot);
+        let TxnMessage { wish, position, route, answer, .. } = self.txn_clients.in_flight.take(slot);
         let txn_client = &mut self.txn_clients.all[at];
         let is_awaited = txn_client.wish == wish;
         let result = answer.map_or_else(
             |reply| {
                 let awaited = Some(&route).filter(|_| is_awaited);
-                LinkResponse::Lost(
+                LinkResponse::Failed(
                     txn_client.routing.on_failure(awaited, route.peer.store_id, reply, false).into(),
                 )
             },
-            LinkResponse::Answer,
+            LinkResponse::Rpc,
         );
-        let Some(position) = position.filter(|_| is_awaited) else { return self.give(at, wish, result) };
+        let Some(position) = position.filter(|_| is_awaited) else { return self.resume(at, wish, result) };
         txn_client.round[position] = Ok(result);
         if txn_client.round.iter().any(Result::is_err) {
             return Ok(());
         }
         let results = txn_client.end_round();
-        self.give(at, wish, results)
+        self.resume(at, wish, results)
     }
 
     /// Tells the transaction client with index `at` that one of its requests has failed. `wish` is the
     /// sequence number of that request.
     fn fail(&mut self, at: usize, wish: u64, failure: Failure) -> Result<(), Wrong> {
-        self.give(at, wish, LinkResponse::Lost(failure.into()))
+        self.resume(at, wish, LinkResponse::Failed(failure.into()))
     }
 
     fn begin_transaction(&mut self, at: usize) -> Result<(), Wrong> {
         let txn_client = &mut self.txn_clients.all[at];
-        let Some(&(not_before, act)) = txn_client.todo.front().filter(|_| txn_client.program.is_none())
+        let Some(&(not_before, act)) = txn_client.planned.front().filter(|_| txn_client.program.is_none())
         else {
             return Ok(());
         };
         if not_before > self.now {
-            self.ring(at, not_before - self.now, TxnClientEvent::Next);
+            self.schedule_txn_event(at, not_before - self.now, TxnClientEvent::Next);
             return Ok(());
         }
-        txn_client.todo.pop_front();
-        txn_client.notes = Notes::default();
+        txn_client.planned.pop_front();
+        txn_client.notes = SharedTxnRecord::default();
         txn_client.link_slot = SimLink::new(txn_client.routing.is_shipped);
         txn_client.link_slot.lock().is_recorded = self.recorder.is_some();
         if act.collects {
             txn_client.program = Some((Box::pin(garbage::run(txn_client.link_slot.clone(), act)), act));
-            return self.go_on(at);
+            return self.poll_transaction(at);
         }
         let notes = txn_client.notes.clone();
         txn_client.program =
             Some((Box::pin(money::run(txn_client.link_slot.clone(), act, notes.clone())), act));
         self.txn_clients.notes.push(notes);
-        self.go_on(at)
+        self.poll_transaction(at)
     }
 
-    /// Resumes the transaction client at position `at` with the response `got`, unless it no longer waits for
-    /// request number `wish`.
-    fn give(&mut self, at: usize, wish: u64, got: LinkResponse) -> Result<(), Wrong> {
+    /// Resumes the transaction client at position `at` with the response `response`, unless it no longer
+    /// waits for request number `wish`.
+    fn resume(&mut self, at: usize, wish: u64, response: LinkResponse) -> Result<(), Wrong> {
         let txn_client = &mut self.txn_clients.all[at];
         let Some((_, act)) = txn_client.program.as_ref().filter(|_| txn_client.wish == wish) else {
             return Ok(());
         };
         let answers = {
             let mut link_slot = txn_client.link_slot.lock();
-            link_slot.got = Some(got);
+            link_slot.response = Some(response);
             link_slot.answers += 1;
             link_slot.answers
         };
@@ -243,14 +243,14 @@ impl World<'_> {
             txn_client.program = None;
             txn_client.wish += 1;
             self.record_transaction_end(at, true);
-            self.ring(at, 1, TxnClientEvent::Next);
+            self.schedule_txn_event(at, 1, TxnClientEvent::Next);
             return Ok(());
         }
-        self.go_on(at)
+        self.poll_transaction(at)
     }
 
     /// Runs a client's transaction until it has to wait for a response or a backoff, or until it ends.
-    fn go_on(&mut self, at: usize) -> Result<(), Wrong> {
+    fn poll_transaction(&mut self, at: usize) -> Result<(), Wrong> {
         loop {
             let txn_client = &mut self.txn_clients.all[at];
             txn_client.link_slot.lock().now_us = self.now;
@@ -260,45 +260,45 @@ impl World<'_> {
             if let Poll::Ready(()) = program.as_mut().poll(&mut Waking::from_waker(Waker::noop())) {
                 txn_client.program = None;
                 self.record_transaction_end(at, false);
-                self.ring(at, 1, TxnClientEvent::Next);
+                self.schedule_txn_event(at, 1, TxnClientEvent::Next);
                 return Ok(());
             }
-            let Some(want) = txn_client.link_slot.lock().want.take() else { return Ok(()) };
-            let Some(got) = self.see_to(at, want) else { return Ok(()) };
-            self.txn_clients.all[at].link_slot.lock().got = Some(got);
+            let Some(request) = txn_client.link_slot.lock().request.take() else { return Ok(()) };
+            let Some(response) = self.start_link_request(at, request) else { return Ok(()) };
+            self.txn_clients.all[at].link_slot.lock().response = Some(response);
         }
     }
 
-    /// Starts to serve `want`, a request from the transaction client with index `at`. For example, the client
-    /// may want to get a timestamp, send an RPC, or sleep before a retry. Returns the response if it is
-    /// available at once, and `None` if a later event will deliver it.
-    fn see_to(&mut self, at: usize, want: LinkRequest) -> Option<LinkResponse> {
+    /// Starts to serve `request`, a request from the transaction client with index `at`. For example, the
+    /// client may want to get a timestamp, send an RPC, or sleep before a retry. Returns the response if it
+    /// is available at once, and `None` if a later event will deliver it.
+    fn start_link_request(&mut self, at: usize, request: LinkRequest) -> Option<LinkResponse> {
         let wish = self.txn_clients.all[at].wish;
-        if let LinkRequest::Rest(attempts) = want {
-            let most = (1_000 << attempts.min(6)).min(REST_US);
+        if let LinkRequest::Backoff(attempts) = request {
+            let most = (1_000 << attempts.min(6)).min(BACKOFF_US_MAX);
             let rest = 500 + self.txn_client_draw(at, most);
             let is_shipped = self.txn_clients.all[at].routing.is_shipped;
             let rest = if is_shipped { backoff(attempts).as_micros() as u64 } else { rest };
-            self.ring(at, rest, TxnClientEvent::Rested { wish });
+            self.schedule_txn_event(at, rest, TxnClientEvent::Rested { wish });
             return None;
         }
-        if let LinkRequest::SafePoint(safe_point) = want {
+        if let LinkRequest::SafePoint(safe_point) = request {
             self.move_safe_point(at, safe_point);
-            return Some(LinkResponse::Rested);
+            return Some(LinkResponse::Done);
         }
-        self.ring(at, PATIENCE_US, TxnClientEvent::Timeout { wish });
-        match want {
+        self.schedule_txn_event(at, TIMEOUT_US, TxnClientEvent::Timeout { wish });
+        match request {
             LinkRequest::Timestamp => self.say(SchedulerMsg::Now { txn_client: at, wish }),
             LinkRequest::RegionEnd(key) => {
                 if let Some(route) = self.txn_clients.all[at].routing.cache.route(&key, 0) {
                     return Some(LinkResponse::RegionEnd(route.region.end_key));
                 }
                 self.say(SchedulerMsg::Find { txn_client: at, wish, key: key.clone() });
-                self.txn_clients.all[at].held = Some(LinkRequest::RegionEnd(key));
+                self.txn_clients.all[at].awaiting_region = Some(LinkRequest::RegionEnd(key));
             }
-            LinkRequest::Answer(key, serve) => self.post(at, wish, key, serve),
+            LinkRequest::Rpc(key, serve) => self.send_txn_rpc(at, wish, key, serve),
             LinkRequest::Round(rpcs) => return self.send_round(at, rpcs),
-            LinkRequest::Rest(_) | LinkRequest::SafePoint(_) => {}
+            LinkRequest::Backoff(_) | LinkRequest::SafePoint(_) => {}
         }
         None
     }
@@ -306,25 +306,25 @@ impl World<'_> {
     /// Sends the RPC `serve` from the client at index `at` to the region that holds `key`. If the client has
     /// not cached that region, it first asks the scheduler. `wish` is the client's sequence number for the
     /// request.
-    fn post(&mut self, at: usize, wish: u64, key: Bytes, serve: Serve) {
-        let way = 1 + self.txn_client_draw(at, WAY_US);
+    fn send_txn_rpc(&mut self, at: usize, wish: u64, key: Bytes, serve: Serve) {
+        let delay_us = 1 + self.txn_client_draw(at, DELAY_US_MAX);
         let txn_client = &mut self.txn_clients.all[at];
         let Some(route) = txn_client.routing.cache.route(&key, txn_client.tries + 1) else {
-            txn_client.held = Some(LinkRequest::Answer(key.clone(), serve));
+            txn_client.awaiting_region = Some(LinkRequest::Rpc(key.clone(), serve));
             return self.say(SchedulerMsg::Find { txn_client: at, wish, key });
         };
         txn_client.sent = Some(route.clone());
-        self.send_on_route(at, None, route, serve, way);
+        self.send_on_route(at, None, route, serve, delay_us);
     }
 
     /// Sends `rpcs` at once from the client at index `at`. Returns their results if none could be sent.
     fn send_round(&mut self, at: usize, rpcs: Vec<RoundRpc>) -> Option<LinkResponse> {
         for (position, RoundRpc { key, serve, recorded }) in rpcs.into_iter().enumerate() {
-            let delay_us = 1 + self.txn_client_draw(at, WAY_US);
+            let delay_us = 1 + self.txn_client_draw(at, DELAY_US_MAX);
             let txn_client = &mut self.txn_clients.all[at];
             let Some(route) = txn_client.routing.cache.route(&key, 0) else {
                 let failure = Failure::NoEffect("the region's leader is unknown".to_owned());
-                txn_client.round.push(Ok(LinkResponse::Lost(failure.into())));
+                txn_client.round.push(Ok(LinkResponse::Failed(failure.into())));
                 continue;
             };
             txn_client.round.push(Err(route.clone()));
@@ -353,15 +353,15 @@ impl World<'_> {
             Box::new(SentRequest { client: at, start_ts, region, path, request })
         });
         let (wish, serve, answer) = (txn_client.wish, Some(serve), Err(Reply::Broken));
-        let letter = TxnMessage { txn_client: at, wish, position, store, route, serve, answer, recorded };
-        let slot = self.txn_clients.letters.hold(letter);
-        self.ring(at, delay_us, TxnClientEvent::Arrive { slot });
+        let message = TxnMessage { txn_client: at, wish, position, store, route, serve, answer, recorded };
+        let slot = self.txn_clients.in_flight.hold(message);
+        self.schedule_txn_event(at, delay_us, TxnClientEvent::Arrive { slot });
     }
 
     /// Delivers the scheduler's timestamp `ts` to the transaction client with index `at`. `wish` is the
     /// sequence number of the request in which the client asked for it.
     pub fn on_timestamp(&mut self, at: usize, wish: u64, ts: u64) -> Result<(), Wrong> {
-        self.give(at, wish, LinkResponse::Timestamp(ts))
+        self.resume(at, wish, LinkResponse::Timestamp(ts))
     }
 
     /// Delivers `info`, the scheduler's response to a region lookup, to the transaction client with index
@@ -377,18 +377,18 @@ impl World<'_> {
         if txn_client.wish != wish || txn_client.program.is_none() {
             return Ok(());
         }
-        let Some(want) = txn_client.held.take() else { return Ok(()) };
+        let Some(request) = txn_client.awaiting_region.take() else { return Ok(()) };
         let Some(RegionInfo { region, leader, .. }) = info else {
             return self.fail(at, wish, Failure::NoEffect("no region is known".to_owned()));
         };
         let end = region.end_key.clone();
         txn_client.routing.cache.insert(region, leader);
-        match want {
-            LinkRequest::Answer(key, serve) if txn_client.routing.cache.route(&key, 0).is_some() => {
-                self.post(at, wish, key, serve);
+        match request {
+            LinkRequest::Rpc(key, serve) if txn_client.routing.cache.route(&key, 0).is_some() => {
+                self.send_txn_rpc(at, wish, key, serve);
                 Ok(())
             }
-            LinkRequest::RegionEnd(_) => self.give(at, wish, LinkResponse::RegionEnd(end)),
+            LinkRequest::RegionEnd(_) => self.resume(at, wish, LinkResponse::RegionEnd(end)),
             _ => self.fail(
                 at,
                 wish,
@@ -402,11 +402,11 @@ impl World<'_> {
 
     /// Delivers a transaction client's request to its store, even if the client has stopped waiting for the
     /// response. `slot` is the request's index in the table of requests in flight.
-    fn on_letter(&mut self, slot: usize) -> Result<(), Wrong> {
-        let letter = self.txn_clients.letters.get_mut(slot);
-        let (store, context) = (letter.store, letter.route.context());
-        let Some(serve) = letter.serve.take() else { return Ok(()) };
-        let recorded = letter.recorded.take();
+    fn on_txn_rpc_arrival(&mut self, slot: usize) -> Result<(), Wrong> {
+        let message = self.txn_clients.in_flight.get_mut(slot);
+        let (store, context) = (message.store, message.route.context());
+        let Some(serve) = message.serve.take() else { return Ok(()) };
+        let recorded = message.recorded.take();
         if !self.stores[store].is_up() {
             self.on_served(slot, 0, Err(Reply::Unreachable));
             return Ok(());
@@ -424,11 +424,11 @@ impl World<'_> {
     /// the table of requests in flight. `stall_us`, the microseconds that the store has spent in slow syncs,
     /// is added to the network delay.
     pub fn on_served(&mut self, slot: usize, stall_us: u64, answer: Result<Bytes, Reply>) {
-        let letter = self.txn_clients.letters.get_mut(slot);
-        letter.answer = answer;
-        let at = letter.txn_client;
-        let way = 1 + self.txn_client_draw(at, WAY_US);
-        self.ring(at, stall_us + way, TxnClientEvent::Answer { slot });
+        let message = self.txn_clients.in_flight.get_mut(slot);
+        message.answer = answer;
+        let at = message.txn_client;
+        let delay_us = 1 + self.txn_client_draw(at, DELAY_US_MAX);
+        self.schedule_txn_event(at, stall_us + delay_us, TxnClientEvent::Answer { slot });
     }
 
     /// Returns a random number less than `below`, from the random stream that belongs to this transaction

@@ -157,7 +157,7 @@ pub enum TxnClientEvent {
     },
     /// A response arrives at the client.
     Answer {
-        /// The index of the arriving response in `TxnClients::letters`, which holds all transaction requests
+        /// The index of the arriving response in `TxnClients::in_flight`, which holds all transaction requests
         /// and responses in flight.
         slot: usize,
     },

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use kv::service::{KvService, settle};
+use kv::service::{KvService, into_response};
 use kv::storage::{Callback, Error};
 use proto::errorpb;
 use proto::kvrpcpb::*;
@@ -10,13 +10,13 @@ use tokio::sync::oneshot;
 use tonic::{Code, Response, Status};
 
 use super::Service;
-use super::admission::Admit;
-use super::read_pools::{Keys, Way};
+use super::admission::HasAccess;
+use super::read_pools::{KeyCount, Pool};
 use crate::metrics::TxnCounters;
 
 /// Serves one request, and records the outcome in the metrics of the RPC `name`. Checks that the request is
 /// allowed, passes it to `start`, which is the `KvService` method that executes it, and waits for the result.
-/// `way` selects the threads on which the request runs.
+/// `pool` selects the threads on which the request runs.
 ///
 /// The request is abandoned after the timeout of `service`. If the client has set a shorter deadline
 /// (`grpc-timeout`), tonic drops this future at that deadline. In both cases, a write that still waits for
@@ -24,42 +24,42 @@ use crate::metrics::TxnCounters;
 ///
 /// The memory of the response is reserved in the store's budget. The reservation is attached to the response
 /// as a tonic extension, and [`super::response_memory`] holds it until the response has been sent.
-pub(super) async fn answer<R: Admit, A: Answer>(
+pub(super) async fn execute<R: HasAccess, A: MeteredResponse>(
     service: &Service,
-    way: &Way,
+    pool: &Pool,
     name: &str,
     request: R,
     start: fn(&KvService, R, Callback<A>),
 ) -> Result<Response<A>, Status> {
     let (metrics, timeout) = (&service.metrics, service.timeout);
-    let began = Instant::now();
+    let start_time = Instant::now();
     let (sender, receiver) = oneshot::channel();
-    let (caller, finishing) = (way.kv.caller(), request.access().finishing());
-    let answered = async {
+    let (cancel_guard, releasing_txn) = (pool.kv.cancel_guard(), request.access().releasing_txn());
+    let execution = async {
         let access = request.access();
         if let Some(admission) = &service.admission
             && let Err(rejection) = admission.admit(access).await
         {
-            return Ok(settle(Err(rejection.into())));
+            return Ok(into_response(Err(rejection.into())));
         }
-        let kv = if access.is_transactional() { &way.txn } else { &way.kv };
-        let place = way.enter().await;
+        let kv = if access.is_transactional() { &pool.txn } else { &pool.kv };
+        let permit = pool.acquire_permit().await;
         let callback = move |result| {
-            drop(place);
+            drop(permit);
             // Sending fails only if the request was cancelled or has timed out.
             let _ = sender.send(result);
         };
         start(
-            &kv.for_caller(&caller).with_lock_hints(service.lock_hints.clone()),
+            &kv.with_cancel_guard(&cancel_guard).with_lock_hints(service.lock_hints.clone()),
             request,
             Box::new(callback),
         );
         receiver.await
     };
-    let answer = match tokio::time::timeout(timeout, answered).await {
-        Ok(Ok(Ok(answer))) => Ok(answer),
+    let result = match tokio::time::timeout(timeout, execution).await {
+        Ok(Ok(Ok(response))) => Ok(response),
         // The metrics record only the repeated request.
-        Ok(Ok(Err(error @ Error::TooLarge(_)))) if way.is_trial => return Err(status(&error)),
+        Ok(Ok(Err(error @ Error::TooLarge(_)))) if pool.is_small_batch_get => return Err(status(&error)),
         Ok(Ok(Err(error))) => Err(status(&error)),
         Ok(Err(_)) => {
             Err(Status::unavailable("the store is stopping: a write may or may not have taken effect"))
@@ -69,42 +69,43 @@ pub(super) async fn answer<R: Admit, A: Answer>(
             timeout.as_millis()
         ))),
     };
-    if let Some(start_ts) = finishing.filter(|_| !answer.as_ref().is_ok_and(Answer::keeps_locks)) {
+    if let Some(start_ts) = releasing_txn.filter(|_| !result.as_ref().is_ok_and(MeteredResponse::keeps_locks))
+    {
         service.lock_waits.wake(start_ts);
     }
     let requests = metrics.of(name);
-    requests.took.observe(began.elapsed());
-    match &answer {
-        Ok(answer) if answer.region_error().is_some() => requests.region_errors.add(1),
-        Ok(answer) if !answer.is_refusal(&metrics.txn) => {}
+    requests.took.observe(start_time.elapsed());
+    match &result {
+        Ok(response) if response.region_error().is_some() => requests.region_errors.add(1),
+        Ok(response) if !response.record_errors(&metrics.txn) => {}
         Err(status) if matches!(status.code(), Code::InvalidArgument | Code::OutOfRange) => {
             requests.invalid.add(1)
         }
         _ => requests.errors.add(1),
     }
-    let mut response = Response::new(answer?);
-    let charge = caller.answer_charge();
-    if charge.bytes() > 0 {
-        response.extensions_mut().insert(charge);
+    let mut response = Response::new(result?);
+    let reservation = cancel_guard.response_reservation();
+    if reservation.bytes() > 0 {
+        response.extensions_mut().insert(reservation);
     }
     Ok(response)
 }
 
 /// Serves a batch get. A request with few keys is first tried on the current thread. If it has many keys, or
 /// its response turns out to be large, it runs on a blocking thread.
-pub(super) async fn answer_batch_get<R: Admit + Keys + Clone, A: Answer>(
+pub(super) async fn execute_batch_get<R: HasAccess + KeyCount + Clone, A: MeteredResponse>(
     service: &Service,
     name: &str,
     request: R,
     start: fn(&KvService, R, Callback<A>),
 ) -> Result<Response<A>, Status> {
-    if let Some(way) = service.ways.trial(&request) {
-        match answer(service, way, name, request.clone(), start).await {
+    if let Some(pool) = service.pools.small_batch_get(&request) {
+        match execute(service, pool, name, request.clone(), start).await {
             Err(status) if status.code() == Code::OutOfRange => {}
             response => return response,
         }
     }
-    answer(service, service.ways.scan(&request), name, request, start).await
+    execute(service, service.pools.scan(&request), name, request, start).await
 }
 
 /// Converts a request's error into a gRPC status. This is for errors that the response message has no field
@@ -123,12 +124,12 @@ pub(super) fn status(error: &Error) -> Status {
 }
 
 /// A response that can be classified for the metrics.
-pub(super) trait Answer: kv::service::Response {
+pub(super) trait MeteredResponse: kv::service::Response {
     /// Returns the region error, after which the client retries or contacts another store.
     fn region_error(&self) -> Option<&errorpb::Error>;
     /// Returns whether the response reports an error other than a region error. Also adds the locks and write
     /// conflicts that it reports to the counters `txn`.
-    fn is_refusal(&self, txn: &TxnCounters) -> bool;
+    fn record_errors(&self, txn: &TxnCounters) -> bool;
     /// Returns `true` if this response proves that its request released no lock, so that the requests which
     /// wait for a lock need not be woken.
     fn keeps_locks(&self) -> bool {
@@ -136,14 +137,14 @@ pub(super) trait Answer: kv::service::Response {
     }
 }
 
-macro_rules! answers {
-    ($($answer:ident $(, $error:ident)?;)*) => {$(
-        impl Answer for $answer {
+macro_rules! raw_responses {
+    ($($response:ident $(, $error:ident)?;)*) => {$(
+        impl MeteredResponse for $response {
             fn region_error(&self) -> Option<&errorpb::Error> {
                 self.region_error.as_ref()
             }
 
-            fn is_refusal(&self, _txn: &TxnCounters) -> bool {
+            fn record_errors(&self, _txn: &TxnCounters) -> bool {
                 $(if !self.$error.is_empty() { return true; })?
                 false
             }
@@ -151,15 +152,15 @@ macro_rules! answers {
     )*};
 }
 
-/// Implements `Answer` for the responses to transactional requests.
-macro_rules! txn_answers {
-    ($($answer:ident, |$found:ident| $errors:expr;)*) => {$(
-        impl Answer for $answer {
+/// Implements `MeteredResponse` for the responses to transactional requests.
+macro_rules! txn_responses {
+    ($($response:ident, |$found:ident| $errors:expr;)*) => {$(
+        impl MeteredResponse for $response {
             fn region_error(&self) -> Option<&errorpb::Error> {
                 self.region_error.as_ref()
             }
 
-            fn is_refusal(&self, txn: &TxnCounters) -> bool {
+            fn record_errors(&self, txn: &TxnCounters) -> bool {
                 let $found = self;
                 $errors.fold(false, |_, error| {
                     txn.locked.add(u64::from(error.locked.is_some()));
@@ -171,7 +172,7 @@ macro_rules! txn_answers {
     )*};
 }
 
-answers! {
+raw_responses! {
     RawGetResponse, error;
     RawPutResponse, error;
     RawDeleteResponse, error;
@@ -185,22 +186,22 @@ answers! {
     DeleteRangeResponse, error;
 }
 
-txn_answers! {
-    GetResponse, |answer| answer.error.iter();
-    BatchGetResponse, |answer| answer.error.iter().chain(answer.pairs.iter().filter_map(|pair| pair.error.as_deref()));
-    ScanResponse, |answer| answer.error.iter().chain(answer.pairs.iter().filter_map(|pair| pair.error.as_deref()));
-    PrewriteResponse, |answer| answer.errors.iter();
-    FullPrewriteResponse, |answer| answer.errors.iter();
-    PessimisticLockResponse, |answer| answer.errors.iter();
-    PessimisticRollbackResponse, |answer| answer.errors.iter();
-    CommitResponse, |answer| answer.error.iter();
-    BatchRollbackResponse, |answer| answer.error.iter();
-    ScanLockResponse, |answer| answer.error.iter();
-    TxnHeartBeatResponse, |answer| answer.error.iter();
-    CleanupResponse, |answer| answer.error.iter();
+txn_responses! {
+    GetResponse, |response| response.error.iter();
+    BatchGetResponse, |response| response.error.iter().chain(response.pairs.iter().filter_map(|pair| pair.error.as_deref()));
+    ScanResponse, |response| response.error.iter().chain(response.pairs.iter().filter_map(|pair| pair.error.as_deref()));
+    PrewriteResponse, |response| response.errors.iter();
+    FullPrewriteResponse, |response| response.errors.iter();
+    PessimisticLockResponse, |response| response.errors.iter();
+    PessimisticRollbackResponse, |response| response.errors.iter();
+    CommitResponse, |response| response.error.iter();
+    BatchRollbackResponse, |response| response.error.iter();
+    ScanLockResponse, |response| response.error.iter();
+    TxnHeartBeatResponse, |response| response.error.iter();
+    CleanupResponse, |response| response.error.iter();
 }
 
-impl Answer for CheckTxnStatusResponse {
+impl MeteredResponse for CheckTxnStatusResponse {
     fn keeps_locks(&self) -> bool {
         self.action() == Action::NoAction
     }
@@ -209,7 +210,7 @@ impl Answer for CheckTxnStatusResponse {
         self.region_error.as_ref()
     }
 
-    fn is_refusal(&self, txn: &TxnCounters) -> bool {
+    fn record_errors(&self, txn: &TxnCounters) -> bool {
         txn.expired.add(u64::from(matches!(
             self.action(),
             Action::TtlExpireRollback | Action::TtlExpirePessimisticRollback
@@ -218,12 +219,12 @@ impl Answer for CheckTxnStatusResponse {
     }
 }
 
-impl Answer for ResolveLockResponse {
+impl MeteredResponse for ResolveLockResponse {
     fn region_error(&self) -> Option<&errorpb::Error> {
         self.region_error.as_ref()
     }
 
-    fn is_refusal(&self, txn: &TxnCounters) -> bool {
+    fn record_errors(&self, txn: &TxnCounters) -> bool {
         txn.resolved.add(u64::from(self.error.is_none() && self.region_error.is_none()));
         self.error.is_some()
     }

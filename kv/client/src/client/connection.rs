@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use kv::client::{Call, Failure};
 use proto::tikvpb::batch_commands_request::{Request as Command, request::Cmd};
-use proto::tikvpb::batch_commands_response::Response as Answer;
+use proto::tikvpb::batch_commands_response::Response as BatchedResponse;
 use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
 use rpc::tikvpb::tikv_client::TikvClient;
 use runtime::tls::Security;
@@ -24,17 +24,17 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-use super::verdict::verdict;
+use super::status::classify;
 
 /// The timeout for connecting to a store.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum size of a response, in bytes.
-const ANSWER_BYTES_MAX: usize = 256 << 20;
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// Maximum number of requests in one `BatchCommands` message.
-const TOGETHER_MAX: usize = 128;
+const BATCH_REQUESTS_MAX: usize = 128;
 /// Maximum size in bytes of a request on the shared stream. A larger one is sent as a unary RPC, so that it
 /// does not delay others.
-const SHARED_BYTES_MAX: usize = 16 << 10;
+const BATCHED_BYTES_MAX: usize = 16 << 10;
 /// The time without traffic after which the client sends an HTTP/2 keepalive ping.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The time that the client waits for a response to a keepalive ping before it closes the connection.
@@ -42,27 +42,27 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection to a store. Cheap to clone.
 #[derive(Clone)]
-pub(super) struct Store {
-    calls: Grpc<Channel>,
-    commands: mpsc::UnboundedSender<Waiting>,
+pub(super) struct Connection {
+    grpc: Grpc<Channel>,
+    commands: mpsc::UnboundedSender<QueuedRequest>,
 }
 
 /// A queued request and the channel for its response. If the channel is dropped without a response, the store
 /// has not processed the request.
-struct Waiting {
+struct QueuedRequest {
     command: Cmd,
-    answer: Answered,
+    response: ResponseSender,
 }
 
-type Answered = oneshot::Sender<Result<Answer, Status>>;
+type ResponseSender = oneshot::Sender<Result<BatchedResponse, Status>>;
 
-impl Store {
+impl Connection {
     /// Connects to the store at `address`.
     ///
     /// # Errors
     /// Returns an error if the address is invalid or the connection fails. No request has been sent in that
     /// case.
-    pub(super) async fn connect(address: &str, security: &Security) -> Result<Store, Failure> {
+    pub(super) async fn connect(address: &str, security: &Security) -> Result<Connection, Failure> {
         let endpoint = security
             .endpoint(address)
             .map_err(|error| Failure::Rejected(error.to_string()))?
@@ -73,85 +73,85 @@ impl Store {
         let channel =
             security.connect(endpoint).await.map_err(|error| Failure::NoEffect(error.to_string()))?;
         let (commands, queue) = mpsc::unbounded_channel();
-        let sent = Sent::default();
-        let leaving = Leaving { queue, taken: Vec::new(), sent: sent.clone() };
-        let mut client = TikvClient::new(channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX);
-        let answers = tokio::time::timeout(CONNECT_TIMEOUT, client.batch_commands(leaving)).await;
-        let answers =
-            answers.unwrap_or_else(|_| Err(Status::unavailable("opening the request stream timed out")));
-        let answers = answers.map_err(|status| Failure::NoEffect(status.message().to_owned()))?;
-        tokio::spawn(sent.hear(answers.into_inner()));
-        Ok(Store { calls: Grpc::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX), commands })
+        let in_flight = InFlight::default();
+        let request_stream = RequestStream { queue, taken: Vec::new(), in_flight: in_flight.clone() };
+        let mut client = TikvClient::new(channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX);
+        let responses = tokio::time::timeout(CONNECT_TIMEOUT, client.batch_commands(request_stream)).await;
+        let responses =
+            responses.unwrap_or_else(|_| Err(Status::unavailable("opening the request stream timed out")));
+        let responses = responses.map_err(|status| Failure::NoEffect(status.message().to_owned()))?;
+        tokio::spawn(in_flight.receive_responses(responses.into_inner()));
+        Ok(Connection { grpc: Grpc::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX), commands })
     }
 
     /// Sends `request` to the store, and waits at most `timeout` for the response.
     pub(super) async fn send<R: Call>(&self, request: R, timeout: Duration) -> Result<R::Answer, Failure> {
-        let answer = async {
-            if request.encoded_len() > SHARED_BYTES_MAX {
-                return self.call(request, timeout).await;
+        let response = async {
+            if request.encoded_len() > BATCHED_BYTES_MAX {
+                return self.send_unary(request, timeout).await;
             }
             match request.into_command() {
-                Ok(command) => self.command::<R>(command).await,
-                Err(request) => self.call(request, timeout).await,
+                Ok(command) => self.send_batched::<R>(command).await,
+                Err(request) => self.send_unary(request, timeout).await,
             }
         };
-        let in_time = tokio::time::timeout(timeout, answer).await;
+        let in_time = tokio::time::timeout(timeout, response).await;
         in_time.unwrap_or_else(|_| Err(Failure::Unknown("the request timed out".to_owned())))
     }
 
-    async fn call<R: Call>(&self, request: R, timeout: Duration) -> Result<R::Answer, Failure> {
+    async fn send_unary<R: Call>(&self, request: R, timeout: Duration) -> Result<R::Answer, Failure> {
         let mut request = Request::new(request);
         request.set_timeout(timeout);
-        let (mut calls, codec) = (self.calls.clone(), ProstCodec::<R, R::Answer>::default());
-        let answer = async {
-            calls.ready().await.map_err(|error| Status::from_error(error.into()))?;
-            calls.unary(request, PathAndQuery::from_static(R::PATH), codec).await
+        let (mut grpc, codec) = (self.grpc.clone(), ProstCodec::<R, R::Answer>::default());
+        let response = async {
+            grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
+            grpc.unary(request, PathAndQuery::from_static(R::PATH), codec).await
         };
-        let answer = answer.await.map_err(|status| verdict(&status, R::IS_READ))?;
-        Ok(answer.into_inner())
+        let response = response.await.map_err(|status| classify(&status, R::IS_READ))?;
+        Ok(response.into_inner())
     }
 
-    async fn command<R: Call>(&self, command: Cmd) -> Result<R::Answer, Failure> {
-        let not_seen = || Failure::NoEffect("the connection to the store was closed".to_owned());
-        let (answer, answered) = oneshot::channel();
-        self.commands.send(Waiting { command, answer }).map_err(|_| not_seen())?;
-        let answer = answered.await.map_err(|_| not_seen())?;
-        let answer = answer.map_err(|status| verdict(&status, R::IS_READ))?;
-        if let Some(refusal) = answer.refusal {
+    async fn send_batched<R: Call>(&self, command: Cmd) -> Result<R::Answer, Failure> {
+        let not_sent = || Failure::NoEffect("the connection to the store was closed".to_owned());
+        let (response, receiver) = oneshot::channel();
+        self.commands.send(QueuedRequest { command, response }).map_err(|_| not_sent())?;
+        let response = receiver.await.map_err(|_| not_sent())?;
+        let response = response.map_err(|status| classify(&status, R::IS_READ))?;
+        if let Some(refusal) = response.refusal {
             let status = Status::new(Code::from_i32(refusal.code), refusal.message);
-            return Err(verdict(&status, R::IS_READ));
+            return Err(classify(&status, R::IS_READ));
         }
-        let answer = answer.cmd.and_then(R::from_command);
-        answer.ok_or_else(|| Failure::Unknown("the response does not match the request's type".to_owned()))
+        let response = response.cmd.and_then(R::from_command);
+        response.ok_or_else(|| Failure::Unknown("the response does not match the request's type".to_owned()))
     }
 }
 
 /// The outgoing stream of `BatchCommands` messages. Each message batches the requests that are queued when
 /// the connection is ready to send.
-struct Leaving {
-    queue: mpsc::UnboundedReceiver<Waiting>,
-    taken: Vec<Waiting>,
-    sent: Sent,
+struct RequestStream {
+    queue: mpsc::UnboundedReceiver<QueuedRequest>,
+    taken: Vec<QueuedRequest>,
+    in_flight: InFlight,
 }
 
-impl Stream for Leaving {
+impl Stream for RequestStream {
     type Item = BatchCommandsRequest;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<BatchCommandsRequest>> {
         let this = self.get_mut();
-        let taken = ready!(this.queue.poll_recv_many(context, &mut this.taken, TOGETHER_MAX));
-        let mut sent = this.sent.lock();
-        if taken == 0 || sent.is_over {
+        let taken = ready!(this.queue.poll_recv_many(context, &mut this.taken, BATCH_REQUESTS_MAX));
+        let mut in_flight = this.in_flight.lock();
+        if taken == 0 || in_flight.is_closed {
             // All clones of the connection were dropped, or the response stream has ended.
             return Poll::Ready(None);
         }
         let mut message = BatchCommandsRequest::default();
-        for Waiting { command, answer } in this.taken.drain(..) {
-            message.request_ids.push(sent.next_id);
+        for QueuedRequest { command, response } in this.taken.drain(..) {
+            message.request_ids.push(in_flight.next_id);
             message.requests.push(Command { cmd: Some(command) });
-            let id = sent.next_id;
-            sent.waiting.insert(id, answer);
-            sent.next_id += 1;
+            let id = in_flight.next_id;
+            in_flight.senders.insert(id, response);
+            in_flight.next_id += 1;
         }
         Poll::Ready(Some(message))
     }
@@ -159,51 +159,51 @@ impl Stream for Leaving {
 
 /// The requests in flight: sent on the stream, and waiting for their responses.
 #[derive(Clone, Default)]
-struct Sent(Arc<Mutex<SentState>>);
+struct InFlight(Arc<Mutex<InFlightState>>);
 
 #[derive(Default)]
-struct SentState {
-    waiting: BTreeMap<u64, Answered>,
+struct InFlightState {
+    senders: BTreeMap<u64, ResponseSender>,
     next_id: u64,
-    is_over: bool,
+    is_closed: bool,
 }
 
-impl Sent {
-    fn lock(&self) -> MutexGuard<'_, SentState> {
+impl InFlight {
+    fn lock(&self) -> MutexGuard<'_, InFlightState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Delivers responses to their callers until the stream ends. Requests that are still in flight then have
     /// an unknown outcome, unless the store closed the stream gracefully: in that case it has responded to
     /// every request that it processed.
-    async fn hear(self, mut answers: Streaming<BatchCommandsResponse>) {
-        let broken = loop {
-            match answers.message().await {
-                Ok(Some(message)) => self.answer(message),
+    async fn receive_responses(self, mut responses: Streaming<BatchCommandsResponse>) {
+        let error = loop {
+            match responses.message().await {
+                Ok(Some(message)) => self.deliver(message),
                 // Without gRPC trailers, the stream was cut off rather than closed by the store.
-                Ok(None) => match answers.trailers().await {
+                Ok(None) => match responses.trailers().await {
                     Ok(Some(_)) => break None,
                     _ => break Some("the connection to the store was closed".to_owned()),
                 },
                 Err(status) => break Some(status.message().to_owned()),
             }
         };
-        let mut sent = self.lock();
-        sent.is_over = true;
-        let waiting = std::mem::take(&mut sent.waiting);
-        drop(sent);
-        let Some(why) = broken else { return };
-        for answer in waiting.into_values() {
+        let mut in_flight = self.lock();
+        in_flight.is_closed = true;
+        let senders = std::mem::take(&mut in_flight.senders);
+        drop(in_flight);
+        let Some(why) = error else { return };
+        for response in senders.into_values() {
             // Sending fails only if the caller has stopped waiting.
-            let _ = answer.send(Err(Status::unavailable(&why)));
+            let _ = response.send(Err(Status::unavailable(&why)));
         }
     }
 
-    fn answer(&self, message: BatchCommandsResponse) {
-        let mut sent = self.lock();
-        for (id, answer) in message.request_ids.into_iter().zip(message.responses) {
-            if let Some(waits) = sent.waiting.remove(&id) {
-                let _ = waits.send(Ok(answer));
+    fn deliver(&self, message: BatchCommandsResponse) {
+        let mut in_flight = self.lock();
+        for (id, response) in message.request_ids.into_iter().zip(message.responses) {
+            if let Some(sender) = in_flight.senders.remove(&id) {
+                let _ = sender.send(Ok(response));
             }
         }
     }

@@ -13,7 +13,7 @@ enum Reached {
     /// The connection broke or timed out, so the request may or may not have arrived.
     Wire,
     /// The store received the request and returned this status.
-    Store,
+    Connection,
 }
 
 /// Determines from a failed request's gRPC `status` how far the request got on its way to the store. A
@@ -21,7 +21,7 @@ enum Reached {
 fn reached(status: &Status) -> Reached {
     let mut cause = status.source();
     if cause.is_none() {
-        return Reached::Store;
+        return Reached::Connection;
     }
     while let Some(error) = cause {
         if error.is::<tonic::ConnectError>() {
@@ -44,19 +44,19 @@ fn reached(status: &Status) -> Reached {
 ///
 /// The code proves nothing after a broken connection, because tonic then makes it up from the HTTP/2 error.
 /// For example, a GOAWAY frame can become `ResourceExhausted`.
-pub(super) fn verdict(status: &Status, is_read: bool) -> Failure {
+pub(super) fn classify(status: &Status, is_read: bool) -> Failure {
     let why = status.message().to_owned();
     match (reached(status), status.code()) {
         (Reached::Nothing, _) => Failure::NoEffect(why),
         (Reached::Wire, _) => Failure::Unknown(why),
         // tonic returns `OutOfRange` for an oversized message. For a write, that can only be the request,
         // because its response is short.
-        (Reached::Store, Code::InvalidArgument | Code::Unimplemented | Code::OutOfRange) => {
+        (Reached::Connection, Code::InvalidArgument | Code::Unimplemented | Code::OutOfRange) => {
             Failure::Rejected(why)
         }
-        (Reached::Store, Code::ResourceExhausted) if is_read => Failure::NoEffect(why),
+        (Reached::Connection, Code::ResourceExhausted) if is_read => Failure::NoEffect(why),
         (
-            Reached::Store,
+            Reached::Connection,
             Code::Ok
             | Code::Cancelled
             | Code::Unknown
@@ -93,7 +93,7 @@ mod tests {
     fn a_store_proves_by_three_codes_that_a_write_did_nothing() {
         let proven = |is_read| {
             let codes = (0..CODES).map(Code::from_i32);
-            let proven = codes.filter(|code| is_proven(&verdict(&Status::new(*code, "told"), is_read)));
+            let proven = codes.filter(|code| is_proven(&classify(&Status::new(*code, "told"), is_read)));
             proven.collect::<Vec<_>>()
         };
         assert_eq!(proven(false), [Code::InvalidArgument, Code::OutOfRange, Code::Unimplemented]);
@@ -107,7 +107,7 @@ mod tests {
         for code in (0..CODES).map(Code::from_i32) {
             let mut status = Status::new(code, "broken");
             status.set_source(std::sync::Arc::new(std::io::Error::other("the wire")));
-            assert!(matches!(verdict(&status, false), Failure::Unknown(_)), "{code:?}");
+            assert!(matches!(classify(&status, false), Failure::Unknown(_)), "{code:?}");
         }
     }
 
@@ -118,6 +118,6 @@ mod tests {
         drop(listener);
         let channel = Endpoint::from_shared(address).unwrap().connect_lazy();
         let refused = TikvClient::new(channel).raw_put(RawPutRequest::default()).await.unwrap_err();
-        assert!(matches!(verdict(&refused, false), Failure::NoEffect(_)), "{refused:?}");
+        assert!(matches!(classify(&refused, false), Failure::NoEffect(_)), "{refused:?}");
     }
 }
