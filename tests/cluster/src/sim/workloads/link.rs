@@ -18,6 +18,9 @@ use crate::sim::world::reply::Reply;
 
 /// The number of attempts after which a client gives up.
 const ATTEMPTS_MAX: u32 = 60;
+/// The same limit for a client with the real client's longer backoffs. They add up to three seconds, so that
+/// a client which retries in vain gives up before the run counts as stuck.
+const SHIPPED_ATTEMPTS_MAX: u32 = 20;
 /// The number of requests that a transaction with the real client's policy has in flight. It is low, so that
 /// some transactions need several rounds.
 const CONCURRENCY: usize = 3;
@@ -226,7 +229,7 @@ impl Link for SimLink {
 
     async fn rest(&mut self, attempts: u32) -> bool {
         self.request_and_wait(LinkRequest::Backoff(attempts)).await;
-        attempts < ATTEMPTS_MAX
+        attempts < if self.lock().is_shipped { SHIPPED_ATTEMPTS_MAX } else { ATTEMPTS_MAX }
     }
 
     fn resolves_locks_together(&self) -> bool {
