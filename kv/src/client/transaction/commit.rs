@@ -107,7 +107,9 @@ impl<L: Link> Transaction<'_, L> {
                 }
             }
             if is_parallel(link) {
-                sent.iter().flatten().try_for_each(|response| check_no_younger_lock(response, start_ts))?;
+                sent.iter()
+                    .flatten()
+                    .try_for_each(|response| check_no_younger_lock(&response.errors, start_ts))?;
             }
             let errors = |response: &mut PrewriteResponse| std::mem::take(&mut response.errors);
             let (mut failed, mut retry) = (Vec::new(), None);
@@ -219,9 +221,9 @@ impl<L: Link> Transaction<'_, L> {
 }
 
 /// Fails with a conflict if a transaction that started after `start_ts` has prewritten one of the keys.
-fn check_no_younger_lock(response: &PrewriteResponse, start_ts: u64) -> Result<()> {
+pub(super) fn check_no_younger_lock(errors: &[KeyError], start_ts: u64) -> Result<()> {
     let is_younger = |lock: &LockInfo| lock.lock_version > start_ts && !is_pessimistic(lock);
-    let found = response.errors.iter().find(|error| error.locked.as_ref().is_some_and(is_younger));
+    let found = errors.iter().find(|error| error.locked.as_ref().is_some_and(is_younger));
     found.map_or(Ok(()), |error| Err(Error::Conflict(describe(error))))
 }
 

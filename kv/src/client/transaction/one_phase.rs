@@ -4,11 +4,12 @@
 use bytes::Bytes;
 use proto::kvrpcpb::*;
 
+use super::commit::check_no_younger_lock;
 use crate::client::Transaction;
 use crate::client::batch::PendingKeys;
 use crate::client::call::PrewriteOrCommit;
 use crate::client::error::{Error, Result};
-use crate::client::link::Link;
+use crate::client::link::{Link, is_parallel};
 use crate::client::locks::{check_response, send_until_unlocked};
 use crate::client::retry::Backoff;
 use crate::codec::encode_key;
@@ -47,6 +48,9 @@ impl<L: Link> Transaction<'_, L> {
             let request = PrewriteOrCommit(PrewriteRequest { try_one_pc: true, ..request });
             let sent = self.link.send(&encode_key(&keys[0]), request).await;
             *may_have_effect |= sent.as_ref().is_err_and(|rpc_error| rpc_error.may_have_effect);
+            if let Some(response) = sent.as_ref().ok().filter(|_| is_parallel(&*self.link)) {
+                check_no_younger_lock(&response.errors, self.start_ts)?;
+            }
             let errors = |response: &mut FullPrewriteResponse| std::mem::take(&mut response.errors);
             match check_response(&mut *self.link, self.start_ts, sent, errors).await? {
                 Ok(response) => return Ok(Some(response.one_pc_commit_ts)),
