@@ -9,9 +9,8 @@ use std::collections::BTreeSet;
 
 use proto::metapb::Peer;
 
-use crate::loads::weight;
 use crate::operator::{Kind, Operator, Step, replace};
-use crate::plans::Plans;
+use crate::plans::{Plans, weight};
 use crate::regions::RegionInfo;
 use crate::running::Placement;
 use crate::view::View;

@@ -3,7 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::regions::RegionInfo;
+use proto::metapb::{Peer, Region};
+
+#[doc(hidden)]
+pub use crate::compat::{are_same, weight};
 
 /// The size in bytes that the balancer assumes for any smaller region. It makes the balancer spread small
 /// regions by their number.
@@ -24,40 +27,34 @@ pub struct Load {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Loads(BTreeMap<u64, Load>);
 
-/// Returns the weight that a region adds to each store that has one of its peers: its size, and at least 1
-/// MiB.
-pub fn weight(info: &RegionInfo) -> u64 {
-    info.bytes.max(REGION_BYTES_MIN)
-}
-
-/// Returns whether two reports about a region contribute the same load to every store.
-pub fn are_same(one: &RegionInfo, other: &RegionInfo) -> bool {
-    one.leader == other.leader && one.region.peers == other.region.peers && weight(one) == weight(other)
+/// Returns the weight that a region of `bytes` bytes adds to each store that has one of its peers.
+pub(crate) fn weight_of_size(bytes: u64) -> u64 {
+    bytes.max(REGION_BYTES_MIN)
 }
 
 impl Loads {
-    /// Adds a region to the loads of its stores.
-    pub fn add(&mut self, info: &RegionInfo) {
-        for peer in &info.region.peers {
+    /// Adds a region of `bytes` bytes to the loads of its stores.
+    pub fn add_region(&mut self, region: &Region, leader: Option<Peer>, bytes: u64) {
+        for peer in &region.peers {
             let load = self.0.entry(peer.store_id).or_default();
-            load.regions.insert(info.region.id);
-            load.weight += weight(info);
+            load.regions.insert(region.id);
+            load.weight += weight_of_size(bytes);
         }
-        if let Some(leader) = info.leader {
-            self.0.entry(leader.store_id).or_default().leaders.insert(info.region.id);
+        if let Some(leader) = leader {
+            self.0.entry(leader.store_id).or_default().leaders.insert(region.id);
         }
     }
 
-    /// Subtracts a region from the loads of its stores, before it is deleted or updated.
-    pub fn remove(&mut self, info: &RegionInfo) {
-        for peer in &info.region.peers {
+    /// Undoes [`Loads::add_region`], before the region is deleted or updated.
+    pub fn remove_region(&mut self, region: &Region, leader: Option<Peer>, bytes: u64) {
+        for peer in &region.peers {
             if let Some(load) = self.0.get_mut(&peer.store_id) {
-                load.regions.remove(&info.region.id);
-                load.weight -= weight(info);
+                load.regions.remove(&region.id);
+                load.weight -= weight_of_size(bytes);
             }
         }
-        if let Some(load) = info.leader.and_then(|leader| self.0.get_mut(&leader.store_id)) {
-            load.leaders.remove(&info.region.id);
+        if let Some(load) = leader.and_then(|leader| self.0.get_mut(&leader.store_id)) {
+            load.leaders.remove(&region.id);
         }
     }
 

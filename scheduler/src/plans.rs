@@ -6,9 +6,16 @@
 
 use std::collections::BTreeMap;
 
-use crate::loads::weight;
+use crate::loads::weight_of_size;
 use crate::operator::{Kind, Operator};
+use crate::regions::RegionInfo;
 use crate::view::View;
+
+/// Returns the weight that a region adds to each store that has one of its peers: its size, and at least 1
+/// MiB.
+pub fn weight(info: &RegionInfo) -> u64 {
+    weight_of_size(info.bytes)
+}
 
 /// The load that one store will have once all replica moves and leader transfers in progress have finished.
 #[derive(Clone, Copy, Debug, Default)]

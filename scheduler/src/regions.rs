@@ -7,7 +7,7 @@ use bytes::Bytes;
 use proto::metapb::{Peer, Region, RegionEpoch};
 
 use crate::error::{Error, Result};
-use crate::loads::{self, Loads};
+use crate::loads::{Loads, weight_of_size};
 
 /// The state of a region, as reported by a heartbeat of its leader.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -192,12 +192,12 @@ impl Regions {
             if let Some(start) = self.start_of.remove(id)
                 && let Some(old) = self.by_start.remove(&start)
             {
-                self.loads.remove(&old);
+                self.loads.remove_region(&old.region, old.leader, old.bytes);
                 self.former.insert(start.clone(), Former { info: old, covered: start });
             }
         }
         self.start_of.insert(region.id, start.clone());
-        self.loads.add(&info);
+        self.loads.add_region(&info.region, info.leader, info.bytes);
         self.by_start.insert(start, info);
         let mut former = std::mem::take(&mut self.former);
         former.retain(|_, old| match self.gap(&old.covered, &old.info.region) {
@@ -214,9 +214,11 @@ impl Regions {
     /// Updates a region whose range is unchanged, so that no other region is affected.
     fn replace(&mut self, info: RegionInfo) {
         let Some(known) = self.by_start.get_mut(&info.region.start_key) else { return };
-        if !loads::are_same(known, &info) {
-            self.loads.remove(known);
-            self.loads.add(&info);
+        let has_same_load = (known.leader, &known.region.peers) == (info.leader, &info.region.peers)
+            && weight_of_size(known.bytes) == weight_of_size(info.bytes);
+        if !has_same_load {
+            self.loads.remove_region(&known.region, known.leader, known.bytes);
+            self.loads.add_region(&info.region, info.leader, info.bytes);
         }
         *known = info;
     }

@@ -3,8 +3,8 @@
 
 use proto::metapb::Peer;
 
-use crate::loads::weight;
 use crate::operator::{Step, replace};
+use crate::plans::weight;
 use crate::regions::RegionInfo;
 use crate::running::Placement;
 use crate::space::fits_easily;

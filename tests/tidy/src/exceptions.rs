@@ -4,11 +4,6 @@
 /// The files that one of the repository's `tidy` checks must not complain about. Each tuple holds the name of
 /// the check, the path of the file, and the reason.
 pub const ALL: &[(&str, &str, &str)] = &[
-    (
-        "cycles",
-        "scheduler/src/loads.rs",
-        "`RegionInfo` is defined in a file with holes, so it cannot move below `Loads`",
-    ),
     ("cycles", "raft/tests/integration/env/safety.rs", "it takes only the `Result` alias from its parent"),
     ("leftovers", "labs/grader/tests/grading/debugging.rs", "it tests how students' debug output is shown"),
     ("leftovers", "labs/grader/tests/grading/ordinary.toml", "it tests that debug output costs no points"),
