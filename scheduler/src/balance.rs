@@ -10,13 +10,13 @@ use std::collections::BTreeSet;
 use proto::metapb::Peer;
 
 use crate::operator::{Kind, Operator, Step, replace};
-use crate::plans::{Plans, weight};
+use crate::plans::{PendingLoads, weight};
 use crate::regions::RegionInfo;
 use crate::running::Placement;
 use crate::view::View;
 
 /// The maximum number of a store's regions that one call of the balancer examines.
-const LOOKS_MAX: usize = 50;
+const SCAN_LIMIT: usize = 50;
 
 /// Returns an operator that moves one replica to a less loaded store, or `None` if no move is worthwhile now.
 /// An operator is a step-by-step plan for changing one region, and starts at `view.now_ms`. The *source* is
@@ -24,12 +24,12 @@ const LOOKS_MAX: usize = 50;
 /// mean load to below it is always worthwhile.
 ///
 /// A store's load is the total [`weight`] of its regions once all operators in progress have finished
-/// ([`Plans::weight`]). The most loaded source that has a movable region is preferred, and for that region
+/// ([`PendingLoads::weight`]). The most loaded source that has a movable region is preferred, and for that region
 /// the least loaded target.
 ///
 /// Every move meets these conditions:
 /// - The region is healthy and has no operator.
-/// - The source is alive. The target can take regions ([`View::takes_regions`]) and has no peer of this
+/// - The source is alive. The target can take regions ([`View::accepts_regions`]) and has no peer of this
 ///   region.
 /// - After the move, the target's load does not exceed the source's.
 /// - Neither store takes part in more than `moves_max` moves at a time, including this one.
@@ -41,7 +41,7 @@ pub fn region(view: View<'_>, placement: &Placement, new_id: &mut dyn FnMut() ->
     let mut sources = alive.clone();
     sources.retain(|id| plans.moves(*id) < view.options.moves_max);
     sources.sort_by_key(|id| Reverse(plans.weight(*id)));
-    let targets: Vec<u64> = sources.iter().copied().rev().filter(|id| view.takes_regions(*id)).collect();
+    let targets: Vec<u64> = sources.iter().copied().rev().filter(|id| view.accepts_regions(*id)).collect();
     let heavy = sources.partition_point(|id| plans.weight(*id) > mean);
     let light = targets.partition_point(|id| plans.weight(*id) < mean);
     // Prefer moves from above the mean load to below it: such a region never has to move a second time.
@@ -69,7 +69,7 @@ pub fn region(view: View<'_>, placement: &Placement, new_id: &mut dyn FnMut() ->
 fn first_move<'a>(
     view: View<'a>,
     placement: &'a Placement,
-    plans: &Plans,
+    plans: &PendingLoads,
     (sources, targets): (&[u64], &[u64]),
 ) -> Option<(&'a RegionInfo, Peer, u64)> {
     for source in sources {
@@ -93,19 +93,19 @@ pub fn leader(view: View<'_>, placement: &Placement) -> Option<Operator> {
         return None;
     }
     let mut sources: Vec<u64> = view.stores.keys().copied().collect();
-    let heirs = sources.iter().filter(|id| view.takes_leaders(**id));
-    let fewest = heirs.map(|id| plans.leaders(*id)).min()?;
+    let targets = sources.iter().filter(|id| view.accepts_leaders(**id));
+    let fewest = targets.map(|id| plans.leaders(*id)).min()?;
     sources.retain(|id| plans.leaders(*id) - fewest >= 2);
     sources.sort_by_key(|id| Reverse(plans.leaders(*id)));
     for source in sources {
         for info in free(view, placement, &view.load(source).leaders) {
-            let may_lead = |peer: &&Peer| !peer.is_learner() && view.takes_leaders(peer.store_id);
-            let heir =
+            let may_lead = |peer: &&Peer| !peer.is_learner() && view.accepts_leaders(peer.store_id);
+            let target =
                 info.region.peers.iter().filter(may_lead).min_by_key(|peer| plans.leaders(peer.store_id));
-            if let Some(heir) = heir
-                && plans.leaders(source) - plans.leaders(heir.store_id) >= 2
+            if let Some(target) = target
+                && plans.leaders(source) - plans.leaders(target.store_id) >= 2
             {
-                let steps = vec![Step::TransferLeader(*heir)];
+                let steps = vec![Step::TransferLeader(*target)];
                 return Some(Operator::new(info, Kind::BalanceLeader, steps, view.now_ms));
             }
         }
@@ -113,7 +113,7 @@ pub fn leader(view: View<'_>, placement: &Placement) -> Option<Operator> {
     None
 }
 
-/// Returns healthy regions among `ids` that have no operator. It examines at most `LOOKS_MAX` ids, from a
+/// Returns healthy regions among `ids` that have no operator. It examines at most `SCAN_LIMIT` ids, from a
 /// starting point that varies with the time, so that every region is eventually considered.
 fn free<'a>(
     view: View<'a>,
@@ -122,7 +122,7 @@ fn free<'a>(
 ) -> impl Iterator<Item = &'a RegionInfo> {
     let highest = ids.last().copied().unwrap_or_default();
     let from = scatter(view.now_ms) % (highest + 1);
-    let some = ids.range(from..).chain(ids.range(..from)).take(LOOKS_MAX);
+    let some = ids.range(from..).chain(ids.range(..from)).take(SCAN_LIMIT);
     let free = some.filter(|id| placement.operator(**id).is_none());
     free.filter_map(move |id| view.regions.get(*id)).filter(move |info| info.is_well(view.replicas))
 }

@@ -71,14 +71,14 @@ pub(crate) const REGION: &[u8] = b"region/";
 
 impl Change {
     /// Returns whether this change raises the persisted upper bound below which timestamps may be allocated.
-    pub fn is_of_time(&self) -> bool {
+    pub fn is_timestamp_bound(&self) -> bool {
         self.key == TSO
     }
 
     /// Returns whether this write to the scheduler's stored state only records a region heartbeat or a
     /// store's periodic report. Losing such a write in a crash is harmless, because the store sends the data
     /// again.
-    pub fn is_news(&self) -> bool {
+    pub fn is_from_heartbeat(&self) -> bool {
         self.key.starts_with(REGION) || self.key.starts_with(GENERATION)
     }
 

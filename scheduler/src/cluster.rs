@@ -98,7 +98,7 @@ pub struct Cluster {
     /// The options from the scheduler's flags, before an administrator's changes.
     defaults: Options,
     /// The options that an administrator has set, by name.
-    tuned: BTreeMap<String, u64>,
+    overrides: BTreeMap<String, u64>,
     placement: Placement,
     changes: Vec<Change>,
 }
@@ -141,7 +141,7 @@ impl Cluster {
             rebuild: None,
             options: Options::default(),
             defaults: Options::default(),
-            tuned: BTreeMap::new(),
+            overrides: BTreeMap::new(),
             placement: Placement::default(),
             changes: Vec::new(),
         }
@@ -150,7 +150,7 @@ impl Cluster {
     /// Removes and returns the pending changes, in order. They must be durable before any response that was
     /// computed since the previous call is sent.
     pub fn take_changes(&mut self) -> Vec<Change> {
-        self.revise_if_decided();
+        self.raise_revision_if_changed();
         std::mem::take(&mut self.changes)
     }
 
@@ -184,12 +184,12 @@ impl Cluster {
         self.check_store(&store)?;
         let known = self.stores.get(&store.id).filter(|known| known.address != store.address);
         if let Some(registered) = known.map(|known| known.address.clone()) {
-            self.check_move(&store, registered, now_ms, dead_after_ms)?;
+            self.check_address_change(&store, registered, now_ms, dead_after_ms)?;
         }
         if !self.stores.contains_key(&store.id) {
-            self.take_address(&store, now_ms, dead_after_ms)?;
+            self.take_over_address(&store, now_ms, dead_after_ms)?;
         }
-        self.liveness.heard(store.id, now_ms);
+        self.liveness.record_heartbeat(store.id, now_ms);
         self.evidence.on_registration(store.id, self.is_bootstrapped(), now_ms);
         // A store does not know that it is being decommissioned, so its registration must not reset that
         // state.
@@ -247,11 +247,11 @@ impl Cluster {
     /// The address is not erased from the older stores' records, because TiKV's Go client fails on a store
     /// without an address. Sharing it is safe: every request and Raft message names the id of the store that
     /// it is meant for.
-    fn take_address(&mut self, store: &Store, now_ms: u64, dead_after_ms: u64) -> Result<()> {
+    fn take_over_address(&mut self, store: &Store, now_ms: u64, dead_after_ms: u64) -> Result<()> {
         let owners = self.others_at_address(store);
         for owner in &owners {
             let (store_id, address) = (owner.id, owner.address.clone());
-            match self.liveness.ask_to_move(store_id, &address, now_ms, dead_after_ms) {
+            match self.liveness.check_address_change(store_id, &address, now_ms, dead_after_ms) {
                 Move::Granted => {}
                 Move::Undecided { silent_ms } => {
                     let registered = address.clone();
@@ -280,7 +280,7 @@ impl Cluster {
         Ok(())
     }
 
-    fn check_move(
+    fn check_address_change(
         &mut self,
         store: &Store,
         registered: String,
@@ -288,7 +288,7 @@ impl Cluster {
         dead_after_ms: u64,
     ) -> Result<()> {
         let (store_id, address) = (store.id, store.address.clone());
-        match self.liveness.ask_to_move(store_id, &address, now_ms, dead_after_ms) {
+        match self.liveness.check_address_change(store_id, &address, now_ms, dead_after_ms) {
             Move::Granted => Ok(()),
             Move::Undecided { silent_ms } => {
                 Err(Error::MayBeAlive { store_id, registered, address, silent_ms, dead_after_ms })
@@ -300,18 +300,18 @@ impl Cluster {
     /// Creates the first region as soon as there is a store for each of its peers. Every store receives this
     /// same region, so the peers start in equal states without contacting each other.
     fn maybe_bootstrap(&mut self) -> bool {
-        let homes: Vec<u64> = self.usable_stores().take(self.config.replicas).collect();
-        if self.is_bootstrapped() || homes.len() < self.config.replicas {
+        let store_ids: Vec<u64> = self.usable_stores().take(self.config.replicas).collect();
+        if self.is_bootstrapped() || store_ids.len() < self.config.replicas {
             return false;
         }
         let id = self.alloc_id();
-        let peers = homes.into_iter().map(|store_id| Peer::voter(self.alloc_id(), store_id)).collect();
+        let peers = store_ids.into_iter().map(|store_id| Peer::voter(self.alloc_id(), store_id)).collect();
         let epoch = RegionEpoch { conf_ver: 1, version: 1 };
         let region = Region { id, region_epoch: Some(epoch), peers, ..Region::default() };
         self.changes.push(Change::put(&change::key_of(change::REGION, id), region.encode_to_vec()));
         let first = self.regions.update(RegionInfo { region, ..RegionInfo::default() });
         assert!(first.is_ok(), "the first region cannot be stale, because no other region exists");
-        self.reports.are_enough = true;
+        self.reports.is_ready = true;
         true
     }
 
@@ -380,7 +380,7 @@ impl Cluster {
 
     /// Returns the number of regions, and the number of those whose leader is known.
     pub fn count_regions(&self) -> (usize, usize) {
-        (self.regions.len(), self.regions.loads().led())
+        (self.regions.len(), self.regions.loads().leader_count())
     }
 
     /// Records a store heartbeat: the store's statistics, and that it is alive. `now_ms` is the scheduler's
@@ -393,10 +393,10 @@ impl Cluster {
         if is_tombstone(store) {
             return Err(Error::StoreTombstone(store.id));
         }
-        self.liveness.heard(stats.store_id, now_ms);
+        self.liveness.record_heartbeat(stats.store_id, now_ms);
         self.evidence.on_store_heartbeat(stats.store_id, now_ms);
         if self.stats.get(&stats.store_id).is_some_and(|known| known.start_time != stats.start_time) {
-            self.liveness.restarted(stats.store_id, now_ms);
+            self.liveness.record_restart(stats.store_id, now_ms);
         }
         self.stats.insert(stats.store_id, stats);
         Ok(())
@@ -428,10 +428,11 @@ impl Cluster {
         let id = region.id;
         let is_changed = self.regions.get(id).is_none_or(|known| known.region != *region);
         let encoded = is_changed.then(|| region.encode_to_vec());
-        let gone = self.regions.update(info)?;
-        self.evidence.forget_regions(&gone);
+        let replaced = self.regions.update(info)?;
+        self.evidence.forget_regions(&replaced);
         // One batch deletes the replaced regions and then writes the new one.
-        self.changes.extend(gone.into_iter().map(|id| Change::delete(change::key_of(change::REGION, id))));
+        self.changes
+            .extend(replaced.into_iter().map(|id| Change::delete(change::key_of(change::REGION, id))));
         self.changes.extend(encoded.map(|bytes| Change::put(&change::key_of(change::REGION, id), bytes)));
         Ok(())
     }
@@ -448,7 +449,7 @@ impl Cluster {
     /// without replicas as tombstones. The caller must call this periodically.
     pub fn balance(&mut self, now_ms: u64) {
         self.plan(now_ms, Placement::balance);
-        self.bury();
+        self.tombstone_empty_stores();
     }
 
     fn plan<T>(
@@ -463,7 +464,7 @@ impl Cluster {
 
     /// Returns the regions that a store leads and that have a running operator. The store should send their
     /// heartbeats now, because the responses carry the operators' instructions.
-    pub fn to_change(&self, store_id: u64) -> Vec<u64> {
+    pub fn regions_with_operators(&self, store_id: u64) -> Vec<u64> {
         let led = &self.regions.loads().of(store_id).leaders;
         self.placement.operators().map(|operator| operator.region_id).filter(|id| led.contains(id)).collect()
     }
@@ -484,10 +485,10 @@ impl Cluster {
     ///   the region's peers is unhealthy.
     pub fn scatter(&mut self, region_id: u64, now_ms: u64) -> Result<()> {
         self.region(region_id)?;
-        let begun = self.plan(now_ms, |placement, view, new_id| {
+        let is_started = self.plan(now_ms, |placement, view, new_id| {
             view.regions.get(region_id).is_some_and(|info| placement.scatter(view, info, new_id))
         });
-        if begun { Ok(()) } else { Err(Error::Busy(region_id)) }
+        if is_started { Ok(()) } else { Err(Error::Busy(region_id)) }
     }
 
     /// Checks that the scheduler has a region map that it can trust.

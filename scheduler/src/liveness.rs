@@ -17,16 +17,16 @@ use std::collections::BTreeMap;
 
 /// If no store has made contact for this many milliseconds, the scheduler assumes that it was itself paused
 /// or cut off.
-const OWN_SILENCE_MS: u64 = 5000;
+const SCHEDULER_PAUSE_MS: u64 = 5000;
 /// The number of heartbeats that prove that a store is still alive at its registered address. They are
 /// counted from the moment when a process at another address claims the store's id.
-const PROOF: u64 = 2;
+const HEARTBEATS_TO_PROVE_ALIVE: u64 = 2;
 
 /// The time of each store's last heartbeat. This is not persisted, so the times start again when the
 /// scheduler restarts.
 #[derive(Debug, Default)]
 pub struct Liveness {
-    stores: BTreeMap<u64, Heard>,
+    stores: BTreeMap<u64, StoreLiveness>,
     /// The time, in milliseconds, at which the scheduler last received a heartbeat or a registration
     /// request from any store.
     at_ms: u64,
@@ -36,7 +36,7 @@ pub struct Liveness {
 }
 
 #[derive(Debug, Default)]
-struct Heard {
+struct StoreLiveness {
     /// The time of the store's last heartbeat on the scheduler's monotonic clock, or `None` if there was none
     /// since the scheduler started.
     at_ms: Option<u64>,
@@ -47,7 +47,7 @@ struct Heard {
     /// The pending request to register this store's id at a new address, if there is one. The pair holds the
     /// new address, and the store's heartbeat count when the request first arrived. Further heartbeats from
     /// the old address show that the original store is still running.
-    asked: Option<(String, u64)>,
+    address_claim: Option<(String, u64)>,
 }
 
 /// The scheduler's decision on whether a known store may register at a new address: granted, rejected, or not
@@ -70,37 +70,37 @@ pub enum Move {
 
 impl Liveness {
     /// Records a heartbeat from store `id` at its registered address.
-    pub fn heard(&mut self, id: u64, now_ms: u64) {
-        self.hear(now_ms);
-        let heard = self.stores.entry(id).or_default();
-        heard.at_ms = Some(now_ms);
-        heard.count += 1;
+    pub fn record_heartbeat(&mut self, id: u64, now_ms: u64) {
+        self.record_contact(now_ms);
+        let store = self.stores.entry(id).or_default();
+        store.at_ms = Some(now_ms);
+        store.count += 1;
     }
 
     /// Records that store `id` has been restarted.
-    pub fn restarted(&mut self, id: u64, now_ms: u64) {
+    pub fn record_restart(&mut self, id: u64, now_ms: u64) {
         self.stores.entry(id).or_default().restarted_ms = Some(now_ms);
     }
 
     /// Returns whether store `id` was restarted less than `within_ms` milliseconds ago.
     pub fn has_restarted(&self, id: u64, now_ms: u64, within_ms: u64) -> bool {
-        let restarted_ms = self.stores.get(&id).and_then(|heard| heard.restarted_ms);
+        let restarted_ms = self.stores.get(&id).and_then(|store| store.restarted_ms);
         restarted_ms.is_some_and(|at_ms| now_ms.saturating_sub(at_ms) < within_ms)
     }
 
     /// Returns for how many milliseconds store `id` has sent no heartbeat. The time is measured up to the
     /// last moment at which the scheduler heard from any store, rather than up to now.
-    pub fn behind_ms(&self, id: u64) -> u64 {
+    pub fn silent_ms_at_last_contact(&self, id: u64) -> u64 {
         self.silent_ms(id, self.at_ms)
     }
 
     /// Records that some store has made contact. If none had for a long time, the scheduler itself was
     /// probably paused or cut off, so that period is not counted as silence of the stores.
-    fn hear(&mut self, now_ms: u64) {
+    fn record_contact(&mut self, now_ms: u64) {
         let silence_ms = now_ms.saturating_sub(std::mem::replace(&mut self.at_ms, now_ms));
-        if silence_ms > OWN_SILENCE_MS {
-            let heard = self.stores.values_mut().filter_map(|store| store.at_ms.as_mut());
-            heard.for_each(|at_ms| *at_ms += silence_ms);
+        if silence_ms > SCHEDULER_PAUSE_MS {
+            let times = self.stores.values_mut().filter_map(|store| store.at_ms.as_mut());
+            times.for_each(|at_ms| *at_ms += silence_ms);
             self.since_ms += silence_ms;
         }
     }
@@ -108,28 +108,28 @@ impl Liveness {
     /// Returns the milliseconds since a store's last heartbeat, or since the scheduler started if there was
     /// none.
     pub fn silent_ms(&self, id: u64, now_ms: u64) -> u64 {
-        let at_ms = self.stores.get(&id).and_then(|heard| heard.at_ms);
+        let at_ms = self.stores.get(&id).and_then(|store| store.at_ms);
         // A scheduler that has just started has received no heartbeat yet.
         now_ms.saturating_sub(at_ms.unwrap_or(self.since_ms))
     }
 
     /// Decides whether store `id`, which is registered elsewhere, may move to `address`. The registered
     /// process counts as dead after `dead_after_ms` without a heartbeat.
-    pub fn ask_to_move(&mut self, id: u64, address: &str, now_ms: u64, dead_after_ms: u64) -> Move {
-        self.hear(now_ms);
-        let heard = self.stores.entry(id).or_default();
-        let silent_ms = now_ms.saturating_sub(*heard.at_ms.get_or_insert(now_ms));
+    pub fn check_address_change(&mut self, id: u64, address: &str, now_ms: u64, dead_after_ms: u64) -> Move {
+        self.record_contact(now_ms);
+        let store = self.stores.entry(id).or_default();
+        let silent_ms = now_ms.saturating_sub(*store.at_ms.get_or_insert(now_ms));
         if silent_ms >= dead_after_ms {
-            heard.asked = None;
+            store.address_claim = None;
             return Move::Granted;
         }
-        let count_then = match &heard.asked {
-            Some((asker, count)) if asker == address => *count,
-            _ => heard.asked.insert((address.to_owned(), heard.count)).1,
+        let count_at_claim = match &store.address_claim {
+            Some((claimed, count)) if claimed == address => *count,
+            _ => store.address_claim.insert((address.to_owned(), store.count)).1,
         };
-        if heard.count >= count_then + PROOF {
+        if store.count >= count_at_claim + HEARTBEATS_TO_PROVE_ALIVE {
             // A later request needs new proof, because the registered store may have died by then.
-            heard.asked = None;
+            store.address_claim = None;
             return Move::Refused;
         }
         Move::Undecided { silent_ms }
@@ -143,13 +143,13 @@ mod tests {
     const DEAD_AFTER: u64 = 100;
 
     fn ask(liveness: &mut Liveness, address: &str, now: u64) -> Move {
-        liveness.ask_to_move(1, address, now, DEAD_AFTER)
+        liveness.check_address_change(1, address, now, DEAD_AFTER)
     }
 
     #[test]
     fn silence_grants_a_move_and_not_a_moment_sooner() {
         let mut liveness = Liveness::default();
-        liveness.heard(1, 1000);
+        liveness.record_heartbeat(1, 1000);
         assert_eq!(ask(&mut liveness, "b", 1099), Move::Undecided { silent_ms: 99 });
         assert_eq!(ask(&mut liveness, "b", 1100), Move::Granted);
     }
@@ -157,30 +157,30 @@ mod tests {
     #[test]
     fn a_scheduler_that_stood_still_takes_nobody_for_dead() {
         let mut liveness = Liveness::default();
-        liveness.heard(1, 1000);
+        liveness.record_heartbeat(1, 1000);
         assert_eq!(ask(&mut liveness, "b", 13_000), Move::Undecided { silent_ms: 0 });
-        liveness.heard(1, 13_010);
-        liveness.heard(1, 13_020);
+        liveness.record_heartbeat(1, 13_010);
+        liveness.record_heartbeat(1, 13_020);
         assert_eq!(ask(&mut liveness, "b", 13_030), Move::Refused);
     }
 
     #[test]
     fn a_copy_is_refused_by_two_heartbeats_and_not_by_one() {
         let mut liveness = Liveness::default();
-        liveness.heard(1, 1000);
+        liveness.record_heartbeat(1, 1000);
         assert_eq!(ask(&mut liveness, "b", 1010), Move::Undecided { silent_ms: 10 });
-        liveness.heard(1, 1020);
+        liveness.record_heartbeat(1, 1020);
         assert_eq!(ask(&mut liveness, "b", 1030), Move::Undecided { silent_ms: 10 });
-        liveness.heard(1, 1040);
+        liveness.record_heartbeat(1, 1040);
         assert_eq!(ask(&mut liveness, "b", 1050), Move::Refused);
     }
 
     #[test]
     fn a_heartbeat_on_its_way_when_its_sender_died_stops_no_move() {
         let mut liveness = Liveness::default();
-        liveness.heard(1, 1000);
+        liveness.record_heartbeat(1, 1000);
         ask(&mut liveness, "b", 1001);
-        liveness.heard(1, 1002);
+        liveness.record_heartbeat(1, 1002);
         assert_eq!(ask(&mut liveness, "b", 1101), Move::Undecided { silent_ms: 99 });
         assert_eq!(ask(&mut liveness, "b", 1102), Move::Granted);
     }
@@ -188,9 +188,9 @@ mod tests {
     #[test]
     fn whoever_was_refused_may_ask_again_later() {
         let mut liveness = Liveness::default();
-        liveness.heard(1, 0);
+        liveness.record_heartbeat(1, 0);
         ask(&mut liveness, "b", 1);
-        (2..9).for_each(|now| liveness.heard(1, now));
+        (2..9).for_each(|now| liveness.record_heartbeat(1, now));
         assert_eq!(ask(&mut liveness, "b", 9), Move::Refused);
         // The registered one is stopped.
         assert_eq!(ask(&mut liveness, "b", 10), Move::Undecided { silent_ms: 2 });
@@ -200,9 +200,9 @@ mod tests {
     #[test]
     fn what_was_heard_before_the_question_proves_nothing() {
         let mut liveness = Liveness::default();
-        (0..50).for_each(|now| liveness.heard(1, now));
+        (0..50).for_each(|now| liveness.record_heartbeat(1, now));
         assert_eq!(ask(&mut liveness, "b", 50), Move::Undecided { silent_ms: 1 });
-        (50..60).for_each(|now| liveness.heard(1, now));
+        (50..60).for_each(|now| liveness.record_heartbeat(1, now));
         // A request from another address starts its own count.
         assert_eq!(ask(&mut liveness, "c", 60), Move::Undecided { silent_ms: 1 });
     }

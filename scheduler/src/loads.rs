@@ -59,7 +59,7 @@ impl Loads {
     }
 
     /// Returns the number of regions whose leader is known.
-    pub fn led(&self) -> usize {
+    pub fn leader_count(&self) -> usize {
         self.0.values().map(|load| load.leaders.len()).sum()
     }
 

@@ -52,8 +52,9 @@ impl Step {
         Some(match self {
             Step::RemovePeer(peer) if info.leader.is_some_and(|leader| leader.id == peer.id) => {
                 let is_fit = |other: &Peer| !other.is_learner() && info.is_fit(other);
-                let could = |other: &&Peer| other.id != peer.id && is_fit(other) && may_lead(other.store_id);
-                Instruction::TransferLeader(info.region.peers.iter().find(could).copied()?)
+                let can_take_over =
+                    |other: &&Peer| other.id != peer.id && is_fit(other) && may_lead(other.store_id);
+                Instruction::TransferLeader(info.region.peers.iter().find(can_take_over).copied()?)
             }
             Step::AddLearner(peer) => Instruction::ChangePeer(ConfChangeType::AddLearnerNode, peer),
             Step::Promote(peer) => Instruction::ChangePeer(ConfChangeType::AddNode, peer),
@@ -94,7 +95,7 @@ pub struct Operator {
     /// order of execution. Completed steps stay in the list.
     steps: Vec<Step>,
     /// The number of completed steps.
-    taken: usize,
+    completed_steps: usize,
     /// The region's expected `conf_ver` before the next step. Any other value means that its members were
     /// changed outside this operator.
     conf_ver: u64,
@@ -104,11 +105,11 @@ pub struct Operator {
     pub began_ms: u64,
     /// The extra milliseconds that this operator gets for copying the region's data, on top of the usual
     /// timeout [`Options::operator_ms`](crate::placement::Options::operator_ms).
-    copying_ms: u64,
+    copy_allowance_ms: u64,
 }
 
 /// The slowest expected rate of copying a region, in bytes per millisecond.
-const SLOWEST_COPY: u64 = 1_000;
+const COPY_BYTES_PER_MS_MIN: u64 = 1_000;
 
 /// How far an operator has got, judged by the region's latest heartbeat. An operator is the scheduler's
 /// step-by-step plan for changing one region's replicas or leader.
@@ -135,11 +136,11 @@ impl Operator {
             region_id: info.region.id,
             kind,
             steps,
-            taken: 0,
+            completed_steps: 0,
             conf_ver: epoch.conf_ver,
             version: epoch.version,
             began_ms: now_ms,
-            copying_ms: info.bytes / SLOWEST_COPY,
+            copy_allowance_ms: info.bytes / COPY_BYTES_PER_MS_MIN,
         }
     }
 
@@ -150,37 +151,38 @@ impl Operator {
         if epoch.version != self.version {
             return Progress::Overtaken;
         }
-        while let Some(step) = self.steps.get(self.taken).copied() {
-            let is_taken = step.is_done(info);
+        while let Some(step) = self.steps.get(self.completed_steps).copied() {
+            let is_complete = step.is_done(info);
             // The learner has been added, but may still be catching up.
-            let is_under_way = matches!(step, Step::AddLearner(peer) if info.region.peers.iter().any(|other| other.id == peer.id));
-            let changed = u64::from(step.changes_members() && (is_taken || is_under_way));
+            let is_in_progress = matches!(step, Step::AddLearner(peer) if info.region.peers.iter().any(|other| other.id == peer.id));
+            let changed = u64::from(step.changes_members() && (is_complete || is_in_progress));
             if epoch.conf_ver < self.conf_ver + changed
-                || (!is_taken && epoch.conf_ver != self.conf_ver + changed)
+                || (!is_complete && epoch.conf_ver != self.conf_ver + changed)
             {
                 return Progress::Overtaken;
             }
-            if is_under_way && !is_taken {
+            if is_in_progress && !is_complete {
                 return Progress::Waits;
             }
-            if !is_taken {
+            if !is_complete {
                 return step.instruction(info, may_lead).map_or(Progress::Waits, Progress::Next);
             }
             self.conf_ver += changed;
-            self.taken += 1;
+            self.completed_steps += 1;
         }
         if epoch.conf_ver == self.conf_ver { Progress::Finished } else { Progress::Overtaken }
     }
 
     /// Returns whether the operator has not yet timed out.
-    pub fn is_in_time(&self, view: View<'_>) -> bool {
-        view.now_ms.saturating_sub(self.began_ms) < view.options.operator_ms.saturating_add(self.copying_ms)
+    pub fn is_within_timeout(&self, view: View<'_>) -> bool {
+        view.now_ms.saturating_sub(self.began_ms)
+            < view.options.operator_ms.saturating_add(self.copy_allowance_ms)
     }
 
     /// Returns one pair for each remaining step that adds or removes a peer: the id of the peer's store, and
     /// `true` for an addition or `false` for a removal.
     pub fn moves(&self) -> impl Iterator<Item = (u64, bool)> + '_ {
-        self.steps[self.taken..].iter().filter_map(|step| match step {
+        self.steps[self.completed_steps..].iter().filter_map(|step| match step {
             Step::AddLearner(peer) => Some((peer.store_id, true)),
             Step::RemovePeer(peer) => Some((peer.store_id, false)),
             Step::Promote(_) | Step::TransferLeader(_) => None,
@@ -197,8 +199,8 @@ impl Operator {
     }
 
     /// Returns the stores to which the remaining steps transfer leadership.
-    pub fn leads(&self) -> impl Iterator<Item = u64> + '_ {
-        self.steps[self.taken..].iter().filter_map(|step| match step {
+    pub fn transfer_targets(&self) -> impl Iterator<Item = u64> + '_ {
+        self.steps[self.completed_steps..].iter().filter_map(|step| match step {
             Step::TransferLeader(peer) => Some(peer.store_id),
             _ => None,
         })

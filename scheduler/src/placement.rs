@@ -32,21 +32,21 @@ impl Placement {
         new_id: &mut dyn FnMut() -> u64,
     ) -> Option<Instruction> {
         let region_id = info.region.id;
-        if !view.is_warm() {
+        if !view.is_warmed_up() {
             return None;
         }
         self.cancel_if_target_failed(view, region_id);
         // A moving region briefly has an extra peer, which must not trigger a repair. Only a lost peer
         // interrupts the move.
         let is_urgent =
-            |under_way: &Operator| under_way.kind != Kind::Replica && replicas::has_lost(view, info);
+            |running: &Operator| running.kind != Kind::Replica && replicas::has_lost_peer(view, info);
         let is_checked = view.options.repairs && !view.options.is_manual;
         if is_checked
             && self.operators.get(&region_id).is_none_or(is_urgent)
             && let Some(steps) = replicas::check(view, self, info, new_id)
         {
-            self.end(region_id, Outcome::Replaced);
-            self.begin(Operator::new(info, Kind::Replica, steps, view.now_ms));
+            self.end_operator(region_id, Outcome::Replaced);
+            self.start_operator(Operator::new(info, Kind::Replica, steps, view.now_ms));
         }
         if is_checked
             && !self.operators.contains_key(&region_id)
@@ -54,17 +54,17 @@ impl Placement {
             && let Some(steps) = replicas::relocate(view, self, info, old, new_id)
         {
             self.shortages.on_move(old.store_id, info.bytes);
-            self.begin(Operator::new(info, Kind::Replica, steps, view.now_ms));
+            self.start_operator(Operator::new(info, Kind::Replica, steps, view.now_ms));
         }
         let operator = self.operators.get_mut(&region_id)?;
-        let outcome = match operator.advance(info, &|store_id| view.takes_leaders(store_id)) {
-            Progress::Next(_) | Progress::Waits if !operator.is_in_time(view) => Outcome::TimedOut,
+        let outcome = match operator.advance(info, &|store_id| view.accepts_leaders(store_id)) {
+            Progress::Next(_) | Progress::Waits if !operator.is_within_timeout(view) => Outcome::TimedOut,
             Progress::Next(instruction) => return Some(instruction),
             Progress::Waits => return None,
             Progress::Finished => Outcome::Finished,
             Progress::Overtaken => Outcome::Overtaken,
         };
-        self.end(region_id, outcome);
+        self.end_operator(region_id, outcome);
         None
     }
 
@@ -74,11 +74,11 @@ impl Placement {
     /// peers.
     pub fn balance(&mut self, view: View<'_>, new_id: &mut dyn FnMut() -> u64) {
         let is_early = view.now_ms.saturating_sub(self.last_balance_ms) < view.options.balance_ms;
-        if view.options.is_manual || is_early || !view.is_warm() {
+        if view.options.is_manual || is_early || !view.is_warmed_up() {
             return;
         }
         self.last_balance_ms = view.now_ms;
-        self.give_up(view);
+        self.cancel_timed_out(view);
         for region_id in self.operators.keys().copied().collect::<Vec<u64>>() {
             self.cancel_if_target_failed(view, region_id);
         }
@@ -88,7 +88,7 @@ impl Placement {
         }
         if view.options.balances_leaders {
             while let Some(operator) = balance::leader(view, self) {
-                self.begin(operator);
+                self.start_operator(operator);
             }
         }
     }
@@ -103,13 +103,14 @@ impl Placement {
     fn balance_regions(&mut self, view: View<'_>, new_id: &mut dyn FnMut() -> u64) {
         let mut stats = view.stats.clone();
         while let Some(operator) = balance::region(View { stats: &stats, ..view }, self, new_id) {
-            let is_whole =
+            let has_working_stores =
                 |info: &&RegionInfo| info.region.peers.iter().all(|peer| view.is_working(peer.store_id));
-            let Some(info) = view.regions.get(operator.region_id).filter(is_whole) else { return };
+            let Some(info) = view.regions.get(operator.region_id).filter(has_working_stores) else { return };
             let plans = self.plans(view);
-            let too_small = operator.targets().find(|id| !space::fits_easily(view, &plans, *id, info.bytes));
+            let too_small =
+                operator.targets().find(|id| !space::fits_with_margin(view, &plans, *id, info.bytes));
             match too_small.and_then(|id| stats.get_mut(&id)) {
-                None => self.begin(operator),
+                None => self.start_operator(operator),
                 // The balancer has ignored the mark, so asking it again would not end.
                 Some(target) if target.disk_usage() != DiskUsage::Normal => return,
                 Some(target) => target.set_disk_usage(DiskUsage::AlmostFull),
@@ -120,14 +121,14 @@ impl Placement {
     /// Moves the region's peers to the least loaded stores. Returns `false` if the region already has an
     /// operator or an unhealthy peer.
     pub fn scatter(&mut self, view: View<'_>, info: &RegionInfo, new_id: &mut dyn FnMut() -> u64) -> bool {
-        let is_well = info.is_well(view.replicas)
+        let is_healthy = info.is_well(view.replicas)
             && info.region.peers.iter().all(|peer| !peer.is_learner() && view.is_alive(peer.store_id));
-        if !is_well || self.operators.contains_key(&info.region.id) {
+        if !is_healthy || self.operators.contains_key(&info.region.id) {
             return false;
         }
         let steps = scatter::steps(view, self, info, new_id);
         if !steps.is_empty() {
-            self.begin(Operator::new(info, Kind::Scatter, steps, view.now_ms));
+            self.start_operator(Operator::new(info, Kind::Scatter, steps, view.now_ms));
         }
         true
     }

@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 
+#[doc(hidden)]
+pub use self::PendingLoads as Plans;
 use crate::loads::weight_of_size;
 use crate::operator::{Kind, Operator};
 use crate::regions::RegionInfo;
@@ -19,7 +21,7 @@ pub fn weight(info: &RegionInfo) -> u64 {
 
 /// The load that one store will have once all replica moves and leader transfers in progress have finished.
 #[derive(Clone, Copy, Debug, Default)]
-struct Plan {
+struct PendingLoad {
     weight: i64,
     leaders: i64,
     /// The number of replicas that the balancer is moving to or from the store.
@@ -32,19 +34,26 @@ struct Plan {
 
 /// The load that each store will have once all replica moves and leader transfers in progress have finished.
 #[derive(Debug)]
-pub struct Plans {
-    stores: BTreeMap<u64, Plan>,
+pub struct PendingLoads {
+    stores: BTreeMap<u64, PendingLoad>,
     transfers: usize,
 }
 
-impl Plans {
+impl PendingLoads {
     /// Computes the loads that result from applying `operators` to the cluster in `view`.
-    pub fn new<'a>(view: View<'_>, operators: impl Iterator<Item = &'a Operator>) -> Plans {
+    pub fn new<'a>(view: View<'_>, operators: impl Iterator<Item = &'a Operator>) -> PendingLoads {
         let plan = |id: &u64| {
             let load = view.load(*id);
-            (*id, Plan { weight: load.weight as i64, leaders: load.leaders.len() as i64, ..Plan::default() })
+            (
+                *id,
+                PendingLoad {
+                    weight: load.weight as i64,
+                    leaders: load.leaders.len() as i64,
+                    ..PendingLoad::default()
+                },
+            )
         };
-        let mut plans = Plans { stores: view.stores.keys().map(plan).collect(), transfers: 0 };
+        let mut plans = PendingLoads { stores: view.stores.keys().map(plan).collect(), transfers: 0 };
         for operator in operators {
             plans.add(view, operator);
         }
@@ -53,18 +62,18 @@ impl Plans {
 
     fn add(&mut self, view: View<'_>, operator: &Operator) {
         let Some(info) = view.regions.get(operator.region_id) else { return };
-        for (store_id, comes) in operator.moves() {
+        for (store_id, is_added) in operator.moves() {
             let plan = self.stores.entry(store_id).or_default();
             match operator.kind {
-                Kind::Replica => plan.repairs += usize::from(comes),
+                Kind::Replica => plan.repairs += usize::from(is_added),
                 Kind::BalanceRegion | Kind::BalanceLeader | Kind::Scatter => plan.moves += 1,
             }
-            plan.incoming_bytes += if comes { info.bytes } else { 0 };
-            if comes != info.has_peer_on(store_id) {
-                plan.weight += if comes { weight(info) as i64 } else { -(weight(info) as i64) };
+            plan.incoming_bytes += if is_added { info.bytes } else { 0 };
+            if is_added != info.has_peer_on(store_id) {
+                plan.weight += if is_added { weight(info) as i64 } else { -(weight(info) as i64) };
             }
         }
-        for store_id in operator.leads() {
+        for store_id in operator.transfer_targets() {
             self.transfers += 1;
             self.stores.entry(store_id).or_default().leaders += 1;
             if let Some(leader) = info.leader {
@@ -107,7 +116,7 @@ impl Plans {
         self.transfers
     }
 
-    fn of(&self, store_id: u64) -> Plan {
+    fn of(&self, store_id: u64) -> PendingLoad {
         self.stores.get(&store_id).copied().unwrap_or_default()
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::operator::Operator;
-use crate::plans::Plans;
+use crate::plans::PendingLoads;
 use crate::space::Shortages;
 use crate::view::View;
 
@@ -62,17 +62,17 @@ impl Placement {
 
     /// Returns the load that each store will have once all replica moves and leader transfers in progress
     /// have finished.
-    pub fn plans(&self, view: View<'_>) -> Plans {
-        Plans::new(view, self.operators())
+    pub fn plans(&self, view: View<'_>) -> PendingLoads {
+        PendingLoads::new(view, self.operators())
     }
 
     /// Cancels the operators (changes to regions in progress) that have timed out. Checking on region
     /// heartbeats is not enough, because a region that has no leader or no longer exists sends none.
-    pub(crate) fn give_up(&mut self, view: View<'_>) {
-        let is_late = |operator: &&Operator| !operator.is_in_time(view);
+    pub(crate) fn cancel_timed_out(&mut self, view: View<'_>) {
+        let is_late = |operator: &&Operator| !operator.is_within_timeout(view);
         let late: Vec<u64> = self.operators().filter(is_late).map(|operator| operator.region_id).collect();
         for region_id in late {
-            self.end(region_id, Outcome::TimedOut);
+            self.end_operator(region_id, Outcome::TimedOut);
         }
     }
 
@@ -86,15 +86,15 @@ impl Placement {
                 "the operator of region {region_id} is cancelled, because store {store_id} is down, stopping, \
                  being decommissioned or short of disk space"
             );
-            self.end(region_id, Outcome::Overtaken);
+            self.end_operator(region_id, Outcome::Overtaken);
         }
     }
 
-    pub(crate) fn begin(&mut self, operator: Operator) {
+    pub(crate) fn start_operator(&mut self, operator: Operator) {
         self.operators.insert(operator.region_id, operator);
     }
 
-    pub(crate) fn end(&mut self, region_id: u64, outcome: Outcome) {
+    pub(crate) fn end_operator(&mut self, region_id: u64, outcome: Outcome) {
         let Some(operator) = self.operators.remove(&region_id) else { return };
         if self.ended.len() == RECORDS_MAX {
             self.ended.pop_front();

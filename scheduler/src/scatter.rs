@@ -7,7 +7,7 @@ use crate::operator::{Step, replace};
 use crate::plans::weight;
 use crate::regions::RegionInfo;
 use crate::running::Placement;
-use crate::space::fits_easily;
+use crate::space::fits_with_margin;
 use crate::view::View;
 
 /// Returns the steps that move the region to the least loaded stores, and its leader to the one of them with
@@ -26,7 +26,8 @@ pub fn steps(
         (plans.weight(id) + if comes { weight(info) as i64 } else { 0 }, comes)
     };
     let may = |id: &u64| {
-        info.has_peer_on(*id) || (view.takes_regions(*id) && fits_easily(view, &plans, *id, info.bytes))
+        info.has_peer_on(*id)
+            || (view.accepts_regions(*id) && fits_with_margin(view, &plans, *id, info.bytes))
     };
     let mut homes: Vec<u64> = view.stores.keys().copied().filter(may).collect();
     homes.sort_by_key(|id| burden(*id));
@@ -38,7 +39,7 @@ pub fn steps(
     let stays = peers.iter().filter(|peer| homes.contains(&peer.store_id)).copied();
     let leads = |peer: &Peer| info.leader.is_some_and(|leader| leader.id == peer.id);
     let heirs = stays.chain(moves.iter().map(|(_, new)| *new));
-    let heirs = heirs.filter(|peer| leads(peer) || view.takes_leaders(peer.store_id));
+    let heirs = heirs.filter(|peer| leads(peer) || view.accepts_leaders(peer.store_id));
     let heir = heirs.min_by_key(|peer| plans.leaders(peer.store_id) - i64::from(leads(peer)));
     let mut steps: Vec<Step> = moves.into_iter().flat_map(|(old, new)| replace(old, new)).collect();
     steps.extend(heir.filter(|heir| !leads(heir)).map(Step::TransferLeader));

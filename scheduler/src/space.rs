@@ -13,7 +13,9 @@ use std::collections::BTreeMap;
 use proto::metapb::Peer;
 use proto::pdpb::StoreStats;
 
-use crate::plans::Plans;
+#[doc(hidden)]
+pub use self::fits_with_margin as fits_easily;
+use crate::plans::PendingLoads;
 use crate::regions::RegionInfo;
 use crate::view::{View, is_below_reserve};
 
@@ -23,26 +25,26 @@ const RECLAIM_MS: u64 = 120_000;
 
 /// Returns whether a store would still have its disk reserve, the space that it must keep free, after
 /// receiving a region of `bytes` bytes.
-pub fn fits(view: View<'_>, plans: &Plans, store_id: u64, bytes: u64) -> bool {
+pub fn fits(view: View<'_>, plans: &PendingLoads, store_id: u64, bytes: u64) -> bool {
     view.stats.get(&store_id).is_none_or(|stats| leaves_free(stats, plans, bytes, stats.reserve_bytes))
 }
 
 /// Returns whether a store would still have one and a half times its disk reserve free after receiving a
 /// region of `bytes` bytes.
-pub fn fits_easily(view: View<'_>, plans: &Plans, store_id: u64, bytes: u64) -> bool {
-    view.stats.get(&store_id).is_none_or(|stats| leaves_free(stats, plans, bytes, margin(stats)))
+pub fn fits_with_margin(view: View<'_>, plans: &PendingLoads, store_id: u64, bytes: u64) -> bool {
+    view.stats.get(&store_id).is_none_or(|stats| leaves_free(stats, plans, bytes, reserve_with_margin(stats)))
 }
 
 /// Returns whether a store would still have `free_bytes` of free disk space after receiving a region of
 /// `bytes` bytes and all regions that are already being copied to it. Each region's size counts twice,
 /// because its snapshot file exists beside the installed data for a while.
-fn leaves_free(stats: &StoreStats, plans: &Plans, bytes: u64, free_bytes: u64) -> bool {
+fn leaves_free(stats: &StoreStats, plans: &PendingLoads, bytes: u64, free_bytes: u64) -> bool {
     let incoming = plans.incoming_bytes(stats.store_id).saturating_add(bytes).saturating_mul(2);
     // A store reports no capacity if it cannot measure its disk.
     stats.capacity == 0 || stats.available >= incoming.saturating_add(free_bytes)
 }
 
-fn margin(stats: &StoreStats) -> u64 {
+fn reserve_with_margin(stats: &StoreStats) -> u64 {
     stats.reserve_bytes.saturating_add(stats.reserve_bytes / 2)
 }
 
@@ -85,7 +87,7 @@ impl Shortages {
                 let expected_bytes = stats.available.saturating_add(shortage.leaving_bytes);
                 is_below_reserve(stats)
                     && view.now_ms >= shortage.moves_from_ms
-                    && expected_bytes < margin(stats)
+                    && expected_bytes < reserve_with_margin(stats)
             })
         };
         info.region.peers.iter().filter(|peer| !peer.is_learner()).find(must_free).copied()

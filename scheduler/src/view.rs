@@ -33,7 +33,7 @@ pub struct View<'a> {
 /// A store with less than `1 / SPACE_SHARE` of its disk free receives no more regions.
 const SPACE_SHARE: u64 = 20;
 /// The percentage of regions whose leader must be known before any region moves.
-const HEARD_PERCENT: usize = 80;
+const KNOWN_LEADERS_PERCENT: usize = 80;
 
 impl View<'_> {
     /// Returns the current load of a store.
@@ -63,7 +63,7 @@ impl View<'_> {
 
     /// Returns whether a store may receive a leader: it is working ([`View::is_working`]), is not busy, and
     /// has not just been restarted.
-    pub fn takes_leaders(&self, store_id: u64) -> bool {
+    pub fn accepts_leaders(&self, store_id: u64) -> bool {
         let keeps_up = self.stats.get(&store_id).is_none_or(|stats| !stats.is_busy);
         let is_settled = !self.liveness.has_restarted(store_id, self.now_ms, self.settling_ms());
         keeps_up && is_settled && self.is_working(store_id)
@@ -77,24 +77,24 @@ impl View<'_> {
     }
 
     /// Returns whether a store may receive a new replica. The store must have free disk space, and must pass
-    /// `takes_leaders`: it is working, is not busy, and has not just been restarted.
-    pub fn takes_regions(&self, store_id: u64) -> bool {
-        self.has_room(store_id) && self.takes_leaders(store_id)
+    /// `accepts_leaders`: it is working, is not busy, and has not just been restarted.
+    pub fn accepts_regions(&self, store_id: u64) -> bool {
+        self.has_free_space(store_id) && self.accepts_leaders(store_id)
     }
 
     /// Returns whether a store has at least 5 % of its disk free, and at least the space that it must keep
     /// free (its reserve). A store that has sent no statistics counts as having space.
-    pub fn has_room(&self, store_id: u64) -> bool {
-        let has_room =
+    pub fn has_free_space(&self, store_id: u64) -> bool {
+        let has_free_space =
             |stats: &StoreStats| stats.available >= stats.capacity / SPACE_SHARE && !is_below_reserve(stats);
-        self.stats.get(&store_id).is_none_or(has_room)
+        self.stats.get(&store_id).is_none_or(has_free_space)
     }
 
     /// Returns whether the scheduler has learned enough since its start to move regions: it knows the leaders
     /// of 80 % of the regions, or `warm_up_ms` has passed.
-    pub fn is_warm(&self) -> bool {
-        let (led, all) = (self.regions.loads().led(), self.regions.len());
-        100 * led >= HEARD_PERCENT * all || self.now_ms >= self.options.warm_up_ms
+    pub fn is_warmed_up(&self) -> bool {
+        let (led, all) = (self.regions.loads().leader_count(), self.regions.len());
+        100 * led >= KNOWN_LEADERS_PERCENT * all || self.now_ms >= self.options.warm_up_ms
     }
 
     fn is_up(&self, store_id: u64) -> bool {

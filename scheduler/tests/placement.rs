@@ -134,7 +134,7 @@ impl Simulation {
 
     fn leaves(&mut self, store_id: u64) -> scheduler::Result<()> {
         self.left.clear();
-        self.cluster.leave(store_id)
+        self.cluster.decommission(store_id)
     }
 
     /// Returns how many simulation rounds pass between two periodic heartbeats of a region. One round lasts
@@ -375,7 +375,7 @@ fn a_store_that_leaves_is_emptied_and_buried() {
     let state = |simulation: &Simulation| simulation.cluster.store(leaving).expect("it is known").0.state();
     assert_eq!(state(&simulation), StoreState::Tombstone);
     simulation.assert_whole();
-    assert!(simulation.cluster.stay(leaving).is_err(), "it has left");
+    assert!(simulation.cluster.cancel_decommission(leaving).is_err(), "it has left");
 }
 
 #[test]
@@ -438,7 +438,7 @@ fn fewer_replicas_are_those_that_are_well() {
         let died = *simulation.shares().keys().nth(seed as usize % 3).expect("there are three");
         simulation.dies(died);
         simulation.run(DOWN_MS / 2);
-        simulation.cluster.tune("replicas", Some(2)).expect("two are a number of replicas");
+        simulation.cluster.override_option("replicas", Some(2)).expect("two are a number of replicas");
         simulation.run(DOWN_MS / 3);
         let left = simulation.regions.values().filter(|info| info.region.peers.len() == 3).count();
         assert!(left < 30, "nothing has gone");
@@ -487,9 +487,9 @@ fn the_balancer_does_not_fill_a_small_disk_and_still_uses_the_other_stores() {
 fn too_few_stores_cannot_lose_another() {
     let mut simulation = Simulation::new(3, 10, 0);
     let first = *simulation.shares().keys().next().expect("there are three");
-    let refused = simulation.cluster.leave(first).expect_err("its regions would have nowhere to go");
+    let refused = simulation.cluster.decommission(first).expect_err("its regions would have nowhere to go");
     assert!(refused.to_string().contains("Start another store"), "{refused}");
-    assert!(simulation.cluster.leave(999).is_err());
+    assert!(simulation.cluster.decommission(999).is_err());
 }
 
 #[test]

@@ -37,7 +37,7 @@ impl RecoveryService {
         self.replicas.lock().unwrap_or_else(PoisonError::into_inner).take();
     }
 
-    fn with<T>(&self, act: impl FnOnce(&Replicas) -> kv::raftstore::Result<T>) -> Result<T, Status> {
+    fn with_replicas<T>(&self, act: impl FnOnce(&Replicas) -> kv::raftstore::Result<T>) -> Result<T, Status> {
         let result = tokio::task::block_in_place(|| {
             self.replicas.lock().unwrap_or_else(PoisonError::into_inner).as_ref().map(act)
         });
@@ -63,7 +63,7 @@ impl StoreRecovery for RecoveryService {
             Ok(()) | Err(pd::Error::NotYet(_)) => {}
             Err(error) => return Err(Status::unavailable(error.to_string())),
         }
-        let (identity, replicas) = (self.board.identity(), self.with(Replicas::list)?);
+        let (identity, replicas) = (self.board.identity(), self.with_replicas(Replicas::list)?);
         let (cluster_id, store_id) = (identity.cluster_id, identity.store.id);
         Ok(Response::new(ListReplicasResponse { cluster_id, store_id, replicas }))
     }
@@ -81,7 +81,7 @@ impl StoreRecovery for RecoveryService {
         }
         let region = replica.region.clone().unwrap_or_default();
         let (region_id, what) = (region.id, describe(&action));
-        self.with(|replicas| match action {
+        self.with_replicas(|replicas| match action {
             Action::Commit(commit) => replicas.commit(&replica, commit),
             Action::Destroy(_) => replicas.destroy(&replica),
             Action::Create(_) => replicas.create(region),

@@ -45,10 +45,13 @@ impl Replicas {
     /// # Errors
     /// Fails if the storage engine fails.
     pub fn list(&self) -> Result<Vec<Replica>> {
-        states::load_region_states(&*self.engines.kv)?.into_iter().map(|state| self.describe(state)).collect()
+        states::load_region_states(&*self.engines.kv)?
+            .into_iter()
+            .map(|state| self.load_replica(state))
+            .collect()
     }
 
-    fn describe(&self, stored: RegionLocalState) -> Result<Replica> {
+    fn load_replica(&self, stored: RegionLocalState) -> Result<Replica> {
         let state = match stored.state() {
             PeerState::Tombstone => ReplicaState::Destroyed,
             PeerState::Applying => ReplicaState::InstallingSnapshot,
@@ -109,7 +112,7 @@ impl Replicas {
     fn region_if_unchanged<'a>(&self, replica: &'a Replica) -> Result<Option<&'a Region>> {
         let Some(region) = &replica.region else { return Ok(None) };
         let stored = states::load_region_state(&*self.engines.kv, region.id)?;
-        let now = stored.map(|stored| self.describe(stored)).transpose()?;
+        let now = stored.map(|stored| self.load_replica(stored)).transpose()?;
         Ok((now.as_ref() == Some(replica)).then_some(region))
     }
 

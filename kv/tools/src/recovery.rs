@@ -39,7 +39,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause between two rounds of the recovery. Each round lists the surviving replicas, and takes one
 /// repair step for each region without a quorum.
-const PAUSE: Duration = Duration::from_millis(250);
+const ROUND_INTERVAL: Duration = Duration::from_millis(250);
 /// The time after which the recovery gives up if no region has made progress towards serving requests again.
 const STALL_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -92,9 +92,9 @@ pub async fn run<W: Write>(
 
 /// The error that lists the stores that neither respond nor were declared lost.
 #[derive(Debug)]
-struct Silent(Vec<u64>);
+struct UnreachableStores(Vec<u64>);
 
-impl fmt::Display for Silent {
+impl fmt::Display for UnreachableStores {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -116,11 +116,15 @@ impl Recovery {
     /// scheduler waits for the lost stores. With `--yes`, this ends that wait, and lets the survivors start.
     async fn connect_after_rebuild(mut pd: Pd, args: &Args) -> Result<Recovery> {
         let mut connected = Recovery::connect(pd.clone(), &args.lost).await;
-        let is_silent = |result: &Result<Recovery>| result.as_ref().is_err_and(|error| error.is::<Silent>());
-        if args.yes && is_silent(&connected) && pd.confirm_missing(args.lost.clone()).await?.was_rebuilding {
+        let has_unreachable =
+            |result: &Result<Recovery>| result.as_ref().is_err_and(|error| error.is::<UnreachableStores>());
+        if args.yes
+            && has_unreachable(&connected)
+            && pd.confirm_missing(args.lost.clone()).await?.was_rebuilding
+        {
             let deadline = Instant::now() + START_TIMEOUT;
-            while is_silent(&connected) && Instant::now() < deadline {
-                tokio::time::sleep(PAUSE).await;
+            while has_unreachable(&connected) && Instant::now() < deadline {
+                tokio::time::sleep(ROUND_INTERVAL).await;
                 connected = Recovery::connect(pd.clone(), &args.lost).await;
             }
         }
@@ -129,10 +133,10 @@ impl Recovery {
 
     /// Connects to all surviving stores. Fails if a store in `lost` responds, or if any other store does not.
     async fn connect(mut pd: Pd, lost: &[u64]) -> Result<Recovery> {
-        let (mut survivors, mut silent) = (BTreeMap::new(), Vec::new());
+        let (mut survivors, mut unreachable) = (BTreeMap::new(), Vec::new());
         let stores = pd.stores().await?;
         for store in &stores {
-            match (reach(store, &pd).await?, lost.contains(&store.id)) {
+            match (connect_store(store, &pd).await?, lost.contains(&store.id)) {
                 (Some(_), true) => bail!(
                     "store {} is not lost: it responds at {}. Leave it out of --lost, or stop it",
                     store.id,
@@ -140,7 +144,7 @@ impl Recovery {
                 ),
                 (Some(client), false) => _ = survivors.insert(store.id, client),
                 (None, true) => {}
-                (None, false) => silent.push(store.id),
+                (None, false) => unreachable.push(store.id),
             }
         }
         for id in lost.iter().filter(|id| stores.iter().all(|store| store.id != **id)) {
@@ -150,8 +154,8 @@ impl Recovery {
                  compare the ids in --lost with those that `tinykv-ctl stores` lists",
             )?;
         }
-        if !silent.is_empty() {
-            bail!(Silent(silent));
+        if !unreachable.is_empty() {
+            bail!(UnreachableStores(unreachable));
         }
         if survivors.is_empty() {
             bail!("cannot recover, because no store has survived: restore a backup into a new cluster");
@@ -163,7 +167,7 @@ impl Recovery {
         let mut replicas = Vec::new();
         for (id, store) in &mut self.survivors {
             let listed = store.list_replicas(ListReplicasRequest {}).await;
-            replicas.extend(listed.map_err(|status| failed(*id, &status))?.into_inner().replicas);
+            replicas.extend(listed.map_err(|status| store_error(*id, &status))?.into_inner().replicas);
         }
         Ok(Survey::new(self.survivors.keys().copied().collect(), replicas))
     }
@@ -203,9 +207,9 @@ impl Recovery {
                          to see the new plan"
                     );
                 }
-                self.fill(gap).await?;
+                self.create_empty_region(gap).await?;
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(ROUND_INTERVAL).await;
         }
     }
 
@@ -262,7 +266,7 @@ impl Recovery {
     }
 
     /// Creates an empty region for a range that has no replica left.
-    async fn fill(&mut self, gap: Gap) -> Result<()> {
+    async fn create_empty_region(&mut self, gap: Gap) -> Result<()> {
         // Stale replicas of a neighbour may still cover the range on every store, until they have caught up.
         let Some(store_id) = gap.free_store else { return Ok(()) };
         // Clients prefer the higher version of two overlapping regions, so it exceeds every one that is
@@ -288,7 +292,7 @@ impl Recovery {
              replica names a store id that does not belong to any surviving store",
         )?;
         let forced = store.force(ForceRequest { replica: Some(replica), action: Some(action) }).await;
-        forced.map(drop).map_err(|status| failed(id, &status))
+        forced.map(drop).map_err(|status| store_error(id, &status))
     }
 }
 
@@ -297,13 +301,13 @@ impl Recovery {
 ///
 /// # Errors
 /// The store responds with a TLS error. It must not count as lost, because it still has its data.
-async fn reach(store: &Store, pd: &Pd) -> Result<Option<StoreRecoveryClient<Channel>>> {
+async fn connect_store(store: &Store, pd: &Pd) -> Result<Option<StoreRecoveryClient<Channel>>> {
     let Ok(endpoint) = pd.security().endpoint(&store.address) else { return Ok(None) };
     let channel =
         pd.security().connect_lazy(endpoint.connect_timeout(CONNECT_TIMEOUT).timeout(REQUEST_TIMEOUT));
     let mut client = StoreRecoveryClient::new(channel).max_decoding_message_size(usize::MAX);
     let identified = tokio::time::timeout(2 * CONNECT_TIMEOUT, client.identify(IdentifyRequest {})).await;
-    let is_there = match identified {
+    let is_same_store = match identified {
         Err(_) => false,
         Ok(Ok(found)) => {
             found.get_ref().cluster_id == pd.cluster_id() && found.get_ref().store_id == store.id
@@ -319,10 +323,10 @@ async fn reach(store: &Store, pd: &Pd) -> Result<Option<StoreRecoveryClient<Chan
         // A store of an older version runs there. The first request for its replicas says so.
         Ok(Err(status)) => status.code() == tonic::Code::Unimplemented,
     };
-    Ok(is_there.then_some(client))
+    Ok(is_same_store.then_some(client))
 }
 
-fn failed(store_id: u64, status: &tonic::Status) -> anyhow::Error {
+fn store_error(store_id: u64, status: &tonic::Status) -> anyhow::Error {
     match status.code() {
         tonic::Code::Unimplemented => {
             anyhow::anyhow!("store {store_id} is too old for this command: upgrade it")

@@ -3,35 +3,39 @@
 
 use proto::metapb::Store;
 use proto::pdpb::{ChangePeer, RegionHeartbeatResponse, TransferLeader};
-use rpc::controlpb::{ListOperatorsResponse, Operator as Told};
+use rpc::controlpb::{ListOperatorsResponse, Operator as OperatorMessage};
 use scheduler::Cluster;
 use scheduler::operator::{Instruction, Kind, Operator};
 use scheduler::placement::Outcome;
 
-use crate::clock::now_ms;
+#[doc(hidden)]
+pub use self::list_operators as tell_all;
+#[doc(hidden)]
+pub use crate::compat::heard;
 
 /// The maximum number of running operators (planned changes to a region) that one response lists. The same
 /// limit applies separately to ended operators.
-const TOLD_MAX: usize = 100;
+const OPERATORS_LISTED_MAX: usize = 100;
 
 /// The version that the scheduler reports for every store. It is a version number of TiKV and not of TinyKV,
 /// because TiKV's clients use it to decide which requests a store supports.
 pub(crate) const STORE_VERSION: &str = "6.5.0";
 
 /// Lists the running and the recently ended operators.
-pub fn tell_all(cluster: &Cluster) -> ListOperatorsResponse {
+pub fn list_operators(cluster: &Cluster) -> ListOperatorsResponse {
     let placement = cluster.placement();
-    let under_way = placement.operators().take(TOLD_MAX).map(|operator| tell(operator, None));
-    let ended = placement.ended().take(TOLD_MAX);
+    let under_way =
+        placement.operators().take(OPERATORS_LISTED_MAX).map(|operator| describe_operator(operator, None));
+    let ended = placement.ended().take(OPERATORS_LISTED_MAX);
     ListOperatorsResponse {
         under_way: under_way.collect(),
-        ended: ended.map(|(operator, outcome)| tell(operator, Some(*outcome))).collect(),
+        ended: ended.map(|(operator, outcome)| describe_operator(operator, Some(*outcome))).collect(),
     }
 }
 
 /// Converts `operator`, a planned change to a region, into its protobuf description. `outcome` says how the
 /// operator ended, and is `None` while it is running.
-pub(crate) fn tell(operator: &Operator, outcome: Option<Outcome>) -> Told {
+pub(crate) fn describe_operator(operator: &Operator, outcome: Option<Outcome>) -> OperatorMessage {
     let kind = match operator.kind {
         Kind::BalanceLeader => "balance of leaders",
         Kind::BalanceRegion => "balance of data",
@@ -45,7 +49,7 @@ pub(crate) fn tell(operator: &Operator, outcome: Option<Outcome>) -> Told {
         Some(Outcome::TimedOut) => "given up: timed out",
         Some(Outcome::Replaced) => "given up: replaced by a more urgent operator",
     };
-    Told {
+    OperatorMessage {
         region_id: operator.region_id,
         kind: kind.to_owned(),
         steps: operator.describe(),
@@ -68,15 +72,9 @@ pub fn instruct(answer: &mut RegionHeartbeatResponse, instruction: Instruction) 
 }
 
 /// Returns a copy of `store` for a response, with its version and the wall-clock time of its last heartbeat
-/// filled in. `now` is the current time on the scheduler's monotonic clock, in milliseconds.
-pub fn heard(cluster: &Cluster, store: &Store, now: u64) -> Store {
-    heard_at(cluster, store, now, now_ms())
-}
-
-/// Returns a copy of `store` for a response, with its version and the wall-clock time of its last heartbeat
 /// filled in. `now` is the current time on the scheduler's monotonic clock, in milliseconds. `time_ms` is the
 /// current wall-clock time, in milliseconds since 1970.
-pub(crate) fn heard_at(cluster: &Cluster, store: &Store, now: u64, time_ms: u64) -> Store {
+pub(crate) fn store_with_last_heartbeat(cluster: &Cluster, store: &Store, now: u64, time_ms: u64) -> Store {
     let heard_ms = time_ms.saturating_sub(cluster.silent_ms(store.id, now));
     Store { last_heartbeat: 1_000_000 * heard_ms as i64, version: STORE_VERSION.to_owned(), ..store.clone() }
 }

@@ -35,7 +35,7 @@ const LOCK_MAX: Duration = Duration::from_secs(1);
 const LOCK_PAUSE: Duration = Duration::from_millis(20);
 /// A marker file that exists while a new database is being created. A half-created database cannot be opened
 /// and holds no data, so a scheduler that finds the marker creates the database again.
-const MAKING: &str = "making";
+const CREATING_MARKER: &str = "making";
 /// The name of a text file with a copy of the format version of the scheduler's state. The version is checked
 /// in this file before the database is opened, because opening already changes the database's files.
 const FORMAT_FILE: &str = "format";
@@ -57,8 +57,8 @@ impl Disk {
         let lock = lock(path)?;
         let recorded = recorded_format(path)?;
         check_format(recorded).with_context(cannot)?;
-        let making = path.join(MAKING);
-        let is_new = making.exists() || others_in(path).with_context(cannot)?.is_empty();
+        let making = path.join(CREATING_MARKER);
+        let is_new = making.exists() || other_entries(path).with_context(cannot)?.is_empty();
         if is_new {
             File::create(&making).and_then(|file| file.sync_all()).with_context(cannot)?;
             clear(path).with_context(cannot)?;
@@ -123,10 +123,12 @@ fn in_use(path: &Path) -> io::Error {
 
 /// Returns the entries of the directory `path`, except for the system's, the lock file and the file that
 /// marks a half-created database.
-fn others_in(path: &Path) -> io::Result<Vec<PathBuf>> {
+fn other_entries(path: &Path) -> io::Result<Vec<PathBuf>> {
     let entries = fs::read_dir(path)?.map(|entry| entry.map(|entry| entry.path()));
     let is_other = |entry: &PathBuf| {
-        !entry.ends_with(LOCK) && !entry.ends_with(MAKING) && !entry.file_name().is_some_and(is_system_entry)
+        !entry.ends_with(LOCK)
+            && !entry.ends_with(CREATING_MARKER)
+            && !entry.file_name().is_some_and(is_system_entry)
     };
     Ok(entries.collect::<io::Result<Vec<PathBuf>>>()?.into_iter().filter(is_other).collect())
 }
@@ -147,7 +149,7 @@ fn remove_journal_attributes(path: &Path) -> io::Result<()> {
 /// half-created. The directory is synced first, so that the marker survives a crash during the deletion.
 fn clear(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()?;
-    for entry in others_in(path)? {
+    for entry in other_entries(path)? {
         if entry.is_dir() { fs::remove_dir_all(entry)? } else { fs::remove_file(entry)? }
     }
     Ok(())

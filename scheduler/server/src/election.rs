@@ -38,15 +38,15 @@ use crate::service::Service;
 /// The duration of a scheduler's etcd lease, in seconds. A dead leader is replaced after this time.
 const LEASE_SECONDS: i64 = 3;
 /// The interval between two renewals of the lease.
-const RENEW: Duration = Duration::from_millis(500);
+const RENEW_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval at which a scheduler reads from etcd which schedulers are registered, and which one leads.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The pause before a retry after a failure.
-const AGAIN: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a new etcd lease must last before the connection to etcd counts as recovered after a failure.
 /// Only then does the scheduler log that it takes part in the leader election again. If the lease ends
 /// sooner, the log treats that as a continuation of the failure.
-const STABLE: Duration = Duration::from_secs(5);
+const STABLE_AFTER: Duration = Duration::from_secs(5);
 
 /// A scheduler that takes part in the election.
 pub struct Candidate {
@@ -113,7 +113,7 @@ impl Candidate {
                 log::warn!("{line}");
             }
             self.service.follow(Members::default(), &why).await;
-            if tokio::time::timeout(AGAIN, stopped.wait_for(|stopped| *stopped)).await.is_ok() {
+            if tokio::time::timeout(RETRY_INTERVAL, stopped.wait_for(|stopped| *stopped)).await.is_ok() {
                 return Ok(());
             }
         }
@@ -140,7 +140,7 @@ impl Candidate {
                     );
                 }
                 self.service.follow(members, "no scheduler has been elected yet").await;
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
         tokio::select! {
@@ -165,18 +165,18 @@ impl Candidate {
         log::info!("cluster {}: this scheduler is now the leader", cluster.config().cluster_id);
         let leadership = Leadership::new(cluster, Box::new(storage), lease);
         self.service.lead(leadership.clone(), self.etcd.members().await?);
-        self.keep_members(&leadership).await
+        self.refresh_members(&leadership).await
     }
 
     /// Periodically refreshes from etcd the list of schedulers that clients see, for as long as this
     /// scheduler is the leader.
-    async fn keep_members(&self, leadership: &Arc<Leadership>) -> Result<()> {
+    async fn refresh_members(&self, leadership: &Arc<Leadership>) -> Result<()> {
         let ended = leadership.ended();
         tokio::pin!(ended);
         loop {
             tokio::select! {
                 why = &mut ended => return Err(anyhow!(why)),
-                () = tokio::time::sleep(LOOK) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
             if let Ok(members) = self.etcd.members().await {
                 self.service.set_members(members);
@@ -186,10 +186,10 @@ impl Candidate {
 }
 
 /// Logs that this scheduler has rejoined the election after earlier failures, once its new etcd lease has
-/// lasted for `STABLE`. Never returns.
+/// lasted for `STABLE_AFTER`. Never returns.
 async fn log_recovery(failures: &mut ThrottledLog) -> Infallible {
     let began = Instant::now();
-    tokio::time::sleep(STABLE).await;
+    tokio::time::sleep(STABLE_AFTER).await;
     if let Some(time) = failures.on_success(began) {
         log::info!(
             "etcd works again after {time}: this scheduler has rejoined the schedulers' leader election"
@@ -210,7 +210,7 @@ impl Session {
     async fn begin(etcd: &Etcd, address: &str) -> Result<Session> {
         let asked = Instant::now();
         let id = etcd.grant(LEASE_SECONDS).await?;
-        let lease = Lease::until(Some(end(asked, Duration::from_secs(LEASE_SECONDS as u64))));
+        let lease = Lease::until(Some(lease_deadline(asked, Duration::from_secs(LEASE_SECONDS as u64))));
         let renewing = tokio::spawn(renew(etcd.clone(), id, lease.clone())).abort_handle();
         let session = Session { etcd: etcd.clone(), id, lease, renewing };
         etcd.join(address, id).await?;
@@ -235,18 +235,18 @@ impl Drop for Session {
 
 /// Returns the local deadline of a lease that was requested at `asked` and has the duration `lasts`. The
 /// deadline is 10 % early, so that it precedes the expiry on etcd, which starts counting after `asked`.
-fn end(asked: Instant, lasts: Duration) -> Instant {
+fn lease_deadline(asked: Instant, lasts: Duration) -> Instant {
     asked + lasts * 9 / 10
 }
 
 /// Renews a lease periodically until it ends.
 async fn renew(etcd: Etcd, id: i64, lease: Lease) {
     while !lease.has_ended() {
-        tokio::time::sleep(RENEW).await;
+        tokio::time::sleep(RENEW_INTERVAL).await;
         let asked = Instant::now();
         match etcd.renew(id).await {
             Ok(Duration::ZERO) => lease.renew(asked),
-            Ok(lasts) if !lease.has_ended() => lease.renew(end(asked, lasts)),
+            Ok(lasts) if !lease.has_ended() => lease.renew(lease_deadline(asked, lasts)),
             // The next iteration retries, as long as the lease lasts.
             Ok(_) | Err(_) => {}
         }

@@ -47,13 +47,13 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout for connecting to etcd.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// The pause before a write is retried.
-const AGAIN: Duration = Duration::from_millis(50);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// The time after which a write is no longer retried.
-const GIVE_UP: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of key-value pairs that one request reads from etcd.
 const PAIRS_MAX: i64 = 1000;
 /// The maximum size of a response in bytes. It fits [`PAIRS_MAX`] regions with the longest keys.
-const ANSWER_BYTES_MAX: usize = 256 << 20;
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// The maximum number of changes to the scheduler's state in one etcd transaction. By default, etcd allows
 /// 128 operations per transaction. One of them is needed to update the key that counts the leader's writes.
 const CHANGES_MAX: usize = 127;
@@ -113,7 +113,7 @@ impl Etcd {
         let node = |url: &String| {
             let endpoint = security.endpoint(url).context("invalid --etcd")?;
             let channel = security.connect_lazy(endpoint.timeout(TIMEOUT).connect_timeout(CONNECT_TIMEOUT));
-            let kv = KvClient::new(channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX);
+            let kv = KvClient::new(channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX);
             Ok(Node { kv, leases: LeaseClient::new(channel) })
         };
         let nodes: Arc<[Node]> = urls.iter().map(node).collect::<Result<_>>()?;
@@ -128,7 +128,7 @@ impl Etcd {
     pub async fn grant(&self, seconds: i64) -> Result<i64> {
         let request = LeaseGrantRequest { ttl: seconds, id: 0 };
         let grant = |mut node: Node| async move { node.leases.lease_grant(request).await };
-        let answer = self.ask(grant).await?;
+        let answer = self.call(grant).await?;
         ensure!(answer.error.is_empty(), "etcd did not grant a lease: {}", answer.error);
         Ok(answer.id)
     }
@@ -143,7 +143,7 @@ impl Etcd {
             let mut answers = node.leases.lease_keep_alive(request).await?.into_inner();
             Ok(tonic::Response::new(answers.message().await?.unwrap_or_default()))
         };
-        Ok(Duration::from_secs(u64::try_from(self.ask(renew).await?.ttl).unwrap_or(0)))
+        Ok(Duration::from_secs(u64::try_from(self.call(renew).await?.ttl).unwrap_or(0)))
     }
 
     /// Revokes a lease, which deletes the keys attached to it.
@@ -152,7 +152,7 @@ impl Etcd {
     /// See [`Etcd::grant`].
     pub async fn revoke(&self, lease: i64) -> Result<()> {
         let request = LeaseRevokeRequest { id: lease };
-        self.ask(|mut node: Node| async move { node.leases.lease_revoke(request).await }).await.map(drop)
+        self.call(|mut node: Node| async move { node.leases.lease_revoke(request).await }).await.map(drop)
     }
 
     /// Registers a scheduler at `address` as a member for the duration of `lease`.
@@ -171,14 +171,14 @@ impl Etcd {
     pub async fn campaign(&self, address: &str, lease: i64) -> Result<Option<i64>> {
         // The new leader's writes are counted from 0.
         let success = vec![put(LEADER, address, lease), delete(WRITES)];
-        let request = TxnRequest { compare: vec![created_at(0)], success };
+        let request = TxnRequest { compare: vec![compare_leader_revision(0)], success };
         // Do not retry. If the first attempt won and its response was lost, a retry would see a leader and
         // wait for itself.
         let campaign = |mut node: Node| {
             let request = request.clone();
             async move { node.kv.txn(request).await }
         };
-        let answer = self.ask_once(&campaign).await?;
+        let answer = self.call_once(&campaign).await?;
         let revision = answer.header.unwrap_or_default().revision;
         Ok(answer.succeeded.then_some(revision))
     }
@@ -189,7 +189,7 @@ impl Etcd {
     /// See [`Etcd::grant`].
     pub async fn members(&self) -> Result<Members> {
         let identity = [STATE.as_bytes(), change::CLUSTER].concat();
-        let reads = [range(LEADER.into(), Vec::new()), all_of(MEMBERS), range(identity, Vec::new())];
+        let reads = [range(LEADER.into(), Vec::new()), prefix_range(MEMBERS), range(identity, Vec::new())];
         let mut found = self.txn(Vec::new(), reads.into()).await?.responses.into_iter().map(|one| {
             let Some(Response::ResponseRange(range)) = one.response else { return Vec::new() };
             range.kvs
@@ -217,20 +217,20 @@ impl Etcd {
             let request = request.clone();
             async move { node.kv.txn(request).await }
         };
-        self.ask(txn).await
+        self.call(txn).await
     }
 
     /// Sends a request to one member after another until one responds. The request must be idempotent.
-    async fn ask<T, A>(&self, question: impl Fn(Node) -> A) -> Result<T>
+    async fn call<T, A>(&self, request: impl Fn(Node) -> A) -> Result<T>
     where
         A: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
         for _ in 1..self.nodes.len() {
-            if let Ok(answer) = self.ask_once(&question).await {
+            if let Ok(answer) = self.call_once(&request).await {
                 return Ok(answer);
             }
         }
-        self.ask_once(&question).await
+        self.call_once(&request).await
     }
 
     /// Replaces the error of a broken plain-text connection with advice to use TLS, because an etcd that
@@ -249,12 +249,12 @@ impl Etcd {
         )
     }
 
-    async fn ask_once<T, A>(&self, question: &impl Fn(Node) -> A) -> Result<T>
+    async fn call_once<T, A>(&self, request: &impl Fn(Node) -> A) -> Result<T>
     where
         A: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
         let current = self.current.load(Ordering::Relaxed);
-        let answer = question(self.nodes[current % self.nodes.len()].clone());
+        let answer = request(self.nodes[current % self.nodes.len()].clone());
         let answer = async { answer.await.map_err(|status| self.with_tls_hint(status)) };
         // The channel's request timeout does not cover the time spent connecting.
         let why = match tokio::time::timeout(TIMEOUT, answer).await {
@@ -292,12 +292,12 @@ impl Durable for LeaderStorage {
     fn read(&mut self) -> Result<Vec<Pair>> {
         let (mut pairs, mut from) = (Vec::new(), STATE.as_bytes().to_vec());
         loop {
-            let request = RangeRequest { key: from, range_end: end_of(STATE), limit: PAIRS_MAX };
+            let request = RangeRequest { key: from, range_end: prefix_end(STATE), limit: PAIRS_MAX };
             let range = |mut node: Node| {
                 let request = request.clone();
                 async move { node.kv.range(request).await }
             };
-            let answer = self.runtime.block_on(self.etcd.ask(range))?;
+            let answer = self.runtime.block_on(self.etcd.call(range))?;
             // The smallest key after the last one read.
             from = answer.kvs.last().map(|last| [&last.key[..], &[0]].concat()).unwrap_or_default();
             let own = |pair: KeyValue| (pair.key[STATE.len()..].to_vec(), pair.value);
@@ -314,41 +314,41 @@ impl Durable for LeaderStorage {
         for change in changes {
             let size = change.key.len() + change.value.as_ref().map_or(0, Vec::len);
             if some.len() == CHANGES_MAX || (!some.is_empty() && bytes + size > CHANGES_BYTES_MAX) {
-                self.write_at_once(std::mem::take(&mut some))?;
+                self.write_in_one_txn(std::mem::take(&mut some))?;
                 bytes = 0;
             }
             bytes += size;
             some.push(operation(change));
         }
-        self.write_at_once(some)
+        self.write_in_one_txn(some)
     }
 }
 
 impl LeaderStorage {
     /// Writes `changes` in one etcd transaction. A failed write is retried until this scheduler's leader
-    /// lease ends, or until [`GIVE_UP`] has passed.
+    /// lease ends, or until [`WRITE_TIMEOUT`] has passed.
     ///
     /// The time limit is needed when etcd is out of space. It then rejects every write but still renews the
     /// lease, so the retries would never end.
-    fn write_at_once(&mut self, mut changes: Vec<RequestOp>) -> Result<()> {
+    fn write_in_one_txn(&mut self, mut changes: Vec<RequestOp>) -> Result<()> {
         let (began, before) = (Instant::now(), self.writes);
         changes.push(put(WRITES, "", 0));
         let mut failures = ThrottledLog::default();
         loop {
             let attempt = async {
-                let compare = vec![created_at(self.revision), writes_are(before)];
+                let compare = vec![compare_leader_revision(self.revision), compare_write_count(before)];
                 if self.etcd.txn(compare, changes.clone()).await?.succeeded {
                     return Ok(true);
                 }
                 // An earlier attempt may have succeeded although its response was lost.
-                let compare = vec![created_at(self.revision), writes_are(before + 1)];
+                let compare = vec![compare_leader_revision(self.revision), compare_write_count(before + 1)];
                 Ok(self.etcd.txn(compare, Vec::new()).await?.succeeded)
             };
             let written: Result<bool> = self.runtime.block_on(attempt);
             match written {
                 Ok(true) => break,
                 Ok(false) => bail!("this scheduler is no longer the leader: another scheduler was elected"),
-                Err(error) if self.lease.has_ended() || began.elapsed() > GIVE_UP => return Err(error),
+                Err(error) if self.lease.has_ended() || began.elapsed() > WRITE_TIMEOUT => return Err(error),
                 Err(error) => {
                     let line = failures.on_failure(
                         Instant::now(),
@@ -358,7 +358,7 @@ impl LeaderStorage {
                     line.inspect(|line| log::warn!("{line}"));
                 }
             }
-            std::thread::sleep(AGAIN);
+            std::thread::sleep(RETRY_INTERVAL);
         }
         self.writes += 1;
         Ok(())
@@ -367,13 +367,13 @@ impl LeaderStorage {
 
 /// Returns the etcd transaction condition that the leading scheduler has made exactly `count` writes since
 /// its election.
-fn writes_are(count: i64) -> Compare {
+fn compare_write_count(count: i64) -> Compare {
     equal(WRITES, CompareTarget::Version, TargetUnion::Version(count))
 }
 
 /// Returns the etcd transaction condition that the key which names the leading scheduler was created at
 /// `revision`. Revision 0 means that the key does not exist.
-fn created_at(revision: i64) -> Compare {
+fn compare_leader_revision(revision: i64) -> Compare {
     equal(LEADER, CompareTarget::Create, TargetUnion::CreateRevision(revision))
 }
 
@@ -404,12 +404,12 @@ fn range(key: Vec<u8>, range_end: Vec<u8>) -> RequestOp {
     RequestOp { request: Some(Request::RequestRange(RangeRequest { key, range_end, limit: 0 })) }
 }
 
-fn all_of(prefix: &str) -> RequestOp {
-    range(prefix.into(), end_of(prefix))
+fn prefix_range(prefix: &str) -> RequestOp {
+    range(prefix.into(), prefix_end(prefix))
 }
 
 /// Returns the exclusive end of the range of keys that start with `prefix`, which must end with a slash.
-fn end_of(prefix: &str) -> Vec<u8> {
+fn prefix_end(prefix: &str) -> Vec<u8> {
     let end = prefix.trim_end_matches('/');
     [end.as_bytes(), &[b'/' + 1]].concat()
 }

@@ -24,7 +24,10 @@ pub(crate) async fn log_until(service: Service, mut stopped: watch::Receiver<boo
     let mut logged = Logged::default();
     while tokio::time::timeout(INTERVAL, stopped.wait_for(|stopped| *stopped)).await.is_err() {
         let timeout_ms = service.health_timeout_ms();
-        match service.ask_now(|cluster, now_ms| logged.update(cluster, now_ms, timeout_ms)).await {
+        match service
+            .with_cluster_and_time(|cluster, now_ms| logged.update(cluster, now_ms, timeout_ms))
+            .await
+        {
             Ok(events) => events.iter().for_each(|(level, text)| log::log!(*level, "{text}")),
             Err(_) => logged = Logged::default(),
         }
@@ -77,7 +80,7 @@ impl Logged {
         self.operators = placement.ended_count();
         let events = placement.ended().take(new as usize).map(|(operator, outcome)| {
             let level = if *outcome == Outcome::TimedOut { Level::Warn } else { Level::Info };
-            let it = control::tell(operator, Some(*outcome));
+            let it = control::describe_operator(operator, Some(*outcome));
             (
                 level,
                 format!(

@@ -25,6 +25,8 @@ use std::time::{Duration, Instant};
 use scheduler::{Change, Cluster};
 use tokio::sync::watch;
 
+#[doc(hidden)]
+pub use self::DependsOn as RestsOn;
 use crate::durable::Durable;
 
 /// The deadline until which this process may respond as the leader. All clones share one deadline.
@@ -61,7 +63,7 @@ impl Lease {
 
 /// The kind of state that must be durable before a response is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RestsOn {
+pub enum DependsOn {
     /// The response contains timestamps. It waits until an upper bound on them is on disk, so that a
     /// restarted scheduler cannot allocate them again.
     Time,
@@ -81,7 +83,7 @@ pub struct Leadership {
     lease: Lease,
     /// The instant at which this scheduler became the leader. The times of store heartbeats are measured from
     /// it.
-    began: Instant,
+    started: Instant,
     shared: Arc<Shared>,
     writer: Mutex<Option<thread::JoinHandle<()>>>,
 }
@@ -91,14 +93,14 @@ struct Core {
     /// The queue to the writer thread. It is dropped to stop the thread.
     queue: Option<mpsc::Sender<Batch>>,
     /// The sequence number of the latest batch of state changes that was queued for the disk.
-    last: u64,
+    last_batch: u64,
     /// The sequence number of the last queued disk write that raises the upper bound on timestamps. A
     /// response with timestamps waits until that write is durable.
-    last_of_time: u64,
+    last_timestamp_batch: u64,
     /// The sequence number of the latest queued disk write that records a decision of the scheduler, such as
     /// reserving ids, registering a store or setting an option. A response that depends on such decisions,
     /// rather than on timestamps, is held back until that write is on disk.
-    last_decision: u64,
+    last_decision_batch: u64,
 }
 
 /// The changes that one request caused, with their batch number.
@@ -107,7 +109,7 @@ type Batch = (u64, Vec<Change>);
 /// The state that the writer thread shares with requests.
 struct Shared {
     /// The sequence number of the latest batch of state changes that has been persisted.
-    safe: watch::Sender<u64>,
+    durable_batch: watch::Sender<u64>,
     /// The reason why the leadership ended, if it has.
     ended: watch::Sender<Option<String>>,
 }
@@ -115,8 +117,8 @@ struct Shared {
 /// A response that must not be sent until the state that it depends on is durable.
 #[must_use]
 pub struct Decided<T> {
-    answer: T,
-    rests_on: u64,
+    result: T,
+    depends_on: u64,
     leadership: Arc<Leadership>,
 }
 
@@ -125,66 +127,68 @@ impl Leadership {
     /// changes to `storage`. The term ends when `lease` does, at the latest.
     pub fn new(cluster: Cluster, storage: Box<dyn Durable>, lease: Lease) -> Arc<Leadership> {
         let (queue, batches) = mpsc::channel();
-        let shared = Arc::new(Shared { safe: watch::Sender::new(0), ended: watch::Sender::new(None) });
-        let telling = shared.clone();
-        let writer = thread::spawn(move || write_all(storage, &batches, &telling));
+        let shared =
+            Arc::new(Shared { durable_batch: watch::Sender::new(0), ended: watch::Sender::new(None) });
+        let writer_shared = shared.clone();
+        let writer = thread::spawn(move || run_writer(storage, &batches, &writer_shared));
         Arc::new(Leadership {
             core: Mutex::new(Core {
                 cluster,
                 queue: Some(queue),
-                last: 0,
-                last_of_time: 0,
-                last_decision: 0,
+                last_batch: 0,
+                last_timestamp_batch: 0,
+                last_decision_batch: 0,
             }),
             lease,
-            began: Instant::now(),
+            started: Instant::now(),
             shared,
             writer: Mutex::new(Some(writer)),
         })
     }
 
-    /// Runs the closure `question` on the scheduler's cluster state, and queues the resulting changes for
-    /// writing. It does not wait for the disk. `rests_on` says which state must be durable before the
+    /// Runs the closure `action` on the scheduler's cluster state, and queues the resulting changes for
+    /// writing. It does not wait for the disk. `depends_on` says which state must be durable before the
     /// closure's result may be sent as a response.
     ///
     /// # Errors
     /// Returns the reason if the leadership has ended.
     pub fn decide<T>(
         self: &Arc<Self>,
-        rests_on: RestsOn,
-        question: impl FnOnce(&mut Cluster) -> T,
+        depends_on: DependsOn,
+        action: impl FnOnce(&mut Cluster) -> T,
     ) -> Result<Decided<T>, String> {
         let mut core = self.core();
-        self.check()?;
-        let answer = question(&mut core.cluster);
+        self.check_not_ended()?;
+        let result = action(&mut core.cluster);
         let changes = core.cluster.take_changes();
         if !changes.is_empty() {
-            core.last += 1;
-            if changes.iter().any(Change::is_of_time) {
-                core.last_of_time = core.last;
+            core.last_batch += 1;
+            if changes.iter().any(Change::is_timestamp_bound) {
+                core.last_timestamp_batch = core.last_batch;
             }
-            if changes.iter().any(|change| !change.is_of_time() && !change.is_news()) {
-                core.last_decision = core.last;
+            if changes.iter().any(|change| !change.is_timestamp_bound() && !change.is_from_heartbeat()) {
+                core.last_decision_batch = core.last_batch;
             }
-            let batch = (core.last, changes);
+            let batch = (core.last_batch, changes);
             // If the writer has stopped, it has recorded why, and no response is sent any more.
             core.queue.as_ref().map(|queue| queue.send(batch));
         }
-        let last = if rests_on == RestsOn::Time { core.last_of_time } else { core.last_decision };
-        let rests_on = last.max(core.last.saturating_sub(BACKLOG_MAX));
+        let last =
+            if depends_on == DependsOn::Time { core.last_timestamp_batch } else { core.last_decision_batch };
+        let depends_on = last.max(core.last_batch.saturating_sub(BACKLOG_MAX));
         drop(core);
         // Check the lease after the decision. If it is still valid now, no other leader can have decided
         // anything earlier.
         if self.lease.has_ended() {
             self.end("this scheduler is no longer the leader: its etcd lease has expired");
         }
-        self.check()?;
-        Ok(Decided { answer, rests_on, leadership: self.clone() })
+        self.check_not_ended()?;
+        Ok(Decided { result, depends_on, leadership: self.clone() })
     }
 
     /// Returns the milliseconds since the leadership began, by a monotonic clock.
     pub fn age_ms(&self) -> u64 {
-        self.began.elapsed().as_millis() as u64
+        self.started.elapsed().as_millis() as u64
     }
 
     /// Ends the leadership. No more responses are sent, and all streams close.
@@ -222,7 +226,7 @@ impl Leadership {
         })
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check_not_ended(&self) -> Result<(), String> {
         self.shared.ended.borrow().clone().map_or(Ok(()), Err)
     }
 }
@@ -230,9 +234,9 @@ impl Leadership {
 impl<T> Decided<T> {
     /// Applies the function `tell` to the RPC response that this value holds back. The converted response is
     /// still held back until the scheduler state that it depends on is on disk.
-    pub fn map<U>(self, tell: impl FnOnce(T) -> U) -> Decided<U> {
-        let Decided { answer, rests_on, leadership } = self;
-        Decided { answer: tell(answer), rests_on, leadership }
+    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Decided<U> {
+        let Decided { result, depends_on, leadership } = self;
+        Decided { result: convert(result), depends_on, leadership }
     }
 
     /// Returns the RPC response that this value holds back, after waiting until the scheduler state that it
@@ -240,14 +244,20 @@ impl<T> Decided<T> {
     ///
     /// # Errors
     /// This scheduler is no longer the leader. The error text says why.
-    pub async fn settle(self) -> Result<T, String> {
+    pub async fn wait_durable(self) -> Result<T, String> {
         let shared = &self.leadership.shared;
-        let mut safe = shared.safe.subscribe();
+        let mut durable_batch = shared.durable_batch.subscribe();
         // This cannot fail, because `shared` holds the sender. The next line checks whether the leadership
         // has ended.
-        drop(safe.wait_for(|safe| *safe >= self.rests_on || shared.ended.borrow().is_some()).await);
-        self.leadership.check()?;
-        Ok(self.answer)
+        drop(
+            durable_batch
+                .wait_for(|durable_batch| {
+                    *durable_batch >= self.depends_on || shared.ended.borrow().is_some()
+                })
+                .await,
+        );
+        self.leadership.check_not_ended()?;
+        Ok(self.result)
     }
 }
 
@@ -260,12 +270,12 @@ impl Shared {
             is_first
         });
         // Wake the requests that are waiting for a write.
-        self.safe.send_modify(|_| ());
+        self.durable_batch.send_modify(|_| ());
     }
 }
 
 /// Persists incoming batches until a write fails or the queue is closed.
-fn write_all(mut storage: Box<dyn Durable>, batches: &mpsc::Receiver<Batch>, shared: &Shared) {
+fn run_writer(mut storage: Box<dyn Durable>, batches: &mpsc::Receiver<Batch>, shared: &Shared) {
     while let Ok(first) = batches.recv() {
         let mut last = 0;
         // A write must not contain a key twice, so keep only the newest value.
@@ -278,6 +288,6 @@ fn write_all(mut storage: Box<dyn Durable>, batches: &mpsc::Receiver<Batch>, sha
         if let Err(error) = storage.write(changes) {
             return shared.end(format!("{error:#}"));
         }
-        shared.safe.send_replace(last);
+        shared.durable_batch.send_replace(last);
     }
 }

@@ -27,7 +27,7 @@ use crate::clock::now_ms;
 use crate::conditions::Reports;
 use crate::durable::Durable;
 use crate::etcd::{self, Members};
-use crate::leadership::{Decided, Leadership, Lease, RestsOn};
+use crate::leadership::{Decided, DependsOn, Leadership, Lease};
 
 /// The longest time that a client's request waits for a newly started scheduler to become ready. The
 /// scheduler is ready once enough stores have told it which ids and timestamps are already in use. This limit
@@ -35,7 +35,7 @@ use crate::leadership::{Decided, Leadership, Lease, RestsOn};
 const WAIT_FOR_REPORTS: Duration = Duration::from_millis(2500);
 /// The polling interval of a request that waits for a newly started scheduler to become ready. The scheduler
 /// is ready once enough stores have told it which ids and timestamps are already in use.
-const CHECK_AGAIN: Duration = Duration::from_millis(10);
+const READY_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The lag of the system clock behind the scheduler's timestamps, in milliseconds, at which a warning is
 /// logged.
 const CLOCK_LAG_WARNING_MS: u64 = 15_000;
@@ -173,58 +173,60 @@ impl Service {
         self.role().members.clone()
     }
 
-    /// Runs the closure `question` on the cluster state, passing it the milliseconds since this scheduler
+    /// Runs the closure `action` on the cluster state, passing it the milliseconds since this scheduler
     /// became the leader.
     fn decide<T>(
         &self,
-        rests_on: RestsOn,
-        question: impl FnOnce(&mut Cluster, u64) -> T,
+        depends_on: DependsOn,
+        action: impl FnOnce(&mut Cluster, u64) -> T,
     ) -> Result<Decided<T>, Status> {
         let leadership = self.leadership()?;
         let now_ms = leadership.age_ms();
-        leadership.decide(rests_on, |cluster| question(cluster, now_ms)).map_err(stops)
+        leadership.decide(depends_on, |cluster| action(cluster, now_ms)).map_err(stopping_status)
     }
 
-    /// Runs the closure `question` on the cluster state, and returns its result once all of the scheduler's
+    /// Runs the closure `action` on the cluster state, and returns its result once all of the scheduler's
     /// decisions so far are durable. Fails if this scheduler is no longer the leader.
-    pub(crate) async fn ask<T>(&self, question: impl FnOnce(&mut Cluster) -> T) -> Result<T, Status> {
-        self.ask_now(|cluster, _| question(cluster)).await
+    pub(crate) async fn with_cluster<T>(&self, action: impl FnOnce(&mut Cluster) -> T) -> Result<T, Status> {
+        self.with_cluster_and_time(|cluster, _| action(cluster)).await
     }
 
-    /// Runs the closure `question` on the cluster state, passing it the milliseconds since this scheduler
-    /// became the leader. Like [`Service::ask`], returns the result once the scheduler's decisions so far are
+    /// Runs the closure `action` on the cluster state, passing it the milliseconds since this scheduler
+    /// became the leader. Like [`Service::with_cluster`], returns the result once the scheduler's decisions so far are
     /// durable.
-    pub(crate) async fn ask_now<T>(
+    pub(crate) async fn with_cluster_and_time<T>(
         &self,
-        question: impl FnOnce(&mut Cluster, u64) -> T,
+        action: impl FnOnce(&mut Cluster, u64) -> T,
     ) -> Result<T, Status> {
-        let decided = self.decide(RestsOn::Decisions, question)?;
-        decided.settle().await.map_err(stops)
+        let decided = self.decide(DependsOn::Decisions, action)?;
+        decided.wait_durable().await.map_err(stopping_status)
     }
 
-    /// Waits until the scheduler's state can be trusted, and then runs the closure `question` on it. Requests
+    /// Waits until the scheduler's state can be trusted, and then runs the closure `action` on it. Requests
     /// that allocate ids or timestamps, or that change stores or options, use this function.
     ///
     /// A scheduler that has just started may have loaded an outdated state, and could allocate an id or
     /// timestamp a second time. To prevent that, each store reports how high the ids and timestamps allocated
     /// so far can be. This function waits for those reports, normally from at least a majority of the stores.
-    pub(crate) async fn ask_informed<T>(
+    pub(crate) async fn with_ready_cluster<T>(
         &self,
-        question: impl FnOnce(&mut Cluster, u64) -> T,
+        action: impl FnOnce(&mut Cluster, u64) -> T,
     ) -> Result<T, Status> {
         self.wait_for_reports().await?;
-        let answer =
-            self.ask_now(|cluster, now| check_informed(cluster, now).map(|()| question(cluster, now)));
-        answer.await?
+        let result = self
+            .with_cluster_and_time(|cluster, now| check_ready(cluster, now).map(|()| action(cluster, now)));
+        result.await?
     }
 
     async fn wait_for_reports(&self) -> Result<(), Status> {
         let deadline = Instant::now() + WAIT_FOR_REPORTS;
-        while let Err(why) = self.decide(RestsOn::Time, check_informed)?.settle().await.map_err(stops)? {
+        while let Err(why) =
+            self.decide(DependsOn::Time, check_ready)?.wait_durable().await.map_err(stopping_status)?
+        {
             if Instant::now() >= deadline {
                 return Err(why);
             }
-            tokio::time::sleep(CHECK_AGAIN).await;
+            tokio::time::sleep(READY_POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -270,7 +272,7 @@ impl Service {
         self.role().members.cluster_id.unwrap_or_default()
     }
 
-    fn check(&self, header: Option<&RequestHeader>) -> Result<(), Status> {
+    fn check_header(&self, header: Option<&RequestHeader>) -> Result<(), Status> {
         self.leadership()?;
         let (asked, own) = (header.map_or(0, |header| header.cluster_id), self.cluster_id());
         if asked == own {
@@ -287,9 +289,9 @@ impl Service {
     }
 }
 
-/// Like [`Cluster::check_informed`], with the gRPC status that says what the scheduler waits for.
-pub(crate) fn check_informed(cluster: &mut Cluster, now_ms: u64) -> Result<(), Status> {
-    cluster.check_informed(now_ms).map_err(|why| match cluster.rebuild_status() {
+/// Like [`Cluster::check_ready`], with the gRPC status that says what the scheduler waits for.
+pub(crate) fn check_ready(cluster: &mut Cluster, now_ms: u64) -> Result<(), Status> {
+    cluster.check_ready(now_ms).map_err(|why| match cluster.rebuild_status() {
         // Clients retry after `ABORTED`, and do not conclude that the scheduler is down.
         Some(rebuild) => Status::aborted(rebuild.to_string()),
         None => Status::unavailable(why.to_string()),
@@ -297,7 +299,7 @@ pub(crate) fn check_informed(cluster: &mut Cluster, now_ms: u64) -> Result<(), S
 }
 
 /// Returns the status for requests that arrive after a leadership has ended.
-fn stops(why: String) -> Status {
+fn stopping_status(why: String) -> Status {
     Status::unavailable(format!("the scheduler is stopping: {why}"))
 }
 

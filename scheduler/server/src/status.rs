@@ -27,7 +27,7 @@ use runtime::metrics::CONTENT_TYPE;
 use tonic::Status;
 use tonic::service::Routes;
 
-use crate::service::{Service, check_informed};
+use crate::service::{Service, check_ready};
 use overview::Snapshot;
 
 /// Returns the HTTP routes.
@@ -46,7 +46,7 @@ async fn show_page(State(service): State<Service>) -> Response {
     if let Some(leader) = leader.filter(|leader| leader != service.address()) {
         return Redirect::temporary(&(service.url_of(&leader) + "/")).into_response();
     }
-    answer(snapshot(&service).await.map(|snapshot| Html(page::render(&snapshot))))
+    to_response(snapshot(&service).await.map(|snapshot| Html(page::render(&snapshot))))
 }
 
 async fn show_metrics(State(service): State<Service>, started: Instant) -> Response {
@@ -62,15 +62,17 @@ async fn show_health(State(service): State<Service>) -> Response {
     if let Some(leader) = leader.filter(|leader| leader != service.address()) {
         return format!("{leader} leads\n").into_response();
     }
-    answer(service.ask_now(check_informed).await.and_then(|informed| informed).map(|()| "serving\n"))
+    to_response(
+        service.with_cluster_and_time(check_ready).await.and_then(|informed| informed).map(|()| "serving\n"),
+    )
 }
 
-fn answer(answer: Result<impl IntoResponse, Status>) -> Response {
+fn to_response(result: Result<impl IntoResponse, Status>) -> Response {
     let refused = |error: Status| (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", error.message()));
-    answer.map_or_else(|error| refused(error).into_response(), IntoResponse::into_response)
+    result.map_or_else(|error| refused(error).into_response(), IntoResponse::into_response)
 }
 
 /// Returns the current state of the cluster. Fails unless this scheduler is the leader.
 async fn snapshot(service: &Service) -> Result<Snapshot, Status> {
-    service.ask_now(|cluster, now_ms| Snapshot::take(service, cluster, now_ms)).await
+    service.with_cluster_and_time(|cluster, now_ms| Snapshot::take(service, cluster, now_ms)).await
 }

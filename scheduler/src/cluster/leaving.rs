@@ -27,12 +27,12 @@ impl Cluster {
     /// # Errors
     /// [`Error::StoreNotFound`], [`Error::StoreTombstone`]; [`Error::StoreNeeded`] if the store is running,
     /// and too few stores would remain for all replicas.
-    pub fn leave(&mut self, store_id: u64) -> Result<()> {
+    pub fn decommission(&mut self, store_id: u64) -> Result<()> {
         let (_, stats) = self.store(store_id)?;
-        let is_gone =
-            stats.is_some_and(|stats| stats.is_stopping) || self.liveness.behind_ms(store_id) >= SILENT_MS;
+        let is_stopped = stats.is_some_and(|stats| stats.is_stopping)
+            || self.liveness.silent_ms_at_last_contact(store_id) >= SILENT_MS;
         let others = self.usable_stores().filter(|id| *id != store_id).count();
-        if others < self.config.replicas && !(is_gone && others > 0) {
+        if others < self.config.replicas && !(is_stopped && others > 0) {
             return Err(Error::StoreNeeded { store_id, others, replicas: self.config.replicas });
         }
         self.set_state(store_id, StoreState::Offline)
@@ -42,7 +42,7 @@ impl Cluster {
     ///
     /// # Errors
     /// [`Error::StoreNotFound`]; [`Error::StoreTombstone`] if the decommissioning has finished.
-    pub fn stay(&mut self, store_id: u64) -> Result<()> {
+    pub fn cancel_decommission(&mut self, store_id: u64) -> Result<()> {
         self.set_state(store_id, StoreState::Up)
     }
 
@@ -58,7 +58,7 @@ impl Cluster {
     }
 
     /// Marks decommissioned stores that have no replica left as tombstones.
-    pub(super) fn bury(&mut self) {
+    pub(super) fn tombstone_empty_stores(&mut self) {
         let has_left = |id: u64| self.regions.loads().of(id).regions.is_empty();
         let leaving = self.stores.values().filter(|store| store.state() == StoreState::Offline);
         let gone: Vec<u64> = leaving.map(|store| store.id).filter(|id| has_left(*id)).collect();
@@ -67,8 +67,8 @@ impl Cluster {
         }
         for store_id in gone {
             // The store exists and is not a tombstone, so this cannot fail.
-            let buried = self.set_state(store_id, StoreState::Tombstone);
-            debug_assert!(buried.is_ok(), "cannot mark store {store_id} as a tombstone: {buried:?}");
+            let result = self.set_state(store_id, StoreState::Tombstone);
+            debug_assert!(result.is_ok(), "cannot mark store {store_id} as a tombstone: {result:?}");
             self.stats.remove(&store_id);
         }
     }

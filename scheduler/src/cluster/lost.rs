@@ -21,7 +21,7 @@ impl Cluster {
                     .to_owned(),
             ));
         }
-        self.check_in_use(store_ids.iter().copied().max().unwrap_or_default(), 0)?;
+        self.reserve_ids_in_use(store_ids.iter().copied().max().unwrap_or_default(), 0)?;
         for id in store_ids {
             // A rebuilt scheduler may know a lost store only from the peer lists of regions.
             let mut store = self.stores.get(id).cloned().unwrap_or(Store { id: *id, ..Store::default() });

@@ -42,7 +42,7 @@ impl Cluster {
     /// Treats the state that was just loaded as outdated, so that the scheduler waits for all stores. Does
     /// nothing if the scheduler already serves, or if the cluster has no data yet.
     pub fn start_rebuild(&mut self) {
-        if self.is_bootstrapped() && !self.reports.are_enough && self.rebuild.is_none() {
+        if self.is_bootstrapped() && !self.reports.is_ready && self.rebuild.is_none() {
             (self.rebuild, self.was_bootstrapped) = (Some(Rebuild::default()), true);
             self.changes.push(Change::put_number(change::BOOTSTRAPPED, u64::MAX));
         }
@@ -52,9 +52,9 @@ impl Cluster {
     pub fn rebuild_status(&self) -> Option<RebuildStatus> {
         let confirmed = self.rebuild.as_ref()?.confirmed_missing.as_ref();
         let is_awaited =
-            |id: &u64| !self.reports.heard.contains(id) && confirmed.is_none_or(|ids| !ids.contains(id));
+            |id: &u64| !self.reports.reported.contains(id) && confirmed.is_none_or(|ids| !ids.contains(id));
         Some(RebuildStatus {
-            reported: self.reports.heard.iter().copied().filter(|id| !self.is_tombstone(*id)).collect(),
+            reported: self.reports.reported.iter().copied().filter(|id| !self.is_tombstone(*id)).collect(),
             awaited: self.stores(false).map(|store| store.id).filter(is_awaited).collect(),
         })
     }
@@ -68,7 +68,7 @@ impl Cluster {
     pub fn confirm_missing(&mut self, store_ids: &[u64]) -> Result<()> {
         store_ids.iter().try_for_each(|id| self.store(*id).map(drop))?;
         // An administrator who has not seen any report cannot know which stores are missing.
-        if let Some(rebuild) = self.rebuild.as_mut().filter(|_| !self.reports.heard.is_empty()) {
+        if let Some(rebuild) = self.rebuild.as_mut().filter(|_| !self.reports.reported.is_empty()) {
             rebuild.confirmed_missing.get_or_insert_default().extend(store_ids);
         }
         Ok(())

@@ -13,7 +13,7 @@
 //! are never revoked, so copies are ordered by their tombstones first, and only then by their revisions.
 //!
 //! After a start, the scheduler allocates and decides nothing until enough stores have reported
-//! ([`Cluster::check_informed`]). If its state turns out to be outdated, it waits for all of them, as in a
+//! ([`Cluster::check_ready`]). If its state turns out to be outdated, it waits for all of them, as in a
 //! rebuild. Regions need no backup, because their leaders send heartbeats.
 //!
 //! The reports also reveal outdated stores. Each store has a *generation*, a counter on its disk that only
@@ -66,11 +66,11 @@ pub(super) struct Reports {
     /// The ids of the stores from which this scheduler process has received a report. Each report names the
     /// highest ids and timestamps that its store has seen, so that the scheduler does not allocate them
     /// again.
-    pub(super) heard: BTreeSet<u64>,
+    pub(super) reported: BTreeSet<u64>,
     /// Whether enough stores have told the scheduler, since its start, how high the ids and timestamps
     /// allocated earlier can be. While this is false, the scheduler's state may be outdated. It therefore
     /// allocates no ids or timestamps, and does not change stores or options.
-    pub(super) are_enough: bool,
+    pub(super) is_ready: bool,
 }
 
 /// The error of a scheduler that has just started and cannot allocate or decide anything yet, because too few
@@ -102,8 +102,8 @@ impl Cluster {
     ///
     /// # Errors
     /// Too few stores have reported. The error lists the missing ones.
-    pub fn check_informed(&mut self, now_ms: u64) -> std::result::Result<(), Uninformed> {
-        if self.reports.are_enough || !self.is_bootstrapped() {
+    pub fn check_ready(&mut self, now_ms: u64) -> std::result::Result<(), Uninformed> {
+        if self.reports.is_ready || !self.is_bootstrapped() {
             return Ok(());
         }
         match self.rebuild_status() {
@@ -111,7 +111,7 @@ impl Cluster {
             Some(_) if self.can_finish_rebuild(now_ms) => {}
             Some(status) => return Err(Uninformed { heard: status.reported.len(), missing: status.awaited }),
         }
-        self.reports.are_enough = true;
+        self.reports.is_ready = true;
         if self.rebuild.take().is_some() {
             // The revision must exceed 1, because that value of `BOOTSTRAPPED` has its own meaning.
             self.reports.highest_revision = self.reports.highest_revision.max(1);
@@ -129,13 +129,14 @@ impl Cluster {
     fn check_reports_after_restart(&self, now_ms: u64) -> std::result::Result<(), Uninformed> {
         let expected = self.stores(false).map(|store| store.id);
         let expected = expected.filter(|id| self.reports.generations.contains_key(id));
-        let (heard, missing): (Vec<u64>, Vec<u64>) = expected.partition(|id| self.reports.heard.contains(id));
+        let (heard, missing): (Vec<u64>, Vec<u64>) =
+            expected.partition(|id| self.reports.reported.contains(id));
         let has_all = missing.is_empty() && !self.stores.is_empty();
         let has_majority = heard.len() > missing.len() && now_ms >= WAIT_FOR_ALL_MS;
         if has_all || has_majority {
             return Ok(());
         }
-        if now_ms < WAIT_FOR_MAJORITY_MS || self.reports.heard.iter().all(|id| self.is_tombstone(*id)) {
+        if now_ms < WAIT_FOR_MAJORITY_MS || self.reports.reported.iter().all(|id| self.is_tombstone(*id)) {
             return Err(Uninformed { heard: heard.len(), missing });
         }
         log::warn!(
@@ -150,13 +151,13 @@ impl Cluster {
     /// that report, so this call counts such a store as having reported.
     pub fn on_contact(&mut self, store_id: u64) {
         if self.rebuild.is_none() && self.reports.generations.get(&store_id) == Some(&0) {
-            self.reports.heard.insert(store_id);
+            self.reports.reported.insert(store_id);
         }
     }
 
     /// Updates the scheduler's state from a store's periodic report. Stores keep a backup of the scheduler's
     /// most important state, so a report can repair a scheduler that is outdated. The caller then builds the
-    /// response with [`Cluster::respond_to`].
+    /// response with [`Cluster::report_response`].
     ///
     /// A report may carry only the revision number of the backup, without its contents. If the scheduler has
     /// not seen that copy, this function changes nothing and returns `false`. The store must then send the
@@ -164,10 +165,10 @@ impl Cluster {
     ///
     /// # Errors
     /// [`Error::Invalid`] for a report of another cluster, or with impossible contents.
-    pub fn learn_from(&mut self, report: &ReportRequest, now_ms: u64) -> Result<bool> {
+    pub fn on_report(&mut self, report: &ReportRequest, now_ms: u64) -> Result<bool> {
         let store_id = self.check_report(report, now_ms)?;
         // A copy with a low revision may still hold a tombstone, and a store may restart on another directory.
-        let is_first = report.is_starting || !self.reports.heard.contains(&store_id);
+        let is_first = report.is_starting || !self.reports.reported.contains(&store_id);
         match &report.decisions {
             Some(decisions) if decisions.revision > 0 => self.merge(decisions, store_id)?,
             None if report.revision > self.reports.revision || (is_first && report.revision > 0) => {
@@ -183,7 +184,7 @@ impl Cluster {
         self.ids.skip_to(report.highest_id.max(store_id) + 1, &mut self.changes);
         // The limits in later reports come from this scheduler, and following them would chase its own
         // margin.
-        if self.reports.heard.insert(store_id) {
+        if self.reports.reported.insert(store_id) {
             let limits = report.limits.unwrap_or_default();
             self.ids.skip_to(limits.id, &mut self.changes);
             self.clock.advance(limits.time_ms, now_ms);
@@ -261,7 +262,7 @@ impl Cluster {
         if is_newer {
             self.adopt_settings(copy);
         }
-        if self.reports.are_enough && (is_outdated || is_stale_at_high_revision) {
+        if self.reports.is_ready && (is_outdated || is_stale_at_high_revision) {
             self.raise_revision();
         } else if is_newer {
             // The next copy may be newer still, and is compared with this one.
@@ -293,10 +294,10 @@ impl Cluster {
     fn adopt_settings(&mut self, copy: Cluster) {
         self.config = copy.config;
         self.save_config();
-        let unset = self.tuned.keys().filter(|name| !copy.tuned.contains_key(*name));
+        let unset = self.overrides.keys().filter(|name| !copy.overrides.contains_key(*name));
         self.changes.extend(unset.map(|name| Change::delete(change::named(change::OPTION, name))));
-        self.tuned = copy.tuned;
-        self.changes.extend(self.tuned_changes());
+        self.overrides = copy.overrides;
+        self.changes.extend(self.override_changes());
         self.set_options(self.defaults);
         self.claim_key_format(copy.key_format, true);
     }
@@ -307,9 +308,9 @@ impl Cluster {
     ///
     /// The scheduler's own state must be current, so two calls must succeed first:
     ///
-    /// 1. [`Cluster::learn_from`], which takes in the contents of this report.
-    /// 2. [`Cluster::check_informed`], which confirms that enough stores have reported.
-    pub fn respond_to(&mut self, report: &ReportRequest, time_ms: u64) -> ReportResponse {
+    /// 1. [`Cluster::on_report`], which takes in the contents of this report.
+    /// 2. [`Cluster::check_ready`], which confirms that enough stores have reported.
+    pub fn report_response(&mut self, report: &ReportRequest, time_ms: u64) -> ReportResponse {
         let store = report.store.clone().unwrap_or_default();
         // A rebuilt scheduler does not know the stores if none of them had a copy of the decisions.
         let is_unknown = !self.stores.contains_key(&store.id) && self.others_at_address(&store).is_empty();
@@ -331,7 +332,7 @@ impl Cluster {
             time_ms: time_ms.max(self.tso.physical()) + AHEAD_MS,
             gc_safe_point: self.gc_safe_point,
         };
-        self.revise_if_decided();
+        self.raise_revision_if_changed();
         let decisions = (report.revision < self.reports.revision).then(|| self.decisions());
         ReportResponse { needs_decisions: false, limits: Some(limits), decisions, outdated_by, is_tombstone }
     }
@@ -350,7 +351,7 @@ impl Cluster {
     /// Increments the version number of the scheduler's backup if the contents of the backup have changed
     /// since the last increment. The backup is kept on the stores, and includes the list of stores and the
     /// options. Does nothing if no store keeps a backup, or during a rebuild, which makes no decisions.
-    pub(super) fn revise_if_decided(&mut self) {
+    pub(super) fn raise_revision_if_changed(&mut self) {
         let mut since = self.changes.iter().rev().take_while(|change| change.key != change::REVISION);
         let is_copied = self.rebuild.is_none() && !self.reports.generations.is_empty();
         if is_copied && since.any(Change::is_copied_to_stores) {
@@ -384,7 +385,7 @@ impl Cluster {
         all.extend(self.is_bootstrapped().then(|| Change::put_number(change::BOOTSTRAPPED, 1)));
         all.extend(self.stores.values().map(store));
         all.extend(self.reports.generations.iter().map(generation));
-        all.extend(self.tuned_changes());
+        all.extend(self.override_changes());
         let pair = |change: Change| StoredPair {
             key: change.key.into(),
             value: change.value.unwrap_or_default().into(),
@@ -396,10 +397,10 @@ impl Cluster {
         }
     }
 
-    fn tuned_changes(&self) -> Vec<Change> {
+    fn override_changes(&self) -> Vec<Change> {
         let put =
             |(name, value): (&String, &u64)| Change::put_number(&change::named(change::OPTION, name), *value);
-        self.tuned.iter().map(put).collect()
+        self.overrides.iter().map(put).collect()
     }
 
     /// Sets the cluster's key format, which says whether it serves raw requests, transactions or both, to
@@ -422,7 +423,7 @@ impl Cluster {
     ///
     /// Accepting an epoch that is too high would be harmful: the scheduler would reject all later heartbeats
     /// of that region as stale.
-    pub fn check_in_use(&mut self, highest_id: u64, highest_epoch: u64) -> Result<()> {
+    pub fn reserve_ids_in_use(&mut self, highest_id: u64, highest_epoch: u64) -> Result<()> {
         let (highest, most) = (highest_id.max(highest_epoch), self.ids.next() + 1000 * BLOCK);
         if highest > most {
             return Err(Error::Invalid(format!(

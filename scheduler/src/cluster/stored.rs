@@ -60,7 +60,7 @@ impl Cluster {
             }
             // An option that this version does not know has no effect.
             _ if key.starts_with(change::OPTION) => {
-                self.tuned.insert(name(change::OPTION), change::number(key, value)?);
+                self.overrides.insert(name(change::OPTION), change::number(key, value)?);
             }
             _ if key.starts_with(change::HOLD) => {
                 let [safe_point, until_ms] = change::numbers(key, value)?;

@@ -32,7 +32,7 @@ impl Cluster {
         self.defaults = defaults;
         self.options = defaults;
         for tunable in &TUNABLES {
-            if let Some(value) = self.tuned.get(tunable.name) {
+            if let Some(value) = self.overrides.get(tunable.name) {
                 (tunable.set)(&mut self.options, *value);
             }
         }
@@ -42,7 +42,7 @@ impl Cluster {
     ///
     /// # Errors
     /// [`Error::Invalid`] for an unknown name or a value outside the option's range.
-    pub fn tune(&mut self, name: &str, value: Option<u64>) -> Result<()> {
+    pub fn override_option(&mut self, name: &str, value: Option<u64>) -> Result<()> {
         if name == REPLICAS {
             let value = value.ok_or_else(|| {
                 Error::Invalid(
@@ -68,11 +68,11 @@ impl Cluster {
                 )));
             }
             Some(value) => {
-                self.tuned.insert(name.to_owned(), value);
+                self.overrides.insert(name.to_owned(), value);
                 self.changes.push(Change::put_number(&key, value));
             }
             None => {
-                self.tuned.remove(name);
+                self.overrides.remove(name);
                 self.changes.push(Change::delete(key));
             }
         }
@@ -92,7 +92,7 @@ impl Cluster {
             name: tunable.name,
             what: tunable.what,
             value: (tunable.get)(&self.options),
-            is_set: self.tuned.contains_key(tunable.name),
+            is_set: self.overrides.contains_key(tunable.name),
         });
         std::iter::once(replicas).chain(others).collect()
     }

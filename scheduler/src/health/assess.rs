@@ -32,10 +32,10 @@ impl Assessor<'_> {
         let conditions: Conditions = stores.iter().map(|store| (store.id, store.condition)).collect();
         let (mut unhealthy, mut leaders) = (Vec::new(), BTreeMap::new());
         for info in self.view.regions.scan(b"", b"", usize::MAX) {
-            let is_led = self.is_led(info, &conditions);
-            let problem = self.region(info, is_led, &conditions);
+            let has_leader = self.has_leader(info, &conditions);
+            let problem = self.region(info, has_leader, &conditions);
             let has_quorum = problem.as_ref().is_none_or(|problem| problem.state != RegionState::NoQuorum);
-            if let Some(leader) = info.leader.filter(|_| is_led && has_quorum) {
+            if let Some(leader) = info.leader.filter(|_| has_leader && has_quorum) {
                 *leaders.entry(leader.store_id).or_default() += 1;
             }
             unhealthy.extend(problem);
@@ -85,7 +85,7 @@ impl Assessor<'_> {
             StoreCondition::Stopping
         } else if stats.disk_usage() != DiskUsage::Normal {
             StoreCondition::Full
-        } else if !self.view.has_room(store.id) {
+        } else if !self.view.has_free_space(store.id) {
             StoreCondition::LowSpace
         } else {
             StoreCondition::Up
@@ -103,16 +103,16 @@ impl Assessor<'_> {
 
     /// Returns whether the region's leader is on a running store, and is not overdue with its heartbeat. A
     /// leader that has lost its quorum steps down, and then sends no more heartbeats.
-    fn is_led(&self, info: &RegionInfo, conditions: &Conditions) -> bool {
+    fn has_leader(&self, info: &RegionInfo, conditions: &Conditions) -> bool {
         let store = info.leader.and_then(|leader| conditions.get(&leader.store_id));
         let evidence = self.evidence.regions.get(&info.region.id);
         store.is_some_and(|condition| *condition != StoreCondition::Down)
             && evidence.is_some_and(|evidence| !self.has_timed_out(evidence.due_ms))
     }
 
-    /// Returns what is wrong with a region, or `None` if it is healthy. `is_led` is whether its leader is on
+    /// Returns what is wrong with a region, or `None` if it is healthy. `has_leader` is whether its leader is on
     /// a running store and sends heartbeats on time. `conditions` holds the condition of each store.
-    fn region(&self, info: &RegionInfo, is_led: bool, conditions: &Conditions) -> Option<RegionHealth> {
+    fn region(&self, info: &RegionInfo, has_leader: bool, conditions: &Conditions) -> Option<RegionHealth> {
         let voters = info.region.peers.iter().filter(|peer| !peer.is_learner());
         let fault = |peer: &Peer| Some((*peer, self.fault(info, peer, conditions)?));
         let faults: Vec<(Peer, Fault)> = voters.clone().filter_map(fault).collect();
@@ -121,7 +121,7 @@ impl Assessor<'_> {
         let full = faults.iter().filter(|(_, fault)| *fault == Fault::Full).count();
         let state = if 2 * (working + full) <= voters {
             RegionState::NoQuorum
-        } else if !is_led {
+        } else if !has_leader {
             if self.is_starting() { RegionState::Unknown } else { RegionState::NoLeader }
         } else if 2 * working <= voters {
             RegionState::OutOfSpace

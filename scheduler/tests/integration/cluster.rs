@@ -139,7 +139,7 @@ fn a_new_store_takes_the_address_of_a_dead_store_and_replaces_it() {
     assert_eq!(running.cluster.store(old).unwrap().0.state(), StoreState::Offline);
     running.cluster.put_store(store(new, "a:1"), 1, DEAD_AFTER).expect("the new store may restart");
     running.cluster.put_store(store(old, "a:1"), 2, DEAD_AFTER).expect("the old directory may return");
-    running.cluster.stay(old).unwrap();
+    running.cluster.cancel_decommission(old).unwrap();
 }
 
 #[test]
@@ -170,11 +170,11 @@ fn one_of_three_stores_can_be_decommissioned_only_if_it_is_gone() {
     let (mut running, region) = three_stores();
     let (dead, live) = (region.peers[0].store_id, region.peers[1].store_id);
     for now in [2000, 4000, 6000] {
-        assert!(matches!(running.cluster.leave(dead), Err(Error::StoreNeeded { .. })));
+        assert!(matches!(running.cluster.decommission(dead), Err(Error::StoreNeeded { .. })));
         running.cluster.store_heartbeat(StoreStats { store_id: live, ..StoreStats::default() }, now).unwrap();
     }
-    assert!(matches!(running.cluster.leave(live), Err(Error::StoreNeeded { .. })));
-    running.cluster.leave(dead).unwrap();
+    assert!(matches!(running.cluster.decommission(live), Err(Error::StoreNeeded { .. })));
+    running.cluster.decommission(dead).unwrap();
 }
 
 #[test]
@@ -371,21 +371,21 @@ fn what_operators_tune_outlives_the_scheduler_and_wins_over_its_flags() {
     };
     running.cluster.set_options(Options { moves_max: 2, repairs_max: 3, ..Options::default() });
     assert_eq!(value(&running, "moves-max"), (2, false));
-    running.cluster.tune("moves-max", Some(7)).unwrap();
-    running.cluster.tune("balance-leader", Some(0)).unwrap();
+    running.cluster.override_option("moves-max", Some(7)).unwrap();
+    running.cluster.override_option("balance-leader", Some(0)).unwrap();
     running.write();
     running.restart();
     running.cluster.set_options(Options { moves_max: 3, repairs_max: 4, ..Options::default() });
     assert_eq!(value(&running, "moves-max"), (7, true));
     assert_eq!(value(&running, "balance-leader"), (0, true));
     assert_eq!(value(&running, "repairs-max"), (4, false));
-    running.cluster.tune("moves-max", None).unwrap();
+    running.cluster.override_option("moves-max", None).unwrap();
     running.write();
     assert_eq!(value(&running, "moves-max"), (3, false));
     running.restart();
     assert_eq!(value(&running, "moves-max"), (4, false), "the default of those who set nothing");
     for (name, wrong) in [("moves-max", Some(0)), ("balance-region", Some(2)), ("no-such", Some(1))] {
-        assert!(matches!(running.cluster.tune(name, wrong), Err(Error::Invalid(_))), "{name}");
+        assert!(matches!(running.cluster.override_option(name, wrong), Err(Error::Invalid(_))), "{name}");
     }
     assert_eq!(running.cluster.take_changes(), []);
 }
@@ -398,7 +398,7 @@ fn the_number_of_replicas_can_change_and_needs_as_many_stores() {
     }
     running.put_store("d:1");
     running.put_store("e:1");
-    running.cluster.tune("replicas", Some(5)).unwrap();
+    running.cluster.override_option("replicas", Some(5)).unwrap();
     running.write();
     running.restart();
     assert_eq!(running.cluster.config(), ClusterConfig { cluster_id: 7, replicas: 5 });

@@ -181,7 +181,7 @@ fn followers_that_lag_or_do_not_respond_are_reported() {
 #[test]
 fn moves_decommissioning_and_splits_are_healthy() {
     let mut fixture = Fixture::new();
-    fixture.cluster.leave(3).unwrap();
+    fixture.cluster.decommission(3).unwrap();
     fixture.regions[0].region.peers.push(Peer::learner(104, 4));
     fixture.regions[0].pending = vec![104];
     assert_eq!(fixture.after(60).state, ClusterState::Healthy);
@@ -218,12 +218,12 @@ fn stores_of_another_cluster_are_a_problem() {
     let store = Some(Store { id: 1, ..Store::default() });
     let foreign = ReportRequest { cluster_id: 8, store, ..ReportRequest::default() };
     let mut empty = Cluster::new(ClusterConfig { cluster_id: 7, replicas: 3 });
-    assert!(empty.learn_from(&foreign, 0).is_err());
+    assert!(empty.on_report(&foreign, 0).is_err());
     let health = empty.health(100 * TIMEOUT_MS, TIMEOUT_MS);
     assert_eq!((health.state, health.foreign_stores), (ClusterState::Unavailable, [(8, vec![1])].into()));
 
     let mut fixture = Fixture::new();
-    assert!(fixture.cluster.learn_from(&foreign, fixture.now_ms).is_err());
+    assert!(fixture.cluster.on_report(&foreign, fixture.now_ms).is_err());
     assert_eq!(fixture.after(1).state, ClusterState::Degraded);
     assert_eq!(fixture.after(10).state, ClusterState::Healthy);
 }

@@ -81,12 +81,12 @@ impl World {
     fn report(&mut self, id: u64) -> Option<ReportResponse> {
         let report = self.stores.get_mut(&id).unwrap();
         let short = ReportRequest { decisions: None, ..report.clone() };
-        if !self.cluster.learn_from(&short, self.now_ms).unwrap() {
-            assert!(self.cluster.learn_from(report, self.now_ms).unwrap());
+        if !self.cluster.on_report(&short, self.now_ms).unwrap() {
+            assert!(self.cluster.on_report(report, self.now_ms).unwrap());
         }
         self.now_ms += STEP_MS;
-        self.cluster.check_informed(self.now_ms).ok()?;
-        let response = self.cluster.respond_to(report, self.now_ms);
+        self.cluster.check_ready(self.now_ms).ok()?;
+        let response = self.cluster.report_response(report, self.now_ms);
         if let Some(newer) = response.decisions.clone().filter(|copy| copy.revision > report.revision) {
             (report.revision, report.decisions) = (newer.revision, Some(newer));
         }
@@ -116,7 +116,7 @@ impl History {
         world.report_twice(&[1, 2, 3]);
         let before = world.save();
         for moves in 1..=missed {
-            world.cluster.tune("moves-max", Some(moves)).unwrap();
+            world.cluster.override_option("moves-max", Some(moves)).unwrap();
             world.save();
         }
         world.cluster.region_heartbeat(abandoned_region()).unwrap();
@@ -135,7 +135,7 @@ impl History {
             lost.insert(0, 1);
         }
         // Only store 4 has the newest decision.
-        world.cluster.tune("moves-max", Some(RECOVERED_MOVES)).unwrap();
+        world.cluster.override_option("moves-max", Some(RECOVERED_MOVES)).unwrap();
         world.report(4).unwrap();
         History { stores: world.stores, lost, abandoned }
     }
@@ -245,9 +245,9 @@ fn a_rebuild_waits_for_unlisted_stores_if_all_listed_ones_are_just_starting() {
     for (is_starting, serves_at_ms) in [(false, 0), (true, 10_000)] {
         let mut cluster = Cluster::rebuilt(CONFIG);
         for report in world.stores.values() {
-            assert!(cluster.learn_from(&ReportRequest { is_starting, ..report.clone() }, 0).unwrap());
+            assert!(cluster.on_report(&ReportRequest { is_starting, ..report.clone() }, 0).unwrap());
         }
-        assert!(serves_at_ms == 0 || cluster.check_informed(serves_at_ms - 1).is_err());
-        assert_eq!(cluster.check_informed(serves_at_ms), Ok(()));
+        assert!(serves_at_ms == 0 || cluster.check_ready(serves_at_ms - 1).is_err());
+        assert_eq!(cluster.check_ready(serves_at_ms), Ok(()));
     }
 }

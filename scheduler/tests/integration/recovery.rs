@@ -52,10 +52,10 @@ impl World {
 
     fn report(&mut self, id: u64, system_ms: u64, now_ms: u64) -> Option<ReportResponse> {
         let report = self.stores.get_mut(&id).unwrap();
-        assert!(self.cluster.learn_from(report, now_ms).unwrap());
-        self.cluster.check_informed(now_ms).ok()?;
+        assert!(self.cluster.on_report(report, now_ms).unwrap());
+        self.cluster.check_ready(now_ms).ok()?;
         let time_ms = self.cluster.time_ms(system_ms, now_ms);
-        let response = self.cluster.respond_to(report, time_ms);
+        let response = self.cluster.report_response(report, time_ms);
         report.limits = response.limits;
         if let Some(decisions) = response.decisions.clone() {
             (report.revision, report.decisions) = (decisions.revision, Some(decisions));
@@ -83,7 +83,7 @@ fn nothing_goes_back_after_a_restore_or_a_rebuild_even_if_the_clock_does() {
         (0..5000).for_each(|_| _ = world.cluster.alloc_id());
         let safe_point = world.timestamp(5 * HOUR, 0);
         world.cluster.advance_gc_safe_point(safe_point, 5 * HOUR).unwrap();
-        world.cluster.tune("replicas", Some(4)).unwrap();
+        world.cluster.override_option("replicas", Some(4)).unwrap();
         world.cluster.declare_lost(&[2]).unwrap();
         world.report_all(5 * HOUR, 0);
         // These ids and this timestamp are allocated after the stores' last reports.
@@ -94,7 +94,7 @@ fn nothing_goes_back_after_a_restore_or_a_rebuild_even_if_the_clock_does() {
         if rebuilds {
             world.cluster = Cluster::rebuilt(CONFIG);
         }
-        assert!(world.cluster.check_informed(HOUR).is_err(), "no store has reported");
+        assert!(world.cluster.check_ready(HOUR).is_err(), "no store has reported");
         world.report_all(HOUR, 0);
         assert!(world.cluster.alloc_id() > id);
         assert!(world.timestamp(HOUR, 0) > timestamp);
@@ -113,8 +113,8 @@ fn the_scheduler_waits_for_all_stores_then_for_a_majority_then_for_one() {
         world.restore(state);
         let ids: Vec<u64> = world.stores.keys().copied().take(reporting).collect();
         ids.into_iter().for_each(|id| _ = world.report(id, 0, 0));
-        assert!(waits_until_ms == 0 || world.cluster.check_informed(waits_until_ms - 1).is_err());
-        assert_eq!(world.cluster.check_informed(waits_until_ms), Ok(()), "{reporting} stores");
+        assert!(waits_until_ms == 0 || world.cluster.check_ready(waits_until_ms - 1).is_err());
+        assert_eq!(world.cluster.check_ready(waits_until_ms), Ok(()), "{reporting} stores");
     }
 }
 
@@ -134,8 +134,9 @@ fn other_stores_remember_a_generation_that_the_restored_scheduler_has_forgotten(
 fn the_decisions_of_a_lost_store_are_not_adopted() {
     let mut world = World::new();
     let (copy, survivor) = (world.save(), world.stores[&1].clone());
-    (1..=9)
-        .for_each(|moves| world.cluster.tune("moves-max", Some(moves)).map(|()| _ = world.save()).unwrap());
+    (1..=9).for_each(|moves| {
+        world.cluster.override_option("moves-max", Some(moves)).map(|()| _ = world.save()).unwrap()
+    });
     world.report_all(0, 0);
     world.restore(copy);
     world.stores.insert(1, survivor);
@@ -149,7 +150,7 @@ fn the_decisions_of_a_lost_store_are_not_adopted() {
 fn a_store_is_not_made_a_tombstone_by_an_outdated_region_table() {
     let mut world = World::new();
     let spare = *world.stores.keys().last().unwrap();
-    world.cluster.leave(spare).unwrap();
+    world.cluster.decommission(spare).unwrap();
     world.cluster.balance(0);
     assert_eq!(world.cluster.store(spare).unwrap().0.state(), StoreState::Offline);
     let mut info = world.cluster.region_at(b"").unwrap().clone();

@@ -25,7 +25,7 @@ pub(super) struct Args {
 pub(super) async fn run<W: Write>(args: &Args, pd: Result<Pd>, printer: &mut Printer<W>) -> Result<ExitCode> {
     let health = async { fetch(&mut pd?, args.limit).await }.await;
     let (state, lines, object) = match &health {
-        Ok(health) => (health.state.as_str(), lines(health), object(health)),
+        Ok(health) => (health.state.as_str(), text_lines(health), to_json(health)),
         Err(error) => {
             let problem = format!("{error:#}");
             let object = json!({ "state": "unknown", "problems": [problem] });
@@ -50,7 +50,7 @@ pub(super) async fn fetch(pd: &mut Pd, regions_max: u32) -> Result<GetHealthResp
     pd.health(regions_max).await?.context("the scheduler's version does not report health: upgrade it")
 }
 
-fn lines(health: &GetHealthResponse) -> Vec<String> {
+fn text_lines(health: &GetHealthResponse) -> Vec<String> {
     let mut lines: Vec<String> = health.problems.iter().map(|problem| format!("  {problem}")).collect();
     let GetHealthResponse { regions, unavailable_regions, under_replicated_regions, .. } = health;
     lines.extend([
@@ -124,7 +124,7 @@ fn table<const N: usize>(head: [&str; N], rows: impl Iterator<Item = [String; N]
     [String::new()].into_iter().chain(rows.iter().map(line)).collect()
 }
 
-fn object(health: &GetHealthResponse) -> Value {
+fn to_json(health: &GetHealthResponse) -> Value {
     let seconds = |ms: u64| ms as f64 / 1000.0;
     let stores = health.stores.iter().map(|store| {
         json!({

@@ -97,12 +97,13 @@ impl Survey {
     /// Returns whether the peer `member` can vote in an election. That includes a peer that its surviving
     /// store has not created yet, because the store creates it when a vote request arrives.
     fn can_vote(&self, region_id: u64, member: &Peer) -> bool {
-        let is_out = |replica: &Replica| {
+        let is_removed_or_unusable = |replica: &Replica| {
             let own = replica.peer.unwrap_or_default();
             own.store_id == member.store_id
                 && (own.id > member.id || (own.id == member.id && !has_data(&replica)))
         };
-        self.stores.contains(&member.store_id) && !self.by_region[&region_id].iter().any(is_out)
+        self.stores.contains(&member.store_id)
+            && !self.by_region[&region_id].iter().any(is_removed_or_unusable)
     }
 
     fn has_quorum(&self, region: &Region) -> bool {
@@ -122,12 +123,12 @@ impl Survey {
                 |replica: &&Replica| (replica.last_term, replica.last_index, replica.applied_index);
             let replica = replicas.iter().filter(has_data).max_by_key(progress)?;
             let term = replicas.iter().map(|replica| replica.term).max()? + 1;
-            Some(Repair { replica: replica.clone(), term, step: self.step(replica, &regions) })
+            Some(Repair { replica: replica.clone(), term, step: self.next_step(replica, &regions) })
         };
         regions.iter().filter(|region| !self.has_quorum(region)).filter_map(repair).collect()
     }
 
-    fn step(&self, replica: &Replica, regions: &[&Region]) -> Step {
+    fn next_step(&self, replica: &Replica, regions: &[&Region]) -> Step {
         let (region, own) = (region_of(replica), replica.peer.unwrap_or_default());
         if replica.state() == ReplicaState::InstallingSnapshot {
             return Step::Wait;

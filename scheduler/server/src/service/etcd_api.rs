@@ -29,7 +29,7 @@ impl Kv for Service {
         if key != SAFE_POINT_KEY || !range_end.is_empty() {
             return Err(unsupported::status("/etcdserverpb.KV/Range"));
         }
-        let safe_point = self.ask_informed(|cluster, _| cluster.gc_safe_point()).await?;
+        let safe_point = self.with_ready_cluster(|cluster, _| cluster.gc_safe_point()).await?;
         let pair = KeyValue { key, value: safe_point.to_string().into(), ..KeyValue::default() };
         Ok(Response::new(RangeResponse { header: self.etcd_header(), kvs: vec![pair], more: false }))
     }

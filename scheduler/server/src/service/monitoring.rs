@@ -63,7 +63,7 @@ impl Conditions for Service {
         request: Request<ReportConditionsRequest>,
     ) -> Reply<ReportConditionsResponse> {
         let standbys = self.standbys();
-        self.ask(|cluster| self.reports().record(request.into_inner(), cluster, &standbys)).await?;
+        self.with_cluster(|cluster| self.reports().record(request.into_inner(), cluster, &standbys)).await?;
         Ok(Response::new(ReportConditionsResponse {}))
     }
 }
@@ -73,7 +73,7 @@ impl Monitoring for Service {
     async fn get_health(&self, request: Request<GetHealthRequest>) -> Reply<GetHealthResponse> {
         let regions_max = request.get_ref().regions_max as usize;
         let standbys = self.standbys();
-        let response = self.ask_now(|cluster, now_ms| {
+        let response = self.with_cluster_and_time(|cluster, now_ms| {
             let Assessment { health, problems, .. } = self.assess(cluster, now_ms);
             let time_ms = self.time_ms(cluster, now_ms);
             let gc = cluster.gc_status(time_ms);

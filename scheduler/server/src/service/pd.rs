@@ -8,9 +8,9 @@ use scheduler::regions::RegionInfo;
 use scheduler::{Cluster, Error};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::streams::Answers;
-use super::{Reply, Service, check_informed, log_change};
-use crate::leadership::{Decided, RestsOn};
+use super::streams::ResponseStream;
+use super::{Reply, Service, check_ready, log_change};
+use crate::leadership::{Decided, DependsOn};
 use crate::{control, etcd};
 
 /// The maximum number of regions in one response.
@@ -27,7 +27,7 @@ const REGION_BYTES_MAX: u64 = 1 << 40;
 
 /// Limits the size of a response: returns the regions of `found` in order, and stops after the region with
 /// which their total encoded size reaches `bytes`.
-fn up_to_bytes(found: Vec<&RegionInfo>, bytes: usize) -> impl Iterator<Item = &RegionInfo> {
+fn limit_by_size(found: Vec<&RegionInfo>, bytes: usize) -> impl Iterator<Item = &RegionInfo> {
     let mut taken = 0;
     found.into_iter().take_while(move |info| {
         let is_room = taken < bytes;
@@ -61,7 +61,7 @@ fn member(service: &Service, member: etcd::Member) -> Member {
 
 impl Service {
     /// Returns a response header that reports `error`.
-    fn refusal(&self, error: &Error) -> Option<ResponseHeader> {
+    fn error_header(&self, error: &Error) -> Option<ResponseHeader> {
         let kind = match error {
             Error::NotBootstrapped { .. } => ErrorType::NotBootstrapped,
             Error::RegionNotFound(_) => ErrorType::RegionNotFound,
@@ -73,26 +73,26 @@ impl Service {
         Some(ResponseHeader { cluster_id: self.cluster_id(), error: Some(error) })
     }
 
-    pub(super) fn header_of<T>(&self, answer: &scheduler::Result<T>) -> Option<ResponseHeader> {
-        answer.as_ref().map_or_else(|error| self.refusal(error), |_| self.header())
+    pub(super) fn header_for_result<T>(&self, result: &scheduler::Result<T>) -> Option<ResponseHeader> {
+        result.as_ref().map_or_else(|error| self.error_header(error), |_| self.header())
     }
 
     async fn region(
         &self,
-        question: impl FnOnce(&Cluster) -> scheduler::Result<&RegionInfo>,
+        action: impl FnOnce(&Cluster) -> scheduler::Result<&RegionInfo>,
     ) -> Reply<GetRegionResponse> {
-        let answer = self.ask(|cluster| question(cluster).cloned()).await?;
-        let header = self.header_of(&answer);
-        let info = answer.ok();
+        let result = self.with_cluster(|cluster| action(cluster).cloned()).await?;
+        let header = self.header_for_result(&result);
+        let info = result.ok();
         let leader = info.as_ref().and_then(|info| info.leader);
         Ok(Response::new(GetRegionResponse { header, region: info.map(|info| info.region), leader }))
     }
 
-    fn answer_tso(&self, request: &TsoRequest) -> Result<Decided<Result<TsoResponse, Status>>, Status> {
-        self.check(request.header.as_ref())?;
+    fn handle_tso(&self, request: &TsoRequest) -> Result<Decided<Result<TsoResponse, Status>>, Status> {
+        self.check_header(request.header.as_ref())?;
         let (count, header) = (request.count, self.header());
-        self.decide(RestsOn::Time, |cluster, now| {
-            check_informed(cluster, now)?;
+        self.decide(DependsOn::Time, |cluster, now| {
+            check_ready(cluster, now)?;
             let time_ms = self.time_ms(cluster, now);
             let given = cluster.client_timestamp(count, time_ms);
             let timestamp = given.map_err(|error| Status::invalid_argument(error.to_string()))?;
@@ -100,11 +100,11 @@ impl Service {
         })
     }
 
-    fn answer_heartbeat(
+    fn handle_region_heartbeat(
         &self,
         request: RegionHeartbeatRequest,
     ) -> Result<Decided<Result<RegionHeartbeatResponse, Status>>, Status> {
-        self.check(request.header.as_ref())?;
+        self.check_header(request.header.as_ref())?;
         let (region, leader) = (request.region.unwrap_or_default(), request.leader.unwrap_or_default());
         let (region_id, region_epoch) = (region.id, region.region_epoch);
         let info = RegionInfo {
@@ -115,29 +115,30 @@ impl Service {
             down: request.down_peers.iter().filter_map(|down| down.peer).map(|peer| peer.id).collect(),
             bytes: request.approximate_size.min(REGION_BYTES_MAX),
         };
-        let answer = self.decide(RestsOn::Decisions, |cluster, now_ms| {
-            let is_informed = cluster.check_informed(now_ms).is_ok();
+        let result = self.decide(DependsOn::Decisions, |cluster, now_ms| {
+            let is_informed = cluster.check_ready(now_ms).is_ok();
             if is_informed {
                 let ids = info.region.peers.iter().map(|peer| peer.id);
                 let epoch = region_epoch.unwrap_or_default();
-                cluster.check_in_use(ids.fold(region_id, u64::max), epoch.version.max(epoch.conf_ver))?;
+                cluster
+                    .reserve_ids_in_use(ids.fold(region_id, u64::max), epoch.version.max(epoch.conf_ver))?;
             }
             cluster.region_heartbeat(info)?;
             cluster.record_region_heartbeat(region_id, request.interval_ms, now_ms);
             Ok(if is_informed { cluster.instruct(region_id, now_ms) } else { None })
         })?;
-        Ok(answer.map(|answer| {
-            if let Err(error) = &answer {
+        Ok(result.map(|result| {
+            if let Err(error) = &result {
                 log::info!("{error}");
             }
             let mut response = RegionHeartbeatResponse {
-                header: self.header_of(&answer),
+                header: self.header_for_result(&result),
                 region_id,
                 region_epoch,
                 target_peer: Some(leader),
                 ..RegionHeartbeatResponse::default()
             };
-            if let Some(instruction) = answer.ok().flatten() {
+            if let Some(instruction) = result.ok().flatten() {
                 control::instruct(&mut response, instruction);
             }
             Ok(response)
@@ -152,7 +153,7 @@ impl Pd for Service {
         let known = self.members();
         if known.leader.as_ref().is_none_or(|leader| leader.address == self.address()) {
             // This empty question fails unless this scheduler is really the leader.
-            self.ask(|_| ()).await?;
+            self.with_cluster(|_| ()).await?;
         } else if known.cluster_id.is_none() {
             return Err(Status::unavailable(
                 "the cluster is new, and the leading scheduler has not chosen its cluster id yet: retry \
@@ -168,21 +169,21 @@ impl Pd for Service {
         }))
     }
 
-    type TsoStream = Answers<TsoResponse>;
+    type TsoStream = ResponseStream<TsoResponse>;
     async fn tso(&self, request: Request<Streaming<TsoRequest>>) -> Reply<Self::TsoStream> {
         self.wait_for_reports().await?;
-        self.stream(request, |service, request| service.answer_tso(&request))
+        self.stream(request, |service, request| service.handle_tso(&request))
     }
 
     async fn get_store(&self, request: Request<GetStoreRequest>) -> Reply<GetStoreResponse> {
         let request = request.into_inner();
-        self.check(request.header.as_ref())?;
+        self.check_header(request.header.as_ref())?;
         let found = self
-            .ask(|cluster| {
+            .with_cluster(|cluster| {
                 cluster.store(request.store_id).map(|(store, stats)| (store.clone(), stats.cloned()))
             })
             .await?;
-        let header = self.header_of(&found);
+        let header = self.header_for_result(&found);
         let (store, stats) = found.ok().unzip();
         let store = store.map(|store| metapb::Store { version: control::STORE_VERSION.to_owned(), ..store });
         Ok(Response::new(GetStoreResponse { header, store, stats: stats.flatten() }))
@@ -190,13 +191,13 @@ impl Pd for Service {
 
     async fn get_all_stores(&self, request: Request<GetAllStoresRequest>) -> Reply<GetAllStoresResponse> {
         let request = request.into_inner();
-        self.check(request.header.as_ref())?;
+        self.check_header(request.header.as_ref())?;
         let with_tombstones = !request.exclude_tombstone_stores;
-        let stores = self.ask_now(|cluster, now| {
+        let stores = self.with_cluster_and_time(|cluster, now| {
             let time_ms = self.time_ms(cluster, now);
             cluster
                 .stores(with_tombstones)
-                .map(|store| control::heard_at(cluster, store, now, time_ms))
+                .map(|store| control::store_with_last_heartbeat(cluster, store, now, time_ms))
                 .collect()
         });
         let stores = stores.await?;
@@ -205,33 +206,33 @@ impl Pd for Service {
 
     async fn get_region(&self, request: Request<GetRegionRequest>) -> Reply<GetRegionResponse> {
         let request = request.into_inner();
-        self.check(request.header.as_ref())?;
+        self.check_header(request.header.as_ref())?;
         self.region(|cluster| cluster.region_at(&request.region_key)).await
     }
 
     async fn get_prev_region(&self, request: Request<GetRegionRequest>) -> Reply<GetRegionResponse> {
         let request = request.into_inner();
-        self.check(request.header.as_ref())?;
+        self.check_header(request.header.as_ref())?;
         self.region(|cluster| cluster.region_before(&request.region_key)).await
     }
 
     async fn get_region_by_id(&self, request: Request<GetRegionByIdRequest>) -> Reply<GetRegionResponse> {
         let request = request.into_inner();
-        self.check(request.header.as_ref())?;
+        self.check_header(request.header.as_ref())?;
         self.region(|cluster| cluster.region(request.region_id)).await
     }
 
     async fn scan_regions(&self, request: Request<ScanRegionsRequest>) -> Reply<ScanRegionsResponse> {
         let request = request.into_inner();
-        self.check(request.header.as_ref())?;
+        self.check_header(request.header.as_ref())?;
         let limit = limit(request.limit);
         let found = self
-            .ask(|cluster| {
+            .with_cluster(|cluster| {
                 let found = cluster.scan_regions(&request.start_key, &request.end_key, limit)?;
-                Ok(up_to_bytes(found, SCAN_BYTES).cloned().collect::<Vec<RegionInfo>>())
+                Ok(limit_by_size(found, SCAN_BYTES).cloned().collect::<Vec<RegionInfo>>())
             })
             .await?;
-        let header = self.header_of(&found);
+        let header = self.header_for_result(&found);
         let found = found.unwrap_or_default();
         Ok(Response::new(ScanRegionsResponse {
             header,
@@ -248,15 +249,15 @@ impl Pd for Service {
     ) -> Reply<BatchScanRegionsResponse> {
         let BatchScanRegionsRequest { header, ranges, limit: asked, contain_all_key_range } =
             request.into_inner();
-        self.check(header.as_ref())?;
+        self.check_header(header.as_ref())?;
         let ranges: Vec<(&[u8], &[u8])> =
             ranges.iter().map(|range| (range.start_key.as_ref(), range.end_key.as_ref())).collect();
-        let found = self.ask(|cluster| {
+        let found = self.with_cluster(|cluster| {
             let found = cluster.scan_ranges(&ranges, limit(asked), contain_all_key_range)?;
-            Ok(up_to_bytes(found, SCAN_BYTES).cloned().collect::<Vec<RegionInfo>>())
+            Ok(limit_by_size(found, SCAN_BYTES).cloned().collect::<Vec<RegionInfo>>())
         });
         let found = found.await?;
-        let header = self.header_of(&found);
+        let header = self.header_for_result(&found);
         let regions = found.unwrap_or_default().into_iter().map(region).collect();
         Ok(Response::new(BatchScanRegionsResponse { header, regions }))
     }
@@ -265,8 +266,8 @@ impl Pd for Service {
         &self,
         request: Request<GetGcSafePointRequest>,
     ) -> Reply<GetGcSafePointResponse> {
-        self.check(request.into_inner().header.as_ref())?;
-        let safe_point = self.ask_informed(|cluster, _| cluster.gc_safe_point()).await?;
+        self.check_header(request.into_inner().header.as_ref())?;
+        let safe_point = self.with_ready_cluster(|cluster, _| cluster.gc_safe_point()).await?;
         Ok(Response::new(GetGcSafePointResponse { header: self.header(), safe_point }))
     }
 
@@ -295,26 +296,26 @@ impl Pd for Service {
         &self,
         request: Request<IsBootstrappedRequest>,
     ) -> Reply<IsBootstrappedResponse> {
-        self.check(request.into_inner().header.as_ref())?;
-        let bootstrapped = self.ask(|cluster| cluster.is_bootstrapped()).await?;
+        self.check_header(request.into_inner().header.as_ref())?;
+        let bootstrapped = self.with_cluster(|cluster| cluster.is_bootstrapped()).await?;
         Ok(Response::new(IsBootstrappedResponse { header: self.header(), bootstrapped }))
     }
 
     async fn alloc_id(&self, request: Request<AllocIdRequest>) -> Reply<AllocIdResponse> {
-        self.check(request.into_inner().header.as_ref())?;
-        let id = self.ask_informed(|cluster, _| cluster.alloc_id()).await?;
+        self.check_header(request.into_inner().header.as_ref())?;
+        let id = self.with_ready_cluster(|cluster, _| cluster.alloc_id()).await?;
         Ok(Response::new(AllocIdResponse { header: self.header(), id }))
     }
 
     async fn put_store(&self, request: Request<PutStoreRequest>) -> Reply<PutStoreResponse> {
         let request = request.into_inner();
-        self.check(request.header.as_ref())?;
+        self.check_header(request.header.as_ref())?;
         // The version is not stored.
         let store = metapb::Store { version: String::new(), ..request.store.unwrap_or_default() };
         let dead_after = self.store_dead_after_ms();
-        self.ask(|cluster| cluster.on_contact(store.id)).await?;
-        let answer = self.ask_informed(|cluster, now| {
-            cluster.check_in_use(store.id, 0)?;
+        self.with_cluster(|cluster| cluster.on_contact(store.id)).await?;
+        let result = self.with_ready_cluster(|cluster, now| {
+            cluster.reserve_ids_in_use(store.id, 0)?;
             let (id, address) = (store.id, store.address.clone());
             let before = cluster.store(id).ok().map(|(known, _)| known.address.clone());
             cluster.put_store(store, now, dead_after)?;
@@ -331,12 +332,12 @@ impl Pd for Service {
             }
             Ok(())
         });
-        let answer = answer.await?;
-        match answer {
+        let result = result.await?;
+        match result {
             // `pdpb` has no error type for this case. `ABORTED` is gRPC's code for a call that should be
             // retried.
             Err(error @ Error::MayBeAlive { .. }) => Err(Status::aborted(error.to_string())),
-            answer => Ok(Response::new(PutStoreResponse { header: self.header_of(&answer) })),
+            result => Ok(Response::new(PutStoreResponse { header: self.header_for_result(&result) })),
         }
     }
 
@@ -345,40 +346,40 @@ impl Pd for Service {
         request: Request<StoreHeartbeatRequest>,
     ) -> Reply<StoreHeartbeatResponse> {
         let request = request.into_inner();
-        self.check(request.header.as_ref())?;
+        self.check_header(request.header.as_ref())?;
         let mut stats = request.stats.unwrap_or_default();
         for bytes in [&mut stats.capacity, &mut stats.available, &mut stats.used_size] {
             *bytes = DISK_BYTES_MAX.min(*bytes);
         }
         // Store heartbeats arrive regularly, so they drive the balancer and no timer is needed.
-        let answer = self
-            .ask_now(|cluster, now| {
+        let result = self
+            .with_cluster_and_time(|cluster, now| {
                 let store_id = stats.store_id;
                 cluster.on_contact(store_id);
-                if cluster.check_informed(now).is_ok() {
+                if cluster.check_ready(now).is_ok() {
                     cluster.balance(now);
                 }
-                cluster.store_heartbeat(stats, now).map(|()| cluster.to_change(store_id))
+                cluster.store_heartbeat(stats, now).map(|()| cluster.regions_with_operators(store_id))
             })
             .await?;
-        let header = self.header_of(&answer);
-        Ok(Response::new(StoreHeartbeatResponse { header, told_of: answer.unwrap_or_default() }))
+        let header = self.header_for_result(&result);
+        Ok(Response::new(StoreHeartbeatResponse { header, told_of: result.unwrap_or_default() }))
     }
 
-    type RegionHeartbeatStream = Answers<RegionHeartbeatResponse>;
+    type RegionHeartbeatStream = ResponseStream<RegionHeartbeatResponse>;
     async fn region_heartbeat(
         &self,
         request: Request<Streaming<RegionHeartbeatRequest>>,
     ) -> Reply<Self::RegionHeartbeatStream> {
-        self.stream(request, Service::answer_heartbeat)
+        self.stream(request, Service::handle_region_heartbeat)
     }
 
     async fn get_cluster_config(
         &self,
         request: Request<GetClusterConfigRequest>,
     ) -> Reply<GetClusterConfigResponse> {
-        self.check(request.into_inner().header.as_ref())?;
-        let config = self.ask(|cluster| cluster.config()).await?;
+        self.check_header(request.into_inner().header.as_ref())?;
+        let config = self.with_cluster(|cluster| cluster.config()).await?;
         let cluster = metapb::Cluster { id: config.cluster_id, max_peer_count: config.replicas as u32 };
         Ok(Response::new(GetClusterConfigResponse { header: self.header(), cluster: Some(cluster) }))
     }
@@ -387,32 +388,33 @@ impl Pd for Service {
         &self,
         request: Request<PutClusterConfigRequest>,
     ) -> Reply<PutClusterConfigResponse> {
-        self.check(request.get_ref().header.as_ref())?;
+        self.check_header(request.get_ref().header.as_ref())?;
         let replicas = request.get_ref().cluster.unwrap_or_default().max_peer_count;
-        let answer = self.ask_informed(|cluster, _| cluster.set_replicas(replicas.into())).await?;
-        if answer.is_ok() {
+        let result = self.with_ready_cluster(|cluster, _| cluster.set_replicas(replicas.into())).await?;
+        if result.is_ok() {
             log_change(&request, format_args!("set the option replicas to {replicas}"));
         }
-        Ok(Response::new(PutClusterConfigResponse { header: self.header_of(&answer) }))
+        Ok(Response::new(PutClusterConfigResponse { header: self.header_for_result(&result) }))
     }
 
     async fn ask_split(&self, request: Request<AskSplitRequest>) -> Reply<AskSplitResponse> {
         let request = request.into_inner();
-        self.check(request.header.as_ref())?;
+        self.check_header(request.header.as_ref())?;
         let region = request.region.unwrap_or_default();
-        let answer = self.ask_informed(|cluster, _| cluster.ask_split(&region, 1)).await?;
-        let header = self.header_of(&answer);
-        let SplitId { new_region_id, new_peer_ids } = answer.unwrap_or_default().pop().unwrap_or_default();
+        let result = self.with_ready_cluster(|cluster, _| cluster.ask_split(&region, 1)).await?;
+        let header = self.header_for_result(&result);
+        let SplitId { new_region_id, new_peer_ids } = result.unwrap_or_default().pop().unwrap_or_default();
         Ok(Response::new(AskSplitResponse { header, new_region_id, new_peer_ids }))
     }
 
     async fn ask_batch_split(&self, request: Request<AskBatchSplitRequest>) -> Reply<AskBatchSplitResponse> {
         let request = request.into_inner();
-        self.check(request.header.as_ref())?;
+        self.check_header(request.header.as_ref())?;
         let region = request.region.unwrap_or_default();
-        let answer = self.ask_informed(|cluster, _| cluster.ask_split(&region, request.split_count)).await?;
-        let header = self.header_of(&answer);
-        Ok(Response::new(AskBatchSplitResponse { header, ids: answer.unwrap_or_default() }))
+        let result =
+            self.with_ready_cluster(|cluster, _| cluster.ask_split(&region, request.split_count)).await?;
+        let header = self.header_for_result(&result);
+        Ok(Response::new(AskBatchSplitResponse { header, ids: result.unwrap_or_default() }))
     }
 
     // The report is only logged. The new regions send their own heartbeats, which also name their leaders.
@@ -421,25 +423,25 @@ impl Pd for Service {
         request: Request<ReportBatchSplitRequest>,
     ) -> Reply<ReportBatchSplitResponse> {
         let request = request.into_inner();
-        self.check(request.header.as_ref())?;
+        self.check_header(request.header.as_ref())?;
         let ids: Vec<String> = request.regions.iter().map(|region| region.id.to_string()).collect();
         log::info!("a region has split into regions {}", ids.join(", "));
         Ok(Response::new(ReportBatchSplitResponse { header: self.header() }))
     }
 
     async fn scatter_region(&self, request: Request<ScatterRegionRequest>) -> Reply<ScatterRegionResponse> {
-        self.check(request.get_ref().header.as_ref())?;
+        self.check_header(request.get_ref().header.as_ref())?;
         let region_id = request.get_ref().region_id;
-        let answer = self.ask_informed(|cluster, now| cluster.scatter(region_id, now)).await?;
-        if answer.is_ok() {
+        let result = self.with_ready_cluster(|cluster, now| cluster.scatter(region_id, now)).await?;
+        if result.is_ok() {
             log_change(&request, format_args!("scatter region {region_id}"));
         }
-        Ok(Response::new(ScatterRegionResponse { header: self.header_of(&answer) }))
+        Ok(Response::new(ScatterRegionResponse { header: self.header_for_result(&result) }))
     }
 
     async fn get_operator(&self, request: Request<GetOperatorRequest>) -> Reply<GetOperatorResponse> {
         let request = request.into_inner();
-        self.check(request.header.as_ref())?;
-        Ok(Response::new(self.operator_of(request.region_id).await?))
+        self.check_header(request.header.as_ref())?;
+        Ok(Response::new(self.operator_status(request.region_id).await?))
     }
 }

@@ -11,36 +11,39 @@ use scheduler::placement::Outcome;
 use tonic::{Request, Response, Status};
 
 use super::{Reply, Service, log_change, rejected};
-use crate::control::{tell, tell_all};
+use crate::control::{describe_operator, list_operators};
 
 #[tonic::async_trait]
 impl Placement for Service {
     async fn set_leaving(&self, request: Request<SetLeavingRequest>) -> Reply<SetLeavingResponse> {
         let SetLeavingRequest { store_id, leaving } = *request.get_ref();
         let change = if leaving { Cluster::leave } else { Cluster::stay };
-        self.ask_informed(|cluster, _| change(cluster, store_id)).await?.map_err(rejected)?;
+        self.with_ready_cluster(|cluster, _| change(cluster, store_id)).await?.map_err(rejected)?;
         let what = if leaving { "has started" } else { "is cancelled" };
         log_change(&request, format_args!("the decommissioning of store {store_id} {what}"));
         Ok(Response::new(SetLeavingResponse {}))
     }
 
     async fn list_operators(&self, _: Request<ListOperatorsRequest>) -> Reply<ListOperatorsResponse> {
-        Ok(Response::new(self.ask(|cluster| tell_all(cluster)).await?))
+        Ok(Response::new(self.with_cluster(|cluster| list_operators(cluster)).await?))
     }
 
     async fn list_options(&self, _: Request<ListOptionsRequest>) -> Reply<ListOptionsResponse> {
-        let settings = self.ask(|cluster| cluster.settings()).await?.into_iter().map(|setting| Setting {
-            name: setting.name.to_owned(),
-            value: setting.value,
-            what: setting.what.to_owned(),
-            is_set: setting.is_set,
-        });
+        let settings =
+            self.with_cluster(|cluster| cluster.settings()).await?.into_iter().map(|setting| Setting {
+                name: setting.name.to_owned(),
+                value: setting.value,
+                what: setting.what.to_owned(),
+                is_set: setting.is_set,
+            });
         Ok(Response::new(ListOptionsResponse { settings: settings.collect() }))
     }
 
     async fn set_option(&self, request: Request<SetOptionRequest>) -> Reply<SetOptionResponse> {
         let SetOptionRequest { name, value } = request.get_ref();
-        self.ask_informed(|cluster, _| cluster.tune(name, *value)).await?.map_err(rejected)?;
+        self.with_ready_cluster(|cluster, _| cluster.override_option(name, *value))
+            .await?
+            .map_err(rejected)?;
         let value = value.map_or("its default".to_owned(), |value| value.to_string());
         log_change(&request, format_args!("set the option {name} to {value}"));
         Ok(Response::new(SetOptionResponse {}))
@@ -49,14 +52,14 @@ impl Placement for Service {
 
 impl Service {
     /// Returns a region's running or most recent operator as a `pdpb` response.
-    pub(super) async fn operator_of(&self, region_id: u64) -> Result<GetOperatorResponse, Status> {
-        let found = self.ask(|cluster| {
+    pub(super) async fn operator_status(&self, region_id: u64) -> Result<GetOperatorResponse, Status> {
+        let found = self.with_cluster(|cluster| {
             let placement = cluster.placement();
             let under_way = placement.operator(region_id).map(|operator| (operator, None));
             let mut ended = placement.ended().filter(|(operator, _)| operator.region_id == region_id);
             let found =
                 under_way.or_else(|| ended.next().map(|(operator, outcome)| (operator, Some(*outcome))));
-            found.map(|(operator, outcome)| (tell(operator, outcome), outcome))
+            found.map(|(operator, outcome)| (describe_operator(operator, outcome), outcome))
         });
         let found = found.await?;
         let (told, outcome) = found.ok_or_else(|| {

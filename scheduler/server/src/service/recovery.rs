@@ -17,8 +17,8 @@ impl SchedulerRecovery for Service {
     async fn report(&self, request: Request<ReportRequest>) -> Reply<ReportResponse> {
         let report = request.into_inner();
         let store_id = report.store.as_ref().map_or(0, |store| store.id);
-        let early = self.ask_now(|cluster, now| {
-            let needs_decisions = !cluster.learn_from(&report, now)?;
+        let early = self.with_cluster_and_time(|cluster, now| {
+            let needs_decisions = !cluster.on_report(&report, now)?;
             // A store that was declared lost must stop, however long a rebuild waits for other stores.
             let is_tombstone =
                 !needs_decisions && cluster.rebuild_status().is_some() && cluster.is_tombstone(store_id);
@@ -32,13 +32,13 @@ impl SchedulerRecovery for Service {
         if early.needs_decisions || early.is_tombstone {
             return Ok(Response::new(early));
         }
-        let response = self.ask_informed(|cluster, now| {
+        let response = self.with_ready_cluster(|cluster, now| {
             // Another leadership may have begun during the wait, and must learn from the report too.
-            if cluster.learn_from(&report, now) != Ok(true) {
+            if cluster.on_report(&report, now) != Ok(true) {
                 return ReportResponse { needs_decisions: true, ..ReportResponse::default() };
             }
             let time_ms = self.time_ms(cluster, now);
-            cluster.respond_to(&report, time_ms)
+            cluster.report_response(&report, time_ms)
         });
         let response = response.await?;
         if let (Some(highest), Some(store)) = (response.outdated_by, &report.store) {
@@ -55,19 +55,19 @@ impl SchedulerRecovery for Service {
     async fn declare_lost(&self, request: Request<DeclareLostRequest>) -> Reply<DeclareLostResponse> {
         let ids = &request.get_ref().store_ids;
         // A rebuild would wait for the lost stores forever.
-        let confirmed = self.ask(|cluster| {
+        let confirmed = self.with_cluster(|cluster| {
             let known: Vec<u64> = ids.iter().copied().filter(|id| cluster.store(*id).is_ok()).collect();
             cluster.confirm_missing(&known)
         });
         confirmed.await?.map_err(rejected)?;
-        self.ask_informed(|cluster, _| cluster.declare_lost(ids)).await?.map_err(rejected)?;
+        self.with_ready_cluster(|cluster, _| cluster.declare_lost(ids)).await?.map_err(rejected)?;
         log_change(&request, format_args!("stores {ids:?} are declared lost"));
         Ok(Response::new(DeclareLostResponse {}))
     }
 
     async fn forget_regions(&self, request: Request<ForgetRegionsRequest>) -> Reply<ForgetRegionsResponse> {
         let regions = &request.get_ref().regions;
-        self.ask_informed(|cluster, _| cluster.forget_regions(regions)).await?;
+        self.with_ready_cluster(|cluster, _| cluster.forget_regions(regions)).await?;
         log_change(
             &request,
             format_args!(
@@ -80,7 +80,7 @@ impl SchedulerRecovery for Service {
 
     async fn hold_safe_point(&self, request: Request<HoldSafePointRequest>) -> Reply<HoldSafePointResponse> {
         let HoldSafePointRequest { name, safe_point, ttl_ms } = request.get_ref();
-        let held = self.ask_informed(|cluster, now| {
+        let held = self.with_ready_cluster(|cluster, now| {
             let time_ms = self.time_ms(cluster, now);
             let holds = cluster.gc_status(time_ms).holds;
             let is_renewal =
@@ -106,7 +106,7 @@ impl SchedulerRecovery for Service {
     ) -> Reply<ClaimKeyFormatResponse> {
         let claim = request.get_ref();
         let wanted = KeyFormat::try_from(claim.wanted).map_err(rejected)?;
-        let formats = self.ask_informed(|cluster, _| {
+        let formats = self.with_ready_cluster(|cluster, _| {
             let before = cluster.claim_key_format(KeyFormat::Undecided, false);
             (before, cluster.claim_key_format(wanted, claim.overrides))
         });
@@ -122,7 +122,7 @@ impl SchedulerRecovery for Service {
 impl Recovery for Service {
     async fn get_staleness(&self, request: Request<GetStalenessRequest>) -> Reply<GetStalenessResponse> {
         let GetStalenessRequest { replicas, lost_store_ids } = request.get_ref();
-        let replicas = self.ask(|cluster| {
+        let replicas = self.with_cluster(|cluster| {
             let staleness = |replica| {
                 let (kind, missed_ms) = match cluster.staleness(replica, lost_store_ids) {
                     health::Staleness::Complete => (Kind::Complete, None),
@@ -142,12 +142,12 @@ impl Recovery for Service {
         request: Request<ConfirmMissingRequest>,
     ) -> Reply<ConfirmMissingResponse> {
         let ids = &request.get_ref().store_ids;
-        let response = self.ask_now(|cluster, now| {
+        let response = self.with_cluster_and_time(|cluster, now| {
             let was_rebuilding = cluster.rebuild_status().is_some();
             if was_rebuilding {
                 cluster.confirm_missing(ids)?;
             }
-            let status = cluster.check_informed(now).err().and_then(|_| cluster.rebuild_status());
+            let status = cluster.check_ready(now).err().and_then(|_| cluster.rebuild_status());
             let waits_for = status.map(|status| status.to_string()).unwrap_or_default();
             scheduler::Result::Ok(ConfirmMissingResponse { was_rebuilding, waits_for })
         });

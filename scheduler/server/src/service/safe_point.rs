@@ -20,13 +20,13 @@ impl Service {
         request: &Request<UpdateGcSafePointRequest>,
     ) -> Reply<UpdateGcSafePointResponse> {
         let UpdateGcSafePointRequest { header, safe_point } = request.get_ref();
-        self.check(header.as_ref())?;
-        let moved = self.ask_informed(|cluster, now| {
+        self.check_header(header.as_ref())?;
+        let moved = self.with_ready_cluster(|cluster, now| {
             let (before, time_ms) = (cluster.gc_safe_point(), self.time_ms(cluster, now));
             (before, cluster.advance_gc_safe_point(*safe_point, time_ms))
         });
         let (before, moved) = moved.await?;
-        let header = self.header_of(&moved);
+        let header = self.header_for_result(&moved);
         let new_safe_point = moved.unwrap_or(before);
         if new_safe_point != before {
             log_change(request, format_args!("set the GC safe point to {new_safe_point}"));
@@ -40,10 +40,10 @@ impl Service {
         &self,
         request: &UpdateServiceGcSafePointRequest,
     ) -> Result<UpdateServiceGcSafePointResponse, Status> {
-        self.check(request.header.as_ref())?;
+        self.check_header(request.header.as_ref())?;
         let name = request.service_id.escape_ascii().to_string();
         let ttl_ms = 1000 * u64::try_from(request.ttl).unwrap_or(0).min(SERVICE_TTL_S_MAX);
-        let oldest = self.ask_informed(|cluster, now| {
+        let oldest = self.with_ready_cluster(|cluster, now| {
             let (time_ms, reached) = (self.time_ms(cluster, now), cluster.gc_safe_point());
             // As in PD, a hold that comes too late is no error: the client compares the safe points.
             let is_late = request.safe_point < reached;
@@ -60,7 +60,7 @@ impl Service {
             Ok(hold.map_or(of_worker, |hold| (hold.name, hold.expires_in_ms as i64 / 1000, hold.safe_point)))
         });
         let oldest = oldest.await?;
-        let header = self.header_of(&oldest);
+        let header = self.header_for_result(&oldest);
         let (service_id, ttl, min_safe_point) = oldest.unwrap_or_default();
         Ok(UpdateServiceGcSafePointResponse { header, service_id: service_id.into(), ttl, min_safe_point })
     }

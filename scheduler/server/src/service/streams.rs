@@ -10,7 +10,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Service, stops};
+use super::{Service, stopping_status};
 use crate::leadership::Decided;
 
 /// The maximum number of responses that may wait to be sent on one gRPC stream. A response waits for two
@@ -19,7 +19,7 @@ const STREAM_BUFFER: usize = 64;
 /// The time after which a stream is closed if its client reads no response.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+pub(super) type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl Service {
     /// Responds to the requests of a stream in order. It reads further requests while earlier responses wait
@@ -29,36 +29,37 @@ impl Service {
         &self,
         requests: Request<Streaming<Q>>,
         decide: impl Fn(&Service, Q) -> Result<Decided<Result<A, Status>>, Status> + Send + Sync + 'static,
-    ) -> Result<Response<Answers<A>>, Status>
+    ) -> Result<Response<ResponseStream<A>>, Status>
     where
         Q: Send + 'static,
         A: Send + 'static,
     {
         let leadership = self.leadership()?;
-        let (answers, receiver) = tokio::sync::mpsc::channel(STREAM_BUFFER);
+        let (responses, receiver) = tokio::sync::mpsc::channel(STREAM_BUFFER);
         let service = self.clone();
         let busy = requests.extensions().get::<Arc<RequestGuard>>().cloned();
         let mut requests = requests.into_inner();
         tokio::spawn(async move {
-            let last = answers.clone();
+            let last = responses.clone();
             let reply = async move {
                 while let Some(Ok(request)) = requests.next().await {
                     let decided = decide(&service, request);
                     let is_last = decided.is_err();
-                    if answers.send_timeout(decided, STREAM_TIMEOUT).await.is_err() || is_last {
+                    if responses.send_timeout(decided, STREAM_TIMEOUT).await.is_err() || is_last {
                         return;
                     }
                 }
             };
             tokio::select! {
                 // If the buffer is full, the responses in it report the same error.
-                why = leadership.ended() => drop(last.try_send(Err(stops(why)))),
+                why = leadership.ended() => drop(last.try_send(Err(stopping_status(why)))),
                 () = reply => {}
             }
             drop(busy);
         });
-        let settled = ReceiverStream::new(receiver)
-            .then(async |decided: Result<Decided<_>, Status>| decided?.settle().await.map_err(stops)?);
+        let settled = ReceiverStream::new(receiver).then(async |decided: Result<Decided<_>, Status>| {
+            decided?.wait_durable().await.map_err(stopping_status)?
+        });
         Ok(Response::new(Box::pin(settled)))
     }
 }

@@ -44,7 +44,7 @@ impl Snapshot {
             regions: regions_shown(cluster, &health),
             region_count: health.regions,
             led: health.regions_led(),
-            operators: control::tell_all(cluster),
+            operators: control::list_operators(cluster),
         };
         let running_operators = cluster.placement().operators().count();
         Snapshot {

@@ -11,7 +11,7 @@ use scheduler::cluster::ClusterConfig;
 use scheduler::regions::RegionInfo;
 use scheduler::{Change, Cluster};
 use scheduler_server::durable::Durable;
-use scheduler_server::leadership::{Leadership, Lease, RestsOn};
+use scheduler_server::leadership::{DependsOn, Leadership, Lease};
 
 /// A disk that completes a write only when the test allows it, and records the size of each write.
 struct Slow {
@@ -33,10 +33,10 @@ impl Durable for Slow {
 
 async fn ask<T>(
     leadership: &Arc<Leadership>,
-    rests_on: RestsOn,
+    depends_on: DependsOn,
     question: impl FnOnce(&mut Cluster) -> T,
 ) -> Result<T, String> {
-    leadership.decide(rests_on, question)?.settle().await
+    leadership.decide(depends_on, question)?.wait_durable().await
 }
 
 /// Starts a leading scheduler, without a gRPC server, on a disk whose writes block until the test allows
@@ -52,13 +52,13 @@ async fn start() -> (Arc<Leadership>, Region, Sender<()>, Arc<Mutex<Vec<usize>>>
     let disk = Slow { allowed, written: written.clone() };
     let leadership = Leadership::new(cluster, Box::new(disk), Lease::until(None));
     (0..2).for_each(|_| allow.send(()).unwrap());
-    let region = ask(&leadership, RestsOn::Decisions, |cluster| {
+    let region = ask(&leadership, DependsOn::Decisions, |cluster| {
         let store = Store { id: cluster.alloc_id(), address: "a:1".to_owned(), ..Store::default() };
         cluster.put_store(store, 0, 1).unwrap();
         cluster.region_at(b"").unwrap().region.clone()
     });
     let region = region.await.unwrap();
-    ask(&leadership, RestsOn::Time, |cluster| cluster.timestamp(1, 5000)).await.unwrap().unwrap();
+    ask(&leadership, DependsOn::Time, |cluster| cluster.timestamp(1, 5000)).await.unwrap().unwrap();
     (leadership, region, allow, written)
 }
 
@@ -69,16 +69,16 @@ async fn only_those_wait_for_the_disk_who_have_to() {
     let leader = region.peers.first().copied();
     let news = RegionInfo { region, leader, term: 6, ..RegionInfo::default() };
     // This change is queued, but the disk does not write it yet.
-    ask(&leadership, RestsOn::Decisions, |cluster| cluster.region_heartbeat(news)).await.unwrap().unwrap();
-    ask(&leadership, RestsOn::Time, |cluster| cluster.timestamp(1, 5001)).await.unwrap().unwrap();
-    ask(&leadership, RestsOn::Decisions, Cluster::alloc_id).await.unwrap();
-    let known = ask(&leadership, RestsOn::Decisions, |cluster| cluster.region_at(b"").unwrap().leader);
+    ask(&leadership, DependsOn::Decisions, |cluster| cluster.region_heartbeat(news)).await.unwrap().unwrap();
+    ask(&leadership, DependsOn::Time, |cluster| cluster.timestamp(1, 5001)).await.unwrap().unwrap();
+    ask(&leadership, DependsOn::Decisions, Cluster::alloc_id).await.unwrap();
+    let known = ask(&leadership, DependsOn::Decisions, |cluster| cluster.region_at(b"").unwrap().leader);
     assert_eq!(known.await.unwrap(), leader);
     // A decision waits, and so does any response that could reveal it. Timestamps do not wait.
-    let moved = leadership.decide(RestsOn::Decisions, |cluster| cluster.update_gc_safe_point(50)).unwrap();
-    let seen = leadership.decide(RestsOn::Decisions, |cluster| cluster.gc_safe_point()).unwrap();
-    let answers = tokio::spawn(async { (moved.settle().await, seen.settle().await) });
-    ask(&leadership, RestsOn::Time, |cluster| cluster.timestamp(1, 5002)).await.unwrap().unwrap();
+    let moved = leadership.decide(DependsOn::Decisions, |cluster| cluster.update_gc_safe_point(50)).unwrap();
+    let seen = leadership.decide(DependsOn::Decisions, |cluster| cluster.gc_safe_point()).unwrap();
+    let answers = tokio::spawn(async { (moved.wait_durable().await, seen.wait_durable().await) });
+    ask(&leadership, DependsOn::Time, |cluster| cluster.timestamp(1, 5002)).await.unwrap().unwrap();
     assert!(!answers.is_finished());
     (0..2).for_each(|_| allow.send(()).unwrap());
     assert_eq!(answers.await.unwrap(), (Ok(50), Ok(50)));
@@ -88,12 +88,13 @@ async fn only_those_wait_for_the_disk_who_have_to() {
 #[tokio::test]
 async fn what_gathers_while_the_disk_is_busy_is_written_at_once() {
     let (leadership, _, allow, written) = start().await;
-    let decide = |safe_point| leadership.decide(RestsOn::Decisions, |it| it.update_gc_safe_point(safe_point));
+    let decide =
+        |safe_point| leadership.decide(DependsOn::Decisions, |it| it.update_gc_safe_point(safe_point));
     let waiting: Vec<_> = (1..=100).map(|safe_point| decide(safe_point).unwrap()).collect();
     // The first change may have been written on its own.
     (0..2).for_each(|_| allow.send(()).unwrap());
     for (answer, safe_point) in waiting.into_iter().zip(1..) {
-        assert_eq!(answer.settle().await, Ok(safe_point));
+        assert_eq!(answer.wait_durable().await, Ok(safe_point));
     }
     assert!(written.lock().unwrap()[2..].iter().all(|changes| *changes == 1), "one key, written once");
     drop(allow);
@@ -107,12 +108,12 @@ async fn a_lease_that_has_run_out_ends_everything() {
     let lease = Lease::until(Some(Instant::now() + Duration::from_secs(3600)));
     let leadership = Leadership::new(cluster, Box::new(Slow { allowed, written }), lease.clone());
     (0..9).for_each(|_| allow.send(()).unwrap());
-    ask(&leadership, RestsOn::Time, |cluster| cluster.timestamp(1, 5000)).await.unwrap().unwrap();
+    ask(&leadership, DependsOn::Time, |cluster| cluster.timestamp(1, 5000)).await.unwrap().unwrap();
     lease.renew(Instant::now());
     assert!(leadership.ended().await.contains("lease"));
-    assert!(ask(&leadership, RestsOn::Time, |cluster| cluster.timestamp(1, 5000)).await.is_err());
+    assert!(ask(&leadership, DependsOn::Time, |cluster| cluster.timestamp(1, 5000)).await.is_err());
     // Renewing an expired lease must not revive the leadership, because another leader may have started.
     lease.renew(Instant::now() + Duration::from_secs(3600));
-    assert!(ask(&leadership, RestsOn::Time, |cluster| cluster.timestamp(1, 5000)).await.is_err());
+    assert!(ask(&leadership, DependsOn::Time, |cluster| cluster.timestamp(1, 5000)).await.is_err());
     leadership.close("the test is over").await;
 }

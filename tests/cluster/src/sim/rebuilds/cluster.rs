@@ -151,7 +151,7 @@ impl SimCluster {
     /// Raises the scheduler's revision and the regions' epochs by random amounts.
     pub fn change_regions_and_options(&mut self) {
         for moves in 0..self.rng.pick(&[0, 2, 20]) {
-            self.scheduler.tune("moves-max", Some(moves + 1)).unwrap();
+            self.scheduler.override_option("moves-max", Some(moves + 1)).unwrap();
             self.scheduler_disk();
         }
         for _ in 0..self.rng.below(3) {
@@ -166,7 +166,7 @@ impl SimCluster {
         let Some((region, leader)) = self.route(key).filter(|(region, _)| region.start_key != key) else {
             return;
         };
-        if self.scheduler.check_informed(self.now_ms - self.started_ms).is_ok()
+        if self.scheduler.check_ready(self.now_ms - self.started_ms).is_ok()
             && let Some(ids) = self.scheduler.ask_split(&region, 1).ok().and_then(|mut ids| ids.pop())
         {
             let cut = Cut { key: key.into(), region_id: ids.new_region_id, peer_ids: ids.new_peer_ids };

@@ -87,9 +87,9 @@ impl Node {
         let mut reports = [false, true]
             .into_iter()
             .map(|with_decisions| self.guard.report(&self.meta, self.process.is_none(), with_decisions));
-        let report = reports.find(|report| scheduler.learn_from(report, age_ms).unwrap())?;
-        scheduler.check_informed(age_ms).ok()?;
-        Some(scheduler.respond_to(&report, age_ms))
+        let report = reports.find(|report| scheduler.on_report(report, age_ms).unwrap())?;
+        scheduler.check_ready(age_ms).ok()?;
+        Some(scheduler.report_response(&report, age_ms))
     }
 
     fn start(&mut self, seed: u64) {

@@ -274,7 +274,7 @@ impl Core {
         {
             self.cluster.confirm_missing(&status.awaited).expect("the scheduler knows the awaited stores");
         }
-        self.cluster.check_informed(age_ms).is_ok()
+        self.cluster.check_ready(age_ms).is_ok()
     }
 
     /// Returns the time that the scheduler puts into new timestamps, in milliseconds. Normally, this is the
@@ -293,11 +293,11 @@ impl Core {
     /// report.
     pub fn on_report(&mut self, report: &ReportRequest, now_ms: u64) -> Option<ReportResponse> {
         let age_ms = now_ms - self.restored_ms.unwrap_or_default();
-        let response = if !self.cluster.learn_from(report, age_ms).expect("stores send valid reports") {
+        let response = if !self.cluster.on_report(report, age_ms).expect("stores send valid reports") {
             Some(ReportResponse { needs_decisions: true, ..ReportResponse::default() })
         } else if self.has_recovered(now_ms) {
             let time_ms = self.time_ms(now_ms);
-            Some(self.cluster.respond_to(report, time_ms))
+            Some(self.cluster.report_response(report, time_ms))
         } else {
             None
         };

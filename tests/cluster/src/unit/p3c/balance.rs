@@ -389,7 +389,7 @@ pub fn the_new_peer_comes_first() -> Check {
     ensure!(FRESH, has_new_id, "the new peer's id was not newly allocated: {first:?}");
     ensure!(
         FRESH,
-        operator.call(|operator| operator.is_in_time(cluster.view())),
+        operator.call(|operator| operator.is_within_timeout(cluster.view())),
         "the operator was just created but has already timed out; its start time is {} ms",
         operator.call(|operator| operator.began_ms)
     );

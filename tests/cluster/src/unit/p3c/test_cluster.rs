@@ -92,7 +92,7 @@ impl TestCluster {
             cluster
                 .stats
                 .insert(id, StoreStats { store_id: id, capacity, available, ..StoreStats::default() });
-            cluster.liveness.heard(id, NOW_MS);
+            cluster.liveness.record_heartbeat(id, NOW_MS);
         }
         cluster
     }
@@ -135,7 +135,7 @@ impl TestCluster {
             StoreProblem::Full => stats.available = MIB,
             StoreProblem::BelowReserve => stats.set_disk_usage(DiskUsage::AlmostFull),
             StoreProblem::Stopping => stats.is_stopping = true,
-            StoreProblem::Restarted => self.liveness.restarted(id, NOW_MS),
+            StoreProblem::Restarted => self.liveness.record_restart(id, NOW_MS),
         }
         self
     }
@@ -148,9 +148,9 @@ impl TestCluster {
         // The latest heartbeats come first, because `Liveness` treats a jump forward in time as a pause.
         ids.sort_by_key(|other| silence(*other));
         for other in ids {
-            self.liveness.heard(other, NOW_MS - silence(other));
+            self.liveness.record_heartbeat(other, NOW_MS - silence(other));
             if old.has_restarted(other, NOW_MS, 1) {
-                self.liveness.restarted(other, NOW_MS);
+                self.liveness.record_restart(other, NOW_MS);
             }
         }
     }
