@@ -146,7 +146,11 @@ fn signed_results() {
     fs::write(site.path("data/grades.csv"), "other,columns\n1,2\n").unwrap();
     let grader = format!("exec '{}'", program("grader").display());
     let course = format!("--course '{}'", crate::support::root().display());
-    let commands = ["gradebook", "grade-all 2aa class", "audit 2aa class"];
-    let commands = commands.map(|command| format!("{grader} {command} --out data {course}"));
-    expect_rejected(&mut site, &commands.each_ref().map(String::as_str), "use a newer grader");
+    let before = hashes(&site.path("data"));
+    for command in ["gradebook", "grade-all 2aa class", "audit 2aa class"] {
+        site.spawn("grader", &format!("{grader} {command} --out data {course}"));
+        let (status, output) = site.wait_for_exit("grader");
+        assert!(status.code() == Some(3) && output.contains("use a newer grader"), "{status}\n{output}");
+    }
+    assert_eq!(hashes(&site.path("data")), before);
 }
