@@ -12,6 +12,8 @@ use launcher::{Process, Signal};
 use proto::kvrpcpb::{RawPutRequest, RawPutResponse};
 use rpc::tikvpb::tikv_client::TikvClient;
 
+use crate::support::faulty_disk::FaultyDisk;
+use crate::support::site::Site;
 use crate::support::{assert_contains, spawn_store};
 
 /// Waits until a store has exited because its database failed.
@@ -117,6 +119,24 @@ fn a_start_that_waits_for_its_disk_hears_signals() {
         store.signal(signal).unwrap();
         assert_eq!(store.wait_for_exit().unwrap().code(), Some(0), "{signal:?}: {}", store.output());
     }
+}
+
+#[test]
+fn an_idle_store_notices_a_hung_disk_and_still_exits_on_sigterm() {
+    let mut site = Site::new();
+    let disk = match FaultyDisk::new(&site.path("disk")) {
+        Ok(disk) => disk,
+        Err(why) => return launcher::skip(why),
+    };
+    let flags = "--standalone --path data --addr 127.0.0.1:0 --status-addr ''";
+    site.spawn("store", &format!("{} tinykv-server {flags}", disk.variables()));
+    site.expect_log("store", "store listens on");
+    disk.hang();
+    site.expect_log("store", "stalled: no progress");
+    site.signal("store", Signal::TERM);
+    let (status, output) = site.wait_for_exit("store");
+    assert_eq!(status.code(), Some(1), "{output}");
+    assert_contains(&output, &["the shutdown has not finished"]);
 }
 
 /// Opens the named pipe `pipe` for writing, or returns `None` if it has no reader. While the returned file
