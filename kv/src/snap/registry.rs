@@ -358,7 +358,3 @@ impl State {
         self.receiving.values().map(|incoming| incoming.bytes).sum()
     }
 }
-
-#[doc(hidden)]
-#[allow(unused_imports, reason = "additions of students may use the name of earlier releases")]
-pub(super) use self::Registry as Inner;

@@ -11,7 +11,7 @@ use super::merge::{AddedFields, Versions};
 use super::rules::{Base, Rules, manifests};
 use super::scan::{self, MutableTypes};
 use super::sources::Sources;
-use super::{Effect, Note, additions, layout, modules, others};
+use super::{Effect, Note, additions, layout, modules, others, renames};
 use crate::stamp::seal;
 use crate::stamp::tree::{Content, Files};
 
@@ -58,11 +58,26 @@ impl Rules {
         let assemble = || {
             let rules = &self.in_layout_of(submitted, base);
             let (notes, may_break_build) = others::ignored_file_notes(rules, base, submitted);
+            let original = submitted;
+            let (submitted, files) = &renames::apply_to(rules, original, base);
+            let base = &Base { files, is_exact: base.is_exact };
             let assembly = Assembly { files: rules.files.clone(), own: Files::new(), notes, may_break_build };
             let (added_fields, scanned) = Default::default();
             let is_open_level = self.mark().is_open_level();
-            Assembler { rules, base, submitted, is_open_level, added_fields, code_to_scan: scanned, assembly }
-                .run(&roots)
+            let mut assembly = Assembler {
+                rules,
+                base,
+                submitted,
+                is_open_level,
+                added_fields,
+                code_to_scan: scanned,
+                assembly,
+            }
+            .run(&roots);
+            for (file, bytes) in original.iter().filter(|(file, bytes)| submitted.get(file) != Some(bytes)) {
+                assembly.own.entry(file.to_owned()).and_modify(|own| *own = Content::new(bytes));
+            }
+            assembly
         };
         std::thread::scope(|scope| {
             let thread = scan::parser_thread().spawn_scoped(scope, assemble);
@@ -74,8 +89,7 @@ impl Rules {
     /// Returns a copy of `self` whose course files have the layout of the older release that the student
     /// received. This lets the student's additions be merged into them.
     ///
-    /// In each file to be merged, code that the course has since moved is moved back. Renamed types get their
-    /// old names.
+    /// In each file to be merged, code that the course has since moved is moved back.
     fn in_layout_of(&self, submitted: &Sources, base: &Base<'_>) -> Rules {
         let is_open_level = self.mark().is_open_level();
         let original = |file: &Path| Some(base.files.get(file)?.bytes.as_slice());
@@ -90,11 +104,6 @@ impl Rules {
                 layout::restore_old_layout(&mut rules.files, Path::new(old), new);
                 layout::restore_old_layout(&mut rules.untrimmed_files, Path::new(old), new);
             }
-        }
-        for file in self.given_files.iter().filter(|file| is_merged(file)) {
-            let older = String::from_utf8_lossy(original(file).or(submitted.get(file)).unwrap_or_default());
-            layout::restore_old_type_names(&mut rules.files, file, &older);
-            layout::restore_old_type_names(&mut rules.untrimmed_files, file, &older);
         }
         rules
     }

@@ -1,5 +1,5 @@
 //! Lets the grader accept submissions that are based on an older course release, after the course has moved
-//! or renamed some of the code that it provides.
+//! some of the code that it provides.
 //!
 //! Students may add their own code to course-provided files. That code depends on its module's imports,
 //! private items and `super`, so it must stay in the same file. The grader therefore rearranges the course's
@@ -52,18 +52,6 @@ pub const MOVES: &[(&str, &[&str])] = &[
     ("scheduler/src/placement.rs", &["scheduler/src/running.rs", "scheduler/src/view.rs"]),
 ];
 
-/// The types that the course has renamed, as pairs of old and new name. Each old name still works, because
-/// the file that defines the type has an alias: `use self::New as Old`.
-const RENAMES: &[(&str, &str)] = &[
-    ("Contact", "LeaderContact"),
-    ("HandedLog", "ApplyProgress"),
-    ("Heirs", "TransferTargets"),
-    ("Inner", "Registry"),
-    ("Life", "Lifecycle"),
-    ("Silences", "DownPeers"),
-    ("Work", "ReadyState"),
-];
-
 /// Restores an older release's file layout, for grading a submission that is based on that release. The
 /// course has since moved code from the file `old` to the file `new`. This function puts that code into `old`
 /// again, and makes `new` re-export it. Returns `None` if a file is missing.
@@ -81,32 +69,6 @@ pub(super) fn restore_old_layout(files: &mut Files, old: &Path, new: &Path) -> O
     let reexport = format!("#![allow(unused_imports)]\npub use crate::{}::*;\n", path.join("::"));
     files.insert(new.to_owned(), Content::new(reexport));
     Some(())
-}
-
-/// Gives the types in `file` the names that they had in an earlier course release, so that a student's code
-/// from that release fits in. `older` is the text of the same file in that release.
-pub(super) fn restore_old_type_names(files: &mut Files, file: &Path, older: &str) -> Option<()> {
-    let mentions = |text: &str, name: &str| split_tokens(text).any(|word| word == name);
-    let mut text = read(files, file)?;
-    for (old, new) in RENAMES {
-        if mentions(&text, new) && mentions(older, old) && !mentions(older, new) {
-            // Swapping the names also turns the alias around, so other files still find both.
-            let swap =
-                |word| [(*old, *new), (*new, *old)].iter().find(|it| it.0 == word).map_or(word, |it| it.1);
-            text = split_tokens(&text).map(swap).collect();
-        }
-    }
-    files.insert(file.to_owned(), Content::new(text));
-    Some(())
-}
-
-/// Splits a text into identifiers and single other characters.
-fn split_tokens(text: &str) -> impl Iterator<Item = &str> {
-    let is_boundary = |c: char| !c.is_alphanumeric() && c != '_';
-    text.split_inclusive(is_boundary).flat_map(move |piece| {
-        let (word, rest) = piece.split_at(piece.trim_end_matches(is_boundary).len());
-        [word, rest]
-    })
 }
 
 /// Adds `pub mod name;` to a parent module, for a module that existed in an older course release. `module` is

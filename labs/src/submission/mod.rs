@@ -27,6 +27,7 @@ pub mod layout;
 mod merge;
 mod modules;
 mod others;
+mod renames;
 mod rules;
 pub mod scan;
 mod seals;

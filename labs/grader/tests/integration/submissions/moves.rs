@@ -63,17 +63,37 @@ fn additions_to_every_given_file_stay_in_their_module() {
 }
 
 #[test]
-fn a_changed_file_gets_the_current_code_under_its_old_names() {
+fn a_changed_file_gets_the_current_code_under_its_old_path() {
     let (mut files, old) = (old_tree(true), "kv/src/raftstore/silences.rs");
     files.insert(old.into(), Content::new(extend(text(&files, old))));
     let graded = GRADER.prepare(on_disk(&files).path(), &["cluster"]).unwrap().assembly.files;
     let new = "kv/src/raftstore/peer/down_peers.rs";
     assert_eq!(text(&graded, old).lines().next(), text(GRADER.rules.files(), new).lines().next());
-    assert!(text(&graded, old).contains("pub use self::Silences as DownPeers;"));
+    assert!(text(&graded, old).contains("pub use self::DownPeers as Silences;"));
     assert!(text(&graded, new).ends_with("pub use crate::raftstore::silences::*;\n"));
     let parent = text(&graded, "kv/src/raftstore/mod.rs");
     assert!(parent.contains("pub mod silences;") && !parent.contains("as silences"), "{parent}");
     assert!(!graded.contains_key(Path::new("kv/src/raftstore/heirs.rs")), "unchanged files stay moved");
+}
+
+#[test]
+fn additions_follow_the_renames_of_the_course() {
+    let (mut files, given, own) = (old_tree(true), "scheduler/src/liveness.rs", "scheduler/src/lib.rs");
+    let changed = text(&files, given).replace("\nstruct Heard", "\npub struct Heard")
+        + "impl Liveness { fn added(&mut self) -> String { self.hear(OWN_SILENCE_MS); other.hear() } }";
+    files.insert(given.into(), Content::new(changed.clone()));
+    files.insert(own.into(), Content::new(format!("{}mod mine;", text(&files, own))));
+    files.insert("scheduler/src/mine.rs".into(), Content::new("use crate::liveness::Heard;"));
+    let assembly = GRADER.prepare(on_disk(&files).path(), &["cluster"]).unwrap().assembly;
+    assert!(assembly.notes.is_empty(), "{:?}", assembly.notes);
+    let graded = text(&assembly.files, given);
+    assert!(
+        graded.contains("-> String { self.record_contact(SCHEDULER_PAUSE_MS); other.hear() }"),
+        "{graded}"
+    );
+    assert!(graded.contains("pub struct StoreLiveness"), "{graded}");
+    assert_eq!(text(&assembly.files, "scheduler/src/mine.rs"), "use crate::liveness::StoreLiveness;");
+    assert_eq!(text(&assembly.own, given), changed, "the submission is recorded as it came");
 }
 
 #[test]
