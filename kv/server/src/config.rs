@@ -55,7 +55,7 @@ pub struct ServerConfig {
     /// The scheduler's address, or several addresses separated by commas. It is required unless `standalone`
     /// is set.
     pub scheduler: String,
-    /// Serves raw requests from one engine, without Raft, a scheduler or replicas. Part 1 of the course
+    /// Serves requests from one engine, without Raft, a scheduler or replicas. Part 1 of the course
     /// builds this mode.
     pub standalone: bool,
     /// The log level: `error`, `warn`, `info`, `debug` or `trace`. The variable `LOG_LEVEL` overrides it.

@@ -5,7 +5,7 @@
 //! the peer ([`create_by_message`]). The new peer is *uninitialized*: it knows only its ids. It can vote, and
 //! it waits for its first snapshot.
 //!
-//! A split creates peers that already have their range, members and data ([`bring_to_life`]).
+//! A split creates peers that already have their range, members and data ([`start_split_peers`]).
 //!
 //! Only the store FSM creates peers in either way, so that no peer is created twice.
 //!
