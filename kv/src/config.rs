@@ -231,14 +231,14 @@ impl RaftStoreConfig {
     /// # Errors
     /// [`InvalidConfig`], which lists every invalid option.
     pub fn validate(&self) -> Result<(), InvalidConfig> {
-        let mut problems = self.zeros();
+        let mut problems = self.zero_option_errors();
         problems.extend(self.election_problem());
         if self.raft_entry_bytes_max > ENTRY_BYTES_LIMIT {
             problems.push(format!(
                 "raft_entry_bytes_max exceeds the limit of {ENTRY_BYTES_LIMIT} bytes: lower it"
             ));
         }
-        problems.extend(self.misfits());
+        problems.extend(self.too_small_size_errors());
         if !(1..=100).contains(&self.compaction_garbage_percent) {
             let percent = self.compaction_garbage_percent;
             problems.push(format!("compaction_garbage_percent is {percent}: it must be between 1 and 100"));
@@ -277,7 +277,7 @@ impl RaftStoreConfig {
 
     /// Returns an error message for each size option, such as `mailbox_bytes_max`, that is too small to let a
     /// log entry of the largest allowed size (`raft_entry_bytes_max`) through.
-    fn misfits(&self) -> Vec<String> {
+    fn too_small_size_errors(&self) -> Vec<String> {
         let (entry, message) = (self.raft_entry_bytes_max, self.raft_message_bytes_max);
         if entry > ENTRY_BYTES_LIMIT {
             return Vec::new();
@@ -364,7 +364,7 @@ impl RaftStoreConfig {
     }
 
     /// Returns an error message for each option that is 0 but must be positive.
-    fn zeros(&self) -> Vec<String> {
+    fn zero_option_errors(&self) -> Vec<String> {
         let positive = [
             ("raft_base_tick_ms", self.raft_base_tick_ms, "ticks would have no duration"),
             ("raft_heartbeat_ticks", self.raft_heartbeat_ticks.into(), "heartbeats would be sent nonstop"),

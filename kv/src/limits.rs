@@ -31,7 +31,7 @@ pub enum Per {
 }
 
 impl Per {
-    fn words(self) -> &'static str {
+    fn label(self) -> &'static str {
         match self {
             Per::Store => "memory of the store",
             Per::Region => "memory for each region",
@@ -98,7 +98,7 @@ impl Limits {
             Per::Region,
             "commands and entries in a peer's mailbox",
         );
-        limits.add_rounds(config, piece);
+        limits.add_log_processing_limits(config, piece);
         limits.add_engines();
         limits.add_disk(config);
         limits
@@ -110,7 +110,7 @@ impl Limits {
     ///
     /// `piece` is the maximum size of one message in bytes. It determines how far a batch can overshoot its
     /// limit.
-    fn add_rounds(&mut self, config: &RaftStoreConfig, piece: u64) {
+    fn add_log_processing_limits(&mut self, config: &RaftStoreConfig, piece: u64) {
         let entry = config.raft_entry_bytes_max;
         self.add_over(
             "raft_round_bytes_max",
@@ -215,7 +215,7 @@ impl Limits {
             let over = if *over > 0 { format!(" + {}", human(*over)) } else { String::new() };
             let named = if name.contains('_') { format!("`{name}`") } else { (*name).to_owned() };
             // Writing to a string cannot fail.
-            let _ = writeln!(table, "| {named} | {}{over} | {} | {what} |", human(*bytes), per.words());
+            let _ = writeln!(table, "| {named} | {}{over} | {} | {what} |", human(*bytes), per.label());
         }
         table
     }

@@ -63,7 +63,9 @@ impl Monitor {
                 _ => TRANSFER_BACKOFF_MIN,
             };
             (attempt, previous_count) = (attempt + 1, leaders.len());
-            for step in leaders.iter().zip(attempt..).filter_map(|(leader, turn)| transfer(leader, turn)) {
+            for step in
+                leaders.iter().zip(attempt..).filter_map(|(leader, turn)| transfer_leader_step(leader, turn))
+            {
                 self.control.execute_operator_step(step);
             }
             sleep(backoff).await;
@@ -72,7 +74,7 @@ impl Monitor {
 }
 
 /// Returns the step that transfers the leadership to another voter. Each `turn` chooses the next one.
-fn transfer(leader: &PeerStatus, turn: usize) -> Option<RegionHeartbeatResponse> {
+fn transfer_leader_step(leader: &PeerStatus, turn: usize) -> Option<RegionHeartbeatResponse> {
     let voters = leader.region.peers.iter().filter(|peer| !peer.is_learner() && peer.id != leader.peer.id);
     let target = voters.clone().nth(turn.checked_rem(voters.count())?)?;
     Some(RegionHeartbeatResponse {

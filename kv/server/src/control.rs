@@ -112,7 +112,7 @@ impl Control {
         if let Some(reporter) = self.reporter() {
             reporter.admit_split(&split, seen_before).map_err(Status::unavailable)?;
         }
-        let (answer, callback) = answer();
+        let (answer, callback) = response_channel();
         self.router()?
             .split_region(region, leader, split, callback)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
@@ -293,7 +293,7 @@ impl rpc::controlpb::control_server::Control for Control {
             self.check_new_ids(admin)?;
         }
         self.formats.admit_command(&command, &self.board).await?;
-        let (answer, callback) = answer();
+        let (answer, callback) = response_channel();
         self.router()?.send_command(RaftCommand { command, guard_term: 0, callback });
         Ok(Response::new(wait_for(answer).await?))
     }
@@ -301,7 +301,7 @@ impl rpc::controlpb::control_server::Control for Control {
 
 type Answer = oneshot::Receiver<Option<RaftCmdResponse>>;
 
-fn answer() -> (Answer, Callback) {
+fn response_channel() -> (Answer, Callback) {
     let (sender, receiver) = oneshot::channel();
     let callback = Callback::new(move |result| {
         // Sending fails only if the caller has stopped waiting.

@@ -30,7 +30,7 @@ const TABLE_FILES_INTERVAL: Duration = Duration::from_millis(50);
 pub struct Database {
     engine: Arc<dyn Engine>,
     /// A handle to the storage engine that records no latency metrics. Compaction uses it.
-    untimed: FjallEngine,
+    untimed_engine: FjallEngine,
     compaction: Option<CompactionThread>,
     disk_probe: Option<Periodic>,
     _table_files: Periodic,
@@ -59,18 +59,18 @@ impl Database {
             FjallEngine::open_with(owned, cfs, &options)
         };
         let opened = tokio::task::spawn_blocking(open).await?;
-        let untimed = opened.with_context(|| format!("cannot open {}", path.display()))?;
-        let engine: Arc<dyn Engine> = Arc::new(TimedEngine { engine: untimed.clone(), times });
+        let untimed_engine = opened.with_context(|| format!("cannot open {}", path.display()))?;
+        let engine: Arc<dyn Engine> = Arc::new(TimedEngine { engine: untimed_engine.clone(), times });
         board.merges.add(&engine);
         let watch = start_watchdog(engine.clone(), path.display().to_string(), board)?;
-        let files = untimed.clone();
+        let files = untimed_engine.clone();
         // After an error, the health check stops the store.
         let maintain =
             move || files.maintain_table_files().map_or(ControlFlow::Break(()), ControlFlow::Continue);
         let table_files = Periodic::start("table-files", TABLE_FILES_INTERVAL, maintain)?;
         Ok(Database {
             engine,
-            untimed,
+            untimed_engine,
             compaction: None,
             disk_probe: None,
             _table_files: table_files,
@@ -81,14 +81,14 @@ impl Database {
     /// Starts the database's compaction thread, which frees the disk space of deleted data. `is_raftdb` says
     /// whether this database holds the Raft logs or users' data. The thread records its metrics in `board`.
     pub(crate) fn start_compaction(&mut self, is_raftdb: bool, config: &Config, board: &Board) -> Result<()> {
-        let compactor = Compactor::new(self.untimed.clone());
+        let compactor = Compactor::new(self.untimed_engine.clone());
         self.compaction = Some(CompactionThread::start(compactor, is_raftdb, config, board)?);
         Ok(())
     }
 
     /// Starts a thread that fsyncs the database periodically, so that an idle store notices a hung disk too.
     pub(crate) fn start_disk_probe(&mut self) -> Result<()> {
-        let engine = self.untimed.clone();
+        let engine = self.untimed_engine.clone();
         // After an error, the health check stops the store.
         let probe = move || engine.sync().map_or(ControlFlow::Break(()), ControlFlow::Continue);
         self.disk_probe = Some(Periodic::start("disk-probe", DISK_PROBE_INTERVAL, probe)?);

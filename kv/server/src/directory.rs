@@ -47,7 +47,7 @@ pub fn claim(path: &Path, is_standalone: bool) -> Result<()> {
     };
     let recorded = recorded.as_deref().map(String::from_utf8_lossy);
     match recorded.as_deref().map(|text| text.trim_end_matches(|c: char| c.is_ascii_digit() || c == '\n')) {
-        Some(CLUSTER) if is_standalone => bail!(in_replica(path)),
+        Some(CLUSTER) if is_standalone => bail!(cluster_directory_error(path)),
         Some(STANDALONE) if !is_standalone => {
             bail!("{shown} belongs to a standalone store: add --standalone, or choose another --path")
         }
@@ -55,7 +55,7 @@ pub fn claim(path: &Path, is_standalone: bool) -> Result<()> {
         Some(_) => bail!("the file {} is damaged: delete it, and restart the store", file.display()),
         // Earlier versions wrote no such file. Only a store of a cluster has snapshots, and otherwise the
         // identity in kvdb decides.
-        None if is_standalone && path.join(SNAP_DIR).exists() => bail!(in_replica(path)),
+        None if is_standalone && path.join(SNAP_DIR).exists() => bail!(cluster_directory_error(path)),
         None if path.join(KV_DIR).exists() || path.join(RAFT_DIR).exists() => Ok(()),
         None => record(path, is_standalone),
     }
@@ -69,12 +69,12 @@ pub fn claim(path: &Path, is_standalone: bool) -> Result<()> {
 /// The database belongs to a member of a cluster, or cannot be read.
 pub fn check_standalone(path: &Path, kvdb: &dyn Engine) -> Result<()> {
     if states::load_store_ident(kvdb)?.is_some() {
-        bail!(in_replica(path));
+        bail!(cluster_directory_error(path));
     }
     Ok(())
 }
 
-fn in_replica(path: &Path) -> String {
+fn cluster_directory_error(path: &Path) -> String {
     format!(
         "{} belongs to a store of a cluster, and a standalone store would change its replicas without going \
          through Raft: leave out --standalone, or choose another --path",

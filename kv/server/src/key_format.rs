@@ -66,16 +66,24 @@ pub(crate) struct KeyFormats {
     cached: Arc<AtomicI32>,
     /// A lock that is held while the store works out whether raw requests or transactions are allowed. That
     /// can need a scan of the existing data, and the lock lets concurrent requests share one scan.
-    deciding: Arc<Mutex<()>>,
+    decision_lock: Arc<Mutex<()>>,
 }
 
 impl KeyFormats {
     pub(crate) fn of_cluster(pd: Pd) -> KeyFormats {
-        KeyFormats { authority: Authority::Scheduler(pd), cached: Arc::default(), deciding: Arc::default() }
+        KeyFormats {
+            authority: Authority::Scheduler(pd),
+            cached: Arc::default(),
+            decision_lock: Arc::default(),
+        }
     }
 
     pub(crate) fn standalone(storage: Arc<dyn Storage>) -> KeyFormats {
-        KeyFormats { authority: Authority::Data(storage), cached: Arc::default(), deciding: Arc::default() }
+        KeyFormats {
+            authority: Authority::Data(storage),
+            cached: Arc::default(),
+            decision_lock: Arc::default(),
+        }
     }
 
     /// Returns the key format (raw, transactional, mixed or undecided) that this store has cached, without
@@ -100,14 +108,18 @@ impl KeyFormats {
     /// format is still undecided, it is set now: to match the data that the cluster already holds, or to
     /// transactional if there is none.
     pub(crate) async fn admit_transactional_write(&self) -> Result<(), Rejection> {
-        if self.claim(KeyFormat::Transactional).await? { Ok(()) } else { Err(self.no_transactions()) }
+        if self.claim(KeyFormat::Transactional).await? {
+            Ok(())
+        } else {
+            Err(self.transactions_disabled_error())
+        }
     }
 
     /// Checks that the cluster's key format, which says whether it serves raw requests, transactions or both,
     /// allows a transactional read. If the format is undecided, a read leaves it so.
     pub(crate) async fn admit_transactional_read(&self) -> Result<(), Rejection> {
         if self.cached() == KeyFormat::Raw && Box::pin(self.refresh()).await == KeyFormat::Raw {
-            return Err(self.no_transactions());
+            return Err(self.transactions_disabled_error());
         }
         Ok(())
     }
@@ -143,20 +155,20 @@ impl KeyFormats {
     pub(crate) async fn claim(&self, wanted: KeyFormat) -> Result<bool, Rejection> {
         let allows = |format| format == wanted || format == KeyFormat::Mixed;
         // The slow path is boxed to keep the future of every request small.
-        Ok(allows(self.cached()) || allows(Box::pin(self.decide(wanted)).await?))
+        Ok(allows(self.cached()) || allows(Box::pin(self.decide_format(wanted)).await?))
     }
 
-    async fn decide(&self, wanted: KeyFormat) -> Result<KeyFormat, Rejection> {
+    async fn decide_format(&self, wanted: KeyFormat) -> Result<KeyFormat, Rejection> {
         // Another store may have decided, or the administrator may have changed the format a moment ago.
         let format = self.refresh().await;
         if format != KeyFormat::Undecided {
             return Ok(format);
         }
-        let (this, deciding) = (self.clone(), self.deciding.clone().lock_owned().await);
+        let (this, guard) = (self.clone(), self.decision_lock.clone().lock_owned().await);
         // A survey can outlast the request that needs it. Its own task lets the client's retry use the
         // result.
         let decision = tokio::spawn(async move {
-            let _deciding = deciding;
+            let _guard = guard;
             match this.cached() {
                 KeyFormat::Undecided => this.survey_and_claim(wanted).await,
                 decided => Ok(decided),
@@ -188,7 +200,7 @@ impl KeyFormats {
         Ok(format)
     }
 
-    fn no_transactions(&self) -> Rejection {
+    fn transactions_disabled_error(&self) -> Rejection {
         self.rejection(
             "cannot run transactions",
             "raw, because a region was split at a raw key, or a raw request wrote to keys that transactions \

@@ -114,9 +114,10 @@ impl Node {
         let pd =
             retry_until_available(&board, || Pd::connect_with(&config.server.scheduler, security.clone()))
                 .await?;
-        let (store, reporter, safe_point) = join(&engines, addresses, &pd, &board, times.raft.clone())
-            .await
-            .with_context(|| directory_error_context(config))?;
+        let (store, reporter, safe_point) =
+            join_cluster(&engines, addresses, &pd, &board, times.raft.clone())
+                .await
+                .with_context(|| directory_error_context(config))?;
         let store_id = store.id;
         create_first_region(&engines, store_id, &pd, &board).await?;
 
@@ -337,7 +338,7 @@ async fn load_or_allocate_store_id(engines: &Engines, pd: &Pd, board: &Board) ->
 /// - The store's metadata.
 /// - The `Reporter`, which repeats the check for an old copy while the store runs.
 /// - The GC safe point.
-async fn join(
+async fn join_cluster(
     engines: &Engines,
     addresses: &Addresses,
     pd: &Pd,

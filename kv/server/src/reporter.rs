@@ -32,7 +32,7 @@ pub struct Reporter {
     ///
     /// The mutex also keeps the reports in order. If a lower generation arrived after a higher one, the
     /// scheduler would conclude that the store was restored from an old copy.
-    syncs: tokio::sync::Mutex<u64>,
+    syncs_at_last_generation: tokio::sync::Mutex<u64>,
     tombstones: RwLock<BTreeSet<u64>>,
 }
 
@@ -42,13 +42,22 @@ impl Reporter {
     /// identity. `raftdb` supplies the Raft log's fsync count, which shows whether the store has written.
     pub fn new(guard: RestoreGuard, board: Arc<Board>, raftdb: Arc<DatabaseTimes>) -> Reporter {
         let tombstones = RwLock::new(guard.tombstone_stores().iter().copied().collect());
-        Reporter { guard: Mutex::new(Some(guard)), board, raftdb, syncs: 0.into(), tombstones }
+        Reporter {
+            guard: Mutex::new(Some(guard)),
+            board,
+            raftdb,
+            syncs_at_last_generation: 0.into(),
+            tombstones,
+        }
     }
 
     /// Calls `act` with the store's `RestoreGuard`, the persistent state that detects a restore from an old
     /// copy. `act` may block on the disk. Returns `None` if the databases are closed or if `act` fails. A
     /// failure also stops the store.
-    fn with<T>(&self, act: impl FnOnce(&mut RestoreGuard) -> kv::raftstore::Result<T>) -> Option<T> {
+    fn with_restore_guard<T>(
+        &self,
+        act: impl FnOnce(&mut RestoreGuard) -> kv::raftstore::Result<T>,
+    ) -> Option<T> {
         let result = tokio::task::block_in_place(|| {
             self.guard.lock().unwrap_or_else(PoisonError::into_inner).as_mut().map(act)
         });
@@ -62,7 +71,7 @@ impl Reporter {
     /// # Errors
     /// The store has stopped.
     pub fn checkpoint(&self) -> pd::Result<()> {
-        self.with(RestoreGuard::checkpoint).ok_or_else(stopped)
+        self.with_restore_guard(RestoreGuard::checkpoint).ok_or_else(stopped_error)
     }
 
     /// Releases the databases at shutdown. `is_sound` means that the store has not failed. In that case, this
@@ -86,9 +95,9 @@ impl Reporter {
     /// The request to the scheduler fails. Also returns [`pd::Error::Refused`] if the response shows that
     /// this store must not run, for example because it was declared lost. The store then stops.
     pub async fn report(&self, pd: &mut Pd, is_starting: bool) -> pd::Result<()> {
-        let mut syncs = self.syncs.lock().await;
+        let mut syncs = self.syncs_at_last_generation.lock().await;
         let (store, peers) = (self.board.identity().store, self.board.peer_summary());
-        let prepared = self.with(|guard| {
+        let prepared = self.with_restore_guard(|guard| {
             if let Some(region) = &peers.with_highest_id {
                 guard.observe(region);
             }
@@ -98,10 +107,11 @@ impl Reporter {
             }
             Ok(())
         });
-        prepared.ok_or_else(stopped)?;
+        prepared.ok_or_else(stopped_error)?;
         for with_decisions in [false, true] {
-            let report = self.with(|guard| Ok(guard.report(&store, is_starting, with_decisions)));
-            match pd.report(report.ok_or_else(stopped)?).await? {
+            let report =
+                self.with_restore_guard(|guard| Ok(guard.report(&store, is_starting, with_decisions)));
+            match pd.report(report.ok_or_else(stopped_error)?).await? {
                 Some(response) if response.needs_decisions => {}
                 Some(response) => return self.on_response(&response, peers.count > 0),
                 None => return Ok(()),
@@ -115,18 +125,19 @@ impl Reporter {
     }
 
     fn on_response(&self, response: &ReportResponse, has_replicas: bool) -> pd::Result<()> {
-        let tombstones = self.with(|guard| {
+        let tombstones = self.with_restore_guard(|guard| {
             guard.on_response(response)?;
             Ok(guard.tombstone_stores().iter().copied().collect())
         });
-        *self.tombstones.write().unwrap_or_else(PoisonError::into_inner) = tombstones.ok_or_else(stopped)?;
+        *self.tombstones.write().unwrap_or_else(PoisonError::into_inner) =
+            tombstones.ok_or_else(stopped_error)?;
         if response.is_tombstone && has_replicas {
             self.board.fail_permanently(format!(
                 "store {} was declared lost or has left the cluster, so its replicas are obsolete. Start a new store \
                  with an empty directory",
                 self.board.identity().store.id
             ));
-            return Err(stopped());
+            return Err(stopped_error());
         }
         Ok(())
     }
@@ -143,7 +154,7 @@ impl Reporter {
 
     /// Returns the highest region or peer id that the store has seen, including those of `region`.
     pub fn highest_id(&self, region: &Region) -> u64 {
-        self.with(|guard| Ok(guard.observe(region))).unwrap_or(u64::MAX)
+        self.with_restore_guard(|guard| Ok(guard.observe(region))).unwrap_or(u64::MAX)
     }
 
     /// Checks that the new region and peer ids of `split` are unused. Each must be above `seen_before`, the
@@ -152,11 +163,11 @@ impl Reporter {
     /// # Errors
     /// The reason why the split must not be proposed.
     pub fn admit_split(&self, split: &Split, seen_before: u64) -> Result<(), String> {
-        let admitted = self.with(|guard| match guard.admit_split(split, seen_before) {
+        let admitted = self.with_restore_guard(|guard| match guard.admit_split(split, seen_before) {
             Err(kv::raftstore::Error::Invalid(why)) => Ok(Err(why)),
             other => other.map(Ok),
         });
-        admitted.unwrap_or_else(|| Err(stopped().to_string()))
+        admitted.unwrap_or_else(|| Err(stopped_error().to_string()))
     }
 }
 
@@ -173,12 +184,12 @@ impl Observer for Reporter {
     }
 
     fn on_entries_lost(&self, evidence: &str) {
-        if let Some(reason) = self.with(|guard| guard.mark_outdated(evidence)) {
+        if let Some(reason) = self.with_restore_guard(|guard| guard.mark_outdated(evidence)) {
             self.board.fail(reason);
         }
     }
 }
 
-fn stopped() -> pd::Error {
+fn stopped_error() -> pd::Error {
     pd::Error::Refused("the store has stopped".to_owned())
 }

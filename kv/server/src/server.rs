@@ -225,7 +225,7 @@ impl Parts {
         opening.spawn(async move {
             Backend::open_with(&config, security, &addresses, board, metrics, closing).await
         });
-        self.unless_it_fails(opening.join_next()).await?.expect("the set holds one task")?
+        self.until_fatal_error(opening.join_next()).await?.expect("the set holds one task")?
     }
 
     /// Serves requests until shutdown or a fatal error, then closes the backend.
@@ -237,7 +237,7 @@ impl Parts {
         close: Stop,
     ) -> Result<()> {
         let requests_in_flight = Arc::new(InFlightRequests::default());
-        let requests = self.requests(&backend);
+        let requests = self.build_kv_service(&backend);
         let (health, health_service) = tonic_health::server::health_reporter();
         health.set_serving::<TikvServer<Service>>().await;
         let (end, ended) = stopping::channel();
@@ -261,13 +261,13 @@ impl Parts {
             let grace = Duration::from_millis(self.config.server.shutdown_grace_ms);
             let shutdown =
                 shut_down_gracefully(&backend, &requests_in_flight, &end, &close, &mut server, grace);
-            outcome = self.unless_it_fails(shutdown).await;
+            outcome = self.until_fatal_error(shutdown).await;
         }
         end.stop();
         close.stop();
         server.abort();
         match outcome {
-            Ok(()) => self.unless_it_fails(backend.close(true)).await?,
+            Ok(()) => self.until_fatal_error(backend.close(true)).await?,
             // Write nothing more, because the state of the disk is unknown.
             failed => {
                 // Ignore errors from closing, and report the original failure.
@@ -279,7 +279,7 @@ impl Parts {
 
     /// Waits for the future `step` and returns its result. Returns an error instead if the store has a fatal
     /// error first.
-    async fn unless_it_fails<T>(&self, step: impl Future<Output = T>) -> Result<T> {
+    async fn until_fatal_error<T>(&self, step: impl Future<Output = T>) -> Result<T> {
         tokio::select! {
             biased;
             reason = self.board.failed() => Err(fatal_error(&self.board, &reason)),
@@ -297,7 +297,7 @@ impl Parts {
     }
 
     /// Creates the service that executes raw and transactional requests.
-    fn requests(&self, backend: &Backend) -> KvService {
+    fn build_kv_service(&self, backend: &Backend) -> KvService {
         let storage = Arc::new(OffThread::new(backend.storage()));
         let requests = KvService::with_limits(storage, self.config.service_limits());
         requests.set_safe_point(backend.safe_point());

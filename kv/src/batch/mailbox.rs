@@ -76,7 +76,7 @@ impl<F: Fsm> Contents<F> {
     }
 
     /// Returns whether `capacity` allows another message with `bytes` bytes of payload.
-    fn has_room(&self, capacity: Capacity, bytes: u64) -> bool {
+    fn has_capacity(&self, capacity: Capacity, bytes: u64) -> bool {
         if bytes == 0 {
             return self.queue.len() < capacity.messages.saturating_mul(2);
         }
@@ -167,7 +167,7 @@ impl<F: Fsm> BasicMailbox<F> {
         if !contents.open {
             return Err(SendError::Disconnected(message));
         }
-        if limit.is_some_and(|capacity| !contents.has_room(capacity, bytes)) {
+        if limit.is_some_and(|capacity| !contents.has_capacity(capacity, bytes)) {
             return Err(SendError::Full(message));
         }
         let can_wait = contents.fsm.can_wait(&message);

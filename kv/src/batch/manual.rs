@@ -26,7 +26,7 @@ pub struct ManualPoller<N: Fsm, C: Fsm, H: PollHandler<N, C>> {
 struct OnePoller<N: Fsm, C: Fsm, H> {
     poller: Poller<N, C, H>,
     /// The round (one pass over a batch of FSMs) that this poller has begun but not finished, if any.
-    open: Option<Polled>,
+    open_round: Option<Polled>,
 }
 
 impl<N: Fsm, C: Fsm> BatchSystem<N, C> {
@@ -39,7 +39,7 @@ impl<N: Fsm, C: Fsm> BatchSystem<N, C> {
     ) -> ManualPoller<N, C, H> {
         let one = |_| {
             let poller = Poller::new(self.router.clone(), handler(), self.config);
-            OnePoller { poller, open: None }
+            OnePoller { poller, open_round: None }
         };
         ManualPoller {
             pollers: (0..pollers.max(1)).map(one).collect(),
@@ -80,7 +80,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> ManualPoller<N, C, H> {
 
     /// Returns whether at least one poller can take a new batch of FSMs, because it has no unfinished one.
     pub fn has_free(&self) -> bool {
-        self.pollers.iter().any(|one| one.open.is_none())
+        self.pollers.iter().any(|one| one.open_round.is_none())
     }
 
     /// Starts polling the FSMs in `choice`, as the first half of [`ManualPoller::poll`]: they handle their
@@ -110,10 +110,10 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> ManualPoller<N, C, H> {
         let poller = self
             .pollers
             .iter()
-            .position(|one| one.open.is_none())
+            .position(|one| one.open_round.is_none())
             .expect("a new batch needs a free poller: finish the batch of one poller first");
         let one = &mut self.pollers[poller];
-        one.open = Some(one.poller.begin_once(ReadyFsms { control, normals }));
+        one.open_round = Some(one.poller.begin_once(ReadyFsms { control, normals }));
         poller
     }
 
@@ -121,7 +121,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> ManualPoller<N, C, H> {
     /// calls the handler's `end`, and releases the FSMs. Does nothing if the poller has no unfinished round.
     pub fn finish(&mut self, poller: usize) {
         let one = &mut self.pollers[poller];
-        let Some(polled) = one.open.take() else { return };
+        let Some(polled) = one.open_round.take() else { return };
         let kept = one.poller.finish_once(polled);
         self.add(kept);
         if self.is_idle() {

@@ -204,12 +204,12 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
     fn end_round(&mut self, Polled { control, normals }: Polled) {
         self.handler.end(&mut self.batch.normals);
         if let Some(outcome) = control {
-            self.settle_control(outcome);
+            self.apply_control_outcome(outcome);
         }
         // Iterate backwards: `swap_remove` moves the last FSM into the gap, and that FSM has then been
         // settled already.
         for (index, outcome) in normals.into_iter().enumerate().rev() {
-            self.settle_normal(index, outcome);
+            self.apply_normal_outcome(index, outcome);
         }
     }
 
@@ -221,7 +221,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
             &mut self.control_messages,
         );
         let next_poll = self.handler.handle_control(fsm, &mut self.control_messages);
-        Some(outcome(&**fsm, mailbox, next_poll, &mut self.control_messages))
+        Some(decide_outcome(&**fsm, mailbox, next_poll, &mut self.control_messages))
     }
 
     /// Lets each FSM except the control FSM handle its messages, and returns what to do with each afterwards.
@@ -242,7 +242,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
                 &mut self.normal_messages,
             );
             let next_poll = self.handler.handle_normal(fsm, &mut self.normal_messages);
-            let mut outcome = outcome(&**fsm, &slot.mailbox, next_poll, &mut self.normal_messages);
+            let mut outcome = decide_outcome(&**fsm, &slot.mailbox, next_poll, &mut self.normal_messages);
             slot.rounds += 1;
             if slot.rounds > HOT_ROUNDS && outcome != Outcome::Retire {
                 hot += 1;
@@ -255,7 +255,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
         outcomes
     }
 
-    fn settle_control(&mut self, outcome: Outcome) {
+    fn apply_control_outcome(&mut self, outcome: Outcome) {
         let Some(Ready { fsm, mailbox }) = self.batch.control.take() else { return };
         let kept = match outcome {
             Outcome::Stay | Outcome::Reschedule => Some(fsm),
@@ -265,7 +265,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
         self.batch.control = kept.map(|fsm| Ready { fsm, mailbox });
     }
 
-    fn settle_normal(&mut self, index: usize, outcome: Outcome) {
+    fn apply_normal_outcome(&mut self, index: usize, outcome: Outcome) {
         if outcome == Outcome::Stay {
             return;
         }
@@ -296,7 +296,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
 ///
 /// `left` holds the messages that the FSM did not handle. They go back into `mailbox`, or are dropped if the
 /// FSM has stopped.
-fn outcome<F: Fsm>(
+fn decide_outcome<F: Fsm>(
     fsm: &F,
     mailbox: &BasicMailbox<F>,
     next_poll: Option<usize>,

@@ -46,7 +46,7 @@ impl<N: Fsm, C: Fsm> Router<N, C> {
     /// Registers `fsm` under `address`. If another FSM had that address, it is closed as by
     /// [`Router::close`]. After [`Router::shutdown`], `fsm` is dropped instead.
     pub fn register(&self, address: u64, fsm: Box<N>, capacity: Capacity) {
-        self.publish(BasicMailbox::new(Address::Normal(address), fsm, capacity));
+        self.insert_mailbox(BasicMailbox::new(Address::Normal(address), fsm, capacity));
     }
 
     /// Registers an FSM like [`Router::register`], and guarantees that `first` is the first message that it
@@ -54,11 +54,11 @@ impl<N: Fsm, C: Fsm> Router<N, C> {
     pub fn register_with(&self, address: u64, fsm: Box<N>, capacity: Capacity, first: N::Message) {
         let mailbox = BasicMailbox::new(Address::Normal(address), fsm, capacity);
         let idle = mailbox.force_send(first).ok().flatten();
-        self.publish(mailbox.clone());
+        self.insert_mailbox(mailbox.clone());
         self.wake(&mailbox, idle);
     }
 
-    fn publish(&self, mailbox: BasicMailbox<N>) {
+    fn insert_mailbox(&self, mailbox: BasicMailbox<N>) {
         let Address::Normal(address) = mailbox.address() else {
             unreachable!("the control FSM cannot be registered as a normal FSM")
         };

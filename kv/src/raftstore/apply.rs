@@ -306,7 +306,7 @@ pub struct ApplyContext {
     user_bytes: u64,
     /// The number of operations at the start of `batch` that have been added to `user_bytes`.
     counted_ops: usize,
-    answers: Vec<(Callback, CmdResult)>,
+    pending_responses: Vec<(Callback, CmdResult)>,
     reports: Vec<Report>,
 }
 
@@ -327,14 +327,14 @@ impl ApplyContext {
             must_sync: false,
             user_bytes: 0,
             counted_ops: 0,
-            answers: Vec::new(),
+            pending_responses: Vec::new(),
             reports: Vec::new(),
         }
     }
 
     /// Queues the response to a command. It is delivered after the current batch is written.
     pub fn answer(&mut self, callback: Callback, result: CmdResult) {
-        self.answers.push((callback, result));
+        self.pending_responses.push((callback, result));
     }
 
     /// Queues a progress report for the region's peer FSM. It is delivered after the current batch is
@@ -389,11 +389,11 @@ impl ApplyContext {
             self.store.fatal.stop(format!("cannot write the applied entries to kvdb: {error}"));
         }
         if self.store.fatal.is_stopped() {
-            self.answers.clear();
+            self.pending_responses.clear();
             self.reports.clear();
             return;
         }
-        for (callback, result) in self.answers.drain(..) {
+        for (callback, result) in self.pending_responses.drain(..) {
             callback.invoke(result);
         }
         let mailboxes = &self.store.mailboxes;

@@ -256,20 +256,20 @@ fn parse_request(request: Request) -> Result<Op> {
     Ok(match request.cmd_type() {
         CmdType::Get => {
             let GetRequest { cf, key } = request.get.ok_or_else(missing)?;
-            Op::Read(ReadOp::Get { cf: family(&cf)?, key })
+            Op::Read(ReadOp::Get { cf: parse_cf(&cf)?, key })
         }
         CmdType::Snap => Op::Read(ReadOp::Snap),
         CmdType::Put => {
             let PutRequest { cf, key, value } = request.put.ok_or_else(missing)?;
-            Op::Write(Modify::Put { cf: family(&cf)?, key, value })
+            Op::Write(Modify::Put { cf: parse_cf(&cf)?, key, value })
         }
         CmdType::Delete => {
             let DeleteRequest { cf, key } = request.delete.ok_or_else(missing)?;
-            Op::Write(Modify::Delete { cf: family(&cf)?, key })
+            Op::Write(Modify::Delete { cf: parse_cf(&cf)?, key })
         }
         CmdType::DeleteRange => {
             let DeleteRangeRequest { cf, start_key, end_key } = request.delete_range.ok_or_else(missing)?;
-            Op::Write(Modify::DeleteRange { cf: family(&cf)?, start: start_key, end: end_key })
+            Op::Write(Modify::DeleteRange { cf: parse_cf(&cf)?, start: start_key, end: end_key })
         }
         CmdType::Invalid => return Err(invalid("a request in the command has no valid cmd_type")),
     })
@@ -283,7 +283,7 @@ fn parse_status(status: &StatusRequest) -> Result<StatusQuestion> {
     }
 }
 
-fn family(name: &str) -> Result<Cf> {
+fn parse_cf(name: &str) -> Result<Cf> {
     Cf::of_client(name).ok_or_else(|| unknown_cf(name))
 }
 

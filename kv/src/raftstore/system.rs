@@ -301,7 +301,7 @@ impl StoreBuilder {
     fn register_peers(&self, ctx: &StoreContext, router: &RaftRouter) -> Result<()> {
         for state in states::load_region_states(&*self.engines.kv)? {
             if state.state() == PeerState::Tombstone {
-                forget_log(&self.engines, &state)?;
+                delete_destroyed_peer_log(&self.engines, &state)?;
             } else if let Some(region) = state.region {
                 register_peer(ctx, router, region)?;
             }
@@ -345,7 +345,7 @@ fn register_peer(ctx: &StoreContext, router: &RaftRouter, region: metapb::Region
 ///
 /// The region's term and vote are never deleted, because Raft must not forget a vote. They belong to the
 /// destroyed peer, or to a newer peer that is waiting for its first snapshot.
-fn forget_log(engines: &Engines, tombstone: &RegionLocalState) -> Result<()> {
+fn delete_destroyed_peer_log(engines: &Engines, tombstone: &RegionLocalState) -> Result<()> {
     let Some(region) = &tombstone.region else { return Ok(()) };
     if states::load_raft_state(&*engines.raft, region.id)?.is_none_or(|state| state.last_index == 0) {
         return Ok(());

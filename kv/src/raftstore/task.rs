@@ -158,14 +158,14 @@ impl Job {
     /// Marks the job as running. Called by the worker. Returns `false` if the job was cancelled and must not
     /// run.
     pub fn start(&self) -> bool {
-        self.change(JobStatus::Pending, JobStatus::Running)
+        self.compare_and_set(JobStatus::Pending, JobStatus::Running)
     }
 
     /// Cancels the job. Called by its owner. Returns `true` if the worker will not touch the job again, and
     /// `false` if the worker is still running it and will stop soon.
     pub fn cancel(&self) -> bool {
-        let in_time = self.change(JobStatus::Pending, JobStatus::Cancelled);
-        in_time || (!self.change(JobStatus::Running, JobStatus::Cancelling) && self.is_over())
+        let in_time = self.compare_and_set(JobStatus::Pending, JobStatus::Cancelled);
+        in_time || (!self.compare_and_set(JobStatus::Running, JobStatus::Cancelling) && self.is_over())
     }
 
     /// Returns whether the owner has cancelled the running job, so that the worker should stop.
@@ -176,8 +176,8 @@ impl Job {
     /// Records the job's `result`. Called by the worker. If the owner has cancelled the job, the status
     /// becomes `Cancelled` regardless of `result`.
     pub fn end(&self, result: JobStatus) {
-        if !self.change(JobStatus::Running, result) {
-            self.change(JobStatus::Cancelling, JobStatus::Cancelled);
+        if !self.compare_and_set(JobStatus::Running, result) {
+            self.compare_and_set(JobStatus::Cancelling, JobStatus::Cancelled);
         }
     }
 
@@ -186,7 +186,7 @@ impl Job {
         matches!(self.status(), JobStatus::Cancelled | JobStatus::Finished | JobStatus::Failed)
     }
 
-    fn change(&self, from: JobStatus, to: JobStatus) -> bool {
+    fn compare_and_set(&self, from: JobStatus, to: JobStatus) -> bool {
         self.0.compare_exchange(from as u8, to as u8, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
 }

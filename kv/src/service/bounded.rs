@@ -212,7 +212,7 @@ struct MeteredIter<'a> {
 type Pair = engine::Result<(Bytes, Bytes)>;
 
 impl MeteredIter<'_> {
-    fn counted(&self, pair: Option<Pair>) -> Option<Pair> {
+    fn count_pair(&self, pair: Option<Pair>) -> Option<Pair> {
         match pair? {
             Ok((key, value)) => {
                 self.meter.count(&key, &value).ok()?;
@@ -230,14 +230,14 @@ impl Iterator for MeteredIter<'_> {
 
     fn next(&mut self) -> Option<Pair> {
         let pair = self.pairs.next();
-        self.counted(pair)
+        self.count_pair(pair)
     }
 }
 
 impl DoubleEndedIterator for MeteredIter<'_> {
     fn next_back(&mut self) -> Option<Pair> {
         let pair = self.pairs.next_back();
-        self.counted(pair)
+        self.count_pair(pair)
     }
 }
 

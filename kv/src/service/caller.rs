@@ -122,7 +122,7 @@ impl Reader for CancellableReader {
             return Err(cancelled_error());
         }
         let pairs = self.reader.scan_cf(cf, start, end)?;
-        Ok(Box::new(CancellableIter { pairs, state: &self.state, taken: 0 }))
+        Ok(Box::new(CancellableIter { pairs, state: &self.state, pair_count: 0 }))
     }
 
     fn term(&self) -> u64 {
@@ -133,13 +133,13 @@ impl Reader for CancellableReader {
 struct CancellableIter<'a> {
     pairs: Iter<'a>,
     state: &'a RequestState,
-    taken: usize,
+    pair_count: usize,
 }
 
 impl CancellableIter<'_> {
     fn should_continue(&mut self) -> bool {
-        self.taken += 1;
-        !self.taken.is_multiple_of(CANCEL_CHECK_INTERVAL) || !self.state.is_cancelled()
+        self.pair_count += 1;
+        !self.pair_count.is_multiple_of(CANCEL_CHECK_INTERVAL) || !self.state.is_cancelled()
     }
 }
 

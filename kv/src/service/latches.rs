@@ -73,7 +73,7 @@ type Continuation = Box<dyn FnOnce(LatchGuard) + Send>;
 #[derive(Default)]
 struct State {
     last_id: CommandId,
-    families: BTreeMap<Cf, CfLatches>,
+    by_cf: BTreeMap<Cf, CfLatches>,
     commands: BTreeMap<CommandId, Command>,
     /// Number of commands that are still waiting for their latches, or have them but have not started to run.
     waiting: usize,
@@ -204,9 +204,9 @@ impl State {
     /// all of `latch_set`, because that command already waits for the older ones. So `n` commands on the same
     /// range need about `n` dependencies, not `n²`.
     fn waits_for(&self, latch_set: &LatchSet, id: CommandId) -> BTreeSet<CommandId> {
-        let Some(family) = self.families.get(&latch_set.family()) else { return BTreeSet::new() };
+        let Some(latches) = self.by_cf.get(&latch_set.cf()) else { return BTreeSet::new() };
         let mut waits_for = BTreeSet::new();
-        for conflict in family.conflicts(latch_set, id).into_iter().rev() {
+        for conflict in latches.conflicts(latch_set, id).into_iter().rev() {
             waits_for.insert(conflict);
             if self.commands.get(&conflict).is_some_and(|conflict| conflict.latch_set.covers(latch_set)) {
                 break;
@@ -226,13 +226,13 @@ impl State {
         let id = self.last_id;
         match &latch_set {
             LatchSet::Keys(cf, keys) => {
-                let family = self.families.entry(*cf).or_default();
+                let latches = self.by_cf.entry(*cf).or_default();
                 for key in keys {
-                    family.keys.entry(key.clone()).or_default().insert(id);
+                    latches.keys.entry(key.clone()).or_default().insert(id);
                 }
             }
             LatchSet::Range(cf, range) => {
-                self.families.entry(*cf).or_default().ranges.insert(id, range.clone());
+                self.by_cf.entry(*cf).or_default().ranges.insert(id, range.clone());
             }
         }
         if waits_for.is_empty() {
@@ -309,26 +309,26 @@ impl State {
     }
 
     fn remove_latches(&mut self, id: CommandId, latch_set: &LatchSet) {
-        let Some(family) = self.families.get_mut(&latch_set.family()) else { return };
+        let Some(latches) = self.by_cf.get_mut(&latch_set.cf()) else { return };
         match latch_set {
             LatchSet::Keys(_, keys) => {
                 for key in keys {
-                    let Some(queue) = family.keys.get_mut(key) else { continue };
+                    let Some(queue) = latches.keys.get_mut(key) else { continue };
                     queue.remove(&id);
                     if queue.is_empty() {
-                        family.keys.remove(key);
+                        latches.keys.remove(key);
                     }
                 }
             }
             LatchSet::Range(..) => {
-                family.ranges.remove(&id);
+                latches.ranges.remove(&id);
             }
         }
     }
 }
 
 impl LatchSet {
-    fn family(&self) -> Cf {
+    fn cf(&self) -> Cf {
         let (LatchSet::Keys(cf, _) | LatchSet::Range(cf, _)) = self;
         *cf
     }

@@ -96,7 +96,7 @@ impl KvService {
         } else if let Some(commit_ts) = one_phase::committed_at(reader, request)? {
             // After a split, a client repeats the prewrite in several requests without `try_one_pc`. It then
             // expects no timestamp, and goes on to a commit, which finds nothing left to do.
-            prewritten.response = committed(if request.try_one_pc { commit_ts } else { 0 });
+            prewritten.response = committed_response(if request.try_one_pc { commit_ts } else { 0 });
         }
         Ok(prewritten)
     }
@@ -115,10 +115,9 @@ impl KvService {
         };
         let committing_keys = self.committing.list(request.keys(), request.start_version);
         oracle.timestamp(Box::new(move |commit_ts| {
-            let outcome = match commit_ts.filter(|commit_ts| allows(&request, *commit_ts)) {
-                Some(ts) => {
-                    one_phase::commit(modifies, own_locks, ts).map(|records| (committed(ts), records))
-                }
+            let outcome = match commit_ts.filter(|commit_ts| may_commit_at(&request, *commit_ts)) {
+                Some(ts) => one_phase::commit(modifies, own_locks, ts)
+                    .map(|records| (committed_response(ts), records)),
                 None => Ok((response, modifies)),
             };
             match outcome {
@@ -138,11 +137,11 @@ impl KvService {
 
 /// Returns whether the transaction of `request` may commit at `commit_ts`. That timestamp must be after the
 /// request's start timestamp and `for_update_ts`, and at most its `max_commit_ts` if that is set.
-fn allows(request: &PrewriteRequest, commit_ts: u64) -> bool {
+fn may_commit_at(request: &PrewriteRequest, commit_ts: u64) -> bool {
     let is_too_late = request.max_commit_ts != 0 && commit_ts > request.max_commit_ts;
     commit_ts > request.start_version.max(request.for_update_ts) && !is_too_late
 }
 
-fn committed(one_pc_commit_ts: u64) -> FullPrewriteResponse {
+fn committed_response(one_pc_commit_ts: u64) -> FullPrewriteResponse {
     FullPrewriteResponse { one_pc_commit_ts, ..FullPrewriteResponse::default() }
 }

@@ -71,7 +71,7 @@ impl KvService {
             request.keys.iter().try_for_each(|key| check_txn_key(key))?;
             let found = request.keys.iter().filter_map(|key| get_pair(reader, key, ts));
             let found = found.filter_map(|found| read_past_lock(hints.as_deref(), reader, ts, found));
-            let pairs = collect(found, meter, Projection::Pairs)?;
+            let pairs = collect_pairs(found, meter, Projection::Pairs)?;
             Ok(BatchGetResponse { pairs, ..BatchGetResponse::default() })
         });
     }
@@ -105,7 +105,7 @@ impl KvService {
                 if hints.is_some() { usize::MAX } else { limit },
             );
             let found = found.filter_map(|found| read_past_lock(hints.as_deref(), reader, ts, found));
-            let pairs = collect(found.take(limit), meter, projection)?;
+            let pairs = collect_pairs(found.take(limit), meter, projection)?;
             Ok(ScanResponse { pairs, ..ScanResponse::default() })
         });
     }
@@ -414,7 +414,7 @@ fn commit(txn: &mut MvccTxn<'_>, request: &CommitRequest) -> txn::Result<CommitR
 /// Collects the key-value pairs in `found` for a response, without their values if `projection` is
 /// `Projection::Keys`. Fails if they exceed the response size limits that `meter` enforces. A key error, such
 /// as a lock, becomes a pair that carries the error.
-fn collect(
+fn collect_pairs(
     found: impl Iterator<Item = txn::Result<(Bytes, Bytes)>>,
     meter: &ResponseMeter,
     projection: Projection,

@@ -56,7 +56,7 @@ impl SnapManager {
     /// [`Error::Engine`], [`Error::Io`], [`Error::Full`], [`Error::NoSpace`].
     pub fn build(&self, key: &SnapKey, region: &Region, data: &dyn Read) -> Result<Built> {
         let name = file_name(Direction::Generated, key);
-        if let Some(built) = self.built(key, &name) {
+        if let Some(built) = self.find_generated(key, &name) {
             return Ok(built);
         }
         self.delete_older(key);
@@ -80,11 +80,11 @@ impl SnapManager {
     /// continue from the log.
     pub fn reusable(&self, region: &Region, truncated: u64) -> Option<(SnapKey, Built)> {
         let key = self.0.state().newest_generated_for(region).filter(|key| key.index >= truncated)?;
-        let built = self.built(&key, &file_name(Direction::Generated, &key))?;
+        let built = self.find_generated(&key, &file_name(Direction::Generated, &key))?;
         Some((key, built))
     }
 
-    fn built(&self, key: &SnapKey, name: &str) -> Option<Built> {
+    fn find_generated(&self, key: &SnapKey, name: &str) -> Option<Built> {
         let file_size = self.0.state().file(Direction::Generated, key)?.bytes;
         let meta = self.0.reader(Direction::Generated, key).and_then(SnapReader::verify);
         meta.inspect_err(|error| log::warn!("snapshot file {name} is unusable and is regenerated: {error}"))

@@ -69,7 +69,7 @@ pub async fn run<W: Write>(
     printer: &mut Printer<W>,
 ) -> Result<()> {
     let mut recovery = Recovery::connect_after_rebuild(pd, args).await?;
-    let survey = recovery.survey().await?;
+    let survey = recovery.collect_replica_states().await?;
     let lost: BTreeSet<u64> = args.lost.iter().copied().chain(survey.missing_stores()).collect();
     preview::print(&survey, &lost, &mut recovery.pd, printer).await?;
     if args.dry_run {
@@ -163,7 +163,7 @@ impl Recovery {
         Ok(Recovery { pd, survivors })
     }
 
-    async fn survey(&mut self) -> Result<Survey> {
+    async fn collect_replica_states(&mut self) -> Result<Survey> {
         let mut replicas = Vec::new();
         for (id, store) in &mut self.survivors {
             let listed = store.list_replicas(ListReplicasRequest {}).await;
@@ -181,7 +181,7 @@ impl Recovery {
             // In this order: a new leader may apply a membership change that costs its region the quorum
             // again.
             let is_serving = self.is_serving().await?;
-            let survey = self.survey().await?;
+            let survey = self.collect_replica_states().await?;
             let (repairs, gaps) = (survey.repairs(), survey.gaps());
             if is_serving && repairs.is_empty() && gaps.is_empty() {
                 return Ok(());
@@ -198,7 +198,7 @@ impl Recovery {
             } else if since.elapsed() > STALL_TIMEOUT {
                 bail!("the recovery makes no progress: look at the stores' logs, then run the command again");
             }
-            self.take_steps(repairs).await?;
+            self.run_repair_steps(repairs).await?;
             for gap in gaps {
                 if !confirmed.iter().any(|known| plan::contains(&known.range, &gap.range)) {
                     bail!(
@@ -220,10 +220,10 @@ impl Recovery {
             |leader: Option<Peer>| leader.is_some_and(|peer| self.survivors.contains_key(&peer.store_id));
         let ranges = regions.iter().map(|info| &info.region);
         Ok(regions.iter().all(|info| is_led(info.leader))
-            && plan::uncovered(&Region::default(), ranges).is_empty())
+            && plan::uncovered_ranges(&Region::default(), ranges).is_empty())
     }
 
-    async fn take_steps(&mut self, repairs: Vec<Repair>) -> Result<()> {
+    async fn run_repair_steps(&mut self, repairs: Vec<Repair>) -> Result<()> {
         let changing = repairs.iter().filter(|repair| matches!(repair.step, Step::Change(_)));
         let changing: Vec<Region> = changing.map(|repair| plan::region_of(&repair.replica).clone()).collect();
         for regions in changing.chunks(100) {
@@ -235,7 +235,7 @@ impl Recovery {
                 Step::Wait => continue,
                 Step::Destroy(replicas) => {
                     for replica in replicas {
-                        self.force(replica, Action::Destroy(true)).await?;
+                        self.force_replica_action(replica, Action::Destroy(true)).await?;
                     }
                     continue;
                 }
@@ -260,7 +260,7 @@ impl Recovery {
             let others = region.peers.iter().filter(|peer| Some(**peer) != replica.peer);
             let leader = others.min_by_key(|peer| self.survivors.contains_key(&peer.store_id)).copied();
             let commit = ForceCommit { term, leader, command: command.map(|command| command.to_request()) };
-            self.force(replica, Action::Commit(commit)).await?;
+            self.force_replica_action(replica, Action::Commit(commit)).await?;
         }
         Ok(())
     }
@@ -278,14 +278,14 @@ impl Recovery {
         let region_epoch = Some(RegionEpoch { conf_ver: 1, version });
         let region = Region { id, region_epoch, peers: vec![peer], ..gap.range };
         self.pd.forget_regions(vec![region.clone()]).await?;
-        self.force(
+        self.force_replica_action(
             Replica { region: Some(region), peer: Some(peer), ..Replica::default() },
             Action::Create(true),
         )
         .await
     }
 
-    async fn force(&mut self, replica: Replica, action: Action) -> Result<()> {
+    async fn force_replica_action(&mut self, replica: Replica, action: Action) -> Result<()> {
         let id = replica.peer.unwrap_or_default().store_id;
         let store = self.survivors.get_mut(&id).context(
             "the recovery cannot continue, because a store's list of its replicas is inconsistent: one \

@@ -234,7 +234,7 @@ fn target_folder(root: &Path) -> PathBuf {
 pub fn check(root: &Path, suite: &str) -> Result<Option<CompileErrors>> {
     let mut cargo = cargo_command(root, &[]);
     cargo.args(["check", "--message-format=json", "--target-dir=target", "-p", &format!("{suite}-tests")]);
-    let (passed, lines) = messages(&mut cargo, &|| false)?;
+    let (passed, lines) = run_cargo(&mut cargo, &|| false)?;
     let errors = collect_errors(&lines, ERRORS_MAX);
     ensure!(passed || errors.has_place(), "`cargo check` failed: see its errors above");
     Ok((!passed).then_some(errors))
@@ -326,7 +326,7 @@ pub(super) fn run_build(root: &Path, order: &BuildRequest<'_>) -> Result<Build> 
     // Sandboxed builds belong to the grader, which has a lock of its own.
     let _lock =
         starter.is_empty().then(|| lock_profile(&target_folder(copy_of.unwrap_or(root)), profile, order));
-    let (built, lines) = messages(&mut build_command(root, order, profile), cancelled)?;
+    let (built, lines) = run_cargo(&mut build_command(root, order, profile), cancelled)?;
     if built {
         let warning = |line: &CargoMessage| {
             Some(line.message.as_ref()?).filter(|m| m.level == "warning").map(|m| m.message.clone())
@@ -371,7 +371,10 @@ fn cargo_command(root: &Path, starter: &[String]) -> Command {
 }
 
 /// Runs a command from [`cargo_command`]. Returns whether it succeeded, and its JSON messages.
-fn messages(cargo: &mut Command, cancelled: &(dyn Fn() -> bool + Sync)) -> Result<(bool, Vec<CargoMessage>)> {
+fn run_cargo(
+    cargo: &mut Command,
+    cancelled: &(dyn Fn() -> bool + Sync),
+) -> Result<(bool, Vec<CargoMessage>)> {
     let (succeeded, output) = run_script(cargo, cancelled).context("cannot run cargo")?;
     let lines = output.split(|b| *b == b'\n').filter_map(|line| serde_json::from_slice(line).ok());
     Ok((succeeded, lines.collect()))

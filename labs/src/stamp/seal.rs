@@ -82,7 +82,7 @@ fn collect_sealed_bodies(tokens: TokenStream, found: &mut Vec<(usize, Option<Str
         match token {
             TokenTree::Group(group) => collect_sealed_bodies(group.stream(), found),
             TokenTree::Ident(name) if name.to_string().trim_start_matches("r#") == CRATE => {
-                found.push((name.span().start().line, opened(&tokens[n..])));
+                found.push((name.span().start().line, parse_sealed_body(&tokens[n..])));
             }
             _ => {}
         }
@@ -92,7 +92,7 @@ fn collect_sealed_bodies(tokens: TokenStream, found: &mut Vec<(usize, Option<Str
 /// Extracts an obfuscated function body if `tokens` begin with the macro call `sealed_body::sealed!("…")`.
 /// Returns the macro's argument without line breaks: the id of a course part, a space, and the hex digits of
 /// the body.
-fn opened(tokens: &[TokenTree]) -> Option<String> {
+fn parse_sealed_body(tokens: &[TokenTree]) -> Option<String> {
     let [name, a, b, call, not, TokenTree::Group(seal), ..] = tokens else { return None };
     let words: String = [name, a, b, call, not].map(ToString::to_string).concat();
     let text: Vec<TokenTree> = seal.stream().into_iter().collect();

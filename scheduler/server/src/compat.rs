@@ -6,6 +6,8 @@ use scheduler::Cluster;
 use crate::clock::now_ms;
 use crate::control::store_with_last_heartbeat;
 use crate::leadership::Decided;
+#[doc(hidden)]
+pub use crate::service::mark_connection_busy as take_seat;
 
 #[doc(hidden)]
 pub fn heard(cluster: &Cluster, store: &Store, now: u64) -> Store {

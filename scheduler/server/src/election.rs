@@ -95,7 +95,7 @@ impl Candidate {
                 Ok(session) => {
                     let why = tokio::select! {
                         _ = stopped.wait_for(|stopped| *stopped) => None,
-                        why = self.take_part(&session, rebuilds, &mut has_led) => Some(why),
+                        why = self.lead_or_follow(&session, rebuilds, &mut has_led) => Some(why),
                         never = log_recovery(&mut failures) => match never {},
                     };
                     self.service.follow(Members::default(), "the scheduler has lost its etcd lease").await;
@@ -122,7 +122,7 @@ impl Candidate {
     /// Follows the leading scheduler, or leads if elected, for as long as the etcd lease of `session` lasts.
     /// Returns the error that ended the session. `rebuilds` is whether the scheduler was started with
     /// `--rebuild`. Once this process `has_led`, a re-election does not rebuild the state again.
-    async fn take_part(&self, session: &Session, rebuilds: bool, has_led: &mut bool) -> anyhow::Error {
+    async fn lead_or_follow(&self, session: &Session, rebuilds: bool, has_led: &mut bool) -> anyhow::Error {
         let follow = async {
             loop {
                 let members = self.etcd.members().await?;

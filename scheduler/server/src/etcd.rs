@@ -195,7 +195,8 @@ impl Etcd {
             range.kvs
         });
         let mut next = || found.next().unwrap_or_default().into_iter();
-        let (leader, all, identity) = (next().next().map(member), next().map(member).collect(), next());
+        let (leader, all, identity) =
+            (next().next().map(parse_member), next().map(parse_member).collect(), next());
         let cluster = Cluster::load(identity.map(|pair| (change::CLUSTER.to_vec(), pair.value)))?;
         Ok(Members { leader, all, cluster_id: cluster.map(|cluster| cluster.config().cluster_id) })
     }
@@ -318,7 +319,7 @@ impl Durable for LeaderStorage {
                 bytes = 0;
             }
             bytes += size;
-            some.push(operation(change));
+            some.push(change_to_op(change));
         }
         self.write_in_one_txn(some)
     }
@@ -368,16 +369,16 @@ impl LeaderStorage {
 /// Returns the etcd transaction condition that the leading scheduler has made exactly `count` writes since
 /// its election.
 fn compare_write_count(count: i64) -> Compare {
-    equal(WRITES, CompareTarget::Version, TargetUnion::Version(count))
+    compare_equal(WRITES, CompareTarget::Version, TargetUnion::Version(count))
 }
 
 /// Returns the etcd transaction condition that the key which names the leading scheduler was created at
 /// `revision`. Revision 0 means that the key does not exist.
 fn compare_leader_revision(revision: i64) -> Compare {
-    equal(LEADER, CompareTarget::Create, TargetUnion::CreateRevision(revision))
+    compare_equal(LEADER, CompareTarget::Create, TargetUnion::CreateRevision(revision))
 }
 
-fn equal(key: &str, target: CompareTarget, value: TargetUnion) -> Compare {
+fn compare_equal(key: &str, target: CompareTarget, value: TargetUnion) -> Compare {
     let (result, target) = (CompareResult::Equal.into(), target.into());
     Compare { result, target, key: key.into(), target_union: Some(value) }
 }
@@ -387,7 +388,7 @@ fn put(key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>, lease: i64) -> Reques
     RequestOp { request: Some(Request::RequestPut(request)) }
 }
 
-fn operation(change: Change) -> RequestOp {
+fn change_to_op(change: Change) -> RequestOp {
     let key = [STATE.as_bytes(), &change.key].concat();
     match change.value {
         Some(value) => put(key, value, 0),
@@ -414,7 +415,7 @@ fn prefix_end(prefix: &str) -> Vec<u8> {
     [end.as_bytes(), &[b'/' + 1]].concat()
 }
 
-fn member(pair: KeyValue) -> Member {
+fn parse_member(pair: KeyValue) -> Member {
     Member {
         id: pair.create_revision.unsigned_abs(),
         address: String::from_utf8_lossy(&pair.value).into_owned(),

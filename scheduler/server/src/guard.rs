@@ -17,7 +17,7 @@ use runtime::hosts::AllowedHosts;
 /// `hosts`. It rejects all other requests.
 pub(crate) async fn guard(State(hosts): State<AllowedHosts>, request: Request, next: Next) -> Response {
     let is_grpc =
-        text(&request, header::CONTENT_TYPE).is_some_and(|kind| kind.starts_with("application/grpc"));
+        header_text(&request, header::CONTENT_TYPE).is_some_and(|kind| kind.starts_with("application/grpc"));
     if request.version() == Version::HTTP_2 && request.method() == Method::POST && is_grpc {
         let uri = request.uri().clone();
         return rpc::unsupported::explain(uri.path(), next.run(request).await);
@@ -28,7 +28,7 @@ pub(crate) async fn guard(State(hosts): State<AllowedHosts>, request: Request, n
         let why = "gRPC requires a POST over HTTP/2 with the content type application/grpc\n";
         return (StatusCode::UNSUPPORTED_MEDIA_TYPE, why).into_response();
     }
-    match hosts.check(text(&request, header::HOST).or(request.uri().host())) {
+    match hosts.check(header_text(&request, header::HOST).or(request.uri().host())) {
         Ok(()) => next.run(request).await,
         Err(why) => (StatusCode::FORBIDDEN, why).into_response(),
     }
@@ -37,6 +37,6 @@ pub(crate) async fn guard(State(hosts): State<AllowedHosts>, request: Request, n
 /// Returns the value of the HTTP header `name`, or `None` if the request lacks it. A value that is not valid
 /// text is replaced by the placeholder `not.text`. The placeholder is neither an allowed host nor an allowed
 /// content type, so the checks of those headers reject the request.
-fn text(request: &Request, name: header::HeaderName) -> Option<&str> {
+fn header_text(request: &Request, name: header::HeaderName) -> Option<&str> {
     request.headers().get(name).map(|value| value.to_str().unwrap_or("not.text"))
 }

@@ -37,7 +37,7 @@ use crate::election::Candidate;
 use crate::etcd::Etcd;
 use crate::guard::guard;
 use crate::leadership::Leadership;
-use crate::service::{Service, take_seat};
+use crate::service::{Service, mark_connection_busy};
 use crate::{events, rebuild, status};
 
 /// The time that requests in flight get to finish during a shutdown.
@@ -144,7 +144,7 @@ pub async fn start_with(options: Options, security: Security, rebuilt: Option<u6
             let mut cluster = load(&mut disk, config).map_err(in_directory)?;
             cluster.set_options(placement);
             log::info!("the scheduler of cluster {} is starting at {address}", cluster.config().cluster_id);
-            tokio::spawn(work_alone(service.lead_alone(cluster, Box::new(disk)), stopped.clone()))
+            tokio::spawn(run_unreplicated(service.lead_alone(cluster, Box::new(disk)), stopped.clone()))
         }
         State::Etcd(urls) => {
             let etcd = Etcd::with_security(&urls, &security)?;
@@ -158,7 +158,7 @@ pub async fn start_with(options: Options, security: Security, rebuilt: Option<u6
 
 /// Waits until an unreplicated scheduler, which runs without etcd, must stop, and then closes its storage. It
 /// must stop on a shutdown request, or after an error such as a failed disk write.
-async fn work_alone(leadership: Arc<Leadership>, mut stopped: watch::Receiver<bool>) -> Result<()> {
+async fn run_unreplicated(leadership: Arc<Leadership>, mut stopped: watch::Receiver<bool>) -> Result<()> {
     let outcome = tokio::select! {
         _ = stopped.wait_for(|stopped| *stopped) => Ok(()),
         why = leadership.ended() => Err(anyhow!(why)),
@@ -205,15 +205,15 @@ async fn serve(
     let recovery = SchedulerRecoveryServer::new(service.clone());
     let routes = status::routes(service.clone())
         .add_service(health_service)
-        .add_service(InterceptedService::new(pd, take_seat))
-        .add_service(InterceptedService::new(PlacementServer::new(service.clone()), take_seat))
-        .add_service(InterceptedService::new(MonitoringServer::new(service.clone()), take_seat))
-        .add_service(InterceptedService::new(RecoveryServer::new(service.clone()), take_seat))
-        .add_service(InterceptedService::new(ConditionsServer::new(service.clone()), take_seat))
-        .add_service(InterceptedService::new(DeadlocksServer::new(service.clone()), take_seat))
-        .add_service(InterceptedService::new(KvServer::new(service.clone()), take_seat))
-        .add_service(InterceptedService::new(ClusterServer::new(service.clone()), take_seat))
-        .add_service(InterceptedService::new(recovery, take_seat));
+        .add_service(InterceptedService::new(pd, mark_connection_busy))
+        .add_service(InterceptedService::new(PlacementServer::new(service.clone()), mark_connection_busy))
+        .add_service(InterceptedService::new(MonitoringServer::new(service.clone()), mark_connection_busy))
+        .add_service(InterceptedService::new(RecoveryServer::new(service.clone()), mark_connection_busy))
+        .add_service(InterceptedService::new(ConditionsServer::new(service.clone()), mark_connection_busy))
+        .add_service(InterceptedService::new(DeadlocksServer::new(service.clone()), mark_connection_busy))
+        .add_service(InterceptedService::new(KvServer::new(service.clone()), mark_connection_busy))
+        .add_service(InterceptedService::new(ClusterServer::new(service.clone()), mark_connection_busy))
+        .add_service(InterceptedService::new(recovery, mark_connection_busy));
     let routes = routes.into_axum_router().layer(axum::middleware::from_fn_with_state(hosts, guard));
     let server = Server::builder()
         .max_concurrent_streams(STREAMS_PER_CONNECTION_MAX)

@@ -22,8 +22,10 @@ use runtime::tls::Security;
 use scheduler::Cluster;
 use tonic::{Request, Response, Status};
 
-pub use self::streams::take_seat;
+pub use self::streams::mark_connection_busy;
 use crate::clock::now_ms;
+#[doc(hidden)]
+pub use crate::compat::take_seat;
 use crate::conditions::Reports;
 use crate::durable::Durable;
 use crate::etcd::{self, Members};
@@ -192,8 +194,8 @@ impl Service {
     }
 
     /// Runs the closure `action` on the cluster state, passing it the milliseconds since this scheduler
-    /// became the leader. Like [`Service::with_cluster`], returns the result once the scheduler's decisions so far are
-    /// durable.
+    /// became the leader. Like [`Service::with_cluster`], returns the result once the scheduler's decisions
+    /// so far are durable.
     pub(crate) async fn with_cluster_and_time<T>(
         &self,
         action: impl FnOnce(&mut Cluster, u64) -> T,

@@ -42,7 +42,7 @@ fn main() -> Result<()> {
         api.read_file(module, Path::new(file), true)?;
     }
     let impls: Vec<_> = api.impls.iter().map(|(module, block)| (api.owner(module, block), block)).collect();
-    let checks = api.public.iter().flat_map(|(path, source)| api.checks(path, source, &impls));
+    let checks = api.public.iter().flat_map(|(path, source)| api.compile_checks(path, source, &impls));
     for (n, (name, code)) in checks.enumerate() {
         println!("fn check_{n}() {{ {code} }} // {name}");
     }
@@ -134,12 +134,17 @@ impl Api {
     ///
     /// Returns one (label, line) pair per check. The label names what the line checks, such as a field or a
     /// method.
-    fn checks(&self, path: &str, source: &str, impls: &[(Option<&str>, &ItemImpl)]) -> Vec<(String, String)> {
+    fn compile_checks(
+        &self,
+        path: &str,
+        source: &str,
+        impls: &[(Option<&str>, &ItemImpl)],
+    ) -> Vec<(String, String)> {
         let mut checks = vec![(path.to_owned(), format!("use {path} as _;"))];
         let member = |name: &syn::Ident| format!("{path}::{name}");
         let whole = format!("{path} {{..}}");
         match self.definitions.get(source) {
-            Some(Item::Fn(item)) => checks.extend(call(path.to_owned(), &item.sig)),
+            Some(Item::Fn(item)) => checks.extend(call_check(path.to_owned(), &item.sig)),
             Some(Item::Struct(item)) if !is_generic(&item.generics) => {
                 let fields = item.fields.iter().filter(|field| is_exported(&field.vis, &field.attrs));
                 let names: Vec<&syn::Ident> = fields.filter_map(|field| field.ident.as_ref()).collect();
@@ -168,7 +173,7 @@ impl Api {
         for item in impls.flat_map(|(_, block)| &block.items) {
             match item {
                 ImplItem::Fn(item) if is_exported(&item.vis, &item.attrs) => {
-                    checks.extend(call(member(&item.sig.ident), &item.sig));
+                    checks.extend(call_check(member(&item.sig.ident), &item.sig));
                 }
                 ImplItem::Const(item) if is_exported(&item.vis, &item.attrs) => {
                     checks.push((member(&item.ident), format!("let _ = {};", member(&item.ident))));
@@ -193,7 +198,7 @@ impl Api {
 
 /// Returns a name and a line of Rust that calls the function `path`, to check that it still compiles. Returns
 /// `None` for a generic function, because the compiler could not infer its type parameters.
-fn call(path: String, signature: &Signature) -> Option<(String, String)> {
+fn call_check(path: String, signature: &Signature) -> Option<(String, String)> {
     let has_impl_argument = signature.inputs.to_token_stream().to_string().contains("impl ");
     let code = format!("let _result = {path}({});", "any(), ".repeat(signature.inputs.len()));
     (!is_generic(&signature.generics) && !has_impl_argument).then_some((path, code))

@@ -12,12 +12,12 @@ fn links_lead_somewhere() {
     let tree = Tree::read();
     complain(tree.markdown().filter(|file| !is_excepted("links", &file.path)).flat_map(|file| {
         let local = links::links(&file.text).into_iter().filter(|link| !link.is_external());
-        let broken = local.filter_map(|link| Some((link.line, broken(&tree, file, &link)?)));
+        let broken = local.filter_map(|link| Some((link.line, why_broken(&tree, file, &link)?)));
         broken.map(|(line, why)| format!("{}:{line}: {why}", file.path)).collect::<Vec<_>>()
     }));
 }
 
-fn broken(tree: &Tree, file: &File, link: &links::Link) -> Option<String> {
+fn why_broken(tree: &Tree, file: &File, link: &links::Link) -> Option<String> {
     let (path, fragment) = link.split();
     let target = if path.is_empty() {
         file.path.clone()
@@ -44,7 +44,7 @@ fn broken(tree: &Tree, file: &File, link: &links::Link) -> Option<String> {
 #[test]
 fn tests_name_sections_that_exist() {
     let tree = Tree::read();
-    complain(tree.files.iter().filter(|file| names_sections(&file.path)).flat_map(|file| {
+    complain(tree.files.iter().filter(|file| may_cite_sections(&file.path)).flat_map(|file| {
         let named = sections(&file.text);
         let missing = named.into_iter().filter(|(_, page, section)| {
             let text = tree.text(&format!("{HANDOUTS}/{page}"));
@@ -60,7 +60,7 @@ fn tests_name_sections_that_exist() {
     }));
 }
 
-fn names_sections(path: &str) -> bool {
+fn may_cite_sections(path: &str) -> bool {
     let suites = ["tests/harness/src/", "tests/raft/src/", "tests/cluster/src/", "tests/client/src/"];
     suites.iter().any(|dir| path.starts_with(dir)) && path.ends_with(".rs") || path.starts_with("labs/parts/")
 }

@@ -21,7 +21,8 @@ fn no_hole_is_called_given() {
     let read = tree.files.iter().filter(|file| READ.iter().any(|dir| file.path.starts_with(dir)));
     complain(read.flat_map(|file| {
         let wrong = sentences(&prose(file)).into_iter().filter_map(|sentence| {
-            let name = spans(&sentence).find(|span| holes.iter().any(|hole| means(span, hole)))?;
+            let name =
+                code_spans(&sentence).find(|span| holes.iter().any(|hole| may_refer_to(span, hole)))?;
             Some(format!(
                 "{}: students write `{name}` or a part of it, but this sentence says that the course \
                  provides it: {sentence}",
@@ -65,13 +66,13 @@ fn sentences(prose: &str) -> Vec<String> {
 }
 
 /// Returns the code spans in `sentence`.
-fn spans(sentence: &str) -> impl Iterator<Item = &str> {
+fn code_spans(sentence: &str) -> impl Iterator<Item = &str> {
     sentence.split('`').skip(1).step_by(2)
 }
 
 /// Returns whether the Markdown code span `span` may refer to `hole`, the path of a function that students
 /// write, or to the type that it belongs to.
-fn means(span: &str, hole: &str) -> bool {
+fn may_refer_to(span: &str, hole: &str) -> bool {
     let span = span.split('(').next().unwrap_or(span);
     let mut path = hole.rsplit("::");
     let (name, owner) = (path.next().unwrap_or_default(), path.next().unwrap_or_default());
@@ -81,7 +82,9 @@ fn means(span: &str, hole: &str) -> bool {
 #[test]
 fn a_hole_is_known_by_its_name_and_by_its_type() {
     let hole = "raft::progress::Progress::on_sent";
-    assert!(["on_sent", "Progress", "Progress::on_sent", "on_sent()"].iter().all(|span| means(span, hole)));
-    assert!(["sent", "Progress::new", "progress.rs"].iter().all(|span| !means(span, hole)));
+    assert!(
+        ["on_sent", "Progress", "Progress::on_sent", "on_sent()"].iter().all(|span| may_refer_to(span, hole))
+    );
+    assert!(["sent", "Progress::new", "progress.rs"].iter().all(|span| !may_refer_to(span, hole)));
     assert_eq!(sentences("`A` is\ngiven. So is `B`.\n\nForgiven."), ["`A` is given"]);
 }

@@ -18,7 +18,7 @@ enum Reached {
 
 /// Determines from a failed request's gRPC `status` how far the request got on its way to the store. A
 /// transport error has a source error, whereas a status that the store sent has none.
-fn reached(status: &Status) -> Reached {
+fn how_far_request_got(status: &Status) -> Reached {
     let mut cause = status.source();
     if cause.is_none() {
         return Reached::Connection;
@@ -46,7 +46,7 @@ fn reached(status: &Status) -> Reached {
 /// For example, a GOAWAY frame can become `ResourceExhausted`.
 pub(super) fn classify(status: &Status, is_read: bool) -> Failure {
     let why = status.message().to_owned();
-    match (reached(status), status.code()) {
+    match (how_far_request_got(status), status.code()) {
         (Reached::Nothing, _) => Failure::NoEffect(why),
         (Reached::Wire, _) => Failure::Unknown(why),
         // tonic returns `OutOfRange` for an oversized message. For a write, that can only be the request,

@@ -29,7 +29,7 @@ const NOT_LEADER: &str = "not leader";
 pub(super) struct Leader {
     known: Arc<Mutex<Members>>,
     /// A lock that lets only one task search for the leader at a time.
-    search: Arc<tokio::sync::Mutex<()>>,
+    search_lock: Arc<tokio::sync::Mutex<()>>,
     pub(super) security: Security,
 }
 
@@ -58,14 +58,14 @@ impl Leader {
         let address = addresses.first().cloned().unwrap_or_default();
         let (channel, needs_search) = (connect(&address, &security)?, addresses.len() > 1);
         let known = Members { addresses, address: address.into(), channel, needs_search };
-        Ok(Leader { known: Arc::new(Mutex::new(known)), search: Arc::default(), security })
+        Ok(Leader { known: Arc::new(Mutex::new(known)), search_lock: Arc::default(), security })
     }
 
     /// Returns the connection to the leader. If the leader may have changed, one task searches for it first,
     /// and the others wait for the result.
     pub(super) async fn channel(&self) -> Channel {
         if self.lock().needs_search {
-            let _search = self.search.lock().await;
+            let _search = self.search_lock.lock().await;
             // Another task may have found the leader while this one waited for the lock.
             let candidates =
                 Some(self.lock()).filter(|known| known.needs_search).map(|known| known.addresses.clone());

@@ -89,7 +89,7 @@ impl Config {
     /// range.
     pub fn sensible(key: &str) -> Option<RecommendedRange> {
         let (_, low, high) = RANGES.iter().find(|(name, ..)| *name == key)?;
-        let (unit, default) = (Unit::of_option(key), Config::default().number(key)?);
+        let (unit, default) = (Unit::of_option(key), Config::default().numeric_option(key)?);
         let range = unit.parse(low).ok()?..=unit.parse(high).ok()?;
         Some(RecommendedRange { unit, default, range, allows_zero: ZERO_IS_OFF.contains(&key) })
     }
@@ -98,7 +98,7 @@ impl Config {
     pub fn warnings(&self) -> Vec<String> {
         let tick_ms = self.raftstore.raft_base_tick_ms;
         let warning = |key: &str| {
-            let (sensible, value) = (Config::sensible(key)?, self.number(key)?);
+            let (sensible, value) = (Config::sensible(key)?, self.numeric_option(key)?);
             let warning = sensible.warning(key, value)?;
             let ticks = value.checked_div(tick_ms).filter(|ticks| sensible.range.contains(ticks));
             Some(match ticks.filter(|_| sensible.unit == Unit::Ticks) {
@@ -110,7 +110,7 @@ impl Config {
     }
 
     /// Returns the value of the numeric option `key`.
-    fn number(&self, key: &str) -> Option<u64> {
+    fn numeric_option(&self, key: &str) -> Option<u64> {
         // A path that is not UTF-8 cannot be serialized.
         let server = super::ServerConfig { path: Default::default(), ..self.server.clone() };
         let sections = [serde_json::to_value(server).ok()?, serde_json::to_value(&self.raftstore).ok()?];

@@ -75,7 +75,7 @@ impl KeyFormats {
         if !keys.iter().all(|key| check_key_in_region_exclusive(key, region).is_ok()) {
             return Ok(());
         }
-        let Some(key) = keys.iter().find(|key| is_damaging(region, key)) else { return Ok(()) };
+        let Some(key) = keys.iter().find(|key| separates_txn_records(region, key)) else { return Ok(()) };
         let rejection = match self.claim(KeyFormat::Raw).await {
             Ok(true) => return Ok(()),
             Ok(false) => self.rejection(
@@ -100,7 +100,7 @@ impl KeyFormats {
 /// - A key that is not encoded, because transactional clients cannot decode it as a region boundary. If the
 ///   region already has an undecodable boundary, a second one does no further harm, and the result is
 ///   `false`.
-fn is_damaging(region: &Region, key: &[u8]) -> bool {
+fn separates_txn_records(region: &Region, key: &[u8]) -> bool {
     let is_raw = |boundary: &[u8]| !boundary.is_empty() && encoded_len(boundary) != Some(boundary.len());
     match encoded_len(key) {
         // Bytes after an encoded key would separate that key's lock from its versions.

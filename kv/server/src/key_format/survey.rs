@@ -73,14 +73,14 @@ impl Found {
 pub(super) async fn cluster(pd: &Pd, wanted: KeyFormat) -> Result<Found> {
     let mut found = Found::default();
     if wanted == KeyFormat::Raw {
-        all_regions(pd, &mut found).await?;
-    } else if !matches!(tokio::time::timeout(TIMEOUT, all_regions(pd, &mut found)).await, Ok(Ok(()))) {
+        sample_all_regions(pd, &mut found).await?;
+    } else if !matches!(tokio::time::timeout(TIMEOUT, sample_all_regions(pd, &mut found)).await, Ok(Ok(()))) {
         found.transactional = true;
     }
     Ok(found)
 }
 
-async fn all_regions(pd: &Pd, found: &mut Found) -> Result<()> {
+async fn sample_all_regions(pd: &Pd, found: &mut Found) -> Result<()> {
     let began = Instant::now();
     // The ranges between the start keys cover all keys, even if the scheduler does not know every region yet.
     let regions = pd.clone().all_regions().await?;
@@ -92,7 +92,7 @@ async fn all_regions(pd: &Pd, found: &mut Found) -> Result<()> {
     let mut client = Client::new(pd.clone(), Options { timeout: TIMEOUT, ..Options::default() });
     // Each range is read by a clone of this client, and clones share the connections that exist already.
     client.connect_to_stores().await;
-    let samples = stream::iter(ranges).map(move |(start, end)| range(client.clone(), start, end));
+    let samples = stream::iter(ranges).map(move |(start, end)| sample_range(client.clone(), start, end));
     let mut samples = samples.buffer_unordered(CONCURRENCY);
     while let Some(sample) = samples.next().await {
         let sample = sample.map_err(|error| {
@@ -108,7 +108,7 @@ async fn all_regions(pd: &Pd, found: &mut Found) -> Result<()> {
     Ok(())
 }
 
-async fn range(mut client: Client, start: Bytes, end: Bytes) -> Result<Found, client::Error> {
+async fn sample_range(mut client: Client, start: Bytes, end: Bytes) -> Result<Found, client::Error> {
     let mut found = Found::default();
     for cf in FAMILIES {
         let mut limit = SAMPLE;

@@ -52,7 +52,7 @@ pub struct Commands {
     in_flight: FuturesUnordered<BoxFuture<'static, Completed>>,
     /// One pair of guards for each response that is being sent. One guard keeps the response's memory
     /// reserved. The other keeps its request counted as in flight.
-    sending: Vec<ResponseGuards>,
+    response_guards: Vec<ResponseGuards>,
 }
 
 struct Completed {
@@ -84,7 +84,7 @@ impl Commands {
             is_input_closed: false,
             input_error: None,
             in_flight: FuturesUnordered::new(),
-            sending: Vec::new(),
+            response_guards: Vec::new(),
         }
     }
 
@@ -94,7 +94,7 @@ impl Commands {
         let batches = stream::poll_fn(move |context| {
             let batch = ready!(self.poll_next_unpin(context));
             let reservations: Arc<[_]> =
-                self.sending.iter_mut().filter_map(|(reservation, _)| reservation.take()).collect();
+                self.response_guards.iter_mut().filter_map(|(reservation, _)| reservation.take()).collect();
             let guards = move |chunk| Ok::<_, Status>(with_reservations(chunk, reservations.clone()));
             Poll::Ready(
                 batch.map(|batch| encode_batch(batch?).map(|chunks| stream::iter(chunks.map(guards)))),
@@ -104,7 +104,7 @@ impl Commands {
     }
 
     /// Starts the requests that have arrived, until the limit on requests in flight is reached.
-    fn start_arrived(&mut self, context: &mut Context<'_>) -> Result<(), Status> {
+    fn start_received_requests(&mut self, context: &mut Context<'_>) -> Result<(), Status> {
         self.is_input_closed = self.is_input_closed || self.stopping.as_mut().poll(context).is_ready();
         while !self.is_input_closed && self.in_flight.len() < self.service.commands.requests_max {
             match self.messages.poll_next_unpin(context) {
@@ -217,8 +217,8 @@ impl Stream for Commands {
     /// the guards that kept its memory reserved and its requests counted as in flight.
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
-        this.sending.clear();
-        if let Err(status) = this.start_arrived(context) {
+        this.response_guards.clear();
+        if let Err(status) = this.start_received_requests(context) {
             (this.is_input_closed, this.input_error) = (true, Some(status));
         }
         let (mut message, mut bytes) = (BatchCommandsResponse::default(), 0);
@@ -228,7 +228,7 @@ impl Stream for Commands {
             bytes += completed.guards.0.as_ref().map_or(0, |reservation| reservation.bytes());
             message.request_ids.push(completed.id);
             message.responses.push(completed.response);
-            this.sending.push(completed.guards);
+            this.response_guards.push(completed.guards);
         }
         if !message.responses.is_empty() {
             Poll::Ready(Some(Ok(message)))

@@ -53,7 +53,7 @@ pub(super) async fn run(shared: Arc<Shared>, store_id: u64, mut queue: Receiver)
         if began.elapsed() > shared.config.reconnect_max {
             wait = RECONNECT_MIN;
         }
-        shared.reach.on_broken(store_id, &broken);
+        shared.failures.on_connection_failed(store_id, &broken);
         shared.metrics.raft_breaks.add(1);
         // The store may have a new address.
         shared.resolver.mark_stale(store_id);
@@ -101,7 +101,7 @@ async fn stream(
         Ok(ended) => ended,
         // The stream has stayed open for a while, so the other store has accepted it.
         Err(_) => {
-            shared.reach.on_reached(store_id);
+            shared.failures.on_store_reachable(store_id);
             sending.await
         }
     };

@@ -94,7 +94,7 @@ impl FirstReleaseGate {
         let verified = verified.unwrap_or_else(|_| {
             Err("the sender did not respond in time to the message that verifies its cluster".to_owned())
         });
-        let store_id = verified.map_err(|why| unverified(&why))?;
+        let store_id = verified.map_err(|why| unverified_sender_status(&why))?;
         log::info!(
             "store {store_id} uses the old protocol version 1: upgrade that store before you upgrade \
              the scheduler"
@@ -147,7 +147,7 @@ impl FirstReleaseGate {
     pub(crate) fn admit_snapshot(&self, store_id: u64) -> Result<(), Status> {
         match self.verified().get(&store_id) {
             Some(1..) => Ok(()),
-            _ => Err(unverified(&format!(
+            _ => Err(unverified_sender_status(&format!(
                 "store {store_id} has no verified Raft stream open, which is required before it sends a \
                  snapshot"
             ))),
@@ -207,7 +207,7 @@ fn closed() -> Status {
     Status::failed_precondition(cluster::UPGRADE_THE_SENDER)
 }
 
-fn unverified(why: &str) -> Status {
+fn unverified_sender_status(why: &str) -> Status {
     Status::failed_precondition(format!(
         "the stream has no cluster id, and its sender cannot be verified as a store of this cluster: {why}"
     ))

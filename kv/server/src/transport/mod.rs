@@ -120,8 +120,9 @@ impl ServerTransport {
         metrics: Arc<Metrics>,
     ) -> io::Result<ServerTransport> {
         let runtime = Handle::current();
-        let (reach, store, vote_delay_ms) = (FailureTracker::default(), OnceLock::new(), OnceLock::new());
-        let shared = Shared { cluster_id, config, resolver, metrics, reach, store, vote_delay_ms, runtime };
+        let (failures, store, vote_delay_ms) = (FailureTracker::default(), OnceLock::new(), OnceLock::new());
+        let shared =
+            Shared { cluster_id, config, resolver, metrics, failures, store, vote_delay_ms, runtime };
         Ok(ServerTransport {
             shared: Arc::new(shared),
             queues: Mutex::default(),

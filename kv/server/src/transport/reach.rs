@@ -31,7 +31,7 @@ struct Failures {
 
 impl FailureTracker {
     /// Records that a connection to a store broke or could not be opened, and logs that at a limited rate.
-    pub(super) fn on_broken(&self, store_id: u64, why: &str) {
+    pub(super) fn on_connection_failed(&self, store_id: u64, why: &str) {
         let mut known = self.lock();
         let failure_log = known.stores.entry(store_id).or_default();
         let what = format!("store {store_id} cannot be reached");
@@ -41,7 +41,7 @@ impl FailureTracker {
     }
 
     /// Records that a store accepts messages, and logs the recovery if it was unreachable.
-    pub(super) fn on_reached(&self, store_id: u64) {
+    pub(super) fn on_store_reachable(&self, store_id: u64) {
         let over = self
             .lock()
             .stores
@@ -87,21 +87,22 @@ mod tests {
 
     #[test]
     fn failed_snapshots_come_ever_more_slowly() {
-        let reach = FailureTracker::default();
-        let waits: Vec<u64> = (0..8).map(|_| reach.on_snapshot_failed((1, 2)).as_millis() as u64).collect();
+        let failures = FailureTracker::default();
+        let waits: Vec<u64> =
+            (0..8).map(|_| failures.on_snapshot_failed((1, 2)).as_millis() as u64).collect();
         assert_eq!(waits, [250, 500, 1000, 2000, 4000, 8000, 8000, 8000]);
-        reach.on_snapshot_sent((1, 2));
-        assert_eq!(reach.on_snapshot_failed((1, 2)), SNAPSHOT_PAUSE_MIN);
-        assert_eq!(reach.on_snapshot_failed((1, 3)), SNAPSHOT_PAUSE_MIN);
+        failures.on_snapshot_sent((1, 2));
+        assert_eq!(failures.on_snapshot_failed((1, 2)), SNAPSHOT_PAUSE_MIN);
+        assert_eq!(failures.on_snapshot_failed((1, 3)), SNAPSHOT_PAUSE_MIN);
     }
 
     #[test]
     fn a_storm_of_losses_is_reported_once() {
-        let reach = FailureTracker::default();
+        let failures = FailureTracker::default();
         let began = Instant::now();
-        assert!(reach.should_report_unreachable((1, 2), began));
-        assert!(reach.should_report_unreachable((1, 3), began));
+        assert!(failures.should_report_unreachable((1, 2), began));
+        assert!(failures.should_report_unreachable((1, 3), began));
         let times = (1..=1000).map(|millis| began + Duration::from_millis(millis));
-        assert_eq!(times.filter(|now| reach.should_report_unreachable((1, 2), *now)).count(), 10);
+        assert_eq!(times.filter(|now| failures.should_report_unreachable((1, 2), *now)).count(), 10);
     }
 }

@@ -63,7 +63,7 @@ pub(super) struct Shared {
     pub(super) config: TransportConfig,
     pub(super) resolver: Resolver,
     pub(super) metrics: Arc<Metrics>,
-    pub(super) reach: FailureTracker,
+    pub(super) failures: FailureTracker,
     pub(super) store: OnceLock<Attached>,
     /// The time in milliseconds for which this store's peers grant no vote after a message from a leader.
     /// Outgoing Raft streams announce this [vote delay](super::lease_gate).
@@ -88,7 +88,7 @@ impl Shared {
         self.metrics.raft_dropped.add(1);
         let peer = (lost.region_id, peer_of(lost));
         if Lane::of(lost) == Lane::Bulk
-            && self.reach.should_report_unreachable(peer, Instant::now())
+            && self.failures.should_report_unreachable(peer, Instant::now())
             && let Some(store) = self.store.get()
         {
             store.inbox.report_unreachable(peer.0, peer.1);

@@ -38,7 +38,7 @@ pub(super) async fn send(shared: Arc<Shared>, message: RaftMessage) {
     let peer = (message.region_id, peer_of(&message));
     let status = match try_send(&shared, &message).await {
         Ok(()) => {
-            shared.reach.on_snapshot_sent(peer);
+            shared.failures.on_snapshot_sent(peer);
             shared.metrics.snapshots_sent.add(1);
             SnapshotStatus::Finish
         }
@@ -50,7 +50,7 @@ pub(super) async fn send(shared: Arc<Shared>, message: RaftMessage) {
             );
             shared.metrics.snapshots_failed.add(1);
             // Back off, because Raft reacts to the failure at once with another snapshot of the whole region.
-            tokio::time::sleep(shared.reach.on_snapshot_failed(peer)).await;
+            tokio::time::sleep(shared.failures.on_snapshot_failed(peer)).await;
             SnapshotStatus::Failure
         }
     };
@@ -153,12 +153,12 @@ pub(crate) async fn receive_if(
     let snapshot = message.snapshot().ok_or_else(|| {
         Status::invalid_argument("the Raft message that begins a snapshot stream must contain a snapshot")
     })?;
-    let mut file = snapshots.begin_receiving(snapshot).map_err(|error| status(&error))?;
+    let mut file = snapshots.begin_receiving(snapshot).map_err(|error| error_to_status(&error))?;
     while let Some(chunk) = next(&mut chunks).await? {
-        tokio::task::block_in_place(|| file.append(&chunk.data)).map_err(|error| status(&error))?;
+        tokio::task::block_in_place(|| file.append(&chunk.data)).map_err(|error| error_to_status(&error))?;
         metrics.snapshot_bytes_received.add(chunk.data.len() as u64);
     }
-    tokio::task::block_in_place(|| file.finish()).map_err(|error| status(&error))?;
+    tokio::task::block_in_place(|| file.finish()).map_err(|error| error_to_status(&error))?;
     Ok(message)
 }
 
@@ -175,7 +175,7 @@ fn snapshot_of(message: &RaftMessage) -> Option<&Snapshot> {
     message.message.as_ref()?.snapshot.as_ref()
 }
 
-fn status(error: &kv::snap::Error) -> Status {
+fn error_to_status(error: &kv::snap::Error) -> Status {
     use kv::snap::Error;
     let why = error.to_string();
     match error {

@@ -196,12 +196,13 @@ impl Pass<'_> {
     }
 
     /// Records that work remains for the compactor's next run.
-    fn postpone(&mut self) {
+    fn mark_work_remaining(&mut self) {
         (self.report.is_pending, self.is_unfinished) = (true, true);
     }
 
-    /// Returns how many bytes of disk space are missing to write `bytes`, and still keep the policy's minimum.
-    fn shortage(&self, bytes: u64) -> Result<u64> {
+    /// Returns how many bytes of disk space are missing to write `bytes`, and still keep the policy's
+    /// minimum.
+    fn missing_disk_bytes(&self, bytes: u64) -> Result<u64> {
         let needed = if bytes == 0 { 0 } else { bytes.saturating_add(self.policy.free_bytes_min) };
         Ok(needed.saturating_sub(self.inner.free_bytes()?))
     }
@@ -209,7 +210,7 @@ impl Pass<'_> {
     /// Returns whether `bytes` more bytes can be written without going below the policy's minimum of free
     /// disk space. If not, records the shortage in the compaction report.
     fn check_space(&mut self, bytes: u64) -> Result<bool> {
-        let missing = self.shortage(bytes)?;
+        let missing = self.missing_disk_bytes(bytes)?;
         if missing == 0 {
             return Ok(true);
         }
@@ -235,7 +236,7 @@ impl Pass<'_> {
             // fjall runs one merge per flush, so some may still be due when the writes have ended.
             self.is_unfinished |= !self.run_due_merges(keyspace)?;
         } else {
-            self.postpone();
+            self.mark_work_remaining();
             // Only an entry in a table makes an older one garbage, so recent deletions must be flushed.
             let is_flushed = self.flush(cf)?;
             for id in chosen {
@@ -286,7 +287,7 @@ impl Pass<'_> {
             match &estimate {
                 Some(TableGarbage { samples: Some(_), .. }) => {}
                 // Under load, fjall merges most tables soon after it has written them.
-                None if !self.policy.is_forced => self.postpone(),
+                None if !self.policy.is_forced => self.mark_work_remaining(),
                 _ => due.push(table),
             }
             cf_garbage.tables.insert(table.id(), estimate.unwrap_or_default());
@@ -302,7 +303,7 @@ impl Pass<'_> {
         let mut bytes = 0;
         for table in due {
             if !(self.should_continue)() || (bytes >= SAMPLED_BYTES_MAX && !self.policy.is_forced) {
-                self.postpone();
+                self.mark_work_remaining();
                 break;
             }
             bytes += table.metadata.file_size;
@@ -338,7 +339,7 @@ impl Pass<'_> {
         }
         // Do not copy entries that a running deletion is about to reach.
         if live_bytes > 0 && estimate.is_changing && !self.policy.is_forced {
-            self.postpone();
+            self.mark_work_remaining();
             return Ok(None);
         }
         // The live entries are written twice: to the journal, and to a table.
@@ -421,7 +422,7 @@ impl Pass<'_> {
     fn run_due_merges(&mut self, keyspace: &Keyspace) -> Result<bool> {
         while (self.should_continue)() && self.inner.db.active_compactions() == 0 && !is_merging(keyspace) {
             let Some(bytes) = merges::due_bytes(keyspace) else { return Ok(true) };
-            if self.shortage(bytes)? == 0 {
+            if self.missing_disk_bytes(bytes)? == 0 {
                 self.inner.run_due_merge(keyspace)?;
             } else if !self.inner.shrink_level_0(keyspace, LEVEL_0_TABLES - 1)? && !self.check_space(bytes)? {
                 break;
@@ -453,7 +454,7 @@ impl Pass<'_> {
         let is_idle =
             now.active_id == before.active_id && now.active_bytes < before.active_bytes + IDLE_BYTES_MAX;
         if !is_idle && !self.policy.is_forced {
-            self.postpone();
+            self.mark_work_remaining();
             return Ok(false);
         }
         // fjall replaces only a full journal, so the rest of it is padded. Its thread may start a merge after
@@ -482,7 +483,7 @@ impl Pass<'_> {
                 return Ok(false);
             }
         }
-        self.postpone();
+        self.mark_work_remaining();
         for _ in (0..padding.div_ceil(PADDING_BYTES)).take_while(|_| (self.should_continue)()) {
             self.inner.write_marker(*smallest, PADDING_BYTES)?;
         }

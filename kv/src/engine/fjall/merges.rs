@@ -29,8 +29,8 @@ pub(super) fn is_merging(keyspace: &Keyspace) -> bool {
     matches!(&keyspace.tree, AnyTree::Standard(tree) if tree.is_compacting())
 }
 
-/// Returns the input size in bytes of the merge that fjall would start now in `keyspace`, or `None` if none is
-/// due. Moving tables to another level counts as a merge of 0 bytes.
+/// Returns the input size in bytes of the merge that fjall would start now in `keyspace`, or `None` if none
+/// is due. Moving tables to another level counts as a merge of 0 bytes.
 pub(super) fn due_bytes(keyspace: &Keyspace) -> Option<u64> {
     let (version, strategy) = (keyspace.tree.current_version(), &keyspace.config.compaction_strategy);
     #[expect(clippy::default_trait_access, reason = "lsm-tree does not export the type")]
@@ -77,7 +77,7 @@ pub(super) fn bytes_after_flush(keyspace: &Keyspace, batch_bytes: u64, memtable_
 /// Estimates the size in bytes of the largest merge of table files (LSM compaction) that further writes to
 /// `keyspace` may soon start. `memtable_bytes` is the size at which a memtable is flushed.
 pub(super) fn largest_merge_bytes(keyspace: &Keyspace, memtable_bytes: u64) -> u64 {
-    estimate(&levels_of(keyspace), memtable_bytes)
+    estimate_merge_bytes(&levels_of(keyspace), memtable_bytes)
 }
 
 fn levels_of(keyspace: &Keyspace) -> Vec<Level> {
@@ -89,7 +89,7 @@ fn levels_of(keyspace: &Keyspace) -> Vec<Level> {
         .collect()
 }
 
-fn estimate(levels: &[Level], memtable_bytes: u64) -> u64 {
+fn estimate_merge_bytes(levels: &[Level], memtable_bytes: u64) -> u64 {
     let Some((level_0, lower)) = levels.split_first() else { return 0 };
     let arriving = bytes_of(level_0).max(LEVEL_0_TABLES * memtable_bytes) + memtable_bytes;
     let lower = &lower[lower.iter().position(|level| !level.is_empty()).unwrap_or(lower.len())..];
@@ -152,7 +152,7 @@ mod tests {
             ("a backlog in level 0", vec![level(4), level(6), level(6)], 256 + 16 + 384),
         ];
         for (name, levels, mib) in cases {
-            assert_eq!(estimate(&levels, 16 * MIB), mib * MIB, "{name}");
+            assert_eq!(estimate_merge_bytes(&levels, 16 * MIB), mib * MIB, "{name}");
         }
     }
 

@@ -21,14 +21,14 @@ pub struct RaftPoller {
     ctx: Arc<StoreContext>,
     writes: RoundWrites,
     budget: RoundBudget,
-    began: Micros,
+    round_started_at: Micros,
 }
 
 impl RaftPoller {
     /// Creates a raft poll handler for the store of `ctx`.
     pub fn new(ctx: Arc<StoreContext>) -> RaftPoller {
         let budget = RoundBudget::new(ctx.config.raft_round_bytes_max);
-        RaftPoller { ctx, writes: RoundWrites::default(), budget, began: Micros::default() }
+        RaftPoller { ctx, writes: RoundWrites::default(), budget, round_started_at: Micros::default() }
     }
 
     /// Writes the changes that a batch of peers has collected to both databases, with an fsync where Raft
@@ -73,7 +73,7 @@ impl RaftPoller {
     fn check_busy(&self, peers: usize) {
         let election_ms =
             u64::from(self.ctx.config.raft_election_timeout_ticks) * self.ctx.config.raft_base_tick_ms;
-        let took_ms = self.ctx.clock.now().since(self.began) / 1000;
+        let took_ms = self.ctx.clock.now().since(self.round_started_at) / 1000;
         let is_slow = took_ms >= election_ms;
         if is_slow {
             log::warn!(
@@ -87,7 +87,7 @@ impl RaftPoller {
 
 impl PollHandler<PeerFsm, StoreFsm> for RaftPoller {
     fn begin(&mut self, _batch_size: usize) {
-        self.began = self.ctx.clock.now();
+        self.round_started_at = self.ctx.clock.now();
         self.budget.begin();
     }
 

@@ -126,7 +126,7 @@ impl StoreMeta {
     }
 
     fn put_region(&mut self, region: Arc<Region>) {
-        let other = self.held(&region).next().map(|other| other.id);
+        let other = self.overlapping_regions(&region).next().map(|other| other.id);
         assert!(other.is_none(), "the key ranges of regions {other:?} and {} overlap", region.id);
         self.ranges.insert(region.start_key.clone(), region.id);
         let leader_id = self.regions.get(&region.id).and_then(|known| known.leader_id);
@@ -164,11 +164,11 @@ impl StoreMeta {
     pub fn overlapping(&self, region: &Region) -> Option<&Arc<Region>> {
         let claimed = self.claims.values();
         let mut claimed = claimed.filter(|other| other.id != region.id && ranges_overlap(other, region));
-        self.held(region).next().or_else(|| claimed.next())
+        self.overlapping_regions(region).next().or_else(|| claimed.next())
     }
 
     /// Returns the other regions on this store whose ranges overlap that of `region`, in key order.
-    fn held(&self, region: &Region) -> impl Iterator<Item = &Arc<Region>> {
+    fn overlapping_regions(&self, region: &Region) -> impl Iterator<Item = &Arc<Region>> {
         let start = &region.start_key[..];
         let before = self.ranges.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(start))).next_back();
         let from = self.ranges.range::<[u8], _>((Bound::Included(start), Bound::Unbounded));

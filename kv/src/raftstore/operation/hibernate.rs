@@ -68,7 +68,7 @@ impl Peer {
                 self.hibernation = Hibernation::default();
                 return true;
             }
-            if self.others().is_empty() {
+            if self.other_peer_ids().is_empty() {
                 self.hibernation.sleep();
             }
             self.send_hibernate_requests(ctx);
@@ -83,7 +83,7 @@ impl Peer {
         let is_time = self.ticker.now().is_multiple_of(u64::from(ctx.config.raft_election_timeout_ticks));
         let is_lost = self.peer().is_learner() && self.leader_id() == raft::NONE;
         if ctx.config.hibernate_ticks > 0 && is_lost && is_time {
-            self.others()
+            self.other_peer_ids()
                 .into_iter()
                 .for_each(|id| self.send_extra_message(ctx, id, ExtraMessageType::MsgRegionWakeUp, 0));
         }
@@ -160,7 +160,7 @@ impl Peer {
 
     fn send_hibernate_requests(&self, ctx: &StoreContext) {
         let index = self.raft_group.last_index();
-        self.others()
+        self.other_peer_ids()
             .into_iter()
             .for_each(|id| self.send_extra_message(ctx, id, ExtraMessageType::MsgHibernateRequest, index));
     }
@@ -179,7 +179,7 @@ impl Peer {
     /// hibernates once all other peers have confirmed.
     pub fn on_hibernate_response(&mut self, from: u64, index: u64) {
         if self.is_leader() && self.is_idle() && self.raft_group.last_index() == index {
-            let others = self.others();
+            let others = self.other_peer_ids();
             if self.hibernation.on_follower_hibernated(from, others) {
                 log::debug!("{} hibernates", self.tag());
             }
@@ -201,13 +201,13 @@ impl Peer {
 
     fn are_followers_caught_up(&self) -> bool {
         let last = self.raft_group.last_index();
-        self.others().into_iter().all(|id| {
+        self.other_peer_ids().into_iter().all(|id| {
             let known = self.raft_group.progress(id);
             known.is_some_and(|known| known.matched == last && known.state == ProgressState::Replicate)
         })
     }
 
-    fn others(&self) -> Vec<u64> {
+    fn other_peer_ids(&self) -> Vec<u64> {
         self.region().peers.iter().map(|peer| peer.id).filter(|id| *id != self.peer_id()).collect()
     }
 

@@ -45,7 +45,7 @@ impl Peer {
         if ctx.disk.has_room() && !peers.iter().any(|peer| self.mate_disks.is_almost_full(peer.id)) {
             return Ok(());
         }
-        let with_room = peers.iter().filter(|peer| self.has_room(ctx, peer.id)).count();
+        let with_room = peers.iter().filter(|peer| self.peer_has_free_space(ctx, peer.id)).count();
         if ctx.disk.has_room() && with_room > peers.len() / 2 {
             return Ok(());
         }
@@ -76,7 +76,7 @@ impl Peer {
         if voters().filter(|peer| accepts(peer.id)).count() > voters().count() / 2 { Ok(()) } else { checked }
     }
 
-    fn has_room(&self, ctx: &StoreContext, peer_id: u64) -> bool {
+    fn peer_has_free_space(&self, ctx: &StoreContext, peer_id: u64) -> bool {
         if peer_id == self.peer_id() {
             return ctx.disk.has_room();
         }
@@ -95,7 +95,7 @@ impl Peer {
         let voters = self.region().peers.iter().filter(|peer| !peer.is_learner());
         let others = voters.map(|peer| peer.id).filter(|id| *id != self.peer_id());
         let truncated = self.get_store().truncated_index();
-        let could = others.filter(|id| self.has_room(ctx, *id) && matched(*id) >= truncated);
+        let could = others.filter(|id| self.peer_has_free_space(ctx, *id) && matched(*id) >= truncated);
         could.max_by_key(|id| matched(*id))
     }
 

@@ -17,7 +17,7 @@ pub struct CatchingUp {
 impl CatchingUp {
     /// Records that the leader of `term` is sending the snapshot at `index` to `peer_id`.
     pub fn sent(&mut self, term: u64, peer_id: u64, index: u64) {
-        self.enter(term);
+        self.reset_if_new_term(term);
         self.snapshots.insert(peer_id, index);
     }
 
@@ -39,7 +39,7 @@ impl CatchingUp {
         (truncated, caught_up): (u64, u64),
         matched: impl Fn(u64) -> Option<u64>,
     ) -> Option<u64> {
-        self.enter(term);
+        self.reset_if_new_term(term);
         let mut floor = None;
         self.snapshots.retain(|&peer_id, &mut index| {
             let Some(matched) = matched(peer_id).filter(|matched| *matched < caught_up) else { return false };
@@ -74,7 +74,7 @@ impl CatchingUp {
         matched < self.applied_at_last_gc_tick
     }
 
-    fn enter(&mut self, term: u64) {
+    fn reset_if_new_term(&mut self, term: u64) {
         if self.term != term {
             self.term = term;
             self.snapshots.clear();

@@ -29,7 +29,7 @@ pub(super) struct Replacement<'a, G: Fn() -> bool> {
     /// batch is written, and `false` cancels the installation.
     should_continue: G,
     /// The index in `Cf::DATA` of the column family whose data is being replaced.
-    family: usize,
+    cf_index: usize,
     /// The position that the snapshot installation has reached in the current column family. The region's
     /// keys before this bound have already been replaced with the snapshot's data.
     lower: Bound<Bytes>,
@@ -38,11 +38,11 @@ pub(super) struct Replacement<'a, G: Fn() -> bool> {
 
 impl<'a, G: Fn() -> bool> Replacement<'a, G> {
     /// Prepares to replace the data of `region` in `kvdb` with the data of a snapshot, starting at the
-    /// region's first key. The callback `should_continue` is called before each batch is written, and cancels the work
-    /// by returning `false`.
+    /// region's first key. The callback `should_continue` is called before each batch is written, and cancels
+    /// the work by returning `false`.
     pub(super) fn new(kvdb: &'a dyn Engine, region: &'a Region, should_continue: G) -> Replacement<'a, G> {
         let lower = Bound::Included(region.start_key.clone());
-        Replacement { kvdb, region, should_continue, family: 0, lower, batch: WriteBatch::new() }
+        Replacement { kvdb, region, should_continue, cf_index: 0, lower, batch: WriteBatch::new() }
     }
 
     /// Makes the region's data match the snapshot file up to the last key of `block`, which is the file's
@@ -52,8 +52,8 @@ impl<'a, G: Fn() -> bool> Replacement<'a, G> {
     /// `Corrupt` if a key is out of order, or is outside the region, where it would overwrite another
     /// region's data. Also fails if the storage engine fails.
     pub(super) fn take(&mut self, block: Block) -> Result<bool> {
-        let family = Cf::DATA.iter().position(|cf| *cf == block.cf).unwrap_or(0);
-        while self.family < family {
+        let cf_index = Cf::DATA.iter().position(|cf| *cf == block.cf).unwrap_or(0);
+        while self.cf_index < cf_index {
             if !self.finish_cf()? {
                 return Ok(false);
             }
@@ -71,7 +71,7 @@ impl<'a, G: Fn() -> bool> Replacement<'a, G> {
     /// # Errors
     /// Fails if the storage engine fails.
     pub(super) fn finish(mut self) -> Result<bool> {
-        while self.family < Cf::DATA.len() {
+        while self.cf_index < Cf::DATA.len() {
             if !self.finish_cf()? {
                 return Ok(false);
             }
@@ -86,7 +86,7 @@ impl<'a, G: Fn() -> bool> Replacement<'a, G> {
         let start = Bound::Included(self.region.start_key.clone());
         let (lower, region) = (std::mem::replace(&mut self.lower, start), self.region);
         let goes_on = self.replace_range((as_slice(&lower), end_bound(&region.end_key)), Vec::new())?;
-        self.family += 1;
+        self.cf_index += 1;
         Ok(goes_on)
     }
 
@@ -98,7 +98,7 @@ impl<'a, G: Fn() -> bool> Replacement<'a, G> {
         (lower, upper): (Bound<&[u8]>, Bound<&[u8]>),
         wanted: Vec<(Bytes, Bytes)>,
     ) -> Result<bool> {
-        let (kvdb, cf) = (self.kvdb, Cf::DATA[self.family]);
+        let (kvdb, cf) = (self.kvdb, Cf::DATA[self.cf_index]);
         let mut found = kvdb.range(cf, lower, upper)?.peekable();
         for (key, value) in wanted {
             let mut is_there = false;

@@ -71,7 +71,7 @@ impl SnapshotRunner {
         }
     }
 
-    fn measure(&self, region: &Region, data: &dyn engine::Read, bytes_max: u64, split_bytes: u64) {
+    fn run_split_check(&self, region: &Region, data: &dyn engine::Read, bytes_max: u64, split_bytes: u64) {
         match survey::measure(data, region, bytes_max, split_bytes) {
             Ok((bytes, split_keys)) => {
                 let version = region.region_epoch.unwrap_or_default().version;
@@ -139,7 +139,7 @@ impl Runnable for SnapshotRunner {
                     self.compute_hash(&region, index, &*snapshot);
                 }
                 SnapshotTask::MeasureRegion { region, snapshot, bytes_max, split_bytes } => {
-                    self.measure(&region, &*snapshot, bytes_max, split_bytes);
+                    self.run_split_check(&region, &*snapshot, bytes_max, split_bytes);
                 }
                 SnapshotTask::DeleteCutOff { region_id, truncated_index } => {
                     self.snaps.delete_compacted(region_id, truncated_index);

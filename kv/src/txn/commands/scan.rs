@@ -40,16 +40,26 @@ pub fn scan<'a>(
     ts: u64,
     limit: usize,
 ) -> impl Iterator<Item = Result<(Bytes, Bytes)>> + use<'a> {
-    let unread = Some((start.to_vec(), end.to_vec()));
-    Scan { reader, direction, ts, limit, returned: 0, examined: 0, scanner: None, boundary: None, unread }
+    let remaining_range = Some((start.to_vec(), end.to_vec()));
+    Scan {
+        reader,
+        direction,
+        ts,
+        limit,
+        returned: 0,
+        examined: 0,
+        scanner: None,
+        boundary: None,
+        remaining_range,
+    }
 }
 
 /// The state of a scan that reads its range in consecutive parts, called *segments*.
 ///
 /// A segment ends at a *boundary key*: a key with many versions, or the last key that the result may need.
 /// `scanner` steps through the keys before it. The boundary key itself is read with a seek, which is faster
-/// than stepping over its versions. The scan then takes the next segment from `unread`, the rest of the
-/// range.
+/// than stepping over its versions. The scan then takes the next segment from `remaining_range`, the rest of
+/// the range.
 struct Scan<'a> {
     reader: MvccReader<'a>,
     direction: Direction,
@@ -68,7 +78,7 @@ struct Scan<'a> {
     boundary: Option<Vec<u8>>,
     /// The rest of the scan's range, beyond the part that is being read: its start (inclusive) and end
     /// (exclusive), as user keys. An empty bound means unbounded.
-    unread: Option<(Vec<u8>, Vec<u8>)>,
+    remaining_range: Option<(Vec<u8>, Vec<u8>)>,
 }
 
 impl Scan<'_> {
@@ -83,16 +93,16 @@ impl Scan<'_> {
             {
                 return Ok(Some((key.into(), value)));
             }
-            let Some((start, end)) = self.unread.take() else { return Ok(None) };
+            let Some((start, end)) = self.remaining_range.take() else { return Ok(None) };
             self.begin_segment(start, end)?;
         }
     }
 
     /// Starts the next segment of the scan. Cuts it from the unread range `start..end`: from the front, or
-    /// from the back in a reverse scan. Keeps the rest of the range in `unread`.
+    /// from the back in a reverse scan. Keeps the rest of the range in `remaining_range`.
     fn begin_segment(&mut self, start: Vec<u8>, end: Vec<u8>) -> Result<()> {
         self.boundary = self.find_boundary(&start, &end)?;
-        let (segment, unread) = match &self.boundary {
+        let (segment, remaining_range) = match &self.boundary {
             None => (Some((start, end)), None),
             Some(key) => {
                 let successor = [key, &[0][..]].concat();
@@ -104,7 +114,7 @@ impl Scan<'_> {
         if let Some((start, end)) = segment {
             self.scanner = Some(Scanner::new(self.reader, (&start, &end), self.direction, self.ts)?);
         }
-        self.unread = unread;
+        self.remaining_range = remaining_range;
         Ok(())
     }
 

@@ -149,7 +149,7 @@ pub(super) struct Rejected(pub String);
 pub(super) struct DiskFull(String);
 
 /// Converts a [`DiskFull`] error to `None`.
-pub(super) fn unless_full<T>(result: Result<T>) -> Result<Option<T>> {
+pub(super) fn none_if_disk_full<T>(result: Result<T>) -> Result<Option<T>> {
     result.map(Some).or_else(|error| if error.is::<DiskFull>() { Ok(None) } else { Err(error) })
 }
 

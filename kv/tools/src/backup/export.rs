@@ -37,7 +37,7 @@ use proto::recoverypb::KeyFormat;
 use rpc::conditions::RESTORE_MARKER;
 
 use super::chunk::{Kind, Record};
-use super::cluster::{Cluster, PageSize, Rejected, Scan, unless_full};
+use super::cluster::{Cluster, PageSize, Rejected, Scan, none_if_disk_full};
 use super::directory::Directory;
 use super::manifest::{Manifest, Pass, Position};
 use super::raw_filter::RawFilter;
@@ -231,7 +231,7 @@ impl Export {
         let locks = page.iter().filter_map(mvcc::as_lock);
         let blocking = locks.filter(|(_, lock)| lock.blocks(self.manifest.snapshot_ts));
         let infos = blocking.clone().map(|(key, lock)| lock.info(&key));
-        if unless_full(mvcc::resolve(&mut self.cluster, infos).await)?.is_none() {
+        if none_if_disk_full(mvcc::resolve(&mut self.cluster, infos).await)?.is_none() {
             self.unresolved.extend(blocking.map(|(key, _)| key));
         }
         Ok(())
@@ -308,7 +308,7 @@ impl Export {
             }
             if !errors.is_empty() {
                 let locks = errors.into_iter().filter_map(|error| error.locked);
-                if unless_full(mvcc::resolve(&mut self.cluster, locks.clone()).await)?.is_none() {
+                if none_if_disk_full(mvcc::resolve(&mut self.cluster, locks.clone()).await)?.is_none() {
                     blocked.extend(locks.map(|lock| lock.key));
                 }
                 continue;

@@ -11,7 +11,7 @@ use kv::engine::Cf;
 use kv::txn::mvcc::Kind;
 use proto::kvrpcpb::{KvPair, LockInfo};
 
-use super::cluster::{Cluster, Scan, successor, unless_full};
+use super::cluster::{Cluster, Scan, none_if_disk_full, successor};
 use super::manifest::OmittedTxn;
 use super::mvcc;
 
@@ -28,7 +28,7 @@ pub(super) async fn read(
         && lock.blocks(snapshot_ts)
         && omitted.iter().all(|txn| txn.start_ts != lock.ts)
     {
-        match unless_full(mvcc::wait_for_outcome(cluster, &lock.info(key)).await)? {
+        match none_if_disk_full(mvcc::wait_for_outcome(cluster, &lock.info(key)).await)? {
             Some(commit_ts) if (1..=snapshot_ts).contains(&commit_ts) => {
                 return load_value(cluster, key, lock.kind, lock.ts, lock.short_value).await;
             }
@@ -57,7 +57,7 @@ pub(super) async fn check_omitted(
         let key = Bytes::from(primary.clone());
         let lock =
             LockInfo { primary_lock: key.clone(), key, lock_version: *start_ts, ..LockInfo::default() };
-        let commit_ts = unless_full(mvcc::wait_for_outcome(cluster, &lock).await)?.unwrap_or_default();
+        let commit_ts = none_if_disk_full(mvcc::wait_for_outcome(cluster, &lock).await)?.unwrap_or_default();
         // Garbage collection can remove the record of a commit, which then looks like a rollback.
         let safe_point = cluster.call_scheduler(async |pd| pd.gc_safe_point().await).await?;
         ensure!(

@@ -17,7 +17,7 @@ const REPLICAS: &str = "replicas";
 pub(super) async fn read(cluster: &mut Cluster) -> Result<Settings> {
     let options = cluster.call_scheduler(async |pd| pd.settings().await).await?;
     let options = options.into_iter().filter(|option| option.is_set);
-    let format = claim(cluster, KeyFormat::Undecided).await?;
+    let format = set_key_format_if_undecided(cluster, KeyFormat::Undecided).await?;
     Ok(Settings {
         options: options.map(|option| (option.name, option.value)).collect(),
         key_format: format.as_str_name().to_owned(),
@@ -36,7 +36,9 @@ pub(super) async fn restore_key_format(cluster: &mut Cluster, backup: &Manifest)
     let allows_records =
         |format| needed == KeyFormat::Undecided || [needed, KeyFormat::Mixed].contains(&format);
     let original = KeyFormat::from_str_name(&backup.settings.key_format).unwrap_or_default();
-    let format = claim(cluster, if allows_records(original) { original } else { needed }).await?;
+    let format =
+        set_key_format_if_undecided(cluster, if allows_records(original) { original } else { needed })
+            .await?;
     ensure!(
         allows_records(format),
         "the backup needs the key format {needed:?}, but the cluster has {format:?}: use a new cluster"
@@ -75,6 +77,6 @@ pub(super) async fn restore_options(cluster: &mut Cluster, settings: &Settings) 
 }
 
 /// Sets the key format if it is undecided, and returns the resulting format.
-async fn claim(cluster: &mut Cluster, wanted: KeyFormat) -> Result<KeyFormat> {
+async fn set_key_format_if_undecided(cluster: &mut Cluster, wanted: KeyFormat) -> Result<KeyFormat> {
     cluster.call_scheduler(async |pd| pd.claim_key_format(wanted, false).await).await
 }

@@ -142,7 +142,7 @@ impl Survey {
                 && contains(region, other)
                 && (!contains(other, region) || other.id < region.id)
         };
-        let left = uncovered(region, regions.iter().filter(is_newer).copied());
+        let left = uncovered_ranges(region, regions.iter().filter(is_newer).copied());
         match left.first() {
             None => {
                 return Step::Destroy(self.by_region[&region.id].iter().filter(has_data).cloned().collect());
@@ -180,7 +180,7 @@ impl Survey {
                 overlapping.filter_map(|replica| Some(replica.peer?.store_id)).collect();
             Gap { free_store: self.stores.difference(&taken).next().copied(), range, version }
         };
-        uncovered(&Region::default(), regions.into_iter()).into_iter().map(gap).collect()
+        uncovered_ranges(&Region::default(), regions.into_iter()).into_iter().map(gap).collect()
     }
 }
 
@@ -202,7 +202,7 @@ pub(super) fn contains(outer: &Region, inner: &Region) -> bool {
 }
 
 /// Returns the ranges of `whole` that none of `parts` holds, in order. Every part lies within `whole`.
-pub(super) fn uncovered<'a>(whole: &Region, parts: impl Iterator<Item = &'a Region>) -> Vec<Region> {
+pub(super) fn uncovered_ranges<'a>(whole: &Region, parts: impl Iterator<Item = &'a Region>) -> Vec<Region> {
     let range = |start: &Bytes, end: &Bytes| Region {
         start_key: start.clone(),
         end_key: end.clone(),

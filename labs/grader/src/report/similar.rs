@@ -130,7 +130,9 @@ fn longest_shared_passage(one: &Prints, other: &Prints, counts: &dyn Fn(&u64) ->
     let both: BTreeSet<_> = both.collect();
     let (mut best, mut stretch): (Vec<[&Place; 2]>, Vec<[&Place; 2]>) = Default::default();
     for (here, there) in both {
-        let goes_on = stretch.last().is_some_and(|last| follows(last[0], here) && follows(last[1], there));
+        let goes_on = stretch
+            .last()
+            .is_some_and(|last| is_shortly_after(last[0], here) && is_shortly_after(last[1], there));
         if !goes_on {
             stretch.clear();
         }
@@ -147,7 +149,7 @@ fn longest_shared_passage(one: &Prints, other: &Prints, counts: &dyn Fn(&u64) ->
     })
 }
 
-fn follows((file, line): &Place, (next_file, next_line): &Place) -> bool {
+fn is_shortly_after((file, line): &Place, (next_file, next_line): &Place) -> bool {
     file == next_file && (*line..=line + GAP).contains(next_line)
 }
 

@@ -150,7 +150,7 @@ pub fn filter_imports(text: &str, keep: &dyn Fn(&Import<'_>, &Names) -> bool) ->
         let tree = import.tree.span().byte_range();
         let edit = match filter_use_tree(&import.tree, "", &keep) {
             None => Edit::removal(&text, range),
-            Some(left) if without_blanks(&left) == without_blanks(&text[tree.clone()]) => continue,
+            Some(left) if without_whitespace(&left) == without_whitespace(&text[tree.clone()]) => continue,
             Some(left) => {
                 let head = text[range.start..tree.start].to_owned();
                 Edit { range, text: wrap_import(&format!("{head}{left};")) }
@@ -198,7 +198,7 @@ fn filter_use_tree(
     }
 }
 
-fn without_blanks(text: &str) -> String {
+fn without_whitespace(text: &str) -> String {
     // Ignore whitespace and trailing commas.
     text.split_whitespace().collect::<String>().replace(",}", "}")
 }

@@ -95,7 +95,7 @@ impl Instrumenter<'_> {
     /// Wraps `value`, the expression of a match arm or closure, in a block that first records that it was
     /// reached, for code coverage. An expression that is already a block is skipped, because its statements
     /// get such calls anyway.
-    fn value(&mut self, value: &Expr) {
+    fn instrument_expr(&mut self, value: &Expr) {
         if !matches!(value, Expr::Block(_)) {
             let range = value.span().byte_range();
             let note = self.add_coverage_point(range.clone(), range.end);
@@ -121,12 +121,12 @@ impl<'ast> Visit<'ast> for Instrumenter<'_> {
     }
 
     fn visit_arm(&mut self, arm: &'ast syn::Arm) {
-        self.value(&arm.body);
+        self.instrument_expr(&arm.body);
         visit::visit_arm(self, arm);
     }
 
     fn visit_expr_closure(&mut self, closure: &'ast syn::ExprClosure) {
-        self.value(&closure.body);
+        self.instrument_expr(&closure.body);
         visit::visit_expr_closure(self, closure);
     }
 }

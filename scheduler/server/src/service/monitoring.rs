@@ -86,12 +86,18 @@ impl Monitoring for Service {
                 under_replicated_regions: health.under_replicated_regions() as u64,
                 down_peers: health.down_peers() as u64,
                 lagging_peers: health.lagging_peers() as u64,
-                stores: health.stores.iter().map(|it| store(cluster, it, health.leaders_on(it.id))).collect(),
-                unhealthy_regions: unhealthy.filter_map(|health| region(cluster, health)).collect(),
+                stores: health
+                    .stores
+                    .iter()
+                    .map(|it| store_health_to_proto(cluster, it, health.leaders_on(it.id)))
+                    .collect(),
+                unhealthy_regions: unhealthy
+                    .filter_map(|health| region_health_to_proto(cluster, health))
+                    .collect(),
                 omitted_regions: health.unhealthy.len().saturating_sub(regions_max) as u64,
                 gc_safe_point: gc.safe_point,
                 gc_safe_point_age_ms: gc.age_ms,
-                gc_holds: gc.holds.into_iter().map(hold).collect(),
+                gc_holds: gc.holds.into_iter().map(gc_hold_to_proto).collect(),
                 scheduler: self.address().to_owned(),
                 standbys,
             }
@@ -100,7 +106,7 @@ impl Monitoring for Service {
     }
 }
 
-fn store(cluster: &Cluster, health: &health::StoreHealth, leaders: usize) -> StoreHealth {
+fn store_health_to_proto(cluster: &Cluster, health: &health::StoreHealth, leaders: usize) -> StoreHealth {
     StoreHealth {
         id: health.id,
         address: health.address.clone(),
@@ -114,7 +120,7 @@ fn store(cluster: &Cluster, health: &health::StoreHealth, leaders: usize) -> Sto
     }
 }
 
-fn region(cluster: &Cluster, health: &health::RegionHealth) -> Option<RegionHealth> {
+fn region_health_to_proto(cluster: &Cluster, health: &health::RegionHealth) -> Option<RegionHealth> {
     let region = &cluster.region(health.id).ok()?.region;
     let faults = health.faults.iter().map(|(peer, fault)| PeerFault {
         peer_id: peer.id,
@@ -130,6 +136,8 @@ fn region(cluster: &Cluster, health: &health::RegionHealth) -> Option<RegionHeal
     })
 }
 
-fn hold(health::GcHold { name, safe_point, age_ms, expires_in_ms, .. }: health::GcHold) -> GcHold {
+fn gc_hold_to_proto(
+    health::GcHold { name, safe_point, age_ms, expires_in_ms, .. }: health::GcHold,
+) -> GcHold {
     GcHold { name, safe_point, age_ms, expires_in_ms }
 }

@@ -39,7 +39,7 @@ fn limit_by_size(found: Vec<&RegionInfo>, bytes: usize) -> impl Iterator<Item = 
 
 /// Returns how many regions a scan may return if the client asked for at most `asked`. The result never
 /// exceeds `SCAN_LIMIT`. As in PD, zero or a negative number asks for that maximum.
-fn limit(asked: i32) -> usize {
+fn scan_limit(asked: i32) -> usize {
     usize::try_from(asked).ok().filter(|limit| *limit > 0).unwrap_or(SCAN_LIMIT).min(SCAN_LIMIT)
 }
 
@@ -48,7 +48,7 @@ fn region(info: RegionInfo) -> Region {
 }
 
 /// Converts a scheduler to a `pdpb` member.
-fn member(service: &Service, member: etcd::Member) -> Member {
+fn member_to_proto(service: &Service, member: etcd::Member) -> Member {
     let url = vec![service.url_of(&member.address)];
     Member {
         name: format!("scheduler at {}", member.address),
@@ -160,10 +160,10 @@ impl Pd for Service {
                  later",
             ));
         }
-        let leader = known.leader.map(|one| member(self, one));
+        let leader = known.leader.map(|one| member_to_proto(self, one));
         Ok(Response::new(GetMembersResponse {
             header: self.header(),
-            members: known.all.into_iter().map(|one| member(self, one)).collect(),
+            members: known.all.into_iter().map(|one| member_to_proto(self, one)).collect(),
             leader: leader.clone(),
             etcd_leader: leader,
         }))
@@ -225,7 +225,7 @@ impl Pd for Service {
     async fn scan_regions(&self, request: Request<ScanRegionsRequest>) -> Reply<ScanRegionsResponse> {
         let request = request.into_inner();
         self.check_header(request.header.as_ref())?;
-        let limit = limit(request.limit);
+        let limit = scan_limit(request.limit);
         let found = self
             .with_cluster(|cluster| {
                 let found = cluster.scan_regions(&request.start_key, &request.end_key, limit)?;
@@ -253,7 +253,7 @@ impl Pd for Service {
         let ranges: Vec<(&[u8], &[u8])> =
             ranges.iter().map(|range| (range.start_key.as_ref(), range.end_key.as_ref())).collect();
         let found = self.with_cluster(|cluster| {
-            let found = cluster.scan_ranges(&ranges, limit(asked), contain_all_key_range)?;
+            let found = cluster.scan_ranges(&ranges, scan_limit(asked), contain_all_key_range)?;
             Ok(limit_by_size(found, SCAN_BYTES).cloned().collect::<Vec<RegionInfo>>())
         });
         let found = found.await?;

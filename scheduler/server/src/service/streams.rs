@@ -66,7 +66,7 @@ impl Service {
 
 /// Marks a request's connection as busy until the response is sent, so that the connection limit does not
 /// evict it as idle. For a streaming request, `Service::stream` keeps it busy until the stream ends.
-pub fn take_seat(mut request: Request<()>) -> Result<Request<()>, Status> {
+pub fn mark_connection_busy(mut request: Request<()>) -> Result<Request<()>, Status> {
     let busy = request.extensions().get::<Arc<ConnectionSlot>>().map(ConnectionSlot::begin_request);
     if let Some(busy) = busy {
         request.extensions_mut().insert(Arc::new(busy));

@@ -259,7 +259,7 @@ impl<'a> World<'a> {
             }
             Event::Ask { client } => self.on_client_ready(client),
             Event::Arrive { attempt } => self.on_request_arrived(attempt),
-            Event::Answer { attempt } => self.on_answer(attempt),
+            Event::Answer { attempt } => self.on_client_response(attempt),
             Event::TxnClient { txn_client, what } => self.on_txn_client_event(txn_client, what),
             Event::Timeout { client, request } => {
                 self.on_timeout(client, request);

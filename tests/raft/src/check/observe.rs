@@ -143,7 +143,7 @@ pub fn update_view(
     core: &Core,
 ) {
     if (pre.term, pre.role) != (post.term, post.role) {
-        role(view, pre, post);
+        observe_role_change(view, pre, post);
     }
     if pre.vote != post.vote || pre.term != post.term {
         view.term_record_mut(post.term).vote = post.vote;
@@ -213,7 +213,7 @@ pub fn update_view(
     view.now = *post;
 }
 
-fn role(view: &mut PeerView, pre: &Status, post: &Status) {
+fn observe_role_change(view: &mut PeerView, pre: &Status, post: &Status) {
     if pre.term != post.term {
         view.votes_granted = PeerSet::default();
     }

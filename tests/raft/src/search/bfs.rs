@@ -89,13 +89,13 @@ pub fn search(
             let place = next.peer_of(step.act);
             let taken = panics::catch(|| next.execute(step));
             if let Some(wrong) = Wrong::of(taken, step, place) {
-                return Found::Wrong(Box::new(wrong), path(&origins, at, step));
+                return Found::Wrong(Box::new(wrong), reconstruct_path(&origins, at, step));
             }
             if !seen.insert(next.digest(place)) {
                 continue;
             }
             if goal.is_some_and(|goal| goal(&next)) {
-                return Found::Goal(Box::new(next), path(&origins, at, step));
+                return Found::Goal(Box::new(next), reconstruct_path(&origins, at, step));
             }
             origins.push((at, Some(step)));
             queue.push_back((origins.len() as u32 - 1, next));
@@ -104,7 +104,7 @@ pub fn search(
     Found::Nothing
 }
 
-fn path(origins: &[(u32, Option<Step>)], mut at: u32, last: Step) -> Vec<Step> {
+fn reconstruct_path(origins: &[(u32, Option<Step>)], mut at: u32, last: Step) -> Vec<Step> {
     let mut steps = vec![last];
     while let (parent, Some(step)) = origins[at as usize] {
         steps.push(step);

@@ -158,11 +158,12 @@ fn describe_event(what: LoggedEvent<'_>, changed: bool) -> (EventKind, String, b
         LoggedEvent::Tick => (EventKind::Tick, "tick".to_owned(), changed),
         LoggedEvent::Campaign => (EventKind::Tick, "its election timer is forced to expire".to_owned(), true),
         LoggedEvent::Send { number, message } => {
-            let kind = EventKind::Send { message: number, to: message.to, name: name(message) };
+            let kind = EventKind::Send { message: number, to: message.to, name: message_type_name(message) };
             (kind, format!("sends to n{} {}", message.to, describe_contents(message)), true)
         }
         LoggedEvent::Receive { number, message } => {
-            let kind = EventKind::Receive { message: number, from: message.from, name: name(message) };
+            let kind =
+                EventKind::Receive { message: number, from: message.from, name: message_type_name(message) };
             let weighty = changed || may_change_hidden_state(message);
             (kind, format!("receives from n{} {}", message.from, describe_contents(message)), weighty)
         }
@@ -239,7 +240,7 @@ fn describe_writes(ready: &Ready) -> String {
     if parts.is_empty() { "writes nothing".to_owned() } else { format!("writes {}", parts.join("; ")) }
 }
 
-fn name(message: &Message) -> String {
+fn message_type_name(message: &Message) -> String {
     message.msg_type().as_str_name().to_owned()
 }
 

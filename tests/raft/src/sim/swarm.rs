@@ -35,7 +35,7 @@ pub fn draw_plan(test: &SimTest, seed: u64) -> Plan {
             faults.clear();
             operations.retain(|timed| matches!(timed.what, Operation::Propose { .. } | Operation::ReadIndex));
         }
-        draw_drills(&knobs, &mut rng, &mut faults, &mut operations);
+        draw_stale_read_scenarios(&knobs, &mut rng, &mut faults, &mut operations);
     }
     Plan {
         version: PLAN_VERSION,
@@ -220,7 +220,7 @@ const DRILL_MS: u64 = 700;
 /// 4. The network also drops the old leader's messages to the new leader.
 ///
 /// Nothing is proposed during a drill, so the other peers' logs stay recent enough to win an election.
-fn draw_drills(
+fn draw_stale_read_scenarios(
     knobs: &Knobs,
     rng: &mut Rng,
     faults: &mut Vec<Timed<Fault>>,

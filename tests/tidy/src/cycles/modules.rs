@@ -41,7 +41,7 @@ struct Module {
     /// The names of local variables. They may hide an item of the same name.
     locals: BTreeSet<String>,
     /// The paths of the types for which the module has `impl` blocks.
-    extended: Vec<Path>,
+    impl_types: Vec<Path>,
 }
 
 /// The module or item to which a Rust path, such as `crate::a::B`, resolves.
@@ -70,7 +70,7 @@ impl Crate {
         for (id, module) in self.0.iter().enumerate() {
             let resolve = |path: &Path| self.resolve(id, path, false, &mut Lookups::new());
             let extends = |owner: usize| {
-                let mut types = module.extended.iter().filter_map(resolve);
+                let mut types = module.impl_types.iter().filter_map(resolve);
                 types.any(|target| matches!(target, Target::Item(defined_in, _) if defined_in == owner))
             };
             for (path, line, is_reexport) in &module.paths {
@@ -287,7 +287,7 @@ impl<'ast> Visit<'ast> for Module {
 
     fn visit_item_impl(&mut self, block: &'ast syn::ItemImpl) {
         if let syn::Type::Path(own) = &*block.self_ty {
-            self.extended.push(names(&own.path));
+            self.impl_types.push(names(&own.path));
         }
         visit::visit_item_impl(self, block);
     }
@@ -346,16 +346,16 @@ fn attributes(node: &impl ToTokens) -> Vec<Attribute> {
 }
 
 /// Returns whether one of `attributes` starts with `text`, ignoring spaces.
-fn has(attributes: &[Attribute], text: &str) -> bool {
+fn has_attribute(attributes: &[Attribute], text: &str) -> bool {
     attributes.iter().any(|it| it.meta.to_token_stream().to_string().replace(' ', "").starts_with(text))
 }
 
 fn is_test_only(attributes: &[Attribute]) -> bool {
-    has(attributes, "cfg(test)") || has(attributes, "cfg(all(test,")
+    has_attribute(attributes, "cfg(test)") || has_attribute(attributes, "cfg(all(test,")
 }
 
 fn is_hidden(attributes: &[Attribute]) -> bool {
-    has(attributes, "doc(hidden)")
+    has_attribute(attributes, "doc(hidden)")
 }
 
 /// Returns the file that a `#[path]` attribute in `file` names.

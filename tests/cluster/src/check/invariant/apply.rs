@@ -120,7 +120,7 @@ fn check_applied_entry(world: &mut World, store: StoreId, region_id: u64, index:
         )
     })?;
     let Some(committed) = world.history.regions[&region_id].committed_entry(index) else {
-        return commit(world, store, region_id, slot);
+        return record_committed_entry(world, store, region_id, slot);
     };
     let same_log = match (committed.chain, slot.prefix_digest) {
         (Some(a), Some(b)) => a == b,
@@ -140,7 +140,7 @@ fn check_applied_entry(world: &mut World, store: StoreId, region_id: u64, index:
 }
 
 /// Checks an entry that `store` is the first to apply, and records it as committed.
-fn commit(world: &mut World, store: StoreId, region_id: u64, slot: StoredEntry) -> Verdict {
+fn record_committed_entry(world: &mut World, store: StoreId, region_id: u64, slot: StoredEntry) -> Verdict {
     let LogId { index, term } = LogId { index: slot.entry.index, term: slot.entry.term };
     quorum::check_durable_on_quorum(world, store, region_id, &slot.entry)?;
     let commit_term = world.stores[&store].raft.get(&region_id).map_or(term, |group| group.hard_state().term);

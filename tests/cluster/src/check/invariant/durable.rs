@@ -53,12 +53,17 @@ pub fn check_durable_before_send(world: &mut World, store: StoreId, sent: &RaftM
         )
     })?;
     if kind == MsgAppendResponse && !message.reject {
-        return entries(view, store, sent, message);
+        return check_entries_are_durable(view, store, sent, message);
     }
     Ok(())
 }
 
-fn entries(view: &StoreView, store: StoreId, sent: &RaftMessage, message: &Message) -> Verdict {
+fn check_entries_are_durable(
+    view: &StoreView,
+    store: StoreId,
+    sent: &RaftMessage,
+    message: &Message,
+) -> Verdict {
     let region_id = sent.region_id;
     // Compare with the entry that the peer holds now: within one term, a log never loses an acknowledged
     // entry.

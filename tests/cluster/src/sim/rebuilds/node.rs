@@ -70,20 +70,20 @@ impl Node {
     /// Reports to the scheduler, and starts or stops the raftstore as the response says. Returns whether the
     /// store may now send heartbeats. `age_ms` is the time since the scheduler started.
     pub fn report(&mut self, scheduler: &mut Cluster, age_ms: u64, seed: u64) -> bool {
-        let Some(response) = self.exchange(scheduler, age_ms) else { return false };
+        let Some(response) = self.report_to_scheduler(scheduler, age_ms) else { return false };
         if self.guard.on_response(&response).is_err() || response.is_tombstone {
             self.process = None;
             return false;
         }
         if self.process.is_none() {
             self.guard.checkpoint().unwrap();
-            self.exchange(scheduler, age_ms);
+            self.report_to_scheduler(scheduler, age_ms);
             self.start(seed);
         }
         true
     }
 
-    fn exchange(&self, scheduler: &mut Cluster, age_ms: u64) -> Option<ReportResponse> {
+    fn report_to_scheduler(&self, scheduler: &mut Cluster, age_ms: u64) -> Option<ReportResponse> {
         let mut reports = [false, true]
             .into_iter()
             .map(|with_decisions| self.guard.report(&self.meta, self.process.is_none(), with_decisions));

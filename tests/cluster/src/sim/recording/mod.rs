@@ -83,10 +83,10 @@ impl World<'_> {
             Wrong::Panicked(panic, _) => panic.place.replace('\\', "/").contains("src/txn/"),
         };
         let lines = if concerns_transactions {
-            let transactions = self.txn_clients.notes.iter().filter_map(|notes| {
-                let memory = notes.lock().ok()?;
-                let primary = memory.primary.escape_ascii().to_string();
-                (memory.seen.start_ts > 0).then(|| (timestamp(memory.seen.start_ts), primary))
+            let transactions = self.txn_clients.records.iter().filter_map(|record| {
+                let record = record.lock().ok()?;
+                let primary = record.primary.escape_ascii().to_string();
+                (record.seen.start_ts > 0).then(|| (timestamp(record.seen.start_ts), primary))
             });
             let steps = &self.recording.transactions.steps;
             transaction_log::select(recorder.events_mut(), steps, &transactions.collect(), seen)

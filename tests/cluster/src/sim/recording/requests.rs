@@ -15,7 +15,7 @@ use proto::kvrpcpb::{
 use super::records::describe_value;
 use crate::check::words::{shorten_timestamps, timestamp};
 use crate::sim::workloads::link::SentRequest;
-use crate::sim::workloads::money;
+use crate::sim::workloads::transactions;
 
 /// The description of an RPC.
 #[derive(Default)]
@@ -69,7 +69,7 @@ fn describe_read(sent: &SentRequest, response: &[u8]) -> Option<Rpc> {
         (&scan.start_key..&scan.end_key).contains(&key)
             && check_key_in_region(&encode_key(key), &sent.region).is_ok()
     };
-    let keys = (0..money::KEYS).map(money::key).filter(is_scanned).collect();
+    let keys = (0..transactions::TXN_KEY_COUNT).map(transactions::key).filter(is_scanned).collect();
     let pair = |pair: &KvPair| {
         errors_or(
             pair.error.as_deref(),

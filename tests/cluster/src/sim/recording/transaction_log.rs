@@ -7,7 +7,7 @@ use harness::record::told;
 use verdict::{Event, EventKind, KeyRecords, TransactionStep};
 
 use super::transactions::Step;
-use crate::sim::workloads::money;
+use crate::sim::workloads::transactions;
 
 /// The maximum number of requests in the event log.
 const REQUESTS_MAX: usize = 20;
@@ -79,7 +79,8 @@ pub fn select(
         .map(|word| word.trim_matches('.'))
         .collect();
     let transactions = primaries.iter().filter(|(start_ts, _)| words.contains(start_ts.as_str()));
-    let keys = (0..money::KEYS).map(|number| money::key(number).escape_ascii().to_string());
+    let keys =
+        (0..transactions::TXN_KEY_COUNT).map(|number| transactions::key(number).escape_ascii().to_string());
     let reader = seen.strip_prefix("transaction ").and_then(|rest| Some(rest.split_once(" read ")?.0));
     let writers = transactions.clone().filter(|(start_ts, _)| reader != Some(start_ts));
     let named = Mentioned {

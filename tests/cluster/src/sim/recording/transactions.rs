@@ -19,7 +19,7 @@ use crate::check::records::{Records, parse};
 use crate::check::words::{shorten_timestamps, timestamp};
 use crate::sim::World;
 use crate::sim::workloads::link::SentRequest;
-use crate::sim::workloads::money::{ReportedOutcome, is_of_transactions};
+use crate::sim::workloads::transactions::{ReportedOutcome, changes_txn_keys};
 use crate::sim::world::reply::Reply;
 
 /// The records of all keys at one moment, by user key.
@@ -126,7 +126,7 @@ impl World<'_> {
         if self.recorder.is_none() {
             return;
         }
-        let (start_ts, reported) = self.txn_clients.all[client].progress();
+        let (start_ts, reported) = self.txn_clients.all[client].start_ts_and_outcome();
         let outcome = match reported {
             _ if start_ts == 0 => return,
             _ if has_crashed => "its client crashes".to_owned(),
@@ -165,7 +165,7 @@ impl World<'_> {
     fn record_entry(&mut self, i: usize, entry: &Applied) -> EntryEffect {
         let data = &mut self.recording.transactions.data;
         let before = data.clone();
-        if !is_of_transactions(entry) {
+        if !changes_txn_keys(entry) {
             return EntryEffect { index: entry.index, after: before.clone(), before, event: None };
         }
         for change in &entry.changes {

@@ -13,7 +13,7 @@ use super::swarm::fault_free_store_knobs;
 use crate::check::rules;
 use crate::check::{linear, log_order};
 use crate::sim::World;
-use crate::sim::workloads::money;
+use crate::sim::workloads::transactions;
 
 impl Simulation for StoreTest {
     fn name(&self) -> &'static str {
@@ -97,7 +97,7 @@ impl World<'_> {
         }
         let history = &self.clients.history;
         let mut log = self.lock_shared().checker.log();
-        log.retain(|entry| !money::is_of_transactions(entry));
+        log.retain(|entry| !transactions::changes_txn_keys(entry));
         log_order::check(history, &log)?;
         match linear::check(history, linear::BUDGET) {
             linear::Verdict::Ok => Ok(()),

@@ -5,7 +5,7 @@ use harness::rng::{self, Rng};
 use verdict::{Operation, Plan, RegionAct, RegionChange, SplitPlace, Timed, TxnAct};
 
 use super::profile::StoreTest;
-use crate::sim::workloads::money::{KEYS, TXN_KEYS};
+use crate::sim::workloads::transactions::{FIRST_TXN_KEY, TXN_KEY_COUNT};
 
 /// Adds transactions to `plan`, together with region splits at the keys that they use.
 pub fn draw_transactions(test: &StoreTest, seed: u64, plan: &mut Plan) {
@@ -24,7 +24,7 @@ pub fn draw_transactions(test: &StoreTest, seed: u64, plan: &mut Plan) {
     }
     for _ in 0..rng.below(4) {
         let change = RegionChange::Split { place: SplitPlace::Key, more: 0, right_derive: rng.one_in(2) };
-        let what = Operation::Region(RegionAct { key: TXN_KEYS + rng.below(KEYS), change });
+        let what = Operation::Region(RegionAct { key: FIRST_TXN_KEY + rng.below(TXN_KEY_COUNT), change });
         plan.operations.push(Timed { at_us: rng.range(100_000, plan.knobs.chaos_ms * 1_000), what });
     }
     // The checker of lists assumes that all reads see the snapshot, which a locking read does not.
@@ -83,7 +83,11 @@ fn draw_pessimistic_locks(plan: &mut Plan, rng: &mut Rng) {
             && !act.collects
             && !rng.one_in(3)
         {
-            act.locks = if rng.one_in(3) { rng.below(1 << KEYS) & rng.below(1 << KEYS) } else { act.writes };
+            act.locks = if rng.one_in(3) {
+                rng.below(1 << TXN_KEY_COUNT) & rng.below(1 << TXN_KEY_COUNT)
+            } else {
+                act.writes
+            };
         }
     }
 }
@@ -98,8 +102,9 @@ fn draw_one_phase(plan: &mut Plan, rng: &mut Rng) {
 }
 
 fn draw_transaction(client: u64, ttl_ms: u64, rng: &mut Rng) -> TxnAct {
-    let some =
-        |rng: &mut Rng, most: u64| (0..rng.below(most + 1)).fold(0, |set, _| set | 1 << rng.below(KEYS));
+    let some = |rng: &mut Rng, most: u64| {
+        (0..rng.below(most + 1)).fold(0, |set, _| set | 1 << rng.below(TXN_KEY_COUNT))
+    };
     TxnAct {
         client,
         reads: some(rng, 3),

@@ -31,17 +31,17 @@ use crate::sim::world::scheduler_msg::SchedulerMsg;
 /// A region id that does not exist.
 const NO_REGION: u64 = 1 << 40;
 /// The maximum network delay between a client and a store, in microseconds.
-const WAY_US: u64 = 1_500;
+const DELAY_US_MAX: u64 = 1_500;
 /// The maximum backoff after the first rejection, in microseconds. It grows with further rejections.
-const REST_US: u64 = 10_000;
+const BACKOFF_US_MAX: u64 = 10_000;
 /// The minimum backoff, in microseconds.
-const REST_LEAST_US: u64 = 500;
+const BACKOFF_US_MIN: u64 = 500;
 /// The maximum backoff of a client with a short timeout, in microseconds.
-const IMPATIENT_REST_US: u64 = 1_000;
+const SHORT_TIMEOUT_BACKOFF_US_MAX: u64 = 1_000;
 /// The wait before a client asks the scheduler again for a region.
-const LOOK_UP_AGAIN_US: u64 = 10_000;
+const LOOKUP_RETRY_US: u64 = 10_000;
 /// The maximum time before a client notices a broken connection, in microseconds.
-const BREAK_US: u64 = 20_000;
+const DISCONNECT_DELAY_US_MAX: u64 = 20_000;
 
 /// All simulated clients of the raw (non-transactional) key-value API in a run.
 #[derive(Default)]
@@ -54,7 +54,7 @@ pub struct Clients {
     /// The counter that makes each written value unique within the run.
     value_count: u64,
     /// Descriptions of the requests that timed out in the final fault-free phase.
-    pub unanswered: Vec<String>,
+    pub timed_out_requests: Vec<String>,
 }
 
 /// One simulated raw client.
@@ -62,7 +62,7 @@ pub struct Clients {
 pub struct Client {
     /// The id under which this client's requests are recorded for the linearizability check. The client takes
     /// a new id after each request whose outcome is unknown.
-    name: u64,
+    history_id: u64,
     /// The planned requests, each with its earliest start time.
     planned_requests: VecDeque<(u64, ClientRequest)>,
     current_request: Option<PendingRequest>,
@@ -91,7 +91,7 @@ struct PendingRequest {
     /// a scan that extends beyond that region.
     remaining_range: Option<Range>,
     invoked_at: u64,
-    tries: u64,
+    attempt_count: u64,
     retry: Retry,
     /// The id of the attempt (one try of this request) whose response the client is waiting for, if any.
     attempt: Option<usize>,
@@ -106,7 +106,7 @@ struct Attempt {
     store_incarnation: u64,
     oddity: Oddity,
     /// The region and peer to which the client addressed this request. `None` if the run has only one region.
-    address: Option<Route>,
+    route: Option<Route>,
     call: Call,
     reply: Option<Reply>,
 }
@@ -127,7 +127,7 @@ impl Clients {
         let clients = plan.knobs.store.clients.max(1);
         let mut all: Vec<Client> = (0..clients)
             .map(|at| Client {
-                name: at + 1,
+                history_id: at + 1,
                 presumed_leader: (at % plan.knobs.nodes) as usize,
                 routing: Routing::new(plan, at),
                 ..Client::default()
@@ -168,13 +168,16 @@ impl Clients {
     /// request in progress.
     pub fn describe_pending_request(&self, at: usize) -> Option<(u64, &Call, usize)> {
         let client = &self.all[at];
-        client.current_request.as_ref().map(|current| (client.name, &current.call, client.presumed_leader))
+        client
+            .current_request
+            .as_ref()
+            .map(|current| (client.history_id, &current.call, client.presumed_leader))
     }
 
     /// Describes the requests in progress.
     pub fn describe_in_flight(&self) -> Vec<String> {
         let current = self.all.iter().filter_map(|client| Some((client, client.current_request.as_ref()?)));
-        current.map(|(client, now)| format!("client {}: {}", client.name, now.call)).collect()
+        current.map(|(client, now)| format!("client {}: {}", client.history_id, now.call)).collect()
     }
 }
 
@@ -209,8 +212,8 @@ impl World<'_> {
         self.clients.value_count += 1;
         let client = &self.clients.all[at];
         let knobs = &self.plan.knobs.store;
-        let value = request::unique_value(client.name, self.clients.value_count, knobs.value_bytes);
-        let call = request::call_of(&request.request, &client.last_seen_values, value);
+        let value = request::unique_value(client.history_id, self.clients.value_count, knobs.value_bytes);
+        let call = request::build_call(&request.request, &client.last_seen_values, value);
         self.begin_call(at, request, call);
     }
 
@@ -219,8 +222,8 @@ impl World<'_> {
         let knobs = &self.plan.knobs.store;
         client.request_count += 1;
         let number = client.request_count;
-        let is_impatient = knobs.beyond.impatient_ms > 0 && !self.phases.is_healed();
-        let timeout_ms = if is_impatient { knobs.beyond.impatient_ms } else { knobs.timeout_ms };
+        let has_short_timeout = knobs.beyond.impatient_ms > 0 && !self.phases.is_healed();
+        let timeout_ms = if has_short_timeout { knobs.beyond.impatient_ms } else { knobs.timeout_ms };
         let timeout = self.now + timeout_ms * 1_000;
         self.queue.push(timeout, Event::Timeout { client: at, request: number });
         let invoked = self.now;
@@ -234,7 +237,7 @@ impl World<'_> {
             call,
             remaining_range: rest,
             invoked_at: invoked,
-            tries: 0,
+            attempt_count: 0,
             retry,
             attempt: None,
         });
@@ -243,31 +246,31 @@ impl World<'_> {
     /// Sends the client's current request to a store.
     fn send_attempt(&mut self, at: usize) {
         let stores = self.stores.len() as u64;
-        let way = self.client_random_below(at, WAY_US);
+        let delay_us = self.client_random_below(at, DELAY_US_MAX);
         let any = self.client_random_below(at, stores) as usize;
         let Some(current) = &self.clients.all[at].current_request else { return };
         if current.attempt.is_some() {
             return;
         }
-        let oddity = if current.tries == 0 { current.request.oddity } else { Oddity::None };
-        let mut address = None;
+        let oddity = if current.attempt_count == 0 { current.request.oddity } else { Oddity::None };
+        let mut route = None;
         if self.scheduler.is_some() {
             let Some(found) = self.route_request(at) else { return };
             self.clients.all[at].presumed_leader = found.peer.store_id as usize - 1;
-            address = Some(found);
+            route = Some(found);
         }
         let client = &mut self.clients.all[at];
         let Some(current) = &mut client.current_request else { return };
-        current.tries += 1;
+        current.attempt_count += 1;
         let store = if oddity == Oddity::AnyStore { any } else { client.presumed_leader };
         let number = self.clients.attempts.len();
         current.attempt = Some(number);
         let call = current.call.clone();
-        let tries = current.tries;
-        let attempt = Attempt { client: at, store, store_incarnation: 0, oddity, address, call, reply: None };
+        let attempt_count = current.attempt_count;
+        let attempt = Attempt { client: at, store, store_incarnation: 0, oddity, route, call, reply: None };
         self.clients.attempts.push(attempt);
-        self.queue.push(self.now + 1 + way, Event::Arrive { attempt: number });
-        if tries == 1 {
+        self.queue.push(self.now + 1 + delay_us, Event::Arrive { attempt: number });
+        if attempt_count == 1 {
             self.log_client_event(at, None);
         }
     }
@@ -279,14 +282,17 @@ impl World<'_> {
             &mut self.clients.all[at];
         let current = current.as_mut()?;
         let (key, below) = scan::routing_key(&current.whole_call);
-        let route =
-            if below { cache.route_below(&key, current.tries) } else { cache.route(&key, current.tries) };
+        let route = if below {
+            cache.route_below(&key, current.attempt_count)
+        } else {
+            cache.route(&key, current.attempt_count)
+        };
         match &route {
             Some(route) => {
                 (current.call, current.remaining_range) =
                     scan::clip_to_region(&current.whole_call, &route.region)
             }
-            None => self.say(SchedulerMsg::Where { client: at, key, below }),
+            None => self.send_scheduler_msg(SchedulerMsg::Where { client: at, key, below }),
         }
         route
     }
@@ -296,11 +302,11 @@ impl World<'_> {
     pub fn on_region_located(&mut self, at: usize, info: Option<RegionInfo>) {
         let routing = &mut self.clients.all[at].routing;
         // The scheduler learns of the halves of a split one by one, and of their leaders after an election.
-        let is_usable = info.as_ref().is_some_and(|info| info.leader.is_some() || !routing.is_shipped);
+        let is_usable = info.as_ref().is_some_and(|info| info.leader.is_some() || !routing.uses_real_policy);
         if let Some(info) = info {
             routing.cache.insert(info.region, info.leader);
         }
-        self.queue.push(self.now + if is_usable { 1 } else { LOOK_UP_AGAIN_US }, Event::Ask { client: at });
+        self.queue.push(self.now + if is_usable { 1 } else { LOOKUP_RETRY_US }, Event::Ask { client: at });
     }
 
     /// Passes a client's request to the store's handlers, or fails it if the store is down.
@@ -313,15 +319,15 @@ impl World<'_> {
         self.clients.attempts[attempt].store_incarnation = self.stores[store].incarnation;
         let call = self.clients.attempts[attempt].call.clone();
         let context = self.request_context(attempt);
-        let seam = self.io_hooks(store);
+        let io_hooks = self.io_hooks(store);
         self.run_at_store(store, "handles a client request", |running| {
-            request::dispatch_to_service(&running.service, &call, context, seam, attempt);
+            request::dispatch_to_service(&running.service, &call, context, io_hooks, attempt);
         })
     }
 
     fn request_context(&self, attempt: usize) -> Context {
-        let Attempt { store, oddity, ref address, .. } = self.clients.attempts[attempt];
-        let mut region = address.as_ref().map_or(&self.region, |address| &address.region).clone();
+        let Attempt { store, oddity, ref route, .. } = self.clients.attempts[attempt];
+        let mut region = route.as_ref().map_or(&self.region, |route| &route.region).clone();
         if oddity == Oddity::StaleEpoch {
             let epoch = region.region_epoch.get_or_insert_default();
             epoch.version = INIT_EPOCH_VERSION - 1;
@@ -329,10 +335,11 @@ impl World<'_> {
         if oddity == Oddity::OtherRegion {
             region.id = NO_REGION;
         }
-        let meant = if oddity == Oddity::OtherStore { (store + 1) % self.stores.len() } else { store };
-        let on_store = region.peers.iter().find(|peer| peer.store_id == meant as u64 + 1).copied();
-        let peer: Option<Peer> = match address {
-            Some(address) => on_store.or(Some(Peer { store_id: meant as u64 + 1, ..address.peer })),
+        let addressed_store =
+            if oddity == Oddity::OtherStore { (store + 1) % self.stores.len() } else { store };
+        let on_store = region.peers.iter().find(|peer| peer.store_id == addressed_store as u64 + 1).copied();
+        let peer: Option<Peer> = match route {
+            Some(route) => on_store.or(Some(Peer { store_id: addressed_store as u64 + 1, ..route.peer })),
             None => on_store,
         };
         Context { region_id: region.id, region_epoch: region.region_epoch, peer, term: 0 }
@@ -343,31 +350,31 @@ impl World<'_> {
     pub fn schedule_reply(&mut self, attempt: usize, stall_us: u64, reply: Reply) {
         let client = self.clients.attempts[attempt].client;
         self.clients.attempts[attempt].reply = Some(reply);
-        let way = self.client_random_below(client, WAY_US);
-        self.queue.push(self.now + stall_us + 1 + way, Event::Answer { attempt });
+        let delay_us = self.client_random_below(client, DELAY_US_MAX);
+        self.queue.push(self.now + stall_us + 1 + delay_us, Event::Answer { attempt });
     }
 
     /// Reports a broken connection to each client that is still waiting for a response from the crashed
-    /// `store`. Only requests that the store accepted in its incarnation (start count) `life` are affected.
-    pub fn break_connections(&mut self, store: usize, life: u64) {
+    /// `store`. Only requests that the store accepted in `incarnation` (its start count) are affected.
+    pub fn break_connections(&mut self, store: usize, incarnation: u64) {
         for at in 0..self.clients.all.len() {
             let Some(attempt) =
                 self.clients.all[at].current_request.as_ref().and_then(|current| current.attempt)
             else {
                 continue;
             };
-            let Attempt { store: to, store_incarnation: taken_in, ref reply, .. } =
+            let Attempt { store: to, store_incarnation: accepted_incarnation, ref reply, .. } =
                 self.clients.attempts[attempt];
-            if to == store && taken_in == life && reply.is_none() {
-                let late = self.client_random_below(at, BREAK_US);
-                self.schedule_reply(attempt, late, Reply::Broken);
+            if to == store && accepted_incarnation == incarnation && reply.is_none() {
+                let delay_us = self.client_random_below(at, DISCONNECT_DELAY_US_MAX);
+                self.schedule_reply(attempt, delay_us, Reply::Broken);
             }
         }
     }
 
     /// Handles a response at its client, which finishes or retries the request.
-    pub fn on_answer(&mut self, attempt: usize) -> Result<(), Wrong> {
-        let Attempt { client: at, store, oddity, ref mut reply, ref address, .. } =
+    pub fn on_client_response(&mut self, attempt: usize) -> Result<(), Wrong> {
+        let Attempt { client: at, store, oddity, ref mut reply, ref route, .. } =
             self.clients.attempts[attempt];
         let reply = reply.take().unwrap_or(Reply::Broken);
         let client = &mut self.clients.all[at];
@@ -385,7 +392,7 @@ impl World<'_> {
         }
         let (node, is_from_store) = (store as u64 + 1, reply != Reply::Broken);
         let failure =
-            client.routing.on_failure(address.as_ref(), node, reply, !request::is_write(&current.call));
+            client.routing.on_failure(route.as_ref(), node, reply, !request::is_write(&current.call));
         if let Failure::Unknown(why) = &failure
             && is_from_store
             && current.invoked_at >= self.phases.serving_since_us
@@ -398,9 +405,9 @@ impl World<'_> {
             );
             return Err(Violation { rule: &laws::ANSWERS, node, seen }.into());
         }
-        let tries = current.tries;
+        let attempt_count = current.attempt_count;
         match current.retry.on_failure(&failure.clone().into()) {
-            Some(backoff) => self.schedule_retry(attempt, &failure, tries, backoff),
+            Some(backoff) => self.schedule_retry(attempt, &failure, attempt_count, backoff),
             None if current.retry.may_have_effect() => self.end_request(at, Outcome::Unknown),
             None => self.end_request(at, Outcome::Failed),
         }
@@ -437,19 +444,26 @@ impl World<'_> {
     /// scheduler, the retry goes to the leader that `failure` names, or else to the next store.
     ///
     /// A client that imitates the real gRPC client waits for `backoff`. Other clients wait for a random time,
-    /// which can grow with the number of `tries`.
-    fn schedule_retry(&mut self, attempt: usize, failure: &Failure, tries: u64, backoff: Duration) {
+    /// which can grow with `attempt_count`.
+    fn schedule_retry(&mut self, attempt: usize, failure: &Failure, attempt_count: u64, backoff: Duration) {
         let Attempt { client: at, store: from, .. } = self.clients.attempts[attempt];
         let leader = if let Failure::NotLeader(leader) = failure { Some(leader.store_id) } else { None };
-        let is_impatient = self.plan.knobs.store.beyond.impatient_ms > 0 && !self.phases.is_healed();
-        let most = if is_impatient { IMPATIENT_REST_US } else { REST_US * tries.clamp(1, 10) };
-        let rest = self.client_random_below(at, most);
+        let has_short_timeout = self.plan.knobs.store.beyond.impatient_ms > 0 && !self.phases.is_healed();
+        let max_us = if has_short_timeout {
+            SHORT_TIMEOUT_BACKOFF_US_MAX
+        } else {
+            BACKOFF_US_MAX * attempt_count.clamp(1, 10)
+        };
+        let jitter_us = self.client_random_below(at, max_us);
         let stores = self.stores.len();
         let told = leader.map(|id| id as usize).filter(|id| (1..=stores).contains(id)).map(|id| id - 1);
         let client = &mut self.clients.all[at];
         client.presumed_leader = told.filter(|to| *to != from).unwrap_or((from + 1) % stores);
-        let wait_us =
-            if client.routing.is_shipped { backoff.as_micros() as u64 } else { REST_LEAST_US + rest };
+        let wait_us = if client.routing.uses_real_policy {
+            backoff.as_micros() as u64
+        } else {
+            BACKOFF_US_MIN + jitter_us
+        };
         self.queue.push(self.now + wait_us, Event::Ask { client: at });
     }
 
@@ -461,13 +475,13 @@ impl World<'_> {
             return;
         };
         if current.invoked_at >= self.phases.serving_since_us {
-            let call = format!("client {}: {}", client.name, current.call);
-            self.clients.unanswered.push(call);
+            let call = format!("client {}: {}", client.history_id, current.call);
+            self.clients.timed_out_requests.push(call);
         }
         let open = current.attempt.is_some() && request::is_write(&current.call);
         if let Some(attempt) = current.attempt.map(|attempt| &self.clients.attempts[attempt]) {
             let client = &mut self.clients.all[at];
-            if let Some(route) = &attempt.address {
+            if let Some(route) = &attempt.route {
                 client.routing.on_timeout(route);
             } else if !raft::Config::EXTENSIONS {
                 // Without check-quorum, a partitioned leader never sends its clients away. Skip the next
@@ -491,12 +505,12 @@ impl World<'_> {
                 answer,
             );
         }
-        let name = client.name;
+        let history_id = client.history_id;
         if outcome == Outcome::Unknown {
-            client.name += clients;
+            client.history_id += clients;
         }
         let PendingRequest { call, invoked_at: invoked, .. } = current;
-        self.clients.history.push(Done { client: name, call, invoked, returned: self.now, outcome });
+        self.clients.history.push(Done { client: history_id, call, invoked, returned: self.now, outcome });
         self.queue.push(self.now + 1, Event::Ask { client: at });
     }
 
@@ -507,7 +521,7 @@ impl World<'_> {
                 continue;
             };
             let outcome = Outcome::Unknown;
-            let done = Done { client: client.name, call, invoked, returned: self.now, outcome };
+            let done = Done { client: client.history_id, call, invoked, returned: self.now, outcome };
             self.clients.history.push(done);
         }
     }

@@ -26,21 +26,21 @@ const ADVANCE_INTERVAL_US_MIN: u64 = 12_000;
 #[derive(Clone, Copy, Default)]
 pub struct SafePoint {
     /// The current safe point.
-    pub now: u64,
+    pub current: u64,
     /// The previous safe point.
-    before: u64,
+    previous: u64,
     /// The virtual time at which the safe point last advanced.
-    moved_us: u64,
+    advanced_at_us: u64,
 }
 
 /// Acts as the client that drives garbage collection. It resolves the locks of transactions that started more
 /// than `act.ttl_ms` milliseconds ago. Then it advances the GC safe point to a timestamp before which all
 /// transactions have ended.
-pub async fn run(mut link_slot: SimLink, act: TxnAct) {
-    let Ok(now) = link_slot.timestamp().await else { return };
-    let wanted = time::at_ms(time::physical_ms(now).saturating_sub(act.ttl_ms));
-    if let Ok(ended) = resolve_locks(&mut link_slot, wanted).await {
-        link_slot.move_safe_point(ended).await;
+pub async fn run(mut link: SimLink, act: TxnAct) {
+    let Ok(now) = link.timestamp().await else { return };
+    let target_ts = time::at_ms(time::physical_ms(now).saturating_sub(act.ttl_ms));
+    if let Ok(safe_point) = resolve_locks(&mut link, target_ts).await {
+        link.advance_safe_point(safe_point).await;
     }
 }
 
@@ -50,29 +50,32 @@ impl World<'_> {
     ///
     /// Does nothing if `safe_point` is not above the current safe point, or if the last advance was less than
     /// `ADVANCE_INTERVAL_US_MIN` microseconds ago.
-    pub fn move_safe_point(&mut self, txn_client: usize, safe_point: u64) {
-        let known = self.txn_clients.safe_point;
-        if safe_point <= known.now || (known.now > 0 && self.now < known.moved_us + ADVANCE_INTERVAL_US_MIN) {
+    pub fn advance_safe_point(&mut self, txn_client: usize, safe_point: u64) {
+        let old = self.txn_clients.safe_point;
+        if safe_point <= old.current
+            || (old.current > 0 && self.now < old.advanced_at_us + ADVANCE_INTERVAL_US_MIN)
+        {
             return;
         }
-        self.txn_clients.safe_point = SafePoint { now: safe_point, before: known.now, moved_us: self.now };
+        self.txn_clients.safe_point =
+            SafePoint { current: safe_point, previous: old.current, advanced_at_us: self.now };
         for store in 0..self.stores.len() {
-            let after = 1 + self.txn_client_draw(txn_client, PROPAGATION_US_MAX);
-            self.schedule_txn_event(txn_client, after, TxnClientEvent::SafePoint { store });
+            let delay_us = 1 + self.txn_client_random_below(txn_client, PROPAGATION_US_MAX);
+            self.schedule_txn_event(txn_client, delay_us, TxnClientEvent::SafePoint { store });
         }
     }
 
     /// Delivers the cluster's latest GC safe point to the store with index `store`, if that store is running.
     /// In each region that the store leads, it then deletes old versions up to the previous safe point.
     pub fn on_safe_point(&mut self, store: usize) -> Result<(), Wrong> {
-        let SafePoint { now, before, .. } = self.txn_clients.safe_point;
-        let mut led = self.peer_statuses(store);
-        led.retain(|peer| peer.raft.role == Role::Leader && before > 0);
+        let SafePoint { current, previous, .. } = self.txn_clients.safe_point;
+        let mut leaders = self.peer_statuses(store);
+        leaders.retain(|peer| peer.raft.role == Role::Leader && previous > 0);
         self.run_at_store(store, "runs garbage collection", |running| {
-            running.service.set_safe_point(now);
-            for peer in &led {
+            running.service.set_safe_point(current);
+            for peer in &leaders {
                 // A failed collection is repeated at the next safe point.
-                running.service.collect_garbage(peer, before, Box::new(|_| {}));
+                running.service.collect_garbage(peer, previous, Box::new(|_| {}));
             }
         })
     }

@@ -20,7 +20,7 @@ use crate::sim::world::reply::Reply;
 const ATTEMPTS_MAX: u32 = 60;
 /// The same limit for a client with the real client's longer backoffs. They add up to three seconds, so that
 /// a client which retries in vain gives up before the run counts as stuck.
-const SHIPPED_ATTEMPTS_MAX: u32 = 20;
+const REAL_CLIENT_ATTEMPTS_MAX: u32 = 20;
 /// The number of requests that a transaction with the real client's policy has in flight. It is low, so that
 /// some transactions need several rounds.
 const CONCURRENCY: usize = 3;
@@ -32,9 +32,9 @@ pub enum LinkRequest {
     Timestamp,
     /// A request for the end key of the region that holds this key.
     RegionEnd(Bytes),
-    /// A request to send an RPC to a store and get its answer. The first field is a key, which determines the
-    /// region to contact. The second field is the function that executes the RPC on the receiving store.
-    Rpc(Bytes, Serve),
+    /// A request to send an RPC to a store and get its response. The first field is a key, which determines
+    /// the region to contact. The second field is the function that executes the RPC on the receiving store.
+    Rpc(Bytes, RpcHandler),
     /// A request to send several RPCs at once, and to get all their results.
     Round(Vec<RoundRpc>),
     /// A request to back off before the next retry. It holds the number of attempts made so far.
@@ -48,13 +48,14 @@ pub struct RoundRpc {
     /// The key that determines the region to contact.
     pub key: Bytes,
     /// The function that executes the RPC on the receiving store.
-    pub serve: Serve,
-    /// The RPC's value for `LinkSlot::rpc`.
-    pub recorded: Option<(&'static str, Bytes)>,
+    pub handler: RpcHandler,
+    /// The RPC's value for `LinkSlot::recorded_rpc`.
+    pub recorded_request: Option<(&'static str, Bytes)>,
 }
 
 /// A function that runs an RPC on a store, and passes the encoded response or the failure to a callback.
-pub type Serve = Box<dyn FnOnce(&KvService, Context, Box<dyn FnOnce(Result<Bytes, Reply>) + Send>) + Send>;
+pub type RpcHandler =
+    Box<dyn FnOnce(&KvService, Context, Box<dyn FnOnce(Result<Bytes, Reply>) + Send>) + Send>;
 
 /// The simulation's response to a request from a transaction's client code.
 #[derive(Debug)]
@@ -89,15 +90,15 @@ pub struct LinkSlot {
     /// The drift of the client's clock, in percent.
     pub skew_percent: i8,
     /// The number of responses that the client has received.
-    pub answers: u64,
+    pub response_count: u64,
     /// Whether the client routes and retries requests as the real gRPC client does. If not, it uses the retry
     /// policy of graded tests, which never changes so that their seeds keep producing the same runs.
     /// `routing.rs` lists the differences.
-    pub is_shipped: bool,
+    pub uses_real_policy: bool,
     /// Whether the run's events are being recorded.
     pub is_recorded: bool,
     /// The gRPC method path and the encoded request of the latest RPC, if `is_recorded` is set.
-    pub rpc: Option<(&'static str, Bytes)>,
+    pub recorded_rpc: Option<(&'static str, Bytes)>,
 }
 
 /// A transaction's RPC, as a recorded run describes it.
@@ -120,11 +121,11 @@ pub struct SentRequest {
 pub struct SimLink(Arc<Mutex<LinkSlot>>);
 
 impl SimLink {
-    /// Creates a transaction client's simulated connection to the cluster. If `is_shipped` is set, the client
-    /// routes and retries requests as the real gRPC client does. Otherwise it uses the fixed policy of graded
-    /// tests.
-    pub fn new(is_shipped: bool) -> SimLink {
-        SimLink(Arc::new(Mutex::new(LinkSlot { is_shipped, ..LinkSlot::default() })))
+    /// Creates a transaction client's simulated connection to the cluster. If `uses_real_policy` is set, the
+    /// client routes and retries requests as the real gRPC client does. Otherwise it uses the fixed policy of
+    /// graded tests.
+    pub fn new(uses_real_policy: bool) -> SimLink {
+        SimLink(Arc::new(Mutex::new(LinkSlot { uses_real_policy, ..LinkSlot::default() })))
     }
 
     /// Locks the mailbox that the client shares with the simulation.
@@ -133,34 +134,34 @@ impl SimLink {
     }
 
     /// Asks the scheduler to advance the GC safe point.
-    pub async fn move_safe_point(&self, safe_point: u64) {
+    pub async fn advance_safe_point(&self, safe_point: u64) {
         self.request_and_wait(LinkRequest::SafePoint(safe_point)).await;
     }
 
-    fn record<C: Call>(&self, call: &C) -> Option<(&'static str, Bytes)> {
+    fn encode_if_recording<C: Call>(&self, call: &C) -> Option<(&'static str, Bytes)> {
         self.lock().is_recorded.then(|| (C::PATH, call.encode_to_vec().into()))
     }
 
     fn request_and_wait(&self, request: LinkRequest) -> impl Future<Output = LinkResponse> + Send + use<> {
-        let link_slot = self.clone();
-        link_slot.lock().request = Some(request);
-        poll_fn(move |_| link_slot.lock().response.take().map_or(Poll::Pending, Poll::Ready))
+        let link = self.clone();
+        link.lock().request = Some(request);
+        poll_fn(move |_| link.lock().response.take().map_or(Poll::Pending, Poll::Ready))
     }
 }
 
-fn lost(why: &str) -> RpcError {
+fn unknown_outcome(why: &str) -> RpcError {
     RpcError { may_have_effect: true, is_refused: false, why: why.to_owned() }
 }
 
 /// Returns the function that executes `call` on a store.
-fn serve<C: Call>(mut call: C) -> Serve {
+fn handler_for<C: Call>(mut call: C) -> RpcHandler {
     Box::new(move |service, context, respond| {
         call.set_context(context);
-        let callback = move |answer: storage::Result<C::Answer>| {
-            respond(match answer {
-                Ok(mut answer) => match C::take_region_error(&mut answer) {
+        let callback = move |result: storage::Result<C::Answer>| {
+            respond(match result {
+                Ok(mut response) => match C::take_region_error(&mut response) {
                     Some(error) => Err(Reply::RegionError(error.into())),
-                    None => Ok(answer.encode_to_vec().into()),
+                    None => Ok(response.encode_to_vec().into()),
                 },
                 Err(error) => Err(error.into()),
             });
@@ -170,13 +171,13 @@ fn serve<C: Call>(mut call: C) -> Serve {
 }
 
 /// Decodes the result of an RPC of the type `C`.
-fn decode<C: Call>(result: LinkResponse) -> Result<C::Answer, RpcError> {
+fn decode_response<C: Call>(result: LinkResponse) -> Result<C::Answer, RpcError> {
     match result {
-        LinkResponse::Rpc(answer) => {
-            C::Answer::decode(answer).map_err(|_| lost("the response cannot be decoded"))
+        LinkResponse::Rpc(encoded) => {
+            C::Answer::decode(encoded).map_err(|_| unknown_outcome("the response cannot be decoded"))
         }
-        LinkResponse::Failed(lost) => Err(lost),
-        _ => Err(lost("no response")),
+        LinkResponse::Failed(error) => Err(error),
+        _ => Err(unknown_outcome("no response")),
     }
 }
 
@@ -184,21 +185,23 @@ impl Link for SimLink {
     async fn timestamp(&mut self) -> Result<u64, RpcError> {
         match self.request_and_wait(LinkRequest::Timestamp).await {
             LinkResponse::Timestamp(ts) => Ok(ts),
-            _ => Err(lost("no timestamp")),
+            _ => Err(unknown_outcome("no timestamp")),
         }
     }
 
     async fn region_end(&mut self, key: &[u8]) -> Result<Bytes, RpcError> {
         match self.request_and_wait(LinkRequest::RegionEnd(Bytes::copy_from_slice(key))).await {
             LinkResponse::RegionEnd(end) => Ok(end),
-            _ => Err(lost("no region")),
+            _ => Err(unknown_outcome("no region")),
         }
     }
 
     async fn send<C: Call>(&mut self, key: &[u8], call: C) -> Result<C::Answer, RpcError> {
-        let recorded = self.record(&call);
-        self.lock().rpc = recorded;
-        decode::<C>(self.request_and_wait(LinkRequest::Rpc(Bytes::copy_from_slice(key), serve(call))).await)
+        let recorded_request = self.encode_if_recording(&call);
+        self.lock().recorded_rpc = recorded_request;
+        decode_response::<C>(
+            self.request_and_wait(LinkRequest::Rpc(Bytes::copy_from_slice(key), handler_for(call))).await,
+        )
     }
 
     async fn send_all<C: Call>(&mut self, mut calls: Vec<(Bytes, C)>) -> Vec<Result<C::Answer, RpcError>> {
@@ -210,29 +213,33 @@ impl Link for SimLink {
         for (key, call) in calls {
             // This caches the region. If that fails, so does the RPC.
             let _ = self.region_end(&key).await;
-            rpcs.push(RoundRpc { key, recorded: self.record(&call), serve: serve(call) });
+            rpcs.push(RoundRpc {
+                key,
+                recorded_request: self.encode_if_recording(&call),
+                handler: handler_for(call),
+            });
         }
         match self.request_and_wait(LinkRequest::Round(rpcs)).await {
-            LinkResponse::Round(results) => results.into_iter().map(decode::<C>).collect(),
+            LinkResponse::Round(results) => results.into_iter().map(decode_response::<C>).collect(),
             other => unreachable!("a round of RPCs got the response {other:?}"),
         }
     }
 
     fn concurrency(&self) -> usize {
-        if self.lock().is_shipped { CONCURRENCY } else { 1 }
+        if self.lock().uses_real_policy { CONCURRENCY } else { 1 }
     }
 
     fn now_ms(&self) -> u64 {
-        let link_slot = self.lock();
-        link_slot.now_us * 100_u64.saturating_add_signed(link_slot.skew_percent.into()) / 100_000
+        let link = self.lock();
+        link.now_us * 100_u64.saturating_add_signed(link.skew_percent.into()) / 100_000
     }
 
     async fn rest(&mut self, attempts: u32) -> bool {
         self.request_and_wait(LinkRequest::Backoff(attempts)).await;
-        attempts < if self.lock().is_shipped { SHIPPED_ATTEMPTS_MAX } else { ATTEMPTS_MAX }
+        attempts < if self.lock().uses_real_policy { REAL_CLIENT_ATTEMPTS_MAX } else { ATTEMPTS_MAX }
     }
 
     fn resolves_locks_together(&self) -> bool {
-        self.lock().is_shipped
+        self.lock().uses_real_policy
     }
 }

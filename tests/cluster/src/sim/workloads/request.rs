@@ -37,7 +37,7 @@ pub fn unique_value(client: u64, number: u64, bytes: u64) -> Bytes {
 /// Converts a generated `request`, which names its keys by number, into a call with real keys and values.
 /// `value` is the value to write. `seen` maps each key number to the last value that the client saw, which a
 /// compare-and-swap uses as its expected value.
-pub fn call_of(request: &Request, seen: &BTreeMap<u64, Option<Bytes>>, value: Bytes) -> Call {
+pub fn build_call(request: &Request, seen: &BTreeMap<u64, Option<Bytes>>, value: Bytes) -> Call {
     match *request {
         Request::Get { key } => Call::Get { key: data_key(key) },
         Request::Put { key } => Call::Put { key: data_key(key), value },
@@ -65,13 +65,13 @@ pub fn is_write(call: &Call) -> bool {
 /// Passes the client request `call` to the matching RPC handler of a store's `service`. `context` names the
 /// target region and peer.
 ///
-/// The response is handed to `seam`, which routes the store's output into the simulated network. `attempt` is
-/// an id that matches the response to this request.
+/// The response is handed to `io_hooks`, which routes the store's output into the simulated network.
+/// `attempt` is an id that matches the response to this request.
 pub fn dispatch_to_service(
     service: &KvService,
     call: &Call,
     context: Context,
-    seam: IoHooks,
+    io_hooks: IoHooks,
     attempt: usize,
 ) {
     let context = Some(context);
@@ -80,7 +80,7 @@ pub fn dispatch_to_service(
             let request = RawGetRequest { context, key: key.clone(), cf: cf.name().to_owned() };
             service.raw_get(
                 request,
-                reply_callback(seam, attempt, |got: RawGetResponse| {
+                reply_callback(io_hooks, attempt, |got: RawGetResponse| {
                     let value = (!got.not_found).then_some(got.value);
                     (got.region_error, got.error, Answer::Value(value))
                 }),
@@ -91,7 +91,7 @@ pub fn dispatch_to_service(
             let request = RawPutRequest { context, key: key.clone(), value: value.clone(), cf, ttl: 0 };
             service.raw_put(
                 request,
-                reply_callback(seam, attempt, |got: RawPutResponse| {
+                reply_callback(io_hooks, attempt, |got: RawPutResponse| {
                     (got.region_error, got.error, Answer::Done)
                 }),
             );
@@ -100,7 +100,7 @@ pub fn dispatch_to_service(
             let request = RawDeleteRequest { context, key: key.clone(), cf: cf.name().to_owned() };
             service.raw_delete(
                 request,
-                reply_callback(seam, attempt, |got: RawDeleteResponse| {
+                reply_callback(io_hooks, attempt, |got: RawDeleteResponse| {
                     (got.region_error, got.error, Answer::Done)
                 }),
             );
@@ -116,13 +116,13 @@ pub fn dispatch_to_service(
             };
             service.raw_compare_and_swap(
                 request,
-                reply_callback(seam, attempt, |got: RawCasResponse| {
+                reply_callback(io_hooks, attempt, |got: RawCasResponse| {
                     let previous = (!got.previous_not_exist).then_some(got.previous_value);
                     (got.region_error, got.error, Answer::Swapped { done: got.succeed, previous })
                 }),
             );
         }
-        Call::Scan(range) => dispatch_scan(service, range, context, seam, attempt),
+        Call::Scan(range) => dispatch_scan(service, range, context, io_hooks, attempt),
     }
 }
 
@@ -130,7 +130,7 @@ fn dispatch_scan(
     service: &KvService,
     range: &Range,
     context: Option<Context>,
-    seam: IoHooks,
+    io_hooks: IoHooks,
     attempt: usize,
 ) {
     let Range { cf, start, end, limit, reverse } = range.clone();
@@ -147,7 +147,7 @@ fn dispatch_scan(
     };
     service.raw_scan(
         request,
-        reply_callback(seam, attempt, |got: RawScanResponse| {
+        reply_callback(io_hooks, attempt, |got: RawScanResponse| {
             let pairs = got.kvs.into_iter().map(|KvPair { key, value, .. }| (key, value));
             (got.region_error, String::new(), Answer::Pairs(pairs.collect()))
         }),
@@ -155,7 +155,7 @@ fn dispatch_scan(
 }
 
 fn reply_callback<R: 'static>(
-    seam: IoHooks,
+    io_hooks: IoHooks,
     attempt: usize,
     read: impl FnOnce(R) -> (Option<errorpb::Error>, String, Answer) + Send + 'static,
 ) -> storage::Callback<R> {
@@ -168,6 +168,6 @@ fn reply_callback<R: 'static>(
             },
             Err(error) => error.into(),
         };
-        seam.queue_raw_response(attempt, reply);
+        io_hooks.queue_raw_response(attempt, reply);
     })
 }

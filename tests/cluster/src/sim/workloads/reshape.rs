@@ -13,8 +13,8 @@ use proto::raft_cmdpb::RaftRequestHeader;
 use scheduler::regions::RegionInfo;
 use verdict::{Operation, RegionAct, RegionChange, SplitPlace};
 
-use super::money::{self, TXN_KEYS};
 use super::request::data_key;
+use super::transactions::{self, FIRST_TXN_KEY};
 use crate::sim::World;
 use crate::sim::world::scheduler::Scheduler;
 use crate::sim::world::scheduler_core::Core;
@@ -56,7 +56,7 @@ impl World<'_> {
         if !scheduler.call(|core| core.has_recovered(self.now / 1_000)) {
             return Ok(());
         }
-        let Some(info) = scheduler.call(|core| core.find_region(&key_at(act.key), false)) else {
+        let Some(info) = scheduler.call(|core| core.find_region(&stored_key(act.key), false)) else {
             return Ok(());
         };
         let Some((leader, admin)) = info.leader.zip(admin_command_for(scheduler, &info, act)) else {
@@ -134,17 +134,18 @@ fn admin_command_for(scheduler: &mut Scheduler, info: &RegionInfo, act: RegionAc
 /// end. The remaining split keys are the keys numbered `key + 1` to `key + more`.
 fn split_keys(region: &Region, key: u64, place: SplitPlace, more: u64) -> Vec<Bytes> {
     let mut keys = vec![match place {
-        SplitPlace::Key => key_at(key),
-        SplitPlace::Behind => [&key_at(key)[..], &[0]].concat().into(),
+        SplitPlace::Key => stored_key(key),
+        SplitPlace::Behind => [&stored_key(key)[..], &[0]].concat().into(),
         SplitPlace::Start => region.start_key.clone(),
         SplitPlace::End => region.end_key.clone(),
     }];
-    keys.extend((key + 1..=key + more).map(key_at));
+    keys.extend((key + 1..=key + more).map(stored_key));
     keys
 }
 
-/// Converts a key number, as used in a run's plan, into the key that is stored. Numbers from [`TXN_KEYS`] on
-/// are transactional keys.
-fn key_at(key: u64) -> Bytes {
-    key.checked_sub(TXN_KEYS).map_or_else(|| data_key(key).key, |key| encode_key(&money::key(key)).into())
+/// Converts a key number, as used in a run's plan, into the key that is stored. Numbers from
+/// [`FIRST_TXN_KEY`] on are transactional keys.
+fn stored_key(key: u64) -> Bytes {
+    key.checked_sub(FIRST_TXN_KEY)
+        .map_or_else(|| data_key(key).key, |key| encode_key(&transactions::key(key)).into())
 }

@@ -29,17 +29,17 @@ pub struct Routing {
     pub cache: RegionCache,
     /// Whether the client retries as the real gRPC client does. If not, it uses the retry policy of graded
     /// tests, which never changes so that their seeds keep producing the same runs.
-    pub is_shipped: bool,
+    pub uses_real_policy: bool,
     caches_epoch_errors: bool,
 }
 
 impl Routing {
     /// Returns an empty region cache and the retry policy for the client at index `at`.
     pub fn new(plan: &Plan, at: u64) -> Routing {
-        let is_shipped = plan.test.starts_with("soak::shipped_");
+        let uses_real_policy = plan.test.starts_with("soak::shipped_");
         let cache =
-            if is_shipped { RegionCache::default() } else { RegionCache::new(CachePolicy::ProbePeers) };
-        Routing { cache, is_shipped, caches_epoch_errors: is_shipped || at.is_multiple_of(2) }
+            if uses_real_policy { RegionCache::default() } else { RegionCache::new(CachePolicy::ProbePeers) };
+        Routing { cache, uses_real_policy, caches_epoch_errors: uses_real_policy || at.is_multiple_of(2) }
     }
 
     /// Classifies the error `reply` that a request got from store `store_id`, so that the caller can decide
@@ -54,11 +54,11 @@ impl Routing {
     ) -> Failure {
         let is_busy = matches!(&reply, Reply::RegionError(error) if error.server_is_busy.is_some());
         let failure = match reply {
-            Reply::RegionError(error) if !self.is_shipped && is_rare_region_error(&error) => {
+            Reply::RegionError(error) if !self.uses_real_policy && is_rare_region_error(&error) => {
                 Failure::Unknown(error.message)
             }
             Reply::RegionError(error) => match Failure::of_region_error(*error, store_id) {
-                Failure::Rejected(why) if !self.is_shipped => Failure::NoEffect(why),
+                Failure::Rejected(why) if !self.uses_real_policy => Failure::NoEffect(why),
                 Failure::RegionChanged(_) if !self.caches_epoch_errors => Failure::RegionChanged(Vec::new()),
                 failure => failure,
             },
@@ -67,7 +67,7 @@ impl Routing {
             Reply::Broken | Reply::Answer(_) => Failure::Unknown("the connection broke".to_owned()),
         };
         let keeps_region =
-            !self.is_shipped && (is_busy || (matches!(failure, Failure::Unknown(_)) && !is_read));
+            !self.uses_real_policy && (is_busy || (matches!(failure, Failure::Unknown(_)) && !is_read));
         if let Some(route) = route.filter(|_| !keeps_region) {
             self.cache.on_failure(route, &failure);
         }

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
-use std::task::{Context as Waking, Poll, Waker};
+use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use harness::rng::Stream;
@@ -16,9 +16,9 @@ use scheduler::regions::RegionInfo;
 use verdict::{Operation, Plan, TxnAct};
 
 use super::garbage::{self, SafePoint};
-use super::link::{LinkRequest, LinkResponse, RoundRpc, SentRequest, Serve, SimLink};
-use super::money::{self, AUDIT, ReportedOutcome, SharedTxnRecord};
+use super::link::{LinkRequest, LinkResponse, RoundRpc, RpcHandler, SentRequest, SimLink};
 use super::routing::Routing;
+use super::transactions::{self, FINAL_READ_TXN, ReportedOutcome, SharedTxnRecord};
 use crate::sim::World;
 use crate::sim::world::event::{Event, TxnClientEvent};
 use crate::sim::world::reply::Reply;
@@ -31,7 +31,7 @@ const TIMEOUT_US: u64 = 200_000;
 /// The upper limit of the random delay before a transaction client retries a request, in microseconds.
 const BACKOFF_US_MAX: u64 = 40_000;
 
-type Program = Pin<Box<dyn Future<Output = ()> + Send>>;
+type TxnFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// All transaction clients of a run.
 #[derive(Default)]
@@ -39,7 +39,7 @@ pub struct TxnClients {
     /// The transaction clients. Simulation events refer to a client by its index in this list.
     pub all: Vec<TxnClient>,
     /// The records of all transactions, in the order in which they started.
-    pub notes: Vec<SharedTxnRecord>,
+    pub records: Vec<SharedTxnRecord>,
     /// The GC safe point. All transactions that started before it have ended.
     pub safe_point: SafePoint,
     in_flight: Slab<TxnMessage>,
@@ -48,44 +48,44 @@ pub struct TxnClients {
 /// One transaction client.
 #[derive(Default)]
 pub struct TxnClient {
-    planned: VecDeque<(u64, TxnAct)>,
-    program: Option<(Program, TxnAct)>,
-    link_slot: SimLink,
+    planned_txns: VecDeque<(u64, TxnAct)>,
+    running_txn: Option<(TxnFuture, TxnAct)>,
+    link: SimLink,
     /// The record of the running transaction. It is empty while the client runs garbage collection.
-    notes: SharedTxnRecord,
+    record: SharedTxnRecord,
     /// The sequence number of the request or backoff that the client is waiting for. Responses with an
     /// earlier number are ignored.
-    wish: u64,
+    request_seq: u64,
     /// The request that is waiting until the scheduler has told the client which region holds its key.
     awaiting_region: Option<LinkRequest>,
     routing: Routing,
     /// The route of the request in flight.
-    sent: Option<Route>,
+    in_flight_route: Option<Route>,
     /// The RPCs that the client has sent at once and is waiting for. Each has its result, or else its route.
-    round: Vec<Result<LinkResponse, Route>>,
-    tries: u64,
+    round_results: Vec<Result<LinkResponse, Route>>,
+    rpc_count: u64,
     draw_count: u64,
 }
 
 /// A transaction's request in flight to a store, or its response.
 struct TxnMessage {
     txn_client: usize,
-    wish: u64,
-    /// The request's index in `TxnClient::round`, if it was sent together with others.
-    position: Option<usize>,
+    request_seq: u64,
+    /// The request's index in `TxnClient::round_results`, if it was sent together with others.
+    round_index: Option<usize>,
     store: usize,
     route: Route,
-    serve: Option<Serve>,
-    answer: Result<Bytes, Reply>,
+    handler: Option<RpcHandler>,
+    response: Result<Bytes, Reply>,
     /// The description of the request, if the run is being recorded.
-    recorded: Option<Box<SentRequest>>,
+    recorded_request: Option<Box<SentRequest>>,
 }
 
 impl TxnClient {
     /// Returns the start timestamp of the client's latest transaction, and the outcome that the client knows.
     /// The timestamp is 0 if the client has not received one, or runs garbage collection.
-    pub fn progress(&self) -> (u64, ReportedOutcome) {
-        let record = self.notes.lock().expect("no panic poisons this lock");
+    pub fn start_ts_and_outcome(&self) -> (u64, ReportedOutcome) {
+        let record = self.record.lock().expect("no panic poisons this lock");
         (record.seen.start_ts, record.reported)
     }
 
@@ -96,7 +96,9 @@ impl TxnClient {
             self.routing.on_timeout(&route);
             LinkResponse::Failed(Failure::Unknown("no response".to_owned()).into())
         };
-        LinkResponse::Round(self.round.drain(..).map(|result| result.unwrap_or_else(&mut time_out)).collect())
+        LinkResponse::Round(
+            self.round_results.drain(..).map(|result| result.unwrap_or_else(&mut time_out)).collect(),
+        )
     }
 }
 
@@ -110,20 +112,22 @@ impl TxnClients {
                 && !all.is_empty()
             {
                 let at = (act.client.max(1) as usize - 1) % all.len();
-                all[at].planned.push_back((timed.at_us, act));
+                all[at].planned_txns.push_back((timed.at_us, act));
             }
         }
         TxnClients { all, ..TxnClients::default() }
     }
 
     /// Discards all planned transactions. Transactions in progress continue.
-    pub fn forget_plans(&mut self) {
-        self.all.iter_mut().for_each(|txn_client| txn_client.planned.clear());
+    pub fn drop_planned_txns(&mut self) {
+        self.all.iter_mut().for_each(|txn_client| txn_client.planned_txns.clear());
     }
 
     /// Returns whether no transaction is in progress or planned.
     pub fn are_idle(&self) -> bool {
-        self.all.iter().all(|txn_client| txn_client.program.is_none() && txn_client.planned.is_empty())
+        self.all
+            .iter()
+            .all(|txn_client| txn_client.running_txn.is_none() && txn_client.planned_txns.is_empty())
     }
 
     /// Returns the index of the store to which a transaction client has sent a request. `slot` identifies
@@ -137,7 +141,7 @@ impl World<'_> {
     /// Makes the first client run a final transaction that reads all keys.
     pub fn begin_final_read_txn(&mut self) {
         if let Some(txn_client) = self.txn_clients.all.first_mut() {
-            txn_client.planned.push_back((self.now, AUDIT));
+            txn_client.planned_txns.push_back((self.now, FINAL_READ_TXN));
             self.schedule_txn_event(0, 1, TxnClientEvent::Next);
         }
     }
@@ -155,17 +159,21 @@ impl World<'_> {
             TxnClientEvent::SafePoint { store } => self.on_safe_point(store),
             TxnClientEvent::Arrive { slot } => self.on_txn_rpc_arrival(slot),
             TxnClientEvent::Answer { slot } => self.on_response(at, slot),
-            TxnClientEvent::Rested { wish } => self.resume(at, wish, LinkResponse::Done),
-            TxnClientEvent::Timeout { wish } => {
+            TxnClientEvent::Rested { wish: request_seq } => {
+                self.resume_transaction(at, request_seq, LinkResponse::Done)
+            }
+            TxnClientEvent::Timeout { wish: request_seq } => {
                 let txn_client = &mut self.txn_clients.all[at];
-                if txn_client.wish == wish && !txn_client.round.is_empty() {
+                if txn_client.request_seq == request_seq && !txn_client.round_results.is_empty() {
                     let results = txn_client.end_round();
-                    return self.resume(at, wish, results);
+                    return self.resume_transaction(at, request_seq, results);
                 }
-                if let Some(route) = txn_client.sent.take_if(|_| txn_client.wish == wish) {
+                if let Some(route) =
+                    txn_client.in_flight_route.take_if(|_| txn_client.request_seq == request_seq)
+                {
                     txn_client.routing.on_timeout(&route);
                 }
-                self.fail(at, wish, Failure::Unknown("no response".to_owned()))
+                self.fail_request(at, request_seq, Failure::Unknown("no response".to_owned()))
             }
         }
     }
@@ -173,10 +181,11 @@ impl World<'_> {
     /// Delivers a store's response to the transaction client with index `at`. `slot` is the request's index
     /// in the table of requests in flight.
     fn on_response(&mut self, at: usize, slot: usize) -> Result<(), Wrong> {
-        let TxnMessage { wish, position, route, answer, .. } = self.txn_clients.in_flight.take(slot);
+        let TxnMessage { request_seq, round_index, route, response, .. } =
+            self.txn_clients.in_flight.take(slot);
         let txn_client = &mut self.txn_clients.all[at];
-        let is_awaited = txn_client.wish == wish;
-        let result = answer.map_or_else(
+        let is_awaited = txn_client.request_seq == request_seq;
+        let result = response.map_or_else(
             |reply| {
                 let awaited = Some(&route).filter(|_| is_awaited);
                 LinkResponse::Failed(
@@ -185,24 +194,27 @@ impl World<'_> {
             },
             LinkResponse::Rpc,
         );
-        let Some(position) = position.filter(|_| is_awaited) else { return self.resume(at, wish, result) };
-        txn_client.round[position] = Ok(result);
-        if txn_client.round.iter().any(Result::is_err) {
+        let Some(round_index) = round_index.filter(|_| is_awaited) else {
+            return self.resume_transaction(at, request_seq, result);
+        };
+        txn_client.round_results[round_index] = Ok(result);
+        if txn_client.round_results.iter().any(Result::is_err) {
             return Ok(());
         }
         let results = txn_client.end_round();
-        self.resume(at, wish, results)
+        self.resume_transaction(at, request_seq, results)
     }
 
-    /// Tells the transaction client with index `at` that one of its requests has failed. `wish` is the
+    /// Tells the transaction client with index `at` that one of its requests has failed. `request_seq` is the
     /// sequence number of that request.
-    fn fail(&mut self, at: usize, wish: u64, failure: Failure) -> Result<(), Wrong> {
-        self.resume(at, wish, LinkResponse::Failed(failure.into()))
+    fn fail_request(&mut self, at: usize, request_seq: u64, failure: Failure) -> Result<(), Wrong> {
+        self.resume_transaction(at, request_seq, LinkResponse::Failed(failure.into()))
     }
 
     fn begin_transaction(&mut self, at: usize) -> Result<(), Wrong> {
         let txn_client = &mut self.txn_clients.all[at];
-        let Some(&(not_before, act)) = txn_client.planned.front().filter(|_| txn_client.program.is_none())
+        let Some(&(not_before, act)) =
+            txn_client.planned_txns.front().filter(|_| txn_client.running_txn.is_none())
         else {
             return Ok(());
         };
@@ -210,38 +222,45 @@ impl World<'_> {
             self.schedule_txn_event(at, not_before - self.now, TxnClientEvent::Next);
             return Ok(());
         }
-        txn_client.planned.pop_front();
-        txn_client.notes = SharedTxnRecord::default();
-        txn_client.link_slot = SimLink::new(txn_client.routing.is_shipped);
-        txn_client.link_slot.lock().is_recorded = self.recorder.is_some();
+        txn_client.planned_txns.pop_front();
+        txn_client.record = SharedTxnRecord::default();
+        txn_client.link = SimLink::new(txn_client.routing.uses_real_policy);
+        txn_client.link.lock().is_recorded = self.recorder.is_some();
         if act.collects {
-            txn_client.program = Some((Box::pin(garbage::run(txn_client.link_slot.clone(), act)), act));
+            txn_client.running_txn = Some((Box::pin(garbage::run(txn_client.link.clone(), act)), act));
             return self.poll_transaction(at);
         }
-        let notes = txn_client.notes.clone();
-        txn_client.program =
-            Some((Box::pin(money::run(txn_client.link_slot.clone(), act, notes.clone())), act));
-        self.txn_clients.notes.push(notes);
+        let record = txn_client.record.clone();
+        txn_client.running_txn =
+            Some((Box::pin(transactions::run(txn_client.link.clone(), act, record.clone())), act));
+        self.txn_clients.records.push(record);
         self.poll_transaction(at)
     }
 
     /// Resumes the transaction client at position `at` with the response `response`, unless it no longer
-    /// waits for request number `wish`.
-    fn resume(&mut self, at: usize, wish: u64, response: LinkResponse) -> Result<(), Wrong> {
+    /// waits for request number `request_seq`.
+    fn resume_transaction(
+        &mut self,
+        at: usize,
+        request_seq: u64,
+        response: LinkResponse,
+    ) -> Result<(), Wrong> {
         let txn_client = &mut self.txn_clients.all[at];
-        let Some((_, act)) = txn_client.program.as_ref().filter(|_| txn_client.wish == wish) else {
+        let Some((_, act)) =
+            txn_client.running_txn.as_ref().filter(|_| txn_client.request_seq == request_seq)
+        else {
             return Ok(());
         };
-        let answers = {
-            let mut link_slot = txn_client.link_slot.lock();
-            link_slot.response = Some(response);
-            link_slot.answers += 1;
-            link_slot.answers
+        let response_count = {
+            let mut link = txn_client.link.lock();
+            link.response = Some(response);
+            link.response_count += 1;
+            link.response_count
         };
-        if answers == act.dies_after {
+        if response_count == act.dies_after {
             // The client crashes: its locks stay, and its requests in flight still arrive.
-            txn_client.program = None;
-            txn_client.wish += 1;
+            txn_client.running_txn = None;
+            txn_client.request_seq += 1;
             self.record_transaction_end(at, true);
             self.schedule_txn_event(at, 1, TxnClientEvent::Next);
             return Ok(());
@@ -253,19 +272,19 @@ impl World<'_> {
     fn poll_transaction(&mut self, at: usize) -> Result<(), Wrong> {
         loop {
             let txn_client = &mut self.txn_clients.all[at];
-            txn_client.link_slot.lock().now_us = self.now;
-            txn_client.wish += 1;
-            txn_client.sent = None;
-            let Some((program, _)) = &mut txn_client.program else { return Ok(()) };
-            if let Poll::Ready(()) = program.as_mut().poll(&mut Waking::from_waker(Waker::noop())) {
-                txn_client.program = None;
+            txn_client.link.lock().now_us = self.now;
+            txn_client.request_seq += 1;
+            txn_client.in_flight_route = None;
+            let Some((running_txn, _)) = &mut txn_client.running_txn else { return Ok(()) };
+            if let Poll::Ready(()) = running_txn.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+                txn_client.running_txn = None;
                 self.record_transaction_end(at, false);
                 self.schedule_txn_event(at, 1, TxnClientEvent::Next);
                 return Ok(());
             }
-            let Some(request) = txn_client.link_slot.lock().request.take() else { return Ok(()) };
+            let Some(request) = txn_client.link.lock().request.take() else { return Ok(()) };
             let Some(response) = self.start_link_request(at, request) else { return Ok(()) };
-            self.txn_clients.all[at].link_slot.lock().response = Some(response);
+            self.txn_clients.all[at].link.lock().response = Some(response);
         }
     }
 
@@ -273,125 +292,138 @@ impl World<'_> {
     /// client may want to get a timestamp, send an RPC, or sleep before a retry. Returns the response if it
     /// is available at once, and `None` if a later event will deliver it.
     fn start_link_request(&mut self, at: usize, request: LinkRequest) -> Option<LinkResponse> {
-        let wish = self.txn_clients.all[at].wish;
+        let request_seq = self.txn_clients.all[at].request_seq;
         if let LinkRequest::Backoff(attempts) = request {
-            let most = (1_000 << attempts.min(6)).min(BACKOFF_US_MAX);
-            let rest = 500 + self.txn_client_draw(at, most);
-            let is_shipped = self.txn_clients.all[at].routing.is_shipped;
-            let rest = if is_shipped { backoff(attempts).as_micros() as u64 } else { rest };
-            self.schedule_txn_event(at, rest, TxnClientEvent::Rested { wish });
+            let max_us = (1_000 << attempts.min(6)).min(BACKOFF_US_MAX);
+            let backoff_us = 500 + self.txn_client_random_below(at, max_us);
+            let uses_real_policy = self.txn_clients.all[at].routing.uses_real_policy;
+            let backoff_us = if uses_real_policy { backoff(attempts).as_micros() as u64 } else { backoff_us };
+            self.schedule_txn_event(at, backoff_us, TxnClientEvent::Rested { wish: request_seq });
             return None;
         }
         if let LinkRequest::SafePoint(safe_point) = request {
-            self.move_safe_point(at, safe_point);
+            self.advance_safe_point(at, safe_point);
             return Some(LinkResponse::Done);
         }
-        self.schedule_txn_event(at, TIMEOUT_US, TxnClientEvent::Timeout { wish });
+        self.schedule_txn_event(at, TIMEOUT_US, TxnClientEvent::Timeout { wish: request_seq });
         match request {
-            LinkRequest::Timestamp => self.say(SchedulerMsg::Now { txn_client: at, wish }),
+            LinkRequest::Timestamp => {
+                self.send_scheduler_msg(SchedulerMsg::Now { txn_client: at, request_seq })
+            }
             LinkRequest::RegionEnd(key) => {
                 if let Some(route) = self.txn_clients.all[at].routing.cache.route(&key, 0) {
                     return Some(LinkResponse::RegionEnd(route.region.end_key));
                 }
-                self.say(SchedulerMsg::Find { txn_client: at, wish, key: key.clone() });
+                self.send_scheduler_msg(SchedulerMsg::Find { txn_client: at, request_seq, key: key.clone() });
                 self.txn_clients.all[at].awaiting_region = Some(LinkRequest::RegionEnd(key));
             }
-            LinkRequest::Rpc(key, serve) => self.send_txn_rpc(at, wish, key, serve),
+            LinkRequest::Rpc(key, handler) => self.send_txn_rpc(at, request_seq, key, handler),
             LinkRequest::Round(rpcs) => return self.send_round(at, rpcs),
             LinkRequest::Backoff(_) | LinkRequest::SafePoint(_) => {}
         }
         None
     }
 
-    /// Sends the RPC `serve` from the client at index `at` to the region that holds `key`. If the client has
-    /// not cached that region, it first asks the scheduler. `wish` is the client's sequence number for the
-    /// request.
-    fn send_txn_rpc(&mut self, at: usize, wish: u64, key: Bytes, serve: Serve) {
-        let delay_us = 1 + self.txn_client_draw(at, DELAY_US_MAX);
+    /// Sends the RPC that `handler` executes from the client at index `at` to the region that holds `key`. If
+    /// the client has not cached that region, it first asks the scheduler. `request_seq` is the client's
+    /// sequence number for the request.
+    fn send_txn_rpc(&mut self, at: usize, request_seq: u64, key: Bytes, handler: RpcHandler) {
+        let delay_us = 1 + self.txn_client_random_below(at, DELAY_US_MAX);
         let txn_client = &mut self.txn_clients.all[at];
-        let Some(route) = txn_client.routing.cache.route(&key, txn_client.tries + 1) else {
-            txn_client.awaiting_region = Some(LinkRequest::Rpc(key.clone(), serve));
-            return self.say(SchedulerMsg::Find { txn_client: at, wish, key });
+        let Some(route) = txn_client.routing.cache.route(&key, txn_client.rpc_count + 1) else {
+            txn_client.awaiting_region = Some(LinkRequest::Rpc(key.clone(), handler));
+            return self.send_scheduler_msg(SchedulerMsg::Find { txn_client: at, request_seq, key });
         };
-        txn_client.sent = Some(route.clone());
-        self.send_on_route(at, None, route, serve, delay_us);
+        txn_client.in_flight_route = Some(route.clone());
+        self.send_on_route(at, None, route, handler, delay_us);
     }
 
     /// Sends `rpcs` at once from the client at index `at`. Returns their results if none could be sent.
     fn send_round(&mut self, at: usize, rpcs: Vec<RoundRpc>) -> Option<LinkResponse> {
-        for (position, RoundRpc { key, serve, recorded }) in rpcs.into_iter().enumerate() {
-            let delay_us = 1 + self.txn_client_draw(at, DELAY_US_MAX);
+        for (round_index, RoundRpc { key, handler, recorded_request }) in rpcs.into_iter().enumerate() {
+            let delay_us = 1 + self.txn_client_random_below(at, DELAY_US_MAX);
             let txn_client = &mut self.txn_clients.all[at];
             let Some(route) = txn_client.routing.cache.route(&key, 0) else {
                 let failure = Failure::NoEffect("the region's leader is unknown".to_owned());
-                txn_client.round.push(Ok(LinkResponse::Failed(failure.into())));
+                txn_client.round_results.push(Ok(LinkResponse::Failed(failure.into())));
                 continue;
             };
-            txn_client.round.push(Err(route.clone()));
-            txn_client.link_slot.lock().rpc = recorded;
-            self.send_on_route(at, Some(position), route, serve, delay_us);
+            txn_client.round_results.push(Err(route.clone()));
+            txn_client.link.lock().recorded_rpc = recorded_request;
+            self.send_on_route(at, Some(round_index), route, handler, delay_us);
         }
         let txn_client = &mut self.txn_clients.all[at];
-        txn_client.round.iter().all(Result::is_ok).then(|| txn_client.end_round())
+        txn_client.round_results.iter().all(Result::is_ok).then(|| txn_client.end_round())
     }
 
     /// Puts an RPC of the client at index `at` on the network. It arrives after `delay_us` microseconds.
     fn send_on_route(
         &mut self,
         at: usize,
-        position: Option<usize>,
+        round_index: Option<usize>,
         route: Route,
-        serve: Serve,
+        handler: RpcHandler,
         delay_us: u64,
     ) {
         let txn_client = &mut self.txn_clients.all[at];
-        txn_client.tries += 1;
+        txn_client.rpc_count += 1;
         let store = (route.peer.store_id as usize).saturating_sub(1).min(self.stores.len() - 1);
-        let rpc = txn_client.link_slot.lock().rpc.take();
-        let recorded = rpc.map(|(path, request)| {
-            let (start_ts, region) = (txn_client.progress().0, Region::clone(&route.region));
+        let recorded_rpc = txn_client.link.lock().recorded_rpc.take();
+        let recorded_request = recorded_rpc.map(|(path, request)| {
+            let (start_ts, region) = (txn_client.start_ts_and_outcome().0, Region::clone(&route.region));
             Box::new(SentRequest { client: at, start_ts, region, path, request })
         });
-        let (wish, serve, answer) = (txn_client.wish, Some(serve), Err(Reply::Broken));
-        let message = TxnMessage { txn_client: at, wish, position, store, route, serve, answer, recorded };
+        let (request_seq, handler, response) = (txn_client.request_seq, Some(handler), Err(Reply::Broken));
+        let message = TxnMessage {
+            txn_client: at,
+            request_seq,
+            round_index,
+            store,
+            route,
+            handler,
+            response,
+            recorded_request,
+        };
         let slot = self.txn_clients.in_flight.hold(message);
         self.schedule_txn_event(at, delay_us, TxnClientEvent::Arrive { slot });
     }
 
-    /// Delivers the scheduler's timestamp `ts` to the transaction client with index `at`. `wish` is the
-    /// sequence number of the request in which the client asked for it.
-    pub fn on_timestamp(&mut self, at: usize, wish: u64, ts: u64) -> Result<(), Wrong> {
-        self.resume(at, wish, LinkResponse::Timestamp(ts))
+    /// Delivers the scheduler's timestamp `ts` to the transaction client with index `at`. `request_seq` is
+    /// the sequence number of the request in which the client asked for it.
+    pub fn on_timestamp(&mut self, at: usize, request_seq: u64, ts: u64) -> Result<(), Wrong> {
+        self.resume_transaction(at, request_seq, LinkResponse::Timestamp(ts))
     }
 
     /// Delivers `info`, the scheduler's response to a region lookup, to the transaction client with index
-    /// `at`. The client caches the region, and resumes the request that needed the lookup. `wish` is the
-    /// sequence number of that request.
+    /// `at`. The client caches the region, and resumes the request that needed the lookup. `request_seq` is
+    /// the sequence number of that request.
     pub fn on_txn_region_located(
         &mut self,
         at: usize,
-        wish: u64,
+        request_seq: u64,
         info: Option<RegionInfo>,
     ) -> Result<(), Wrong> {
         let txn_client = &mut self.txn_clients.all[at];
-        if txn_client.wish != wish || txn_client.program.is_none() {
+        if txn_client.request_seq != request_seq || txn_client.running_txn.is_none() {
             return Ok(());
         }
         let Some(request) = txn_client.awaiting_region.take() else { return Ok(()) };
         let Some(RegionInfo { region, leader, .. }) = info else {
-            return self.fail(at, wish, Failure::NoEffect("no region is known".to_owned()));
+            return self.fail_request(at, request_seq, Failure::NoEffect("no region is known".to_owned()));
         };
         let end = region.end_key.clone();
         txn_client.routing.cache.insert(region, leader);
         match request {
-            LinkRequest::Rpc(key, serve) if txn_client.routing.cache.route(&key, 0).is_some() => {
-                self.send_txn_rpc(at, wish, key, serve);
+            LinkRequest::Rpc(key, handler) if txn_client.routing.cache.route(&key, 0).is_some() => {
+                self.send_txn_rpc(at, request_seq, key, handler);
                 Ok(())
             }
-            LinkRequest::RegionEnd(_) => self.resume(at, wish, LinkResponse::RegionEnd(end)),
-            _ => self.fail(
+            LinkRequest::RegionEnd(_) => {
+                self.resume_transaction(at, request_seq, LinkResponse::RegionEnd(end))
+            }
+            _ => self.fail_request(
                 at,
-                wish,
+                request_seq,
                 Failure::NoEffect(
                     "the client's information on the region is out of date, or the region has no leader"
                         .to_owned(),
@@ -405,35 +437,35 @@ impl World<'_> {
     fn on_txn_rpc_arrival(&mut self, slot: usize) -> Result<(), Wrong> {
         let message = self.txn_clients.in_flight.get_mut(slot);
         let (store, context) = (message.store, message.route.context());
-        let Some(serve) = message.serve.take() else { return Ok(()) };
-        let recorded = message.recorded.take();
+        let Some(handler) = message.handler.take() else { return Ok(()) };
+        let recorded_request = message.recorded_request.take();
         if !self.stores[store].is_up() {
-            self.on_served(slot, 0, Err(Reply::Unreachable));
+            self.schedule_txn_response(slot, 0, Err(Reply::Unreachable));
             return Ok(());
         }
-        if let Some(request) = recorded {
+        if let Some(request) = recorded_request {
             self.record_arrival(slot, store, *request);
         }
-        let seam = self.io_hooks(store);
+        let io_hooks = self.io_hooks(store);
         self.run_at_store(store, "handles a transaction's request", |running| {
-            serve(&running.service, context, Box::new(move |answer| seam.serve(slot, answer)));
+            handler(&running.service, context, Box::new(move |response| io_hooks.serve(slot, response)));
         })
     }
 
     /// Schedules the delivery of a store's response to a transaction client. `slot` is the request's index in
     /// the table of requests in flight. `stall_us`, the microseconds that the store has spent in slow syncs,
     /// is added to the network delay.
-    pub fn on_served(&mut self, slot: usize, stall_us: u64, answer: Result<Bytes, Reply>) {
+    pub fn schedule_txn_response(&mut self, slot: usize, stall_us: u64, response: Result<Bytes, Reply>) {
         let message = self.txn_clients.in_flight.get_mut(slot);
-        message.answer = answer;
+        message.response = response;
         let at = message.txn_client;
-        let delay_us = 1 + self.txn_client_draw(at, DELAY_US_MAX);
+        let delay_us = 1 + self.txn_client_random_below(at, DELAY_US_MAX);
         self.schedule_txn_event(at, stall_us + delay_us, TxnClientEvent::Answer { slot });
     }
 
     /// Returns a random number less than `below`, from the random stream that belongs to this transaction
     /// client.
-    pub fn txn_client_draw(&mut self, at: usize, below: u64) -> u64 {
+    pub fn txn_client_random_below(&mut self, at: usize, below: u64) -> u64 {
         let txn_client = &mut self.txn_clients.all[at];
         txn_client.draw_count += 1;
         self.noise.below(Stream::Client, (1 << 20) + at as u64, txn_client.draw_count, below)

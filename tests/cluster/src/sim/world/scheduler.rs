@@ -78,11 +78,11 @@ impl Scheduler {
 
 impl World<'_> {
     /// Sends a message to or from the scheduler. Does nothing in a run without a scheduler.
-    pub fn say(&mut self, word: SchedulerMsg) {
+    pub fn send_scheduler_msg(&mut self, message: SchedulerMsg) {
         let (knobs, noise) = (&self.plan.knobs.store.beyond.regions, self.noise);
         let is_calm = self.phases.is_healed();
         let Some(scheduler) = &mut self.scheduler else { return };
-        if let SchedulerMsg::AskCommitTs { from: to, request } = word {
+        if let SchedulerMsg::AskCommitTs { from: to, request } = message {
             let slot = scheduler.in_flight.hold(SchedulerMsg::CommitTs { to, request, ts: None });
             self.queue.push(self.now + COMMIT_TS_TIMEOUT_US, Event::SchedulerMsg { slot });
         }
@@ -91,12 +91,12 @@ impl World<'_> {
         let most = if is_calm { knobs.scheduler_us.min(CALM_US) } else { knobs.scheduler_us };
         let after_us = 1 + noise.below(Stream::Scheduler, 0, draw, most + 1);
         if !is_calm && noise.chance(Stream::Scheduler, 0, draw + 1, knobs.scheduler_loss_ppm) {
-            if let SchedulerMsg::Where { client, .. } | SchedulerMsg::There { client, .. } = word {
+            if let SchedulerMsg::Where { client, .. } | SchedulerMsg::There { client, .. } = message {
                 self.queue.push(self.now + after_us + AGAIN_US, Event::Ask { client });
             }
             return;
         }
-        let slot = scheduler.in_flight.hold(word);
+        let slot = scheduler.in_flight.hold(message);
         self.queue.push(self.now + after_us, Event::SchedulerMsg { slot });
     }
 
@@ -136,9 +136,11 @@ impl World<'_> {
                 self.on_region_located(client, info);
                 Ok(())
             }
-            SchedulerMsg::Timestamp { txn_client, wish, ts } => self.on_timestamp(txn_client, wish, ts),
-            SchedulerMsg::Found { txn_client, wish, info } => {
-                self.on_txn_region_located(txn_client, wish, info)
+            SchedulerMsg::Timestamp { txn_client, request_seq, ts } => {
+                self.on_timestamp(txn_client, request_seq, ts)
+            }
+            SchedulerMsg::Found { txn_client, request_seq, info } => {
+                self.on_txn_region_located(txn_client, request_seq, info)
             }
             SchedulerMsg::Instruct { to, region, leader, instruction } => {
                 if self.stores[to.store].incarnation != to.life || self.phases.is_closing() {
@@ -154,7 +156,7 @@ impl World<'_> {
             }
             question => {
                 let reply = scheduler.call(|core| core.handle(question, self.now / 1_000));
-                reply.into_iter().for_each(|reply| self.say(reply));
+                reply.into_iter().for_each(|reply| self.send_scheduler_msg(reply));
                 Ok(())
             }
         }
@@ -182,7 +184,7 @@ impl World<'_> {
             && self.stores[i].is_up()
             && self.stores[i].pause_count == 0
         {
-            self.say(SchedulerMsg::Alive { store_id: i as u64 + 1 });
+            self.send_scheduler_msg(SchedulerMsg::Alive { store_id: i as u64 + 1 });
         }
         self.send_region_heartbeats(i);
     }
@@ -202,7 +204,7 @@ impl World<'_> {
                 down: peer.down,
                 bytes: peer.approximate_bytes,
             };
-            self.say(SchedulerMsg::Heartbeat { from, info });
+            self.send_scheduler_msg(SchedulerMsg::Heartbeat { from, info });
         }
     }
 }

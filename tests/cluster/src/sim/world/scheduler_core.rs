@@ -173,8 +173,8 @@ impl Core {
     }
 
     /// Handles a message and saves the changes. Returns the response, if there is one.
-    pub fn handle(&mut self, word: SchedulerMsg, now_ms: u64) -> Option<SchedulerMsg> {
-        let reply = self.respond_to(word, now_ms);
+    pub fn handle(&mut self, message: SchedulerMsg, now_ms: u64) -> Option<SchedulerMsg> {
+        let reply = self.respond_to(message, now_ms);
         self.save();
         reply
     }
@@ -186,15 +186,15 @@ impl Core {
             .cloned()
     }
 
-    /// Lets the simulated scheduler handle `word`, a message from a store or a client, at the time `now_ms`.
-    /// Returns the scheduler's response, if there is one.
-    fn respond_to(&mut self, word: SchedulerMsg, now_ms: u64) -> Option<SchedulerMsg> {
+    /// Lets the simulated scheduler handle `message`, which comes from a store or a client, at the time
+    /// `now_ms`. Returns the scheduler's response, if there is one.
+    fn respond_to(&mut self, message: SchedulerMsg, now_ms: u64) -> Option<SchedulerMsg> {
         if !self.has_recovered(now_ms)
-            && !matches!(word, SchedulerMsg::Where { .. } | SchedulerMsg::Find { .. })
+            && !matches!(message, SchedulerMsg::Where { .. } | SchedulerMsg::Find { .. })
         {
             return None;
         }
-        match word {
+        match message {
             SchedulerMsg::Heartbeat { from: to, info } => {
                 let (region, leader) = (info.region.clone(), info.leader?);
                 // An error means that the heartbeat is stale: a newer one has already been accepted.
@@ -222,14 +222,14 @@ impl Core {
             SchedulerMsg::Where { client, key, below } => {
                 Some(SchedulerMsg::There { client, info: self.find_region(&key, below) })
             }
-            SchedulerMsg::Now { txn_client, wish } => {
-                Some(SchedulerMsg::Timestamp { txn_client, wish, ts: self.alloc_timestamp(now_ms)? })
+            SchedulerMsg::Now { txn_client, request_seq } => {
+                Some(SchedulerMsg::Timestamp { txn_client, request_seq, ts: self.alloc_timestamp(now_ms)? })
             }
             SchedulerMsg::AskCommitTs { from: to, request } => {
                 Some(SchedulerMsg::CommitTs { to, request, ts: Some(self.alloc_timestamp(now_ms)?) })
             }
-            SchedulerMsg::Find { txn_client, wish, key } => {
-                Some(SchedulerMsg::Found { txn_client, wish, info: self.find_region(&key, false) })
+            SchedulerMsg::Find { txn_client, request_seq, key } => {
+                Some(SchedulerMsg::Found { txn_client, request_seq, info: self.find_region(&key, false) })
             }
             SchedulerMsg::SplitIds { .. }
             | SchedulerMsg::Gone { .. }

@@ -90,14 +90,14 @@ pub enum SchedulerMsg {
         /// The index of the transaction client in the simulation's list of transaction clients.
         txn_client: usize,
         /// The client's sequence number for this request, which the response repeats.
-        wish: u64,
+        request_seq: u64,
     },
     /// The scheduler's response to a transaction client that has asked for a new timestamp.
     Timestamp {
         /// The index of the transaction client in the simulation's list of transaction clients.
         txn_client: usize,
         /// The sequence number of the client's request that this message responds to.
-        wish: u64,
+        request_seq: u64,
         /// The new timestamp. It is greater than every timestamp that the scheduler has issued before.
         ts: u64,
     },
@@ -127,7 +127,7 @@ pub enum SchedulerMsg {
         /// The index of the transaction client in the simulation's list of transaction clients.
         txn_client: usize,
         /// The client's sequence number for this request, which the response repeats.
-        wish: u64,
+        request_seq: u64,
         /// The key to look up.
         key: Bytes,
     },
@@ -136,7 +136,7 @@ pub enum SchedulerMsg {
         /// The index of the transaction client in the simulation's list of transaction clients.
         txn_client: usize,
         /// The sequence number of the client's request that this message responds to.
-        wish: u64,
+        request_seq: u64,
         /// The region and its leader, if the scheduler knows one.
         info: Option<RegionInfo>,
     },

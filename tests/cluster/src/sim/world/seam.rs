@@ -481,10 +481,10 @@ impl IoHooks {
         Process { store: self.store, life: self.incarnation }
     }
 
-    fn send_to_scheduler(&self, word: SchedulerMsg) {
+    fn send_to_scheduler(&self, message: SchedulerMsg) {
         let mut shared = self.lock();
         if shared.admit_side_effect(self.store, self.incarnation) {
-            shared.push_effect(self.store, Effect::Ask(Box::new(word)));
+            shared.push_effect(self.store, Effect::Ask(Box::new(message)));
         }
     }
 

@@ -85,10 +85,10 @@ answers! { OfCluster, enums:
         4 SplitIds { to region leader split }
         5 IsMember { from region_id peer }
         6 Gone { to region_id peer_id since }
-        7 Now { txn_client wish }
-        8 Timestamp { txn_client wish ts }
-        9 Find { txn_client wish key }
-        10 Found { txn_client wish info }
+        7 Now { txn_client request_seq }
+        8 Timestamp { txn_client request_seq ts }
+        9 Find { txn_client request_seq key }
+        10 Found { txn_client request_seq info }
         11 Where { client key below }
         12 There { client info }
         13 AskCommitTs { from request }

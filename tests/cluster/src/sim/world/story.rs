@@ -243,12 +243,12 @@ fn describe_event(what: LoggedEvent<'_>) -> (EventKind, String, bool) {
         }
         LoggedEvent::Send { number, message } => {
             let to = message.to_peer.as_ref().map_or(0, |peer| peer.store_id);
-            let kind = EventKind::Send { message: number, to, name: name(message) };
+            let kind = EventKind::Send { message: number, to, name: message_type_name(message) };
             (kind, format!("sends to n{to} {}", describe_message(message)), true)
         }
         LoggedEvent::Receive { number, message } => {
             let from = message.from_peer.as_ref().map_or(0, |peer| peer.store_id);
-            let kind = EventKind::Receive { message: number, from, name: name(message) };
+            let kind = EventKind::Receive { message: number, from, name: message_type_name(message) };
             (kind, format!("receives from n{from} {}", describe_message(message)), is_worth_logging(message))
         }
         LoggedEvent::Lose { number, to } => {
@@ -339,7 +339,7 @@ pub fn region_prefix(region: u64) -> String {
     if region == REGION { String::new() } else { format!("region {region}: ") }
 }
 
-fn name(message: &RaftMessage) -> String {
+fn message_type_name(message: &RaftMessage) -> String {
     let kind = message.message.as_ref().map(|message| message.msg_type());
     kind.map_or("?", |kind| kind.as_str_name()).to_owned()
 }

@@ -65,7 +65,7 @@ impl World<'_> {
         let started = Machine::start(disks, seam.clone(), |engines| {
             let running = StoreProcess::start(id, engines, &directory, &seam, (config, mode), clock)?;
             // A real store fetches the GC safe point before it serves requests.
-            running.service.set_safe_point(self.txn_clients.safe_point.now);
+            running.service.set_safe_point(self.txn_clients.safe_point.current);
             Ok(running)
         });
         let refused =
@@ -176,10 +176,10 @@ impl World<'_> {
             Effect::Answer { attempt, reply } => self.schedule_reply(attempt, stall_us, reply),
             Effect::Served { slot, answer, command } => {
                 self.record_response(slot, command, &answer);
-                self.on_served(slot, stall_us, answer);
+                self.schedule_txn_response(slot, stall_us, answer);
             }
             Effect::Told(event) => self.on_store_event(i, &event),
-            Effect::Ask(word) => self.say(*word),
+            Effect::Ask(message) => self.send_scheduler_msg(*message),
             Effect::Synced(db) => self.log_event(i, LoggedEvent::Sync(db)),
         }
         Ok(())

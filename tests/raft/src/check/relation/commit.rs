@@ -15,10 +15,14 @@ pub fn check_commit(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
     if case.post.commit <= case.pre.commit {
         return Ok(());
     }
-    if case.acted_as_leader() { leader(settings, case) } else { check_follower_commit(settings, case) }
+    if case.acted_as_leader() {
+        check_leader_commit(settings, case)
+    } else {
+        check_follower_commit(settings, case)
+    }
 }
 
-fn leader(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
+fn check_leader_commit(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
     let commit = case.post.commit;
     // A peer that became leader in this call has no acknowledgements yet.
     let fresh = case.pre.role != Role::Leader || case.pre.term != case.post.term;

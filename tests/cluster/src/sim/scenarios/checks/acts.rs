@@ -185,7 +185,7 @@ impl World<'_> {
         };
         self.disk_op_counts = calls;
         self.clients.drop_planned_requests();
-        self.txn_clients.forget_plans();
+        self.txn_clients.drop_planned_txns();
         self.scheduler.iter_mut().for_each(|scheduler| scheduler.call(Core::catch_up_clock));
         for i in 0..self.stores.len() {
             self.stores[i].tick_us = TICK_US;
@@ -244,7 +244,7 @@ impl World<'_> {
     /// Once all requests have completed and the cluster has converged, the run moves on. The first time, it
     /// crashes the leader to test one more recovery. The second time, it waits for log compaction.
     fn check_requests_served(&mut self) -> Result<(), Wrong> {
-        if let Some(request) = self.clients.unanswered.first()
+        if let Some(request) = self.clients.timed_out_requests.first()
             && self.layers.liveness
         {
             let seen = format!(

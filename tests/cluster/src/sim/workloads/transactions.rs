@@ -26,11 +26,11 @@ use crate::sim::World;
 
 /// The first key number that stands for a transactional key. The requests that are generated for a run name
 /// keys by number, and lower numbers stand for keys of the raw API.
-pub const TXN_KEYS: u64 = 1_000;
+pub const FIRST_TXN_KEY: u64 = 1_000;
 /// The prefix of all transactional keys, and of no others.
 const PREFIX: &str = "t";
 /// The number of transactional keys.
-pub const KEYS: u64 = 8;
+pub const TXN_KEY_COUNT: u64 = 8;
 
 /// Converts a key number into the key that the simulated transactions read and write. The key is a fixed
 /// prefix followed by `number`, padded to three digits.
@@ -38,9 +38,9 @@ pub fn key(number: u64) -> Bytes {
     format!("{PREFIX}{number:03}").into()
 }
 
-/// Returns the transactional keys that the bit mask `set` selects: bit `n` stands for key number `n`.
-fn keys(set: u64) -> impl Iterator<Item = Bytes> {
-    (0..KEYS).filter(move |number| set >> number & 1 == 1).map(key)
+/// Returns the transactional keys that the bit mask `mask` selects: bit `n` stands for key number `n`.
+fn keys_in_mask(mask: u64) -> impl Iterator<Item = Bytes> {
+    (0..TXN_KEY_COUNT).filter(move |number| mask >> number & 1 == 1).map(key)
 }
 
 /// The outcome of a transaction, as its client saw it.
@@ -75,57 +75,61 @@ pub struct TxnRecord {
 pub type SharedTxnRecord = Arc<Mutex<TxnRecord>>;
 
 /// Runs one simulated transaction with the real client code. `act` describes what the transaction does, and
-/// `link_slot` is its connection to the simulated cluster. Its reads, writes and outcome are recorded in
-/// `notes`, so that they can be checked later.
-pub async fn run(mut link_slot: SimLink, act: TxnAct, notes: SharedTxnRecord) {
-    link_slot.lock().skew_percent = act.skew_percent;
-    let reported = transact(&mut link_slot, act, &notes).await;
-    notes.lock().expect("no panic poisons this lock").reported = match reported {
+/// `link` is its connection to the simulated cluster. Its reads, writes and outcome are recorded in
+/// `record`, so that they can be checked later.
+pub async fn run(mut link: SimLink, act: TxnAct, record: SharedTxnRecord) {
+    link.lock().skew_percent = act.skew_percent;
+    let reported = execute_transaction(&mut link, act, &record).await;
+    record.lock().expect("no panic poisons this lock").reported = match reported {
         Ok(commit_ts) => ReportedOutcome::Committed(commit_ts),
         Err(Error::Unknown(_)) => ReportedOutcome::Nothing,
         Err(_) => ReportedOutcome::Failed,
     };
 }
 
-async fn transact(link_slot: &mut SimLink, act: TxnAct, notes: &SharedTxnRecord) -> kv::client::Result<u64> {
-    let note =
-        |change: &dyn Fn(&mut Seen)| change(&mut notes.lock().expect("no panic poisons this lock").seen);
-    let is_shipped = link_slot.lock().is_shipped;
-    let mut txn = Transaction::begin(link_slot).await?;
+async fn execute_transaction(
+    link: &mut SimLink,
+    act: TxnAct,
+    record: &SharedTxnRecord,
+) -> kv::client::Result<u64> {
+    let update_seen =
+        |change: &dyn Fn(&mut Seen)| change(&mut record.lock().expect("no panic poisons this lock").seen);
+    let uses_real_policy = link.lock().uses_real_policy;
+    let mut txn = Transaction::begin(link).await?;
     let start_ts = txn.start_ts();
-    note(&|seen| seen.start_ts = start_ts);
+    update_seen(&|seen| seen.start_ts = start_ts);
     txn.set_lock_ttl(act.ttl_ms);
     txn.set_one_phase_commit(act.one_phase);
-    read_keys(&mut txn, keys(act.reads).collect(), is_shipped, notes).await?;
+    read_keys(&mut txn, keys_in_mask(act.reads).collect(), uses_real_policy, record).await?;
     if act.scans {
-        let pairs = txn.scan(&key(0), &key(KEYS), KEYS as usize + 1).await?;
+        let pairs = txn.scan(&key(0), &key(TXN_KEY_COUNT), TXN_KEY_COUNT as usize + 1).await?;
         let pairs: BTreeMap<Bytes, Bytes> = pairs.into_iter().collect();
         // Record missing keys as absent. Also record any unexpected keys that the scan returned.
-        let all = keys(u64::MAX).chain(pairs.keys().cloned());
+        let all = keys_in_mask(u64::MAX).chain(pairs.keys().cloned());
         let reads: Vec<(Bytes, Option<Bytes>)> =
             all.map(|key| (key.clone(), pairs.get(&key).cloned())).collect();
-        let mut record = notes.lock().expect("no panic poisons this lock");
+        let mut record = record.lock().expect("no panic poisons this lock");
         record.scanned = record.seen.reads.len()..record.seen.reads.len() + reads.len();
         record.seen.reads.extend(reads);
     }
-    let locked = lock_keys(&mut txn, act, notes).await?;
+    let locked = lock_keys(&mut txn, act, record).await?;
     let mut writes = BTreeMap::new();
     let width = if act.is_long { SHORT_VALUE_BYTES_MAX + 1 } else { 0 };
-    for (nth, key) in keys(act.writes).enumerate() {
-        let is_removed = keys(act.removes).any(|removed| removed == key);
+    for (nth, key) in keys_in_mask(act.writes).enumerate() {
+        let is_removed = keys_in_mask(act.removes).any(|removed| removed == key);
         let value = if act.appends || act.pays {
             let found = match locked.get(&key) {
                 Some(found) => found.clone(),
                 None => {
                     let found = txn.get(&key).await?;
-                    note(&|seen| seen.reads.push((key.clone(), found.clone())));
+                    update_seen(&|seen| seen.reads.push((key.clone(), found.clone())));
                     found
                 }
             };
-            let gain = if nth == 0 { 1 - i64::from(act.writes.count_ones()) } else { 1 };
+            let balance_change = if nth == 0 { 1 - i64::from(act.writes.count_ones()) } else { 1 };
             let found = found.as_ref();
             Some(if act.pays {
-                (isolation::balance(found) + gain).to_string()
+                (isolation::balance(found) + balance_change).to_string()
             } else {
                 append_txn_id(found, start_ts)
             })
@@ -140,13 +144,13 @@ async fn transact(link_slot: &mut SimLink, act: TxnAct, notes: &SharedTxnRecord)
             None => txn.delete(key),
         }
     }
-    note(&|seen| seen.writes = writes.clone());
-    notes.lock().expect("no panic poisons this lock").primary =
+    update_seen(&|seen| seen.writes = writes.clone());
+    record.lock().expect("no panic poisons this lock").primary =
         txn.primary_key().cloned().unwrap_or_default();
     let committed = txn.commit().await?;
     let commit_ts = committed.commit_ts;
-    notes.lock().expect("no panic poisons this lock").reported = ReportedOutcome::Committed(commit_ts);
-    committed.commit_secondaries(link_slot).await;
+    record.lock().expect("no panic poisons this lock").reported = ReportedOutcome::Committed(commit_ts);
+    committed.commit_secondaries(link).await;
     Ok(commit_ts)
 }
 
@@ -155,16 +159,16 @@ async fn read_keys(
     txn: &mut Transaction<'_, SimLink>,
     keys: Vec<Bytes>,
     is_batched: bool,
-    notes: &SharedTxnRecord,
+    record: &SharedTxnRecord,
 ) -> kv::client::Result<()> {
-    let record = |read| notes.lock().expect("no panic poisons this lock").seen.reads.push(read);
+    let record_read = |read| record.lock().expect("no panic poisons this lock").seen.reads.push(read);
     if is_batched {
         let values = txn.get_all(&keys).await?;
-        keys.into_iter().zip(values).for_each(record);
+        keys.into_iter().zip(values).for_each(record_read);
     } else {
         for key in keys {
             let found = txn.get(&key).await?;
-            record((key, found));
+            record_read((key, found));
         }
     }
     Ok(())
@@ -176,44 +180,44 @@ async fn read_keys(
 async fn lock_keys(
     txn: &mut Transaction<'_, SimLink>,
     act: TxnAct,
-    notes: &SharedTxnRecord,
+    record: &SharedTxnRecord,
 ) -> kv::client::Result<BTreeMap<Bytes, Option<Bytes>>> {
-    let (mut wanted, mut locked) = (Vec::from_iter(keys(act.locks)), BTreeMap::new());
+    let (mut wanted, mut locked) = (Vec::from_iter(keys_in_mask(act.locks)), BTreeMap::new());
     if act.client.is_multiple_of(2) {
         wanted.reverse();
     }
     for key in wanted {
         let found = txn.get_for_update(&key).await?;
         let read = (txn.for_update_ts(), found.clone());
-        notes.lock().expect("no panic poisons this lock").seen.locked.insert(key.clone(), read);
+        record.lock().expect("no panic poisons this lock").seen.locked.insert(key.clone(), read);
         locked.insert(key, found);
     }
     Ok(locked)
 }
 
-/// Appends the transaction id `name` to `list`, a stored value that holds ids separated by spaces, and
+/// Appends the transaction id `id` to `list`, a stored value that holds ids separated by spaces, and
 /// returns the new value. A checker later reads these lists to learn in which order transactions wrote each
 /// key.
-fn append_txn_id(list: Option<&Bytes>, name: u64) -> String {
-    list.map_or_else(|| name.to_string(), |list| format!("{} {name}", list.escape_ascii()))
+fn append_txn_id(list: Option<&Bytes>, id: u64) -> String {
+    list.map_or_else(|| id.to_string(), |list| format!("{} {id}", list.escape_ascii()))
 }
 
 /// Parses a stored value as a list of transaction ids.
-fn names(list: Option<&Bytes>) -> Vec<u64> {
+fn parse_txn_ids(list: Option<&Bytes>) -> Vec<u64> {
     let text = list.and_then(|list| std::str::from_utf8(list).ok()).unwrap_or_default();
-    text.split_whitespace().filter_map(|name| name.parse().ok()).collect()
+    text.split_whitespace().filter_map(|id| id.parse().ok()).collect()
 }
 
 /// The transaction that reads all keys at the end of a run.
-pub const AUDIT: TxnAct = TxnAct { client: 1, scans: true, ttl_ms: 1, ..NOTHING };
+pub const FINAL_READ_TXN: TxnAct = TxnAct { client: 1, scans: true, ttl_ms: 1, ..NOTHING };
 
 /// Returns whether the applied log entry `entry` changes any transactional key. Clients of the raw API never
 /// access those keys.
-pub fn is_of_transactions(entry: &Applied) -> bool {
-    let is_ours = |key: &Bytes| key.starts_with(PREFIX.as_bytes());
+pub fn changes_txn_keys(entry: &Applied) -> bool {
+    let is_txn_key = |key: &Bytes| key.starts_with(PREFIX.as_bytes());
     entry.changes.iter().any(|change| match change {
-        Change::Set(key, _) => is_ours(&key.key),
-        Change::Clear { start, .. } => is_ours(start),
+        Change::Set(key, _) => is_txn_key(&key.key),
+        Change::Clear { start, .. } => is_txn_key(start),
     })
 }
 
@@ -221,7 +225,7 @@ impl World<'_> {
     /// Checks the MVCC records, snapshot isolation, and the final data. A violation shows timestamps in the
     /// short form that the event log and the trace use.
     pub fn check_transactions(&self) -> Result<(), Wrong> {
-        if self.txn_clients.notes.is_empty() || !self.layers.relation {
+        if self.txn_clients.records.is_empty() || !self.layers.relation {
             return Ok(());
         }
         self.check_transaction_rules()
@@ -231,32 +235,33 @@ impl World<'_> {
     fn check_transaction_rules(&self) -> Result<(), Violation> {
         let log = self.lock_shared().checker.log();
         let one_phase = self.has_transaction(|act| act.one_phase);
-        records::check(log.iter().filter(|entry| is_of_transactions(entry)), one_phase)?;
+        records::check(log.iter().filter(|entry| changes_txn_keys(entry)), one_phase)?;
         let (mut history, commits) = (Vec::new(), committed_writes(&log));
-        for notes in &self.txn_clients.notes {
-            let record = notes.lock().expect("no panic poisons this lock").clone();
+        for record in &self.txn_clients.records {
+            let record = record.lock().expect("no panic poisons this lock").clone();
             let primary = encode_key(&record.primary);
             let commit_ts = commits.get(&(record.seen.start_ts, primary)).copied().unwrap_or(0);
             let seen = Seen { commit_ts, ..record.seen };
             check_reported_outcome(&seen, record.reported)?;
             history.push(seen);
         }
-        let audit = history.last().map(|seen| &seen.reads[..]).unwrap_or_default();
-        let found = audit.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
+        let final_reads = history.last().map(|seen| &seen.reads[..]).unwrap_or_default();
+        let found =
+            final_reads.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
         if self.has_transaction(|act| act.appends) {
-            cycles::check(&self.appenders())?;
+            cycles::check(&self.append_history())?;
         }
         let source = |transaction: usize, read: usize| {
-            let record = self.txn_clients.notes[transaction].lock().expect("no panic poisons this lock");
+            let record = self.txn_clients.records[transaction].lock().expect("no panic poisons this lock");
             if record.scanned.contains(&read) { "a scan" } else { "a get" }.to_owned()
         };
         harness::isolation::check_with_sources(&history, &source).map_err(isolation::to_violation)?;
         if self.has_transaction(|act| act.pays) {
-            isolation::check_sums(&history, KEYS as usize)?;
+            isolation::check_sums(&history, TXN_KEY_COUNT as usize)?;
         }
         isolation::check_end(&history, &found).map_err(|violation| {
             let reader = history.last().map_or(0, |seen| seen.start_ts);
-            let outcome = if audit.is_empty() { "failed" } else { "succeeded" };
+            let outcome = if final_reads.is_empty() { "failed" } else { "succeeded" };
             let seen = format!("{}. The final scan, by transaction {reader}, {outcome}", violation.seen);
             Violation { seen, ..violation }
         })
@@ -269,13 +274,14 @@ impl World<'_> {
     /// Returns one `Appender` record per transaction, with its start timestamp, the values that it read, and
     /// whether it failed. Each value is a list to which earlier writers have appended their ids. A checker
     /// searches these records for dependency cycles that violate snapshot isolation.
-    fn appenders(&self) -> Vec<Appender> {
-        let appender = |notes: &SharedTxnRecord| {
-            let TxnRecord { seen, reported, .. } = notes.lock().expect("no panic poisons this lock").clone();
-            let reads = seen.reads.iter().map(|(key, list)| (key.clone(), names(list.as_ref()))).collect();
+    fn append_history(&self) -> Vec<Appender> {
+        let appender = |record: &SharedTxnRecord| {
+            let TxnRecord { seen, reported, .. } = record.lock().expect("no panic poisons this lock").clone();
+            let reads =
+                seen.reads.iter().map(|(key, list)| (key.clone(), parse_txn_ids(list.as_ref()))).collect();
             Appender { name: seen.start_ts, has_failed: reported == ReportedOutcome::Failed, reads }
         };
-        self.txn_clients.notes.iter().map(appender).collect()
+        self.txn_clients.records.iter().map(appender).collect()
     }
 }
 
@@ -295,20 +301,20 @@ fn committed_writes(log: &[Applied]) -> BTreeMap<(u64, Vec<u8>), u64> {
 /// Checks that the outcome reported to a transaction's client matches the outcome recorded on its primary
 /// key.
 fn check_reported_outcome(seen: &Seen, reported: ReportedOutcome) -> Result<(), Violation> {
-    let (start_ts, is) = (seen.start_ts, seen.commit_ts);
+    let (start_ts, commit_ts) = (seen.start_ts, seen.commit_ts);
     let seen = match reported {
-        ReportedOutcome::Committed(ts) if ts != is && !seen.writes.is_empty() => format!(
+        ReportedOutcome::Committed(ts) if ts != commit_ts && !seen.writes.is_empty() => format!(
             "the client of transaction {start_ts} was told that it committed at timestamp {ts}, but on its \
              primary key {}",
-            if is == 0 {
+            if commit_ts == 0 {
                 "it is not committed".to_owned()
             } else {
-                format!("it is committed at timestamp {is}")
+                format!("it is committed at timestamp {commit_ts}")
             }
         ),
-        ReportedOutcome::Failed if is > 0 => format!(
+        ReportedOutcome::Failed if commit_ts > 0 => format!(
             "the client of transaction {start_ts} was told that it had no effect, but on its primary key it \
-             is committed at timestamp {is}"
+             is committed at timestamp {commit_ts}"
         ),
         _ => return Ok(()),
     };
