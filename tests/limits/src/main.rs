@@ -19,6 +19,7 @@
 //! | `absent-client` | clients vanish in mid-request without closing their connections |
 //! | `regions` | one region is split into a thousand; measured under load and idle |
 //! | `idle-regions` | a thousand idle regions during consistency checks; then ten thousand, and a restart |
+//! | `transactions` | transactions over two regions and over ten |
 //! | `monitoring` | Prometheus watches a healthy cluster of 30 regions; then two stores are killed |
 //! | `backup` | only with `ONLY=backup`: `tinykv-ctl` backs up 1 GB and restores it into a new cluster |
 //!

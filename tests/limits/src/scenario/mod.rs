@@ -15,6 +15,7 @@ mod regions;
 mod scan;
 mod sick_store;
 mod sigterm;
+mod transactions;
 
 use anyhow::Result;
 use clap::ValueEnum;
@@ -52,6 +53,8 @@ pub enum Scenario {
     Regions,
     /// Measure the cost of up to ten thousand regions that receive no requests.
     IdleRegions,
+    /// Compare the latency of transactions over two regions and over ten.
+    Transactions,
     /// Test monitoring with Prometheus while the cluster's stores die.
     Monitoring,
     /// Test the backup and restore of a gigabyte of data. Runs only if `--only` selects it.
@@ -86,6 +89,7 @@ impl Scenario {
             Scenario::AbsentClient => absent_client::run(bench, rows).await,
             Scenario::Regions => regions::run(bench, rows).await,
             Scenario::IdleRegions => regions::run_idle(bench, rows).await,
+            Scenario::Transactions => transactions::run(bench, rows).await,
             Scenario::Monitoring => monitoring::run(bench, rows).await,
             Scenario::Backup => backup::run(bench, rows).await,
         }

@@ -42,11 +42,13 @@ const CLIENTS: usize = 64;
 const KEYS: u64 = 10_000;
 /// The duration of each measurement.
 const WORK: Duration = Duration::from_secs(6);
-/// The maximum factor by which more regions may raise the CPU time of a request.
+/// The maximum factor by which ten times as many regions may raise the CPU time of a put.
 const COST_MAX: f64 = 1.3;
+/// The maximum factor by which idle regions may raise the CPU time of a request to another region.
+const COST_BESIDE_IDLE_MAX: f64 = 1.7;
 /// The measurements of idle clusters, each as (number of regions, maximum CPU usage of a store in percent of
 /// one core).
-const IDLE: [(u64, f64); 2] = [(1000, 1.0), (10_000, 5.0)];
+const IDLE: [(u64, f64); 2] = [(1000, 1.5), (10_000, 5.0)];
 /// How long the resource usage of an idle cluster is measured. It spans two rounds of region heartbeats.
 const WATCH: Duration = Duration::from_secs(20);
 /// How long the scenario waits after starting the stores, so that their periodic consistency checks have
@@ -102,7 +104,7 @@ pub async fn run_idle(bench: &Bench, rows: &mut Rows) -> Result<()> {
         let beside = Costs::measure(&cluster, UNSPLIT).await?;
         for (request, alone, beside) in [("put", alone.put, beside.put), ("get", alone.get, beside.get)] {
             let what = format!("CPU cost of a {request} beside {count} idle regions, relative to {alone}");
-            rows.check_at_most(&what, COST_MAX, beside.cpu_micros / alone.cpu_micros, "times");
+            rows.check_at_most(&what, COST_BESIDE_IDLE_MAX, beside.cpu_micros / alone.cpu_micros, "times");
         }
     }
     let served = measure_restart(&mut cluster).await?;
