@@ -31,9 +31,9 @@ const KEPT_KEYS: u64 = 10_000;
 /// leader is killed once an eighth of the keys are deleted.
 const BEFORE_KILL: u64 = 8;
 
-/// The limit on the 99th percentile of other requests' latency during the deletion, in milliseconds. It is the
-/// measured value with a margin. The target of 200 ms is missed, as `docs/src/limits.md` says.
-const P99_MS: f64 = 2000.0;
+/// The limit on the 99th percentile of other requests' latency during the deletion, in milliseconds. See
+/// "Missed targets" in `docs/src/limits.md`.
+const P99_MS: f64 = 400.0;
 /// The limit on each store's memory growth during the deletion, in MB.
 const MEMORY_MB: f64 = 100.0;
 

@@ -41,8 +41,7 @@ const FIXED_PAGES: [Data; 2] = [
 /// The most that a store's memory may grow while it holds responses, in MB. The configuration reference says
 /// that responses take up to twice the option `answers_bytes_max`. That option is 64 MiB by default.
 const MEMORY_MB: f64 = (2 * (64 << 20)) as f64 / 1e6;
-/// The same limit for clients that page through the data. The allocator keeps the memory of earlier pages for a
-/// while, so this limit is the most that was measured, with a margin.
+/// The same limit for clients that page through the data. It is the most that was measured, with a margin.
 const PAGING_MEMORY_MB: f64 = 200.0;
 
 /// The timeout of one request.
