@@ -35,8 +35,9 @@ write_workspace() {
     features=$([ "$crate" != kv ] || echo '"testkit"')
     echo "$crate = { path = \"../$folder\", package = \"$package\", features = [$features] }" >>"$today/api/Cargo.toml"
     for path in "$folder"/{tests,examples,src/main.rs,src/bin}; do
-      rm -rf "${today:?}/$path"
-      [ ! -e "$old/$path" ] || cp -R "$old/$path" "$today/$path"
+      # Today's documentation may include an example that the release does not have.
+      [ "$path" = "$folder/examples" ] || rm -rf "${today:?}/$path"
+      [ ! -e "$old/$path" ] || cp -R "$old/$path" "$today/$(dirname "$path")/"
     done
   done
   # The tests of the releases share a module with those of the server, and use no other library.
