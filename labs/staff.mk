@@ -212,7 +212,9 @@ bench-txn:
 # REGIONS=30 adds idle regions, so that the balancer is active.
 limits:
 	$(RUN_CARGO) build --release -p tinykv-server -p tinyscheduler-server -p limits
-	cargo run -q --release -p limits -- $(if $(ONLY),--only "$$ONLY") $(if $(SCALE),--scale "$$SCALE") $(if $(DATA),--data "$$DATA") \
+	@# Cargo would build the libraries again, with other features, if it were given `limits` alone.
+	sh labs/run --profile=release --package=tinykv-server --package=tinyscheduler-server limits limits \
+		$(if $(ONLY),--only "$$ONLY") $(if $(SCALE),--scale "$$SCALE") $(if $(DATA),--data "$$DATA") \
 		$(if $(REGIONS),--regions "$$REGIONS")
 
 # Crosses faults with features on real processes, and prints the table. ONLY=hung,frozen/backup chooses cells.
