@@ -24,7 +24,10 @@ impl Peer {
     /// deleted since the last scan.
     pub fn on_split_check_tick(&mut self, ctx: &StoreContext) {
         self.ticker.schedule(PeerTick::SplitCheck, &ctx.config);
-        if self.is_leader() && !self.is_splitting() && !self.start_size_check(ctx) {
+        // A scan would slow a running bulk deletion down, and its result would be out of date at once.
+        let is_deleting = self.size.take_bulk_deletion();
+        let start = if is_deleting { Peer::start_growth_check } else { Peer::start_size_check };
+        if self.is_leader() && !self.is_splitting() && !start(self, ctx) {
             // Repeat the request if the region is too large: the previous request or its split may have been
             // lost.
             self.ask_for_split(ctx);
@@ -33,20 +36,35 @@ impl Peer {
 
     /// Schedules a scan of the region's size if one is due, and returns `true` in that case.
     pub(super) fn start_size_check(&mut self, ctx: &StoreContext) -> bool {
-        let (bytes_max, split_bytes, mut threshold) = match ctx.config.region_bytes_max {
-            0 => (u64::MAX, u64::MAX, RESCAN_BYTES_MIN.max(self.size.bytes() / 4)),
-            // Growth by less than a sixteenth of the size limit is not worth another scan.
-            limit => (limit, ctx.config.region_split_bytes, limit / 16),
-        };
         // Deletions are counted when they are proposed, and a scan sees them only after they are applied.
         let (applied, last) = (self.get_store().applied_index(), self.raft_group.last_index());
         let is_rescan_due = ctx.placement.shows_sizes() && self.size.take_rescan(self.term(), applied, last);
         if is_rescan_due || (self.size.may_have_shrunk() && applied == last) {
-            threshold = 0;
+            self.start_size_scan(ctx, 0)
+        } else {
+            self.start_growth_check(ctx)
         }
+    }
+
+    /// Like [`Peer::start_size_check`], but ignores deletions.
+    fn start_growth_check(&mut self, ctx: &StoreContext) -> bool {
+        let threshold = match ctx.config.region_bytes_max {
+            0 => RESCAN_BYTES_MIN.max(self.size.bytes() / 4),
+            // Growth by less than a sixteenth of the size limit is not worth another scan.
+            limit => limit / 16,
+        };
+        self.start_size_scan(ctx, threshold)
+    }
+
+    /// Schedules a scan if the size is unknown, or if `threshold` bytes were written since the last scan.
+    fn start_size_scan(&mut self, ctx: &StoreContext, threshold: u64) -> bool {
         if !self.size.maybe_begin_scan(threshold) {
             return false;
         }
+        let (bytes_max, split_bytes) = match ctx.config.region_bytes_max {
+            0 => (u64::MAX, u64::MAX),
+            limit => (limit, ctx.config.region_split_bytes),
+        };
         let (region, snapshot) = (self.region().clone(), ctx.engines.kv.snapshot());
         let task = SnapshotTask::MeasureRegion { region, snapshot, bytes_max, split_bytes };
         if ctx.schedulers.snapshot.schedule(task).is_err() {

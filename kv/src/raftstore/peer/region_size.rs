@@ -35,6 +35,9 @@ pub struct RegionSize {
     puts: (u64, u64),
     /// Whether a deletion was proposed whose effect must be measured, whatever the estimate in `deleted` says.
     needs_rescan: bool,
+    /// Whether a batch of a range deletion or of garbage collection was proposed since the last split check, in
+    /// a region that is not small.
+    has_bulk_deletion: bool,
     /// The log index that must be applied before the rescan begins, so that it sees the deletion.
     rescan_at: Option<u64>,
     /// The term in which this peer, as the leader, last checked whether a rescan is due.
@@ -70,8 +73,16 @@ impl RegionSize {
                 Modify::DeleteRange { .. } => self.bytes().div_ceil(4),
             };
             self.deleted = self.deleted.saturating_add(deleted);
-            self.needs_rescan |= deleted > 0 && (is_bulk || self.bytes() < SMALL_BYTES);
+            let is_small = self.bytes() < SMALL_BYTES;
+            self.needs_rescan |= deleted > 0 && (is_bulk || is_small);
+            self.has_bulk_deletion |= deleted > 0 && is_bulk && !is_small;
         }
+    }
+
+    /// Returns whether a range deletion or garbage collection has run since the last call, in a region that is
+    /// expensive to scan.
+    pub(crate) fn take_bulk_deletion(&mut self) -> bool {
+        std::mem::take(&mut self.has_bulk_deletion)
     }
 
     /// Returns `true`, once, when the region must be scanned again because of a deletion that has been applied
@@ -163,5 +174,20 @@ mod tests {
         assert_eq!(size.bytes(), 1000, "what was known before");
         size.forget();
         assert!(size.bytes() == 0 && size.maybe_begin_scan(100));
+    }
+
+    #[test]
+    fn only_a_bulk_deletion_in_a_large_region_postpones_the_scan() {
+        let deletion = [Modify::Delete { cf: Cf::Default, key: "k".into() }];
+        for (bytes, is_bulk, is_postponed) in
+            [(SMALL_BYTES, true, true), (SMALL_BYTES, false, false), (SMALL_BYTES - 1, true, false)]
+        {
+            let mut size = RegionSize::default();
+            size.finish_scan(Some(SizeFound { version: 1, bytes, split_keys: Vec::new() }));
+            size.on_proposed(&deletion, is_bulk);
+            assert_eq!(size.take_bulk_deletion(), is_postponed);
+            assert!(!size.take_bulk_deletion(), "the deletion has ended");
+            assert_eq!(size.take_rescan(0, 1, 1), is_bulk, "the scan is not forgotten");
+        }
     }
 }
