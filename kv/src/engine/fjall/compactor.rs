@@ -49,6 +49,7 @@ pub struct CompactionPolicy {
     ///
     /// - It skips a table file that is new since the compactor's previous run, or whose garbage is still
     ///   growing.
+    /// - It leaves due merges to fjall, unless it needs them to remove garbage.
     /// - It deletes journal (write-ahead log) files only when the database is idle.
     pub is_forced: bool,
 }
@@ -107,6 +108,8 @@ struct CfGarbage {
     /// 2. The sequence number of the newest write.
     /// 3. The configured percentage of garbage at which a table file is compacted.
     finished_at: Option<(u64, Option<SeqNo>, u64)>,
+    /// The sequence number of the newest write at the compactor's previous run.
+    last_write: Option<SeqNo>,
 }
 
 /// The compactor's knowledge of one table file: a sample of its keys, and the amount of deleted or
@@ -232,9 +235,17 @@ impl Pass<'_> {
         }
         self.is_unfinished = false;
         let chosen = self.pick_tables(keyspace, cf_garbage)?;
+        let last_write = tree.get_highest_seqno();
+        let is_written =
+            std::mem::replace(&mut cf_garbage.last_write, last_write).is_some_and(|n| Some(n) < last_write);
         if chosen.is_empty() {
-            // fjall runs one merge per flush, so some may still be due when the writes have ended.
-            self.is_unfinished |= !self.run_due_merges(keyspace)?;
+            // fjall runs one merge per flush, so some may still be due when the writes have ended. Until then,
+            // merging sooner than fjall would rewrite the same data more often.
+            if is_written && !self.policy.is_forced && merges::due_bytes(keyspace).is_some() {
+                self.mark_work_remaining();
+            } else {
+                self.is_unfinished |= !self.run_due_merges(keyspace)?;
+            }
         } else {
             self.mark_work_remaining();
             // Only an entry in a table makes an older one garbage, so recent deletions must be flushed.
