@@ -11,7 +11,7 @@ use bytes::Bytes;
 use crate::bench::{Bench, Cluster, max_growth_mb, pause};
 use crate::direct::{DirectClient, Failure};
 use crate::load;
-use crate::paced::{OpenLoopClients, PROBE_KEYS, PROBE_PREFIX, PROBES};
+use crate::paced::{OpenLoopClients, PROBE_KEYS, PROBE_PREFIX, PROBES, Pace};
 use crate::table::Rows;
 
 /// The number of keys in the scenario's first range deletion, during which other clients measure their
@@ -37,6 +37,9 @@ const P99_MS: f64 = 400.0;
 /// The limit on each store's memory growth during the deletion, in MB.
 const MEMORY_MB: f64 = 100.0;
 
+/// The number of clients that share each of the workloads `PROBES`. A single client cannot keep up the rate while
+/// the cores are busy, and would mostly measure the wait for its own earlier requests.
+const CLIENTS: u32 = 5;
 /// How long the baseline latency is measured before the deletion.
 const BEFORE: Duration = Duration::from_secs(5);
 /// The timeout of the delete request.
@@ -64,7 +67,9 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
 /// Runs the scenario's first range deletion, while other clients send requests and measure their latency.
 /// Adds the results to the table `rows`.
 async fn delete_under_load(cluster: &Cluster, rows: &mut Rows) -> Result<()> {
-    let probes = OpenLoopClients::start(cluster, &PROBES).await?;
+    let paces =
+        PROBES.map(|pace| Pace { clients: CLIENTS.into(), interval: pace.interval * CLIENTS, ..pace });
+    let probes = OpenLoopClients::start(cluster, &paces).await?;
     pause(&cluster.progress, "measuring other requests without a deletion", BEFORE).await;
     let growth = cluster.track_memory_growth()?;
     let from = probes.now();
