@@ -187,6 +187,19 @@ fn passes_that_are_cut_short_add_no_runs_without_bound() {
 }
 
 #[test]
+fn a_pass_runs_due_merges_only_once_the_writes_have_ended() {
+    let root = super::directory();
+    let mut fixture = Fixture::filled(root.path());
+    let runs = |fixture: &Fixture| fixture.engine.keyspace_of(Cf::Default).tree.l0_run_count();
+    fixture.pass(u64::MAX, false, &|| true);
+    (0..4).for_each(|_| fixture.add_run());
+    fixture.pass(u64::MAX, false, &|| true);
+    assert!(runs(&fixture) >= 4);
+    fixture.pass(u64::MAX, false, &|| true);
+    assert_eq!(runs(&fixture), 0);
+}
+
+#[test]
 fn a_writer_merges_level_0_if_fjall_has_no_merge_queued() {
     without_hanging(|| {
         let root = super::directory();
