@@ -11,6 +11,7 @@
 //!          └── disk, files   simulated storage that separates synced from unsynced writes
 //! ```
 
+#[cfg(feature = "simulations")]
 pub mod check;
 #[cfg(feature = "simulations")]
 mod compat;
