@@ -35,6 +35,7 @@ pub fn course_checks() -> Vec<Step> {
         |name, command| Step::new(name, format!("nice \"${{CARGO_TARGET_DIR:-target}}\"/debug/{command}"));
     vec![
         step("manifests", "lab-staff check"),
+        step("features", "lab-staff sample features"),
         step("book", "book --phone"),
         step("course", "lab-staff sample course \"${CARGO_TARGET_DIR:-target}\"/debug"),
         // This tree has solved, obfuscated and open parts in the Raft and the cluster suite.
@@ -49,8 +50,7 @@ pub fn full(root: &Path) -> Result<Vec<Step>> {
         Step::new(arguments.split(' ').next().unwrap_or_default(), format!("make -s {arguments}"))
     };
     let staff = |name: &str, arguments: &str| Step::new(name, format!("{STAFF} {arguments}"));
-    let mut steps =
-        vec![make("course"), make("api"), make("check-macos"), staff("features", "sample features")];
+    let mut steps = vec![make("course"), make("api"), make("check-macos")];
     steps.extend(["holes", "judges", "bugs"].map(|name| staff(name, &format!("selftest {name}"))));
     steps.extend([
         staff("checkpoints", "sample checkpoints"),
