@@ -159,6 +159,9 @@ impl Disk {
     }
 }
 
+#[doc(hidden)]
+pub use self::PeerDiskUsages as MateDisks;
+
 /// The disk usage that the other peers of a region have reported in their messages. Not persisted.
 #[derive(Debug, Default)]
 pub struct PeerDiskUsages(BTreeMap<u64, UsageReport>);
@@ -213,9 +216,6 @@ impl PeerDiskUsages {
         word.is_some_and(|word| word.usage != DiskUsage::AlreadyFull)
     }
 }
-
-#[doc(hidden)]
-pub use self::PeerDiskUsages as MateDisks;
 
 #[cfg(test)]
 mod tests {

@@ -69,6 +69,9 @@ pub enum PeerContent {
     },
 }
 
+#[doc(hidden)]
+pub use self::InvalidPeerMessage as NoPeerMessage;
+
 /// The reason why a store rejects an incoming `RaftMessage`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidPeerMessage {
@@ -158,9 +161,6 @@ fn parse_extra_message(message: Option<ExtraMessage>) -> Option<PeerContent> {
         ExtraMessageType::MsgRegionWakeUp => Some(PeerContent::WakeUp),
     }
 }
-
-#[doc(hidden)]
-pub use self::InvalidPeerMessage as NoPeerMessage;
 
 #[cfg(test)]
 mod tests {

@@ -133,6 +133,9 @@ pub fn tombstone(mut region: Region, ended: Peer, applied: Option<RaftTruncatedS
     RegionLocalState { state, region: Some(region), applied, ..RegionLocalState::default() }
 }
 
+#[doc(hidden)]
+pub use self::take_destroyed_peer as take_ended;
+
 /// Extracts the destroyed peer from `region`, which was read from a tombstone on the store `store_id`.
 ///
 /// A tombstone records the destroyed peer as an extra item in the region's peer list. This function removes
@@ -159,6 +162,3 @@ pub fn is_initial_msg(message: &Message) -> bool {
 pub fn is_vote_msg(message: &Message) -> bool {
     matches!(message.msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestPreVote)
 }
-
-#[doc(hidden)]
-pub use self::take_destroyed_peer as take_ended;
