@@ -56,11 +56,11 @@ fn the_size_of_an_idle_region_falls_after_deletions() {
 }
 
 /// Deletes `start..end` through the store's service, which deletes the keys that a scan finds.
-fn delete_range(cluster: &mut Cluster, leader: u64, start: &'static str, end: &'static str) {
+fn delete_range(cluster: &mut Cluster, leader: u64, start: &str, end: &str) {
     let request = RawDeleteRangeRequest {
         context: Some(cluster.context(leader)),
-        start_key: start.into(),
-        end_key: end.into(),
+        start_key: start.to_owned().into(),
+        end_key: end.to_owned().into(),
         ..RawDeleteRangeRequest::default()
     };
     let (response, callback) = slot();
@@ -79,6 +79,17 @@ fn the_size_follows_small_deletions() {
         cluster.write(leader, vec![delete("k0")]);
         cluster.until("a small region's size falls", |cluster| size(cluster, leader) / VALUE_BYTES == 5);
     }
+}
+
+#[test]
+fn a_region_is_not_scanned_until_its_range_deletions_have_ended() {
+    let (mut cluster, leader) = filled(RaftStoreConfig { split_check_ticks: 4, ..config(ReadMode::Index) });
+    for n in 10..22 {
+        delete_range(&mut cluster, leader, &format!("k{n}"), &format!("k{n}!"));
+        cluster.tick();
+        assert_eq!(size(&cluster, leader) / VALUE_BYTES, KEYS, "after the deletion of k{n}");
+    }
+    cluster.until("the size falls", |cluster| size(cluster, leader) / VALUE_BYTES == KEYS - 12);
 }
 
 #[test]
