@@ -17,9 +17,10 @@ impl SmallDisk {
         Ok(SmallDisk(path.to_owned()))
     }
 
-    /// Changes the size to `mib` MiB.
+    /// Changes the size to `mib` MiB. Fails if more than that is in use.
     pub fn resize(&self, mib: u64) -> Result<()> {
         run("mount", &["-o", &format!("remount,size={mib}m")], &self.0)
+            .with_context(|| format!("cannot resize the tmpfs to {mib} MiB; more than that may be in use"))
     }
 }
 

@@ -159,7 +159,9 @@ async fn a_store_on_a_nearly_full_disk_keeps_deleting_and_restarts() {
     let disk = SmallDisk::mount(&path, 1024).map_err(|error| launcher::skip(format!("{error:#}")));
     let Ok(disk) = disk else { return };
     let free_bytes = || capacity(&path).unwrap().1;
-    let leave_free = |mib: u64| disk.resize((used(&path) >> 20) + mib).unwrap();
+    // `used` misses a file that is being deleted, and a tmpfs cannot shrink until that file's space is free.
+    let used_mib = || capacity(&path).map(|(total, free)| (total - free) >> 20).unwrap();
+    let leave_free = |mib: u64| disk.resize(used_mib() + mib).unwrap();
     let raftstore = "compaction_check_ms = 100\nraft_log_gc_ticks = 2\nraft_log_idle_ticks = 4";
     std::fs::write(&config, format!("[server]\nreserve_bytes = {RESERVE_BYTES}\n[raftstore]\n{raftstore}\n"))
         .unwrap();
@@ -171,7 +173,7 @@ async fn a_store_on_a_nearly_full_disk_keeps_deleting_and_restarts() {
     for number in 0..KEYS {
         client.put("", &key(number), &vec![7; 100_000]).await.unwrap();
     }
-    until("the Raft log is deleted", async || used(&path) < 150 << 20).await;
+    until("the Raft log is deleted", async || used_mib() < 150).await;
 
     leave_free(100);
     // Every seventh key goes at once. Then two more go between passes.
