@@ -1,7 +1,6 @@
-# Functions that api.sh and api-latest.sh share. Each of them defines `check`, which runs `cargo check`.
+# Functions that api.sh and api-strict.sh share. Each of them defines `check`, which runs `cargo check`.
 . "$(dirname "${BASH_SOURCE[0]}")/releases.sh"
 
-latest=$(releases | tail -n 1)
 work=$cache/api
 api_checks=$target/quick/api-checks
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# `make api`: checks that Rust programs written for the releases before the latest compile against today's crates.
-# Then runs api-latest.sh.
+# `make api`: checks that Rust programs written for the first two releases compile against today's crates.
+# Then runs api-strict.sh for each later release.
 #
 # 1. The tests, examples and programs of the baseline compile, and so do its graded suites.
 # 2. Every public item of each of these releases exists, except for those in api-exceptions.txt.
@@ -62,7 +62,7 @@ item_checks() {
       generated+=("$crate::$name=$file")
     done
   done
-  for commit in $(releases | grep -vx "$latest"); do
+  for commit in $(releases | sed "/$baseline/q"); do
     roots=()
     for crate in "${crates[@]}"; do roots+=("${crate%=*}=$work/$commit/${crate#*=}/src/lib.rs"); done
     echo "mod release_$commit { use super::any;"
@@ -98,4 +98,4 @@ check --lib || fail "the files with holes of $baseline no longer compile."
 echo "make api: $(grep -c ' // ' api/src/lib.rs) checks of public items, the tests and programs of $baseline," \
   "and its $(wc -w <<<"$holes") files with holes compile."
 
-bash "$here/api-latest.sh"
+for commit in $(releases | sed "1,/$baseline/d"); do bash "$here/api-strict.sh" "$commit"; done

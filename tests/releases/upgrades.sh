@@ -5,10 +5,10 @@ set -euo pipefail
 
 for commit in $(releases); do build_programs "$commit" tinykv-server tinykv-ctl tinyscheduler-server; done
 cd "$root"
-# With the test, the programs get the same features as in `cargo test`, so no library is built twice.
-cargo build --profile test --workspace --test releases \
+# With the test, the programs get the same features as in `make test`, so no library is built twice.
+cargo build --profile test --workspace --exclude book --test releases \
   --bin tinykv-server --bin tinykv-ctl --bin tinyscheduler-server
 for commit in $(releases); do
   echo "Upgrading from $commit"
-  UPGRADE_FROM=$cache/$commit cargo test -q --workspace --test releases rolling -- --nocapture
+  UPGRADE_FROM=$cache/$commit cargo test -q --workspace --exclude book --test releases rolling -- --nocapture
 done

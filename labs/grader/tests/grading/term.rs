@@ -180,15 +180,24 @@ fn grade(shell: &Shell, part: &str, folder: &str, expected: &[&str]) {
 }
 
 #[test]
+fn a_tree_of_release_fd29a721_keeps_its_points_and_can_be_updated() {
+    grade_and_update("fd29a721");
+}
+
+#[test]
 fn a_tree_of_release_e380d085_keeps_its_points_and_can_be_updated() {
+    grade_and_update("e380d085");
+}
+
+fn grade_and_update(release: &str) {
     let shell = Shell::new();
-    if !can_grade("no old tree was graded") || !shell.check_out("e380d085") {
+    if !can_grade("no old tree was graded") || !shell.check_out(release) {
         return;
     }
-    shell.run("e380d085", "make -s lab FROM=1 OUT=../course", "");
+    shell.run(release, "make -s lab FROM=1 OUT=../course", "");
     shell.run(
-        ".",
-        "cp -R course alice; cp -R e380d085/raft/src alice/raft; cp -R e380d085/kv/src alice/kv",
+        release,
+        "cp -R ../course ../alice; cp -R raft/src ../alice/raft; cp -R kv/src ../alice/kv",
         "",
     );
     shell.run("alice", "add raft/src/election.rs '// My comment.'", "");

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# The second half of `make api`: checks that Rust programs written for the latest release compile against today's
-# crates. It covers every library of that release, and has no exceptions.
+# The second half of `make api`: checks that Rust programs written for a release compile against today's
+# crates: api-strict.sh COMMIT. It covers every library of that release, and has no exceptions.
 #
 # 1. The release's integration tests, examples and programs compile.
 # 2. Every public item exists.
@@ -8,8 +8,9 @@
 set -euo pipefail
 . "$(dirname "$0")/api-common.sh"
 
-old=$work/$latest
-today=$work/today-$latest
+release=$1
+old=$work/$release
+today=$work/today-strict
 
 check() {
   (cd "$today" && cargo check --workspace --keep-going --target-dir "$work/build" "$@")
@@ -39,19 +40,22 @@ write_workspace() {
       [ "$path" = "$folder/examples" ] || rm -rf "${today:?}/$path"
       [ ! -e "$old/$path" ] || cp -R "$old/$path" "$today/$(dirname "$path")/"
     done
+    # An example of one file may have become a folder.
+    for path in "$today/$folder"/examples/*.rs; do rm -f "${path%.rs}/main.rs"; done
   done
   # The tests of the releases share a module with those of the server, and use no other library.
   rm -r "$today/tests/releases/tests"
   sed -i.orig 's/^members = \[/&"api", /; s/= "deny"/= "allow"/' "$today/Cargo.toml"
 }
 
-# Prints the Rust files that the release's build scripts generate from its .proto files, as MODULE=FILE.
+# Prints the Rust files that are generated from the release's .proto files, as MODULE=FILE.
 generated() {
   local crate file name
   (cd "$old" && cargo check -p tinykv-rpc --target-dir "$work/build" --message-format=json) >"$work/messages"
   for crate in proto rpc; do
     for file in "$(jq -r "select(.reason == \"build-script-executed\" and (.package_id | contains(\"tinykv-$crate@\")))
-      | .out_dir" "$work/messages")"/*.rs; do
+      | .out_dir" "$work/messages")"/*.rs "$old/$crate"/src/generated/*.rs; do
+      [ -e "$file" ] || continue
       name=$(basename "$file" .rs)
       # The build script of rpc also writes files that the crate does not include.
       [ $crate = proto ] || grep -q "mod $name " "$old/proto/rpc/src/lib.rs" || continue
@@ -62,7 +66,7 @@ generated() {
 
 command -v jq >/dev/null || { echo 'make api needs the program jq: install it.' >&2; exit 2; }
 write_workspace
-check --test '*' --examples --bins || fail "the tests or programs of $latest no longer compile."
+check --test '*' --examples --bins || fail "the tests or programs of $release no longer compile."
 
 mapfile -t roots < <(members | awk -v old="$old" 'NF == 3 { print $3 "=" old "/" $1 "/src/lib.rs" }')
 mapfile -t protocols < <(generated)
@@ -79,7 +83,7 @@ check_items --lib
 
 holes=$(cd "$old" && files_with_holes {raft,kv,scheduler,kv/percolator}/src)
 for file in $holes; do cp "$old/$file" "$file"; done
-check --lib || fail "the files with holes of $latest no longer compile."
+check --lib || fail "the files with holes of $release no longer compile."
 
 echo "make api: $(grep -c ' // ' api/src/lib.rs) checks of public items in ${#roots[@]} libraries, the tests and" \
-  "programs of $latest, and its $(wc -w <<<"$holes") files with holes compile."
+  "programs of $release, and its $(wc -w <<<"$holes") files with holes compile."
