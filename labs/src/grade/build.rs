@@ -226,6 +226,13 @@ pub(super) fn has_cached_build(root: &Path, suite: &str) -> bool {
     target_folder(root).join(format!("debug/{suite}-worker")).exists()
 }
 
+/// Makes cargo rebuild the crates whose files have changed in the tree at `root`, whatever their dates. Trees
+/// that [`crate::stamp::tree::write`] keeps up to date, such as the grader's, do not need this.
+pub(super) fn touch_changed_crates(root: &Path) {
+    // Trees of earlier releases lack the script, and the build itself reports a missing shell.
+    let _ = Command::new("sh").arg(root.join("labs/touch-changed")).output();
+}
+
 fn target_folder(root: &Path) -> PathBuf {
     root.join(std::env::var_os("CARGO_TARGET_DIR").map_or("target".into(), PathBuf::from))
 }

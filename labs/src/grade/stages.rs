@@ -53,6 +53,7 @@ pub(super) fn run(
         let selection = Selection::simulations(root, suite);
         build::run_build(root, &BuildRequest { jobs, in_background, ..BuildRequest::new(&selection) })
     };
+    build::touch_changed_crates(root);
     let early =
         if simulate == Simulate::Always { suites_to_build_early(root, parts, options) } else { Vec::new() };
     std::thread::scope(|scope| {
@@ -68,6 +69,7 @@ pub(super) fn run(
                 Ok(programs) => break programs,
                 Err(errors) => return Ok(Err(errors)),
             }
+            build::touch_changed_crates(root);
             options.untouched = Untouched::find(root, course, parts.iter().copied());
         };
         let programs: Vec<_> =

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
 use anyhow::{Result, ensure};
 use syn::spanned::Spanned;
@@ -17,7 +16,7 @@ use crate::syntax::{Crates, is_rust};
 pub struct Sources {
     root: PathBuf,
     crates: Crates,
-    files: BTreeMap<PathBuf, (Option<SystemTime>, String)>,
+    files: BTreeMap<PathBuf, String>,
 }
 
 /// The changes to one file.
@@ -41,39 +40,30 @@ impl Sources {
         Ok(sources)
     }
 
-    /// Returns whether this in-memory copy of the student's source files is up to date: no file has been
-    /// saved, added or deleted since it was read.
+    /// Returns whether no file has been changed, added or deleted since it was read. This compares contents,
+    /// because all files from an archive may have the same date.
     pub fn are_current(&self) -> bool {
-        let now = self.modification_times();
-        now.len() == self.files.len()
-            && now.iter().all(|(file, time)| self.files.get(file).is_some_and(|old| old.0 == *time))
+        self.read_files() == self.files
     }
 
-    /// Rereads the files that have been saved since they were last read, and returns the changes in them.
+    /// Reads the files again, and returns the changes in them.
     pub fn update(&mut self) -> Vec<Edit> {
-        let mut edits = Vec::new();
-        let now = self.modification_times();
-        self.files.retain(|file, _| now.contains_key(file));
-        for (file, time) in now {
-            let old = self.files.get(&file);
-            if old.is_some_and(|old| old.0 == time) {
-                continue;
-            }
-            // If an editor is still writing the file, it will change again and be read again.
-            let text = std::fs::read_to_string(self.root.join(&file)).unwrap_or_default();
-            let old = old.map_or("", |old| &old.1);
-            edits.push(Edit {
-                functions: functions_in_range(&text, &changed_range(old, &text)),
-                module: self.crates.module_of(&file).unwrap_or_default(),
+        let now = self.read_files();
+        let edit = |(file, text): (&PathBuf, &String)| {
+            let old = self.files.get(file).map_or("", String::as_str);
+            (old != text).then(|| Edit {
+                functions: functions_in_range(text, &changed_range(old, text)),
+                module: self.crates.module_of(file).unwrap_or_default(),
                 file: file.clone(),
-            });
-            self.files.insert(file, (time, text));
-        }
+            })
+        };
+        let edits = now.iter().filter_map(edit).collect();
+        self.files = now;
         edits
     }
 
-    fn modification_times(&self) -> BTreeMap<PathBuf, Option<SystemTime>> {
-        let mut times = BTreeMap::new();
+    fn read_files(&self) -> BTreeMap<PathBuf, String> {
+        let mut files = BTreeMap::new();
         let mut folders: Vec<PathBuf> = self.crates.folders().map(Path::to_owned).collect();
         while let Some(folder) = folders.pop() {
             for entry in std::fs::read_dir(self.root.join(&folder)).into_iter().flatten().flatten() {
@@ -87,11 +77,12 @@ impl Sources {
                 if about.is_dir() {
                     folders.push(path);
                 } else if is_rust(&path) {
-                    times.insert(path, about.modified().ok());
+                    // If an editor is still writing the file, it will change again and be read again.
+                    files.insert(path, std::fs::read_to_string(entry.path()).unwrap_or_default());
                 }
             }
         }
-        times
+        files
     }
 }
 
@@ -190,6 +181,27 @@ mod tests {
             ["t.md#timers", "t.md#votes"],
             "not Rust yet"
         );
+    }
+
+    #[test]
+    fn a_change_that_keeps_the_date_and_the_size_is_noticed() {
+        let root = tempfile::tempdir().unwrap();
+        let write = |name: &str, text: &str| {
+            let file = root.path().join(name);
+            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+            std::fs::write(&file, text).unwrap();
+            std::fs::File::open(file).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        };
+        write("Cargo.toml", "[workspace]\nmembers = ['raft']");
+        write("raft/Cargo.toml", "[package]\nname = 'raft'");
+        write("raft/src/lib.rs", "mod election;");
+        write("raft/src/election.rs", OLD);
+        let mut sources = Sources::read(root.path(), &Course::new(vec![part()]).unwrap()).unwrap();
+        assert!(sources.are_current());
+        let new = OLD.replace("a();", "b();");
+        write("raft/src/election.rs", &new);
+        assert!(!sources.are_current());
+        assert_eq!(sources.update(), [edit(&new)]);
     }
 
     #[test]
