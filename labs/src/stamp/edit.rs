@@ -101,8 +101,8 @@ pub fn block(text: &str, body: &Range<usize>, inside: &str) -> String {
     result
 }
 
-/// Removes the `#[cfg(test)]` items from a source file. Returns the remaining text, and the names of the
-/// removed modules that have their own files.
+/// Removes the `#[cfg(test)]` items from a source file, and makes their `#[cfg(not(test))]` counterparts
+/// unconditional. Returns the remaining text, and the names of the removed modules that have their own files.
 pub fn without_tests(text: &str) -> Result<(String, Vec<String>)> {
     let file = syn::parse_file(text)?;
     let (mut edits, mut modules) = (Vec::new(), Vec::new());
@@ -115,11 +115,10 @@ pub fn without_tests(text: &str) -> Result<(String, Vec<String>)> {
             syn::Item::Macro(i) => &i.attrs,
             _ => continue,
         };
-        let for_tests = attributes.iter().any(|attribute| match &attribute.meta {
-            syn::Meta::List(list) => list.path.is_ident("cfg") && list.tokens.to_string() == "test",
-            _ => false,
-        });
-        if !for_tests {
+        if let Some(attribute) = find_cfg(attributes, "not(test)") {
+            edits.push(Edit::removal(text, attribute.span().byte_range()));
+        }
+        if find_cfg(attributes, "test").is_none() {
             continue;
         }
         edits.push(Edit::removal(text, item.span().byte_range()));
@@ -130,6 +129,16 @@ pub fn without_tests(text: &str) -> Result<(String, Vec<String>)> {
         }
     }
     Ok((apply_formatted(text, &edits)?, modules))
+}
+
+/// Returns the attribute `#[cfg(condition)]`. `condition` has no spaces.
+fn find_cfg<'a>(attributes: &'a [syn::Attribute], condition: &str) -> Option<&'a syn::Attribute> {
+    attributes.iter().find(|attribute| match &attribute.meta {
+        syn::Meta::List(list) => {
+            list.path.is_ident("cfg") && list.tokens.to_string().replace(' ', "") == condition
+        }
+        _ => false,
+    })
 }
 
 #[cfg(test)]
@@ -158,6 +167,12 @@ mod tests {
         assert_eq!(without_tests(text).unwrap(), ("//! Hi.\n\nfn é() {}\n".into(), vec![]));
         let text = "mod a;\n#[cfg(test)]\nmod more;\n";
         assert_eq!(without_tests(text).unwrap(), ("mod a;\n".into(), vec!["more".into()]));
+    }
+
+    #[test]
+    fn the_counterpart_of_a_test_item_is_also_compiled_for_tests() {
+        let text = "fn a() {}\n\n#[cfg(test)]\nfn b() {}\n\n#[cfg(not(test))]\nconst fn b() {}\n";
+        assert_eq!(without_tests(text).unwrap().0, "fn a() {}\n\nconst fn b() {}\n");
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::files::{is_hidden, read_text};
+use crate::files::read_text;
 use crate::syntax::Crates;
 
 /// The file that marks a folder as a generated student tree, and lists the parts that the student must write.
@@ -106,6 +106,12 @@ fn is_metadata(file: &Path) -> bool {
     name.starts_with("._") || [".DS_Store", "Thumbs.db", "desktop.ini"].contains(&&*name)
 }
 
+/// Returns whether `file` is an editor's swap, lock or backup file.
+fn is_editor_file(file: &Path) -> bool {
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    name.starts_with(".#") || ["~", "#", "swp", ".swo", ".swn"].iter().any(|end| name.ends_with(end))
+}
+
 /// Returns the abbreviated commit of the course at `root`, which is a git checkout or the output of
 /// `git archive`.
 pub fn commit(root: &Path) -> Option<String> {
@@ -176,8 +182,7 @@ pub fn overlay(folder: &Path, part: &str, files: &mut Files) -> Result<()> {
     if folder.is_dir() {
         walk(folder, Path::new(""), &mut names)?;
     }
-    // Editors keep their swap and lock files under hidden names.
-    for name in names.into_iter().filter(|name| !is_hidden(name)) {
+    for name in names.into_iter().filter(|name| !is_editor_file(name)) {
         let text = read_text(folder.join(&name))?;
         files.insert(name, Content::new(text.replace("{{part}}", part)));
     }
@@ -270,6 +275,16 @@ fn walk(root: &Path, folder: &Path, names: &mut Vec<PathBuf>) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_overlay_keeps_hidden_files_except_those_of_editors_and_desktops() {
+        let (folder, mut files) = (tempfile::tempdir().unwrap(), Files::new());
+        for name in [".gitlab-ci.yml", ".a.swp", ".#a", "#a#", "a~", ".DS_Store"] {
+            std::fs::write(folder.path().join(name), "{{part}}").unwrap();
+        }
+        overlay(folder.path(), "2b", &mut files).unwrap();
+        assert_eq!(files, Files::from([(".gitlab-ci.yml".into(), Content::new("2b"))]));
+    }
 
     #[test]
     fn a_relabeled_workspace_requires_no_version_of_its_own_packages() {

@@ -1,6 +1,7 @@
 //! Makes the Cargo workspace of a student tree small, so that editors and `cargo test` are quick in it.
 //!
 //! - The given crates lose their tests and development dependencies.
+//! - Cargo's commands select only the packages that have tests, unless they get `--workspace`.
 //! - The packages that grading does not need, such as the servers, move to a second workspace in
 //!   [`PROGRAMS`]. Their files stay where they are.
 
@@ -18,7 +19,9 @@ use crate::manifest::{Course, suite_manifest};
 const PROGRAMS: &str = "labs/programs";
 /// The folders of the packages that grade. With the test suites and their dependencies, they stay in the
 /// first workspace.
-const GRADERS: [&str; 3] = ["labs", "labs/grader", "tests/graded"];
+const GRADERS: [&str; 3] = ["labs", "labs/grader", CARGO_TESTS];
+/// The folder of the package that runs the graded tests under `cargo test`.
+const CARGO_TESTS: &str = "tests/graded";
 
 /// A member of the course's workspace.
 struct Member {
@@ -35,7 +38,7 @@ pub fn drop_test_targets(files: &mut Files, folder: &Path) -> Result<()> {
     let mut text = String::new();
     for section in sections(&read(files, &folder.join("Cargo.toml"))?) {
         match header(section) {
-            "[dev-dependencies]" | "[[test]]" => {}
+            "[dev-dependencies]" | "[[test]]" | "[[example]]" => {}
             "[lib]" | "[[bin]]" => {
                 let lines = section.trim_end().lines().filter(|line| *line != "test = false");
                 text.extend(lines.chain(["test = false", "bench = false", ""]).flat_map(|line| [line, "\n"]));
@@ -76,7 +79,8 @@ pub fn split_workspace(files: &mut Files, course: &Course) -> Result<()> {
         files.insert(Path::new(folder).join("Cargo.toml"), Content::new(manifest));
         files.insert(Path::new(folder).join("Cargo.lock"), Content::new(lock));
     };
-    write("", &with_quick_tests(&manifest, course), &first, "");
+    let top = with_default_members(&with_debuggable_tests(&manifest, course), &first, course);
+    write("", &top, &first, "");
     if second.is_empty() {
         return Ok(());
     }
@@ -154,14 +158,32 @@ fn with_members(manifest: &str, members: &[&Member], up: &str) -> String {
     format!("{}members = [\n{list}]{}", &manifest[..start], &manifest[end..])
 }
 
-/// Returns `manifest` with a test profile in which the students' crates are not optimised.
-fn with_quick_tests(manifest: &str, course: &Course) -> String {
+/// Returns `manifest` with the students' crates and the graded tests as its default members. `cargo test --lib` and
+/// `cargo test NAME` ignore `test = false`, and would build every given crate twice.
+fn with_default_members(manifest: &str, members: &[&Member], course: &Course) -> String {
+    let is_students = |name: &str| course.student_crates().contains(name);
+    let has_tests = |member: &&&Member| {
+        member.folder == Path::new(CARGO_TESTS)
+            || member.name.strip_prefix("tinykv-").is_some_and(is_students)
+    };
+    let folders = Vec::from_iter(members.iter().filter(has_tests).map(|member| &member.folder));
+    manifest.replacen(
+        "[workspace.package]",
+        &format!("default-members = {folders:?}\n\n[workspace.package]"),
+        1,
+    )
+}
+
+/// Returns `manifest` with an unoptimised test profile, in which the students' crates have debug information.
+fn with_debuggable_tests(manifest: &str, course: &Course) -> String {
     const HEADER: &str = "[profile.test.package]";
     let line = |name| format!("tinykv-{name} = {{ opt-level = 0, debug = true }}\n");
-    let quick = format!("{HEADER}\n{}\n", course.student_crates().into_iter().map(line).collect::<String>());
+    let lines: String = course.student_crates().into_iter().map(line).collect();
+    let profile =
+        format!("[profile.test]\nopt-level = 0\n\n{HEADER}\ncluster-tests = {{ opt-level = 0 }}\n{lines}\n");
     sections(manifest)
         .into_iter()
-        .map(|section| if header(section) == HEADER { &quick } else { section })
+        .map(|section| if header(section) == HEADER { &profile } else { section })
         .collect()
 }
 

@@ -33,6 +33,9 @@ fn a_course_begins_with_all_that_its_platforms_need() {
         assert!(!packages.contains("jsonschema"), "{workspace}: {packages}");
         assert_eq!(packages.contains("tonic"), workspace.ends_with("programs"), "{workspace}: {packages}");
     }
+    for file in labs::stamp::tree::names(&root.join("labs/grader/platforms"), &[]).unwrap() {
+        assert!(out.join(&file).is_file(), "the course lacks {}", file.display());
+    }
     let workflow = fs::read_to_string(out.join("students/.github/workflows/grade.yml")).unwrap();
     assert!(workflow.contains("PART: ${{ vars.PART || '2aa' }}"), "{workflow}");
 
