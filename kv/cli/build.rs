@@ -16,7 +16,7 @@ fn main() -> Result<(), VarError> {
     // Copies of the tree may share a target folder; see `.cargo/config.toml`.
     println!("cargo::rerun-if-env-changed=TINYKV_TREE");
     let origin = Origin::of(Path::new(&env::var("CARGO_MANIFEST_DIR")?));
-    if env::var("PROFILE")? != "release" && !matches!(origin, Origin::Package(_)) {
+    if !is_release()? && !matches!(origin, Origin::Package(_)) {
         return Ok(());
     }
     println!("cargo::rustc-env=TINYKV_COMMIT={}", origin.commit());
@@ -29,6 +29,14 @@ fn main() -> Result<(), VarError> {
         println!("cargo::metadata=repository={}", root.display());
     }
     Ok(())
+}
+
+/// Returns whether this is a release build. Cargo also reports the profile `quick` as `release`, from which it
+/// inherits, so only the output folder tells them apart.
+fn is_release() -> Result<bool, VarError> {
+    let out = PathBuf::from(env::var("OUT_DIR")?);
+    let scripts = out.ancestors().find(|folder| folder.ends_with("build"));
+    Ok(env::var("PROFILE")? == "release" && !scripts.is_some_and(|folder| folder.ends_with("quick/build")))
 }
 
 /// Returns the files that record which git commit is being built. Cargo must rerun this script when one of

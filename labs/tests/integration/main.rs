@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod attacks;
+mod builds;
 mod command;
 mod common;
 mod make;
