@@ -75,7 +75,7 @@ help:
 	@echo '                            DIR=path STORES=n'
 	@echo ''
 	@echo 'The tree:'
-	@echo '  make test                 runs the checks that must always pass'
+	@echo '  make test                 runs the tests'
 	@echo '  make fix                  formats the code, and applies what clippy suggests'
 	@echo '  make docs                 builds the book into target/book'
 	@$(if $(wildcard labs/staff.mk),$(MAKE) -s help-staff)
@@ -117,11 +117,11 @@ playground:
 	@exec sh labs/run $(PROGRAMS) tinykv-server tinykv-ctl playground $(if $(DIR),--dir "$$DIR") $(if $(STORES),--stores "$$STORES") $(FLAGS)
 
 docs:
-	@sh labs/run $(PROGRAMS) book book
+	@sh labs/run --profile=quick $(PROGRAMS) book book
 
 fix:
 	cargo fmt --all
-	$(RUN_CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
+	$(RUN_CARGO) clippy --profile quick --workspace --all-targets --fix --allow-dirty --allow-staged
 
 # Student trees do not have the maintainers' targets. There, `make test` grades all parts.
 ifeq ($(wildcard labs/staff.mk),)

@@ -1,6 +1,6 @@
 # Targets for instructors and maintainers. Student trees do not have this file.
 
-.PHONY: help-staff test-full grader-tests init-course publish gradebook grade grade-all audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-kv bench-txn limits faults proof kill9 failover placement compat
+.PHONY: help-staff ci test-full grader-tests init-course publish gradebook grade grade-all audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-kv bench-txn limits faults proof kill9 failover placement compat
 
 help-staff:
 	@echo ''
@@ -30,7 +30,8 @@ help-staff:
 	@echo '                            GIT=1 makes it a repository with a first commit'
 	@echo ''
 	@echo 'Maintaining (`cargo run -p staff -- help` lists the tools behind these):'
-	@echo '  make test-full            the slow checks that `make test` leaves out;'
+	@echo '  make ci                   the checks that CI runs after `make test`'
+	@echo '  make test-full            the slow checks that CI leaves out;'
 	@echo '                            resumable; SHARD=i/n ONLY=name FLAGS=--list'
 	@echo ''
 	@echo 'Benchmarks and long runs:'
@@ -88,9 +89,11 @@ init-course:
 publish:
 	@$(GRADER) publish $(COURSE_FLAG) $(FLAGS) $(if $(PART),--part="$$PART") -- $(call need,OUT,make publish needs OUT=dir)
 
-# With --workspace, the crates have the same features as in `make test`, and are not built again.
-GRADINGS := $(RUN_CARGO) test --no-run --workspace --test grading
-GRADING := cargo test -q --workspace --test grading -- --nocapture
+# With these packages and a test, the crates have the same features as in `make test`, and are not built again.
+TESTED := --workspace --exclude book
+BUILT := "$${CARGO_TARGET_DIR:-target}"/debug
+GRADINGS := $(RUN_CARGO) test --no-run $(TESTED) --test grading
+GRADING := cargo test -q $(TESTED) --test grading -- --nocapture
 
 # Each end-to-end test of the grader, at its smallest size. FLAGS=name selects tests. The next four targets run one of
 # them in full.
@@ -118,14 +121,17 @@ why:
 	$(GRADINGS)
 	BLAMED="$${BLAMED:-50}" $(GRADING) blame
 
-# Runs the commands of the instructor's guide, and the files for each grading platform.
+# Runs the commands of the manual, and the files for each grading platform. QUICK=1 leaves out the slow ones.
 guide:
-	$(RUN_CARGO) build -p grader --example guide
-	cargo run -q -p grader --example guide
+	$(RUN_CARGO) build --profile test $(TESTED) --example guide
+	$(BUILT)/examples/guide $(if $(filter-out 0,$(QUICK)),--quick) $(if $(ONLY),--only="$$ONLY")
+
+# On a new machine, git has no name to commit with.
+GIT_AS_COURSE := git -c user.name=course -c user.email=course@example.invalid
 
 lab:
 	@$(STAFF) stamp --from $(call need,FROM,make lab needs FROM=part) $(if $(LEVEL),--level "$$LEVEL") $(if $(SEALED),--sealed) $(call need,OUT,make lab needs OUT=dir)
-	$(if $(GIT),@cd "$$OUT" && git init -q && git add -A && git commit -q -m 'as handed out')
+	$(if $(GIT),@cd "$$OUT" && git init -q && git add -A && $(GIT_AS_COURSE) commit -q -m 'as handed out')
 
 verify:
 	cargo fmt --all --check
@@ -288,13 +294,17 @@ api:
 bugs-shard: bugs-caught
 
 # These targets run the same checks every time, so the variables that narrow a check do not reach their steps.
-CHECKS := env $(addprefix -u ,$(INPUTS) FLAGS MAKEFLAGS MAKELEVEL) $(STAFF)
+CHECKS := env $(addprefix -u ,$(INPUTS) FLAGS MAKEFLAGS MAKELEVEL)
 
 # Each crate is built only once here, so incremental compilation would cost time and disk space.
-test test-full: export CARGO_INCREMENTAL := 0
+test ci test-full: export CARGO_INCREMENTAL := 0
 
-test:
-	@$(CHECKS) test
+# The program that runs the steps is a part of the tests' own build. Bash reports the time that this part takes.
+test ci:
+	@echo 'Building the runner of `make $@`.'
+	@TIMEFORMAT='  runner, %0R s, %0U + %0S s of CPU time' bash -c \
+		'time $(RUN_CARGO) build --profile test $(TESTED) --bin lab-staff --test mutants'
+	@$(CHECKS) $(BUILT)/lab-staff $@
 
 test-full:
-	@$(CHECKS) test-full $(if $(SHARD),--shard="$$SHARD") $(if $(ONLY),--only="$$ONLY") $(FLAGS)
+	@$(CHECKS) $(STAFF) test-full $(if $(SHARD),--shard="$$SHARD") $(if $(ONLY),--only="$$ONLY") $(FLAGS)

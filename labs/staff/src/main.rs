@@ -24,6 +24,8 @@ enum Command {
     Sample(Sample),
     /// Run only the part of `check` that compares the book and the doc comments with the tests and the code.
     CheckText,
+    /// Run the checks of `make ci`.
+    Ci,
 }
 
 fn main() -> ExitCode {
@@ -31,6 +33,7 @@ fn main() -> ExitCode {
     labs::run_at_root(|root| match arguments.command {
         Command::Staff(command) => staff::run(root, command),
         Command::Sample(what) => sample::run(root, what),
+        Command::Ci => staff::checks::ci(root),
         Command::CheckText => staff::text::check(root),
     })
 }

@@ -16,7 +16,7 @@ struct Area {
 
 /// The steps that build the servers.
 const SERVERS: &[&str] =
-    &["api", "upgrades", "compat", "faults", "install-check", "guided", "sealed", "open"];
+    &["api", "upgrades", "compat", "faults", "install-check", "guided", "sealed", "open", "guide"];
 /// The steps that run the grader, and `api`.
 const GRADER: &[&str] = &[
     "api",
@@ -35,14 +35,14 @@ const SWITCHABLE: &[&str] =
 
 /// The first area that contains a file decides. Markdown files outside all areas are read by no step.
 const AREAS: &[Area] = &[
-    Area { paths: &["docs/src/grading.md"], dependent_steps: &["guide"] },
     Area { paths: &["docs/src/installation.md"], dependent_steps: &["install-check"] },
     Area { paths: &["docs/src/security.md"], dependent_steps: &["compat"] },
     Area { paths: &[matrix::FILE], dependent_steps: &["shrinking"] },
-    Area { paths: &["docs/builder"], dependent_steps: &["guided", "sealed", "open"] },
+    Area { paths: &["docs/builder"], dependent_steps: &["guided", "sealed", "open", "guide"] },
+    Area { paths: &["docs/src", "README.md"], dependent_steps: &["guide"] },
     Area { paths: &["docs", mutants::table::FILE, ".ci"], dependent_steps: &[] },
     Area { paths: &["kv/server/tests/integration"], dependent_steps: &["upgrades", "faults"] },
-    // `make test` runs these tests. The rolling upgrade borrows one of their fixtures.
+    // CI runs these tests. The rolling upgrade borrows one of their fixtures.
     Area {
         paths: &[
             "raft/tests",

@@ -1,6 +1,6 @@
-//! `make test` and `make test-full`.
+//! `make test`, `make ci` and `make test-full`.
 //!
-//! A *step* is a named shell command. [`steps`] lists the steps of both targets, [`runner`] runs them, and
+//! A *step* is a named shell command. [`steps`] lists the steps of each target, [`runner`] runs them, and
 //! [`passed`] records which steps of `make test-full` have passed, so that an interrupted run can resume.
 //! `inputs` says which files each step depends on.
 
@@ -38,7 +38,16 @@ pub struct FullOptions {
 
 /// Runs `make test`, and returns the exit status.
 pub fn test(root: &Path) -> Result<u8> {
-    let runner = Runner::new(root, "test")?;
+    run_tier(&Runner::new(root, "test")?, steps::workspace_tests(), steps::course_checks())
+}
+
+/// Runs `make ci`, and returns the exit status.
+pub fn ci(root: &Path) -> Result<u8> {
+    run_tier(&Runner::new(root, "ci")?, steps::ci_workspace_checks(), steps::ci_course_checks())
+}
+
+/// Builds the workspace, and then runs the steps `tests` and `concurrent` side by side.
+fn run_tier(runner: &Runner, tests: Vec<Step>, concurrent: Vec<Step>) -> Result<u8> {
     let mut outcomes = Vec::new();
     for step in steps::builds() {
         let outcome = runner.run(&step)?;
@@ -48,14 +57,14 @@ pub fn test(root: &Path) -> Result<u8> {
             return Ok(runner.summarize(&outcomes));
         }
     }
-    // The workspace's tests mostly wait for processes, and the course's checks mostly compute.
+    // The tests often wait for processes, and the other steps mostly compute.
     let run_all = |steps: Vec<Step>| steps.iter().map(|step| runner.run(step)).collect::<Result<Vec<_>>>();
-    let (tests, course) = std::thread::scope(|scope| {
-        let tests = scope.spawn(|| run_all(steps::workspace_tests()));
-        let course = run_all(steps::course_checks());
-        (tests.join().expect("the thread that runs a step of the test run panicked"), course)
+    let (tests, others) = std::thread::scope(|scope| {
+        let tests = scope.spawn(|| run_all(tests));
+        let others = run_all(concurrent);
+        (tests.join().expect("the thread that runs a step of the test run panicked"), others)
     });
-    outcomes.extend(tests?.into_iter().chain(course?));
+    outcomes.extend(tests?.into_iter().chain(others?));
     Ok(runner.summarize(&outcomes))
 }
 

@@ -1,5 +1,5 @@
-//! Runs the steps of `make test` and `make test-full`, which are named shell commands. Keeps their output in
-//! log files, and reports their progress and results.
+//! Runs the steps of `make test`, `make ci` and `make test-full`, which are named shell commands. Keeps their
+//! output in log files, and reports their progress and results.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -15,6 +15,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 const LINES_SHOWN: usize = 60;
 /// The number of lines that the summary repeats of each panic message in a failed step's log.
 const PANIC_LINES_SHOWN: usize = 8;
+/// A script that runs the command `$1`, and writes its CPU time to the file `$2`.
+const TIMED: &str = r#"sh -c "$1"; status=$?; times >"$2"; exit $status"#;
 
 /// A named shell command. It passes if it exits with status 0.
 #[derive(Clone, Debug)]
@@ -65,7 +67,8 @@ impl Runner {
         let path = self.root.join(self.log_path(step));
         let log = File::create(&path).with_context(|| format!("cannot write {}", path.display()))?;
         let mut shell = Command::new("sh");
-        shell.args(["-c", &step.command]).current_dir(&self.root);
+        let times = self.log_path(step).with_extension("times");
+        shell.args(["-c", TIMED, "sh", &step.command]).arg(&times).current_dir(&self.root);
         shell.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let mut child =
             shell.spawn().with_context(|| format!("cannot start `sh` to run the test step {}", step.name))?;
@@ -84,7 +87,8 @@ impl Runner {
         };
         progress.finish();
         let mark = if status.success() { '✔' } else { '✘' };
-        println!("  {mark} {}, {}", step.name, format_duration(began.elapsed()));
+        let cpu = cpu_seconds(&fs::read_to_string(self.root.join(times)).unwrap_or_default());
+        println!("  {mark} {}, {}, {cpu:.0} s of CPU time", step.name, format_duration(began.elapsed()));
         Ok(Outcome { step: step.clone(), passed: status.success() })
     }
 
@@ -103,7 +107,7 @@ impl Runner {
         }
         let time = format_duration(self.started_at.elapsed());
         if failed.is_empty() {
-            println!("make {}: passed in {time}", self.target);
+            println!("make {}: all steps passed in {time}", self.target);
         } else {
             let names: Vec<&str> = failed.iter().map(|step| step.name.as_str()).collect();
             println!(
@@ -142,6 +146,15 @@ pub(super) fn panic_messages(log: &str) -> Vec<String> {
         lines.copied().collect::<Vec<_>>().join("\n")
     };
     (0..lines.len()).filter(|index| is_start(lines[*index])).map(message).collect()
+}
+
+/// Returns the sum of the times that the shell's `times` has printed, each in the form `1m2.5s`.
+pub(super) fn cpu_seconds(times: &str) -> f64 {
+    let seconds = |time: &str| {
+        let (minutes, seconds) = time.strip_suffix('s')?.split_once('m')?;
+        Some(60.0 * minutes.parse::<f64>().ok()? + seconds.replace(',', ".").parse::<f64>().ok()?)
+    };
+    times.split_whitespace().filter_map(seconds).sum()
 }
 
 fn format_duration(time: Duration) -> String {

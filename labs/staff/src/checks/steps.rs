@@ -1,5 +1,5 @@
-//! Defines the commands (steps) that `make test` and `make test-full` run. No step uses the current date, so
-//! the same commit is checked in the same way on any day.
+//! Defines the commands (steps) that `make test`, `make ci` and `make test-full` run. No step uses the
+//! current date, so the same commit is checked in the same way on any day.
 
 use std::path::Path;
 
@@ -12,35 +12,59 @@ use crate::levels;
 /// The shell command that builds and runs `lab-staff`, the command-line tool for the course's maintainers.
 const STAFF: &str = "sh labs/run --profile=quick staff lab-staff";
 
-/// Returns the first steps of `make test`. They run in order, and the first failure ends the run.
+/// The folder of the programs that the step `build` writes. `labs/run` would build them again, because a single
+/// package has fewer features enabled.
+const BUILT: &str = "\"${CARGO_TARGET_DIR:-target}\"/debug";
+
+/// Returns the first steps of `make test` and `make ci`. They run in order, and the first failure ends the run.
 pub fn builds() -> Vec<Step> {
+    let command = "sh labs/cargo build --profile test --workspace --exclude book --bins --tests --examples";
+    vec![Step::new("build", command)]
+}
+
+/// Returns the step of `make test` that runs the unit tests and the quick integration tests.
+pub fn workspace_tests() -> Vec<Step> {
+    vec![Step::new("tests", "sh labs/staff/run-tests quick")]
+}
+
+/// Returns the steps of `make test` that run concurrently with the workspace's tests.
+pub fn course_checks() -> Vec<Step> {
+    vec![
+        at_low_priority("manifests", &format!("{BUILT}/lab-staff check")),
+        at_low_priority("course-sample", &format!("{BUILT}/lab-staff sample few-seeds {BUILT}")),
+    ]
+}
+
+/// Returns the steps of `make ci` that use the profile `test`.
+pub(super) fn ci_workspace_checks() -> Vec<Step> {
+    let doc = "env RUSTDOCFLAGS='-D warnings' sh labs/cargo doc --profile test --workspace --no-deps";
     vec![
         Step::new("format", "cargo fmt --all --check"),
-        Step::new("clippy", "sh labs/cargo clippy --profile test --workspace --all-targets -- -D warnings"),
-        Step::new("doc", "RUSTDOCFLAGS='-D warnings' sh labs/cargo doc --profile test --workspace --no-deps"),
-        Step::new("build", "sh labs/cargo build --profile test --workspace --bins --tests --examples"),
+        Step::new("slow-tests", "sh labs/staff/run-tests slow"),
+        at_low_priority(
+            "clippy",
+            "sh labs/cargo clippy --profile test --workspace --all-targets -- -D warnings",
+        ),
+        at_low_priority("doc", doc),
+        at_low_priority("course", &format!("{BUILT}/lab-staff sample course {BUILT}")),
     ]
 }
 
-/// Returns the step of `make test` that runs the unit, integration and compatibility tests.
-pub fn workspace_tests() -> Vec<Step> {
-    vec![Step::new("tests", "cargo test -q --workspace --no-fail-fast")]
-}
-
-/// Returns the steps of `make test` that run concurrently with the workspace's tests. They run at a low CPU
-/// priority, so that they do not make those tests miss their deadlines.
-pub fn course_checks() -> Vec<Step> {
-    // `labs/run` would build these programs again, because a single package has fewer features enabled.
-    let step =
-        |name, command| Step::new(name, format!("nice \"${{CARGO_TARGET_DIR:-target}}\"/debug/{command}"));
+/// Returns the other steps of `make ci`. They mostly use the profile `quick`, which cargo can build concurrently.
+pub(super) fn ci_course_checks() -> Vec<Step> {
     vec![
-        step("manifests", "lab-staff check"),
-        step("features", "lab-staff sample features"),
-        step("book", "book --phone"),
-        step("course", "lab-staff sample course \"${CARGO_TARGET_DIR:-target}\"/debug"),
+        at_low_priority("book-tests", "sh labs/cargo test --profile quick -p book"),
+        at_low_priority("book", "sh labs/run --profile=quick book book --phone"),
+        at_low_priority("guide", &format!("{BUILT}/examples/guide --quick")),
+        at_low_priority("features", &format!("{BUILT}/lab-staff sample features")),
         // This tree has solved, obfuscated and open parts in the Raft and the cluster suite.
-        step("student-tree", "lab-staff sample tree 3a --sealed"),
+        at_low_priority("student-tree", &format!("{BUILT}/lab-staff sample tree 3a --sealed")),
     ]
+}
+
+/// Returns a step that does not make concurrent tests miss their deadlines.
+fn at_low_priority(name: &str, command: &str) -> Step {
+    Step::new(name, format!("nice {command}"))
 }
 
 /// Returns the steps of `make test-full`, with the quicker kinds first.

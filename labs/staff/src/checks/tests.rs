@@ -53,6 +53,11 @@ fn the_panic_of_a_failed_test_is_found_among_later_output() {
 }
 
 #[test]
+fn the_cpu_time_is_that_of_the_shell_and_its_children() {
+    assert_eq!(super::runner::cpu_seconds("0m0.25s 0m0,250s\n2m1.000000s 0m3.5s\n"), 125.0);
+}
+
+#[test]
 fn the_shards_together_have_every_step_once() {
     let all = steps::full(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))).unwrap();
     let mut names: Vec<String> = all.iter().map(|step| step.name.clone()).collect();
@@ -93,8 +98,8 @@ fn an_edit_repeats_only_the_steps_that_read_the_file() {
         let passed = Passed::open(root.path()).unwrap();
         steps.iter().filter(|step| !passed.contains(step)).map(|step| step.name.as_str()).collect::<Vec<_>>()
     };
-    assert_eq!(repeated_after_editing("docs/src/welcome.md"), [""; 0]);
-    assert_eq!(repeated_after_editing("README.md"), [""; 0]);
+    assert_eq!(repeated_after_editing("CONTRIBUTING.md"), [""; 0]);
+    assert_eq!(repeated_after_editing("README.md"), ["guide"]);
     assert_eq!(repeated_after_editing("docs/src/grading.md"), ["guide"]);
     assert_eq!(repeated_after_editing("labs/mutants/2b.toml"), ["mutants"]);
     assert!(repeated_after_editing("labs/grader/src/main.rs").contains(&"attacks-1"));

@@ -28,6 +28,11 @@ pub enum Sample {
         /// The folder with the executables, such as target/debug.
         workers: PathBuf,
     },
+    /// Do the same with the unit tests and two seeds of each simulation.
+    FewSeeds {
+        /// The folder with the executables, such as target/debug.
+        workers: PathBuf,
+    },
     /// Check that each part's tests compile alone without warnings, as `make` builds them for a student.
     Features,
     /// Check the legal variants: with all seeds in their own part, and with a tenth in the later parts.
@@ -73,7 +78,8 @@ pub struct TreeKind {
 /// Runs the short self-test `what` in the tree at `root`, and returns the exit status.
 pub fn run(root: &Path, what: Sample) -> Result<u8> {
     let problems = match what {
-        Sample::Course { workers } => return grade_course(root, &workers),
+        Sample::Course { workers } => return grade_course(root, &workers, Options::bare()),
+        Sample::FewSeeds { workers } => return grade_course(root, &workers, trees::options_with_seeds(2)),
         Sample::Shrinking { part } => {
             let caught = matrix::caught_by_simulations(root)?;
             return shrinking::check_bugs(root, &|id| caught.contains(id), Some(&part), SHRINKING_SEEDS);
@@ -88,8 +94,8 @@ pub fn run(root: &Path, what: Sample) -> Result<u8> {
     Ok(u8::from(problems > 0))
 }
 
-fn grade_course(root: &Path, workers: &Path) -> Result<u8> {
-    let (course, options) = (Course::load(root)?, Options::bare());
+fn grade_course(root: &Path, workers: &Path, options: Options) -> Result<u8> {
+    let course = Course::load(root)?;
     let worker = |suite: &str| grade::program(root.join(workers).join(format!("{suite}-worker")));
     let programs: Vec<_> = course.parts.iter().map(|part| (part, worker(&part.suite))).collect();
     let scorecard = Scorecard::new();

@@ -21,9 +21,9 @@ impl TreeKind {
     }
 }
 
-/// The options for a tree whose code the full gradings have already tested. Searches cannot be shortened.
-fn one_seed_options() -> Options {
-    Options { seeds: Some(1), kinds: vec![TestKind::Unit, TestKind::Simulation], ..Options::bare() }
+/// Returns the options for a short grading. It leaves out the searches, which cannot be shortened.
+pub(super) fn options_with_seeds(seeds: u64) -> Options {
+    Options { seeds: Some(seeds), kinds: vec![TestKind::Unit, TestKind::Simulation], ..Options::bare() }
 }
 
 fn tree_folder(root: &Path) -> PathBuf {
@@ -91,7 +91,7 @@ pub(super) fn grade_checkpoints(root: &Path) -> Result<usize> {
             Examined { root, stamper: &stamper, out: &out, name: &format!("from {}", first.id), seeds: None };
         let program = |part: &Part| switchable.open_from(first, part);
         problems +=
-            examine_with(&tree, program, &[], one_seed_options(), |part| Some(part.order < first.order))?;
+            examine_with(&tree, program, &[], options_with_seeds(1), |part| Some(part.order < first.order))?;
     }
     Ok(problems)
 }
@@ -115,7 +115,7 @@ pub(super) fn build_and_grade(root: &Path, from: Option<&str>, kind: TreeKind) -
         &tree,
         |part| grade::program(workers[&part.suite].clone()),
         &warnings,
-        one_seed_options(),
+        options_with_seeds(1),
         |part| Some(is_solved(part)),
     )
 }

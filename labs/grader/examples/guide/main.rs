@@ -1,0 +1,113 @@
+//! `make guide`: tests the manual by running its commands as they are written, where their reader runs them.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | [`page`] | finds the commands and the file names on a page |
+//! | [`manual`] | reads `manual.toml`, which says where each command runs and what it must do |
+//! | [`desk`] | the readers' folders, in which the commands run |
+//! | [`platforms`], [`machine`] | grades the guide's sample submission on each simulated platform |
+
+#![allow(clippy::disallowed_methods)]
+
+mod desk;
+mod machine;
+mod manual;
+mod page;
+mod platforms;
+
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use anyhow::{Result, ensure};
+use clap::Parser;
+
+use desk::Desk;
+use machine::Machine;
+use manual::{Manual, Reading};
+use page::Page;
+
+/// Runs the commands of the manual of the course in the current folder.
+#[derive(Parser)]
+struct Options {
+    /// Leave out the slow commands and the grading platforms.
+    #[arg(long)]
+    quick: bool,
+    /// Check only the commands and file names that contain one of these texts, or whose page's name does.
+    #[arg(long, value_name = "TEXTS", value_delimiter = ',')]
+    only: Vec<String>,
+}
+
+impl Options {
+    fn selects(&self, page: &str, text: &str) -> bool {
+        self.only.is_empty() || self.only.iter().any(|only| page.contains(only) || text.contains(only))
+    }
+}
+
+/// One pass through the manual.
+struct Check<'a> {
+    options: &'a Options,
+    manual: &'a Manual,
+    desk: Desk<'a>,
+    /// The commands that have run, each with its tree. A command that several pages give runs once.
+    done: BTreeSet<(String, String)>,
+    problems: Vec<String>,
+}
+
+fn main() -> Result<()> {
+    let (options, manual, place) = (Options::parse(), Manual::load()?, tempfile::tempdir()?);
+    let instructor = Machine::new(place.path().join("instructor"))?;
+    let desk = Desk::new(&std::env::current_dir()?, instructor.disk.join("desk"), &manual.trees)?;
+    let mut check =
+        Check { options: &options, manual: &manual, desk, done: BTreeSet::new(), problems: Vec::new() };
+    for reading in &manual.readings {
+        let tree = check.desk.tree(&reading.tree)?;
+        for name in reading.pages_in(&tree)? {
+            let page = Page::parse(&labs::read_text(tree.join(&name))?, reading.variables_of.as_deref());
+            check.run_commands(reading, &name, &page);
+            check.find_files(reading, &name, &page)?;
+        }
+    }
+    println!("{} commands have run", check.done.len());
+    ensure!(!check.done.is_empty(), "ONLY selects no command");
+    ensure!(check.problems.is_empty(), "the manual is wrong in these places:\n{}", check.problems.join("\n"));
+    if options.quick || !options.selects("grading.md", "") {
+        return Ok(());
+    }
+    platforms::check(place.path(), &instructor)
+}
+
+impl Check<'_> {
+    fn run_commands(&mut self, reading: &Reading, name: &str, page: &Page) {
+        for command in page.commands.iter().filter(|command| self.options.selects(name, &command.text)) {
+            let (rule, text) = (self.manual.rule_for(name, &command.text), &command.text);
+            let tree = rule.tree.as_ref().unwrap_or(&reading.tree);
+            if let Some(reason) = &command.not_run {
+                println!("- {name}: {text} (not run: {reason})");
+            } else if rule.slow && self.options.quick {
+                println!("- {name}: {text} (slow)");
+            } else if self.done.insert((tree.clone(), text.clone())) {
+                println!("$ {text}    # {name}, in {tree}");
+                let began = Instant::now();
+                match self.desk.check(tree, command, &rule) {
+                    Ok(()) => println!("  ✔ {} s", began.elapsed().as_secs()),
+                    Err(error) => {
+                        println!("  ✘ {error:#}");
+                        self.problems.push(format!("{name}: `{text}`: {error}"));
+                    }
+                }
+            }
+        }
+    }
+
+    fn find_files(&mut self, reading: &Reading, name: &str, page: &Page) -> Result<()> {
+        let paths = self.desk.paths([&reading.tree].into_iter().chain(&reading.also_in))?;
+        for file in page.files.iter().filter(|file| self.options.selects(name, file)) {
+            let is_excused =
+                reading.absent.contains(file) || self.options.quick && reading.slow_files.contains(file);
+            if !is_excused && !paths.iter().any(|path| path.ends_with(file.trim_start_matches("../"))) {
+                self.problems.push(format!("{name}: there is no file `{file}`"));
+            }
+        }
+        Ok(())
+    }
+}
