@@ -9,8 +9,8 @@ use crate::types::{NONE, Ticks};
 impl<S: Storage> Raft<S> {
     /// Handles a request to transfer the leadership to the peer `message.from`, the transferee.
     ///
-    /// A follower forwards the request to its leader, if it knows one. It leaves `from` unchanged. It sets
-    /// the message's term to its own, because a request that the local application made carries no term.
+    /// A follower forwards the request to its leader, if it knows one. The forwarded request still names the
+    /// transferee, and carries the follower's term even if the local application made it without one.
     ///
     /// The leader stops accepting proposals, brings the transferee's log up to date, and then tells it to
     /// campaign. A request for another voter replaces the transfer in progress, and a request for the leader

@@ -274,7 +274,9 @@ impl<S: Storage> Raft<S> {
     }
 
     /// Handles a message from an older term, without changing any state. A request gets a rejection, so that
-    /// its sender learns the current term. A response is dropped.
+    /// its sender learns the current term. The requests are appends, heartbeats, snapshots, vote requests and
+    /// pre-vote requests, even if `pre_vote` is off. A vote or pre-vote request is rejected with its own type
+    /// of response, and a leader's message with `MsgAppendResponse`. Any other message is dropped.
     fn on_stale_message(&mut self, message: &Message) {
         use MessageType::*;
         let kind = match message.msg_type() {

@@ -160,10 +160,9 @@ impl<S: Storage> Raft<S> {
 
     /// Handles a follower's response to an append or a snapshot.
     ///
-    /// - An acknowledgement means that the follower's log matches up to `index`. The leader records this,
-    ///   commits what a majority now has, and announces a new commit index (`bcast_commit`). It then sends
-    ///   the follower more entries until it is paused or has them all (`maybe_send_append`, without empty
-    ///   appends).
+    /// - An acknowledgement means that the follower's log matches up to `index`. Afterwards everything that
+    ///   the commit rule allows is committed, and the followers learn of a new commit index (`bcast_commit`).
+    ///   This follower has been sent all entries that it lacks, unless it is paused.
     /// - A rejection means that the follower lacks the entry before the appended ones. The leader goes back
     ///   no further than the hint requires, and retries.
     ///

@@ -33,6 +33,16 @@ impl Apply {
 
     /// Applies committed entries in order, and queues the responses to their commands. `term` is the peer's
     /// current Raft term.
+    ///
+    /// - A new leader's empty entry changes no data.
+    /// - Any other entry holds an encoded `RaftCmdRequest`: a write, a read or an admin command
+    ///   (`exec_admin`). From part 3B on, an `EntryConfChange` holds a `ConfChange`, whose `context` is that
+    ///   request.
+    /// - A command is rejected if `Command::parse` or its execution returns an error, or if its epoch does
+    ///   not match in the parts that `CommandBody::epoch_parts` names. `EpochNotMatch` carries the current
+    ///   region. A rejected command changes only the applied index, and does so on every replica.
+    /// - The store stops (`ctx.store.fatal`) if the entry is not valid protobuf, or if the execution returns
+    ///   `Error::Engine`.
     pub fn handle_committed_entries(&mut self, ctx: &mut ApplyContext, term: u64, entries: Vec<Entry>) {
         self.set_term(term);
         for entry in entries {
@@ -47,20 +57,11 @@ impl Apply {
     }
 
     /// Executes one entry, and then advances the applied index to it (`set_applied`). The order matters,
-    /// because executing the entry may flush the batch, which must not yet mark the entry as applied.
+    /// because the batch may be written during the execution, and kvdb must never claim an entry whose
+    /// changes it lacks. [`Apply::handle_committed_entries`] defines the effect and the result of an entry.
     ///
-    /// The command that waits for exactly this entry gets the result, once the batch is written
-    /// (`ApplyContext::answer`). Commands that this entry proves to be overwritten get `StaleCommand`.
-    ///
-    /// - A new leader's empty entry changes no data.
-    /// - Any other entry holds an encoded `RaftCmdRequest`. From part 3B on, an `EntryConfChange` holds a
-    ///   `ConfChange`, whose `context` is that request.
-    /// - `exec_write`, `exec_read` and `exec_admin` execute the three kinds of commands.
-    /// - A command is rejected if `Command::parse` or its execution returns an error, or if its epoch does
-    ///   not match in the parts that `CommandBody::epoch_parts` names. `EpochNotMatch` carries the current
-    ///   region. A rejected command changes only the applied index, and does so on every replica.
-    /// - The store stops (`ctx.store.fatal`) if the entry is not valid protobuf, or if the execution returns
-    ///   `Error::Engine`.
+    /// The command that waits for exactly this entry gets the result, once the batch is written. Commands
+    /// that this entry proves to be overwritten get `StaleCommand`.
     fn apply_entry(&mut self, ctx: &mut ApplyContext, entry: &Entry) {
         let expected = self.applied_index() + 1;
         assert_eq!(entry.index, expected, "{}: the entry does not follow the applied index", self.tag());

@@ -14,15 +14,16 @@ impl Peer {
     /// Checks that this peer may propose `command`, and that the command's header matches the current state.
     ///
     /// # Errors
-    /// Returns the first of these errors that applies:
+    /// The error tells the client which of its assumptions is wrong. If several are, the highest row wins.
     ///
-    /// 1. `StoreNotMatch` if the command is for another store.
-    /// 2. `NotLeader` if this peer is not the leader. The error names the leader if it is known.
-    /// 3. `EpochNotMatch` if the command is for another peer.
-    /// 4. `StaleCommand` if the sender's term is more than one behind this peer's term ([`is_term_stale`]).
-    /// 5. `EpochNotMatch` if the command's epoch does not match the region's, in the parts that
-    ///    [`CommandBody::epoch_parts`] names.
-    /// 6. `KeyNotInRegion` if a key is outside the region ([`check_keys`]).
+    /// | error | meaning |
+    /// |---|---|
+    /// | `StoreNotMatch` | The command is for another store. |
+    /// | `NotLeader` | This peer is not the leader. The error names the leader if it is known. |
+    /// | `EpochNotMatch` | The command is for another peer. |
+    /// | `StaleCommand` | The sender gave a term, and it is more than one behind this peer's. |
+    /// | `EpochNotMatch` | The epoch differs from the region's in a part that the command depends on. |
+    /// | `KeyNotInRegion` | The command reads or writes a key outside the region. |
     ///
     /// Each `EpochNotMatch` carries the current region.
     pub fn pre_propose_raft_command(&self, ctx: &StoreContext, command: &Command) -> Result<()> {

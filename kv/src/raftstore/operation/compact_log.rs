@@ -48,21 +48,18 @@ pub struct LogExtent {
 
 /// Decides how much of the Raft log to compact. Returns the last index to remove (inclusive), or `None` if
 /// the log should not be compacted now. The indexes and `bytes` below are fields of `log`, and the limits are
-/// options in `config`. A difference of indexes that would be negative counts as 0.
+/// options in `config`. Any of the other indexes may be below `first_index`.
 ///
-/// First choose the *target*, the first entry to keep. Use the first case that applies:
+/// The log is *too large* if `applied_index` is at least `raft_log_gc_count_limit` past `first_index`, or if
+/// `bytes` is at least `raft_log_gc_bytes_limit`. A log that is not too large is compacted only if
+/// `replicated_index` is more than `raft_log_gc_threshold` past `first_index`.
 ///
-/// 1. The log is too large. That means that `applied_index - first_index` is at least
-///    `raft_log_gc_count_limit`, or that `bytes` is at least `raft_log_gc_bytes_limit`. The older half of the
-///    log is removed, even if a peer still needs it. So the target is the midpoint between `first_index` and
-///    `applied_index`, rounded down. If `replicated_index` is higher, it is the target instead.
-/// 2. Enough entries have reached all peers: `replicated_index - first_index` exceeds
-///    `raft_log_gc_threshold`. The target is `replicated_index`, the last entry that all peers have.
-/// 3. Otherwise there is no target, and the result is `None`.
+/// A compaction removes at least one entry, and as many as these rules allow:
 ///
-/// Entries after `last_free_index` must stay, because they are unapplied or the receiver of a snapshot will
-/// need them. The target is capped at `last_free_index`. The result is one less than the target, so that the
-/// log is never empty. If that is below `first_index`, the result is `None`.
+/// - The entries from `last_free_index` on always stay. The log is thus never empty, and keeps what the apply
+///   FSM and the receiver of a snapshot need.
+/// - The entries from `replicated_index` on stay for the slowest peer, except in the older half of a log that
+///   is too large. The newer half starts midway between `first_index` and `applied_index`, rounded down.
 pub fn compact_index(log: &LogExtent, config: &RaftStoreConfig) -> Option<u64> {
     let applied = log.applied_index.saturating_sub(log.first_index);
     let replicated = log.replicated_index.saturating_sub(log.first_index);
@@ -157,8 +154,8 @@ impl Peer {
 
 impl Apply {
     /// Sets the truncated state to `last`, the last entry to discard, and reports the compaction to the peer
-    /// FSM (`push_exec_result`). Does nothing if the log is already compacted that far, because the truncated index
-    /// must never decrease.
+    /// FSM. Does nothing if the log is already compacted that far, because the truncated index must never
+    /// decrease.
     ///
     /// # Errors
     /// `Invalid` if the entry `last` is not applied yet.

@@ -35,10 +35,10 @@ impl Apply {
     /// Executes the reads of a command at its position in the log. They see the writes of all earlier
     /// entries, and of no later ones.
     ///
-    /// Returns a response of the matching type for each read, and a snapshot of the data for a `Snap`, as
-    /// [`serve`] builds them. The responses and the snapshot carry `term`, the term of the entry. A caller
-    /// that computes a write from what it has read attaches that term to the write. The write is rejected in
-    /// any other term, because another leader may have changed the data.
+    /// Returns a response of the matching type for each read, and a snapshot of the data for a `Snap`. The
+    /// responses and the snapshot carry `term`, the term of the entry. A caller that computes a write from
+    /// what it has read attaches that term to the write. The write is rejected in any other term, because
+    /// another leader may have changed the data.
     ///
     /// # Errors
     /// The errors of [`check_reads`] for the current region, or `Engine` if the engine cannot be read.

@@ -29,10 +29,10 @@ use crate::raftstore::work::{Held, Writing};
 
 impl Peer {
     /// Takes the next `Ready`, if one can be processed now (`take_ready`), and adds its writes to `writes`.
-    /// Calls `on_role_changed` if the leader or the role has changed.
+    /// The read lease, the leader's timers and the rest of the store follow any change of leader or role.
     ///
-    /// This function sends no messages and applies no entries. It stores the `Ready` in the field `work`, a
-    /// `ReadyState`, for [`Peer::post_raft_ready`], which runs once `writes` are durable.
+    /// This function sends no messages and applies no entries. The `Ready` stays in progress until `writes`
+    /// are durable, and [`Peer::post_raft_ready`] finishes it.
     ///
     /// Stops the store if the state cannot be saved, for example because the disk cannot be read.
     pub fn handle_raft_ready_append(&mut self, ctx: &StoreContext, writes: &mut RoundWrites) {
@@ -98,15 +98,14 @@ impl Peer {
 
     /// Finishes the `Ready` whose writes have just become durable, if there is one:
     ///
-    /// - The peer's storage updates its in-memory Raft state and apply state, in `PeerStorage::post_ready`.
-    /// - The messages that had to wait for the writes are sent, each once ([`Peer::send_messages`]), and the
-    ///   committed entries go to the apply FSM.
-    /// - Raft is advanced, and the confirmed reads are served ([`Peer::on_read_states`]).
-    /// - The peer is woken up if Raft already has another `Ready`.
+    /// - The peer's storage and Raft both treat its contents as persisted.
+    /// - Its remaining messages reach the transport, and its committed entries the apply FSM, each once.
+    /// - The reads that it confirms no longer wait for Raft.
+    /// - Work that Raft still has is done even if no further message or tick arrives.
     ///
-    /// A `Ready` with a snapshot is different. This function calls [`Peer::on_snapshot_accepted`] for it. Its
-    /// messages and committed entries must wait until the snapshot is installed. They are stored in
-    /// `self.work`, which tracks the `Ready` in progress.
+    /// If the `Ready` has a snapshot, the rest of the store must learn of it through
+    /// [`Peer::on_snapshot_accepted`]. Its messages and committed entries must wait until the snapshot is
+    /// installed, and the peer takes no other `Ready` until then.
     pub fn post_raft_ready(&mut self, ctx: &StoreContext) {
         let Some(Writing { mut ready, invoke }) = self.work.finish() else { return };
         let messages = std::mem::take(&mut ready.messages);

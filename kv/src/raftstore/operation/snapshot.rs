@@ -165,14 +165,12 @@ impl Peer {
 
     /// Resumes the peer after a snapshot's data has been durably installed.
     ///
-    /// The steps are:
+    /// Afterwards Raft and the apply FSM both continue from the snapshot: they count its entries as applied,
+    /// and later entries are applied to its region and apply state.
     ///
-    /// 1. Reports the new applied index to Raft.
-    /// 2. Sends the apply FSM a `Registration` message, which resets it to the peer's new region and apply
-    ///    state.
-    /// 3. Sends the messages and the committed entries that were held back during the installation. They are
-    ///    stored in `self.work`, which tracks the `Ready` in progress.
-    /// 4. Wakes the peer, because it has taken no `Ready` during the installation.
+    /// The installation only delays work. The messages and committed entries that waited for it are
+    /// delivered, and work that Raft has gathered meanwhile is done even if no further message or tick
+    /// arrives.
     fn on_snapshot_applied(&mut self, ctx: &StoreContext) {
         self.raft_group.advance_apply(self.get_store().applied_index());
         let registration = ApplyMsg::Registration(Box::new(self.registration()));

@@ -129,9 +129,9 @@ impl Peer {
     ///   The map changes atomically, so other threads never see a half-finished split.
     /// - This peer has its smaller region. The peer FSM notices that, and measures the region again.
     /// - The store starts a peer for each region in `born`.
-    /// - The data of the new regions that are not in `born` is deleted. The deletion must be scheduled before
-    ///   the store map releases their ranges. Otherwise it could erase a snapshot that another peer installs
-    ///   there.
+    /// - The data of the new regions that are not in `born` is deleted. The deletion must never erase a
+    ///   snapshot, which another peer may install in such a range as soon as the store map releases it. The
+    ///   region worker runs deletions and installations in the order in which they are scheduled.
     pub fn on_ready_split(&mut self, ctx: &StoreContext, parts: &[Arc<Region>], born: &[u64]) {
         let own_id = self.region_id();
         let is_here = |part: &Arc<Region>| part.id == own_id || born.contains(&part.id);

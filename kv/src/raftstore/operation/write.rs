@@ -24,8 +24,8 @@ use crate::raftstore::meta::region::end_bound;
 
 impl Apply {
     /// Adds all `writes` of a command to the round's batch, in order, and returns a response of the matching
-    /// type for each. If any of them fails, none is added. A range deletion (`delete_range`) also removes the
-    /// keys that earlier commands and earlier writes of this command have put.
+    /// type for each. If any of them fails, none is added. A range deletion also removes the keys that
+    /// earlier commands and earlier writes of this command have put.
     ///
     /// # Errors
     /// The errors of [`check_write`] for the current region, or `Engine` if a range could not be read.

@@ -14,9 +14,8 @@ use crate::raftstore::{RegionId, Result};
 
 /// Adds deletions for all of a region's metadata and log entries to the round's writes. It deletes:
 ///
-/// - In kvdb: the region state, the apply state, and the copy of the Raft state that is saved with a
-///   snapshot.
-/// - In raftdb: the log, the Raft state, and the record of how far the log has been deleted.
+/// - In kvdb: every state of the peer, including any that an unfinished snapshot installation has left.
+/// - In raftdb: everything that is stored for the region, including compacted entries that are still on disk.
 ///
 /// User data is not deleted. The caller may then add new states, for a tombstone or a snapshot.
 ///

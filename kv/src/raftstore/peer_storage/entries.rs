@@ -13,11 +13,12 @@ impl PeerStorage {
     /// Appends entries to the Raft log. Nothing is written to disk yet. The changes are collected in
     /// `writes`, the *round's writes*: write batches that are shared by all peers that are polled together.
     ///
-    /// Adds `entries` to the round's writes and to the entry cache. Records the index and term of the new
-    /// last entry in `ctx`. Does nothing if `entries` is empty.
+    /// The entries are consecutive, and replace the existing log from their first index on. Does nothing if
+    /// `entries` is empty. Otherwise:
     ///
-    /// The entries are consecutive, and replace the existing log from their first index on. Old entries after
-    /// the last new one were never committed, and must be deleted from disk.
+    /// - `ctx` describes a log that ends with the last new entry, in both index and term.
+    /// - Raft can read the new entries back without a disk read.
+    /// - Once `writes` are on disk, raftdb holds the new entries, and no entry after them.
     ///
     /// `ctx` holds the peer's state including the unwritten changes, so it says where the existing log ends.
     /// The log on disk may be outdated, because a snapshot in the same `Ready` may just have replaced it.

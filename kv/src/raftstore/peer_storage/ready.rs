@@ -16,13 +16,12 @@ impl PeerStorage {
     /// apply state that the peer will have once these are written. The storage keeps its old states in memory
     /// until [`PeerStorage::post_ready`].
     ///
-    /// - A snapshot comes first, because it clears the log. The entries follow it, and then the hard state,
-    ///   whose commit index may refer to them.
-    /// - The Raft state is written if it has changed, and always with a snapshot. The term and vote are
-    ///   written even if the peer has no log or region yet.
+    /// - The entries of a `Ready` with a snapshot continue the log after that snapshot.
+    /// - raftdb ends up with the current Raft state, also after a snapshot, and even if the peer has no log
+    ///   or region yet. A `Ready` that changes nothing causes no write.
     /// - With a snapshot, kvdb also gets the apply state, and a copy of the Raft state as of the snapshot.
     ///   Without one, the apply state is not written, because the apply FSM may have stored a newer one.
-    /// - `sync_raft` is set if the `Ready` requires a sync, and is never cleared.
+    /// - The round syncs raftdb exactly if the `Ready` of at least one of its peers requires it.
     ///
     /// # Crash
     ///

@@ -19,13 +19,12 @@ use crate::raftstore::{Error, Result};
 
 impl PeerStorage {
     /// Returns the generated snapshot, if one is ready and still usable (`is_of_use`). That ends the request,
-    /// and the state returns to `SnapState::Relax`.
+    /// so each snapshot is returned only once. Never blocks.
     ///
-    /// Otherwise requests a new snapshot, unless a request is already in progress. The peer collects the
-    /// request with [`PeerStorage::take_gen_snap_task`], and sends it to the apply FSM.
-    ///
-    /// If the generation fails or its task is dropped, the channel is disconnected, and the next call makes a
-    /// new request. A peer that is installing a snapshot makes no request.
+    /// After a call that returns no snapshot, exactly one request is in progress, which
+    /// [`PeerStorage::take_gen_snap_task`] hands out once. A request that failed, was dropped or produced an
+    /// unusable snapshot is no longer in progress. The exception is a peer that is installing a snapshot, or
+    /// whose installation was aborted: it makes no request.
     ///
     /// # Errors
     /// `SnapshotTemporarilyUnavailable` whenever there is no snapshot to return.
@@ -90,15 +89,13 @@ impl PeerStorage {
     /// touch the region's data. It adds the changes to `writes`, the write batches that are shared by all
     /// peers that are polled together:
     ///
-    /// - The peer's old states and log entries are deleted, also from the entry cache
-    ///   ([`PeerStorage::clear_meta`]). The region state becomes *Applying*, with the snapshot's region.
-    /// - raftdb records the index up to which the log has been deleted from disk. That record is set to the
-    ///   snapshot's index.
+    /// - Nothing remains of the peer's old states and log entries, on disk or in the entry cache.
+    /// - The region state becomes *Applying*, with the snapshot's region.
+    /// - The deleted index in raftdb shows that the log on disk starts right after the snapshot.
     ///
-    /// The new Raft state and apply state go into `ctx`, for [`PeerStorage::save_ready_state`] to write. In
-    /// `ctx`, the snapshot's last entry becomes the last, the applied and the truncated entry, and
-    /// `snap_region` is the snapshot's region. [`PeerStorage::post_ready`] later schedules the installation
-    /// of the data.
+    /// Afterwards `ctx` describes a peer of the snapshot's region that has committed, applied and compacted
+    /// its whole log, which ends with the snapshot's last entry. The caller persists the states in `ctx`.
+    /// [`PeerStorage::post_ready`] later schedules the installation of the data.
     ///
     /// # Crash
     ///

@@ -38,12 +38,11 @@ impl RaftLogGcRunner {
     /// # Crash
     ///
     /// The Raft log is the write-ahead log of kvdb. After a power failure, kvdb may be at an older state, and
-    /// needs the entries since then. kvdb is therefore synced *before* any entry is deleted. All truncated
-    /// states are read before that sync, so they are durable when the first entry is deleted.
+    /// needs the entries since then. An entry may therefore be deleted only if a truncated state that covers
+    /// it is durable. The apply FSM keeps writing newer states, without a sync, while this function runs.
     ///
     /// The *deleted index* in raftdb is the last index that has been deleted, so the deletions start after
-    /// it. Each batch updates the deleted index together with its deletions. If a batch is lost, the next
-    /// task repeats it.
+    /// it. After any crash, it matches the deletions that survived, and the next task does the rest.
     ///
     /// # Errors
     /// Fails if either engine fails.

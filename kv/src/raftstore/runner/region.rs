@@ -72,17 +72,19 @@ impl RegionRunner {
     /// Replaces the data of a region in the *Applying* state with its snapshot's data, and sets the state to
     /// *Normal*.
     ///
-    /// Does nothing if the region is in another state. If `job` is cancelled before `replace_data` has
-    /// finished, the region stays *Applying*.
+    /// Does nothing if the region is in another state. If `job` is cancelled before all data is replaced, the
+    /// region stays *Applying*.
     ///
     /// # Crash
     ///
-    /// The data is replaced without a sync. A final batch sets the state to *Normal* and deletes the
-    /// snapshot's copy of the Raft state, and then kvdb is synced.
+    /// After any crash, kvdb is in one of two states:
     ///
-    /// Batches survive a power failure in order. If the final batch survives, so does all the data. If it is
-    /// lost, the next startup finds *Applying* and repeats the installation from the file. So the job is
-    /// marked *Finished*, and the file is deleted, only after the sync.
+    /// - The region is *Applying*, and has the snapshot's copy of the Raft state. The next startup repeats
+    ///   the installation from the file.
+    /// - The region is *Normal*, with all of the snapshot's data and without that copy.
+    ///
+    /// The caller deletes the file once this function reports the installation, so the second state must be
+    /// durable by then. Unsynced batches survive a power failure in order.
     ///
     /// # Errors
     /// Fails if the engine fails, if the region's states cannot be read, or if the file is missing or

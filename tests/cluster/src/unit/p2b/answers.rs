@@ -103,7 +103,8 @@ const FIELDS: Promise = Promise::new(
 /// > The errors of `check_reads` for the current region
 const REJECTED: Promise = Promise::new(
     "kv::raftstore::operation::apply_committed::Apply::apply_entry, \
-     kv::raftstore::operation::write::Apply::exec_write, kv::raftstore::operation::read::Apply::exec_read",
+     kv::raftstore::operation::write::Apply::exec_write, kv::raftstore::operation::read::Apply::exec_read, \
+     kv::raftstore::operation::apply_committed::Apply::handle_committed_entries",
     "a command with an outdated epoch or a key outside the region is rejected when it is applied, and the \
      error has all its fields set",
     "the client could not correct its region cache",
@@ -189,7 +190,8 @@ fn any_entry_reveals_stale_commands() -> Check {
 ///
 /// > All regions in the round share the batch, so a rejected command must not remove anything from it.
 const NEIGHBOURS: Promise = Promise::new(
-    "kv::raftstore::operation::apply_committed::Apply::apply_entry, 2b-store.md#apply",
+    "kv::raftstore::operation::apply_committed::Apply::apply_entry, 2b-store.md#apply, \
+     kv::raftstore::operation::apply_committed::Apply::handle_committed_entries",
     "a command that is rejected when it is applied changes nothing, and does not affect the commands \
      before and after it",
     "one client's mistake would lose other clients' acknowledged writes",

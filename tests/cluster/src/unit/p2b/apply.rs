@@ -139,7 +139,8 @@ fn large_commands_survive() -> Check {
 ///
 /// > A new leader's empty entry changes no data.
 const WRITTEN: Promise = Promise::new(
-    "kv::raftstore::operation::apply_committed::Apply::apply_entry",
+    "kv::raftstore::operation::apply_committed::Apply::apply_entry, \
+     kv::raftstore::operation::apply_committed::Apply::handle_committed_entries",
     "the applied index on disk advances with every entry, including empty ones",
     "a restart would apply those entries again",
 );
@@ -443,7 +444,8 @@ pub fn answers_come_after_the_write() -> Check {
 ///
 /// > A rejected command changes only the applied index, and does so on every replica.
 const ATOMIC: Promise = Promise::new(
-    "2b-store.md#write, kv::raftstore::operation::apply_committed::Apply::apply_entry",
+    "2b-store.md#write, kv::raftstore::operation::apply_committed::Apply::apply_entry, \
+     kv::raftstore::operation::apply_committed::Apply::handle_committed_entries",
     "if one request of a command is invalid, none is executed, and the applied index still advances",
     "clients would see half of a batch, or replicas would stop at an entry that they can never apply",
 );
@@ -479,7 +481,8 @@ pub fn refused_command_changes_nothing() -> Check {
 ///
 /// > An entry that cannot be decoded means that the log is corrupt, and the store stops.
 const NO_COMMAND: Promise = Promise::new(
-    "kv::raftstore::operation::apply_committed::Apply::apply_entry, 2b-store.md#apply",
+    "kv::raftstore::operation::apply_committed::Apply::apply_entry, 2b-store.md#apply, \
+     kv::raftstore::operation::apply_committed::Apply::handle_committed_entries",
     "an entry that cannot be decoded as a command stops the store, and does not count as applied",
     "the other replicas would execute it, and this one would diverge permanently",
 );
@@ -508,7 +511,8 @@ pub fn damaged_entry_stops_the_store() -> Check {
 ///
 /// > or if its epoch does not match in the parts that `CommandBody::epoch_parts` names
 const CHECKED_AGAIN: Promise = Promise::new(
-    "2b-store.md#invariants-to-keep-in-mind, kv::raftstore::operation::apply_committed::Apply::apply_entry",
+    "2b-store.md#invariants-to-keep-in-mind, kv::raftstore::operation::apply_committed::Apply::apply_entry, \
+     kv::raftstore::operation::apply_committed::Apply::handle_committed_entries",
     "every peer rejects a command whose epoch no longer matches the region's when it is applied",
     "after a split, a command would write keys that the region no longer owns",
 );

@@ -16,7 +16,7 @@ use crate::unit::fixture::words::{INIT, ME, THREE, TWO, command, get, put, snap,
 use crate::unit::{Check, Promise, ensure};
 use crate::witness::call;
 
-/// > Raft is advanced, and the confirmed reads are served (`Peer::on_read_states`).
+/// > The reads that it confirms no longer wait for Raft.
 ///
 /// > With read index, the leader confirms its leadership with a round of heartbeats, and then reads locally,
 /// > once it has applied everything that was committed when the read arrived.
@@ -112,7 +112,7 @@ pub(super) fn reads_wait_for_what_is_committed() -> Check {
 
 /// > With a lease, it skips even the heartbeats for a limited time after a majority has responded.
 ///
-/// > Calls `on_role_changed` if the leader or the role has changed.
+/// > The read lease, the leader's timers and the rest of the store follow any change of leader or role.
 ///
 /// > Revokes this peer's read lease
 ///

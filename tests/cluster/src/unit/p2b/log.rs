@@ -31,9 +31,9 @@ pub fn entries_are_written() -> Check {
     fixture.reopen(Tail::Lost, Tail::Lost)?.check_log(&WRITTEN, &all, "after a power loss")
 }
 
-/// > Records the index and term of the new last entry in `ctx`.
+/// > `ctx` describes a log that ends with the last new entry, in both index and term.
 ///
-/// > The Raft state is written if it has changed
+/// > raftdb ends up with the current Raft state
 ///
 /// > Adds everything in `ready` that must be persisted to the round's writes.
 const LAST_INDEX: Promise = Promise::new(
@@ -74,7 +74,7 @@ pub fn last_index_is_saved() -> Check {
     Ok(())
 }
 
-/// > Old entries after the last new one were never committed, and must be deleted from disk.
+/// > Once `writes` are on disk, raftdb holds the new entries, and no entry after them.
 const TAIL: Promise = Promise::new(
     "kv::raftstore::peer_storage::entries::PeerStorage::append",
     "when new entries overwrite part of the log, all old entries after the last new entry are deleted from \
@@ -119,7 +119,7 @@ pub fn old_tail_is_deleted() -> Check {
     Ok(())
 }
 
-/// > Records the index and term of the new last entry in `ctx`.
+/// > `ctx` describes a log that ends with the last new entry, in both index and term.
 const LAST_TERM: Promise = Promise::new(
     "kv::raftstore::peer_storage::entries::PeerStorage::append",
     "the storage knows the term of the last entry as soon as the Ready with that entry is saved",
@@ -140,11 +140,11 @@ pub fn last_term_moves() -> Check {
     Ok(())
 }
 
-/// > Adds `entries` to the round's writes and to the entry cache.
+/// > Raft can read the new entries back without a disk read.
 ///
 /// > The entries are consecutive, and replace the existing log from their first index on.
 ///
-/// > Records the index and term of the new last entry in `ctx`.
+/// > `ctx` describes a log that ends with the last new entry, in both index and term.
 const SAME: Promise = Promise::new(
     "kv::raftstore::peer_storage::entries::PeerStorage::append",
     "the entry cache and the last index in memory match the log on disk",
@@ -177,7 +177,7 @@ pub fn memory_agrees_with_the_disk() -> Check {
     new_entries_are_read_from_memory()
 }
 
-/// > Adds `entries` to the round's writes and to the entry cache.
+/// > Raft can read the new entries back without a disk read.
 const FROM_MEMORY: Promise = Promise::new(
     "kv::raftstore::peer_storage::entries::PeerStorage::append",
     "entries that have just been written are read from memory",

@@ -13,7 +13,7 @@ use crate::unit::{Check, Promise};
 ///
 /// > The command that waits for exactly this entry gets the result, once the batch is written
 ///
-/// > Calls `on_role_changed` if the leader or the role has changed.
+/// > The read lease, the leader's timers and the rest of the store follow any change of leader or role.
 const SAME: Promise = Promise::new(
     "2b-store.md#invariants-to-keep-in-mind, kv::raftstore::operation::apply_committed::Apply::apply_entry, \
      kv::raftstore::operation::ready::Peer::handle_raft_ready_append",

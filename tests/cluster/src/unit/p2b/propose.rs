@@ -41,7 +41,7 @@ pub(in crate::unit) fn check_rejected_at_once(
     Ok(response)
 }
 
-/// > `NotLeader` if this peer is not the leader. The error names the leader if it is known.
+/// > `NotLeader` | This peer is not the leader. The error names the leader if it is known.
 ///
 /// > A rejected command gets its error immediately.
 const NOT_LEADER: Promise = Promise::new(
@@ -108,7 +108,7 @@ pub fn follower_names_the_leader() -> Check {
     Ok(())
 }
 
-/// > `StaleCommand` if the sender's term is more than one behind this peer's term (`is_term_stale`).
+/// > `StaleCommand` | The sender gave a term, and it is more than one behind this peer's.
 ///
 /// > A `known` of 0 means that the sender gave no term.
 const STALE_TERM: Promise = Promise::new(
@@ -152,7 +152,7 @@ pub fn old_term_is_stale() -> Check {
     Ok(())
 }
 
-/// > `StoreNotMatch` if the command is for another store.
+/// > `StoreNotMatch` | The command is for another store.
 const STORE: Promise = Promise::new(
     "kv::raftstore::operation::check::Peer::pre_propose_raft_command",
     "a command that is meant for another store is rejected with StoreNotMatch",
@@ -177,8 +177,7 @@ pub fn other_store_is_refused() -> Check {
     Ok(())
 }
 
-/// > `EpochNotMatch` if the command's epoch does not match the region's, in the parts that
-/// > `CommandBody::epoch_parts` names.
+/// > `EpochNotMatch` | The epoch differs from the region's in a part that the command depends on.
 ///
 /// > Each `EpochNotMatch` carries the current region.
 ///
@@ -230,7 +229,7 @@ pub fn other_epoch_is_refused() -> Check {
     Ok(())
 }
 
-/// > `KeyNotInRegion` if a key is outside the region (`check_keys`).
+/// > `KeyNotInRegion` | The command reads or writes a key outside the region.
 const KEY: Promise = Promise::new(
     "kv::raftstore::operation::check::Peer::pre_propose_raft_command",
     "a command with any key outside its region is rejected entirely, before it is proposed",

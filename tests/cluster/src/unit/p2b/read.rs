@@ -80,7 +80,7 @@ pub fn reads_take_their_turn() -> Check {
     Ok(())
 }
 
-/// > and a snapshot of the data for a `Snap`, as `serve` builds them
+/// > Returns a response of the matching type for each read, and a snapshot of the data for a `Snap`.
 ///
 /// > A get reads the column family that it names, and yields an empty value if the key is missing.
 const BY_FAMILY: Promise = Promise::new(

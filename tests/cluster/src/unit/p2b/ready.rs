@@ -134,7 +134,7 @@ fn check_state_survived(sent: &[Message], reborn: &Store) -> Check {
 
 /// > The applied index must therefore never be ahead of the persisted log.
 ///
-/// > `sync_raft` is set if the `Ready` requires a sync
+/// > The round syncs raftdb exactly if the `Ready` of at least one of its peers requires it.
 const LOG_FIRST: Promise = Promise::new(
     "2b-store.md#invariants-to-keep-in-mind, \
      kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
@@ -242,8 +242,7 @@ fn lone_leader_waits_for_its_write() -> Check {
     Ok(())
 }
 
-/// > The messages that had to wait for the writes are sent, each once (`Peer::send_messages`), and the
-/// > committed entries go to the apply FSM.
+/// > Its remaining messages reach the transport, and its committed entries the apply FSM, each once.
 const BOTH: Promise = Promise::new(
     "kv::raftstore::operation::ready::Peer::post_raft_ready",
     "the messages of a Ready are sent, and its committed entries are applied",
@@ -278,7 +277,7 @@ pub fn messages_and_committed_entries_go_together() -> Check {
 ///
 /// > Also records the entries in `self.handed`
 ///
-/// > The peer is woken up if Raft already has another `Ready`.
+/// > Work that Raft still has is done even if no further message or tick arrives.
 const ONCE: Promise = Promise::new(
     "kv::raftstore::operation::ready::Peer::apply_committed, \
      kv::raftstore::operation::ready::Peer::post_raft_ready",
@@ -349,7 +348,7 @@ fn raft_waits_for_the_apply_fsm() -> Check {
     Ok(())
 }
 
-/// > The peer is woken up if Raft already has another `Ready`.
+/// > Work that Raft still has is done even if no further message or tick arrives.
 ///
 /// > The command that waits for exactly this entry gets the result, once the batch is written
 const GOES_ON: Promise = Promise::new(
@@ -378,8 +377,7 @@ pub fn lone_peer_goes_on_by_itself() -> Check {
     Ok(())
 }
 
-/// > The messages that had to wait for the writes are sent, each once (`Peer::send_messages`), and the
-/// > committed entries go to the apply FSM.
+/// > Its remaining messages reach the transport, and its committed entries the apply FSM, each once.
 ///
 /// > The command that waits for exactly this entry gets the result, once the batch is written
 const EVERYBODY: Promise = Promise::new(

@@ -93,13 +93,13 @@ fn expected_error(fault: Fault, region: &Region, key: &str) -> errorpb::Error {
     told
 }
 
-/// > Returns the first of these errors that applies
+/// > If several are, the highest row wins.
 ///
-/// > `EpochNotMatch` if the command is for another peer.
+/// > `EpochNotMatch` | The command is for another peer.
 ///
 /// > Each `EpochNotMatch` carries the current region.
 ///
-/// > `KeyNotInRegion` if a key is outside the region (`check_keys`).
+/// > `KeyNotInRegion` | The command reads or writes a key outside the region.
 const IN_ORDER: Promise = Promise::new(
     "kv::raftstore::operation::check::Peer::pre_propose_raft_command",
     "an invalid command is rejected before it is proposed; the error has all its fields set, and reports the \

@@ -9,11 +9,11 @@ use crate::unit::fixture::power::Tail;
 use crate::unit::fixture::words::{ME, THREE, TWO, entries, hard, hard_state, ids, log, ready};
 use crate::unit::{Check, Promise, ensure};
 
-/// > The Raft state is written if it has changed
+/// > raftdb ends up with the current Raft state
 ///
-/// > The term and vote are written even if the peer has no log or region yet.
+/// > even if the peer has no log or region yet.
 ///
-/// > `sync_raft` is set if the `Ready` requires a sync
+/// > The round syncs raftdb exactly if the `Ready` of at least one of its peers requires it.
 const HARD_STATE: Promise = Promise::new(
     "kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "term, vote and commit index are written when they change, with entries or without",
@@ -55,7 +55,7 @@ pub fn vote_of_a_new_peer_is_saved() -> Check {
     Ok(())
 }
 
-/// > The Raft state is written if it has changed
+/// > raftdb ends up with the current Raft state
 ///
 /// > the Raft state, which is the term, the vote, the commit index and the last index
 const COMMIT: Promise = Promise::new(
@@ -109,7 +109,7 @@ pub fn entries_and_hard_state_are_saved() -> Check {
     Ok(())
 }
 
-/// > `sync_raft` is set if the `Ready` requires a sync, and is never cleared.
+/// > The round syncs raftdb exactly if the `Ready` of at least one of its peers requires it.
 const SYNC: Promise = Promise::new(
     "kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "if a Ready must be synced, the shared write batch is synced, whatever other peers add to it",

@@ -14,7 +14,8 @@ use crate::unit::{Check, Promise, ensure, story};
 ///
 /// > Every peer applies each entry once, in log order, with the same result.
 const STOPS: Promise = Promise::new(
-    "kv::raftstore::operation::apply_committed::Apply::apply_entry, 2b-store.md#invariants-to-keep-in-mind",
+    "kv::raftstore::operation::apply_committed::Apply::apply_entry, 2b-store.md#invariants-to-keep-in-mind, \
+     kv::raftstore::operation::apply_committed::Apply::handle_committed_entries",
     "an entry that fails because of the engine stops the store, and does not count as applied",
     "the other replicas would execute it, and this one would diverge permanently",
 );

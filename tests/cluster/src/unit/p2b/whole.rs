@@ -87,7 +87,7 @@ pub fn confirmed_reads_are_served() -> Check {
     by_quorum::lease_is_not_shared_in_a_split()
 }
 
-/// > Calls `on_role_changed` if the leader or the role has changed.
+/// > The read lease, the leader's timers and the rest of the store follow any change of leader or role.
 ///
 /// > records the new leader in the store's shared metadata
 const ROLE: Promise = Promise::new(
@@ -164,7 +164,7 @@ fn check_role_is_reported(store: &Store, when: &str) -> Check {
     Ok(())
 }
 
-/// > Calls `on_role_changed` if the leader or the role has changed.
+/// > The read lease, the leader's timers and the rest of the store follow any change of leader or role.
 ///
 /// > If this peer is now the leader, starts its timers for log compaction, split checks and consistency
 /// > checks.
@@ -214,7 +214,7 @@ fn leader_runs_periodic_jobs() -> Check {
 
 /// > All regions in the round share the batch, so a rejected command must not remove anything from it.
 ///
-/// > `KeyNotInRegion` if a key is outside the region
+/// > `KeyNotInRegion` | The command reads or writes a key outside the region.
 ///
 /// > Every acknowledged write is therefore recovered, however much unsynced data each database has lost.
 const APART: Promise = Promise::new(
@@ -301,7 +301,7 @@ pub fn majority_serves_while_a_follower_is_away() -> Check {
     Ok(())
 }
 
-/// > The peer is woken up if Raft already has another `Ready`.
+/// > Work that Raft still has is done even if no further message or tick arrives.
 ///
 /// > Also records the entries in `self.handed`
 const GOES_ON: Promise = Promise::new(

@@ -127,8 +127,8 @@ pub fn all_requests_are_carried_out() -> Check {
 
 /// > Removes all keys of `start..end`.
 ///
-/// > A range deletion (`delete_range`) also removes the keys that earlier commands and earlier writes of this
-/// > command have put.
+/// > A range deletion also removes the keys that earlier commands and earlier writes of this command have
+/// > put.
 const RANGE: Promise = Promise::new(
     "kv::modify::Modify, kv::raftstore::operation::write::Apply::exec_write",
     "a range deletion removes the keys from its start (inclusive) to its end (exclusive), including keys \

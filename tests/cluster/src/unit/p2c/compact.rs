@@ -26,15 +26,20 @@ use crate::unit::fixture::words::{
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::call;
 
-/// > The log is too large. That means that `applied_index - first_index` is at least
-/// > `raft_log_gc_count_limit`, or that `bytes` is at least `raft_log_gc_bytes_limit`.
+/// > The log is too large if `applied_index` is at least `raft_log_gc_count_limit` past `first_index`, or if
+/// > `bytes` is at least `raft_log_gc_bytes_limit`.
 ///
-/// > Enough entries have reached all peers: `replicated_index - first_index` exceeds `raft_log_gc_threshold`.
+/// > A log that is not too large is compacted only if `replicated_index` is more than `raft_log_gc_threshold`
+/// > past `first_index`.
 ///
-/// > The target is capped at `last_free_index`. The result is one less than the target, so that the log is
-/// > never empty.
+/// > A compaction removes at least one entry, and as many as these rules allow
 ///
-/// > A difference of indexes that would be negative counts as 0.
+/// > The entries from `last_free_index` on always stay.
+///
+/// > The entries from `replicated_index` on stay for the slowest peer, except in the older half of a log that
+/// > is too large. The newer half starts midway between `first_index` and `applied_index`, rounded down.
+///
+/// > Any of the other indexes may be below `first_index`.
 const WHEN: Promise = Promise::new(
     "kv::raftstore::operation::compact_log::compact_index",
     "a log that exceeds its count or size limit is compacted by at least half, even past lagging followers. \
@@ -137,7 +142,8 @@ const EVERYWHERE: Promise = Promise::new(
     "kv::raftstore::operation::compact_log::Apply::exec_compact_log, \
      kv::raftstore::operation::compact_log::Peer::on_ready_compact_log, \
      kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries, \
-     kv::raftstore::operation::apply_committed::Apply::apply_entry",
+     kv::raftstore::operation::apply_committed::Apply::apply_entry, \
+     kv::raftstore::operation::apply_committed::Apply::handle_committed_entries",
     "every peer that applies CompactLog sets its truncated state to the command's index and term; exactly \
      the entries up to that index are then deleted from disk",
     "the log would grow forever, or the next append would be rejected because a term is unknown",
@@ -242,7 +248,8 @@ const ANSWERED: Promise = Promise::new(
 /// > A rejected command changes only the applied index, and does so on every replica.
 const FORWARD: Promise = Promise::new(
     "kv::raftstore::operation::compact_log::Apply::exec_compact_log, \
-     kv::raftstore::operation::apply_committed::Apply::apply_entry",
+     kv::raftstore::operation::apply_committed::Apply::apply_entry, \
+     kv::raftstore::operation::apply_committed::Apply::handle_committed_entries",
     "a CompactLog has no effect if it would move the truncated index backwards or past the applied index, \
      or if it has no term",
     "a peer would claim to have entries that are deleted, or lose entries that it has not applied",
@@ -290,8 +297,8 @@ pub fn truncated_index_never_moves_back() -> Check {
     Ok(())
 }
 
-/// > kvdb is therefore synced before any entry is deleted. All truncated states are read before that sync, so
-/// > they are durable when the first entry is deleted.
+/// > An entry may therefore be deleted only if a truncated state that covers it is durable. The apply FSM
+/// > keeps writing newer states, without a sync, while this function runs.
 const SYNCED: Promise = Promise::new(
     "kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
     "an entry is deleted only after kvdb has synced both the entry's changes and the truncated state that \
@@ -340,7 +347,7 @@ fn deleted_entries(batch: &WriteBatch) -> Vec<u64> {
     (0..40).filter(deleted).collect()
 }
 
-/// > Each batch updates the deleted index together with its deletions.
+/// > After any crash, it matches the deletions that survived, and the next task does the rest.
 const REMEMBERS: Promise = Promise::new(
     "kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
     "the batch that deletes entries also records the index up to which they are deleted",
@@ -538,7 +545,8 @@ pub fn worker_deletes_no_more_than_it_may() -> Check {
 
 /// > The leader periodically checks the length of its log, and proposes a `CompactLog` command
 ///
-/// > Enough entries have reached all peers: `replicated_index - first_index` exceeds `raft_log_gc_threshold`.
+/// > A log that is not too large is compacted only if `replicated_index` is more than `raft_log_gc_threshold`
+/// > past `first_index`.
 ///
 /// > Schedules a task that deletes the entries of an applied log compaction from disk.
 const BY_ITSELF: Promise = Promise::new(

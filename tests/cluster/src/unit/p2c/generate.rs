@@ -33,7 +33,7 @@ fn peer() -> Check<StorageFixture> {
 /// > The first call starts the generation and returns `SnapshotTemporarilyUnavailable`. A later call returns
 /// > the finished snapshot.
 ///
-/// > Otherwise requests a new snapshot, unless a request is already in progress.
+/// > After a call that returns no snapshot, exactly one request is in progress
 const ONE: Promise = Promise::new(
     "2c-store.md#generate, kv::raftstore::peer_storage::snapshot::PeerStorage::generated_snapshot",
     "the first call to snapshot() starts a generation task and reports that no snapshot is available; \
@@ -81,10 +81,9 @@ pub fn snapshot_is_asked_for_once() -> Check {
     Ok(())
 }
 
-/// > If the generation fails or its task is dropped, the channel is disconnected, and the next call makes a
-/// > new request.
+/// > A request that failed, was dropped or produced an unusable snapshot is no longer in progress.
 ///
-/// > Otherwise requests a new snapshot, unless a request is already in progress.
+/// > After a call that returns no snapshot, exactly one request is in progress
 const AGAIN: Promise = Promise::new(
     "kv::raftstore::peer_storage::snapshot::PeerStorage::generated_snapshot",
     "if an attempt to generate a snapshot fails or its result is outdated, another is started when Raft asks \
@@ -115,9 +114,10 @@ pub fn failed_attempt_is_repeated() -> Check {
     Ok(())
 }
 
-/// > That ends the request, and the state returns to `SnapState::Relax`.
+/// > That ends the request, so each snapshot is returned only once.
 ///
-/// > A peer that is installing a snapshot makes no request.
+/// > The exception is a peer that is installing a snapshot, or whose installation was aborted: it makes no
+/// > request.
 const IN_TURN: Promise = Promise::new(
     "kv::raftstore::peer_storage::snapshot::PeerStorage::generated_snapshot",
     "returning a snapshot ends its request, so the next call starts a new task; no task is started while a \

@@ -72,8 +72,7 @@ fn check_data(store: &Store, promise: &Promise, expected: &Data, when: &str) -> 
 /// > Replaces the data of a region in the Applying state with its snapshot's data, and sets the state to
 /// > Normal.
 ///
-/// > A final batch sets the state to Normal and deletes the snapshot's copy of the Raft state, and then kvdb
-/// > is synced.
+/// > The region is Normal, with all of the snapshot's data and without that copy.
 const REPLACED: Promise = Promise::new(
     "kv::raftstore::runner::region::RegionRunner::install",
     "a snapshot replaces all data of the region: the old data is deleted, and all data in the file is \
@@ -100,10 +99,10 @@ pub fn snapshot_replaces_the_data() -> Check {
     Ok(())
 }
 
-/// > A final batch sets the state to Normal and deletes the snapshot's copy of the Raft state, and then kvdb
-/// > is synced.
+/// > The region is Normal, with all of the snapshot's data and without that copy.
 ///
-/// > So the job is marked Finished, and the file is deleted, only after the sync.
+/// > The caller deletes the file once this function reports the installation, so the second state must be
+/// > durable by then.
 const CLEAN: Promise = Promise::new(
     "kv::raftstore::runner::region::RegionRunner::install",
     "once the data is installed, the region is Normal, and both the copy of the Raft state in kvdb and the \
@@ -161,10 +160,10 @@ fn run_install_job(store: &Store, engines: Engines, job: &Arc<task::Job>) -> (ta
     })
 }
 
-/// > A `Ready` with a snapshot is different. This function calls `Peer::on_snapshot_accepted` for it.
+/// > If the `Ready` has a snapshot, the rest of the store must learn of it
 ///
-/// > In `ctx`, the snapshot's last entry becomes the last, the applied and the truncated entry, and
-/// > `snap_region` is the snapshot's region.
+/// > Afterwards `ctx` describes a peer of the snapshot's region that has committed, applied and compacted its
+/// > whole log, which ends with the snapshot's last entry.
 const KNOWN: Promise = Promise::new(
     "kv::raftstore::operation::ready::Peer::post_raft_ready, \
      kv::raftstore::peer_storage::snapshot::PeerStorage::apply_snapshot",
@@ -202,11 +201,11 @@ fn snapshot_resets_size_estimate() -> Check {
     Ok(())
 }
 
-/// > Its messages and committed entries must wait until the snapshot is installed.
+/// > Its messages and committed entries must wait until the snapshot is installed
 ///
-/// > Sends the apply FSM a `Registration` message, which resets it to the peer's new region and apply state.
+/// > later entries are applied to its region and apply state.
 ///
-/// > Wakes the peer, because it has taken no `Ready` during the installation.
+/// > work that Raft has gathered meanwhile is done even if no further message or tick arrives.
 const WAITS: Promise = Promise::new(
     "kv::raftstore::operation::ready::Peer::post_raft_ready, \
      kv::raftstore::operation::snapshot::Peer::on_snapshot_applied",
@@ -276,9 +275,9 @@ pub fn peer_waits_for_its_data() -> Check {
     store.has_not_lied()
 }
 
-/// > Reports the new applied index to Raft.
+/// > Raft and the apply FSM both continue from the snapshot: they count its entries as applied
 ///
-/// > Sends the messages and the committed entries that were held back during the installation.
+/// > The messages and committed entries that waited for it are delivered
 const GOES_ON: Promise = Promise::new(
     "kv::raftstore::operation::snapshot::Peer::on_snapshot_applied",
     "once the data is installed, Raft is told that the snapshot is applied, and the leader gets an \
@@ -452,7 +451,7 @@ const ANYWHERE: Promise = Promise::new(
     "the store would be lost permanently or, worse, serve partial data",
 );
 
-/// > If `job` is cancelled before `replace_data` has finished, the region stays Applying.
+/// > If `job` is cancelled before all data is replaced, the region stays Applying.
 const CANCELLED: Promise = Promise::new(
     "kv::raftstore::runner::region::RegionRunner::install",
     "a cancelled installation leaves the region in the state Applying, so that a restart repeats it",

@@ -67,10 +67,9 @@ fn log_extent(image: &Image, region_id: u64) -> (u64, u64, u64) {
     (first.unwrap_or(0), last.unwrap_or(0), indexes.len() as u64)
 }
 
-/// > In kvdb: the region state, the apply state, and the copy of the Raft state that is saved with a
-/// > snapshot.
+/// > In kvdb: every state of the peer, including any that an unfinished snapshot installation has left.
 ///
-/// > In raftdb: the log, the Raft state, and the record of how far the log has been deleted.
+/// > In raftdb: everything that is stored for the region
 const FORGOTTEN: Promise = Promise::new(
     "kv::raftstore::peer_storage::clear::clear_meta",
     "`clear_meta` deletes all of a region's metadata and nothing else. In kvdb, that is the region state, \
@@ -157,8 +156,7 @@ fn run_log_gc(disks: &Disks, ends: &[(u64, u64)]) -> Vec<StoreEvent> {
 ///
 /// > The deleted index in raftdb is the last index that has been deleted
 ///
-/// > Each batch updates the deleted index together with its deletions. If a batch is lost, the next task
-/// > repeats it.
+/// > After any crash, it matches the deletions that survived, and the next task does the rest.
 const STOPPED: Promise = Promise::new(
     "kv::raftstore::runner::raftlog_gc::RaftLogGcRunner::delete_entries",
     "the log GC worker handles the tasks of all regions. If it is stopped between any two writes, entries \
@@ -286,8 +284,8 @@ fn check_entries(disks: &Disks, is_done: bool) -> Check {
     Ok(())
 }
 
-/// > The log is too large. That means that `applied_index - first_index` is at least
-/// > `raft_log_gc_count_limit`, or that `bytes` is at least `raft_log_gc_bytes_limit`.
+/// > The log is too large if `applied_index` is at least `raft_log_gc_count_limit` past `first_index`, or if
+/// > `bytes` is at least `raft_log_gc_bytes_limit`.
 ///
 /// > Sets the truncated state to `last`, the last entry to discard, and reports the compaction to the peer
 /// > FSM
@@ -378,8 +376,7 @@ pub fn size_of_the_log_is_known() -> Check {
     new_leader_knows_the_size()
 }
 
-/// > raftdb records the index up to which the log has been deleted from disk. That record is set to the
-/// > snapshot's index.
+/// > The deleted index in raftdb shows that the log on disk starts right after the snapshot.
 ///
 /// > The deleted index in raftdb is the last index that has been deleted, so the deletions start after it.
 pub(super) const BEGINS: Promise = Promise::new(

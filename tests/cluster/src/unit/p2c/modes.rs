@@ -16,8 +16,8 @@ use crate::unit::{Check, Promise};
 /// > Replaces the data of a region in the Applying state with its snapshot's data, and sets the state to
 /// > Normal.
 ///
-/// > In `ctx`, the snapshot's last entry becomes the last, the applied and the truncated entry, and
-/// > `snap_region` is the snapshot's region.
+/// > Afterwards `ctx` describes a peer of the snapshot's region that has committed, applied and compacted its
+/// > whole log, which ends with the snapshot's last entry.
 ///
 /// > Every peer applies each entry once, in log order, with the same result.
 const REPEATED: Promise = Promise::new(

@@ -47,12 +47,12 @@ fn state_of(image: &Image) -> (Option<PeerState>, Option<Region>) {
     (state.as_ref().map(|state| state.state()), state.and_then(|state| state.region))
 }
 
-/// > The peer's old states and log entries are deleted
+/// > Nothing remains of the peer's old states and log entries
 ///
 /// > The region state becomes Applying, with the snapshot's region.
 ///
-/// > In `ctx`, the snapshot's last entry becomes the last, the applied and the truncated entry, and
-/// > `snap_region` is the snapshot's region.
+/// > Afterwards `ctx` describes a peer of the snapshot's region that has committed, applied and compacted its
+/// > whole log, which ends with the snapshot's last entry.
 ///
 /// > With a snapshot, kvdb also gets the apply state
 pub(super) const STATES: Promise = Promise::new(
@@ -143,8 +143,8 @@ fn apply_state_stays_without_a_snapshot() -> Check {
 
 /// > The region state becomes Applying, with the snapshot's region.
 ///
-/// > In `ctx`, the snapshot's last entry becomes the last, the applied and the truncated entry, and
-/// > `snap_region` is the snapshot's region.
+/// > Afterwards `ctx` describes a peer of the snapshot's region that has committed, applied and compacted its
+/// > whole log, which ends with the snapshot's last entry.
 const NO_PEER: Promise = Promise::new(
     "kv::raftstore::peer_storage::snapshot::PeerStorage::apply_snapshot",
     "an uninitialized peer gets its region metadata and log indexes from its first snapshot",
@@ -175,8 +175,8 @@ pub fn new_peer_gets_its_states() -> Check {
 
 /// > `PeerStorage::post_ready` later schedules the installation of the data.
 ///
-/// > In `ctx`, the snapshot's last entry becomes the last, the applied and the truncated entry, and
-/// > `snap_region` is the snapshot's region.
+/// > Afterwards `ctx` describes a peer of the snapshot's region that has committed, applied and compacted its
+/// > whole log, which ends with the snapshot's last entry.
 ///
 /// > After both writes, the next startup finds Applying, and installs the data again from the beginning.
 const TASK: Promise = Promise::new(
@@ -220,7 +220,7 @@ pub fn data_is_asked_for() -> Check {
     Ok(())
 }
 
-/// > A snapshot comes first, because it clears the log. The entries follow it, and then the hard state
+/// > The entries of a `Ready` with a snapshot continue the log after that snapshot.
 const BEHIND: Promise = Promise::new(
     "kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
     "entries that come in the same Ready as the snapshot follow it in the log",
