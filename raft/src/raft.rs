@@ -119,7 +119,8 @@ impl<S: Storage> Raft<S> {
     }
 
     /// Advances the election timer of a peer that is not the leader. When the election timeout expires,
-    /// restarts the timer and campaigns (paper §5.2). A peer that cannot be elected only counts the ticks.
+    /// restarts the timer and campaigns as on `MsgHup`, so pre-vote and check-quorum apply (paper §5.2). A
+    /// peer that cannot be elected only counts the ticks.
     fn tick_election(&mut self) {
         self.election_elapsed.0 += 1;
         if self.election_elapsed >= self.election_timeout && self.is_promotable() {
@@ -316,6 +317,9 @@ impl<S: Storage> Raft<S> {
     /// Becomes the leader of the current term, with no knowledge of the followers' logs. Appends an empty
     /// entry and sends it to all other members. That entry announces the new leader, and committing it
     /// commits all entries of earlier terms (paper §5.4.2, §8).
+    ///
+    /// The leader's timers start from zero. From part 3A on, it accepts no membership change until it has
+    /// applied the log that it inherited, which may contain one.
     pub(crate) fn become_leader(&mut self) {
         assert_eq!(self.role(), Role::Candidate, "only a candidate can become leader");
         self.reset(self.term);

@@ -166,9 +166,10 @@ impl<S: Storage> Raft<S> {
     /// - A rejection means that the follower lacks the entry before the appended ones. The leader goes back
     ///   no further than the hint requires, and retries.
     ///
-    /// Responses may be duplicated, delayed and reordered. Stale responses and responses from non-members
-    /// change nothing. If the follower is the target of a leader transfer, it may now have caught up
-    /// (`maybe_finish_transfer`).
+    /// Any response from a member shows that it is active, which quorum checks and snapshots depend on.
+    /// Responses may be duplicated, delayed and reordered. Stale responses change nothing else, and responses
+    /// from non-members nothing at all. If the follower is the target of a leader transfer, it may now have
+    /// caught up (`maybe_finish_transfer`).
     pub(crate) fn handle_append_response(&mut self, answer: &Message) {
         let Some(was_paused) = self.on_response_from(answer.from) else { return };
         if answer.reject {
@@ -261,7 +262,8 @@ impl<S: Storage> Raft<S> {
 
     /// Handles a follower's response to a heartbeat. The follower is alive but may have missed messages, so
     /// one more append is allowed even if it was paused. That append is sent unless the follower is known to
-    /// have the whole log.
+    /// have the whole log. The follower counts as active, even while it waits for a snapshot. A response from
+    /// a non-member changes nothing.
     pub(crate) fn handle_heartbeat_response(&mut self, answer: &Message) {
         if self.on_response_from(answer.from).is_none() {
             return;

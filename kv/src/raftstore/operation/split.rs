@@ -130,8 +130,7 @@ impl Peer {
     /// - This peer has its smaller region. The peer FSM notices that, and measures the region again.
     /// - The store starts a peer for each region in `born`.
     /// - The data of the new regions that are not in `born` is deleted. The deletion must never erase a
-    ///   snapshot, which another peer may install in such a range as soon as the store map releases it. The
-    ///   region worker runs deletions and installations in the order in which they are scheduled.
+    ///   snapshot, which another peer may install in such a range as soon as the store map releases it.
     pub fn on_ready_split(&mut self, ctx: &StoreContext, parts: &[Arc<Region>], born: &[u64]) {
         let own_id = self.region_id();
         let is_here = |part: &Arc<Region>| part.id == own_id || born.contains(&part.id);
