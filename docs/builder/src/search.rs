@@ -1,4 +1,5 @@
-//! Keeps hints and answers out of the book's search, whose results quote the text around each match.
+//! Builds the book's search index. It finds functions by their bare names, and omits hints and answers,
+//! because results quote the text around each match.
 //!
 //! mdBook indexes all the text that it renders. So the book is rendered twice: first without the hints, for
 //! the index, and then in full.
@@ -19,7 +20,8 @@ pub fn render_book(root: &Path) -> Result<()> {
     let mut searchable = MDBook::load(root)?;
     searchable.book.for_each_chapter_mut(|chapter| {
         let is_hint = chapter.path.as_ref().is_some_and(|path| path.starts_with(HINTS));
-        chapter.content = if is_hint { String::new() } else { without_folded_text(&chapter.content) };
+        chapter.content =
+            if is_hint { String::new() } else { with_bare_names(&without_folded_text(&chapter.content)) };
     });
     searchable.build().context("mdBook failed")?;
     let index_file = searchable.build_dir_for("html").join("searchindex.js");
@@ -43,6 +45,25 @@ fn without_folded_text(markdown: &str) -> String {
         !is_folded
     };
     markdown.split_inclusive('\n').filter(is_visible).collect()
+}
+
+/// Returns `markdown` with the bare names after each code span that has paths, as in "`Raft::tick` (tick)".
+/// The search splits words only at spaces and hyphens, and matches only the start of a word.
+fn with_bare_names(markdown: &str) -> String {
+    let mut text = String::new();
+    for line in markdown.split_inclusive('\n') {
+        for (n, piece) in line.split_inclusive('`').enumerate() {
+            text.push_str(piece);
+            // A changed heading would get another anchor than it has in the full book.
+            if n % 2 == 1 && piece.ends_with('`') && !line.starts_with('#') {
+                let rests = piece.split("::").skip(1);
+                let names =
+                    rests.filter_map(|rest| rest.split(|c: char| !c.is_alphanumeric() && c != '_').next());
+                text.extend(names.filter(|name| !name.is_empty()).flat_map(|name| [" (", name, ")"]));
+            }
+        }
+    }
+    text
 }
 
 #[cfg(test)]
@@ -77,6 +98,14 @@ mod tests {
         for word in ["nested", "folded", "spoiler"] {
             assert!(book.contains(word) && !index.contains(word), "{word}");
         }
+    }
+
+    #[test]
+    fn a_function_is_indexed_by_its_path_and_by_its_bare_name() {
+        let (index, book) = render(&[("a.md", "# `Raft::step`\n\nSee [`Raft::tick_election`](a.md).\n")]);
+        assert!(index.contains("Raft::tick_election (tick_election)"));
+        assert!(index.contains("\"a.html#raftstep\""));
+        assert!(!book.contains("(tick_election)"));
     }
 
     #[test]
