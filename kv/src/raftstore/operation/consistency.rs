@@ -27,7 +27,6 @@ use proto::raft_cmdpb::{AdminCmdType, AdminResponse, VerifyHashResponse};
 use proto::raft_serverpb::{ChecksumReport, ExtraMessage, ExtraMessageType, RaftMessage};
 
 use crate::raftstore::apply::{Apply, ApplyContext};
-use crate::raftstore::checksums::{CheckRound, Compared, Tally};
 use crate::raftstore::cmd_resp;
 use crate::raftstore::command::AdminCommand;
 use crate::raftstore::context::StoreContext;
@@ -35,6 +34,7 @@ use crate::raftstore::error::{Error, Result};
 use crate::raftstore::meta::region::find_peer_by_id;
 use crate::raftstore::msg::{CasualMsg, ExecResult, PeerMsg, RaftCommand};
 use crate::raftstore::peer::Peer;
+use crate::raftstore::peer::checksums::{CheckRound, Compared, Tally};
 use crate::raftstore::peer_message::{PeerContent, PeerMessage};
 use crate::raftstore::task::SnapshotTask;
 use crate::raftstore::ticker::PeerTick;

@@ -14,7 +14,7 @@
 //! # Safety
 //! Raft's logical clock stops in a hibernating peer. So the peer starts no election, and the period in which
 //! it ignores vote requests only gets longer. A leader's lease expires by the real clock
-//! ([`crate::raftstore::lease`]), whether or not the leader receives ticks. The first read after a
+//! ([`crate::raftstore::peer::lease`]), whether or not the leader receives ticks. The first read after a
 //! hibernation therefore waits for a round of heartbeats (`Peer::waits_for_lease`).
 //!
 //! # Leader failure

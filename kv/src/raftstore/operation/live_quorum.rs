@@ -32,8 +32,8 @@ use crate::raftstore::error::Error;
 use crate::raftstore::meta::region::{check_region_epoch, find_peer_by_id};
 use crate::raftstore::msg::RaftCommand;
 use crate::raftstore::peer::Peer;
+use crate::raftstore::peer::quorum_probe::{QuorumProbe, is_probe_context, probe_context};
 use crate::raftstore::peer_message::{PeerContent, PeerMessage};
-use crate::raftstore::quorum_probe::{QuorumProbe, is_probe_context, probe_context};
 
 /// The reason why a voter failed the leader's health check before a membership change. The leader proposes
 /// the change only if a majority of the future voters passes that check.

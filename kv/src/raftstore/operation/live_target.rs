@@ -29,8 +29,8 @@ use crate::raftstore::context::StoreContext;
 use crate::raftstore::error::Error;
 use crate::raftstore::msg::RaftCommand;
 use crate::raftstore::peer::Peer;
+use crate::raftstore::peer::quorum_probe::{Attempt, TransferProbe, is_transfer_context, transfer_context};
 use crate::raftstore::peer_message::{PeerContent, PeerMessage};
-use crate::raftstore::quorum_probe::{Attempt, TransferProbe, is_transfer_context, transfer_context};
 
 impl Peer {
     /// Handles a request from a client or the scheduler to transfer the leadership to `to`.

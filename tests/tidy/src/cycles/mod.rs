@@ -21,7 +21,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use modules::Crate;
+pub use modules::Crate;
 
 use crate::exceptions::is_excepted;
 use crate::tree::{Tree, complain};
@@ -50,7 +50,7 @@ fn no_crate_has_an_import_cycle() {
 }
 
 /// Returns the root files of all libraries, programs, tests, examples and benchmarks.
-fn crate_roots(tree: &Tree) -> BTreeSet<String> {
+pub fn crate_roots(tree: &Tree) -> BTreeSet<String> {
     let mut roots = BTreeSet::new();
     for manifest in &tree.files {
         let Some(package) = manifest.path.strip_suffix("/Cargo.toml") else { continue };

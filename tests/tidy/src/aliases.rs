@@ -1,0 +1,26 @@
+//! Checks that no crate uses the aliases that it keeps for earlier releases. They are hidden from its
+//! documentation, so a reader could not look them up.
+
+use crate::cycles::{Crate, crate_roots};
+use crate::exceptions::is_excepted;
+use crate::tree::{Tree, complain};
+
+#[test]
+fn no_crate_uses_its_own_old_names() {
+    let tree = Tree::read();
+    let load = |root: &String| Crate::load(root, &|path| tree.text(path));
+    let crates: Vec<Crate> = crate_roots(&tree).iter().map(load).collect();
+    let old = crates.iter().flat_map(Crate::old_paths).filter(|(file, ..)| !is_excepted("aliases", file));
+    complain(old.map(|(file, line, path)| {
+        format!("{file}:{line}: `{path}` uses an alias for an earlier release: use the current path")
+    }));
+}
+
+#[test]
+fn old_names_of_modules_and_types_are_found() {
+    let lib = "mod a { pub struct A; #[doc(hidden)] pub type B = A; } #[doc(hidden)] pub use a as old; \
+               fn f(_: crate::a::A, _: crate::old::A, _: a::B) {}";
+    let krate = Crate::load("src/lib.rs", &|_| Some(lib));
+    let paths: Vec<String> = krate.old_paths().into_iter().map(|(.., path)| path).collect();
+    assert_eq!(paths, ["crate::old::A", "a::B"]);
+}
