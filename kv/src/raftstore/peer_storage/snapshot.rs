@@ -89,7 +89,8 @@ impl PeerStorage {
     /// touch the region's data. It adds the changes to `writes`, the write batches that are shared by all
     /// peers that are polled together:
     ///
-    /// - Nothing remains of the peer's old states and log entries, on disk or in the entry cache.
+    /// - Nothing remains of the peer's old states and log entries, on disk or in the entry cache, except
+    ///   its term and vote.
     /// - The region state becomes *Applying*, with the snapshot's region.
     /// - The deleted index in raftdb shows that the log on disk starts right after the snapshot.
     ///

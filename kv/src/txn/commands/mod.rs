@@ -13,7 +13,7 @@
 //! | `collect_garbage.rs` | the store itself, to delete old versions |
 //!
 //! Clients retry requests that got no response, so any command may be duplicated or delayed. Commands must
-//! therefore be idempotent: a duplicate has no further effect and gets the same response.
+//! therefore be idempotent: a duplicate has no further effect.
 
 mod check_txn_status;
 mod cleanup;
