@@ -9,8 +9,8 @@ use crate::types::{NONE, Ticks};
 impl<S: Storage> Raft<S> {
     /// Handles a request to transfer the leadership to the peer `message.from`, the transferee.
     ///
-    /// A follower forwards the request to its leader, if it knows one. It leaves `from` unchanged. It sets
-    /// the message's term to its own, because a request that the local application made carries no term.
+    /// A follower forwards the request to its leader, if it knows one. The forwarded request still names the
+    /// transferee, and carries the follower's term even if the local application made it without one.
     ///
     /// The leader stops accepting proposals, brings the transferee's log up to date, and then tells it to
     /// campaign. A request for another voter replaces the transfer in progress, and a request for the leader
@@ -67,7 +67,8 @@ impl<S: Storage> Raft<S> {
     }
 
     /// Handles `MsgTimeoutNow` by campaigning immediately (`hup_for_transfer`). Voters respond to this
-    /// campaign even if they have just heard from the leader. A peer that cannot be elected ignores the
+    /// campaign even if they have just heard from the leader, and it has no pre-vote. At the open level, you
+    /// write the function that starts it. A peer that cannot be elected ignores the
     /// message.
     pub(crate) fn handle_timeout_now(&mut self, _message: &Message) {
         self.hup_for_transfer();
