@@ -18,7 +18,8 @@ help-staff:
 	@echo '                            class page, the gradebook and feedback; resumable;'
 	@echo '                            COMPARE=dir also looks for copies from that class'
 	@echo '  make gradebook OUT=grades ROSTER=roster.csv'
-	@echo '                            applies deadlines and overrides, without grading'
+	@echo '                            applies deadlines and overrides, without grading;'
+	@echo '                            PART=2b limits the import files to that part'
 	@echo '  make audit PART=2b SUBMISSIONS=folder OUT=grades SAMPLE=5'
 	@echo '                            verifies the signatures, and grades 5 % again'
 	@echo '  All of them: KEY=course.key BASE=n JOBS=n COURSE=dir'
@@ -77,7 +78,7 @@ grade-all:
 		$(if $(COMPARE),--compare="$$COMPARE")
 
 gradebook:
-	@$(GRADER) gradebook --out="$${OUT:-grades}" $(ROSTER_FLAG) $(COURSE_FLAG)
+	@$(GRADER) gradebook --out="$${OUT:-grades}" $(ROSTER_FLAG) $(COURSE_FLAG) $(if $(PART),--part="$$PART")
 
 audit:
 	@$(GRADER) audit $(call need,PART,make audit needs PART=2b) $(CLASS_FLAGS) $(if $(SAMPLE),--sample="$$SAMPLE") $(GRADER_FLAGS)

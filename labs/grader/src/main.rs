@@ -78,6 +78,10 @@ enum Command {
         /// folder.
         #[arg(long, value_name = "FILE")]
         roster: Option<PathBuf>,
+        /// Put only this part or group of parts into the import files, so that an import changes no other
+        /// grades on the platform.
+        #[arg(long, value_name = "PART")]
+        part: Option<String>,
         #[command(flatten)]
         course: CourseFlag,
     },
@@ -299,14 +303,13 @@ fn run(command: Command) -> Result<u8> {
             }
             grade_all::grade_and_compare(&mut how.grader()?, &download, students, &compare, &out)
         }
-        Command::Gradebook { out, roster, course } => {
-            let roster = roster.map(|file| class::read_roster(&file, &out)).transpose()?;
+        Command::Gradebook { out, roster, part, course } => {
             let root = course.root()?;
             let course = Course::load(&root)?;
-            grade_all::summarize(
-                &class::rewrite(&out, roster, &course, &CourseConfig::load(&root, &course)?)?,
-                &out,
-            );
+            let config = CourseConfig::load(&root, &course)?;
+            let scores =
+                class::rewrite_for_import(&out, roster.as_deref(), part.as_deref(), &course, &config)?;
+            grade_all::summarize(&scores, &out);
             Ok(0)
         }
         Command::Audit { how, input, out, sample } => {

@@ -2,8 +2,10 @@
 
 use std::cmp::Ordering;
 use std::fmt;
+use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
+use jiff::Timestamp;
 use jiff::civil::{Date, DateTime};
 use jiff::tz::{Offset, TimeZone};
 use serde::{Deserialize, Serialize};
@@ -30,6 +32,16 @@ const FILLERS: [&str; 19] = [
     "yue", "ri",
 ];
 
+const DAY_MINUTES: i64 = 24 * 60;
+
+/// The order of the numbers in a date such as `10/5/2026`.
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum DateOrder {
+    DayMonth,
+    MonthDay,
+}
+
 /// A date and a time of day. Without an offset from UTC, it is in the course's time zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
@@ -41,14 +53,19 @@ pub struct Time {
 impl Time {
     /// Parses the time of a submission, which must include the time of day.
     pub fn parse(text: &str) -> Result<Time> {
-        let (time, has_clock) = parse(text).with_context(|| parse_error_message(text))?;
+        Time::parse_in_order(text, None)
+    }
+
+    /// Does what [`Time::parse`] does, and reads an ambiguous date in `order`.
+    pub fn parse_in_order(text: &str, order: Option<DateOrder>) -> Result<Time> {
+        let (time, has_clock) = parse(text, order).with_context(|| parse_error_message(text))?;
         ensure!(has_clock, "`{text}` has no time of day: write it as in 2026-10-05 14:30");
         Ok(time)
     }
 
     /// Parses a deadline. A date alone means the end of that day.
-    pub fn parse_deadline(text: &str) -> Result<Time> {
-        let (time, _) = parse(text).with_context(|| parse_error_message(text))?;
+    pub fn parse_deadline(text: &str, order: Option<DateOrder>) -> Result<Time> {
+        let (time, _) = parse(text, order).with_context(|| parse_error_message(text))?;
         // Spreadsheets add this time to a date that had none.
         ensure!(
             time.civil.time() != jiff::civil::Time::midnight(),
@@ -57,16 +74,44 @@ impl Time {
         Ok(time)
     }
 
-    /// Returns whether this time has passed. If its time zone is unknown, it must have passed in all of them.
-    pub fn has_passed(self, zone: Option<&TimeZone>) -> bool {
-        let now = Time { civil: Offset::UTC.to_datetime(jiff::Timestamp::now()), offset: Some(Offset::UTC) };
-        let last_zone = TimeZone::fixed(Offset::constant(-12));
-        self.compare(now, zone.or(Some(&last_zone))) == Some(Ordering::Less)
+    pub fn now() -> Time {
+        Time::at(Timestamp::now(), &TimeZone::UTC)
     }
 
-    /// Returns this time `days` calendar days later.
-    pub fn plus_days(self, days: u16) -> Time {
-        Time { civil: self.civil.saturating_add(jiff::Span::new().days(days)), ..self }
+    /// Returns the modification time of `file`.
+    pub fn of_file(file: &Path) -> Option<Time> {
+        let modified = Timestamp::try_from(file.metadata().ok()?.modified().ok()?).ok()?;
+        Some(Time::at(modified.min(Timestamp::now()), &TimeZone::UTC))
+    }
+
+    fn at(instant: Timestamp, zone: &TimeZone) -> Time {
+        Time { civil: zone.to_datetime(instant), offset: Some(zone.to_offset(instant)) }
+    }
+
+    /// Returns the same moment with the clock and the offset of `zone`, if that is known.
+    pub fn in_zone(self, zone: Option<&TimeZone>) -> Time {
+        let Some(zone) = zone else { return self };
+        let instant = match self.offset {
+            Some(offset) => offset.to_timestamp(self.civil).ok(),
+            None => zone.to_timestamp(self.civil).ok(),
+        };
+        instant.map_or(self, |instant| Time::at(instant, zone))
+    }
+
+    /// Returns the time at which the clocks of `zone` show the same time of day, `days` days later.
+    pub fn plus_days(self, days: u32, zone: Option<&TimeZone>) -> Time {
+        let Time { civil, offset } = self.in_zone(zone);
+        let civil = civil.saturating_add(jiff::Span::new().days(days.min(u16::MAX.into())));
+        Time { civil, offset: offset.filter(|_| zone.is_none() || days == 0) }.in_zone(zone)
+    }
+
+    pub fn next_minute(self) -> Time {
+        Time { civil: self.civil.saturating_add(jiff::Span::new().minutes(1)), ..self }
+    }
+
+    /// Returns [`Time::seconds`] in whole minutes.
+    pub fn minutes(self) -> i64 {
+        self.seconds().div_euclid(60)
     }
 
     /// Returns a number that orders the times of one time zone.
@@ -76,31 +121,42 @@ impl Time {
 
     /// Compares two times. Returns `None` if only one has an offset, and the course's `zone` is unknown.
     pub fn compare(self, other: Time, zone: Option<&TimeZone>) -> Option<Ordering> {
-        let [one, other] = comparable_seconds([self, other], zone)?;
-        Some(one.cmp(&other))
+        let [one, other] = [self, other].map(|time| time.in_zone(zone));
+        (one.offset.is_some() == other.offset.is_some()).then(|| one.seconds().cmp(&other.seconds()))
     }
 
-    /// Returns the number of days, rounded up, by which this time is after the minute `due`. Returns `None`
-    /// if [`Time::compare`] does.
+    /// Returns the number of calendar days, rounded up, by which this time is after the minute `due`. Returns
+    /// `None` if that depends on the course's `zone`, which is unknown.
     pub fn days_after(self, due: Time, zone: Option<&TimeZone>) -> Option<u32> {
-        let [time, due] = comparable_seconds([self, due], zone)?.map(|seconds| seconds.div_euclid(60));
-        Some(u32::try_from((time - due).max(0)).unwrap_or(u32::MAX).div_ceil(24 * 60))
+        self.compare(due, zone)?;
+        let minutes = self.in_zone(zone).minutes();
+        let late = minutes - due.in_zone(zone).minutes();
+        // A day on which the clocks change is an hour longer or shorter.
+        let least = u32::try_from((late + 60).max(0) / DAY_MINUTES).unwrap_or(u32::MAX);
+        let days =
+            |zone: Option<&TimeZone>| least + u32::from(minutes > due.plus_days(least, zone).minutes());
+        let is_close = least > 0 && (late + 60) % DAY_MINUTES <= 120;
+        let is_uncertain = zone.is_none()
+            && due.offset.is_some()
+            && is_close
+            && due.possible_zones().any(|zone| days(Some(&zone)) != days(None));
+        (!is_uncertain).then(|| days(zone))
     }
-}
 
-/// Returns both times as seconds on one clock.
-fn comparable_seconds(times: [Time; 2], zone: Option<&TimeZone>) -> Option<[i64; 2]> {
-    if times[0].offset.is_some() == times[1].offset.is_some() {
-        return Some(times.map(Time::seconds));
+    /// Returns whether this time is more than `days` days after the minute `due`. If the course's `zone` is
+    /// unknown, that must hold in all time zones.
+    pub fn is_past(self, due: Time, days: u32, zone: Option<&TimeZone>) -> bool {
+        let least_late = TimeZone::fixed(Offset::constant(if self.offset.is_some() { -12 } else { 14 }));
+        let is_mixed = self.offset.is_some() != due.offset.is_some();
+        self.days_after(due, zone.or(is_mixed.then_some(&least_late)))
+            .map_or_else(|| self.minutes() > due.plus_days(days, None).minutes() + 60, |late| late > days)
     }
-    let local = |time: Time| match time.offset {
-        Some(offset) => {
-            let civil = zone?.to_datetime(offset.to_timestamp(time.civil).ok()?);
-            Some(Time { civil, offset: None }.seconds())
-        }
-        None => Some(time.seconds()),
-    };
-    Some([local(times[0])?, local(times[1])?])
+
+    /// Returns the time zones in which a person may have written this time. UTC is used in all of them.
+    fn possible_zones(self) -> impl Iterator<Item = TimeZone> {
+        let all = jiff::tz::db().available().filter_map(|name| TimeZone::get(name.as_str()).ok());
+        all.filter(move |zone| self.offset == Some(Offset::UTC) || self.in_zone(Some(zone)) == self)
+    }
 }
 
 fn parse_error_message(text: &str) -> String {
@@ -161,7 +217,7 @@ fn tokenize(mut text: &str) -> Vec<Token<'_>> {
 }
 
 /// Parses a date with an optional time of day and offset. Also returns whether it had a time of day.
-fn parse(text: &str) -> Result<(Time, bool)> {
+fn parse(text: &str, order: Option<DateOrder>) -> Result<(Time, bool)> {
     let text = deunicode::deunicode(text).to_lowercase().replace("a.m", "am").replace("p.m", "pm");
     let mut tokens = tokenize(&text).into_iter();
     let (mut numbers, mut month) = (Vec::new(), None);
@@ -178,30 +234,42 @@ fn parse(text: &str) -> Result<(Time, bool)> {
             ensure!(numbers.is_empty() || FILLERS.contains(&token.text), "`{}` is not a month", token.text);
         }
     }
-    let date = parse_date(&numbers, month)?;
+    let date = parse_date(&numbers, month, order)?;
     let (clock, offset) = parse_time_of_day(tokens)?;
     let civil = date.to_datetime(clock.unwrap_or(jiff::civil::time(23, 59, 0, 0)));
     Ok((Time { civil, offset }, clock.is_some()))
 }
 
-fn parse_date(numbers: &[Token<'_>], month: Option<i8>) -> Result<Date> {
+fn parse_date(numbers: &[Token<'_>], month: Option<i8>, order: Option<DateOrder>) -> Result<Date> {
+    const SET_ORDER: &str = "`date_order = \"month-day\"` or `\"day-month\"` in policy.toml";
     let small = |token: &Token<'_>| token.text.parse::<i8>().ok().context("a day or month is out of range");
     let is_year = |token: &Token<'_>| token.text.len() == 4;
+    // After a space, two digits may be the hour of a date without a year.
+    let is_short_year =
+        |token: &Token<'_>| token.text.len() == 2 && ["-", "/", "."].contains(&token.separator);
     let (year, month, day) = match (numbers, month) {
         ([year, day], Some(month)) | ([day, year], Some(month)) if is_year(year) => {
             (year, month, small(day)?)
         }
         ([year, month, day], None) if is_year(year) => (year, small(month)?, small(day)?),
-        ([first, second, year], None) if is_year(year) => match (small(first)?, small(second)?) {
-            (day, month) if second.separator.starts_with('.') || day > 12 || day == month => {
-                (year, month, day)
+        ([day, year], Some(month)) if is_short_year(year) => (year, month, small(day)?),
+        ([first, second, year], None) if is_year(year) || is_short_year(year) => {
+            let has_dots = second.separator.starts_with('.');
+            match (small(first)?, small(second)?, order) {
+                (month, day, _) if day > 12 => (year, month, day),
+                (_, _, None) if !is_year(year) => bail!("it needs a year with four digits, or {SET_ORDER}"),
+                (day, month, _) if day > 12 || day == month => (year, month, day),
+                (day, month, Some(DateOrder::DayMonth)) | (month, day, Some(DateOrder::MonthDay)) => {
+                    (year, month, day)
+                }
+                (day, month, None) if has_dots => (year, month, day),
+                _ => bail!("either the day or the month may come first, so it needs {SET_ORDER}"),
             }
-            (month, day) if day > 12 => (year, month, day),
-            _ => bail!("either the day or the month may come first"),
-        },
+        }
         _ => bail!("it needs a year with four digits"),
     };
-    Date::new(year.text.parse()?, month, day).ok().context("there is no such day")
+    let century = if is_year(year) { 0 } else { 2000 };
+    Date::new(century + year.text.parse::<i16>()?, month, day).ok().context("there is no such day")
 }
 
 /// Parses the time of day and the offset from UTC that follow a date.
@@ -210,13 +278,16 @@ fn parse_time_of_day<'a>(
 ) -> Result<(Option<jiff::civil::Time>, Option<Offset>)> {
     let (mut fields, mut half, mut zone) = (Vec::<&str>::new(), None, None::<(i32, String)>);
     for token in tokens {
-        let sign = token.separator.chars().last().filter(|sign| "+-".contains(*sign) && !fields.is_empty());
+        // A hyphen may also separate the date from the time of day.
+        let may_be_minus = !fields.is_empty() || zone.is_some() || token.separator == " -";
+        let sign =
+            token.separator.trim_end().chars().last().filter(|c| *c == '+' || *c == '-' && may_be_minus);
         match (token.text, &mut zone) {
             ("am" | "pm", _) => half = Some(token.text),
             ("z" | "utc" | "gmt", _) => zone = zone.or(Some((1, String::new()))),
             (word, _) if !token.is_number() => ensure!(
                 FILLERS.contains(&word),
-                "`{word}` is not understood; for a time zone, write an offset such as +02:00"
+                "`{word}` is not understood; if it is a time zone, remove it and set `time_zone` in policy.toml"
             ),
             (digits, _) if sign.is_some() => {
                 zone = Some((if sign == Some('-') { -1 } else { 1 }, digits.into()))
@@ -268,8 +339,14 @@ mod tests {
             "domingo, 25 de octubre de 2026, 23:59",
             "2026年10月25日 23:59",
             "2026-10-25",
+            "25-Oct-26",
+            "10/25/26 11:59 PM",
         ] {
-            assert_eq!(Time::parse_deadline(text).expect(text).to_string(), "2026-10-25 23:59:00", "{text}");
+            assert_eq!(
+                Time::parse_deadline(text, None).expect(text).to_string(),
+                "2026-10-25 23:59:00",
+                "{text}"
+            );
         }
         assert_eq!(Time::parse("Oct 5, 2026 1205 AM").unwrap().to_string(), "2026-10-05 00:05:00");
     }
@@ -279,14 +356,32 @@ mod tests {
         for (text, cause) in [
             ("10/05/2026 23:59", "day or the month"),
             ("25.10.26", "four digits"),
+            ("Oct 25 11:00 PM", "four digits"),
             ("46320.999", "a year, a month and a day"),
             ("2026-10-25 23:59 EST", "`est`"),
             ("2026-10-25 00:00:00", "start or the end"),
             ("2026-02-30", "no such day"),
             ("2026-10-25 24:00", "no such time"),
         ] {
-            let error = format!("{:#}", Time::parse_deadline(text).unwrap_err());
+            let error = format!("{:#}", Time::parse_deadline(text, None).unwrap_err());
             assert!(error.contains(cause) && error.contains(text), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_deadline_means_the_same_in_every_spelling_when_the_clocks_change() {
+        let zone = TimeZone::get("America/New_York").unwrap();
+        let autumn = ["2026-10-31", "2026-10-31 -04:00", "31-Oct-26 23:59 UTC - 4", "2026-11-01T03:59Z"];
+        let spring = ["2026-03-07", "2026-03-07 UTC-5", "2026-03-07 23:59 - 05:00", "2026-03-08 04:59 +00"];
+        for (spellings, last) in [(autumn, "2026-11-02T04:59Z"), (spring, "2026-03-09T03:59Z")] {
+            let last = Time::parse(last).unwrap();
+            for text in spellings {
+                let due = Time::parse_deadline(text, None).unwrap();
+                let days = |zone| [last, last.next_minute()].map(|time| time.days_after(due, zone));
+                assert_eq!(days(Some(&zone)), [Some(1), Some(2)], "{text}");
+                assert!(matches!(days(None), [None | Some(1), None | Some(2)]), "{text}");
+                assert_eq!(due.plus_days(1, Some(&zone)).seconds(), last.seconds(), "{text}");
+            }
         }
     }
 

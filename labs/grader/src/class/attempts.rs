@@ -7,7 +7,7 @@ use std::path::Path;
 use super::ledger::{Ledger, Record};
 use super::policy::{Correction, Policy, SUBMISSIONS};
 use crate::download::names::split_copy_number;
-use crate::download::{Details, Platform};
+use crate::download::{Details, Platform, Submitter};
 use crate::time::Time;
 
 /// A submission that may count.
@@ -19,6 +19,8 @@ pub struct Attempt<'a> {
     pub details: Option<&'a Details>,
     /// The time of submission, if it is known.
     pub time: Option<Time>,
+    /// The last time at which the same files were submitted or collected.
+    last_time: Option<Time>,
     /// The row of `submissions.csv` that names the submission's students.
     pub correction: Option<&'a Correction>,
     /// Whether the submission was graded when the order of runs was the documented way to order attempts.
@@ -41,26 +43,31 @@ impl<'a> Attempt<'a> {
             let details = ledger.details(target, name);
             let rows = |name: &str| corrections.get(&key(name)).into_iter().flatten().copied();
             let sources = details.into_iter().flat_map(|details| &details.sources).chain([&record.source]);
-            // A folder may be named by any end of its path.
-            let ends = sources
-                .flat_map(|path| path.match_indices('/').map(|(at, _)| &path[at + 1..]).chain([&**path]));
-            let of_folder: Vec<&Correction> =
-                ends.flat_map(rows).filter(|row| row.students.is_empty()).collect();
+            let of_folder: Vec<&Correction> = sources
+                .flat_map(|path| folder_names(path))
+                .flat_map(rows)
+                .filter(|row| row.students.is_empty())
+                .collect();
             used.extend(rows(name).chain(of_folder.iter().copied()).map(|row| &row.at));
             if details.is_some_and(|details| details.is_withdrawn) || rows(name).any(Correction::is_ignored) {
                 continue;
             }
-            let collected = of_folder.iter().filter_map(|row| row.time).min_by_key(|time| time.seconds());
-            let platform = details.and_then(|details| details.time);
             // Canvas knows that a submission without its marker was on time, whenever it was downloaded.
-            let collected =
-                collected.filter(|_| details.is_none_or(|details| details.is_late != Some(false)));
+            let is_on_time = details.is_some_and(|details| details.is_late == Some(false));
+            let mut collected: Vec<Time> =
+                of_folder.iter().filter_map(|row| row.time).filter(|_| !is_on_time).collect();
+            collected.sort_by_key(|time| time.seconds());
+            let given = rows(name)
+                .find_map(|row| row.time)
+                .filter(|_| details.is_none_or(|details| !details.has_lost_mark));
+            let (first, last) = details.map_or((None, None), |details| (details.time, details.last_time));
             attempts.push(Attempt {
                 target,
                 name,
                 record,
                 details,
-                time: rows(name).find_map(|row| row.time).or(platform).or(collected),
+                time: given.or(first).or(collected.first().copied()),
+                last_time: given.or(last).or(first).or(collected.last().copied()),
                 correction: rows(name).find(|row| !row.students.is_empty()),
                 is_ordered_by_run: ledger.is_ordered_by_run(record),
             });
@@ -70,6 +77,13 @@ impl<'a> Attempt<'a> {
             attempts,
             unused.map(|row| format!("{}: there is no submission `{}`", row.at, row.submission)).collect(),
         )
+    }
+
+    /// Returns the key under which the match for the submitter `by` is remembered: the account if it has a
+    /// number, and otherwise these files.
+    pub fn key(&self, by: &Submitter) -> String {
+        let content = self.details.filter(|_| by.id.is_empty()).map_or("", |details| &details.content);
+        [self.target, &by.name, &by.id, &by.login, &by.email, &by.label, content].join("/")
     }
 
     /// Returns whether the platform says that the submission is late, if it says so instead of giving the
@@ -95,9 +109,11 @@ impl<'a> Attempt<'a> {
 
     /// Returns whether this submission is known to be later than `other`.
     pub fn is_later_than(&self, other: &Attempt<'_>, policy: &Policy) -> bool {
-        let by_time = self.time.zip(other.time).and_then(|(one, two)| one.compare(two, policy.zone.as_ref()));
-        if let Some(order) = by_time.filter(|order| order.is_ne()) {
-            return order == Ordering::Greater;
+        let compare = |one: Option<Time>, two: Option<Time>| one?.compare(two?, policy.zone.as_ref());
+        if let Some(order) = compare(self.time, other.time).filter(|order| order.is_ne()) {
+            // If older files appear again, the student has returned to them, or they are an outdated copy.
+            return order == Ordering::Greater
+                && compare(self.last_time, other.last_time) != Some(Ordering::Less);
         }
         let is_same_target = self.target == other.target;
         if self.is_ordered_by_run && other.is_ordered_by_run {
@@ -107,12 +123,11 @@ impl<'a> Attempt<'a> {
                 self.record.run > other.record.run
             };
         }
-        if let Some((one, two)) =
-            self.is_late().zip(other.is_late()).filter(|(one, two)| one != two && is_same_target)
-        {
-            return one && !two;
-        }
         let [one, two] = [&self.record.origin, &other.record.origin];
+        // Canvas removes the mark of an attachment after an extension.
+        if is_same_target && one.position == two.position {
+            return (self.is_late(), other.is_late()) == (Some(false), Some(true));
+        }
         let [label, other_label] =
             [one, two].map(|origin| origin.submitters.first().map(|by| split_copy_number(&by.label).0));
         let is_same_folder =
@@ -122,6 +137,29 @@ impl<'a> Attempt<'a> {
             && (one.platform != Platform::Plain || is_copy)
             && one.position.zip(two.position).is_some_and(|(one, two)| one > two)
     }
+}
+
+/// Returns the times of the downloads that would contain any earlier submission for `target`.
+pub fn download_times(ledger: &Ledger, target: &str, attempts: &[Attempt<'_>], policy: &Policy) -> Vec<Time> {
+    let details =
+        attempts.iter().filter_map(|attempt| Some((attempt.record.origin.platform, attempt.details?)));
+    let from_platform =
+        details.filter(|(platform, details)| *platform != Platform::Plain || details.time.is_some());
+    let from_platform: BTreeSet<&String> = from_platform.flat_map(|(_, details)| &details.sources).collect();
+    let time = |(source, modified): (&String, &Time)| {
+        let rows = policy.corrections.iter().filter(|row| row.scope.target == target);
+        let rows = rows.filter(|row| folder_names(source).any(|name| key(name) == key(&row.submission)));
+        // A row includes its whole minute, as a deadline does.
+        let given = rows.filter_map(|row| row.time).map(Time::next_minute).max_by_key(|time| time.seconds());
+        // Beside a platform's downloads, a plain folder holds only exceptions.
+        (from_platform.is_empty() || from_platform.contains(source)).then_some(given.unwrap_or(*modified))
+    };
+    ledger.downloads(target).filter_map(time).collect()
+}
+
+/// Returns the names by which the instructor may refer to the folder `path`: each end of the path.
+fn folder_names(path: &str) -> impl Iterator<Item = &str> {
+    path.match_indices('/').map(|(at, _)| &path[at + 1..]).chain([path])
 }
 
 /// Returns `name` as a table cell gives it.

@@ -1,23 +1,17 @@
 //! Computes the gradebook cells of one student: the raw points of each part, the late penalty and the result.
 
-use std::collections::{BTreeMap, HashMap};
-
-use anyhow::{Context, Result, ensure};
-
 use super::attempts::{Attempt, latest};
 use super::choice::{Choice, Submissions};
-use super::owners::students_named_in;
-use super::policy::{Deadline, Due, Override, Policy, SETTINGS, SUBMISSIONS};
+use super::policy::{OVERRIDES, Override, Points, SUBMISSIONS};
+use super::schedule::{Exceptions, Schedule};
 use crate::report::Problem;
-use crate::roster::Student;
-use crate::roster::index::Index;
 use crate::time::Time;
 
 /// A graded part.
 pub struct Column {
     pub part: String,
     pub weight: f64,
-    /// The indices of the assignments that include the part.
+    /// The indices of the assignments that include the part. Empty if it has not been graded yet.
     pub targets: Vec<usize>,
 }
 
@@ -33,233 +27,359 @@ pub struct Cell {
     pub target: Option<usize>,
     /// The explanations for the instructor, each with its kind if it needs action.
     pub remarks: Vec<(Option<Problem>, String)>,
+    /// An entry for "Needs action" that the gradebook does not repeat.
+    pub note: Option<String>,
     pub is_overridden: bool,
-    /// The index of the deadline that applies, and the number of late days. `None` if no penalty is possible.
-    deadline_and_late_days: Option<(usize, Result<u32, String>)>,
+    /// Whether the part does not count for the student. It then adds 0 to the total.
+    pub is_excused: bool,
 }
 
-/// The overrides and extensions, by student and part.
-pub struct Exceptions<'a> {
-    overrides: HashMap<(usize, &'a str), &'a Override>,
-    extensions: HashMap<(usize, &'a str), Due>,
-}
-
-impl<'a> Exceptions<'a> {
-    /// Finds the students whom the overrides and extensions of `policy` name.
-    pub fn new(policy: &'a Policy, students: &[Student]) -> Result<Exceptions<'a>> {
-        let (index, mut overrides, mut extensions) = (Index::new(students), HashMap::new(), HashMap::new());
-        let twice = |at, n: usize, part| {
-            format!("{at}: {} already has a row for {part}: remove one", students[n].title())
-        };
-        for row in &policy.overrides {
-            for n in students_named_in(&index, &row.student).context(row.at.clone())? {
-                ensure!(overrides.insert((n, &*row.part), row).is_none(), twice(&row.at, n, &row.part));
-            }
-        }
-        for row in &policy.extensions {
-            for n in students_named_in(&index, &row.student).context(row.at.clone())? {
-                for part in &row.scope.parts {
-                    ensure!(extensions.insert((n, &**part), row.due).is_none(), twice(&row.at, n, part));
-                }
-            }
-        }
-        Ok(Exceptions { overrides, extensions })
-    }
+/// An assignment, as one student's cells need it.
+pub struct Target<'a> {
+    pub name: &'a str,
+    pub submissions: &'a Submissions<'a>,
+    pub choice: &'a Choice,
+    pub download_times: &'a [Time],
 }
 
 /// Everything that the cells of one student depend on.
 pub struct StudentContext<'a> {
     pub student: usize,
-    pub policy: &'a Policy,
     pub exceptions: &'a Exceptions<'a>,
-    /// The submissions of each assignment, with this student's choice.
-    pub targets: Vec<(&'a Submissions<'a>, &'a Choice)>,
+    pub targets: Vec<Target<'a>>,
+}
+
+/// A submission of the student or of a partner, seen from one part.
+struct Version<'a> {
+    /// The index of the assignment, and that of the submission in it.
+    target: usize,
+    index: usize,
+    attempt: &'a Attempt<'a>,
+    /// The fraction of the part's points, if it is known.
+    earned: Option<f64>,
+    schedule: Schedule<'a>,
+    late_days: Result<u32, String>,
+}
+
+/// The student's work on one part.
+enum Work<'a> {
+    /// The raw points are unknown. There is a remark unless the assignment already has one.
+    Unknown(Option<(Problem, String)>),
+    Missing,
+    /// `latest` gives the points. `dated` is the least late version with the same points.
+    Graded {
+        latest: &'a Version<'a>,
+        dated: &'a Version<'a>,
+        earned: f64,
+    },
+}
+
+/// The inclusive bounds of a number of days.
+#[derive(Clone, Copy)]
+struct Days {
+    least: u32,
+    most: u32,
+}
+
+impl Days {
+    const UNKNOWN: Days = Days { least: 0, most: u32::MAX };
+
+    fn exactly(days: u32) -> Days {
+        Days { least: days, most: days }
+    }
 }
 
 impl StudentContext<'_> {
-    /// Returns the student's cell in each of `columns`.
+    /// Returns the student's cell in each of `columns`. The free late days are used in the order of the
+    /// deadlines, once for all parts that are due together.
     pub fn cells(&self, columns: &[Column]) -> Vec<Cell> {
-        let mut cells: Vec<Cell> = columns.iter().map(|column| self.cell(column)).collect();
-        self.apply_penalties(&mut cells);
+        let versions: Vec<_> = columns.iter().map(|column| self.versions(column)).collect();
+        let work: Vec<_> =
+            columns.iter().zip(&versions).map(|(column, all)| self.work(column, all)).collect();
+        let mut order: Vec<_> = (0..columns.len()).map(|n| (self.due(&columns[n], &work[n]), n)).collect();
+        order.sort_unstable();
+        let mut cells: Vec<Cell> = columns.iter().map(|_| Cell::default()).collect();
+        let (mut free, mut unsettled) = (Days::exactly(self.exceptions.policy.free_late_days), Vec::new());
+        for together in order.chunk_by(|one, other| one.0 == other.0) {
+            let (mut used, earlier) = (Days::exactly(0), unsettled.join(", "));
+            for (_, n) in together {
+                let (mut cell, days) = self.cell(&columns[*n], &work[*n], &versions[*n], free, &earlier);
+                if let Some(row) = self.exceptions.overrides.get(&(self.student, &*columns[*n].part)) {
+                    cell.apply_override(row, columns[*n].weight);
+                }
+                if !cell.is_excused && self.schedules(&columns[*n]).any(|own| own.percent_per_day() > 0.0) {
+                    used = Days { least: used.least.max(days.least), most: used.most.max(days.most) };
+                    unsettled.extend((days.least != days.most).then_some(&*columns[*n].part));
+                }
+                cells[*n] = cell;
+            }
+            free = Days {
+                least: free.least.saturating_sub(used.most),
+                most: free.most.saturating_sub(used.least),
+            };
+        }
         cells
     }
 
-    fn cell(&self, column: &Column) -> Cell {
-        let mut cell = self.raw_cell(column).unwrap_or_default();
-        cell.final_points = cell.raw_points;
-        cell.penalty = cell.raw_points.map(|_| 0.0);
-        let Some(row) = self.exceptions.overrides.get(&(self.student, &*column.part)) else { return cell };
-        let points = round(if row.is_percent { row.points * column.weight / 100.0 } else { row.points });
-        let warning = format!("the override of {points} is more than the part's weight of {}", column.weight);
-        Cell {
-            penalty: None,
-            final_points: Some(points),
-            adjustment: Some(format!("set by the instructor: {}", row.reason)),
-            remarks: Vec::from_iter((points > column.weight).then_some((Some(Problem::Review), warning))),
-            is_overridden: true,
-            deadline_and_late_days: None,
-            ..cell
+    /// Returns the schedule for each assignment of `column`, or that of the part if there is none yet.
+    fn schedules(&self, column: &Column) -> impl Iterator<Item = Schedule<'_>> {
+        let names = column
+            .targets
+            .iter()
+            .map(|n| self.targets[*n].name)
+            .chain(column.targets.is_empty().then_some(""));
+        names.map(|name| self.exceptions.schedule(self.student, &column.part, name))
+    }
+
+    /// Returns the minute of the class's deadline for `work`.
+    fn due(&self, column: &Column, work: &Work<'_>) -> Option<i64> {
+        let minute = |schedule: &Schedule<'_>| Some(schedule.deadline?.due.minutes());
+        match work {
+            Work::Graded { dated, .. } => minute(&dated.schedule),
+            Work::Unknown(_) | Work::Missing => self.schedules(column).filter_map(|own| minute(&own)).min(),
         }
     }
 
-    /// Returns the cell without its penalty and result, or `None` if the choice in an assignment is unknown.
-    ///
-    /// Several assignments can include one part, such as `2a` and `2aa`. The latest submission then counts.
-    fn raw_cell(&self, column: &Column) -> Option<Cell> {
-        let mut all = Vec::new();
-        for target in &column.targets {
-            all.extend(self.targets[*target].1.counted_submissions.as_ref()?.iter().map(|n| (*target, *n)));
+    fn versions(&self, column: &Column) -> Vec<Version<'_>> {
+        let mut versions = Vec::new();
+        for target in column.targets.iter().copied() {
+            let Target { name, submissions, .. } = self.targets[target];
+            for index in submissions.shared_with(self.student) {
+                let (attempt, earned) =
+                    (&submissions.attempts[index], submissions.earned_fraction(index, &column.part));
+                let schedule = self.exceptions.schedule(self.student, &column.part, name);
+                versions.push(Version {
+                    target,
+                    index,
+                    attempt,
+                    earned,
+                    late_days: schedule.late_days(attempt),
+                    schedule,
+                });
+            }
         }
-        let attempt = |(target, n): (usize, usize)| &self.targets[target].0.attempts[n];
-        let share = |(target, n): (usize, usize)| self.targets[target].0.earned_fraction(n, &column.part);
-        let unknown = |problem, remark: String| {
-            Some(Cell { remarks: vec![(Some(problem), remark)], ..Cell::default() })
-        };
-        let latest = latest(&all, attempt, self.policy);
-        let Some(counted) = latest.first().copied() else {
-            let deadline = self.deadline(&column.part, "").map(|(_, deadline)| deadline);
-            let due = deadline.map(|deadline| self.extension(&column.part, deadline).unwrap_or(deadline.due));
-            return match due.filter(|due| !due.has_passed(self.policy.zone.as_ref())) {
-                Some(due) => unknown(Problem::Missing, format!("the student has time until {due}")),
-                None => Some(Cell { raw_points: Some(0.0), ..Cell::default() }),
-            };
-        };
-        if latest.iter().any(|other| share(*other) != share(counted)) {
-            let targets: Vec<&str> = latest.iter().map(|other| attempt(*other).target).collect();
-            let targets = targets.join(" and ");
-            let advice = format!("it is unknown which is the latest: give their times in {SUBMISSIONS}");
-            return unknown(
-                Problem::Conflict,
-                format!("the submissions for {targets} have different points, and {advice}"),
-            );
+        versions
+    }
+
+    /// Returns whether `version` counts in its own assignment.
+    fn is_chosen(&self, version: &Version<'_>) -> bool {
+        self.targets[version.target].choice.counted_submissions.iter().flatten().any(|n| *n == version.index)
+    }
+
+    fn precedes(&self, version: &Version<'_>, latest: &Version<'_>) -> bool {
+        version.attempt.record.has_code
+            && latest.attempt.is_later_than(version.attempt, self.exceptions.policy)
+    }
+
+    /// Returns whether an unmatched submission for `column` may be the student's.
+    fn has_unmatched(&self, column: &Column) -> bool {
+        column
+            .targets
+            .iter()
+            .any(|n| !self.targets[*n].submissions.possible_submissions[self.student].is_empty())
+    }
+
+    /// Finds the version that counts. Several assignments can include one part, such as `2a` and `2aa`.
+    fn work<'a>(&self, column: &Column, versions: &'a [Version<'a>]) -> Work<'a> {
+        if column.targets.is_empty()
+            || column.targets.iter().any(|n| self.targets[*n].choice.counted_submissions.is_none())
+        {
+            return Work::Unknown(None);
         }
-        let Some(earned) = share(counted) else {
-            self.targets[counted.0].0.entries[counted.1].grade()?;
-            return unknown(
-                Problem::NotGraded,
-                "the submission's result does not include this part; grade it again".into(),
+        let chosen: Vec<_> = versions.iter().filter(|version| self.is_chosen(version)).collect();
+        let last = latest(&chosen, |version| version.attempt, self.exceptions.policy);
+        let Some(latest) = last.first().copied() else { return Work::Missing };
+        if last.iter().any(|other| other.earned != latest.earned) {
+            let targets = Vec::from_iter(last.iter().map(|other| other.attempt.target)).join(" and ");
+            let remark = format!(
+                "the submissions for {targets} have different points, and it is unknown which is the \
+                 latest: give their times in {SUBMISSIONS}"
             );
+            return Work::Unknown(Some((Problem::Conflict, remark)));
+        }
+        let Some(earned) = latest.earned else {
+            let remark = "the submission's result does not include this part; grade it again";
+            let result = self.targets[latest.target].submissions.entries[latest.index].grade();
+            return Work::Unknown(result.map(|_| (Problem::NotGraded, remark.to_owned())));
         };
-        let mut cell = Cell {
-            raw_points: Some(round(earned * column.weight)),
-            target: Some(counted.0),
-            ..Cell::default()
+        let equals = versions.iter().filter(|other| {
+            other.earned == latest.earned && (self.is_chosen(other) || self.precedes(other, latest))
+        });
+        let dated = equals.min_by_key(|other| (other.late_days != Ok(0), other.late_days.clone().ok()));
+        Work::Graded { latest, dated: dated.unwrap_or(latest), earned }
+    }
+
+    /// Returns the cell without its override, and the late days that it uses. `unsettled` names the earlier
+    /// parts that make the `free` days uncertain.
+    fn cell(
+        &self,
+        column: &Column,
+        work: &Work<'_>,
+        versions: &[Version<'_>],
+        free: Days,
+        unsettled: &str,
+    ) -> (Cell, Days) {
+        let (latest, dated, earned) = match work {
+            Work::Unknown(remark) => {
+                let remarks = Vec::from_iter(remark.clone().map(|(problem, text)| (Some(problem), text)));
+                return (Cell { remarks, ..Cell::default() }, self.possible_days(column, versions));
+            }
+            Work::Missing => return self.cell_without_submission(column, free),
+            Work::Graded { latest, dated, earned } => (*latest, *dated, *earned),
         };
-        if all.iter().any(|other| share(*other) != Some(earned)) {
+        let mut cell = Cell { target: Some(latest.target), ..Cell::of(round(earned * column.weight)) };
+        if versions.iter().any(|other| self.is_chosen(other) && other.earned != latest.earned) {
             cell.remarks.push((
                 None,
-                format!("the later result from {} is used for the grade", attempt(counted).target),
+                format!("the later result from {} is used for the grade", latest.attempt.target),
             ));
         }
-        // Of the submissions with these points, the one that is least late counts.
-        let equals = all.iter().filter(|other| share(**other) == Some(earned) && earned > 0.0);
-        let lateness: Option<Vec<_>> =
-            equals.map(|other| self.lateness(attempt(*other), &column.part)).collect();
-        let rank = |(_, days): &(usize, Result<u32, String>)| (*days != Ok(0), days.clone().ok());
-        cell.deadline_and_late_days = lateness.and_then(|all| all.into_iter().min_by_key(rank));
-        if attempt(counted).is_late() == Some(true) && self.deadline(&column.part, "").is_none() {
-            cell.remarks.push((
-                Some(Problem::Review),
-                "marked as late, but the part has no deadline, so there is no penalty".into(),
+        if latest.attempt.is_late() == Some(true) && latest.schedule.deadline.is_none() {
+            let remark = "marked as late, but the part has no deadline, so there is no penalty";
+            cell.remarks.push((Some(Problem::Review), remark.to_owned()));
+        }
+        let days = match &dated.late_days {
+            _ if earned == 0.0 => 0,
+            Err(why) => return (cell.emptied(why.clone()), Days::UNKNOWN),
+            Ok(1..) if self.has_unmatched(column) => {
+                return (
+                    cell.emptied("late, but an unmatched submission may be this student's too".into()),
+                    Days::UNKNOWN,
+                );
+            }
+            Ok(days) => *days,
+        };
+        let percent = dated.schedule.penalty_percent(days, free.least);
+        if latest.attempt.correction.is_none() {
+            let kept = |free| earned * (100.0 - dated.schedule.penalty_percent(days, free));
+            let is_better = |other: &&Version<'_>| {
+                self.precedes(other, latest)
+                    && [free.least, free.most].into_iter().any(|free| other.best_percent(free) > kept(free))
+            };
+            let better = versions
+                .iter()
+                .rfind(is_better)
+                .map(|other| format!("the earlier submission {}", other.attempt.name));
+            let is_full = earned == 1.0 && days == 0;
+            cell.note = better
+                .or_else(|| latest.ungraded_attempt(versions).filter(|_| !is_full))
+                .map(|other| latest.advice(&other));
+            if let Some(why) = cell.note.take_if(|_| latest.late_days != Ok(0)) {
+                return (cell.emptied(why), Days { least: 0, ..self.possible_days(column, versions) });
+            }
+            if self.targets[latest.target].submissions.has_lost_points(latest.index, &column.part) {
+                cell.note =
+                    Some(format!("{} earned more points before its files changed", latest.attempt.name));
+            }
+        }
+        if percent != dated.schedule.penalty_percent(days, free.most) {
+            cell = cell.emptied(format!(
+                "late, and the free late days depend on an earlier part ({unsettled}): grade that part and \
+                 give its times, or enter these points in {OVERRIDES}"
             ));
+        } else if days > 0 {
+            cell.penalise(days, days.min(free.least), percent);
         }
-        Some(cell)
+        (cell, Days::exactly(days))
     }
 
-    /// Returns the deadline for `part` in a submission for `target`, with its index: that of the target
-    /// itself, or else the one that covers the fewest parts.
-    fn deadline(&self, part: &str, target: &str) -> Option<(usize, &Deadline)> {
-        let covering = self
-            .policy
-            .deadlines
-            .iter()
-            .enumerate()
-            .filter(|(_, deadline)| deadline.scope.includes_part(part));
-        covering.min_by_key(|(_, deadline)| (deadline.scope.target != target, deadline.scope.parts.len()))
-    }
-
-    fn extension(&self, part: &str, deadline: &Deadline) -> Option<Time> {
-        Some(match self.exceptions.extensions.get(&(self.student, part))? {
-            Due::At(time) => *time,
-            Due::DaysLater(days) => deadline.due.plus_days(*days),
-        })
-    }
-
-    /// Returns the index of the deadline that applies to `attempt`, and its late days or the reason why they
-    /// are unknown. Returns `None` if being late costs nothing.
-    fn lateness(&self, attempt: &Attempt<'_>, part: &str) -> Option<(usize, Result<u32, String>)> {
-        let (index, deadline) =
-            self.deadline(part, attempt.target).filter(|(_, row)| row.percent_per_day > 0.0)?;
-        let days = |time: Time| {
-            let after = |due| time.days_after(due, self.policy.zone.as_ref());
-            // An extension never makes a deadline earlier.
-            Some(after(deadline.due)?.min(after(self.extension(part, deadline).unwrap_or(deadline.due))?))
-        };
-        let days = match (attempt.time, attempt.is_late()) {
-            (Some(time), _) => days(time).ok_or_else(|| {
-                format!("the time {time} cannot be compared with the deadline: set `time_zone` in {SETTINGS}")
-            }),
-            (None, Some(false)) => Ok(0),
-            (None, Some(true)) => {
-                Err(format!("marked as late, without a time: {}", attempt.missing_time_advice()))
+    fn cell_without_submission(&self, column: &Column, free: Days) -> (Cell, Days) {
+        let mut schedules = self.schedules(column).zip(&column.targets);
+        match schedules.find_map(|(own, n)| own.why_still_open(free.most, self.targets[*n].download_times)) {
+            Some(why) => {
+                (Cell { remarks: vec![(Some(Problem::Missing), why)], ..Cell::default() }, Days::UNKNOWN)
             }
-            (None, None) => {
-                Err(format!("the time of submission is unknown: {}", attempt.missing_time_advice()))
-            }
-        };
-        Some((index, days))
-    }
-
-    /// Subtracts the penalties. The free late days are used in the order of the deadlines, once for all parts
-    /// that share a deadline.
-    fn apply_penalties(&self, cells: &mut [Cell]) {
-        let mut by_deadline = BTreeMap::<_, Vec<(&mut Cell, Result<u32, String>)>>::new();
-        for cell in cells {
-            let Some((index, days)) = cell.deadline_and_late_days.take() else { continue };
-            by_deadline
-                .entry((self.policy.deadlines[index].due.seconds(), index))
-                .or_default()
-                .push((cell, days));
+            None => (Cell::of(0.0), Days::exactly(0)),
         }
-        // The number of free days that are left is between these two.
-        let (mut least, mut most) = (self.policy.free_late_days, self.policy.free_late_days);
-        for ((_, index), cells) in by_deadline {
-            let used = cells.iter().filter_map(|(_, days)| days.clone().ok()).max().unwrap_or(0);
-            let is_known = cells.iter().all(|(_, days)| days.is_ok());
-            for (cell, days) in cells {
-                let days =
-                    days.and_then(|days| match days.min(least) == days.min(most) {
-                        true => Ok(days),
-                        false => Err("late, and the free late days depend on an earlier part's unknown time"
-                            .to_owned()),
-                    });
-                match days {
-                    Ok(0) => {}
-                    Ok(days) => {
-                        cell.penalise(days, days.min(least), self.policy.deadlines[index].percent_per_day)
-                    }
-                    Err(why) => {
-                        (cell.penalty, cell.final_points) = (None, None);
-                        cell.remarks.push((Some(Problem::Review), why));
-                    }
-                }
-            }
-            (least, most) =
-                (if is_known { least.saturating_sub(used) } else { 0 }, most.saturating_sub(used));
-        }
+    }
+
+    /// Returns the late days that a part may use while any of `versions` may count.
+    fn possible_days(&self, column: &Column, versions: &[Version<'_>]) -> Days {
+        let days: Option<Vec<u32>> = versions.iter().map(|version| version.late_days.clone().ok()).collect();
+        let days = days.filter(|_| !self.has_unmatched(column)).unwrap_or_default();
+        let Some((least, most)) = days.iter().min().zip(days.iter().max()) else { return Days::UNKNOWN };
+        // A submission without points uses no days. After an override, its points will never be known.
+        let is_settled = self.exceptions.overrides.contains_key(&(self.student, &*column.part));
+        let has_points = |version: &Version<'_>| version.earned.is_some_and(|earned| earned > 0.0);
+        let is_used = is_settled && versions.len() == 1 || versions.iter().all(has_points);
+        Days { least: if is_used { *least } else { 0 }, most: *most }
+    }
+}
+
+impl Version<'_> {
+    /// Returns the highest percentage of the part's weight that this version may give with `free` days left.
+    fn best_percent(&self, free: u32) -> f64 {
+        self.earned.unwrap_or(1.0)
+            * (100.0 - self.schedule.penalty_percent(self.late_days.clone().unwrap_or(0), free))
+    }
+
+    /// Describes the last attempt that was less late than this one, unless it is one of `versions`.
+    fn ungraded_attempt(&self, versions: &[Version<'_>]) -> Option<String> {
+        let days = self.late_days.clone().ok()?;
+        let earlier = self.attempt.details?.earlier_times.iter().copied();
+        let earlier = earlier.filter(|time| self.schedule.late_days_at(*time).unwrap_or(0) < days);
+        let time = earlier.max_by_key(|time| time.seconds())?;
+        let mut graded = versions.iter().filter_map(|version| version.attempt.details);
+        let is_graded = graded.any(|details| [details.time, details.last_time].contains(&Some(time)));
+        (!is_graded).then(|| format!("the ungraded attempt of {time}"))
+    }
+
+    /// Returns the advice for the case that the attempt described by `other` may be better than this one.
+    fn advice(&self, other: &str) -> String {
+        let name = self.attempt.name;
+        format!(
+            "{other} may give more points than {name}: in {SUBMISSIONS}, name the student of {name} to \
+             accept it, or write `ignore` once the earlier one is graded"
+        )
     }
 }
 
 impl Cell {
-    fn penalise(&mut self, days: u32, free: u32, percent_per_day: f64) {
-        let (raw, percent) =
-            (self.raw_points.unwrap_or_default(), (f64::from(days - free) * percent_per_day).min(100.0));
+    fn of(points: f64) -> Cell {
+        Cell { raw_points: Some(points), penalty: Some(0.0), final_points: Some(points), ..Cell::default() }
+    }
+
+    /// Returns this cell without its penalty and result, and with `why` under "Needs action".
+    fn emptied(mut self, why: String) -> Cell {
+        self.remarks.push((Some(Problem::Review), why));
+        Cell { penalty: None, final_points: None, ..self }
+    }
+
+    fn penalise(&mut self, days: u32, free: u32, percent: f64) {
+        let raw = self.raw_points.unwrap_or_default();
         let penalty = round(raw * percent / 100.0);
         (self.penalty, self.final_points) = (Some(penalty), Some(round(raw - penalty)));
         let days = labs::report::text::count(days as usize, "day", "days");
         let free = if free > 0 { format!(" ({free} free)") } else { String::new() };
         self.adjustment = Some(format!("{days} late{free}, which costs {}% of {raw} points", round(percent)));
     }
+
+    fn apply_override(&mut self, row: &Override, weight: f64) {
+        let (points, verb) = match row.points {
+            Points::Absolute(points) => (points, "set"),
+            Points::PercentOfWeight(percent) => (round(percent * weight / 100.0), "set"),
+            Points::Excused => (0.0, "excused"),
+        };
+        let warning = format!("the override of {points} is more than the part's weight of {weight}");
+        self.remarks = Vec::from_iter((points > weight).then_some((Some(Problem::Review), warning)));
+        (self.penalty, self.final_points) = (None, Some(points));
+        (self.is_overridden, self.is_excused) = (true, row.points == Points::Excused);
+        self.adjustment = Some(format!("{verb} by the instructor: {}", row.reason));
+        self.note = self
+            .is_excused
+            .then(|| "excuse the student on the platform, unless you import canvas.csv".to_owned());
+    }
+
+    /// Formats the result. An excused part is shown as `excused`.
+    pub fn result(&self, excused: &str) -> String {
+        if self.is_excused { excused.to_owned() } else { number(self.final_points) }
+    }
+}
+
+/// Formats points with at most two decimals; unknown points are empty.
+pub fn number(value: Option<f64>) -> String {
+    // Adding zero turns a negative zero, which is the sum of no parts, into a positive one.
+    value.map_or(String::new(), |value| (round(value) + 0.0).to_string())
 }
 
 /// Rounds points to two decimals.

@@ -26,7 +26,7 @@ pub struct Submissions<'a> {
     /// Each student's own submissions.
     own_submissions: Vec<Vec<usize>>,
     /// For each student, the submissions with code that may be that student's.
-    possible_submissions: Vec<Vec<usize>>,
+    pub possible_submissions: Vec<Vec<usize>>,
     /// The teams in the roster of which a member has submitted code, in lowercase.
     teams_with_code: HashSet<String>,
     /// Whether a submission that may have code has an unknown submitter.
@@ -94,11 +94,15 @@ impl<'a> Submissions<'a> {
             .collect()
     }
 
+    /// Returns the submissions of `student` and of that student's partners.
+    pub fn shared_with(&self, student: usize) -> BTreeSet<usize> {
+        let members = self.assignment.partners[student].iter().chain([&student]);
+        members.flat_map(|member| &self.own_submissions[*member]).copied().collect()
+    }
+
     /// Chooses the submission that determines the grade of `student`.
     pub fn choose(&self, student: usize, policy: &Policy) -> Choice {
-        let members = self.assignment.partners[student].iter().chain([&student]);
-        let shared: BTreeSet<usize> =
-            members.flat_map(|member| &self.own_submissions[*member]).copied().collect();
+        let shared = self.shared_with(student);
         let with_code: Vec<usize> =
             shared.iter().copied().filter(|n| self.attempts[*n].record.has_code).collect();
         let latest = latest(&with_code, |n| &self.attempts[n], policy);
@@ -153,6 +157,13 @@ impl<'a> Submissions<'a> {
                 Problem::Missing,
                 format!("{why}: grade the code, or enter the points in {OVERRIDES}"),
             );
+        } else if let Some(n) = self.assignment.claims.get(&student) {
+            let remark = format!(
+                "no submission was found, but {} may be this student's, although an earlier roster has \
+                 another match: name its student in {SUBMISSIONS}",
+                self.attempts[*n].name
+            );
+            return Choice::unknown(Problem::Missing, remark);
         } else if self.has_unmatched {
             return Choice::unknown(
                 Problem::Missing,
@@ -209,10 +220,13 @@ impl<'a> Submissions<'a> {
                 )];
             }
             let is_superseded = |student: &usize| {
-                choices[*student]
-                    .counted_submissions
-                    .as_ref()
-                    .is_some_and(|all| !all.is_empty() && !all.contains(&n))
+                // A dropped student has no choice.
+                choices.get(*student).is_none_or(|choice| {
+                    choice
+                        .counted_submissions
+                        .as_ref()
+                        .is_some_and(|all| !all.is_empty() && !all.contains(&n))
+                })
             };
             let matters = owners.students.is_empty() || !owners.students.iter().all(is_superseded);
             if attempt.record.has_code {
@@ -231,6 +245,13 @@ impl<'a> Submissions<'a> {
             }));
         }
         actions
+    }
+
+    /// Returns whether the submission `n` had more points in `part` before its files changed.
+    pub fn has_lost_points(&self, n: usize, part: &str) -> bool {
+        let before = self.attempts[n].details.and_then(|details| details.replaced_points.get(part));
+        let now = points_by_part(&self.entries[n]).into_iter().flatten().find(|(id, _)| *id == part);
+        before.is_some_and(|before| *before > now.map_or(0, |(_, points)| points))
     }
 
     /// Returns the fraction of the points of `part` that the submission `n` has earned, if it is known.

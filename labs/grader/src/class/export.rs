@@ -3,7 +3,9 @@
 use anyhow::Result;
 use csv::QuoteStyle;
 
-use super::scores::{Class, Row, Scores, number};
+use super::cells::Cell;
+use super::scores::{Class, Row, number};
+use crate::download::names::Site;
 use crate::gradebook::plain;
 
 /// The names of the files that [`export_files`] formats.
@@ -12,9 +14,45 @@ pub const FILES: [&str; 5] =
 
 type Table = Vec<Vec<String>>;
 
-/// Returns the contents of each of [`FILES`].
-pub fn export_files(class: &Class) -> Result<[String; 5]> {
-    let scores = &class.scores;
+/// The highest grade that Moodle accepts by default.
+const MOODLE_GRADE_MAX: f64 = 100.0;
+
+/// The parts of the gradebook that the import files hold.
+struct Import<'a> {
+    /// The parts with their weights.
+    parts: Vec<(String, f64)>,
+    rows: Vec<(&'a Row, Vec<&'a Cell>)>,
+    /// Whether all parts are included.
+    is_whole: bool,
+}
+
+impl<'a> Import<'a> {
+    fn new(class: &'a Class, only: Option<&[String]>) -> Import<'a> {
+        let Class { scores, cells, columns, .. } = class;
+        let included =
+            || (0..columns.len()).filter(|n| only.is_none_or(|parts| parts.contains(&columns[*n].part)));
+        let cells = cells.iter().map(|row| included().map(|n| &row[n]).collect());
+        Import {
+            parts: included().map(|n| scores.parts[n].clone()).collect(),
+            rows: scores.rows.iter().zip(cells).collect(),
+            is_whole: only.is_none(),
+        }
+    }
+}
+
+/// Returns a warning if the class uses Moodle, and a part weighs more than Moodle accepts.
+pub fn moodle_warning(class: &Class) -> Option<String> {
+    class.uploads.iter().flatten().flatten().find(|(site, _)| *site == Site::Moodle)?;
+    let (part, weight) = class.scores.parts.iter().find(|(_, weight)| *weight > MOODLE_GRADE_MAX)?;
+    Some(format!(
+        "Moodle rejects grades above {MOODLE_GRADE_MAX} by default, and {part} weighs {weight}: raise the \
+         maximum in Moodle, or set `weights` in course.toml"
+    ))
+}
+
+/// Returns the contents of each of [`FILES`]. If `only` is given, the import files have only those parts.
+pub fn export_files(class: &Class, only: Option<&[String]>) -> Result<[String; 5]> {
+    let import = &Import::new(class, only);
     // Excel reads a file as UTF-8 only if it has a byte order mark. Canvas and Moodle accept one.
     let for_excel = |rows: Table| {
         let text = to_safe_csv(&rows, QuoteStyle::Necessary)?;
@@ -22,10 +60,10 @@ pub fn export_files(class: &Class) -> Result<[String; 5]> {
     };
     Ok([
         for_excel(gradebook_rows(class))?,
-        for_excel(canvas_rows(scores))?,
-        for_excel(moodle_rows(scores))?,
-        to_safe_csv(&blackboard_rows(scores), QuoteStyle::Always)?,
-        to_safe_csv(&brightspace_rows(scores), QuoteStyle::Necessary)?,
+        for_excel(canvas_rows(import))?,
+        for_excel(moodle_rows(import))?,
+        to_safe_csv(&blackboard_rows(import), QuoteStyle::Always)?,
+        to_safe_csv(&brightspace_rows(import), QuoteStyle::Necessary)?,
     ])
 }
 
@@ -54,7 +92,7 @@ fn gradebook_rows(class: &Class) -> Table {
             &student.section,
         ];
         let values = cells.iter().zip(&skipped).flat_map(|(cell, skipped)| {
-            [cell.raw_points, cell.penalty, cell.final_points].map(number).into_iter().skip(*skipped)
+            [number(cell.raw_points), number(cell.penalty), cell.result("excused")].into_iter().skip(*skipped)
         });
         join_cells(who, values.chain([number(row.total()), row.remarks.join("; ")]))
     });
@@ -62,58 +100,63 @@ fn gradebook_rows(class: &Class) -> Table {
 }
 
 /// Returns the rows of `canvas.csv`. There is no total, because Canvas would import it as an assignment.
-fn canvas_rows(scores: &Scores) -> Table {
-    let header = join_cells(["Student", "ID", "SIS User ID", "SIS Login ID", "Section"], part_titles(scores));
-    let weights = scores.parts.iter().map(|(_, weight)| number(Some(*weight)));
-    let rows = scores.rows.iter().map(|row| {
+fn canvas_rows(import: &Import<'_>) -> Table {
+    let header = join_cells(["Student", "ID", "SIS User ID", "SIS Login ID", "Section"], part_titles(import));
+    let weights = import.parts.iter().map(|(_, weight)| number(Some(*weight)));
+    let rows = import.rows.iter().map(|(row, cells)| {
         let student = &row.student;
         let login = first_non_empty([&student.login, &student.email]);
         join_cells(
             [student.title(), &student.canvas_id, &student.id, login, &student.section],
-            formatted_points(row),
+            results(cells, "EX"),
         )
     });
     [header, join_cells(["Points Possible", "", "", "", ""], weights)].into_iter().chain(rows).collect()
 }
 
 /// Returns the rows of `moodle.csv`. The instructor maps its columns to grade items during the import.
-fn moodle_rows(scores: &Scores) -> Table {
+fn moodle_rows(import: &Import<'_>) -> Table {
     let who = ["Full name", "ID number", "Username", "Email address"];
-    let header = join_cells(who, part_titles(scores).chain(["Total".into(), "Feedback".into()]));
-    let rows = scores.rows.iter().map(|row| {
+    let if_whole = |cells: [String; 2]| cells.into_iter().filter(|_| import.is_whole);
+    let header = join_cells(who, part_titles(import).chain(if_whole(["Total".into(), "Feedback".into()])));
+    let rows = import.rows.iter().map(|(row, cells)| {
         let student = &row.student;
         let who = [student.title(), &student.id, &student.login, &student.email];
-        join_cells(who, formatted_points(row).chain([number(row.total()), row.remarks.join("; ")]))
+        // Moodle would take the total of an excused student for one of all parts.
+        let total = row.total().filter(|_| cells.iter().all(|cell| !cell.is_excused));
+        join_cells(who, results(cells, "").chain(if_whole([number(total), row.remarks.join("; ")])))
     });
     [header].into_iter().chain(rows).collect()
 }
 
 /// Returns the rows of `blackboard.csv`. Blackboard identifies students only by their usernames.
-fn blackboard_rows(scores: &Scores) -> Table {
+fn blackboard_rows(import: &Import<'_>) -> Table {
     let title = |(part, weight): &(String, f64)| {
         format!("TinyKV {part} [Total Pts: {} Score]", number(Some(*weight)))
     };
-    let rows = scores.rows.iter().filter(|row| !row.student.login.is_empty());
-    let rows = rows.map(|row| join_cells([&row.student.login, &row.student.id], formatted_points(row)));
-    [join_cells(["Username", "Student ID"], scores.parts.iter().map(title))].into_iter().chain(rows).collect()
+    let rows = import.rows.iter().filter(|(row, _)| !row.student.login.is_empty());
+    let rows = rows.map(|(row, cells)| join_cells([&row.student.login, &row.student.id], results(cells, "")));
+    [join_cells(["Username", "Student ID"], import.parts.iter().map(title))].into_iter().chain(rows).collect()
 }
 
 /// Returns the rows of `brightspace.csv`. Brightspace needs an id or a username, and a `#` at the end of each
 /// row.
-fn brightspace_rows(scores: &Scores) -> Table {
+fn brightspace_rows(import: &Import<'_>) -> Table {
     let title = |(part, weight): &(String, f64)| {
         format!("TinyKV {part} Points Grade <Numeric MaxPoints:{}>", number(Some(*weight)))
     };
     let header = join_cells(
         ["OrgDefinedId", "Username"],
-        scores.parts.iter().map(title).chain(["End-of-Line Indicator".into()]),
+        import.parts.iter().map(title).chain(["End-of-Line Indicator".into()]),
     );
-    let rows =
-        scores.rows.iter().filter(|row| !first_non_empty([&row.student.id, &row.student.login]).is_empty());
-    let rows = rows.map(|row| {
+    let rows = import
+        .rows
+        .iter()
+        .filter(|(row, _)| !first_non_empty([&row.student.id, &row.student.login]).is_empty());
+    let rows = rows.map(|(row, cells)| {
         let [id, login] = [&row.student.id, &row.student.login]
             .map(|key| if key.is_empty() { String::new() } else { format!("#{key}") });
-        join_cells([&id, &login], formatted_points(row).chain(["#".into()]))
+        join_cells([&id, &login], results(cells, "").chain(["#".into()]))
     });
     [header].into_iter().chain(rows).collect()
 }
@@ -135,10 +178,10 @@ fn first_non_empty<const N: usize>(texts: [&String; N]) -> &str {
     texts.into_iter().find(|text| !text.is_empty()).map_or("", String::as_str)
 }
 
-fn part_titles(scores: &Scores) -> impl Iterator<Item = String> {
-    scores.parts.iter().map(|(part, _)| format!("TinyKV {part}"))
+fn part_titles(import: &Import<'_>) -> impl Iterator<Item = String> {
+    import.parts.iter().map(|(part, _)| format!("TinyKV {part}"))
 }
 
-fn formatted_points(row: &Row) -> impl Iterator<Item = String> {
-    row.values.iter().map(|value| number(*value))
+fn results(cells: &[&Cell], excused: &str) -> impl Iterator<Item = String> {
+    cells.iter().map(move |cell| cell.result(excused))
 }

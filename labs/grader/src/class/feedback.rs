@@ -40,7 +40,7 @@ pub fn write_feedback(out: &Path, class: &Class, target: usize) -> Result<()> {
                 tr { th { "part" } th { "raw points" } th { "penalty" } th { "result" } th {} }
                 @for (column, cell) in cells() { tr {
                     td { (column.part) } td { (number(cell.raw_points)) } td { (number(cell.penalty)) }
-                    td { strong { (number(cell.final_points)) } " of " (column.weight) }
+                    td { strong { (cell.result("excused")) } " of " (column.weight) }
                     td { (cell.adjustment.as_deref().unwrap_or_default()) }
                 } }
             }

@@ -10,12 +10,19 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 
+use super::attempts::Attempt;
+use super::enrolment::{Enrolment, History};
+use super::owners::match_by_roster;
+use super::policy::Policy;
 use crate::download::names::{shorten, split_copy_number};
-use crate::download::{Details, Download, Origin, Platform, Submission};
+use crate::download::worksheet::{Grant, Grants, Worksheet};
+use crate::download::{Details, Download, Origin, Platform, SUPERSEDED, Submission};
 use crate::formats::put;
+use crate::formats::result::Report;
 use crate::gradebook::{Gradebook, VERSION, VERSION_FILE, check_version, plain};
 use crate::report::similar::Alike;
 use crate::roster::Roster;
+use crate::time::Time;
 
 /// The name of `class.toml`, a file in the grader's output folder. The file stores the roster, the origin of
 /// each submission, and the version of the folder's format.
@@ -40,6 +47,12 @@ pub struct Ledger {
     details: BTreeMap<String, BTreeMap<String, Details>>,
     /// The roster that an assignment was graded with, if a later roster has other teams.
     former_teams: BTreeMap<String, Roster>,
+    /// The students of all rosters. Formats 1 and 2 had only the last roster.
+    enrolment: Enrolment,
+    /// The time of each download, by assignment and path.
+    downloads: BTreeMap<String, BTreeMap<String, Time>>,
+    /// The extensions from Moodle's worksheets, by assignment.
+    grants: BTreeMap<String, Grants>,
     /// Whether the roster was replaced after the file was read.
     #[serde(skip)]
     has_new_roster: bool,
@@ -119,14 +132,16 @@ impl Ledger {
                 std::fs::read_to_string(&file).with_context(damaged)?.parse().with_context(damaged)?;
             table.get("version").and_then(toml::Value::as_integer).with_context(damaged)?;
             ledger = table.try_into().with_context(damaged)?;
-            for Roster { students } in ledger.roster.iter().chain(ledger.former_teams.values()) {
+            let everyone = ledger.enrolment.everyone();
+            for Roster { students } in
+                ledger.roster.iter().chain(ledger.former_teams.values()).chain([&everyone])
+            {
                 ensure!(students.iter().flat_map(|s| &s.partners).all(|n| *n < students.len()), damaged());
             }
         }
         if ledger.version < 2 {
             ledger.ordered_runs = ledger.runs;
         }
-        ledger.version = VERSION;
         for grade in book.grades() {
             let records = &mut ledger.targets.entry(grade.target.clone()).or_default().submissions;
             let name = &grade.submission;
@@ -135,22 +150,104 @@ impl Ledger {
                 ledger.latest.clone_from(&grade.target);
             }
         }
+        if ledger.version < 3 {
+            ledger.estimate_download_times(out);
+        }
+        ledger.version = VERSION;
         Ok(ledger)
     }
 
+    /// Dates the downloads of formats 1 and 2: by the archive if it still exists, and at the latest by the
+    /// last result in the output folder `out`.
+    fn estimate_download_times(&mut self, out: &Path) {
+        let graded = Time::of_file(&out.join("grades.csv"));
+        for (name, target) in &self.targets {
+            for Record { source, .. } in target.submissions.values() {
+                let archive = Some(Path::new(source)).filter(|path| path.is_file()).and_then(Time::of_file);
+                let time = graded.into_iter().chain(archive).min_by_key(|time| time.seconds());
+                self.downloads
+                    .entry(name.clone())
+                    .or_default()
+                    .extend(time.map(|time| (source.clone(), time)));
+            }
+        }
+    }
+
     /// Replaces the list of students that is kept in `class.toml` with `roster`. Does nothing if `roster` is
-    /// `None`. Students keep the ids that the old list had for them, so that their earlier submissions still
-    /// match. Each assignment keeps its teams until [`Ledger::begin`] is called for it after this function.
+    /// `None`. Students keep the submissions that the old list has matched to them, even if they have
+    /// dropped. Each assignment keeps its teams until [`Ledger::begin`] is called for it after this function.
     pub fn update_roster(&mut self, roster: Option<Roster>) {
         let Some(mut roster) = roster else { return };
-        let former = self.roster.take().unwrap_or_default();
+        self.remember_matches();
+        let former = self.enrolment.everyone();
         roster.inherit(&former);
-        if roster.with_teams_of(&former) != roster {
+        self.enrolment.update(&roster);
+        let everyone = self.enrolment.everyone();
+        if everyone.with_teams_of(&former) != everyone {
             for target in self.targets.keys() {
                 self.former_teams.entry(target.clone()).or_insert_with(|| former.clone());
             }
         }
         (self.roster, self.has_new_roster) = (Some(roster), true);
+    }
+
+    /// Records the student to whom the current roster matches each submission.
+    fn remember_matches(&mut self) {
+        let Some(roster) = &self.roster else { return };
+        self.enrolment.update(roster);
+        let (history, policy, mut found) = (self.enrolment.history(), Policy::default(), Vec::new());
+        for target in self.targets.keys() {
+            let (attempts, _) = Attempt::attempts_for(self, target, &policy);
+            let former = self.former_teams(target).map(|former| history.everyone.with_teams_of(former));
+            let students = &former.as_ref().unwrap_or(&history.everyone).students;
+            let assignment = match_by_roster(students, &history, &attempts, &policy);
+            let owners = assignment.expect("only the instructor's files can contain mistakes").owners;
+            found.extend(owners.into_iter().flat_map(|owners| owners.new_matches));
+        }
+        found.into_iter().for_each(|(key, student)| self.enrolment.remember(key, student));
+    }
+
+    /// Returns the students of all rosters, or `None` if there is no roster.
+    pub(super) fn history(&self) -> Option<History> {
+        let mut enrolment = self.enrolment.clone();
+        enrolment.update(self.roster.as_ref()?);
+        Some(enrolment.history())
+    }
+
+    /// Records the extensions in `worksheet` for each assignment whose submissions it lists.
+    pub(super) fn add_worksheet(&mut self, worksheet: &Worksheet) {
+        for (target, Target { submissions, .. }) in &self.targets {
+            let is_listed = |(name, record): (&String, &Record)| {
+                let time = self.details(target, name).and_then(|details| details.last_time.or(details.time));
+                time.is_some() && time == worksheet.time_of(&record.origin)
+                    || *target == self.latest && worksheet.has_participant(&record.origin)
+            };
+            if submissions.iter().any(is_listed) {
+                worksheet.update(self.grants.entry(target.clone()).or_default());
+            }
+        }
+    }
+
+    pub(super) fn grants(&self, target: &str) -> impl Iterator<Item = &Grant> {
+        self.grants.get(target).into_iter().flat_map(Grants::values)
+    }
+
+    /// Returns the path and the time of each download for `target`.
+    pub(super) fn downloads(&self, target: &str) -> impl Iterator<Item = (&String, &Time)> {
+        self.downloads.get(target).into_iter().flatten()
+    }
+
+    /// Records the points of the results in `book` that the changed files of `download` will replace.
+    pub(super) fn remember_replaced_points(&mut self, target: &str, download: &Download, book: &Gradebook) {
+        for (name, old) in self.details.get_mut(target).into_iter().flatten() {
+            let is_changed = download.details.get(name).is_some_and(|new| new.content != old.content);
+            let grade = book.grade_for(name, target).filter(|_| is_changed);
+            let report = grade.and_then(|grade| Report::read(&book.result(grade).ok()?).ok());
+            for part in report.into_iter().flat_map(|report| report.parts) {
+                let most = old.replaced_points.entry(part.part).or_default();
+                *most = part.points.max(*most);
+            }
+        }
     }
 
     /// Gives the assignment that was graded last the teams of a roster that has just been supplied.
@@ -235,29 +332,42 @@ impl Ledger {
             record.origin = found.origin.clone();
             record.remark.clone_from(&found.remark);
         }
+        let sources = download.details.values().flat_map(|details| &details.sources);
+        let times = sources.filter_map(|source| Some((source.clone(), download.time?)));
+        self.downloads.entry(target.to_owned()).or_default().extend(times);
+        download.worksheets.iter().for_each(|worksheet| self.add_worksheet(worksheet));
     }
 
     /// Marks the earlier submissions that `download` shows to be renamed, superseded, or not code at all.
     fn withdraw(&mut self, target: &str, download: &Download) {
         let Some(Target { submissions: records, .. }) = self.targets.get(target) else { return };
         let new = || download.submissions.iter().filter(|found| !records.contains_key(&found.name));
-        let contents: BTreeSet<_> =
-            new().filter_map(|found| Some(&download.details.get(&found.name)?.content)).collect();
+        let mut by_content = BTreeMap::<&String, Vec<&Details>>::new();
+        for details in new().filter_map(|found| download.details.get(&found.name)) {
+            by_content.entry(&details.content).or_default().push(details);
+        }
         let attachment = |origin: &Origin| origin.position.filter(|_| origin.platform == Platform::Canvas);
         let is_anonymous = |origin: &Origin| origin.submitters.iter().all(|by| by.name.is_empty());
         let named = download.submissions.iter().filter(|found| !is_anonymous(&found.origin));
         let attachments: BTreeSet<u64> = named.filter_map(|found| attachment(&found.origin)).collect();
-        let skipped: BTreeSet<&String> = download.skipped.iter().map(|(name, _)| name).collect();
+        let skipped: BTreeMap<_, _> = download.skipped.iter().map(|(name, why)| (name, why)).collect();
         let details = self.details.entry(target.to_owned()).or_default();
         for (name, record) in records.iter().filter(|(name, _)| !download.details.contains_key(*name)) {
             let is_renamed = details.get(name).is_some_and(|old| {
+                let is_same_attempt = |new: &&Details| {
+                    old.time.zip(new.time).is_none_or(|(old, new)| old == new)
+                        && (old.is_late, new.is_late) != (Some(false), Some(true))
+                };
                 old.sources.iter().eq([&download.source])
                     && record.has_code
-                    && contents.contains(&old.content)
+                    && by_content.get(&old.content).is_some_and(|all| all.iter().any(is_same_attempt))
             });
             let is_revealed = is_anonymous(&record.origin)
                 && attachment(&record.origin).is_some_and(|id| attachments.contains(&id));
-            if is_renamed || is_revealed || skipped.contains(name) {
+            // An earlier attempt with details can be ordered, and may have a smaller penalty.
+            let is_skipped =
+                skipped.get(name).is_some_and(|why| *why != SUPERSEDED || !details.contains_key(name));
+            if is_renamed || is_revealed || is_skipped {
                 details.entry(name.clone()).or_default().is_withdrawn = true;
             }
         }
@@ -267,20 +377,25 @@ impl Ledger {
         let mut new = download.details.get(&found.name).cloned().unwrap_or_default();
         // Moodle's worksheet of another assignment has the same groups, and an old worksheet the same
         // students.
-        let mut known = self.details.values().filter_map(|all| all.get(&found.name));
+        let attempts = self.details.values().flat_map(|all| {
+            all.range(new.name.clone()..).take_while(|(name, _)| name.starts_with(&new.name))
+        });
+        let mut known = attempts.map(|(_, old)| old).filter(|old| old.name == new.name);
         if found.origin.platform == Platform::Moodle
-            && known.any(|old| old.time == new.time && old.content != new.content)
+            && known.any(|old| [old.time, old.last_time].contains(&new.time) && old.content != new.content)
         {
             new.time = None;
         }
         let details = self.details.entry(target.to_owned()).or_default();
-        match details.get(&found.name) {
-            Some(old) if old.content == new.content => {
-                new.sources.extend(old.sources.iter().cloned());
-                new.time = old.time.into_iter().chain(new.time).min_by_key(|time| time.seconds());
+        if let Some(old) = details.get(&found.name) {
+            if old.content == new.content {
+                new.merge(old);
+            } else if found.path.is_none() {
+                return;
+            } else {
+                new.earlier_times.extend(old.earlier_times.iter().chain(&old.time));
             }
-            Some(_) if found.path.is_none() => return,
-            _ => {}
+            new.replaced_points.clone_from(&old.replaced_points);
         }
         details.insert(found.name.clone(), new);
     }

@@ -4,10 +4,12 @@
 //! | file | what it does |
 //! |---|---|
 //! | [`ledger`] | remembers the roster, the submitters and the times of attempts |
+//! | `enrolment` | remembers dropped students, and the first match of each submission |
 //! | `policy` | reads the instructor's deadlines, extensions, overrides and corrections |
 //! | `attempts` | orders a student's submissions in time |
 //! | `owners` | assigns submissions to students |
 //! | `choice` | chooses the submission that counts |
+//! | `schedule` | finds each student's deadlines, and counts late days |
 //! | `cells` | computes the raw points, the penalty and the result of each part |
 //! | [`scores`] | combines these steps |
 //! | `export` | formats the CSV files |
@@ -19,12 +21,14 @@
 mod attempts;
 mod cells;
 mod choice;
+mod enrolment;
 mod export;
 mod feedback;
 pub mod ledger;
 mod owners;
 pub mod page;
 mod policy;
+mod schedule;
 pub mod scores;
 
 use std::path::Path;
@@ -33,6 +37,7 @@ use anyhow::{Context, Result, ensure};
 use labs::config::CourseConfig;
 use labs::manifest::Course;
 
+use crate::download::worksheet::Worksheet;
 use crate::download::{Download, Submission};
 use crate::formats::put;
 use crate::gradebook::Gradebook;
@@ -101,6 +106,7 @@ pub fn record_run(
     let mut ledger = Ledger::open(out, &book)?;
     let download = ledger.with_stored_names(target, download);
     ledger.update_roster(roster);
+    ledger.remember_replaced_points(target, &download, &book);
     ledger.begin(target, &download);
     // If the run is interrupted, a result for other files of the same name must not count.
     for (submission, _) in download.with_code() {
@@ -125,6 +131,38 @@ pub fn record_run(
 /// # Errors
 /// `out` contains no results, or it cannot be read or written.
 pub fn rewrite(out: &Path, roster: Option<Roster>, course: &Course, config: &CourseConfig) -> Result<Scores> {
+    let (book, ledger) = reopen(out, roster, None)?;
+    write(out, &book, &ledger, course, config)
+}
+
+/// Does what [`rewrite`] does, with the roster in the file `roster`. If that is a Moodle worksheet, its
+/// extensions apply too. If `target` is given, the import files have only its parts.
+///
+/// # Errors
+/// [`read_roster`] or [`rewrite`] fails, or `target` has no results.
+pub fn rewrite_for_import(
+    out: &Path,
+    roster: Option<&Path>,
+    target: Option<&str>,
+    course: &Course,
+    config: &CourseConfig,
+) -> Result<Scores> {
+    let target = target.map(|name| config.target(course, name)).transpose()?;
+    let students = roster.map(|file| read_roster(file, out)).transpose()?;
+    let (book, ledger) = reopen(out, students, roster.and_then(Worksheet::read))?;
+    let class = compute(out, &book, &ledger, course, config)?;
+    let Some((target, parts)) = target else { return write_files(out, class, &ledger, None) };
+    let parts: Vec<String> = parts.iter().map(|part| part.id.clone()).collect();
+    ensure!(
+        class.columns.iter().any(|column| parts.contains(&column.part)),
+        "{target} has no results in {}: run `grade-all` for it first",
+        out.display()
+    );
+    write_files(out, class, &ledger, Some(&parts))
+}
+
+/// Opens the results in the folder `out`, and stores `roster` and the extensions of `worksheet` in it.
+fn reopen(out: &Path, roster: Option<Roster>, worksheet: Option<Worksheet>) -> Result<(Gradebook, Ledger)> {
     ensure!(
         out.join("grades.csv").is_file() || out.join(ledger::FILE).is_file(),
         "{} contains no results: give the folder that `grade-all` wrote",
@@ -134,8 +172,9 @@ pub fn rewrite(out: &Path, roster: Option<Roster>, course: &Course, config: &Cou
     let mut ledger = Ledger::open(out, &book)?;
     ledger.update_roster(roster);
     ledger.use_new_teams();
+    worksheet.iter().for_each(|worksheet| ledger.add_worksheet(worksheet));
     ledger.save(out)?;
-    write(out, &book, &ledger, course, config)
+    Ok((book, ledger))
 }
 
 /// Applies the instructor's files in `out`, and writes the gradebook, the import files, the feedback, an HTML
@@ -150,14 +189,33 @@ pub fn write(
     course: &Course,
     config: &CourseConfig,
 ) -> Result<Scores> {
+    write_files(out, compute(out, book, ledger, course, config)?, ledger, None)
+}
+
+fn compute(
+    out: &Path,
+    book: &Gradebook,
+    ledger: &Ledger,
+    course: &Course,
+    config: &CourseConfig,
+) -> Result<Class> {
     let policy = Policy::read(out, course);
     let class = policy.and_then(|policy| Class::compute(book, ledger, course, config, &policy));
-    let class = class.context("the gradebook was not updated; correct this, and run `make gradebook`")?;
-    for (file, text) in export::FILES.iter().zip(export::export_files(&class)?) {
+    class.context("the gradebook was not updated; correct this, and run `make gradebook`")
+}
+
+/// Writes the files of `class`. If `only` is given, the import files have only those parts.
+fn write_files(out: &Path, class: Class, ledger: &Ledger, only: Option<&[String]>) -> Result<Scores> {
+    if let Some(warning) = export::moodle_warning(&class) {
+        anstream::eprintln!("grader: warning: {warning}");
+    }
+    for (file, text) in export::FILES.iter().zip(export::export_files(&class, only)?) {
         put(&out.join(file), &text)?;
     }
     for (n, sheet) in class.scores.targets.iter().enumerate() {
-        let page = page::render_class(&class.scores, sheet);
+        let page = page::render_with_cells(&class.scores, sheet, &|row, part| {
+            class.cells[row][part].result("excused")
+        });
         put(&out.join(page::page_of(&sheet.target)), &page)?;
         if sheet.target == ledger.latest {
             put(&out.join("index.html"), &page)?;

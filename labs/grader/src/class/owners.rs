@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use anyhow::{Context, Result, ensure};
 
 use super::attempts::Attempt;
+use super::enrolment::History;
 use super::policy::{Policy, SETTINGS, SUBMISSIONS};
 use crate::download::{Platform, Submitter, names};
 use crate::roster::index::{Index, union};
@@ -21,6 +22,10 @@ pub struct Owners {
     pub problems: Vec<String>,
     /// The students whom an ambiguous submitter may stand for.
     pub candidates: Vec<usize>,
+    /// The students who enrolled after the submission was matched, and whom it fits too.
+    pub namesakes: Vec<usize>,
+    /// The key and the student of each certain match that is not remembered yet.
+    pub new_matches: Vec<(String, usize)>,
     /// Discrepancies that do not make a match uncertain.
     pub notes: Vec<String>,
 }
@@ -32,15 +37,42 @@ pub struct Assignment {
     pub owners: Vec<Owners>,
     /// For each student, the others whose submissions count for that student too.
     pub partners: Vec<Vec<usize>>,
+    /// For a student who has enrolled late, a submission of another student that may be this one's.
+    pub claims: HashMap<usize, usize>,
 }
 
-/// Matches `attempts` to the `students` of a roster.
+/// Matches `attempts` to `students`, who are those of `history` with the teams of this assignment.
 pub fn match_by_roster(
     students: &[Student],
+    history: &History,
     attempts: &[Attempt<'_>],
     policy: &Policy,
 ) -> Result<Assignment> {
+    let matches = attempts.iter().zip(match_submitters(students, attempts));
+    let owners = matches.map(|(attempt, matches)| find_owners(attempt, matches, history, policy)).collect();
+    let enrolled = students.len() - history.dropped.len();
+    let mut assignment = apply_corrections(students, enrolled, attempts, owners, policy)?;
+    let Assignment { owners, partners, claims } = &mut assignment;
+    for (n, owners) in owners.iter_mut().enumerate().filter(|(n, _)| attempts[*n].correction.is_none()) {
+        let team = || owners.students.iter().flat_map(|student| partners[*student].iter().chain([student]));
+        let successors =
+            team().chain(&owners.candidates).filter_map(|student| history.successors.get(student));
+        claims.extend(successors.flatten().chain(&owners.namesakes).map(|student| (*student, n)));
+        if let Some(student) = team().min().filter(|student| **student >= enrolled) {
+            owners.notes.push(format!(
+                "{} is no longer in the roster, and gets no grade",
+                students[*student].title()
+            ));
+        }
+    }
+    Ok(assignment)
+}
+
+/// Returns the match for each submitter of each of `attempts`.
+fn match_submitters(students: &[Student], attempts: &[Attempt<'_>]) -> Vec<Vec<Match>> {
     let matcher = Matcher::new(students, submitters(attempts));
+    // The Moodle downloads whose participant numbers the roster knows.
+    let mut numbered = HashSet::new();
     // Two accounts that match one student are two people, so a match by name alone is not enough for them.
     let mut accounts = BTreeMap::<_, BTreeSet<_>>::new();
     let mut matches: Vec<Vec<Match>> = Vec::new();
@@ -54,31 +86,94 @@ pub fn match_by_roster(
                     .entry((*student, origin.platform))
                     .or_default()
                     .insert((&by.id, &by.login, &by.email));
+                if has_participant_number(&students[*student], attempt, by) {
+                    numbered.insert(&attempt.record.source);
+                }
             }
         }
         matches.push(found);
     }
-    let owners = |(attempt, matches): (&Attempt<'_>, Vec<Match>)| {
-        let (mut owners, origin) = (Owners::default(), &attempt.record.origin);
-        for (mut found, by) in matches.into_iter().zip(&origin.submitters) {
-            let is_shared = |n: &usize| accounts.get(&(*n, origin.platform)).is_some_and(|all| all.len() > 1);
+    for (attempt, matches) in attempts.iter().zip(&mut matches) {
+        let origin = &attempt.record.origin;
+        let is_shared = |n: &usize| {
+            accounts.get(&(*n, origin.platform)).is_some_and(|all| all.len() > 1)
+                || numbered.contains(&attempt.record.source) && !students[*n].moodle_id.is_empty()
+        };
+        for (found, by) in matches.iter_mut().zip(&origin.submitters) {
             if found.is_by_name_only && found.students.iter().any(is_shared) {
                 let problem = format!("{} is ambiguous, because several accounts have this name", title(by));
-                found = Match::uncertain(found.students, problem);
+                *found = Match::uncertain(found.students.clone(), problem);
             }
-            owners.students = union(owners.students, found.students);
-            owners.candidates.extend(found.candidates);
-            owners.problems.extend(found.problem);
-            owners.notes.extend(found.note);
         }
-        if origin.submitters.is_empty() {
-            owners.problems.push("the download does not say which student made this submission".to_owned());
+    }
+    matches
+}
+
+fn has_participant_number(student: &Student, attempt: &Attempt<'_>, by: &Submitter) -> bool {
+    attempt.record.origin.platform == Platform::Moodle
+        && !by.id.is_empty()
+        && (student.moodle_id == by.id || student.former_moodle_ids.contains(&by.id))
+}
+
+/// Combines the `matches` for the submitters of `attempt` with those of earlier rosters.
+fn find_owners(attempt: &Attempt<'_>, matches: Vec<Match>, history: &History, policy: &Policy) -> Owners {
+    let (mut owners, origin) = (Owners::default(), &attempt.record.origin);
+    let students = &history.everyone.students;
+    for (mut found, by) in matches.into_iter().zip(&origin.submitters) {
+        let key = attempt.key(by);
+        match history.first_matches.get(&key).copied() {
+            Some(first) if found.students.contains(&first) => {}
+            Some(first) if has_participant_number(&students[first], attempt, by) => {
+                found = Match::of(vec![first])
+            }
+            Some(first)
+                if found.candidates.contains(&first)
+                    || found.students.is_empty() && found.candidates.is_empty() =>
+            {
+                owners.namesakes.extend(found.candidates.iter().filter(|n| **n != first));
+                found = Match::of(vec![first]);
+            }
+            Some(first) => {
+                let problem = format!(
+                    "{} was matched to {}, but now fits another student",
+                    title(by),
+                    students[first].title()
+                );
+                found =
+                    Match::uncertain(union(union(found.students, found.candidates), vec![first]), problem);
+            }
+            None => {
+                found = without_dropped(found, attempt, history, policy);
+                if let ([student], None) = (&found.students[..], &found.problem) {
+                    owners.new_matches.push((key, *student));
+                }
+            }
         }
-        let advice = format!(". You can also name its students in {SUBMISSIONS}, or write `ignore` there");
-        owners.problems.iter_mut().for_each(|problem| problem.push_str(&advice));
-        owners
+        owners.students = union(owners.students, found.students);
+        owners.candidates.extend(found.candidates);
+        owners.problems.extend(found.problem);
+        owners.notes.extend(found.note);
+    }
+    if origin.submitters.is_empty() {
+        owners.problems.push("the download does not say which student made this submission".to_owned());
+    }
+    let advice = format!(". You can also name its students in {SUBMISSIONS}, or write `ignore` there");
+    owners.problems.iter_mut().for_each(|problem| problem.push_str(&advice));
+    owners
+}
+
+/// Decides between namesakes if all but one of them had dropped the course before the time of `attempt`.
+fn without_dropped(found: Match, attempt: &Attempt<'_>, history: &History, policy: &Policy) -> Match {
+    let had_left = |n: &usize| {
+        let times = attempt.time.zip(history.dropped.get(n));
+        times.is_some_and(|(time, left)| time.is_past(*left, 0, policy.zone.as_ref()))
     };
-    apply_corrections(students, attempts, attempts.iter().zip(matches).map(owners).collect(), policy)
+    let rest: Vec<usize> = found.candidates.iter().copied().filter(|n| !had_left(n)).collect();
+    if found.is_by_name_only && found.candidates.len() > 1 && rest.len() == 1 {
+        Match::of(rest)
+    } else {
+        found
+    }
 }
 
 /// Derives the students from the submitters of all assignments `targets`, and matches the submissions to
@@ -115,7 +210,7 @@ pub fn match_by_submitters(
     let assignments = targets
         .iter()
         .zip(owners)
-        .map(|(attempts, owners)| apply_corrections(&students, attempts, owners, policy));
+        .map(|(attempts, owners)| apply_corrections(&students, students.len(), attempts, owners, policy));
     let assignments = assignments.collect::<Result<_>>()?;
     Ok((students, assignments))
 }
@@ -124,9 +219,11 @@ fn submitters<'a>(attempts: &'a [Attempt<'_>]) -> impl Iterator<Item = &'a Submi
     attempts.iter().flat_map(|attempt| &attempt.record.origin.submitters)
 }
 
-/// Applies the instructor's corrections to `owners`, and forms the teams.
+/// Applies the instructor's corrections to `owners`, and forms the teams. The first `enrolled` of
+/// `students` are in the roster.
 fn apply_corrections(
     students: &[Student],
+    enrolled: usize,
     attempts: &[Attempt<'_>],
     mut owners: Vec<Owners>,
     policy: &Policy,
@@ -148,7 +245,9 @@ fn apply_corrections(
         };
         partners.retain(|other| *other != n);
         ensure!(
-            partners.len() < TEAM_MAX || policy.teams != Some(true),
+            partners.iter().filter(|other| **other < enrolled).count() < TEAM_MAX
+                || n >= enrolled
+                || policy.teams != Some(true),
             "the team `{}` has {} students, and the limit is {TEAM_MAX}: if the roster lists tutorial \
              groups, write `teams = false` in {SETTINGS}",
             student.team,
@@ -156,7 +255,8 @@ fn apply_corrections(
         );
         Ok(partners)
     };
-    Ok(Assignment { owners, partners: students.iter().enumerate().map(partners).collect::<Result<_>>()? })
+    let partners = students.iter().enumerate().map(partners).collect::<Result<_>>()?;
+    Ok(Assignment { owners, partners, claims: HashMap::new() })
 }
 
 /// Returns the students whom a cell in one of the instructor's files names: one or more students, or a team.

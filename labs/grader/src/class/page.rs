@@ -14,8 +14,17 @@ use crate::report::render_page;
 
 /// Renders the instructor's HTML report for the assignment in `sheet`, with the gradebook of the class.
 pub fn render_class(scores: &Scores, sheet: &Sheet) -> String {
+    render_with_cells(scores, sheet, &|row, part| number(scores.rows[row].values[part]))
+}
+
+/// Does what [`render_class`] does. `cell` returns the text for the index of a row and that of a part.
+pub(super) fn render_with_cells(
+    scores: &Scores,
+    sheet: &Sheet,
+    cell: &dyn Fn(usize, usize) -> String,
+) -> String {
     let top = html! {
-        (render_links(scores, sheet)) (actions(&sheet.actions)) (render_gradebook(scores, sheet))
+        (render_links(scores, sheet)) (actions(&sheet.actions)) (render_gradebook(scores, sheet, cell))
     };
     let files: HashMap<&str, &String> =
         sheet.entries.iter().map(|entry| &*entry.name).zip(&sheet.files).collect();
@@ -42,7 +51,7 @@ fn render_links(scores: &Scores, current: &Sheet) -> Markup {
 }
 
 /// Renders the gradebook as an HTML table, with links to each student's result for the assignment in `sheet`.
-fn render_gradebook(scores: &Scores, sheet: &Sheet) -> Markup {
+fn render_gradebook(scores: &Scores, sheet: &Sheet, cell: &dyn Fn(usize, usize) -> String) -> Markup {
     html! {
         section {
             h2 { "Students" }
@@ -56,10 +65,10 @@ fn render_gradebook(scores: &Scores, sheet: &Sheet) -> Markup {
                         th.sum { "total" } th { "result for " (sheet.target) } th { "remarks" }
                     } }
                     tbody {
-                        @for (row, counted) in scores.rows.iter().zip(&sheet.counted) {
+                        @for (n, (row, counted)) in scores.rows.iter().zip(&sheet.counted).enumerate() {
                             tr {
                                 th { (row.student.title()) " " span.faint { (row.student.id) } }
-                                @for value in &row.values { td.sum { (number(*value)) } }
+                                @for part in 0..row.values.len() { td.sum { (cell(n, part)) } }
                                 td.sum { strong { (number(row.total())) } }
                                 td { @if let Some(entry) = counted { (render_result_link(sheet, *entry)) } }
                                 td.faint { (row.remarks.join("; ")) }

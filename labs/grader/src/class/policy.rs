@@ -2,7 +2,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `policy.toml` | whether teams share submissions, the free late days, and the time zone |
+//! | `policy.toml` | whether teams share submissions, the free late days, and how to read times |
 //! | `deadlines.csv` | the deadline and the penalty of each part |
 //! | `extensions.csv` | the later deadlines of single students |
 //! | `overrides.csv` | points that replace the computed ones |
@@ -18,7 +18,7 @@ use serde::Deserialize;
 
 use crate::gradebook::plain;
 use crate::table::{self, Row, simplified};
-use crate::time::Time;
+use crate::time::{DateOrder, Time};
 
 pub const SETTINGS: &str = "policy.toml";
 pub const DEADLINES: &str = "deadlines.csv";
@@ -48,6 +48,24 @@ struct Settings {
     teams: Option<bool>,
     free_late_days: u32,
     time_zone: Option<String>,
+    date_order: Option<DateOrder>,
+}
+
+impl Settings {
+    /// Reads `file`, if it exists, and looks up its time zone.
+    fn read(file: &Path) -> Result<(Settings, Option<TimeZone>)> {
+        let text = if file.exists() { table::read(file)? } else { String::new() };
+        let settings: Settings = toml::from_str(&text)?;
+        let zone = settings.time_zone.as_deref().map(|name| {
+            TimeZone::get(name).ok().with_context(|| {
+                format!(
+                    "the time zone `{name}` is unknown: write a name such as Europe/Berlin, and check that \
+                     the package tzdata is installed"
+                )
+            })
+        });
+        Ok((settings, zone.transpose()?))
+    }
 }
 
 /// A part or a group of parts.
@@ -93,10 +111,17 @@ pub struct Override {
     pub at: String,
     pub student: String,
     pub part: String,
-    /// Gradebook points, or a percentage of the part's weight if `is_percent` is set.
-    pub points: f64,
-    pub is_percent: bool,
+    pub points: Points,
     pub reason: String,
+}
+
+/// The value that an override sets.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Points {
+    Absolute(f64),
+    PercentOfWeight(f64),
+    /// The part does not count for the student.
+    Excused,
 }
 
 /// A row of `submissions.csv`.
@@ -122,20 +147,8 @@ impl Policy {
     pub fn read(out: &Path, course: &Course) -> Result<Policy> {
         check_names(out)?;
         let file = out.join(SETTINGS);
-        let settings = || {
-            let text = if file.exists() { table::read(&file)? } else { String::new() };
-            let settings: Settings = toml::from_str(&text)?;
-            let zone = settings.time_zone.as_deref().map(|name| {
-                TimeZone::get(name).ok().with_context(|| {
-                    format!(
-                        "the time zone `{name}` is unknown: write a name such as Europe/Berlin, and check \
-                         that the package tzdata is installed"
-                    )
-                })
-            });
-            anyhow::Ok((settings.teams, settings.free_late_days, zone.transpose()?))
-        };
-        let (teams, free_late_days, zone) = settings().with_context(|| format!("in {}", file.display()))?;
+        let (Settings { teams, free_late_days, date_order, .. }, zone) =
+            Settings::read(&file).with_context(|| format!("in {}", file.display()))?;
         let (mut policy, mut targets) =
             (Policy { teams, free_late_days, zone, ..Policy::default() }, BTreeSet::new());
         policy.deadlines = read(out, DEADLINES, "part,due,penalty_per_day", 3, |_, [part, due, penalty]| {
@@ -143,7 +156,7 @@ impl Policy {
             ensure!(targets.insert(scope.target.clone()), "{part} has two deadlines: remove one");
             Ok(Deadline {
                 scope,
-                due: Time::parse_deadline(due)?,
+                due: Time::parse_deadline(due, date_order)?.in_zone(policy.zone.as_ref()),
                 percent_per_day: parse_percent_per_day(penalty)?,
             })
         })?;
@@ -157,7 +170,12 @@ impl Policy {
                         .any(|deadline| scope.parts.iter().any(|part| deadline.scope.includes_part(part))),
                     "{part} has no deadline to extend: add it to {DEADLINES}"
                 );
-                Ok(Extension { at, student: student.to_owned(), scope, due: parse_extension(due, days)? })
+                Ok(Extension {
+                    at,
+                    student: student.to_owned(),
+                    scope,
+                    due: parse_extension(due, days, date_order)?,
+                })
             })?;
         policy.overrides =
             read(out, OVERRIDES, "student,part,points,reason", 4, |at, [student, part, points, reason]| {
@@ -165,20 +183,19 @@ impl Policy {
                 let [part] = &parts[..] else {
                     bail!("{part} has several parts: write one row for each of {}", parts.join(", "))
                 };
-                let (points, is_percent) = parse_amount(points)?;
                 Ok(Override {
                     at,
                     student: student.to_owned(),
                     part: part.clone(),
-                    points,
-                    is_percent,
+                    points: parse_points(points)?,
                     reason: reason.to_owned(),
                 })
             })?;
         let titles = "part,submission,student,submitted";
         policy.corrections = read(out, SUBMISSIONS, titles, 2, |at, [part, submission, students, time]| {
             ensure!(!students.is_empty() || !time.is_empty(), "fill in the column `student` or `submitted`");
-            let time = (!time.is_empty()).then(|| Time::parse(time)).transpose()?;
+            let time = (!time.is_empty()).then(|| Time::parse_in_order(time, date_order)).transpose()?;
+            let time = time.map(|time| time.in_zone(policy.zone.as_ref()));
             let (submission, students) = (submission.trim_end_matches('/').to_owned(), students.to_owned());
             Ok(Correction { at, scope: parse_scope(course, part)?, submission, students, time })
         })?;
@@ -257,13 +274,21 @@ fn parse_scope(course: &Course, cell: &str) -> Result<Scope> {
     Ok(Scope { target, parts: parts.iter().map(|part| part.id.clone()).collect() })
 }
 
-fn parse_extension(due: &str, days: &str) -> Result<Due> {
+fn parse_extension(due: &str, days: &str, order: Option<DateOrder>) -> Result<Due> {
     ensure!(due.is_empty() != days.is_empty(), "fill in either the column `due` or the column `days`");
     if days.is_empty() {
-        return Time::parse_deadline(due).map(Due::At);
+        return Time::parse_deadline(due, order).map(Due::At);
     }
     let number = table::id(days)?.parse().ok();
     number.map(Due::DaysLater).with_context(|| format!("`{}` is not a whole number of days", plain(days)))
+}
+
+fn parse_points(cell: &str) -> Result<Points> {
+    if ["excused", "ex"].contains(&&*simplified(cell)) {
+        return Ok(Points::Excused);
+    }
+    let (number, is_percent) = parse_amount(cell).context("write points, a percentage or `excused`")?;
+    Ok(if is_percent { Points::PercentOfWeight(number) } else { Points::Absolute(number) })
 }
 
 /// Parses a number of 0 or more with a decimal point or comma. Also returns whether it is a percentage.

@@ -6,12 +6,14 @@ use anyhow::Result;
 use labs::config::CourseConfig;
 use labs::manifest::Course;
 
-use super::attempts::Attempt;
-use super::cells::{Cell, Column, Exceptions, StudentContext, round};
+use super::attempts::{Attempt, download_times};
+pub use super::cells::number;
+use super::cells::{Cell, Column, StudentContext, Target};
 use super::choice::{Choice, Submissions};
 use super::ledger::Ledger;
 use super::owners::{self, Assignment};
 use super::policy::{Policy, SETTINGS, SUBMISSIONS};
+use super::schedule::Exceptions;
 use crate::download::names::Site;
 use crate::gradebook::Gradebook;
 #[doc(hidden)]
@@ -35,7 +37,8 @@ pub struct Row {
     /// The name and ids of the student whose points this row holds.
     pub student: Student,
     /// This student's weighted points for each graded part after penalties and overrides, in the order of
-    /// [`Scores::parts`]. An element is `None` if the points for that part are not known.
+    /// [`Scores::parts`]. An element is `None` if the points for that part are not known, and 0 if the
+    /// student is excused from it.
     pub values: Vec<Option<f64>>,
     /// Notes for the instructor that explain why a grade is zero or missing, or that it comes from a
     /// partner's submission.
@@ -84,12 +87,6 @@ pub(super) struct Class {
     pub uploads: Vec<Vec<Option<(Site, String)>>>,
 }
 
-/// Formats points with at most two decimals; unknown points are empty.
-pub fn number(value: Option<f64>) -> String {
-    // Adding zero turns a negative zero, which is the sum of no parts, into a positive one.
-    value.map_or(String::new(), |value| (round(value) + 0.0).to_string())
-}
-
 impl Scores {
     /// Computes each student's weighted points from the per-submission results in `book`, without the
     /// deadlines and overrides that [`super::write`] applies.
@@ -108,17 +105,30 @@ impl Class {
         config: &CourseConfig,
         policy: &Policy,
     ) -> Result<Class> {
-        let (students, targets) = assign_owners(book, ledger, policy)?;
+        let (mut students, targets) = assign_owners(book, ledger, policy)?;
+        let exceptions = Exceptions::new(policy, ledger, &students)?;
+        // Dropped students get no row.
+        students.truncate(ledger.roster.as_ref().map_or(usize::MAX, |roster| roster.students.len()));
         let (targets, notes): (Vec<Submissions<'_>>, Vec<Vec<Action>>) = targets.into_iter().unzip();
         let choose = |all: &Submissions<'_>| (0..students.len()).map(|n| all.choose(n, policy)).collect();
         let choices: Vec<Vec<Choice>> = targets.iter().map(choose).collect();
-        let (columns, exceptions) =
-            (graded_columns(ledger, course, config), Exceptions::new(policy, &students)?);
-        let cells_of = |student| {
-            let targets = targets.iter().zip(choices.iter().map(|choices| &choices[student])).collect();
-            StudentContext { student, policy, exceptions: &exceptions, targets }.cells(&columns)
+        let mut columns = graded_columns(ledger, course, config, policy);
+        let named = || ledger.targets.keys().zip(&targets);
+        let times: Vec<_> =
+            named().map(|(name, all)| download_times(ledger, name, &all.attempts, policy)).collect();
+        let cells_of = |student: usize| {
+            let targets = named().enumerate().map(|(n, (name, submissions))| Target {
+                name,
+                submissions,
+                choice: &choices[n][student],
+                download_times: &times[n],
+            });
+            let context = StudentContext { student, exceptions: &exceptions, targets: targets.collect() };
+            let cells = context.cells(&columns).into_iter().zip(&columns);
+            cells.filter(|(_, column)| !column.targets.is_empty()).map(|(cell, _)| cell).collect()
         };
         let cells: Vec<Vec<Cell>> = (0..students.len()).map(cells_of).collect();
+        columns.retain(|column| !column.targets.is_empty());
         let row = |(student, cells): (Student, &Vec<Cell>)| Row {
             student,
             values: cells.iter().map(|cell| cell.final_points).collect(),
@@ -139,10 +149,37 @@ impl Class {
             class.uploads.push(with_code.map(|attempt| attempt.details?.feedback.clone()).collect());
             let mut sheet = Sheet::new(book, ledger, name, submissions, choices);
             sheet.actions.extend(notes);
+            if *name == ledger.latest {
+                sheet.actions.extend(class.roster_notes(&exceptions));
+            }
             class.add_sheet(sheet, choices);
         }
         class.explain_cells();
         Ok(class)
+    }
+
+    /// Returns the entries for students whom Moodle could not find, and for rows that name dropped students.
+    fn roster_notes(&self, exceptions: &Exceptions<'_>) -> Vec<Action> {
+        let is_anonymous = |Row { student, .. }: &Row| {
+            !student.moodle_id.is_empty()
+                && [&student.id, &student.login, &student.email].iter().all(|text| text.is_empty())
+        };
+        let what = "Moodle cannot import students without an id, a username or an email address: reveal the \
+                    identities, download the grading worksheet again, and pass it as the roster";
+        let anonymous =
+            self.scores.rows.iter().any(is_anonymous).then(|| review("moodle.csv", what.to_owned()));
+        let leftover = |at| {
+            review(
+                "the roster",
+                format!("{at}: the student is no longer in the roster: remove or correct the row"),
+            )
+        };
+        exceptions
+            .rows_of_dropped(self.scores.rows.len())
+            .into_iter()
+            .map(leftover)
+            .chain(anonymous)
+            .collect()
     }
 
     /// Adds an assignment, with the remarks and actions that the students' `choices` call for.
@@ -169,21 +206,15 @@ impl Class {
     fn explain_cells(&mut self) {
         for (row, cells) in self.scores.rows.iter_mut().zip(&self.cells) {
             for (column, cell) in self.columns.iter().zip(cells) {
-                let adjustment = cell.adjustment.iter().map(|text| (None, text));
-                for (problem, text) in
-                    cell.remarks.iter().map(|(problem, text)| (*problem, text)).chain(adjustment)
-                {
-                    let (who, what) = (row.student.title().to_owned(), format!("{}: {text}", column.part));
-                    row.remarks.push(what.clone());
-                    let sheets = self.scores.targets.iter_mut().enumerate();
-                    let is_concerned =
-                        |n: &usize| cell.target.map_or(column.targets.contains(n), |own| own == *n);
-                    for (_, sheet) in sheets.filter(|(n, _)| is_concerned(n)) {
-                        sheet.actions.extend(problem.map(|problem| Action {
-                            problem,
-                            who: who.clone(),
-                            what: what.clone(),
-                        }));
+                let labelled = |text: &String| format!("{}: {text}", column.part);
+                row.remarks
+                    .extend(cell.remarks.iter().map(|(_, text)| text).chain(&cell.adjustment).map(labelled));
+                let problems = cell.remarks.iter().filter_map(|(problem, text)| Some(((*problem)?, text)));
+                for (problem, text) in problems.chain(cell.note.iter().map(|text| (Problem::Review, text))) {
+                    let action =
+                        Action { problem, who: row.student.title().to_owned(), what: labelled(text) };
+                    for n in column.targets.iter().filter(|n| cell.target.is_none_or(|own| own == **n)) {
+                        self.scores.targets[*n].actions.push(action.clone());
                     }
                 }
             }
@@ -191,8 +222,12 @@ impl Class {
     }
 }
 
-/// Returns the graded parts that have submissions.
-fn graded_columns(ledger: &Ledger, course: &Course, config: &CourseConfig) -> Vec<Column> {
+fn review(who: &str, what: String) -> Action {
+    Action { problem: Problem::Review, who: who.to_owned(), what }
+}
+
+/// Returns the graded parts that have submissions or a deadline.
+fn graded_columns(ledger: &Ledger, course: &Course, config: &CourseConfig, policy: &Policy) -> Vec<Column> {
     let parts = |name: &String| config.target(course, name).map(|(_, parts)| parts).unwrap_or_default();
     let targets: Vec<_> = ledger.targets.keys().map(parts).collect();
     let columns = config.graded_parts(course).map(|part| Column {
@@ -200,25 +235,25 @@ fn graded_columns(ledger: &Ledger, course: &Course, config: &CourseConfig) -> Ve
         weight: config.weight(part),
         targets: (0..targets.len()).filter(|n| targets[*n].iter().any(|other| other.id == part.id)).collect(),
     });
-    columns.filter(|column| !column.targets.is_empty()).collect()
+    let is_due = |part: &str| policy.deadlines.iter().any(|deadline| deadline.scope.includes_part(part));
+    columns.filter(|column| !column.targets.is_empty() || is_due(&column.part)).collect()
 }
 
 /// The submissions for an assignment, and the notes for the instructor that concern all of them.
 type Matched<'a> = (Submissions<'a>, Vec<Action>);
 
-/// Returns all students, and the submissions of each assignment with their owners.
+/// Returns all students, the dropped ones last, and the submissions of each assignment with their owners.
 fn assign_owners<'a>(
     book: &Gradebook,
     ledger: &'a Ledger,
     policy: &'a Policy,
 ) -> Result<(Vec<Student>, Vec<Matched<'a>>)> {
-    let review = |who: &str, what| Action { problem: Problem::Review, who: who.to_owned(), what };
     let all = ledger.targets.keys().map(|target| Attempt::attempts_for(ledger, target, policy));
     let all = all.map(|(attempts, unused)| {
         (attempts, unused.into_iter().map(|what| review(SUBMISSIONS, what)).collect())
     });
     let (attempts, notes): (Vec<Vec<Attempt<'_>>>, Vec<Vec<Action>>) = all.unzip();
-    let Some(roster) = &ledger.roster else {
+    let Some(history) = ledger.history() else {
         let (students, assignments) = owners::match_by_submitters(&attempts, policy)?;
         let targets = attempts.into_iter().zip(assignments);
         let targets = targets
@@ -226,14 +261,14 @@ fn assign_owners<'a>(
         let targets = targets.zip(notes).collect();
         return Ok((students, targets));
     };
-    let mut targets = Vec::new();
+    let (roster, mut targets) = (&history.everyone, Vec::new());
     for ((target, attempts), mut notes) in ledger.targets.keys().zip(attempts).zip(notes) {
         let former = ledger.former_teams(target).map(|former| roster.with_teams_of(former).students);
         let students = former.clone().unwrap_or_else(|| roster.students.clone());
-        let assignment = owners::match_by_roster(&students, &attempts, policy)?;
+        let assignment = owners::match_by_roster(&students, &history, &attempts, policy)?;
         let is_same = |now: Assignment| now == assignment;
         if former.is_some()
-            && !owners::match_by_roster(&roster.students, &attempts, policy).is_ok_and(is_same)
+            && !owners::match_by_roster(&roster.students, &history, &attempts, policy).is_ok_and(is_same)
         {
             let what = "this assignment keeps the teams of the roster that it was graded with: to change \
                         them, run `grade-all` for it with the roster";
@@ -250,7 +285,7 @@ fn assign_owners<'a>(
         }
         targets.push((Submissions::new(book, attempts, assignment, students), notes));
     }
-    Ok((roster.students.clone(), targets))
+    Ok((history.everyone.students, targets))
 }
 
 impl Sheet {

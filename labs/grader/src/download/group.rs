@@ -15,6 +15,9 @@ use crate::releases::distinct_lines;
 /// A file or folder in a bulk download, with the fields parsed from the name that the platform gave it.
 pub type Upload = (ParsedName, Item);
 
+/// The reason for skipping an earlier attempt.
+pub const SUPERSEDED: &str = "a later upload is graded instead";
+
 impl Download {
     /// Adds one submission for each student in `uploads`.
     pub(super) fn add_uploads(&mut self, uploads: Vec<Upload>) -> Result<()> {
@@ -29,7 +32,7 @@ impl Download {
         let heads = students.keys().filter(|key| key.0 == Site::Blackboard).map(|key| key.1.as_str());
         let title_len = title_prefix_len(&heads.collect::<Vec<_>>());
         for ((site, who, id, _), mut uploads) in students {
-            uploads.sort_by_key(|(parsed, _)| (parsed.is_late, parsed.upload_order));
+            uploads.sort_by_key(|(parsed, _)| (parsed.upload_order, !parsed.is_late));
             let submitter = match site {
                 Site::Blackboard => blackboard_user(&who, title_len, &uploads),
                 _ => Submitter { name: who, id, label: uploads[0].0.label.clone(), ..Submitter::default() },
@@ -54,8 +57,9 @@ impl Download {
             }
         }
         let (superseded, remark) = remove_superseded(&mut code);
-        superseded.iter().for_each(|(_, item)| self.skip(&item.name, "a later upload is graded instead"));
+        superseded.iter().for_each(|(_, item)| self.skip(&item.name, SUPERSEDED));
         details = code.last().map_or(details, describe);
+        details.earlier_times = superseded.iter().filter_map(|(parsed, _)| parsed.time).collect();
         let position = code.last().map(|(parsed, _)| parsed.upload_order).filter(|position| *position > 0);
         let name = match (site, &code[..], position) {
             (Site::Canvas, [(_, item)], _) => item.name.clone(),

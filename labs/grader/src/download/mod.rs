@@ -8,6 +8,7 @@ pub(crate) mod names;
 mod origin;
 mod tables;
 mod unpack;
+pub(crate) mod worksheet;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,11 +18,14 @@ use labs::report::text::say;
 use tempfile::TempDir;
 
 use crate::gradebook::plain;
+use crate::time::Time;
 use content::Content;
+pub(crate) use group::SUPERSEDED;
 use layout::Item;
 pub use names::Platform;
 pub(crate) use origin::Details;
 pub use origin::{Origin, Submitter};
+use worksheet::Worksheet;
 
 /// Maximum number of nested folders and archives that are opened to reach the folder with the submissions.
 const WRAPPERS_MAX: usize = 4;
@@ -61,6 +65,9 @@ pub struct Download {
     pub source: String,
     /// The details of each submission, by its name.
     pub(crate) details: BTreeMap<String, Details>,
+    /// The modification time of the archive, or of the folder's newest entry.
+    pub(crate) time: Option<Time>,
+    pub(crate) worksheets: Vec<Worksheet>,
     unpack_failures: Vec<(PathBuf, String)>,
     temp_dirs: Vec<TempDir>,
 }
@@ -71,7 +78,7 @@ impl Download {
     /// # Errors
     /// Two paths have the same file name.
     pub fn of_paths(paths: &[PathBuf]) -> Result<Download> {
-        let mut download = Download::default();
+        let mut download = Download { time: newest_time(paths), ..Download::default() };
         for (name, path) in by_name(paths)? {
             let folder = std::path::absolute(path)?.parent().and_then(|folder| folder.canonicalize().ok());
             let sources = folder.map(|folder| folder.display().to_string()).into_iter().collect();
@@ -94,8 +101,12 @@ impl Download {
         ensure!(!ignored.contains(&source), "{shown} is also the output folder: choose another for --out");
         let mut download = Download { source: source.display().to_string(), ..Download::default() };
         let top = if source.is_dir() {
+            let mut items = layout::list(&source, &ignored)?;
+            items.retain(|item| !names::is_hidden(&item.name));
+            download.time = newest_time(items.iter().map(|item| &item.path));
             source.clone()
         } else {
+            download.time = Time::of_file(&source);
             ensure!(layout::is_zip(&source), "{shown} is not a folder or a zip archive: unpack it first");
             let unpacked = download.unpack(&source);
             unpacked.with_context(|| {
@@ -140,7 +151,13 @@ impl Download {
     /// still belong to `self`.
     pub(crate) fn renamed(&self, rename: impl Fn(&Submission, &Details) -> String) -> Download {
         let (skipped, source) = (self.skipped.clone(), self.source.clone());
-        let mut copy = Download { skipped, source, ..Download::default() };
+        let mut copy = Download {
+            skipped,
+            source,
+            time: self.time,
+            worksheets: self.worksheets.clone(),
+            ..Download::default()
+        };
         for submission in &self.submissions {
             let details = self.details.get(&submission.name).cloned().unwrap_or_default();
             let name = rename(submission, &details);
@@ -282,6 +299,10 @@ impl Download {
         self.unpack_failures.extend(losses.failed);
         Ok(folder)
     }
+}
+
+fn newest_time<'a>(files: impl IntoIterator<Item = &'a PathBuf>) -> Option<Time> {
+    files.into_iter().filter_map(|file| Time::of_file(file)).max_by_key(|time| time.seconds())
 }
 
 fn only_candidate(items: &[Item]) -> Option<&Item> {

@@ -1,7 +1,7 @@
 //! Who submitted a submission, according to the folder or archive that the instructor downloaded from the
 //! course platform.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -49,12 +49,34 @@ pub struct Details {
     pub sources: BTreeSet<String>,
     /// The time of submission, if the platform gives it.
     pub time: Option<Time>,
+    /// The time at which the same files were last submitted.
+    pub last_time: Option<Time>,
+    /// The times of the student's earlier attempts, which may never have been graded.
+    pub earlier_times: Vec<Time>,
+    /// The most points in each part that this submission had before its files changed.
+    pub replaced_points: BTreeMap<String, u32>,
+    /// Whether Canvas has listed these files both with and without its `LATE` mark.
+    pub has_lost_mark: bool,
     /// Whether the platform says that the submission is late, if it says so instead of giving the time.
     pub is_late: Option<bool>,
     /// The platform that accepts feedback in bulk, and the path in the archive that it expects.
     pub feedback: Option<(Site, String)>,
     /// Whether the submission no longer counts, because a later run has found it renamed or superseded.
     pub is_withdrawn: bool,
+}
+
+impl Details {
+    /// Adds `old`, which another download has said about the same files.
+    pub fn merge(&mut self, old: &Details) {
+        self.sources.extend(old.sources.iter().cloned());
+        let times = [old.time, old.last_time, self.time].into_iter().flatten();
+        self.time = times.clone().min_by_key(|time| time.seconds());
+        self.last_time = times.max_by_key(|time| time.seconds());
+        self.earlier_times.retain(|time| !old.earlier_times.contains(time));
+        self.earlier_times.extend(&old.earlier_times);
+        self.has_lost_mark = old.has_lost_mark || self.is_late.zip(old.is_late).is_some_and(|(a, b)| a != b);
+        self.is_late = self.is_late.map(|is_late| is_late && !self.has_lost_mark);
+    }
 }
 
 impl Origin {

@@ -3,22 +3,24 @@
 use std::collections::HashMap;
 use std::path::Path;
 
-use super::names::participant_number;
-use super::{Download, Platform, Submitter};
+use super::worksheet::Worksheet;
+use super::{Download, Submitter};
 use crate::table::{self, Row, simplified};
 use crate::time::Time;
 
 impl Download {
     /// Takes the times of submission from `file`, if it is Moodle's grading worksheet or the `scores.csv` of
-    /// Classroom 50. Any other file is ignored.
+    /// Classroom 50. A worksheet also gives extensions. Any other file is ignored.
     pub fn read_times(&mut self, file: &Path) {
-        let is_small = file.metadata().is_ok_and(|about| about.is_file() && about.len() <= table::BYTES_MAX);
-        let text = is_small.then(|| table::decode(&std::fs::read(file).ok()?).ok()).flatten();
-        let Some((text, _)) = text else { return };
-        if let Some((header, rows)) =
-            table::split_header_and_rows(&text, |row, _| usize::from(time_column(row).is_some()))
-        {
-            self.read_worksheet(time_column(&header).unwrap_or_default(), &rows);
+        let Some(text) = read_quietly(file) else { return };
+        if let Some(worksheet) = Worksheet::parse(&text) {
+            for found in &self.submissions {
+                let time = worksheet.time_of(&found.origin);
+                self.details
+                    .entry(found.name.clone())
+                    .and_modify(|details| details.time = time.or(details.time));
+            }
+            self.worksheets.push(worksheet);
         }
         let is_scores =
             |row: &Row| find_column(row, "datetime").and(find_column(row, "submissiontag")).is_some();
@@ -26,22 +28,6 @@ impl Download {
             table::split_header_and_rows(&text, |row, _| usize::from(is_scores(row)))
         {
             self.read_scores(&header, &rows);
-        }
-    }
-
-    fn read_worksheet(&mut self, time_column: usize, rows: &[Row]) {
-        let (mut people, mut groups) = (HashMap::new(), HashMap::new());
-        for row in rows {
-            people.extend(participant_number(row.cell(0)).map(|number| (number, row)));
-            // The group is in one of the columns after the participant and the name.
-            groups.extend((2..time_column).map(|n| (simplified(row.cell(n)), row)));
-        }
-        groups.remove("");
-        for found in self.submissions.iter().filter(|found| found.origin.platform == Platform::Moodle) {
-            let Some(by) = found.origin.submitters.first() else { continue };
-            let row = groups.get(&simplified(&by.name)).or(people.get(&*by.id));
-            let time = row.and_then(|row| Time::parse(row.cell(time_column)).ok());
-            self.details.entry(found.name.clone()).and_modify(|details| details.time = time.or(details.time));
         }
     }
 
@@ -71,27 +57,24 @@ impl Download {
                 let commit = row.cell(tag).rsplit('-').next().unwrap_or_default();
                 head.as_ref().is_none_or(|head| head.starts_with(commit))
             };
-            let times = rows.iter().filter(is_graded).filter_map(|row| Time::parse(row.cell(time)).ok());
-            let time = times.max_by_key(|time| time.seconds());
-            self.details.entry(found.name.clone()).and_modify(|details| details.time = time);
+            let time_of = |row: &&Row| Time::parse(row.cell(time)).ok();
+            let Some(details) = self.details.get_mut(&found.name) else { continue };
+            details.time =
+                rows.iter().filter(is_graded).filter_map(time_of).max_by_key(|time| time.seconds());
+            let is_earlier = |time: &Time| details.time.is_none_or(|own| time.seconds() < own.seconds());
+            details.earlier_times = rows.iter().filter_map(time_of).filter(is_earlier).collect();
         }
     }
 }
 
-fn find_column(header: &Row, title: &str) -> Option<usize> {
-    header.cells.iter().position(|cell| simplified(cell) == title)
+/// Returns the text of `file`, unless it cannot be a table.
+pub fn read_quietly(file: &Path) -> Option<String> {
+    file.metadata().ok().filter(|about| about.is_file() && about.len() <= table::BYTES_MAX)?;
+    Some(table::decode(&std::fs::read(file).ok()?).ok()?.0)
 }
 
-/// Returns the worksheet's column `Last modified (submission)`. In every language, it is the first of two
-/// columns whose titles differ only in the parentheses.
-fn time_column(header: &Row) -> Option<usize> {
-    let start = |n: usize| header.cell(n).split_once(['(', '（']).map(|(start, _)| start);
-    let has_twin =
-        |n: &usize| start(*n).is_some() && (n + 1..header.cells.len()).any(|m| start(m) == start(*n));
-    let known = ["lastmodifiedsubmission", "zuletztgeandertabgabe"]
-        .iter()
-        .find_map(|title| find_column(header, title));
-    known.or_else(|| (0..header.cells.len().min(40)).find(has_twin))
+pub fn find_column(header: &Row, title: &str) -> Option<usize> {
+    header.cells.iter().position(|cell| simplified(cell) == title)
 }
 
 /// Returns the commit that is checked out in the clone at `folder`. Git itself is not run in a student's

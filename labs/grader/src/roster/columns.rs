@@ -31,6 +31,8 @@ pub enum Column {
     Section,
     Team,
     Partner,
+    /// A column whose title only starts with `Partner`. It may be an assignment in a gradebook export.
+    PossiblePartner,
     Role,
 }
 
@@ -58,9 +60,16 @@ const TITLES: [(Column, &str); 12] = [
 ];
 
 fn column_by_title(title: &str) -> Option<Column> {
-    let title = simplified(title);
-    let known = TITLES.iter().find(|(_, titles)| titles.split(' ').any(|known| known == title));
-    known.map(|(column, _)| *column).or(title.starts_with("partner").then_some(Column::Partner))
+    let known = |title: &str| TITLES.iter().find(|(_, titles)| titles.split(' ').any(|known| known == title));
+    let simple = simplified(title);
+    let Some(rest) = simple.strip_prefix("partner") else { return known(&simple).map(|(column, _)| *column) };
+    let rest = rest.trim_matches(|c: char| c.is_ascii_digit());
+    let is_attribute = |rest: &str| rest.is_empty() || known(rest).is_some();
+    // Canvas puts the number of an assignment in parentheses.
+    let is_assignment = title.strip_suffix(')').is_some_and(|start| start.ends_with(char::is_numeric));
+    let is_certain =
+        !is_assignment && (is_attribute(rest) || rest.strip_prefix('s').is_some_and(is_attribute));
+    Some(if is_certain { Column::Partner } else { Column::PossiblePartner })
 }
 
 /// Returns the kind of column in which `cell` is typical, if only one kind has such values.
@@ -96,7 +105,10 @@ impl Header {
             table::split_header_and_rows(text, known).or_else(|| table::split_header_and_rows(text, foreign));
         let found = found.map(|(row, rows)| (Header::new(row.cells, &rows), rows));
         let identifies = |column: &Column| {
-            !matches!(column, Column::Section | Column::Team | Column::Partner | Column::Role)
+            !matches!(
+                column,
+                Column::Section | Column::Team | Column::Partner | Column::PossiblePartner | Column::Role
+            )
         };
         found.filter(|(header, _)| header.columns.iter().flatten().any(identifies)).context(
             "line 1: there is no header that identifies students: add a first row such as \
@@ -129,7 +141,7 @@ impl Header {
             header.columns[n] = match header.columns[n] {
                 Some(Column::BareId | Column::Identifier) if is_participant => Some(Column::Participant),
                 Some(known) => Some(known),
-                None if !is_distinct => None,
+                None if !is_distinct || simplified(&header.titles[n]) == "status" => None,
                 None if n == 0 && is_participant => Some(Column::Participant),
                 None if is(Column::Email) => Some(Column::Email),
                 None if is_foreign && is(Column::Id) && !header.has_column(Column::BareId) => {
@@ -142,6 +154,18 @@ impl Header {
             };
         }
         header
+    }
+
+    /// Takes each [`Column::PossiblePartner`] for a column of partners if a cell of it `names_student`.
+    pub fn confirm_partners(&mut self, rows: &[&Row], names_student: impl Fn(&str) -> bool) {
+        let may_be_points =
+            |cell: &str| cell.replace(',', ".").parse().is_ok_and(|number: f64| number <= 1000.0);
+        for (n, column) in self.columns.iter_mut().enumerate() {
+            let mut cells = rows.iter().map(|row| row.cell(n)).filter(|cell| !may_be_points(cell));
+            if *column == Some(Column::PossiblePartner) && cells.any(&names_student) {
+                *column = Some(Column::Partner);
+            }
+        }
     }
 
     fn has_column(&self, column: Column) -> bool {

@@ -85,13 +85,6 @@ impl<'a> Index<'a> {
         let mut sorted = words(name);
         sorted.sort();
         let mut found = union(self.get(Key::Name, &simplified(name)), self.get(Key::Name, &sorted.join(" ")));
-        // Different Chinese and Japanese names often have the same transliteration.
-        let ideographs = |name: &str| {
-            let mut found: Vec<char> =
-                name.chars().filter(|c| ('\u{3400}'..='\u{9fff}').contains(c)).collect();
-            found.sort_unstable();
-            found
-        };
         let own = ideographs(name);
         found.retain(|n| {
             [&own, &Vec::new()].contains(&&ideographs(&self.students[*n].name)) || own.is_empty()
@@ -128,7 +121,10 @@ impl<'a> Index<'a> {
             for text in piece.split(|c| c == ',' && !is_one).map(str::trim).filter(|text| !text.is_empty()) {
                 match self.by_text(&table::id(text)?)[..] {
                     [one] => people.push(one),
-                    [] => bail!("the {role} `{}` is not in the roster: add or correct the name", plain(text)),
+                    [] => bail!(
+                        "the {role} `{}` is not in the roster: correct or remove the name, or add the student",
+                        plain(text)
+                    ),
                     _ => bail!(
                         "the {role} `{}` matches several students: use an email address or id",
                         plain(text)
@@ -138,6 +134,14 @@ impl<'a> Index<'a> {
         }
         Ok(people)
     }
+}
+
+/// Returns the sorted ideographs of `name`. Different Chinese and Japanese names often have the same
+/// transliteration.
+pub fn ideographs(name: &str) -> Vec<char> {
+    let mut found: Vec<char> = name.chars().filter(|c| ('\u{3400}'..='\u{9fff}').contains(c)).collect();
+    found.sort_unstable();
+    found
 }
 
 fn normalized(key: Key, text: &str) -> (Key, String) {

@@ -41,7 +41,7 @@ impl From<Match> for Found {
 }
 
 impl Match {
-    fn of(students: Vec<usize>) -> Match {
+    pub fn of(students: Vec<usize>) -> Match {
         Match { students, ..Match::default() }
     }
 

@@ -1,6 +1,7 @@
 //! The list of students, read from a CSV file that a platform exported or that a person typed.
 
 mod columns;
+pub(crate) mod identity;
 pub(crate) mod index;
 pub mod matching;
 mod student;
@@ -77,7 +78,7 @@ impl Roster {
             !sources.is_empty(),
             "the roster lists no students: add one row per student below the header"
         );
-        roster.link_partners(&header, &sources)?;
+        roster.link_partners(header, &sources)?;
         Ok(roster)
     }
 
@@ -104,11 +105,16 @@ impl Roster {
         }
     }
 
-    /// Returns this roster with the teams and partners that its students had in `former`.
+    /// Returns this roster with the teams and partners that its students had in `former`. A student who has
+    /// enrolled since then had none.
     pub(crate) fn with_teams_of(&self, former: &Roster) -> Roster {
         let (mut roster, here) = (self.clone(), former.positions_in(self));
+        if here.iter().all(Option::is_none) {
+            return roster;
+        }
+        let alone = Student::default();
         for (student, position) in roster.students.iter_mut().zip(self.positions_in(former)) {
-            let Some(old) = position.map(|n| &former.students[n]) else { continue };
+            let old = position.map_or(&alone, |n| &former.students[n]);
             student.team.clone_from(&old.team);
             student.partners = old.partners.iter().filter_map(|n| *here.get(*n)?).collect();
             student.partners.sort_unstable();
@@ -116,23 +122,12 @@ impl Roster {
         roster
     }
 
-    /// Returns the index that each student has in `other`.
-    fn positions_in(&self, other: &Roster) -> Vec<Option<usize>> {
-        let identities = other.students.iter().enumerate();
-        let identities: HashMap<String, usize> = identities
-            .flat_map(|(n, student)| student.unique_identifiers().into_iter().map(move |id| (id, n)))
-            .collect();
-        let index = Index::new(&other.students);
-        let position = |student: &Student| {
-            let by_name = || Some(index.by_name(&student.name)).filter(|all| all.len() == 1)?.pop();
-            student.unique_identifiers().iter().find_map(|id| identities.get(id).copied()).or_else(by_name)
-        };
-        self.students.iter().map(position).collect()
-    }
-
     /// Fills in each student's partners from the partner columns. `rows` has the CSV row of each student.
-    fn link_partners(&mut self, header: &Header, rows: &[&Row]) -> Result<()> {
+    fn link_partners(&mut self, mut header: Header, rows: &[&Row]) -> Result<()> {
         let index = Index::new(&self.students);
+        header.confirm_partners(rows, |cell| {
+            index.students_named_in("partner", cell).is_ok_and(|all| !all.is_empty())
+        });
         let mut teams: Vec<Vec<usize>> = (0..rows.len()).map(|n| vec![n]).collect();
         for (n, row) in rows.iter().enumerate() {
             let mut team = teams[n].clone();

@@ -40,13 +40,16 @@ impl Student {
         known.into_iter().find(|text| !text.is_empty()).map_or("", String::as_str)
     }
 
+    /// Returns the student's ids and accounts in lowercase, the most permanent first. Unknown ones are empty.
+    pub(super) fn identifiers(&self) -> [String; 5] {
+        let (id, canvas_id) = (without_leading_zeros(&self.id), without_leading_zeros(&self.canvas_id));
+        [canvas_id, id, &self.login, &self.email, &self.github].map(str::to_lowercase)
+    }
+
     /// Returns the texts that no other student may have.
     pub(super) fn unique_identifiers(&self) -> Vec<String> {
-        let (id, canvas_id) = (without_leading_zeros(&self.id), without_leading_zeros(&self.canvas_id));
-        let all = [id, canvas_id, &self.login, &self.email, &self.github].into_iter().enumerate();
-        all.filter(|(_, text)| !text.is_empty())
-            .map(|(n, text)| format!("{n} {}", text.to_lowercase()))
-            .collect()
+        let known = self.identifiers().into_iter().enumerate().filter(|(_, text)| !text.is_empty());
+        known.map(|(n, text)| format!("{n} {text}")).collect()
     }
 }
 

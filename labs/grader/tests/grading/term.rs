@@ -168,6 +168,16 @@ fn a_whole_term_ends_with_the_right_totals() {
         "graded 2 submissions",
     );
     check_totals(&shell);
+    check_drops(&shell);
+}
+
+/// Drops Alice, who has submitted 2aa for Bob and has an extension, and Dan, who has an override.
+fn check_drops(shell: &Shell) {
+    write(&shell.path("roster.csv"), "name,id\nBob O'Brien,002\nCarol Chen,003\n");
+    shell.run(".", &format!("staff gradebook PART=2aa {VARIABLES}"), "the grades of 2 students");
+    let rows =
+        "Full name,ID number,Username,Email address,TinyKV 2aa\nBob O'Brien,002,,,30\nCarol Chen,003,,,24\n";
+    assert_eq!(shell.read("grades/moodle.csv"), rows);
 }
 
 /// Grades the tree in `folder` with the current grader. The output must contain each of `expected`.

@@ -4,19 +4,10 @@
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use crate::classes::stub::{Term, archive, handin};
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum Platform {
-    Plain,
-    Canvas,
-    Moodle,
-    Blackboard,
-    Brightspace,
-    Gradescope,
-    Classroom50,
-}
-use Platform::{Blackboard, Brightspace, Canvas, Classroom50, Gradescope, Moodle, Plain};
+use crate::classes::stub::Platform::{
+    self, Blackboard, Brightspace, Canvas, Classroom50, Gradescope, Moodle, Plain,
+};
+use crate::classes::stub::{PLATFORMS, Term, archive, handin};
 
 /// The titles of a roster's columns in one language, Moodle's word for a participant, and six students.
 struct Language {
@@ -83,7 +74,7 @@ struct Class {
 
 fn classes() -> impl Strategy<Value = Class> {
     use proptest::{bool::weighted, collection::vec, sample::select};
-    let platform = select(&[Plain, Canvas, Moodle, Blackboard, Brightspace, Gradescope, Classroom50][..]);
+    let platform = select(&PLATFORMS[..]);
     let roster = (0..LANGUAGES.len(), any::<bool>(), select(&[",", ";", "\t"][..]));
     let work = (vec(vec((1..=10u32).prop_map(|n| n * 10), 0..=2), 6), vec(0..5usize, 6));
     let flags = (weighted(0.3), weighted(0.6), weighted(0.15), weighted(0.15));

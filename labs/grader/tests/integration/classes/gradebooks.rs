@@ -15,7 +15,7 @@ use labs::stamp::tree;
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::classes::stub::COURSE;
+use crate::classes::stub::{COURSE, Term, handin};
 use crate::classes::{folder, root, write};
 
 /// The fake grading outcome that a test stores for a submission.
@@ -225,12 +225,30 @@ fn a_folder_of_release_e380d085_gives_the_same_gradebook() {
     let golden = root().join("labs/grader/tests/golden/grades-e380d085");
     tree::write(&tree::files(&golden, &[]).unwrap(), out.0.path(), false).unwrap();
     let before: Vec<String> = out.read("gradebook.csv").lines().skip(1).map(Into::into).collect();
-    for _ in ["version 1", "version 2"] {
+    for _ in ["version 1", "version 3"] {
         assert_eq!(out.rows(None), before);
     }
     assert!(
-        out.read("class.toml").starts_with("version = 2") && out.read("index.html").contains("teams = true")
+        out.read("class.toml").starts_with("version = 3") && out.read("index.html").contains("teams = true")
     );
     let book = Gradebook::open(out.0.path()).unwrap();
     assert!(book.grades().all(|grade| grade.sealed(&seeds(), &book.result(grade).unwrap()) == grade.seal));
+}
+
+/// The fixture has penalties, free days, an extension, an override, missing submissions and changed teams.
+/// Its `gradebook.csv` is the one that the release wrote.
+#[test]
+fn a_folder_of_release_fd29a721_gives_the_same_gradebook() {
+    let term = Term::new("Student,ID,SIS User ID,SIS Login ID\nBo Li,102,2,bo\nCy Wu,103,3,cy");
+    let golden = root().join("labs/grader/tests/golden/grades-fd29a721");
+    tree::write(&tree::files(&golden, &[]).unwrap(), &term.path("out"), false).unwrap();
+    let before = term.read("out/gradebook.csv");
+    for _ in ["version 2", "version 3"] {
+        term.rewrite().unwrap();
+        assert_eq!(term.read("out/gradebook.csv"), before);
+    }
+    // Bo's first partner has dropped, and so has the student with the override.
+    term.put("three/bo.zip", handin(50)).grade("2ac", "three");
+    assert_eq!(term.cells(), "100 0 50, 70 81 0");
+    term.says("overrides.csv, line 2: the student is no longer in the roster");
 }

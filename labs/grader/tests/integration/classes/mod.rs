@@ -1,5 +1,6 @@
 //! Tests for bulk downloads, rosters and gradebooks. None of them runs a compiler.
 
+mod changes;
 mod downloads;
 mod generated;
 mod gradebooks;
@@ -8,6 +9,7 @@ mod platforms;
 mod policies;
 mod rosters;
 mod stub;
+mod terms;
 
 use std::fs;
 use std::io::{Cursor, Write as _};

@@ -149,6 +149,9 @@ fn classroom_50_clones_are_matched_with_their_teams_and_times() {
     term.put("all/cs451-hello-mary-jo/.git/refs/heads/main", "fff0000000\n");
     term.put("out/deadlines.csv", "part,due,penalty_per_day\n2aa,2026-10-05 23:59 -04:00,10%")
         .grade("2aa", "all");
+    assert_eq!(term.cells(), "?, ?, 0, ?");
+    term.says("the ungraded attempt of 2026-10-01");
+    term.put("out/submissions.csv", "part,submission,student\n2aa,cs451-hello-ann,ann; cy");
     assert_eq!(term.cells(), "63, ?, 0, 63");
 }
 

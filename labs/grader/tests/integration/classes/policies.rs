@@ -51,7 +51,7 @@ fn an_unknown_time_leaves_the_cells_empty_that_depend_on_it() {
         .put("one/libo_102_2_a.zip", handin(80))
         .grade("2aa", "one");
     term.put("two/amesann_LATE_101_3_a.zip", handin(80)).grade("2ab", "two");
-    let times = "part,submission,submitted\n2ab,two,2026-10-26T23:30:00Z\n";
+    let times = "part,submission,submitted\n2ab,amesann_LATE_101_3_a.zip,2026-10-26T23:30:00Z\n";
     assert_eq!(term.put("out/submissions.csv", times).cells(), "? ?, 80 0");
     term.says("set `time_zone`");
     assert_eq!(term.put("out/policy.toml", "free_late_days = 1\ntime_zone = 'UTC'").cells(), "? ?, 80 0");

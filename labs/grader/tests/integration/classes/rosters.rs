@@ -95,3 +95,18 @@ fn submitters_are_found_by_id_login_email_and_name() {
     assert_eq!(find(Platform::Canvas, "kimal", "9"), [2]);
     assert!(find(Platform::Moodle, "Another Person", "8").is_empty());
 }
+
+#[test]
+fn a_column_of_grades_is_not_the_column_of_partners() {
+    for (title, cell, partners) in [
+        ("Partner Evaluation (4711)", "2.00", 0),
+        ("Partner Evaluation", "complete", 0),
+        ("Partner (7)", "2", 0),
+        ("Partners Current Score", "9.5", 0),
+        ("Partner 1 ID", "2", 1),
+        ("Partner (if any)", "Bo Li", 1),
+    ] {
+        let roster = Roster::parse(format!("name,id,{title}\nAnn Ames,1,{cell}\nBo Li,2,").as_bytes());
+        assert_eq!(roster.expect(title).students[0].partners.len(), partners, "{title}");
+    }
+}

@@ -24,6 +24,21 @@ use crate::classes::{root, write};
 pub static COURSE: LazyLock<Course> = LazyLock::new(|| Course::load(&root()).unwrap());
 static RELEASES: LazyLock<Releases> = LazyLock::new(|| Releases::load().unwrap());
 
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Platform {
+    Plain,
+    Canvas,
+    Moodle,
+    Blackboard,
+    Brightspace,
+    Gradescope,
+    Classroom50,
+}
+use Platform::{Blackboard, Brightspace, Canvas, Classroom50, Gradescope, Moodle, Plain};
+
+pub const PLATFORMS: [Platform; 7] =
+    [Plain, Canvas, Moodle, Blackboard, Brightspace, Gradescope, Classroom50];
+
 /// Returns an archive with one file.
 pub fn archive(file: &str, content: impl Into<Vec<u8>>) -> Vec<u8> {
     handout::zip(&Files::from([(file.into(), Content::new(content))])).unwrap()
@@ -62,8 +77,26 @@ impl Term {
         std::fs::read_to_string(self.path(file)).expect(file)
     }
 
+    /// Sets the modification time of the entries of `folder`, as if it had been downloaded at `time`.
+    pub fn date(&self, folder: &str, time: &str) -> &Term {
+        let time: jiff::Timestamp = time.parse().unwrap();
+        for entry in std::fs::read_dir(self.path(folder)).unwrap() {
+            std::fs::File::open(entry.unwrap().path())
+                .unwrap()
+                .set_modified(time.try_into().unwrap())
+                .unwrap();
+        }
+        self
+    }
+
     /// Does what `grade-all` does for the download `from`.
     pub fn grade(&self, target: &str, from: &str) -> Scores {
+        self.record(target, from);
+        self.rewrite().unwrap()
+    }
+
+    /// Grades the download `from`, without writing the gradebook.
+    pub fn record(&self, target: &str, from: &str) {
         let (out, file) = (self.path("out"), self.path("roster.csv"));
         let roster = class::read_roster(&file, &out).unwrap();
         let mut download = Download::open(&self.path(from), &[]).unwrap();
@@ -73,7 +106,6 @@ impl Term {
             grade(book, &target, found, path)
         })
         .unwrap();
-        self.rewrite().unwrap()
     }
 
     /// Does what `make gradebook` does.
@@ -82,8 +114,8 @@ impl Term {
         class::rewrite(&self.path("out"), None, &COURSE, &CourseConfig { weights, ..CourseConfig::default() })
     }
 
-    /// Returns the cells of `canvas.csv`, with a comma between students and `?` for an empty cell. Asserts
-    /// that "Needs action" lists each student with an empty cell, or a submission that was not graded.
+    /// Rewrites the gradebook, and returns [`Term::exported_cells`]. Asserts that "Needs action" lists each
+    /// student with an empty cell, or a submission that was not graded.
     pub fn cells(&self) -> String {
         let scores = self.rewrite().unwrap();
         let actions: Vec<_> = scores.targets.iter().flat_map(|sheet| &sheet.actions).collect();
@@ -93,6 +125,11 @@ impl Term {
             };
             assert!(actions.iter().any(is_listed), "{} needs no action: {actions:?}", row.student.title());
         }
+        self.exported_cells()
+    }
+
+    /// Returns the cells of `canvas.csv`, with a comma between students and `?` for an empty cell.
+    pub fn exported_cells(&self) -> String {
         let rows = csv::Reader::from_path(self.path("out/canvas.csv")).unwrap().into_records().skip(1);
         let row = |row: csv::StringRecord| {
             Vec::from_iter(row.iter().skip(5).map(|cell| if cell.is_empty() { "?" } else { cell })).join(" ")

@@ -1,0 +1,159 @@
+//! Finds each student's deadlines, extensions and overrides, and counts late days.
+
+use std::collections::{BTreeSet, HashMap};
+
+use anyhow::{Context, Result, ensure};
+
+use super::attempts::Attempt;
+use super::ledger::Ledger;
+use super::owners::students_named_in;
+use super::policy::{Deadline, Due, EXTENSIONS, Extension, Override, Policy, SETTINGS, SUBMISSIONS};
+use crate::download::Platform;
+use crate::roster::Student;
+use crate::roster::index::Index;
+use crate::roster::matching::Matcher;
+use crate::time::Time;
+
+/// The overrides and extensions of all students.
+pub struct Exceptions<'a> {
+    pub policy: &'a Policy,
+    /// The rows of `overrides.csv`, by student and part.
+    pub overrides: HashMap<(usize, &'a str), &'a Override>,
+    /// The rows of `extensions.csv`, by student and part.
+    extensions: HashMap<(usize, &'a str), &'a Extension>,
+    /// Moodle's extensions, by student and assignment. An uncertain one is `None`.
+    grants: HashMap<(usize, &'a str), Option<Time>>,
+}
+
+impl<'a> Exceptions<'a> {
+    /// Finds the students whom the overrides and extensions in `policy` and `ledger` name.
+    pub fn new(policy: &'a Policy, ledger: &'a Ledger, students: &[Student]) -> Result<Exceptions<'a>> {
+        let (index, mut overrides, mut extensions) = (Index::new(students), HashMap::new(), HashMap::new());
+        let twice = |at, n: usize, part| {
+            format!("{at}: {} already has a row for {part}: remove one", students[n].title())
+        };
+        for row in &policy.overrides {
+            for n in students_named_in(&index, &row.student).context(row.at.clone())? {
+                ensure!(overrides.insert((n, &*row.part), row).is_none(), twice(&row.at, n, &row.part));
+            }
+        }
+        for row in &policy.extensions {
+            for n in students_named_in(&index, &row.student).context(row.at.clone())? {
+                for part in &row.scope.parts {
+                    ensure!(extensions.insert((n, &**part), row).is_none(), twice(&row.at, n, part));
+                }
+            }
+        }
+        let (mut matcher, mut grants) = (None, HashMap::new());
+        for target in ledger.targets.keys() {
+            for grant in ledger.grants(target) {
+                let matcher = matcher.get_or_insert_with(|| Matcher::new(students, []));
+                let found = matcher.match_person(Platform::Moodle, &grant.student);
+                let due = grant.due.filter(|_| grant.is_certain && found.problem.is_none());
+                grants.extend(found.students.iter().chain(&found.candidates).map(|n| ((*n, &**target), due)));
+            }
+        }
+        Ok(Exceptions { policy, overrides, extensions, grants })
+    }
+
+    /// Returns the file and the line of each row that names a student after the first `enrolled`.
+    pub fn rows_of_dropped(&self, enrolled: usize) -> BTreeSet<&'a String> {
+        let overrides = self.overrides.iter().map(|((n, _), row)| (*n, &row.at));
+        let extensions = self.extensions.iter().map(|((n, _), row)| (*n, &row.at));
+        overrides.chain(extensions).filter(|(n, _)| *n >= enrolled).map(|(_, at)| at).collect()
+    }
+
+    /// Returns the schedule of `student` for `part` in a submission for `target`. Its deadline is that of the
+    /// target itself, or else the one that covers the fewest parts.
+    pub fn schedule(&self, student: usize, part: &str, target: &str) -> Schedule<'a> {
+        let covering = self.policy.deadlines.iter().filter(|row| row.scope.includes_part(part));
+        let deadline = covering.min_by_key(|row| (row.scope.target != target, row.scope.parts.len()));
+        let (extension, grant) = (self.extensions.get(&(student, part)), self.grants.get(&(student, target)));
+        let (time, days) = match extension.map(|row| &row.due) {
+            Some(Due::At(time)) => (Some(*time), 0),
+            Some(Due::DaysLater(days)) => (None, u32::from(*days)),
+            None => (None, 0),
+        };
+        let extended = time.into_iter().chain(grant.copied().flatten()).map(|time| (time, 0));
+        Schedule {
+            policy: self.policy,
+            deadline,
+            limits: extended.chain(deadline.map(|row| (row.due, days))).collect(),
+            has_uncertain_grant: extension.is_none() && grant == Some(&None),
+        }
+    }
+}
+
+/// One student's deadline and extensions for one part.
+pub struct Schedule<'a> {
+    policy: &'a Policy,
+    pub deadline: Option<&'a Deadline>,
+    /// The deadline and the extensions, each as a time and a number of further days. The latest applies.
+    limits: Vec<(Time, u32)>,
+    has_uncertain_grant: bool,
+}
+
+impl Schedule<'_> {
+    pub fn percent_per_day(&self) -> f64 {
+        self.deadline.map_or(0.0, |deadline| deadline.percent_per_day)
+    }
+
+    /// Returns the percentage of the points that `days` late days cost if `free` days are left.
+    pub fn penalty_percent(&self, days: u32, free: u32) -> f64 {
+        (f64::from(days.saturating_sub(free)) * self.percent_per_day()).min(100.0)
+    }
+
+    /// Returns the late days of `attempt`, or the reason why they are unknown. They are 0 if being late costs
+    /// nothing.
+    pub fn late_days(&self, attempt: &Attempt<'_>) -> Result<u32, String> {
+        match (attempt.time, attempt.is_late()) {
+            _ if self.percent_per_day() == 0.0 => Ok(0),
+            (Some(time), _) => self.late_days_at(time),
+            (None, Some(false)) => Ok(0),
+            (None, Some(true)) => {
+                Err(format!("marked as late, without a time: {}", attempt.missing_time_advice()))
+            }
+            (None, None) => {
+                Err(format!("the time of submission is unknown: {}", attempt.missing_time_advice()))
+            }
+        }
+    }
+
+    /// Returns the late days of a submission at `time`, or the reason why they are unknown.
+    pub fn late_days_at(&self, time: Time) -> Result<u32, String> {
+        let after = |(due, days): &(Time, u32)| {
+            Some(time.days_after(*due, self.policy.zone.as_ref())?.saturating_sub(*days))
+        };
+        match self.limits.iter().map(after).min().unwrap_or(Some(0)) {
+            None => Err(format!(
+                "the time {time} cannot be compared with the deadline: set `time_zone` in {SETTINGS}"
+            )),
+            Some(1..) if self.has_uncertain_grant => Err(uncertain_grant_advice()),
+            Some(days) => Ok(days),
+        }
+    }
+
+    /// Returns the reason why a student with `free` days left may submit without a penalty after the last of
+    /// `downloads`, if that is possible.
+    pub fn why_still_open(&self, free: u32, downloads: &[Time]) -> Option<String> {
+        if self.has_uncertain_grant {
+            return Some(uncertain_grant_advice());
+        }
+        let zone = self.policy.zone.as_ref();
+        let limits = self.limits.iter().map(|(due, days)| (*due, days.saturating_add(free)));
+        let open = limits.filter(|(due, days)| !downloads.iter().any(|time| time.is_past(*due, *days, zone)));
+        let last = open.map(|(due, days)| due.plus_days(days, zone)).max_by_key(|time| time.seconds())?;
+        let anywhere = if zone.is_none() { " (in any time zone, unless you set `time_zone`)" } else { "" };
+        Some(format!(
+            "the student has time until {last}{anywhere}: grade a later download, or give the download's \
+             time in {SUBMISSIONS}"
+        ))
+    }
+}
+
+fn uncertain_grant_advice() -> String {
+    format!(
+        "a Moodle worksheet has an extension that is unclear, or that the last worksheet lacks: enter the \
+         student's deadline in {EXTENSIONS}"
+    )
+}

@@ -1,0 +1,121 @@
+//! Reads the times of submission and the extensions in Moodle's grading worksheet.
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use super::names::participant_number;
+use super::tables::{find_column, read_quietly};
+use super::{Origin, Platform, Submitter};
+use crate::table::{self, Row, simplified};
+use crate::time::Time;
+
+/// The grading worksheet of one assignment.
+#[derive(Clone, Default)]
+pub struct Worksheet {
+    /// The times of submission, by participant number.
+    people: HashMap<String, Option<Time>>,
+    /// The times of submission, by the simplified name of the group.
+    groups: HashMap<String, Option<Time>>,
+    grants: Grants,
+}
+
+/// The extensions for one assignment, by participant number.
+pub type Grants = BTreeMap<String, Grant>;
+
+/// An extension that was granted on Moodle.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Grant {
+    /// The latest deadline that any worksheet has given.
+    pub due: Option<Time>,
+    /// Whether the worksheet that was read last gives `due`.
+    pub is_certain: bool,
+    pub student: Submitter,
+}
+
+impl Worksheet {
+    /// Returns `None` if `file` is not a worksheet.
+    pub fn read(file: &Path) -> Option<Worksheet> {
+        Worksheet::parse(&read_quietly(file)?)
+    }
+
+    pub(super) fn parse(text: &str) -> Option<Worksheet> {
+        let (header, rows) =
+            table::split_header_and_rows(text, |row, _| usize::from(time_column(row).is_some()))?;
+        let (column, mut sheet) = (time_column(&header)?, Worksheet::default());
+        for row in &rows {
+            let time = Time::parse(row.cell(column)).ok();
+            // The group and the status are between the participant and the time.
+            sheet.groups.extend((2..column).map(|n| (simplified(row.cell(n)), time)));
+            let Some(id) = participant_number(row.cell(0)).map(str::to_owned) else { continue };
+            sheet.people.insert(id.clone(), time);
+            let mut columns = (1..column).chain(find_column(&header, "status"));
+            let Some((status, date)) = columns.find_map(|n| Some((n, extension_date(row.cell(n))?))) else {
+                continue;
+            };
+            let due = Time::parse(date).or_else(|_| Time::parse_deadline(date, None)).ok();
+            // An anonymous worksheet has neither a name nor an address.
+            let name = if status > 1 { row.cell(1).to_owned() } else { String::new() };
+            let email =
+                row.cells[..status].iter().find(|cell| cell.contains('@')).cloned().unwrap_or_default();
+            let student = Submitter { name, id: id.clone(), email, ..Submitter::default() };
+            sheet.grants.insert(id, Grant { due, is_certain: due.is_some(), student });
+        }
+        sheet.groups.remove("");
+        Some(sheet)
+    }
+
+    /// Returns the time that this worksheet gives for the submitter of `origin`.
+    pub fn time_of(&self, origin: &Origin) -> Option<Time> {
+        let by = moodle_submitter(origin)?;
+        *self.groups.get(&simplified(&by.name)).or(self.people.get(&by.id))?
+    }
+
+    /// Returns whether the submitter of `origin` is a person with a participant number of this worksheet.
+    pub fn has_participant(&self, origin: &Origin) -> bool {
+        moodle_submitter(origin).is_some_and(|by| {
+            self.people.contains_key(&by.id) && !self.groups.contains_key(&simplified(&by.name))
+        })
+    }
+
+    /// Adds this worksheet's extensions to those of earlier worksheets. An extension that is now shorter or
+    /// missing becomes uncertain: it has been revoked, or this worksheet is outdated.
+    pub fn update(&self, known: &mut Grants) {
+        known.iter_mut().for_each(|(id, grant)| grant.is_certain &= !self.people.contains_key(id));
+        for (id, new) in &self.grants {
+            if known.get(id).is_none_or(|old| old.due.map(Time::seconds) <= new.due.map(Time::seconds)) {
+                known.insert(id.clone(), new.clone());
+            }
+        }
+    }
+}
+
+fn moodle_submitter(origin: &Origin) -> Option<&Submitter> {
+    origin.submitters.first().filter(|_| origin.platform == Platform::Moodle)
+}
+
+/// Returns the date in a status such as `Submitted - Extension granted until: 9 October 2026, 23:59`. In
+/// other languages, an extension is recognised by the time that follows a label and a colon.
+fn extension_date(status: &str) -> Option<&str> {
+    status.lines().flat_map(|line| line.split(" - ")).find_map(|item| {
+        let english = item.split_once("Extension granted until").map(|(_, date)| date);
+        english.or_else(|| {
+            let (label, date) = item.split_once([':', '：'])?;
+            let has_year = date.split(|c: char| !c.is_numeric()).any(|number| number.chars().count() == 4);
+            (has_year && date.contains([':', '.']) && !label.contains(char::is_numeric)).then_some(date)
+        })
+    })
+}
+
+/// Returns the worksheet's column `Last modified (submission)`. In every language, it is the first of two
+/// columns whose titles differ only in the parentheses.
+fn time_column(header: &Row) -> Option<usize> {
+    let start = |n: usize| header.cell(n).split_once(['(', '（']).map(|(start, _)| start);
+    let has_twin =
+        |n: &usize| start(*n).is_some() && (n + 1..header.cells.len()).any(|m| start(m) == start(*n));
+    let known = ["lastmodifiedsubmission", "zuletztgeandertabgabe"]
+        .iter()
+        .find_map(|title| find_column(header, title));
+    known.or_else(|| (0..header.cells.len().min(40)).find(has_twin))
+}
