@@ -3,22 +3,30 @@
 //! The log is thread-local rather than part of the peers, so that it survives when a panic in student code
 //! drops them.
 
+mod repeats;
+
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
+use std::rc::Rc;
 
 use crate::output;
 
-/// Maximum number of lines kept. The oldest lines are dropped first.
-const LONGEST: usize = 400;
+/// Maximum number of lines kept. A full log loses its second quarter, so that it still shows how an endless
+/// exchange began.
+const LONGEST: usize = 800;
+/// Maximum number of effects that one line lists.
+const EFFECTS_MAX: usize = 8;
 /// The number of lines at the end of a unit test's event log in which a failure report also shows events that
 /// changed nothing. Such events are normally hidden, but at the end the lack of a reaction may be the bug.
 const TAIL: usize = 3;
 
 /// One line of the event log.
-#[derive(Clone)]
+#[derive(Clone, Default, PartialEq)]
 struct Line {
     text: String,
+    /// The number of effects that the event has had.
+    effect_count: usize,
     /// The peer at which the event happened, or 0 if it concerns no single peer.
     peer: u64,
     /// The sender of the received message, or 0 if the event is not a message.
@@ -30,7 +38,8 @@ struct Line {
 }
 
 thread_local! {
-    static LINES: RefCell<Vec<Line>> = const { RefCell::new(Vec::new()) };
+    /// The lines are shared, because [`branch`] copies the log for each of thousands of cases.
+    static LINES: RefCell<Vec<Rc<Line>>> = const { RefCell::new(Vec::new()) };
     /// The options that differ from their defaults, by the name of the peer or store that has them.
     static OPTIONS: RefCell<BTreeMap<String, String>> = const { RefCell::new(BTreeMap::new()) };
 }
@@ -81,10 +90,33 @@ pub fn note(text: String) {
 pub fn note_at(peer: u64, from: u64, text: String) {
     LINES.with_borrow_mut(|lines| {
         if lines.len() == LONGEST {
-            lines.remove(0);
+            let gap = Line { text: "... more events omitted".to_owned(), ..Line::default() };
+            lines.splice(LONGEST / 4..LONGEST / 2, [Rc::new(gap)]);
         }
-        lines.push(Line { text, peer, from, is_noop: false, output_before: output::take() });
+        lines.push(Rc::new(Line { text, peer, from, output_before: output::take(), ..Line::default() }));
     });
+}
+
+/// Adds something that the code under test did to the newest line, as in `event ⇒ effect; effect`. Starts a
+/// new line if the newest is not about `peer`. Does not call `describe` if the line is full.
+pub fn note_effect(peer: u64, describe: impl FnOnce() -> String) {
+    if LINES.with_borrow(|lines| lines.last().is_none_or(|line| line.peer != peer)) {
+        note_at(peer, 0, format!("peer {peer}"));
+    }
+    change_last_line(|line| {
+        match line.effect_count {
+            0 => line.text.extend([" ⇒ ", &describe()]),
+            1..EFFECTS_MAX => line.text.extend(["; ", &describe()]),
+            EFFECTS_MAX => line.text.push_str("; …"),
+            _ => {}
+        }
+        line.effect_count += 1;
+        line.is_noop = false;
+    });
+}
+
+fn change_last_line(change: impl FnOnce(&mut Line)) {
+    LINES.with_borrow_mut(|lines| lines.last_mut().map(Rc::make_mut).map(change));
 }
 
 /// Adds a line for the first start of `peer` to the unit test's event log. If the log already mentions that
@@ -102,7 +134,7 @@ pub fn note_start(peer: u64, text: String) {
 /// Marks the newest line of the current test's event log as an event without any effect. A failure report
 /// omits such lines, except near the end of the log.
 pub fn was_idle() {
-    LINES.with_borrow_mut(|lines| lines.iter_mut().last().into_iter().for_each(|line| line.is_noop = true));
+    change_last_line(|line| line.is_noop = true);
 }
 
 /// Runs `check`, which tries one of several continuations of a scenario. If it passes, the event log returns
@@ -125,7 +157,7 @@ pub fn forget() {
 }
 
 /// Clears the test's event log. Returns its last `most` relevant lines, oldest first, and its total number of
-/// lines.
+/// lines. Repeated lines are folded.
 ///
 /// A line is relevant if it is about a peer that the failure message `seen` mentions as `peer N`. If such a
 /// line shows a message from another peer, that sender's earlier lines are relevant too. If `seen` mentions
@@ -141,19 +173,25 @@ pub fn take_last(most: usize, seen: &str) -> (Vec<String>, u64) {
         printed_left -= count;
         printed.iter().rev().take(count).map(|text| format!("{}{text}", output::MARKER)).collect::<Vec<_>>()
     };
-    let (mut told, mut shown) = (newest(&output::take()), 0);
-    for (nth, line) in lines.iter().rev().enumerate() {
+    let mut relevant = newest(&output::take());
+    for (nth, run) in lines.chunk_by(|a, b| a == b && b.output_before.is_empty()).rev().enumerate() {
+        let line = &run[0];
         let matters = all || line.peer == 0 || matter.contains(&line.peer);
-        if matters && (nth < TAIL || !line.is_noop) && shown < most {
+        if matters && (nth < TAIL || !line.is_noop || run.len() > 1) {
             matter.insert(line.from);
-            told.push(line.text.clone());
-            shown += 1;
+            relevant.push(match run.len() {
+                1 => line.text.clone(),
+                count => format!("{} ({count} times)", line.text),
+            });
         }
-        told.extend(newest(&line.output_before));
+        relevant.extend(newest(&line.output_before));
     }
-    told.extend(take_options().into_iter().rev());
-    told.reverse();
-    (told, lines.len() as u64)
+    relevant.reverse();
+    let mut shown = repeats::fold(&relevant);
+    let is_event = |text: &String| !text.starts_with(output::MARKER);
+    let mut excess = most..shown.iter().filter(|text| is_event(text)).count();
+    shown.retain(|text| !is_event(text) || excess.next().is_none());
+    ([take_options(), shown].concat(), lines.len() as u64)
 }
 
 fn leading_number(text: &str) -> Option<u64> {
@@ -205,6 +243,30 @@ mod tests {
         note("ticks".into());
         let expected = ["options of peer 1: pre_vote = true", "options of peer 2: ticks = (10, 3)", "ticks"];
         assert_eq!(take_last(1, "").0, expected);
+    }
+
+    #[test]
+    fn effects_follow_their_event_and_equal_events_are_counted() {
+        forget();
+        for _ in 0..10 {
+            note_at(1, 0, "1 ticks".into());
+            was_idle();
+        }
+        note_effect(1, || "campaigns".into());
+        note_effect(1, || "sends".into());
+        (0..100).for_each(|n| note_effect(2, || n.to_string()));
+        assert_eq!(
+            take_last(9, "").0,
+            ["1 ticks (9 times)", "1 ticks ⇒ campaigns; sends", "peer 2 ⇒ 0; 1; 2; 3; 4; 5; 6; 7; …"]
+        );
+    }
+
+    #[test]
+    fn an_endless_exchange_does_not_displace_its_cause() {
+        forget();
+        note("cause".into());
+        (0..10 * LONGEST).for_each(|n| note(["ping", "pong"][n % 2].into()));
+        assert_eq!(take_last(12, "").0[..3], ["cause", "ping", "pong"]);
     }
 
     #[test]

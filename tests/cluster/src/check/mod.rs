@@ -32,7 +32,7 @@ pub mod history;
 mod inspect;
 mod invariant;
 pub mod isolation;
-mod keys;
+pub(crate) mod keys;
 mod lineage;
 pub mod linear;
 pub mod log_order;

@@ -31,6 +31,34 @@ pub fn describe_status(status: &Status) -> String {
     )
 }
 
+/// Lists the differences between two statuses. The id of a peer is written after `prefix`.
+#[cfg(any(feature = "fixtures", feature = "simulations"))]
+pub(crate) fn status_changes(before: &Status, after: &Status, prefix: &str) -> Vec<String> {
+    let mut parts = Vec::new();
+    if before.role != after.role || before.term != after.term {
+        parts.push(format!("{} of term {}", role_name(after.role), after.term));
+    }
+    if after.vote != before.vote && after.vote != 0 {
+        parts.push(format!("votes for {prefix}{}", after.vote));
+    }
+    if after.leader_id != before.leader_id && after.leader_id != 0 && after.leader_id != after.id {
+        parts.push(format!("follows {prefix}{}", after.leader_id));
+    }
+    if after.last != before.last {
+        parts.push(format!("log ends at {}@{}", after.last.index, after.last.term));
+    }
+    if after.first_index != before.first_index {
+        parts.push(format!("log starts at {}", after.first_index));
+    }
+    if after.commit != before.commit {
+        parts.push(format!("commit {}", after.commit));
+    }
+    if after.transferee != before.transferee && after.transferee != 0 {
+        parts.push(format!("transfers leadership to {prefix}{}", after.transferee));
+    }
+    parts
+}
+
 /// Formats a message, as in `MsgAppendResponse 3→1 (term 3, matches up to 2)`.
 pub fn describe_message(message: &Message) -> String {
     let kind = message.msg_type().as_str_name();

@@ -40,6 +40,8 @@ use ghost::GroupHistory;
 use judge::{RuleSettings, Verdict, record_advisory};
 use view::PeerView;
 
+#[cfg(any(feature = "fixtures", feature = "simulations"))]
+pub(crate) use describe::status_changes;
 pub use describe::{describe_contents, describe_entries, describe_message, describe_status, role_name};
 pub use harness::rule::{Rule, Violation};
 pub use peers::PEERS_MAX;

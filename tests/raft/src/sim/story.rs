@@ -11,7 +11,7 @@ use raft::{Ready, Role, Status, Storage as _};
 use verdict::{Event, EventKind, Fault};
 
 use super::World;
-use crate::check::{describe_contents, role_name};
+use crate::check::{describe_contents, status_changes};
 use crate::host::Host;
 
 /// Maximum number of log entries that the trace viewer shows per peer.
@@ -246,27 +246,6 @@ fn message_type_name(message: &Message) -> String {
 
 /// Describes the differences between two statuses. Returns an empty string if there are none to show.
 fn describe_status_change(before: &Status, after: &Status) -> String {
-    let mut parts = Vec::new();
-    if before.role != after.role || before.term != after.term {
-        parts.push(format!("{} of term {}", role_name(after.role), after.term));
-    }
-    if after.vote != before.vote && after.vote != 0 {
-        parts.push(format!("votes for n{}", after.vote));
-    }
-    if after.leader_id != before.leader_id && after.leader_id != 0 && after.leader_id != after.id {
-        parts.push(format!("follows n{}", after.leader_id));
-    }
-    if after.last != before.last {
-        parts.push(format!("log ends at {}@{}", after.last.index, after.last.term));
-    }
-    if after.first_index != before.first_index {
-        parts.push(format!("log starts at {}", after.first_index));
-    }
-    if after.commit != before.commit {
-        parts.push(format!("commit {}", after.commit));
-    }
-    if after.transferee != before.transferee && after.transferee != 0 {
-        parts.push(format!("transfers leadership to n{}", after.transferee));
-    }
+    let parts = status_changes(before, after, "n");
     if parts.is_empty() { String::new() } else { format!(" ⇒ {}", parts.join(", ")) }
 }

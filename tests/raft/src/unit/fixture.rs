@@ -13,6 +13,7 @@ use raft::{
     Config, Index, LogId, PeerId, ProgressStatus, ReadMode, ReadState, Ready, Result, Role, Status, Term,
 };
 
+use super::logged::{self, LoggedCall};
 use super::model_follower::ModelFollower;
 use super::msg::{self, at};
 use super::{Check, Promise, ensure, story};
@@ -207,7 +208,8 @@ impl Setup {
             (self.config.id, msg::describe_log(&log), msg::describe_members(&self.members));
         let state = format!("term {}, vote {}, commit {}, log {log}", hard.term, hard.vote, hard.commit);
         story::note_start(id, format!("peer {id} of {members} starts: {state}"));
-        story::note_options(&format!("peer {id}"), &self.config, &Config::new(id));
+        let default = Setup::new(self.api, id, 0).seed(self.config.seed).config;
+        story::note_options(&format!("peer {id}"), &self.config, &default);
         Peer::open(self.api, self.config, disk)
     }
 
@@ -296,8 +298,18 @@ impl Peer {
 
     /// Formats the peer's state as one line, for failure reports.
     pub fn describe(&self) -> String {
-        let Status { id, term, vote, role, leader_id, commit, .. } = self.status();
-        format!("peer {id} is {role:?} in term {term}, vote {vote}, leader {leader_id}, commit {commit}")
+        let Status { id, term, vote, role, leader_id, commit, last, transferee, .. } = self.status();
+        let transfer = if transferee == 0 { String::new() } else { format!(", transferee {transferee}") };
+        format!(
+            "peer {id} is {role:?} in term {term}, vote {vote}, leader {leader_id}, commit {commit}, last \
+             entry {}@{}{transfer}",
+            last.index, last.term
+        )
+    }
+
+    /// Returns the core for one call that appears in the event log. No `Ready` is handled after it.
+    pub(super) fn call(&mut self) -> LoggedCall<'_> {
+        LoggedCall { id: self.id(), core: &mut self.core }
     }
 
     /// Delivers a message to the peer and handles the resulting `Ready`s. Stores the result of `step` in
@@ -306,28 +318,23 @@ impl Peer {
         let beats = matches!(message.msg_type(), MsgHeartbeat | MsgHeartbeatResponse);
         let before = self.status();
         Peer::depends_on_steps_of(&before, &message);
-        self.log_event(message.from, format!("receives {}", msg::describe(&message)));
-        self.answer = self.core.step(message);
-        if beats && self.status() == before {
+        let sent_before = self.outbox.len();
+        self.answer = self.call().step(message);
+        self.handle_readys()?;
+        let only_responds = self.outbox[sent_before..].iter().all(|sent| msg::is(sent, MsgHeartbeatResponse));
+        if beats && only_responds && self.status() == before {
             story::was_idle();
         }
-        self.handle_readys()
-    }
-
-    /// Adds the line "peer N `what`" about this peer to the test's event log. `from` is the sender of the
-    /// message that the line describes, or 0 if there is none.
-    fn log_event(&self, from: PeerId, what: String) {
-        story::note_at(self.id(), from, format!("peer {} {what}", self.id()));
+        Ok(())
     }
 
     /// Delivers a message on which the peer may legally panic: one that correct peers never send, or one that
     /// arrives while the disk fails. Returns `true` if the peer did not panic. Does not handle the resulting
     /// `Ready`s.
     pub fn receive_allowing_panic(&mut self, message: Message) -> bool {
-        self.log_event(
-            message.from,
-            format!("receives {} (a panic is allowed here)", msg::describe(&message)),
-        );
+        let line =
+            format!("peer {} receives {} (a panic is allowed here)", self.id(), msg::describe(&message));
+        story::note_at(self.id(), message.from, line);
         match panics::catch(|| self.core.step(message)) {
             Ok(answer) => self.answer = answer,
             Err(panic) if panic.not_implemented().is_some() => panic!("{}", panic.message),
@@ -339,13 +346,8 @@ impl Peer {
     /// Ticks the peer `ticks` times, and handles its `Ready`s after each tick.
     pub fn tick(&mut self, ticks: u32) -> Check {
         for _ in 0..ticks {
-            let before = self.status();
-            Peer::depends_on_timer_of(before.role);
-            self.core.tick();
-            let after = self.status();
-            if (before.term, before.role) != (after.term, after.role) {
-                self.log_event(0, format!("ticks, and becomes {:?} of term {}", after.role, after.term));
-            }
+            Peer::depends_on_timer_of(self.role());
+            self.call().tick();
             self.handle_readys()?;
         }
         Ok(())
@@ -371,8 +373,7 @@ impl Peer {
     pub fn campaign(&mut self) -> Check {
         let before = self.status();
         Peer::depends_on_campaign();
-        self.log_event(0, "is told to campaign".to_owned());
-        self.answer = self.core.campaign();
+        self.answer = self.call().campaign();
         self.handle_readys()?;
         let now = self.status();
         let stands = matches!(now.role, Role::Candidate | Role::Leader) && now.term == before.term + 1;
@@ -414,16 +415,14 @@ impl Peer {
 
     /// Proposes an entry and handles the resulting `Ready`s. Stores the result of the proposal in `answer`.
     pub fn propose(&mut self, data: &str) -> Check {
-        self.log_event(0, format!("is asked to propose \"{data}\""));
-        self.answer = self.core.propose(Bytes::copy_from_slice(data.as_bytes()));
+        self.answer = self.call().propose(Bytes::copy_from_slice(data.as_bytes()));
         self.handle_readys()
     }
 
     /// Proposes a membership change and handles the resulting `Ready`s. Stores the result of the proposal in
     /// `answer`.
     pub fn propose_conf_change(&mut self, change: &ConfChange) -> Check {
-        self.log_event(0, format!("is asked to propose {:?} {}", change.change_type(), change.node_id));
-        self.answer = self.core.propose_conf_change(change);
+        self.answer = self.call().propose_conf_change(change);
         self.handle_readys()
     }
 
@@ -493,6 +492,7 @@ impl Peer {
                 return Ok(());
             }
             let ready = self.core.ready();
+            logged::note_ready(self.id(), &ready);
             let quiet = is_empty(&ready);
             self.persist_ready(&ready);
             self.outbox.extend(ready.messages.iter().cloned());
@@ -531,7 +531,7 @@ impl Peer {
         for entry in &ready.committed_entries {
             let conf_state = (entry.entry_type() == EntryType::EntryConfChange).then(|| {
                 let change = ConfChange::decode(entry.data.clone()).unwrap_or_default();
-                self.core.apply_conf_change(entry.index, &change)
+                self.call().apply_conf_change(entry.index, &change)
             });
             let digest = chain(self.core.storage().view().digest, entry);
             self.core.storage_mut().set_applied(at(entry.index, entry.term), digest, conf_state);

@@ -10,6 +10,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`fixture`] | [`fixture::Peer`]: one peer with its disk and a correct host |
+//! | `logged` | calls into a peer, with their effects in the event log |
 //! | [`model_follower`] | [`model_follower::ModelFollower`]: a minimal model follower for testing leaders |
 //! | [`net`] | [`net::Net`]: several peers and the network between them |
 //! | [`msg`] | helpers that build and format messages |
@@ -22,6 +23,9 @@
 pub mod fixture;
 #[cfg(feature = "fixtures")]
 pub mod kinds;
+#[cfg(feature = "fixtures")]
+#[cfg_attr(not(feature = "default"), allow(dead_code, reason = "each part uses some of the calls"))]
+mod logged;
 #[cfg(feature = "fixtures")]
 pub mod model_follower;
 pub mod msg;

@@ -199,4 +199,13 @@ impl ModelFollower {
         }
         msg::append_ok(self.id, message.from, self.term, self.commit)
     }
+
+    /// Formats the log and the commit index of each of `models`, for failure reports.
+    pub fn describe_all(models: &[ModelFollower]) -> String {
+        let describe = |model: &ModelFollower| {
+            let log = msg::describe_log(&model.log());
+            format!("follower {} holds {log} with commit index {}", model.id, model.commit)
+        };
+        models.iter().map(describe).collect::<Vec<_>>().join("; ")
+    }
 }

@@ -160,10 +160,33 @@ pub fn describe_members(members: &ConfState) -> String {
     }
 }
 
+/// Formats a key or a value in quotes. A long one is cut off, and followed by its length.
+pub fn describe_data(data: &[u8]) -> String {
+    const BYTES_SHOWN: usize = 24;
+    match data.len() {
+        0..=BYTES_SHOWN => format!("\"{}\"", data.escape_ascii()),
+        length => format!("\"{}…\" ({length} bytes)", data[..BYTES_SHOWN].escape_ascii()),
+    }
+}
+
 /// Formats a log as `[1@1 2@1 3@4]`: the index and term of each entry.
 pub fn describe_log(log: &[LogId]) -> String {
     let ids: Vec<String> = log.iter().map(|id| format!("{}@{}", id.index, id.term)).collect();
     format!("[{}]", ids.join(" "))
+}
+
+/// Describes the first difference between two logs, which may be in the data of an entry.
+pub fn compare_entries(expected: &[Entry], actual: &[Entry]) -> String {
+    let common = expected.iter().zip(actual).take_while(|(a, b)| a == b).count();
+    let id =
+        |entry: Option<&Entry>| entry.map_or("no entry".to_owned(), |at| format!("{}@{}", at.index, at.term));
+    match (expected.get(common), actual.get(common)) {
+        (None, None) => "the entries are as expected".to_owned(),
+        (Some(a), Some(b)) if (a.index, a.term) == (b.index, b.term) => {
+            format!("expected {a:?}, but found {b:?}")
+        }
+        (a, b) => format!("expected {}, but found {}", id(a), id(b)),
+    }
 }
 
 /// Formats several messages as one line, for failure reports.

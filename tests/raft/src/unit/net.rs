@@ -165,7 +165,7 @@ impl Net {
     /// Works like [`Net::elect`], but allows the peer to request pre-votes first.
     pub fn elect_in_any_mode(&mut self, id: PeerId) -> Check {
         let peer = self.peer(id);
-        peer.answer = peer.core.campaign();
+        peer.answer = peer.call().campaign();
         peer.handle_readys()?;
         self.settle()?;
         self.ensure_is_leader(id)

@@ -27,6 +27,6 @@ pub(super) mod scheduler_msg;
 pub(super) mod seam;
 mod side_effect;
 pub(super) mod store;
-pub(super) mod story;
+pub(crate) mod story;
 pub(super) mod transfer;
 mod work;

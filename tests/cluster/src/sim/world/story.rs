@@ -281,7 +281,8 @@ fn describe_event(what: LoggedEvent<'_>) -> (EventKind, String, bool) {
     }
 }
 
-fn describe_store_event(event: &StoreEvent) -> String {
+/// Formats an event that a store has reported, as in `has destroyed its peer 101`.
+pub fn describe_store_event(event: &StoreEvent) -> String {
     match event {
         StoreEvent::PeerStarted { region_id, peer_id } => {
             format!("{}starts its peer {peer_id}", region_prefix(*region_id))

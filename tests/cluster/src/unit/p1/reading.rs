@@ -54,8 +54,10 @@ pub fn reader_is_one_moment() -> Check {
     ensure!(
         ONE_MOMENT,
         seen.iter().all(|value| *value == one) && get(&*reader, Cf::Default, "c")?.is_none(),
-        "all values were 1 when the reader was opened, and were changed afterwards; the reader saw {}",
-        seen.describe()
+        "all values were 1 when the reader was opened, and were changed afterwards; the reader saw {}, and \
+         {} for the new key c",
+        seen.describe(),
+        get(&*reader, Cf::Default, "c")?.describe()
     );
     let scanned = keys(&*reader, Cf::Default)?;
     ensure!(
@@ -222,7 +224,7 @@ pub fn scan_reads_what_is_asked_for() -> Check {
         ensure!(
             LAZY,
             taken == 3 && read <= 3 + SLACK,
-            "to return 3 of 800 pairs, the scan read {read} pairs from the engine"
+            "to return 3 of 800 pairs, the scan read {read} pairs from the engine, and returned {taken}"
         );
     }
     Ok(())

@@ -2,6 +2,7 @@
 
 use proto::eraftpb::Entry;
 use raft::Storage as _;
+use raft_tests::unit::msg::compare_entries;
 
 use crate::unit::fixture::peer_storage::StorageFixture;
 use crate::unit::fixture::power::Tail;
@@ -27,7 +28,14 @@ pub fn entries_are_written() -> Check {
     fixture.save_ready(&ready(Some(hard(7, 0, 5)), all[3..].to_vec()))?;
     fixture.check_log(&WRITTEN, &all, "after entry 9 as well")?;
     let on_disk = log(&fixture.disks.raft.image());
-    ensure!(WRITTEN, on_disk == all, "raftdb holds {}, not {}", ids(&on_disk), ids(&all));
+    ensure!(
+        WRITTEN,
+        on_disk == all,
+        "raftdb holds {}, not {}: {}",
+        ids(&on_disk),
+        ids(&all),
+        compare_entries(&all, &on_disk)
+    );
     fixture.reopen(Tail::Lost, Tail::Lost)?.check_log(&WRITTEN, &all, "after a power loss")
 }
 
@@ -104,10 +112,11 @@ pub fn old_tail_is_deleted() -> Check {
         ensure!(
             TAIL,
             on_disk == expected,
-            "the log was {}, then {} was appended; raftdb holds {}",
+            "the log was {}, then {} was appended; raftdb holds {}: {}",
             ids(&old),
             ids(&new),
-            ids(&on_disk)
+            ids(&on_disk),
+            compare_entries(&expected, &on_disk)
         );
         fixture.check_log(&SAME, &expected, "after the conflict")?;
         fixture.reopen(Tail::Lost, Tail::Lost)?.check_log(
@@ -171,7 +180,13 @@ pub fn memory_agrees_with_the_disk() -> Check {
             let one = fixture.storage.call(|storage| storage.entries(index, index + 1, u64::MAX));
             let one = one.map_err(|error| SAME.broken(format!("entry {index} cannot be read: {error}")))?;
             let right = one == expected[index as usize - 6..][..1];
-            ensure!(SAME, right, "entry {index} is read as {}", ids(&one));
+            ensure!(
+                SAME,
+                right,
+                "entry {index} is read as {}: {}",
+                ids(&one),
+                compare_entries(&expected[index as usize - 6..][..1], &one)
+            );
         }
     }
     new_entries_are_read_from_memory()
@@ -247,7 +262,13 @@ pub fn other_regions_are_left_alone() -> Check {
         let found: Vec<Entry> =
             (0..12).filter_map(|index| states::load_entry(&image, region, index).ok().flatten()).collect();
         let untouched = found == std::slice::from_ref(&theirs);
-        ensure!(ITS_OWN, untouched, "the log of region {region} was [6@6], and now is {}", ids(&found));
+        ensure!(
+            ITS_OWN,
+            untouched,
+            "the log of region {region} was [6@6], and now is {}: {}",
+            ids(&found),
+            compare_entries(&[theirs], &found)
+        );
     }
     Ok(())
 }

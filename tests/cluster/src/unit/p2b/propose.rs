@@ -170,8 +170,8 @@ pub fn other_store_is_refused() -> Check {
     ensure!(
         STORE,
         told == Some((9, 1)),
-        "the command is addressed to store 9, and this is store 1, so the response should be StoreNotMatch; \
-         the client got {}",
+        "the command is addressed to store 9, and this is store 1, so the response should be \
+         StoreNotMatch; the client got {}, with the store ids {told:?}",
         describe(&response)
     );
     Ok(())
@@ -293,7 +293,8 @@ pub fn too_large_is_refused() -> Check {
             ensure!(
                 TOO_LARGE,
                 told.is_some_and(|told| (told.region_id, told.entry_size) == (REGION, bytes as u64)),
-                "the command has {bytes} bytes, and the limit is {limit}; the client got {}",
+                "the command has {bytes} bytes, and the limit is {limit}; the client got {}, with \
+                 {told:?}",
                 describe(&response)
             );
         }

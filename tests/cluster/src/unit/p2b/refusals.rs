@@ -200,8 +200,8 @@ pub fn refused_by_raft_is_answered() -> Check {
         ensure!(
             BY_RAFT,
             told == Some(leader),
-            "this peer is not the leader, so its NotLeader error should name {leader} as the leader (0 means \
-             none); the client got {}",
+            "this peer is not the leader, so its NotLeader error should name {leader} as the leader (0 \
+             means none); the client got {}, which names {told:?}",
             ask.describe()
         );
     }
@@ -258,8 +258,9 @@ fn check_rejected_during_transfer() -> Check {
                 BY_RAFT,
                 told.not_leader == Some(expected),
                 "during a leader transfer the response should be NotLeader without a leader; the client \
-                 got {}",
-                ask.describe()
+                 got {}, with {:?}",
+                ask.describe(),
+                told.not_leader
             );
         }
     }

@@ -143,8 +143,9 @@ pub fn nothing_is_left_behind() -> Check {
     ensure!(
         REPEATED,
         ended == task::JobStatus::Finished && !is_stopped,
-        "the region is Normal, so a repeated installation task should finish without stopping the store; its \
-         final status is {ended:?}"
+        "the region is Normal, so a repeated installation task should finish without stopping the store; \
+         its final status is {ended:?}, and the store {}",
+        if is_stopped { "has stopped" } else { "is running" }
     );
     snapshot_resets_size_estimate()
 }

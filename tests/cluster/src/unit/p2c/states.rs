@@ -7,6 +7,7 @@ use kv::raftstore::peer_storage::RoundWrites;
 use proto::metapb::Region;
 use proto::raft_serverpb::{PeerState, RaftApplyState};
 use raft::Ready;
+use raft_tests::unit::msg::compare_entries;
 
 use super::left::BEGINS;
 use crate::check::words::{describe_region, describe_regions};
@@ -240,15 +241,17 @@ pub fn entries_follow_the_snapshot() -> Check {
         ensure!(
             BEHIND,
             on_disk == expected,
-            "the old log had {old_log} entries; raftdb holds {}",
-            ids(&on_disk)
+            "the old log had {old_log} entries; raftdb holds {}: {}",
+            ids(&on_disk),
+            compare_entries(&expected, &on_disk)
         );
         let again = fixture.reopen(Tail::Lost, Tail::Lost)?;
         again.check_log(&BEHIND, &expected, "after a power loss")?;
         ensure!(
             BEHIND,
             hard_state(&again.disks.raft.image()) == hard(8, 0, 32),
-            "commit index 32 was not saved with the snapshot"
+            "commit index 32 was not saved with the snapshot; raftdb holds {:?}",
+            hard_state(&again.disks.raft.image())
         );
     }
     Ok(())

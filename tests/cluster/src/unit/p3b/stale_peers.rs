@@ -231,11 +231,13 @@ pub fn later_peer_takes_the_place() -> Check {
     story::note(format!("peer {TWO}, as the leader of term 50, sends a message to the destroyed peer {ME}"));
     store.deliver_envelope(store.envelope(msg::heartbeat(TWO, ME, 50, 0)));
     store.run_until_idle()?;
+    let sent = store.take_messages();
     ensure!(
         LATER,
-        store.term() < 50 && store.take_messages().is_empty(),
-        "peer 201 accepted a message for the old peer: it is in term {}",
-        store.term()
+        store.term() < 50 && sent.is_empty(),
+        "peer 201 accepted a message for the old peer: it is in term {}, and sent {}",
+        store.term(),
+        msg::describe_all(&sent)
     );
     story::note(format!("peer {TWO} sends a tombstone message to peer {ME}"));
     let word = first_words(&store, 201);

@@ -79,8 +79,9 @@ pub fn members_by_the_table() -> Check {
     let left = call(|| changed_region(&region(&[A, C]), ChangePeer { change_type: RemoveNode, peer: C }));
     ensure!(
         CHANGED,
-        left.is_ok_and(|left| left.peers == [A]),
-        "removing a learner from a region with one voter should leave that voter"
+        left.as_ref().is_ok_and(|left| left.peers == [A]),
+        "removing a learner from a region with one voter should leave that voter, but the result is {:?}",
+        left.map(|left| describe_region(&left))
     );
     Ok(())
 }

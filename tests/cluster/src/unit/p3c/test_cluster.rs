@@ -82,7 +82,7 @@ impl TestCluster {
             liveness: Liveness::default(),
             regions: call(|| Tested::new(Regions::default())),
             replicas: 2,
-            options: Options { down_ms: NOW_MS / 2, ..Options::default() },
+            options: default_options(),
             placement: Placement::default(),
             last_id: FIRST_ID,
         };
@@ -177,7 +177,7 @@ impl TestCluster {
 
     /// Records the scheduler's options for the failure report.
     pub(super) fn note_options(&self) {
-        story::note_options("the scheduler", &self.options, &Options::default());
+        story::note_options("the scheduler", &self.options, &default_options());
     }
 
     /// Returns the balancer's next move as (region, source store, target store).
@@ -284,4 +284,8 @@ pub fn region(number: u64, peers: &[u64], mib: u64) -> RegionInfo {
         term: 7,
         ..RegionInfo::default()
     }
+}
+
+fn default_options() -> Options {
+    Options { down_ms: NOW_MS / 2, ..Options::default() }
 }

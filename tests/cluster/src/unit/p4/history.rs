@@ -272,8 +272,10 @@ pub fn reads_what_it_needs() -> Check {
     ensure!(
         STOPS,
         nobody && taken <= 2 + SLACK,
-        "to find out that no transaction started at timestamp 9987, the lookup read {taken} records, which \
-         is too many"
+        "to find out that no transaction started at timestamp 9987, the lookup read {taken} records; \
+         it should read at most {} and find nothing, and returned {}",
+        2 + SLACK,
+        found.describe()
     );
     Ok(())
 }

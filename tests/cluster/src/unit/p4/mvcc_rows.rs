@@ -163,7 +163,15 @@ impl MvccRows {
             let mut txn = MvccTxn::new(reader, start_ts);
             (command(&mut txn), txn.into_modifies())
         });
-        (answer, MvccRows(changed(self.0.clone(), &modifies)))
+        let after = MvccRows(changed(self.0.clone(), &modifies));
+        story::note_effect(0, || {
+            if modifies.is_empty() {
+                "no writes".to_owned()
+            } else {
+                format!("with its writes, the data is: {after}")
+            }
+        });
+        (answer, after)
     }
 
     /// Runs the closure `command` in a transaction that starts at `start_ts` and reads this in-memory test

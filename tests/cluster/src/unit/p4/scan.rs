@@ -272,7 +272,7 @@ pub fn scan_reads_what_it_needs() -> Check {
     ensure!(
         LAZY,
         count == 3 && taken <= 3 + SLACK,
-        "to return three of 300 keys, the scan read {taken} records"
+        "to return three of 300 keys, the scan read {taken} records, and returned {count} pairs"
     );
     let (found, _) = take(ReadFault::Corrupt(5), 20);
     let told = found.as_ref().map_or(true, |found| found.iter().any(Result::is_err));

@@ -337,7 +337,7 @@ pub fn non_member_never_campaigns() -> Check {
     for voters in [&[1, 2, 3][..], &[]] {
         let mut peer = Setup::bare(4, 3).voters(voters).start()?;
         peer.tick(60)?;
-        peer.answer = peer.core.campaign();
+        peer.answer = peer.call().campaign();
         peer.handle_readys()?;
         let status = peer.status();
         let quiet = status.role == Role::Follower && status.term == 0;

@@ -275,16 +275,17 @@ pub fn learners_follow_and_elect_nobody() -> Check {
     );
     let mut learner = group(4).start()?;
     learner.tick(4 * ELECTION)?;
-    learner.answer = learner.core.campaign();
+    learner.answer = learner.call().campaign();
     learner.handle_readys()?;
     let asked = learner.take_messages_of_type(MsgRequestVote);
     let quiet = learner.role() == Role::Follower && learner.term() == 0 && asked.is_empty();
     ensure!(
         LEARNERS,
         quiet,
-        "the learner 4 received nothing for {} ticks; state now: {}",
+        "the learner 4 received nothing for {} ticks; state now: {}; it sent {}",
         4 * ELECTION,
-        learner.describe()
+        learner.describe(),
+        msg::describe_all(&asked)
     );
     situations::votes_are_counted()
 }

@@ -77,7 +77,7 @@ pub fn leader_does_not_campaign() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.win_election()?;
     peer.take_messages();
-    peer.answer = peer.core.campaign();
+    peer.answer = peer.call().campaign();
     peer.handle_readys()?;
     let leads = peer.role() == Role::Leader && peer.term() == 1;
     ensure!(

@@ -46,7 +46,8 @@ pub fn followers_of_figure_7_catch_up() -> Check {
                 FIGURE_7,
                 same,
                 "follower {name} of figure 7 should have caught up without any tick, but the leader's log \
-                 is {ours} and the follower's is {theirs}"
+                 is {ours} and the follower's is {theirs}; {}",
+                msg::compare_entries(&peer.disk_entries(), models[0].entries())
             );
             ensure!(
                 FIGURE_7,
@@ -149,8 +150,10 @@ pub fn lost_appends_are_sent_again() -> Check {
         ensure!(
             LOSSES,
             same,
-            "the appends of 3 proposals were lost; 4 heartbeat intervals later, follower {} holds {theirs}",
-            model.id
+            "the appends of 3 proposals were lost; 4 heartbeat intervals later, follower {} holds \
+             {theirs}; {}",
+            model.id,
+            msg::compare_entries(&peer.disk_entries(), model.entries())
         );
     }
     ensure!(LOSSES, peer.commit() == 13, "every peer holds 13 entries; state now: {}", peer.describe());
@@ -177,8 +180,9 @@ pub fn lost_answers_are_made_up_for() -> Check {
         LOSSES,
         all && peer.commit() == 4,
         "the append responses were lost for a while, and 4 heartbeat intervals have passed since; state \
-         now: {}",
-        peer.describe()
+         now: {}; {}",
+        peer.describe(),
+        ModelFollower::describe_all(&models)
     );
     Ok(())
 }
@@ -277,7 +281,8 @@ pub fn returning_follower_catches_up() -> Check {
     ensure!(
         REJOINS,
         all[1].entries() == peer.disk_entries(),
-        "the leader has 23 entries; 4 heartbeat intervals later, follower 3 holds {theirs}"
+        "the leader has 23 entries; 4 heartbeat intervals later, follower 3 holds {theirs}; {}",
+        msg::compare_entries(&peer.disk_entries(), all[1].entries())
     );
     ensure!(
         REJOINS,

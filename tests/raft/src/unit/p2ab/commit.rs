@@ -409,7 +409,8 @@ pub fn nothing_is_applied_before_it_is_committed() -> Check {
     ensure!(
         NOT_BEFORE,
         terms == [Some(1); 2] && peer.status().last == at(4, 1),
-        "the leader's log changed unexpectedly; the terms of entries 1 and 2 are {terms:?}"
+        "the leader's log changed unexpectedly; the terms of entries 1 and 2 are {terms:?}; {}",
+        peer.describe()
     );
     Ok(())
 }

@@ -179,8 +179,9 @@ pub fn small_gap_costs_little() -> Check {
             SMALL_GAP,
             same,
             "of the leader's last 4 entries, follower 3 had {name}, and its log still differs from the \
-             leader's; state now: {}",
-            net.describe()
+             leader's; state now: {}; {}",
+            net.describe(),
+            msg::compare_entries(&net.peers[&1].disk_entries(), &net.peers[&3].disk_entries())
         );
         let sent = [2, 3].map(|follower| net.sent.entries.get(&follower).copied().unwrap_or(0));
         ensure!(

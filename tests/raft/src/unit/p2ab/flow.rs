@@ -33,9 +33,11 @@ pub fn appends_respect_the_byte_limit() -> Check {
             ensure!(
                 BYTES,
                 caught_up,
-                "the message size limit is {limit} bytes; without any tick, follower {} has {} of 31 entries",
+                "the message size limit is {limit} bytes; without any tick, follower {} has {} of 31 \
+                 entries; {}",
                 model.id,
-                model.entries().len()
+                model.entries().len(),
+                msg::compare_entries(&peer.disk_entries(), model.entries())
             );
         }
         for append in msg::of_kind(&models[0].heard, MsgAppend) {

@@ -264,9 +264,9 @@ pub fn unwritten_conflicts_are_replaced() -> Check {
             msg::append(2, 1, 2, at(prev.index + 1, prev.term), new, 0),
         );
         let heard = format!("{}; then {}", msg::describe(&old), msg::describe(&new));
-        story::note(format!("peer 1 receives, before anything is persisted, {heard}"));
-        peer.answer = peer.core.step(old);
-        peer.answer = peer.core.step(new);
+        story::note("two appends arrive before anything is persisted".to_owned());
+        peer.answer = peer.call().step(old);
+        peer.answer = peer.call().step(new);
         peer.handle_readys()?;
         let expected: Vec<LogId> = ids(&[&[1][..], expected].concat());
         let seen = describe_log(&peer.log());
@@ -318,14 +318,10 @@ pub fn late_append_does_not_shorten_the_log() -> Check {
         let heard = msg::describe(&append);
         for _ in 0..2 {
             let answer = response_to_append(&mut peer, append.clone())?;
-            let seen = describe_log(&peer.log());
-            let same = peer.log() == ids(&[1, 1, 2, 2, 5]) && peer.status().last == at(5, 5);
-            ensure!(
-                KEEPS,
-                same,
-                "a follower with the log 1@1 2@1 3@2 4@2 5@5 (index@term) received {heard}; now its log is \
-                 {seen}"
-            );
+            let name = format!("a follower with the log 1@1 2@1 3@2 4@2 5@5 (index@term) received {heard}");
+            let (last, log) = (peer.status().last, peer.log());
+            ensure!(KEEPS, last == at(5, 5), "{name}; now its log ends at {}@{}", last.index, last.term);
+            ensure!(KEEPS, log == ids(&[1, 1, 2, 2, 5]), "{name}; now its disk holds {}", describe_log(&log));
             ensure!(
                 TAKES,
                 !answer.reject && (end..=end.max(commit)).contains(&answer.index),
@@ -485,10 +481,10 @@ pub fn committed_entries_are_given_once() -> Check {
         let mut setup = Setup::bare(1, 3).log(&[1; 20]);
         setup.config.max_ready_bytes = limit;
         let mut peer = setup.start()?;
-        peer.answer = peer.core.step(msg::heartbeat(2, 1, 1, 20));
+        peer.answer = peer.call().step(msg::heartbeat(2, 1, 1, 20));
         let mut given: Vec<Index> = Vec::new();
         for _ in 0..24 {
-            let ready = peer.core.ready();
+            let ready = peer.call().ready();
             given.extend(ready.committed_entries.iter().map(|entry| entry.index));
             let bytes: usize = ready.committed_entries.iter().map(|entry| entry.data.len()).sum();
             let fits = ready.committed_entries.len() <= 1 || bytes as u64 <= limit;
@@ -498,14 +494,14 @@ pub fn committed_entries_are_given_once() -> Check {
                 "max_ready_bytes is {limit}, but {bytes} bytes of committed entries were returned at once"
             );
             peer.persist_ready(&ready);
-            peer.core.advance(ready);
+            peer.call().advance(ready);
         }
         ensure!(
             GIVEN_ONCE,
             given.iter().copied().eq(1..=20),
             "entries 1 to 20 are committed, and max_ready_bytes is {limit}; returned for applying: {given:?}"
         );
-        peer.core.advance_apply(20);
+        peer.call().advance_apply(20);
         let applied = peer.status().applied;
         ensure!(APPLIED, applied == 20, "everything is applied; status().applied is {applied}");
     }
@@ -523,11 +519,11 @@ const NOT_WRITTEN_YET: Promise = Promise::new(
 /// while the previous one is being persisted.
 pub fn entries_that_come_during_a_write_are_written() -> Check {
     let mut peer = follower(&[1], 0)?;
-    peer.answer = peer.core.step(msg::append(2, 1, 5, at(1, 1), &[5], 0));
-    let first = peer.core.ready();
-    peer.answer = peer.core.step(msg::append(2, 1, 5, at(2, 5), &[5, 5], 0));
+    peer.answer = peer.call().step(msg::append(2, 1, 5, at(1, 1), &[5], 0));
+    let first = peer.call().ready();
+    peer.answer = peer.call().step(msg::append(2, 1, 5, at(2, 5), &[5, 5], 0));
     peer.persist_ready(&first);
-    peer.core.advance(first);
+    peer.call().advance(first);
     peer.handle_readys()?;
     let seen = describe_log(&peer.log());
     let right = peer.log() == ids(&[1, 5, 5, 5]);

@@ -5,7 +5,7 @@ use raft::Role;
 use crate::unit::fixture::{ELECTION, Setup};
 use crate::unit::msg::{describe_log, ids};
 use crate::unit::net::Net;
-use crate::unit::{Check, Promise, ensure};
+use crate::unit::{Check, Promise, ensure, msg};
 
 /// Checks that all peers hold the same log and have committed all of it. A failure is reported as a violation
 /// of the requirement `promise`. `when` describes the test's situation, and begins the failure message.
@@ -17,8 +17,9 @@ fn ensure_equal_logs(promise: Promise, net: &Net, when: &str) -> Check {
         ensure!(
             promise,
             same,
-            "{when}: the log of peer {} is {log}, which differs from the other peers' logs",
-            peer.id()
+            "{when}: the log of peer {} is {log}, which differs from the other peers' logs: {}",
+            peer.id(),
+            msg::compare_entries(&first, &peer.disk_entries())
         );
         let whole = peer.commit() == first.len() as u64;
         ensure!(

@@ -103,7 +103,13 @@ pub fn proposal_is_appended_and_sent() -> Check {
         let entry = peer.disk_entries().pop().unwrap_or_default();
         let right = (entry.index, entry.term, &entry.data[..]) == (index, 2, data.as_bytes());
         let seen = msg::describe_log(&peer.log());
-        ensure!(PROPOSED, right, "\"{data}\" was proposed to the leader of term 2; its log is {seen}");
+        ensure!(
+            PROPOSED,
+            right,
+            "\"{data}\" was proposed to the leader of term 2; its log is {seen}, and the last entry holds \
+             {:?}",
+            entry.data
+        );
         peer.exchange_with(&mut models)?;
         for model in &models {
             let same = model.entries().last() == Some(&entry);
@@ -111,8 +117,9 @@ pub fn proposal_is_appended_and_sent() -> Check {
             ensure!(
                 PROPOSED,
                 same,
-                "\"{data}\" was proposed at index {index}; before any tick, follower {} holds {seen}",
-                model.id
+                "\"{data}\" was proposed at index {index}; before any tick, follower {} holds {seen}; {}",
+                model.id,
+                msg::compare_entries(&peer.disk_entries(), model.entries())
             );
         }
     }
@@ -151,7 +158,8 @@ pub fn proposals_in_one_message_follow_each_other() -> Check {
     ensure!(
         BATCH,
         in_order,
-        "the commands {data:?} were proposed in one message, but the log has them in another order"
+        "the commands {data:?} were proposed in one message, but the log has them in another order: {:?}",
+        Vec::from_iter(kept[1..].iter().map(|entry| &entry.data))
     );
     peer.exchange_with(&mut models)?;
     for model in &models {
@@ -159,8 +167,9 @@ pub fn proposals_in_one_message_follow_each_other() -> Check {
         ensure!(
             BATCH,
             model.entries() == kept,
-            "the leader holds entries 1 to 5; follower {} holds {seen}",
-            model.id
+            "the leader holds entries 1 to 5; follower {} holds {seen}; {}",
+            model.id,
+            msg::compare_entries(&kept, model.entries())
         );
     }
     Ok(())

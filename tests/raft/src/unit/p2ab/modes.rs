@@ -111,7 +111,10 @@ pub fn read_is_confirmed_by_heartbeats() -> Check {
             READS,
             right,
             "the commit index is {commit}, follower 2 requested a read, and all heartbeats got responses; \
-             the leader sent it {all}"
+             the leader sent it {all}; the indexes and contexts of the responses are {:?}",
+            Vec::from_iter(
+                answers.iter().map(|sent| (sent.index, sent.entries.first().map(|entry| &entry.data)))
+            )
         );
     }
     Ok(())

@@ -38,14 +38,14 @@ pub fn written_entries_leave_the_tail() -> Check {
     ];
     for (written, meanwhile, left, log) in cases {
         let mut peer = Setup::bare(1, 3).log(&[1]).hard(5, 0, 0).start()?;
-        peer.answer = peer.core.step(msg::append(2, 1, 5, at(1, 1), written, 0));
-        let ready = peer.core.ready();
+        peer.answer = peer.call().step(msg::append(2, 1, 5, at(1, 1), written, 0));
+        let ready = peer.call().ready();
         let came = meanwhile.as_ref().map_or("nothing".to_owned(), msg::describe);
         if let Some(message) = meanwhile {
-            peer.answer = peer.core.step(message);
+            peer.answer = peer.call().step(message);
         }
         peer.persist_ready(&ready);
-        peer.core.advance(ready);
+        peer.call().advance(ready);
         let tail = peer.core.unwritten();
         // If the last written entry was replaced, the written entries that were not replaced may stay in the
         // tail.

@@ -26,7 +26,7 @@ pub fn idle_peer_has_no_ready() -> Check {
         !peer.core.has_ready(),
         "the peer just started with everything applied, but has_ready() is true"
     );
-    peer.core.tick();
+    peer.call().tick();
     ensure!(
         QUIET,
         !peer.core.has_ready(),
@@ -36,10 +36,10 @@ pub fn idle_peer_has_no_ready() -> Check {
     // A leader's tick may produce heartbeats, but responses with an older term produce nothing.
     for old in [None, Some(msg::grant(2, 1, 1)), Some(msg::append_ok(2, 1, 1, 1))] {
         match old {
-            Some(answer) => peer.answer = peer.core.step(answer),
-            None => peer.core.tick(),
+            Some(answer) => peer.answer = peer.call().step(answer),
+            None => peer.call().tick(),
         }
-        let ready = peer.core.has_ready().then(|| peer.core.ready());
+        let ready = peer.core.has_ready().then(|| peer.call().ready());
         let nothing = ready.as_ref().is_none_or(|ready| !is_empty(ready));
         ensure!(QUIET, nothing, "has_ready() was true for an empty Ready");
         ready.into_iter().for_each(|ready| persist_and_advance(&mut peer, ready));
@@ -58,7 +58,7 @@ const ANY_NEWS: Promise = Promise::new(
 pub fn message_alone_is_news() -> Check {
     let mut peer = Setup::raw(1, 3).hard(5, 2, 0).start()?;
     peer.receive(msg::heartbeat(2, 1, 5, 0))?;
-    peer.answer = peer.core.step(msg::heartbeat(2, 1, 5, 0));
+    peer.answer = peer.call().step(msg::heartbeat(2, 1, 5, 0));
     let ready =
         expect_ready(ANY_NEWS, &mut peer, "the peer responded to a heartbeat, and nothing else changed")?;
     let answered = !msg::of_kind(&ready.messages, MsgHeartbeatResponse).is_empty();
@@ -74,7 +74,7 @@ pub fn message_alone_is_news() -> Check {
 /// Checks that a changed hard state alone produces a `Ready`.
 pub fn hard_state_alone_is_news() -> Check {
     let mut peer = Setup::raw(1, 3).hard(5, 2, 0).start()?;
-    peer.answer = peer.core.step(msg::refuse(2, 1, 7));
+    peer.answer = peer.call().step(msg::refuse(2, 1, 7));
     let ready = expect_ready(ANY_NEWS, &mut peer, "the peer learned of term 7, and nothing else changed")?;
     let expected = HardState { term: 7, vote: NONE, commit: 0 };
     ensure!(
@@ -90,11 +90,16 @@ pub fn hard_state_alone_is_news() -> Check {
 /// to acknowledge the first append.
 pub fn entry_alone_is_news() -> Check {
     let mut peer = Setup::raw(1, 3).leader()?;
-    peer.answer = peer.core.propose("a");
+    peer.answer = peer.call().propose("a");
     let ready = expect_ready(ANY_NEWS, &mut peer, "an entry was proposed")?;
     let seen = msg::describe_entries(&ready.entries);
     let right = ready.entries.len() == 1 && ready.entries[0].index == 2 && ready.entries[0].data == "a";
-    ensure!(ANY_NEWS, right, "an entry was proposed at 2; the Ready's entries: {seen}");
+    ensure!(
+        ANY_NEWS,
+        right,
+        "an entry was proposed at 2; the Ready's entries: {seen}, with the data {:?}",
+        Vec::from_iter(ready.entries.iter().map(|entry| &entry.data))
+    );
     Ok(())
 }
 
@@ -103,7 +108,7 @@ pub fn committed_entry_alone_is_news() -> Check {
     let mut setup = Setup::raw(1, 3).log(&[1, 1, 1]);
     setup.config.max_ready_bytes = 1;
     let mut peer = setup.start()?;
-    peer.answer = peer.core.step(msg::heartbeat(2, 1, 1, 3));
+    peer.answer = peer.call().step(msg::heartbeat(2, 1, 1, 3));
     for index in 1..=3 {
         let what = format!(
             "3 entries are committed, and only {} of them were returned by earlier Readys",
@@ -136,7 +141,7 @@ const ON_CHANGE: Promise = Promise::new(
 /// through a campaign, an idle period, a proposal, a commit and another idle period.
 pub fn hard_state_comes_on_change_only() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
-    peer.answer = peer.core.campaign();
+    peer.answer = peer.call().campaign();
     let ready = expect_ready(ON_CHANGE, &mut peer, "the peer campaigned")?;
     let expected = HardState { term: 1, vote: 1, commit: 0 };
     ensure!(
@@ -146,7 +151,7 @@ pub fn hard_state_comes_on_change_only() -> Check {
         ready.hard_state
     );
     persist_and_advance(&mut peer, ready);
-    peer.answer = peer.core.step(msg::grant(2, 1, 1));
+    peer.answer = peer.call().step(msg::grant(2, 1, 1));
     let ready = expect_ready(ON_CHANGE, &mut peer, "the peer was elected")?;
     ensure!(
         ON_CHANGE,
@@ -156,7 +161,7 @@ pub fn hard_state_comes_on_change_only() -> Check {
     );
     persist_and_advance(&mut peer, ready);
     ensure!(ON_CHANGE, !peer.core.has_ready(), "all pending work was returned, but has_ready() is true");
-    peer.answer = peer.core.propose("a");
+    peer.answer = peer.call().propose("a");
     let ready = expect_ready(ON_CHANGE, &mut peer, "an entry was proposed")?;
     ensure!(
         ON_CHANGE,
@@ -166,7 +171,7 @@ pub fn hard_state_comes_on_change_only() -> Check {
         ready.hard_state
     );
     persist_and_advance(&mut peer, ready);
-    peer.answer = peer.core.step(msg::append_ok(2, 1, 1, 2));
+    peer.answer = peer.call().step(msg::append_ok(2, 1, 1, 2));
     let ready = expect_ready(ON_CHANGE, &mut peer, "an entry was committed")?;
     let expected = HardState { term: 1, vote: 1, commit: 2 };
     ensure!(
@@ -200,20 +205,20 @@ pub fn soft_state_comes_on_change_only() -> Check {
     let mut told = Vec::new();
     let mut tell = |peer: &mut Peer| {
         while peer.core.has_ready() && told.len() < 9 {
-            let ready = peer.core.ready();
+            let ready = peer.call().ready();
             told.extend(ready.soft_state);
             persist_and_advance(peer, ready);
         }
     };
-    peer.answer = peer.core.campaign();
+    peer.answer = peer.call().campaign();
     tell(&mut peer);
-    peer.answer = peer.core.step(msg::grant(2, 1, 1));
+    peer.answer = peer.call().step(msg::grant(2, 1, 1));
     tell(&mut peer);
-    peer.answer = peer.core.propose("a");
+    peer.answer = peer.call().propose("a");
     tell(&mut peer);
-    peer.answer = peer.core.step(msg::heartbeat(3, 1, 2, 0));
+    peer.answer = peer.call().step(msg::heartbeat(3, 1, 2, 0));
     tell(&mut peer);
-    peer.answer = peer.core.step(msg::heartbeat(3, 1, 2, 0));
+    peer.answer = peer.call().step(msg::heartbeat(3, 1, 2, 0));
     tell(&mut peer);
     let state = |leader_id, role| SoftState { leader_id, role };
     let expected = [state(NONE, Role::Candidate), state(1, Role::Leader), state(3, Role::Follower)];
@@ -232,7 +237,7 @@ pub fn soft_state_alone_is_news() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.campaign()?;
     for voter in [2, 3] {
-        peer.answer = peer.core.step(msg::refuse(voter, 1, 1));
+        peer.answer = peer.call().step(msg::refuse(voter, 1, 1));
     }
     let role = peer.role();
     if role != Role::Candidate {
@@ -262,14 +267,14 @@ const SYNC: Promise = Promise::new(
 pub fn must_sync_is_set_for_what_must_last() -> Check {
     type Act = fn(&mut Peer) -> raft::Result<()>;
     let cases: [(&str, bool, Act); 6] = [
-        ("the peer granted its vote", false, |peer| peer.core.step(msg::vote(2, 1, 3, at(0, 0)))),
+        ("the peer granted its vote", false, |peer| peer.call().step(msg::vote(2, 1, 3, at(0, 0)))),
         ("the peer granted its vote without changing its term", false, |peer| {
-            peer.core.step(msg::vote(2, 1, 2, at(0, 0)))
+            peer.call().step(msg::vote(2, 1, 2, at(0, 0)))
         }),
-        ("the peer campaigned", false, |peer| peer.core.campaign()),
-        ("an entry was proposed", true, |peer| peer.core.propose("a")),
-        ("an append arrived", false, |peer| peer.core.step(msg::append(2, 1, 2, at(0, 0), &[2], 0))),
-        ("the peer learned of term 7", false, |peer| peer.core.step(msg::refuse(2, 1, 7))),
+        ("the peer campaigned", false, |peer| peer.call().campaign()),
+        ("an entry was proposed", true, |peer| peer.call().propose("a")),
+        ("an append arrived", false, |peer| peer.call().step(msg::append(2, 1, 2, at(0, 0), &[2], 0))),
+        ("the peer learned of term 7", false, |peer| peer.call().step(msg::refuse(2, 1, 7))),
     ];
     for (what, leads, act) in cases {
         let mut peer = Setup::raw(1, 3).hard(2, NONE, 0).start()?;
@@ -300,7 +305,7 @@ const ONCE: Promise = Promise::new(
 /// `Ready` does not return them again. Two copies of a request within one `Ready` are allowed.
 pub fn messages_are_handed_out_once() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
-    peer.answer = peer.core.campaign();
+    peer.answer = peer.call().campaign();
     let ready = expect_ready(ONCE, &mut peer, "the peer campaigned")?;
     let requests = msg::of_kind(&ready.messages, MsgRequestVote);
     let asked: BTreeSet<PeerId> = requests.iter().map(|request| request.to).collect();
@@ -332,9 +337,9 @@ const IN_BETWEEN: Promise = Promise::new(
 /// Tests that messages created between `ready()` and `advance()` are not lost.
 pub fn messages_made_in_between_are_kept() -> Check {
     let mut peer = Setup::raw(1, 3).hard(5, 2, 0).start()?;
-    peer.answer = peer.core.step(msg::heartbeat(2, 1, 5, 0));
+    peer.answer = peer.call().step(msg::heartbeat(2, 1, 5, 0));
     let first = expect_ready(IN_BETWEEN, &mut peer, "the peer responded to a heartbeat")?;
-    peer.answer = peer.core.step(msg::append(2, 1, 5, at(0, 0), &[], 0));
+    peer.answer = peer.call().step(msg::append(2, 1, 5, at(0, 0), &[], 0));
     persist_and_advance(&mut peer, first);
     let second = expect_ready(IN_BETWEEN, &mut peer, "an append arrived between ready() and advance()")?;
     let seen = msg::describe_all(&second.messages);

@@ -28,7 +28,7 @@ pub fn entries_are_handed_out_until_stored() -> Check {
     let mut peer = Setup::raw(1, 3).log(&[1, 1, 1]).start()?;
     peer.win_election()?;
     for (index, data) in [(5, "a"), (6, "b")] {
-        peer.answer = peer.core.propose(data);
+        peer.answer = peer.call().propose(data);
         let ready = expect_ready(UNTIL_STORED, &mut peer, "an entry was proposed")?;
         let seen = describe_entries(&ready.entries);
         let right = ready.entries.iter().map(|entry| entry.index).eq([index]);
@@ -62,13 +62,13 @@ const IN_BETWEEN: Promise = Promise::new(
 /// Tests that entries appended between `ready()` and `advance()` are not lost.
 pub fn entries_appended_in_between_are_kept() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
-    peer.answer = peer.core.campaign();
+    peer.answer = peer.call().campaign();
     let ready = expect_ready(IN_BETWEEN, &mut peer, "the peer campaigned")?;
     persist_and_advance(&mut peer, ready);
-    peer.answer = peer.core.step(msg::grant(2, 1, 1));
+    peer.answer = peer.call().step(msg::grant(2, 1, 1));
     let first = expect_ready(IN_BETWEEN, &mut peer, "the peer was elected, and appended an entry")?;
-    peer.answer = peer.core.propose("a");
-    peer.answer = peer.core.propose("b");
+    peer.answer = peer.call().propose("a");
+    peer.answer = peer.call().propose("b");
     persist_and_advance(&mut peer, first);
     let second =
         expect_ready(IN_BETWEEN, &mut peer, "two entries were proposed between ready() and advance()")?;
@@ -94,9 +94,9 @@ const REPLACED: Promise = Promise::new(
 /// delivers a new leader's append between `ready()` and `advance()`.
 pub fn entries_replaced_in_between_are_kept() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
-    peer.answer = peer.core.step(msg::append(2, 1, 1, at(0, 0), &[1, 1, 1], 0));
+    peer.answer = peer.call().step(msg::append(2, 1, 1, at(0, 0), &[1, 1, 1], 0));
     let first = expect_ready(REPLACED, &mut peer, "an append arrived")?;
-    peer.answer = peer.core.step(msg::append(3, 1, 2, at(1, 1), &[2, 2], 0));
+    peer.answer = peer.call().step(msg::append(3, 1, 2, at(1, 1), &[2, 2], 0));
     persist_and_advance(&mut peer, first);
     let second =
         expect_ready(REPLACED, &mut peer, "two entries were replaced between ready() and advance()")?;
@@ -133,11 +133,11 @@ pub fn committed_entries_are_handed_out_once() -> Check {
     let mut handed: Vec<Index> = Vec::new();
     for (prev, commit) in [(0, 1), (1, 1), (2, 3), (3, 4)] {
         let term = u64::from(prev > 0);
-        peer.answer = peer.core.step(msg::append(2, 1, 1, at(prev, term), &[1], commit));
+        peer.answer = peer.call().step(msg::append(2, 1, 1, at(prev, term), &[1], commit));
         // An entry may be returned for applying in the `Ready` that persists it, or in the next one.
         for _ in 0..3 {
             if peer.core.has_ready() {
-                let ready = peer.core.ready();
+                let ready = peer.call().ready();
                 handed.extend(ready.committed_entries.iter().map(|entry| entry.index));
                 persist_and_advance(&mut peer, ready);
             }
@@ -152,7 +152,7 @@ pub fn committed_entries_are_handed_out_once() -> Check {
          {handed:?} for applying"
     );
     for index in [2, 4] {
-        peer.core.advance_apply(index);
+        peer.call().advance_apply(index);
         let applied = peer.status().applied;
         ensure!(APPLIED, applied == index, "after advance_apply({index}), status().applied is {applied}");
         let again = pending_ready(&mut peer).committed_entries;
@@ -182,16 +182,16 @@ pub fn committed_entries_are_on_disk() -> Check {
         let mut peer = Setup::raw(1, voters).start()?;
         for number in 1..=4_u64 {
             if voters == 1 {
-                peer.answer = if number == 1 { peer.core.campaign() } else { peer.core.propose("a") };
+                peer.answer = if number == 1 { peer.call().campaign() } else { peer.call().propose("a") };
             } else {
                 let prev = at(number - 1, u64::from(number > 1));
-                peer.answer = peer.core.step(msg::append(2, 1, 1, prev, &[1], number));
+                peer.answer = peer.call().step(msg::append(2, 1, 1, prev, &[1], number));
             }
             for _ in 0..3 {
                 if !peer.core.has_ready() {
                     break;
                 }
-                let ready = peer.core.ready();
+                let ready = peer.call().ready();
                 peer.persist_ready(&ready);
                 let disk = peer.log();
                 let stored =
@@ -202,7 +202,7 @@ pub fn committed_entries_are_on_disk() -> Check {
                     stored,
                     "the Ready returns {given} for applying, but by then the disk holds only {log}"
                 );
-                peer.core.advance(ready);
+                peer.call().advance(ready);
             }
             ensure!(
                 STORED_FIRST,
@@ -237,10 +237,10 @@ pub fn committed_entries_respect_the_limit() -> Check {
             given.iter().copied().eq(1..=9),
             "9 entries are committed, and max_ready_bytes is {limit}; returned for applying: {given:?}"
         );
-        peer.answer = peer.core.step(msg::append(2, 1, 1, at(9, 1), &[1; 9], 18));
+        peer.answer = peer.call().step(msg::append(2, 1, 1, at(9, 1), &[1; 9], 18));
         let mut handed = 0;
         while peer.core.has_ready() && handed < 9 {
-            let ready = peer.core.ready();
+            let ready = peer.call().ready();
             let count = ready.committed_entries.len();
             let other_work = !ready.entries.is_empty() || !ready.messages.is_empty();
             ensure!(
@@ -304,7 +304,8 @@ pub fn local_messages_are_refused() -> Check {
             }
             let before = (peer.status(), peer.log());
             let entries = if kind == MsgPropose { msg::entries(1, &[1]) } else { Vec::new() };
-            let refused = peer.core.step(Message { from: 2, term, entries, ..msg::local(kind, 1) }).is_err();
+            let refused =
+                peer.call().step(Message { from: 2, term, entries, ..msg::local(kind, 1) }).is_err();
             peer.handle_readys()?;
             let (name, sent) = (kind.as_str_name(), peer.take_messages());
             ensure!(
@@ -407,8 +408,9 @@ pub fn group_works_through_ready() -> Check {
     ensure!(
         WORKS,
         same && peer.role() == Role::Leader,
-        "one command was proposed; state now: {}",
-        peer.describe()
+        "one command was proposed; state now: {}; {}",
+        peer.describe(),
+        ModelFollower::describe_all(&models)
     );
     Ok(())
 }

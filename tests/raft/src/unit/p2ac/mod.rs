@@ -14,17 +14,17 @@ use raft::Ready;
 /// violation of the requirement `promise`. `what` describes the event that should have produced the `Ready`.
 fn expect_ready(promise: Promise, peer: &mut Peer, what: &str) -> Check<Ready> {
     ensure!(promise, peer.core.has_ready(), "{what}, but has_ready() is false");
-    Ok(peer.core.ready())
+    Ok(peer.call().ready())
 }
 
 /// Returns the work that the peer still has pending, as its next `Ready`. Returns an empty `Ready` if nothing
 /// is left.
 fn pending_ready(peer: &mut Peer) -> Ready {
-    if peer.core.has_ready() { peer.core.ready() } else { Ready::default() }
+    if peer.core.has_ready() { peer.call().ready() } else { Ready::default() }
 }
 
 /// Persists and advances `ready` without applying its committed entries.
 fn persist_and_advance(peer: &mut Peer, ready: Ready) {
     peer.persist_ready(&ready);
-    peer.core.advance(ready);
+    peer.call().advance(ready);
 }

@@ -38,8 +38,8 @@ pub fn confirmed_read_is_handed_out_once() -> Check {
     let mut follower = Setup::raw(1, 3).hard(1, 0, 0).start()?;
     follower.receive(msg::heartbeat(2, 1, 1, 0))?;
     for name in ["a", "b"] {
-        alone.core.read_index(name);
-        leader.core.read_index(name);
+        alone.call().read_index(name);
+        leader.call().read_index(name);
     }
     leader.handle_readys()?;
     ensure!(
@@ -50,12 +50,12 @@ pub fn confirmed_read_is_handed_out_once() -> Check {
     );
     for beat in leader.take_messages().into_iter().filter(|message| message.to == 2) {
         if let Some(answer) = models[0].answer(&beat)? {
-            leader.answer = leader.core.step(answer);
+            leader.answer = leader.call().step(answer);
         }
     }
     for name in ["a", "b"] {
         let answer = Message { index: 1, ..msg::read_index(2, 1, 1, name) };
-        follower.answer = follower.core.step(Message { msg_type: MsgReadIndexResp as i32, ..answer });
+        follower.answer = follower.call().step(Message { msg_type: MsgReadIndexResp as i32, ..answer });
     }
     for (name, mut peer) in
         [("alone", alone), ("a leader whose heartbeats got responses", leader), ("a follower", follower)]
@@ -103,12 +103,12 @@ pub fn slow_state_machine_is_not_buried() -> Check {
         let mut setup = Setup::raw(1, 3).log(&[1; 9]);
         setup.config.max_unapplied_bytes = limit;
         let mut peer = setup.start()?;
-        peer.answer = peer.core.step(msg::heartbeat(2, 1, 1, 9));
+        peer.answer = peer.call().step(msg::heartbeat(2, 1, 1, 9));
         let (mut given, mut applied): (Vec<Index>, Index) = (Vec::new(), 0);
         while applied < 9 {
             for _ in 0..20 {
                 if peer.core.has_ready() {
-                    let ready = peer.core.ready();
+                    let ready = peer.call().ready();
                     given.extend(ready.committed_entries.iter().map(|entry| entry.index));
                     persist_and_advance(&mut peer, ready);
                 }
@@ -128,7 +128,7 @@ pub fn slow_state_machine_is_not_buried() -> Check {
                 "max_unapplied_bytes ({limit}) is reached, but has_ready() is true"
             );
             applied = last;
-            peer.core.advance_apply(applied);
+            peer.call().advance_apply(applied);
         }
         ensure!(
             NOT_BURIED,

@@ -64,7 +64,8 @@ pub fn restart_resumes_after_applied() -> Check {
                 RESUMES,
                 no_writes,
                 "everything is already on disk, but the first Ready asks for a write; it has the entries \
-                 {entries} and the hard state {hard_state:?}"
+                 {entries} and the hard state {hard_state:?}, and the snapshot {:?}",
+                ready.snapshot
             );
             core.advance(ready);
             core.advance_apply(given.last().copied().unwrap_or(applied));
@@ -177,12 +178,12 @@ pub fn promises_survive_a_crash() -> Check {
 /// acknowledged entry.
 fn long_append_is_written_first() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
-    peer.answer = peer.core.step(msg::append(2, 1, 1, msg::at(0, 0), &[1; 2_000], 0));
+    peer.answer = peer.call().step(msg::append(2, 1, 1, msg::at(0, 0), &[1; 2_000], 0));
     for _ in 0..2_000 {
         if !peer.core.has_ready() {
             break;
         }
-        let ready = peer.core.ready();
+        let ready = peer.call().ready();
         peer.persist_ready(&ready);
         let written = peer.log().len() as u64;
         let answers = msg::of_kind(&ready.messages, MsgAppendResponse);
@@ -194,7 +195,7 @@ fn long_append_is_written_first() -> Check {
             "2000 entries arrived, and only {written} are on disk after a Ready whose messages acknowledge \
              more: {all}"
         );
-        peer.core.advance(ready);
+        peer.call().advance(ready);
     }
     Ok(())
 }

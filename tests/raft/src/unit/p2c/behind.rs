@@ -36,8 +36,8 @@ pub fn old_snapshot_is_not_installed() -> Check {
             peer.compact(4);
         }
         let before = (peer.status(), peer.log());
-        peer.answer = peer.core.step(msg::snapshot(2, 1, 4, at(index, term), &[1, 2, 3]));
-        let ready = peer.core.ready();
+        peer.answer = peer.call().step(msg::snapshot(2, 1, 4, at(index, term), &[1, 2, 3]));
+        let ready = peer.call().ready();
         ensure!(
             OLD,
             ready.snapshot.is_none(),
@@ -55,7 +55,7 @@ pub fn old_snapshot_is_not_installed() -> Check {
             "a follower with commit index 5 received a snapshot at index {index}; it sent {all}"
         );
         peer.persist_ready(&ready);
-        peer.core.advance(ready);
+        peer.call().advance(ready);
         peer.handle_readys()?;
         let same = (peer.status(), peer.log()) == before;
         ensure!(
@@ -291,8 +291,10 @@ pub fn log_shrinks_when_the_host_compacts() -> Check {
     ensure!(
         COMPACTED,
         !refused && peer.log() == [at(7, 2)],
-        "the log was compacted up to 6, and then 7@2 (index@term) arrived; now the log is {}",
-        describe_log(&peer.log())
+        "the log was compacted up to 6, and then 7@2 (index@term) arrived; now the log is {}, and the \
+         append was {}",
+        describe_log(&peer.log()),
+        if refused { "rejected" } else { "accepted" }
     );
     Ok(())
 }
@@ -332,7 +334,8 @@ pub fn absent_peer_catches_up_by_snapshot() -> Check {
     ensure!(
         CATCHES_UP,
         same,
-        "54 entries are committed, but the state machines differ; the commit indexes are {:?}",
+        "54 entries are committed, but the state machines differ; the commit indexes are {:?}, and the \
+         digests of the applied entries are {digests:x?}",
         net.commits()
     );
     let base = net.peer(3).core.storage().durable().base.index;
@@ -349,8 +352,10 @@ pub fn absent_peer_catches_up_by_snapshot() -> Check {
     ensure!(
         CATCHES_UP,
         given.last().is_some_and(|last| last == "c"),
-        "the command c was proposed to leader 3; state now: {}",
-        net.describe()
+        "the command c was proposed to leader 3; state now: {}; the last command that peer 1 applied is \
+         {:?}",
+        net.describe(),
+        given.last()
     );
     Ok(())
 }

@@ -205,14 +205,14 @@ const SYNC: Promise = Promise::new(
 /// Tests that a received snapshot appears in exactly one `Ready`.
 pub fn snapshot_is_handed_out_once() -> Check {
     let mut peer = follower(&[1, 1, 1], 0)?;
-    peer.answer = peer.core.step(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]));
+    peer.answer = peer.call().step(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]));
     ensure!(ONCE, peer.core.has_ready(), "a snapshot arrived, but has_ready() is false");
     let mut handed = Vec::new();
     for _ in 0..4 {
         if !peer.core.has_ready() {
             break;
         }
-        let ready = peer.core.ready();
+        let ready = peer.call().ready();
         if let Some(meta) = ready.snapshot.as_ref().and_then(|snapshot| snapshot.metadata.as_ref()) {
             handed.push(at(meta.index, meta.term));
             ensure!(SYNC, ready.must_sync, "a Ready contains a snapshot, but must_sync is not set");
@@ -224,7 +224,7 @@ pub fn snapshot_is_handed_out_once() -> Check {
             "the snapshot covers all committed entries, but the Ready returns these for applying: {early}"
         );
         peer.persist_ready(&ready);
-        peer.core.advance(ready);
+        peer.call().advance(ready);
     }
     ensure!(
         ONCE,
@@ -232,7 +232,7 @@ pub fn snapshot_is_handed_out_once() -> Check {
         "a snapshot at 10@3 (index@term) arrived; the Readys contained {}",
         describe_log(&handed)
     );
-    peer.core.advance_apply(10);
+    peer.call().advance_apply(10);
     ensure!(ONCE, !peer.core.has_ready(), "all committed entries were returned, but has_ready() is true");
     Ok(())
 }
@@ -252,8 +252,8 @@ const TOGETHER: Promise = Promise::new(
 /// snapshot and an append before one `ready()`, and a snapshot between `ready()` and `advance()`.
 pub fn snapshot_and_entries_come_together() -> Check {
     let mut peer = follower(&[1], 0)?;
-    peer.answer = peer.core.step(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]));
-    peer.answer = peer.core.step(msg::append(2, 1, 4, at(10, 3), &[4, 4], 11));
+    peer.answer = peer.call().step(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]));
+    peer.answer = peer.call().step(msg::append(2, 1, 4, at(10, 3), &[4, 4], 11));
     peer.handle_readys()?;
     let (base, log) = (peer.core.storage().durable().base, describe_log(&peer.log()));
     let right = base == at(10, 3) && peer.log() == [at(11, 4), at(12, 4)];
@@ -271,20 +271,21 @@ pub fn snapshot_and_entries_come_together() -> Check {
         "index 11 is committed; after the snapshot, the follower applied {given}"
     );
     let mut peer = follower(&[], 0)?;
-    peer.answer = peer.core.step(msg::append(2, 1, 4, at(0, 0), &[1, 1, 1], 0));
-    let first = peer.core.ready();
-    peer.answer = peer.core.step(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]));
+    peer.answer = peer.call().step(msg::append(2, 1, 4, at(0, 0), &[1, 1, 1], 0));
+    let first = peer.call().ready();
+    peer.answer = peer.call().step(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]));
     peer.persist_ready(&first);
-    peer.core.advance(first);
+    peer.call().advance(first);
     peer.handle_readys()?;
     let (base, log) = (peer.core.storage().durable().base, describe_log(&peer.log()));
     let right = base == at(10, 3) && peer.log().is_empty() && peer.status().last == at(10, 3);
     ensure!(
         TOGETHER,
         right,
-        "3 entries arrived, and then a snapshot at 10@3 (index@term); the disk holds a snapshot at index {} \
-         and the log {log}",
-        base.index
+        "3 entries arrived, and then a snapshot at 10@3 (index@term); the disk holds a snapshot at index \
+         {} and the log {log}; {}",
+        base.index,
+        peer.describe()
     );
     situations::check_appends_after_snapshots(situations::UNPERSISTED)
 }
@@ -302,15 +303,15 @@ const NEWER: Promise = Promise::new(
 /// second snapshot between `ready()` and `advance()` of the first.
 pub fn newer_snapshot_is_not_lost() -> Check {
     let mut peer = follower(&[1], 0)?;
-    peer.answer = peer.core.step(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]));
+    peer.answer = peer.call().step(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]));
     ensure!(NEWER, peer.core.has_ready(), "a snapshot arrived, but has_ready() is false");
-    let first = peer.core.ready();
-    peer.answer = peer.core.step(msg::snapshot(2, 1, 4, at(20, 4), &[1, 2, 3]));
+    let first = peer.call().ready();
+    peer.answer = peer.call().step(msg::snapshot(2, 1, 4, at(20, 4), &[1, 2, 3]));
     peer.persist_ready(&first);
     let applied = peer.apply_ready(&first);
-    peer.core.advance(first);
+    peer.call().advance(first);
     if applied > 0 {
-        peer.core.advance_apply(applied);
+        peer.call().advance_apply(applied);
     }
     peer.handle_readys()?;
     let (base, last) = (peer.core.storage().durable().base, peer.status().last);

@@ -144,7 +144,7 @@ pub fn late_report_changes_nothing() -> Check {
             peer.receive(answer)?;
         }
         peer.exchange_for(1, &mut models)?;
-        peer.core.report_snapshot(2, status);
+        peer.call().report_snapshot(2, status);
         peer.handle_readys()?;
         peer.propose("a")?;
         peer.exchange_with(&mut models)?;
@@ -156,10 +156,10 @@ pub fn late_report_changes_nothing() -> Check {
              entry 10; without any tick, follower 2 has {last} entries"
         );
         peer.propose("b")?;
-        peer.core.report_unreachable(2);
+        peer.call().report_unreachable(2);
         peer.handle_readys()?;
         let before = peer.progress(2);
-        peer.core.report_snapshot(2, status);
+        peer.call().report_snapshot(2, status);
         peer.handle_readys()?;
         ensure!(
             LATE_REPORT,

@@ -102,8 +102,10 @@ pub fn follower_behind_the_log_gets_a_snapshot() -> Check {
     ensure!(
         SENDS,
         whole,
-        "10 entries are committed; follower 2 has a snapshot at index {} and the log {log}",
-        models[0].base().index
+        "10 entries are committed; follower 2 has a snapshot at index {} and the log {log}, with commit \
+         index {}",
+        models[0].base().index,
+        models[0].commit
     );
     let none = msg::of_kind(&models[1].heard, MsgSnapshot).is_empty();
     ensure!(SENDS, none, "follower 3 has the log up to index 8, but was sent a snapshot");
@@ -209,7 +211,7 @@ const FAILED: Promise = Promise::new(
 pub fn failed_snapshot_is_sent_again() -> Check {
     let mut peer = leader()?;
     reject_until_snapshot(FAILED, &mut peer)?;
-    peer.core.report_snapshot(2, SnapshotStatus::Failure);
+    peer.call().report_snapshot(2, SnapshotStatus::Failure);
     peer.handle_readys()?;
     reject_until_snapshot(FAILED, &mut peer)?;
     Ok(())
@@ -237,7 +239,7 @@ pub fn entries_follow_the_snapshot() -> Check {
         match answer {
             Some(answer) if acknowledged => peer.receive(answer)?,
             _ => {
-                peer.core.report_snapshot(2, SnapshotStatus::Finish);
+                peer.call().report_snapshot(2, SnapshotStatus::Finish);
                 peer.handle_readys()?;
             }
         }

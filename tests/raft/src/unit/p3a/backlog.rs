@@ -27,17 +27,17 @@ fn follower(entries: &[Entry], commit: Index, applied: Index, max_message_bytes:
     setup.config.max_message_bytes = max_message_bytes;
     let mut peer = setup.start()?;
     let append = msg::append(2, 1, 1, at(0, 0), &[], commit);
-    peer.answer = peer.core.step(Message { entries: entries.to_vec(), ..append });
+    peer.answer = peer.call().step(Message { entries: entries.to_vec(), ..append });
     while peer.core.has_ready() {
-        let ready = peer.core.ready();
+        let ready = peer.call().ready();
         peer.persist_ready(&ready);
-        peer.core.advance(ready);
+        peer.call().advance(ready);
     }
     for entry in entries.iter().filter(|entry| entry.index <= applied) {
         if entry.entry_type() == EntryType::EntryConfChange {
-            peer.core.apply_conf_change(entry.index, &msg::add(4));
+            peer.call().apply_conf_change(entry.index, &msg::add(4));
         }
-        peer.core.advance_apply(entry.index);
+        peer.call().advance_apply(entry.index);
     }
     Ok(peer)
 }
@@ -52,7 +52,7 @@ fn entry(index: Index, change: bool, data: Bytes) -> Entry {
 
 fn check_campaign_with_backlog(mut peer: Peer, change: Index, commit: Index, applied: Index) -> Check {
     let waits = (applied + 1..=commit).contains(&change);
-    peer.answer = peer.core.campaign();
+    peer.answer = peer.call().campaign();
     let stands = peer.role() == Role::Candidate && peer.term() == 2;
     let name = format!(
         "a peer with a membership change at index {change}, commit index {commit} and applied index \
@@ -92,12 +92,12 @@ pub fn change_anywhere_in_the_backlog_counts() -> Check {
 /// those entries, so an attempt to read them would fail.
 fn snapshot_is_no_backlog() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
-    peer.answer = peer.core.step(msg::snapshot(2, 1, 1, at(10, 1), &[1, 2, 3]));
-    let ready = peer.core.ready();
+    peer.answer = peer.call().step(msg::snapshot(2, 1, 1, at(10, 1), &[1, 2, 3]));
+    let ready = peer.call().ready();
     peer.persist_ready(&ready);
-    peer.core.advance(ready);
+    peer.call().advance(ready);
     // The peer may also wait for the host instead of campaigning.
-    let answer = peer.core.campaign();
+    let answer = peer.call().campaign();
     ensure!(
         ANYWHERE,
         answer.is_ok(),
@@ -122,7 +122,7 @@ fn unreadable_backlog_is_reported() -> Check {
     let command = entry(1, false, Bytes::from_static(b"data"));
     let mut peer = follower(&[command], 1, 0, 1 << 20)?;
     peer.core.storage_mut().unreadable = true;
-    peer.answer = peer.core.campaign();
+    peer.answer = peer.call().campaign();
     peer.core.storage_mut().unreadable = false;
     let right = peer.answer.is_err() || peer.role() == Role::Candidate;
     ensure!(

@@ -38,7 +38,7 @@ fn leader_in_transfer(promise: Promise, change: Option<&ConfChange>) -> Check<Pe
 
 /// Asks `peer` to transfer leadership to `target`, as the application would.
 fn request_transfer(peer: &mut Peer, target: PeerId) -> Check {
-    peer.core.transfer_leader(target);
+    peer.call().transfer_leader(target);
     peer.handle_readys()
 }
 

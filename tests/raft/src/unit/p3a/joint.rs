@@ -63,7 +63,7 @@ pub fn group_changes_peer_by_peer() -> Check {
             );
         }
         net.propose(1, "c")?;
-        net.peer(1).core.transfer_leader(4);
+        net.peer(1).call().transfer_leader(4);
         net.peer(1).handle_readys()?;
         net.settle()?;
         ensure!(
@@ -87,7 +87,10 @@ pub fn group_changes_peer_by_peer() -> Check {
             ensure!(
                 GROWS,
                 same,
-                "the commands a, b, c and d were proposed, but members {id} and 4 applied different entries"
+                "the commands a, b, c and d were proposed, but members {id} and 4 applied different \
+                 entries: {:?} and {:?}",
+                net.applied_data(id),
+                net.applied_data(4)
             );
         }
         // The removed peer may not know of its removal yet and may campaign. That known problem is outside
@@ -173,7 +176,7 @@ pub fn learner_gets_the_log_and_does_not_count() -> Check {
         models[0].entries() == peer.disk_entries(),
         "member 4 has been a learner for 3 heartbeat intervals, but has only the entries {seen}"
     );
-    peer.core.transfer_leader(4);
+    peer.call().transfer_leader(4);
     peer.handle_readys()?;
     let told = peer.take_messages_of_type(MessageType::MsgTimeoutNow);
     ensure!(

@@ -39,7 +39,7 @@ pub fn change_travels_as_an_entry_of_its_type() -> Check {
         AN_ENTRY,
         right,
         "AddNode 4 was proposed, and should be a membership change at index 2; the last entry has index {} \
-         and type {:?}",
+         and type {:?}, and holds {decoded:?}",
         entry.index,
         entry.entry_type()
     );
@@ -177,7 +177,8 @@ pub fn new_member_gets_the_log_and_counts() -> Check {
     ensure!(
         JOINS,
         models[0].entries() == peer.disk_entries(),
-        "member 4 joined 3 heartbeat intervals ago, and holds {log}"
+        "member 4 joined 3 heartbeat intervals ago, and holds {log}; {}",
+        msg::compare_entries(&peer.disk_entries(), models[0].entries())
     );
     peer.propose("a")?;
     peer.receive(msg::append_ok(2, 1, 1, 3))?;
@@ -233,7 +234,7 @@ pub fn adding_a_member_again_changes_nothing() -> Check {
         peer.describe()
     );
     let mut peer = peer_with_unapplied_change(true)?;
-    let members = peer.core.apply_conf_change(2, &msg::add_learner(2));
+    let members = peer.call().apply_conf_change(2, &msg::add_learner(2));
     let matched = peer.progress(2).map(|progress| progress.matched);
     let same = members.voters == [1, 2, 3] && members.learners.is_empty() && matched == Some(2);
     ensure!(
@@ -265,7 +266,8 @@ pub fn removed_member_counts_for_nothing() -> Check {
     ensure!(
         LEAVES,
         members == [1, 2] && peer.progress(3).is_none(),
-        "RemoveNode 3 was applied; the members are {members:?}"
+        "RemoveNode 3 was applied; the members are {members:?}, and the progress of member 3 is {:?}",
+        peer.progress(3)
     );
     ensure!(
         LEAVES,
@@ -310,7 +312,12 @@ pub fn removed_member_counts_for_nothing() -> Check {
     peer.propose_conf_change(&msg::remove(4))?;
     let members = peer.core.conf_state();
     let gone = members.learners.is_empty() && peer.progress(4).is_none();
-    ensure!(LEAVES, gone, "the learner 4 was removed; the members are {members:?}");
+    ensure!(
+        LEAVES,
+        gone,
+        "the learner 4 was removed; the members are {members:?}, and its progress is {:?}",
+        peer.progress(4)
+    );
     Ok(())
 }
 
@@ -431,13 +438,13 @@ pub fn removed_leader_tells_the_others() -> Check {
     }
     peer.propose_conf_change(&msg::remove(1))?;
     peer.take_messages();
-    peer.answer = peer.core.step(msg::append_ok(2, 1, term, 2));
+    peer.answer = peer.call().step(msg::append_ok(2, 1, term, 2));
     let committed = handle_ready_dropping_messages(&mut peer);
     // The heartbeat response unblocks a leader that sends one append at a time.
-    peer.answer = peer.core.step(msg::heartbeat_ok(2, 1, term));
+    peer.answer = peer.call().step(msg::heartbeat_ok(2, 1, term));
     handle_ready_dropping_messages(&mut peer);
     let applied = peer.apply_ready(&committed);
-    peer.core.advance_apply(applied);
+    peer.call().advance_apply(applied);
     peer.handle_readys()?;
     let sent = peer.take_messages();
     let told = sent.iter().any(|message| message.to == 2 && message.commit == 2);
@@ -459,9 +466,9 @@ pub fn removed_leader_tells_the_others() -> Check {
 
 /// Handles one `Ready` of `peer` and returns it, but drops its messages and applies nothing.
 fn handle_ready_dropping_messages(peer: &mut Peer) -> Ready {
-    let ready = peer.core.ready();
+    let ready = peer.call().ready();
     peer.persist_ready(&ready);
-    peer.core.advance(ready.clone());
+    peer.call().advance(ready.clone());
     ready
 }
 
@@ -495,7 +502,8 @@ pub fn promoted_learner_counts_at_once() -> Check {
     ensure!(
         PROMOTED,
         members == [1, 2, 3] && matched == Some(3),
-        "the learner 3 had 3 entries when it became a voter; its match index is {matched:?}"
+        "the learner 3 had 3 entries when it became a voter; its match index is {matched:?}, and the \
+         voters are {members:?}"
     );
     ensure!(
         PROMOTED,

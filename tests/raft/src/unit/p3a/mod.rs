@@ -36,12 +36,12 @@ fn peer_with_unapplied_change(leads: bool) -> Check<Peer> {
     if leads {
         peer.propose_conf_change(&change)?;
     }
-    peer.answer = peer.core.step(if leads { msg::append_ok(2, 1, 1, 2) } else { append });
+    peer.answer = peer.call().step(if leads { msg::append_ok(2, 1, 1, 2) } else { append });
     // An entry may be returned for applying in the `Ready` that persists it, or in a later one.
     for _ in 0..3 {
-        let ready = peer.core.ready();
+        let ready = peer.call().ready();
         peer.persist_ready(&ready);
-        peer.core.advance(ready);
+        peer.call().advance(ready);
     }
     Ok(peer)
 }

@@ -29,11 +29,11 @@ fn unapplied_changes(peer: &Peer, applied: Index) -> Vec<Index> {
 /// and `when` starts the failure text.
 fn ensure_second_change_rejected(peer: &mut Peer, applied: Index, when: &str) -> Check {
     let before = unapplied_changes(peer, applied).len();
-    peer.answer = peer.core.propose_conf_change(&msg::add(7));
-    let ready = peer.core.has_ready().then(|| peer.core.ready());
+    peer.answer = peer.call().propose_conf_change(&msg::add(7));
+    let ready = peer.core.has_ready().then(|| peer.call().ready());
     if let Some(ready) = ready {
         peer.persist_ready(&ready);
-        peer.core.advance(ready);
+        peer.call().advance(ready);
     }
     let changes = unapplied_changes(peer, applied);
     ensure!(
@@ -84,8 +84,8 @@ pub fn one_change_at_a_time() -> Check {
     peer.propose("a")?;
     ensure_second_change_rejected(&mut peer, 1, "AddNode 4 is not committed")?;
     ensure_error_has_pending_index(&peer, 2)?;
-    peer.answer = peer.core.step(msg::append_ok(2, 1, 1, 2));
-    let ready = peer.core.ready();
+    peer.answer = peer.call().step(msg::append_ok(2, 1, 1, 2));
+    let ready = peer.call().ready();
     let handed: Vec<Index> = ready.committed_entries.iter().map(|entry| entry.index).collect();
     ensure!(
         ONE_AT_A_TIME,
@@ -93,10 +93,10 @@ pub fn one_change_at_a_time() -> Check {
         "AddNode 4 at index 2 is committed; the Ready returned the indexes {handed:?} for applying"
     );
     peer.persist_ready(&ready);
-    peer.core.advance(ready);
+    peer.call().advance(ready);
     ensure_second_change_rejected(&mut peer, 1, "AddNode 4 is committed, and not applied")?;
-    peer.core.apply_conf_change(2, &msg::add(4));
-    peer.core.advance_apply(2);
+    peer.call().apply_conf_change(2, &msg::add(4));
+    peer.call().advance_apply(2);
     peer.handle_readys()?;
     peer.propose_conf_change(&msg::remove(3))?;
     let changes = unapplied_changes(&peer, 2);
@@ -187,7 +187,9 @@ pub fn change_among_other_entries_is_pending() -> Check {
     ensure!(
         AMONG_OTHERS,
         peer.answer.is_ok() && changes == [4],
-        "AddNode 4 should be at index 4, but the log has membership changes at the indexes {changes:?}"
+        "AddNode 4 should be at index 4, but the log has membership changes at the indexes {changes:?}; \
+         the proposal returned {:?}",
+        peer.answer
     );
     for index in [2, 3] {
         peer.receive(msg::append_ok(2, 1, 1, index))?;
@@ -257,21 +259,21 @@ const KNOWS_ITS_GROUP: Promise = Promise::new(
 pub fn no_campaign_before_a_change_is_applied() -> Check {
     type Act = fn(&mut Peer);
     let acts: [(&str, Act); 3] = [
-        ("the application told it to campaign", |peer| peer.answer = peer.core.campaign()),
-        ("its leader told it to campaign", |peer| peer.answer = peer.core.step(msg::timeout_now(2, 1, 1))),
+        ("the application told it to campaign", |peer| peer.answer = peer.call().campaign()),
+        ("its leader told it to campaign", |peer| peer.answer = peer.call().step(msg::timeout_now(2, 1, 1))),
         ("it received nothing for two election timeouts", |peer| {
-            (0..2 * ELECTION).for_each(|_| peer.core.tick())
+            (0..2 * ELECTION).for_each(|_| peer.call().tick())
         }),
     ];
     for ((what, act), unreadable) in acts.into_iter().flat_map(|act| [(act, false), (act, true)]) {
         let mut peer = Setup::raw(1, 3).start()?;
-        peer.answer = peer.core.step(append_adding_peer_4(1));
+        peer.answer = peer.call().step(append_adding_peer_4(1));
         let mut given = Vec::new();
         while peer.core.has_ready() && given.is_empty() {
-            let ready = peer.core.ready();
+            let ready = peer.call().ready();
             peer.persist_ready(&ready);
             given.extend(ready.committed_entries.iter().map(|entry| entry.index));
-            peer.core.advance(ready);
+            peer.call().advance(ready);
         }
         ensure!(
             KNOWS_ITS_GROUP,
@@ -288,8 +290,8 @@ pub fn no_campaign_before_a_change_is_applied() -> Check {
             "AddNode 4 is not applied yet, and {what}; state now: {}",
             peer.describe()
         );
-        peer.core.apply_conf_change(1, &msg::add(4));
-        peer.core.advance_apply(1);
+        peer.call().apply_conf_change(1, &msg::add(4));
+        peer.call().advance_apply(1);
         peer.handle_readys()?;
         peer.take_messages();
         peer.campaign()?;
@@ -345,16 +347,17 @@ pub fn empty_change_changes_nothing() -> Check {
             let mut peer = peer_with_unapplied_change(leads)?;
             let before = (peer.status(), peer.core.conf_state());
             let empty = ConfChange { change_type: kind as i32, ..ConfChange::default() };
-            let told = peer.core.apply_conf_change(2, &empty);
+            let told = peer.call().apply_conf_change(2, &empty);
             let after = (peer.status(), peer.core.conf_state());
             ensure!(
                 NOBODY,
                 after == before && told == before.1 && peer.progress(0).is_none(),
                 "{kind:?} with node_id 0 was applied; the members were {:?} and are now {:?}, and the call \
-                 returned {told:?}; state now: {}",
+                 returned {told:?}; state now: {}; the progress of member 0 is {:?}",
                 before.1,
                 after.1,
-                peer.describe()
+                peer.describe(),
+                peer.progress(0)
             );
         }
     }

@@ -8,12 +8,11 @@ use raft::{NONE, PeerId, Role};
 
 use super::leader;
 use crate::unit::fixture::{ELECTION, Peer, Setup};
-use crate::unit::{Check, Promise, ensure, msg, story};
+use crate::unit::{Check, Promise, ensure, msg};
 
 /// Asks `peer` to transfer leadership to `target`, as the application would.
 fn request_transfer(peer: &mut Peer, target: PeerId) -> Check {
-    story::note(format!("peer {} is asked to transfer leadership to {target}", peer.id()));
-    peer.core.transfer_leader(target);
+    peer.call().transfer_leader(target);
     peer.handle_readys()
 }
 

@@ -28,7 +28,7 @@ pub fn transfer_is_given_up_after_a_while() -> Check {
             peer.receive(msg::append_ok(3, 1, 1, 2))?;
         }
         peer.receive(msg::append_ok(2, 1, 1, 2))?;
-        peer.core.transfer_leader(3);
+        peer.call().transfer_leader(3);
         peer.handle_readys()?;
         peer.tick(2 * ELECTION)?;
         ensure!(
@@ -75,7 +75,7 @@ pub fn hand_over_has_its_full_time() -> Check {
         peer.propose("a")?;
         peer.receive(msg::append_ok(2, 1, 1, 2))?;
         peer.tick(late)?;
-        peer.core.transfer_leader(3);
+        peer.call().transfer_leader(3);
         peer.handle_readys()?;
         peer.tick(ELECTION / 2)?;
         let transferee = peer.status().transferee;
@@ -108,7 +108,7 @@ pub fn repeated_request_prolongs_nothing() -> Check {
         let mut given_up = false;
         for tick in 0..2 * ELECTION {
             if tick % interval == 0 {
-                peer.core.transfer_leader(3);
+                peer.call().transfer_leader(3);
                 peer.handle_readys()?;
             }
             peer.tick(1)?;
@@ -136,7 +136,7 @@ const TARGET_GONE: Promise = Promise::new(
 pub fn transfer_ends_when_the_target_is_removed() -> Check {
     let mut peer = leader(3)?;
     peer.propose_conf_change(&msg::remove(3))?;
-    peer.core.transfer_leader(3);
+    peer.call().transfer_leader(3);
     peer.handle_readys()?;
     let transferee = peer.status().transferee;
     ensure!(
@@ -173,7 +173,7 @@ const FRESH_START: Promise = Promise::new(
 /// during a transfer, then elects it again.
 pub fn next_leadership_starts_without_a_transfer() -> Check {
     let mut peer = leader(3)?;
-    peer.core.transfer_leader(3);
+    peer.call().transfer_leader(3);
     peer.handle_readys()?;
     peer.receive(msg::heartbeat(2, 1, 2, 1))?;
     peer.win_election()?;
@@ -233,7 +233,7 @@ fn check_transfer_in_mode(mode: Mode) -> Check {
     net.run_heartbeats(1, 1)?;
     for (from, to) in [(1, 3), (3, 1), (1, 2)] {
         let term = net.peer(from).term();
-        net.peer(from).core.transfer_leader(to);
+        net.peer(from).call().transfer_leader(to);
         net.peer(from).handle_readys()?;
         net.settle()?;
         let moved = net.leaders() == [to] && net.peer(to).term() == term + 1;
@@ -257,7 +257,7 @@ fn check_transfer_in_mode(mode: Mode) -> Check {
     net.isolate(3);
     net.propose(2, "c")?;
     net.heal();
-    net.peer(1).core.transfer_leader(3);
+    net.peer(1).call().transfer_leader(3);
     net.peer(1).handle_readys()?;
     net.settle()?;
     net.run_heartbeats(2, 2)?;
@@ -296,7 +296,7 @@ pub fn order_to_campaign_ends_the_lease() -> Check {
     if peer.core.lease_age().is_none() {
         return Ok(()); // An implementation without leases always passes.
     }
-    peer.core.transfer_leader(3);
+    peer.call().transfer_leader(3);
     peer.handle_readys()?;
     for _ in 0..2 * ELECTION {
         peer.tick(1)?;

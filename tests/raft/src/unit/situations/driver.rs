@@ -13,7 +13,7 @@ use crate::core::{Core, CoreApi, Input};
 use crate::disk::Disk;
 use crate::host::{CallResult, Host};
 use crate::unit::fixture::is_empty;
-use crate::unit::{Check, Fail, Promise, ensure, kinds, msg, story};
+use crate::unit::{Check, Fail, Promise, ensure, kinds, logged, msg, story};
 
 /// The id of the peer under test.
 pub const ID: PeerId = 1;
@@ -120,7 +120,7 @@ impl Driver {
             ID,
             format!("peer {ID} of {members} starts: term {}, log {log}", image.hard_state.term),
         );
-        story::note_options("peer 1", &config, &Config::new(ID));
+        story::note_options("peer 1", &config, &Config { seed: config.seed, ..Config::new(ID) });
         let Config { election_ticks, heartbeat_ticks, check_quorum, .. } = config;
         let voters = image.conf_state.voters.clone();
         let setup = check::Setup { voters, election_ticks, heartbeat_ticks, check_quorum, face: api };
@@ -186,8 +186,12 @@ impl Driver {
         let before = self.status();
         self.is_settled = false;
         let result = self.host.call(input, &mut self.checker).map_err(violation_to_failure)?;
-        self.check_vote(before.term, before.vote)?;
-        Ok(result)
+        let after = self.status();
+        logged::note_change(ID, &before, &after);
+        if after.vote != before.vote {
+            self.check_vote(before.term, before.vote)?;
+        }
+        Ok(result.inspect_err(|error| logged::note_error(ID, error)))
     }
 
     /// Checks that the peer, if it is still in `term`, has kept its `vote`. The checker counts this rule
@@ -261,6 +265,7 @@ impl Driver {
     }
 
     fn handle_ready(&mut self, ready: Ready) -> Check {
+        logged::note_ready(ID, &ready);
         self.host.write(&ready);
         self.host.sync();
         self.check_committed(&ready.committed_entries)?;
@@ -397,9 +402,11 @@ impl Driver {
                 ensure!(
                     LOCAL,
                     is_rejected,
-                    "step returned {result:?} for {}; before it, {}",
+                    "step returned {result:?} for {}; before it, {}; after it, {}, and has_ready() is {}",
                     msg::describe(&message),
-                    self.describe()
+                    self.describe(),
+                    describe_status(&core.status()),
+                    core.has_ready()
                 );
             }
         }

@@ -186,7 +186,13 @@ fn check_snapshot(peer: &Driver, before: &StateBefore, message: &Message, respon
         ensure!(KEEPS, log == (before.status.last, id.index), "{}", seen());
     } else {
         // The checker compares the membership, in which the order of the peers does not matter.
-        ensure!(RESTORES, log == (id, id.index) && after.first_index == id.index + 1, "{}", seen());
+        ensure!(
+            RESTORES,
+            log == (id, id.index) && after.first_index == id.index + 1,
+            "{}; its first index is {}",
+            seen(),
+            after.first_index
+        );
     }
     ensure!(ACKNOWLEDGES, acknowledges(responses, after.commit), "{}", seen());
     Ok(())

@@ -10,7 +10,7 @@ use super::driver::{Driver, ID};
 use super::election;
 use crate::core::Input;
 use crate::unit::model_follower::ModelFollower;
-use crate::unit::{Check, Promise, ensure, msg, story};
+use crate::unit::{Check, Promise, ensure, msg};
 
 /// > A successful response raises `matched` to the response's `index`
 ///
@@ -422,9 +422,6 @@ impl Group {
         let status = self.leader.status();
         for message in sent {
             self.member(message.to).inbox.push(message.clone());
-            if is_append_or_snapshot(message) && message.to == self.slow_member {
-                story::note_at(ID, 0, format!("peer {ID} sends {}", msg::describe(message)));
-            }
             if self.is_in_order {
                 self.on_sent(message, status.first_index)?;
             }
