@@ -11,11 +11,14 @@ use crate::stamp::MARK;
 const BUILD_FILES: [&str; 5] =
     ["build.rs", "rust-toolchain", "rust-toolchain.toml", ".cargo/config", ".cargo/config.toml"];
 
+/// The folder of the tests that students write for themselves. No graded build compiles it.
+const OWN_TESTS: &str = "tests/scenarios/tests";
+
 /// Returns a note for each changed or added file outside the students' source folders that the grader
 /// ignores. Also returns whether the student's code may depend on one of these files to compile.
 pub fn ignored_file_notes(rules: &Rules, base: &Base<'_>, submitted: &Sources) -> (Vec<Note>, bool) {
     let (mut notes, mut may_break_build) = (Vec::new(), false);
-    for (file, bytes) in submitted.iter() {
+    for (file, bytes) in submitted.iter().filter(|(file, _)| !file.starts_with(OWN_TESTS)) {
         if rules.is_source(file) || file == Path::new(MARK) || file == Path::new(handout::FILE) {
             continue;
         }

@@ -85,7 +85,7 @@ pub fn install() -> io::Result<()> {
 }
 
 /// Prints the log records that `RUST_LOG` selects, in a process whose output is not captured.
-pub(crate) fn log_to_stdout() {
+pub fn log_to_stdout() {
     log::set_max_level(Logger::install(&std::env::var("RUST_LOG").unwrap_or_default()));
 }
 

@@ -42,6 +42,8 @@ mod compat;
 pub mod core;
 pub mod disk;
 pub mod host;
+#[cfg(feature = "scripted")]
+pub mod script;
 #[cfg(feature = "simulations")]
 pub mod search;
 #[cfg(feature = "simulations")]

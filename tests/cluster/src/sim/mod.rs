@@ -7,6 +7,7 @@
 //! | `workloads` | clients and administrators | `world` |
 //! | `recording` | regions and transactions in traces and event logs | `world`, `workloads` |
 //! | [`scenarios`] | plans from seeds, and the checks of a whole run | `world`, `workloads` |
+//! | `scripted` | runs that a test function controls | `world`, `workloads`, `scenarios` |
 //! | `rebuilds` | a separate simulation of a forced recovery and a rebuilt scheduler | `world` |
 //!
 //! This file has the state of a run and its event loop. Each of the modules adds the methods that handle its
@@ -18,6 +19,8 @@ pub mod faults;
 mod rebuilds;
 mod recording;
 pub mod scenarios;
+#[cfg(feature = "scripted")]
+pub mod scripted;
 mod workloads;
 pub mod world;
 
@@ -185,6 +188,13 @@ impl<'a> World<'a> {
     }
 
     fn run_event_loop(&mut self) -> Result<(), Wrong> {
+        self.start_all()?;
+        self.queue.push(self.plan.knobs.chaos_ms * 1_000, Event::Watch);
+        self.run_to_end()
+    }
+
+    /// Starts the stores, and schedules the faults and requests of the plan.
+    fn start_all(&mut self) -> Result<(), Wrong> {
         for id in 1..=self.plan.knobs.nodes {
             self.add_store(id);
         }
@@ -198,15 +208,23 @@ impl<'a> World<'a> {
             self.queue.push(1, Event::Ask { client });
         }
         self.schedule_operations_and_demands();
-        self.queue.push(self.plan.knobs.chaos_ms * 1_000, Event::Watch);
+        Ok(())
+    }
+
+    fn run_to_end(&mut self) -> Result<(), Wrong> {
         while !self.phases.is_over() {
             let Some((at, event)) = self.queue.pop() else { break };
             self.now = at;
-            self.cost.events += 1;
-            self.check_event_limit()?;
-            self.dispatch(event)?;
+            self.handle_event(event)?;
         }
         Ok(())
+    }
+
+    /// Counts `event` towards the limit of the run, and handles it.
+    fn handle_event(&mut self, event: Event) -> Result<(), Wrong> {
+        self.cost.events += 1;
+        self.check_event_limit()?;
+        self.dispatch(event)
     }
 
     /// Fills the event queue at the start of a run. Queues the admin operations and liveness checks that the

@@ -10,6 +10,7 @@
 //! | `client.rs` | client commands and their outcomes |
 //! | `acts.rs`, `calm.rs`, `laws.rs`, `budget.rs` | the three phases, and the requirements once faults have ended |
 //! | `schedule.rs` | runs with an explicit schedule of steps |
+//! | `scripted.rs` | runs that a test function controls |
 //! | `play.rs`, `story.rs` | the harness interface and the event log |
 //!
 //! This file has the state of a run and its event loop. Everything that is independent of Raft (randomness,
@@ -29,6 +30,8 @@ mod node;
 mod play;
 mod profile;
 pub mod schedule;
+#[cfg(feature = "scripted")]
+pub mod scripted;
 mod stop;
 mod story;
 mod swarm;
@@ -146,21 +149,35 @@ impl<'a> World<'a> {
     }
 
     fn run_event_loop(&mut self) -> Result<(), Stop> {
+        self.start_all()?;
+        self.schedule_plan();
+        self.run_to_end()
+    }
+
+    fn start_all(&mut self) -> Result<(), Stop> {
         for id in 1..=self.plan.knobs.nodes {
             self.add_node(id);
         }
         for i in 0..self.nodes.len() {
             self.start(i)?;
         }
-        self.schedule_plan();
+        Ok(())
+    }
+
+    fn run_to_end(&mut self) -> Result<(), Stop> {
         while !self.phases.is_over() {
             let Some((at, event)) = self.queue.pop() else { break };
             self.now = at;
-            self.cost.events += 1;
-            self.check_budget()?;
-            self.dispatch(event)?;
+            self.handle_event(event)?;
         }
         Ok(())
+    }
+
+    /// Counts `event` towards the limit of the run, and handles it.
+    fn handle_event(&mut self, event: Event) -> Result<(), Stop> {
+        self.cost.events += 1;
+        self.check_budget()?;
+        self.dispatch(event)
     }
 
     /// Adds the run's faults and client operations to the event queue, and the event that ends the faults.

@@ -105,9 +105,14 @@ impl Net {
         self.in_flight.take(slot)
     }
 
+    /// Returns the message in `slot`.
+    pub fn message(&self, slot: usize) -> &Message {
+        &self.in_flight.get(slot).message
+    }
+
     /// Returns the receiver of the message in `slot`.
     pub fn receiver(&self, slot: usize) -> u64 {
-        self.in_flight.get(slot).message.to
+        self.message(slot).to
     }
 }
 

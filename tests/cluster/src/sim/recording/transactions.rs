@@ -165,7 +165,7 @@ impl World<'_> {
     fn record_entry(&mut self, i: usize, entry: &Applied) -> EntryEffect {
         let data = &mut self.recording.transactions.data;
         let before = data.clone();
-        if !changes_txn_keys(entry) {
+        if self.txn_clients.records.is_empty() || !changes_txn_keys(entry) {
             return EntryEffect { index: entry.index, after: before.clone(), before, event: None };
         }
         for change in &entry.changes {

@@ -97,7 +97,8 @@ impl World<'_> {
         }
         let history = &self.clients.history;
         let mut log = self.lock_shared().checker.log();
-        log.retain(|entry| !transactions::changes_txn_keys(entry));
+        // Without transactions, raw clients may use all keys.
+        log.retain(|entry| self.txn_clients.records.is_empty() || !transactions::changes_txn_keys(entry));
         log_order::check(history, &log)?;
         match linear::check(history, linear::BUDGET) {
             linear::Verdict::Ok => Ok(()),

@@ -5,6 +5,9 @@
 //! effect. After a timeout or a broken connection, the client cannot know whether a write took effect or ever
 //! will, so it must not retry. It takes a new client id and continues with its next request.
 
+#[cfg(feature = "scripted")]
+mod once;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 

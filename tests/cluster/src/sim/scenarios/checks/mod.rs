@@ -12,4 +12,4 @@ mod budget;
 mod demand;
 mod leftovers;
 mod memory;
-mod settled;
+pub(in crate::sim) mod settled;

@@ -1,0 +1,5 @@
+//! Tests of the package `scenarios`. Student trees do not have them.
+
+mod planted;
+mod steps;
+mod stores;
