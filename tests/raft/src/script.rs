@@ -11,8 +11,8 @@ use proto::eraftpb::{Message, MessageType};
 
 /// The virtual time after which a step stops waiting and fails the test, in milliseconds.
 const TIMEOUT_MS: u64 = 10_000;
-/// The virtual time after which a request without effect is repeated, in milliseconds.
-const RETRY_MS: u64 = 300;
+/// The virtual time after which a request without effect is first repeated, in milliseconds. It then doubles.
+const RETRY_MS: u64 = 100;
 
 /// The rule that a script violates if it panics.
 const EXPECTATION: Rule = Rule {
@@ -127,14 +127,15 @@ pub trait Backend: Sized {
         mut request: impl FnMut(&mut Self, &L),
     ) {
         self.note_step(what);
-        let mut retry_us = 0;
+        let (mut retry_us, mut backoff_us) = (0, RETRY_MS * 1_000);
         self.wait_for(&format!("a leader to {what}"), |this| {
             let leader = leader(this)?;
             if is_done(this, &leader) {
                 return Some(());
             }
             if this.now_us() >= retry_us {
-                retry_us = this.now_us() + RETRY_MS * 1_000;
+                retry_us = this.now_us() + backoff_us;
+                backoff_us *= 2;
                 request(this, &leader);
             }
             None

@@ -166,7 +166,7 @@ impl Cluster<'_> {
         image.get(Cf::Default, key.as_bytes()).ok()?.as_deref().map(text)
     }
 
-    /// Compacts all entries that the region's leader has committed, even if a follower lacks them. Needs part 2c.
+    /// Compacts the region's committed entries, even if a follower lacks them. Needs part 2c.
     #[track_caller]
     pub fn compact_log(&mut self, key: &str) {
         let last = self.wait_for("a leader that has applied its log", |cluster| {

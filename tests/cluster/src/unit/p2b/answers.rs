@@ -148,8 +148,10 @@ pub fn answers_match_their_entries() -> Check {
         ensure!(
             NEIGHBOURS,
             found == pairs(&[("d", "1"), ("e", "1")]) && data(&image, Cf::Lock).is_empty() && applied == last,
-            "with {together} entries applied at a time, the valid commands should leave only the keys d and \
-             e; the data is {found:?}, and the applied index is {applied} (expected: {last})"
+            "with {together} entries applied at a time, the valid commands should leave only the keys d \
+             and e; the data is {found:?}, and the applied index is {applied} (expected: {last}); the lock \
+             column family, which should be empty, holds {:?}",
+            data(&image, Cf::Lock)
         );
     }
     any_entry_reveals_stale_commands()

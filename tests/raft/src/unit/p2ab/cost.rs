@@ -89,7 +89,8 @@ impl LeaderAndFollower {
         ensure!(
             promise,
             model.entries() == leader.disk_entries(),
-            "{when}; the follower holds {held} entries"
+            "{when}; the follower holds {held} entries; {}",
+            msg::compare_entries(&leader.disk_entries(), model.entries())
         );
         let cheap = *sent <= COPIES * PROPOSALS;
         ensure!(promise, cheap, "{when}; {sent} entries were sent to the follower for {PROPOSALS} proposals");

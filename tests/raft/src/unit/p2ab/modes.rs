@@ -195,7 +195,8 @@ pub fn learner_gets_the_log_and_commits_nothing() -> Check {
     ensure!(
         LEARNERS,
         same,
-        "the leader has its empty entry and 2 proposals; before any tick, the learner 4 holds {held}"
+        "the leader has its empty entry and 2 proposals; before any tick, the learner 4 holds {held}; {}",
+        msg::compare_entries(&peer.disk_entries(), models[0].entries())
     );
     ensure!(
         LEARNERS,
@@ -225,7 +226,8 @@ pub fn learner_gets_the_log_and_commits_nothing() -> Check {
     ensure!(
         LEARNERS,
         same,
-        "the append of entry 4 was lost; 4 heartbeat intervals later, the learner 4 holds {held}"
+        "the append of entry 4 was lost; 4 heartbeat intervals later, the learner 4 holds {held}; {}",
+        msg::compare_entries(&peer.disk_entries(), models[0].entries())
     );
     situations::responses_of_a_learner()
 }

@@ -125,7 +125,8 @@ pub fn snapshot_is_answered() -> Check {
     ensure!(
         ANSWERED,
         peer.applied == msg::entries(11, &[3]),
-        "entry 11 is committed; the follower applied {given}"
+        "entry 11 is committed; the follower applied {given}; {}",
+        msg::compare_entries(&msg::entries(11, &[3]), &peer.applied)
     );
     Ok(())
 }
@@ -268,7 +269,8 @@ pub fn snapshot_and_entries_come_together() -> Check {
     ensure!(
         TOGETHER,
         peer.applied == msg::entries(11, &[4]),
-        "index 11 is committed; after the snapshot, the follower applied {given}"
+        "index 11 is committed; after the snapshot, the follower applied {given}; {}",
+        msg::compare_entries(&msg::entries(11, &[4]), &peer.applied)
     );
     let mut peer = follower(&[], 0)?;
     peer.answer = peer.call().step(msg::append(2, 1, 4, at(0, 0), &[1, 1, 1], 0));
