@@ -111,7 +111,10 @@ pub fn read_is_confirmed_by_heartbeats() -> Check {
             READS,
             right,
             "the commit index is {commit}, follower 2 requested a read, and all heartbeats got responses; \
-             the leader sent it {all}"
+             the leader sent it {all}; the indexes and contexts of the responses are {:?}",
+            Vec::from_iter(
+                answers.iter().map(|sent| (sent.index, sent.entries.first().map(|entry| &entry.data)))
+            )
         );
     }
     Ok(())
@@ -192,7 +195,8 @@ pub fn learner_gets_the_log_and_commits_nothing() -> Check {
     ensure!(
         LEARNERS,
         same,
-        "the leader has its empty entry and 2 proposals; before any tick, the learner 4 holds {held}"
+        "the leader has its empty entry and 2 proposals; before any tick, the learner 4 holds {held}; {}",
+        msg::compare_entries(&peer.disk_entries(), models[0].entries())
     );
     ensure!(
         LEARNERS,
@@ -222,7 +226,8 @@ pub fn learner_gets_the_log_and_commits_nothing() -> Check {
     ensure!(
         LEARNERS,
         same,
-        "the append of entry 4 was lost; 4 heartbeat intervals later, the learner 4 holds {held}"
+        "the append of entry 4 was lost; 4 heartbeat intervals later, the learner 4 holds {held}; {}",
+        msg::compare_entries(&peer.disk_entries(), models[0].entries())
     );
     situations::responses_of_a_learner()
 }
