@@ -210,6 +210,7 @@ fn grade(root: &Path, asked: &Grade) -> Result<u8> {
     }
     costs::costs(&graded).into_iter().for_each(say);
     say(scorecard::total(&graded));
+    labs::progress::partial_run(root, &course, &parts, &graded)?.iter().for_each(say);
     graded.notes = match fallback {
         Some((_, notes)) => notes,
         None => home::check(root, &Part::suites(&parts), graded.broken.is_none()),
@@ -218,9 +219,8 @@ fn grade(root: &Path, asked: &Grade) -> Result<u8> {
     if let Some((mut open, file)) = json {
         open.write_all(json::render(&graded, &options).as_bytes()).with_context(|| unwritable(file))?;
     }
-    if options.test.is_none() && options.seed.is_none() && options.plan.is_none() {
-        labs::progress::record(root, &course, &parts, &graded)?;
-    }
+    graded.whole &= options.test.is_none() && options.seed.is_none() && options.plan.is_none();
+    labs::progress::record(root, &course, &parts, &graded)?;
     // An optional test has no points to miss.
     let is_unmet =
         options.test.is_some() && graded.tests.iter().any(|test| test.status != grade::Status::Passed);

@@ -1,4 +1,4 @@
-//! `make progress`: the last complete result of each part, remembered in `.progress.json`.
+//! `make progress`: the last result of each part and task, remembered in `.progress.json`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -7,10 +7,12 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::config::CourseConfig;
-use crate::grade::{Graded, hash_student_sources};
+use crate::grade::{Graded, Status, TestResult, hash_student_sources};
 use crate::manifest::{Course, Part};
-use crate::report::text::say;
+use crate::report::text::{count, say};
 use crate::submission::Note;
+use crate::tasks::{self, Tasks};
+use crate::test_names;
 
 /// The file that stores the last result of each part. It is only a cache: if it cannot be read, the parts
 /// count as not run.
@@ -19,7 +21,7 @@ const FILE: &str = ".progress.json";
 const OLD_FILE: &str = "target/progress.json";
 
 /// The last result of one part.
-#[derive(Deserialize, Serialize)]
+#[derive(Default, Deserialize, Serialize)]
 struct LastResult {
     points: u32,
     /// The reason why this course part counts as 0 points, if there is one. The part still has the
@@ -28,6 +30,37 @@ struct LastResult {
     problem: Option<String>,
     /// A hash of the source code of the crates that students edit, taken when the result was recorded.
     sources: String,
+    /// The last result of each task that has run, by its number.
+    #[serde(default)]
+    tasks: BTreeMap<usize, TaskResult>,
+}
+
+/// The result of running all tests of one task.
+#[derive(Deserialize, Serialize)]
+struct TaskResult {
+    points: u32,
+    has_passed: bool,
+}
+
+impl LastResult {
+    fn task_points(&self) -> u32 {
+        self.tasks.values().map(|task| task.points).sum()
+    }
+
+    /// Adds the results of `tasks`, which ran on the code with the hash `sources`.
+    fn add(&mut self, tasks: BTreeMap<usize, TaskResult>, sources: &str) {
+        // An earlier release did not divide a part's points among its tasks.
+        let undivided = if self.points > self.task_points() { self.points } else { 0 };
+        if undivided == 0 && self.tasks.keys().all(|number| tasks.contains_key(number)) {
+            self.sources = sources.to_owned();
+        }
+        self.tasks.extend(tasks);
+        self.points = self.task_points().max(undivided);
+    }
+
+    fn has_passed(&self, task: usize) -> bool {
+        self.tasks.get(&task).is_some_and(|task| task.has_passed)
+    }
 }
 
 fn load(root: &Path) -> BTreeMap<String, LastResult> {
@@ -36,16 +69,89 @@ fn load(root: &Path) -> BTreeMap<String, LastResult> {
     serde_json::from_slice(&bytes).unwrap_or_default()
 }
 
-/// Saves the results of `parts` for `make progress`. A run of only some tests or seeds is not saved.
+/// Returns each test that the course grades in `part` by its name, with its result if it is in `graded`.
+fn tests_of<'a>(
+    root: &Path,
+    course: &Course,
+    part: &Part,
+    graded: &'a Graded,
+) -> Result<BTreeMap<String, Option<&'a TestResult>>> {
+    let dropped = CourseConfig::load(root, course)?.dropped_tests;
+    let names = test_names::of_part(root, part)?.into_iter().map(|name| format!("{}::{name}", part.id));
+    let with_result = |name: String| (name.clone(), graded.tests.iter().find(|test| test.info.name == name));
+    Ok(names.filter(|name| !dropped.contains(name)).map(with_result).collect())
+}
+
+fn has_too_few_seeds(test: &TestResult) -> bool {
+    test.status == Status::Passed && test.seeds < test.info.seeds
+}
+
+/// Returns the results of those `tasks` whose `tests` have all run in full, or were cut short by a hang.
+fn task_results(tasks: &Tasks, tests: &BTreeMap<String, Option<&TestResult>>) -> BTreeMap<usize, TaskResult> {
+    let result = |number| {
+        let own = tests.iter().filter(|(name, _)| tasks.of_test(name) == Some(number));
+        let ran =
+            Vec::from_iter(own.clone().filter_map(|(_, test)| test.filter(|test| !has_too_few_seeds(test))));
+        let is_complete = ran.len() == own.count() || ran.iter().any(|test| test.has_hung());
+        let has_passed = ran.iter().all(|test| test.status == Status::Passed);
+        let points = ran.iter().map(|test| test.points).sum();
+        is_complete.then_some((number, TaskResult { points, has_passed }))
+    };
+    tasks.numbered().filter_map(|(number, _)| result(number)).collect()
+}
+
+/// Returns the lines that end a run of only some tests or seeds: what it covered of each of `parts`, and the
+/// command to run next. Returns none for a complete run.
+///
+/// # Errors
+/// The tree cannot be read.
+pub fn partial_run(root: &Path, course: &Course, parts: &[&Part], graded: &Graded) -> Result<Vec<String>> {
+    let mut lines = Vec::new();
+    for part in parts.iter().filter(|_| !graded.whole) {
+        let (tasks, tests) = (Tasks::of(part)?, tests_of(root, course, part, graded)?);
+        let ran = Vec::from_iter(graded.tests.iter().filter(|test| test.target() == part.target()));
+        let Some(first) = ran.first() else { continue };
+        let task_of = |test: &TestResult| tasks.of_test(&test.info.name);
+        let task = task_of(first).filter(|_| ran.iter().all(|test| task_of(test) == task_of(first)));
+        let complete = task.filter(|number| task_results(&tasks, &tests).contains_key(number));
+        let last = tasks.numbered().count();
+        let scope = complete.map_or(String::new(), |number| format!("task {number} of {last}, "));
+        let seeds = if ran.iter().any(|test| has_too_few_seeds(test)) { ", with fewer seeds" } else { "" };
+        let (target, all) = (part.target(), count(tests.len(), "test", "tests"));
+        lines.push(format!("Partial run of {target}: {scope}{} of {all}{seeds}.", ran.len()));
+        let unmet = ran.iter().find(|test| test.status != Status::Passed);
+        let next = complete.filter(|_| unmet.is_none()).map(|number| number + 1).or(task);
+        let next = tasks.numbered().find(|(number, _)| Some(*number) == next);
+        let command = next.map_or(format!("make {target}"), |(number, _)| tasks::command(part, number));
+        let work = match (unmet.map(|test| &test.missing), next) {
+            _ if ran.iter().any(|test| test.has_failed()) => "fix the first failure, then ".to_owned(),
+            (Some(Some(missing)), _) => format!("write {}, then ", missing.path),
+            (_, Some((number, task))) if complete.is_some() => {
+                format!("task {number} ({}), then ", task.title)
+            }
+            _ => String::new(),
+        };
+        lines.push(format!("Next: {work}run `{command}`."));
+    }
+    Ok(lines)
+}
+
+/// Saves the results of `parts` for `make progress`. Of a run of only some tests or seeds, it saves the tasks
+/// that ran in full.
 ///
 /// # Errors
 /// The file cannot be written.
 pub fn record(root: &Path, course: &Course, parts: &[&Part], graded: &Graded) -> Result<()> {
-    if !graded.whole {
+    let (mut results, mut changed) = (load(root), Vec::new());
+    for part in parts {
+        let tasks = task_results(&Tasks::of(part)?, &tests_of(root, course, part, graded)?);
+        changed.extend((graded.whole || !tasks.is_empty()).then_some((part, tasks)));
+    }
+    if changed.is_empty() {
         return Ok(());
     }
-    let (mut results, sources) = (load(root), hash_student_sources(root, course)?);
-    for part in parts {
+    let sources = hash_student_sources(root, course)?;
+    for (part, tasks) in changed {
         let tests = graded.tests.iter().filter(|test| test.target() == part.target());
         let problem = if graded.sealed.iter().any(|(id, _)| *id == part.id) {
             Some("sealed")
@@ -54,17 +160,23 @@ pub fn record(root: &Path, course: &Course, parts: &[&Part], graded: &Graded) ->
         } else {
             graded.notes.iter().any(Note::is_rejection).then_some("the grader would reject the tree")
         };
-        let points = if problem.is_some() { 0 } else { tests.map(|test| test.points).sum() };
-        results.insert(
-            part.id.clone(),
-            LastResult { points, problem: problem.map(Into::into), sources: sources.clone() },
-        );
+        let last = results.entry(part.id.clone()).or_default();
+        if graded.whole {
+            let points = tests.map(|test| test.points).sum();
+            *last = LastResult { points, problem: None, sources: sources.clone(), tasks };
+        } else {
+            last.add(tasks, &sources);
+        }
+        last.problem = problem.map(Into::into);
+        if problem.is_some() {
+            last.points = 0;
+        }
     }
     std::fs::write(root.join(FILE), serde_json::to_vec_pretty(&results)?)
         .with_context(|| format!("cannot write {FILE}"))
 }
 
-/// Prints the last result of each graded part.
+/// Prints the last result of each graded part, and the tasks of the unfinished ones.
 ///
 /// # Errors
 /// The tree cannot be read.
@@ -85,6 +197,9 @@ pub fn show(root: &Path) -> Result<()> {
         let earned = last.map_or(0, |last| last.points);
         let score = format!("{}/{}", last.map_or("-".to_owned(), |_| earned.to_string()), part.points);
         say(format!("{:16}{score:>9}  {:43}  {}", part.target(), part.title, remarks.join("; ")).trim_end());
+        if let Some(last) = last {
+            task_lines(part, last)?.iter().for_each(say);
+        }
         if !part.is_optional() {
             (points, max) = (points + earned, max + part.points);
         } else if config.parts.is_none() && !config.weights.contains_key(&part.id) {
@@ -101,4 +216,73 @@ pub fn show(root: &Path) -> Result<()> {
         ));
     }
     Ok(())
+}
+
+/// Returns a line for each task of `part`, unless none has run or all have passed.
+fn task_lines(part: &Part, last: &LastResult) -> Result<Vec<String>> {
+    let tasks = Tasks::of(part)?;
+    if last.tasks.is_empty() || tasks.numbered().all(|(number, _)| last.has_passed(number)) {
+        return Ok(Vec::new());
+    }
+    let lines = tasks.numbered().map(|(number, task)| {
+        let result = last.tasks.get(&number);
+        let state =
+            result.map_or("not run yet", |task| if task.has_passed { "passed" } else { "not passed" });
+        format!("  {:12}{state:>11}  {}", tasks::filter(number), task.title)
+    });
+    Ok(lines.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use verdict::{TestInfo, TestKind};
+
+    use super::*;
+
+    fn root() -> &'static Path {
+        Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
+    }
+
+    /// Returns a run in which each test of task `number` has passed and earned one point.
+    fn run_of(part: &Part, number: usize) -> Graded {
+        let mut names = test_names::of_part(root(), part).unwrap();
+        names.retain(|name| Tasks::of(part).unwrap().of_test(name) == Some(number));
+        let passed = |name| {
+            let (name, (about, handout)) = (format!("{}::{name}", part.id), Default::default());
+            let info =
+                TestInfo { name, points: 1, about, handout, kind: TestKind::Unit, seeds: 0, limit_ms: 0 };
+            TestResult { status: Status::Passed, points: 1, ..TestResult::new(&info) }
+        };
+        Graded { tests: names.iter().map(passed).collect(), ..Graded::default() }
+    }
+
+    #[test]
+    fn a_partial_run_says_what_it_covered_and_what_is_next() {
+        let course = Course::load(root()).unwrap();
+        let part = course.part("2c-raft").unwrap();
+        let check = |number, change: fn(&mut Graded), covered: &str, next: &str| {
+            let mut graded = run_of(part, number);
+            change(&mut graded);
+            let lines = partial_run(root(), &course, &[part], &graded).unwrap();
+            assert!(lines[0].contains(covered) && lines[1].contains(next), "{lines:?}");
+        };
+        check(1, |_| (), "task 1 of 2", "TEST=task2`");
+        check(2, |_| (), "task 2 of 2", "`make project2c-raft`");
+        check(1, |run| run.tests[1].status = Status::Failed, "task 1 of 2", "TEST=task1`");
+        check(1, |run| run.tests.truncate(1), ": 1 of ", "TEST=task1`");
+        check(2, |run| run.tests[0].info.seeds = 9, "fewer seeds", "TEST=task2`");
+    }
+
+    #[test]
+    fn tasks_add_up_and_keep_the_points_of_an_earlier_release() {
+        let task = |number, points| [(number, TaskResult { points, has_passed: true })].into();
+        let mut last = LastResult::default();
+        last.add(task(1, 9), "first");
+        last.add(task(2, 7), "second");
+        last.add(task(2, 5), "third");
+        assert_eq!((last.points, last.sources.as_str()), (14, "first"));
+        last = serde_json::from_str(r#"{"points": 90, "problem": null, "sources": "old"}"#).unwrap();
+        last.add(task(1, 9), "new");
+        assert_eq!((last.points, last.sources.as_str()), (90, "old"));
+    }
 }

@@ -1,6 +1,9 @@
 //! The numbered tasks into which `labs/tasks.toml` divides the larger parts. `TEST=task2` runs the tests of a
 //! part's second task.
 
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
 use anyhow::{Context, Result};
 use serde::Deserialize;
 
@@ -12,11 +15,19 @@ use crate::manifest::{Hole, Part};
 pub struct Task {
     part: String,
     pub(crate) title: String,
+    /// The anchors of the chapter's consecutive sections that explain the task.
+    pub(crate) sections: Vec<String>,
     /// The [short names](Hole::name) of the functions.
     pub(crate) functions: Vec<String>,
     /// The names of the tests. The last task of a part lists none, and has all the remaining ones.
     #[serde(default)]
     tests: Vec<String>,
+    /// Further values of `TEST` that select this task, because earlier releases had more tasks.
+    #[serde(default)]
+    aliases: Vec<String>,
+    /// For a section, the functions of other sections whose bugs can also violate its requirements.
+    #[serde(default)]
+    pub(crate) candidates: BTreeMap<String, Vec<String>>,
 }
 
 #[derive(Deserialize)]
@@ -24,7 +35,7 @@ struct File {
     task: Vec<Task>,
 }
 
-/// The tasks of one part, in order. Most parts have none.
+/// The tasks of one part, in order.
 #[derive(Clone, Debug)]
 pub struct Tasks(Vec<Task>);
 
@@ -35,8 +46,7 @@ impl Tasks {
     /// # Errors
     /// `labs/tasks.toml` is malformed.
     pub fn of(part: &Part) -> Result<Tasks> {
-        let mut tasks = all()?;
-        tasks.retain(|task| task.part == part.id);
+        let Tasks(tasks) = Tasks::listed(&part.id)?;
         let mut listed = Vec::from_iter(tasks.iter().flat_map(|task| &task.functions).map(String::as_str));
         let mut holes = Vec::from_iter(part.holes.iter().map(Hole::name));
         listed.sort_unstable();
@@ -44,9 +54,25 @@ impl Tasks {
         Ok(Tasks(if listed == holes { tasks } else { Vec::new() }))
     }
 
+    /// Returns the tasks that the part with this `id` has at the guided level.
+    pub(crate) fn listed(id: &str) -> Result<Tasks> {
+        static FILE: LazyLock<Result<File, toml::de::Error>> =
+            LazyLock::new(|| toml::from_str(include_str!("../tasks.toml")));
+        let file = FILE.as_ref().context("in labs/tasks.toml")?;
+        Ok(Tasks(file.task.iter().filter(|task| task.part == id).cloned().collect()))
+    }
+
     /// Returns each task with its number, which counts from 1.
     pub fn numbered(&self) -> impl Iterator<Item = (usize, &Task)> {
         (1..).zip(&self.0)
+    }
+
+    /// Returns the number of the task that this `value` of `TEST` selects.
+    pub(crate) fn selected_by(&self, value: &str) -> Option<usize> {
+        let is_selected = |(number, task): &(usize, &Task)| {
+            filter(*number) == value || task.aliases.iter().any(|alias| alias == value)
+        };
+        self.numbered().find(is_selected).map(|(number, _)| number)
     }
 
     /// Returns the number of the task in which students write `hole`.
@@ -68,8 +94,9 @@ pub(crate) fn filter(number: usize) -> String {
     format!("task{number}")
 }
 
-fn all() -> Result<Vec<Task>> {
-    Ok(toml::from_str::<File>(include_str!("../tasks.toml")).context("in labs/tasks.toml")?.task)
+/// Returns the command that tests the task of `part` with this number.
+pub(crate) fn command(part: &Part, number: usize) -> String {
+    format!("make {} TEST={}", part.target(), filter(number))
 }
 
 #[cfg(test)]
@@ -81,16 +108,32 @@ mod tests {
     use crate::test_names;
 
     #[test]
+    fn the_released_values_of_test_select_a_task() {
+        for (part, count) in [("2aa", 4), ("2ab", 4), ("2ac", 2), ("2b", 4), ("2c-raft", 2), ("2c-store", 3)]
+        {
+            let tasks = Tasks::listed(part).unwrap();
+            assert!((1..=count).all(|number| tasks.selected_by(&filter(number)).is_some()), "{part}");
+            assert_eq!(tasks.selected_by("task9"), None);
+        }
+    }
+
+    #[test]
     fn the_tasks_divide_the_functions_and_tests_of_their_parts() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         let course = Course::load(&root).unwrap();
-        for task in all().unwrap() {
+        for task in course.parts.iter().flat_map(|part| Tasks::listed(&part.id).unwrap().0) {
             let (part, title) = (course.part(&task.part).unwrap(), &task.title);
             let tasks = Tasks::of(part).unwrap();
             let (number, _) = tasks
                 .numbered()
                 .find(|(_, other)| other.title == *title)
                 .unwrap_or_else(|| panic!("the tasks of {} must list each of its functions once", part.id));
+            for (section, names) in &task.candidates {
+                let is_hole = |name: &String| {
+                    course.parts.iter().flat_map(|part| &part.holes).any(|hole| hole.name() == name)
+                };
+                assert!(task.sections.contains(section) && names.iter().all(is_hole), "`{title}`: {section}");
+            }
             let mut selected = test_names::of_part(&root, part).unwrap();
             selected.retain(|test| tasks.of_test(test) == Some(number));
             assert!(!selected.is_empty(), "the task `{title}` has no tests");

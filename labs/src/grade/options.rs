@@ -12,7 +12,7 @@ use super::TestResult;
 use super::untouched::Untouched;
 use super::worker::Program;
 use crate::config::CourseConfig;
-use crate::tasks;
+use crate::tasks::Tasks;
 
 /// The maximum and default width of a report, in columns. Longer lines are hard to read.
 pub const WIDEST: usize = 108;
@@ -140,15 +140,18 @@ impl Options {
     }
 
     /// Returns whether the options select the test `info`. If `exact` is set, the name filter must equal the
-    /// test's name. Otherwise, the name only has to contain the filter. `task` is the number of the test's task.
-    pub(super) fn wants(&self, info: &TestInfo, exact: bool, task: Option<usize>) -> bool {
+    /// test's name. Otherwise, the name only has to contain the filter. `tasks` are those of the test's part.
+    pub(super) fn wants(&self, info: &TestInfo, exact: bool, tasks: &Tasks) -> bool {
         if self.plan.as_ref().is_some_and(|plan| plan.test != info.name) || !self.kinds.contains(&info.kind) {
             return false;
         }
         match &self.test {
             None => self.seed.is_none() || info.seeds > 0,
             Some(name) if exact => is_named(info, name),
-            Some(name) => info.name.contains(name) || task.is_some_and(|task| tasks::filter(task) == *name),
+            Some(name) => {
+                info.name.contains(name)
+                    || tasks.selected_by(name).is_some_and(|task| tasks.of_test(&info.name) == Some(task))
+            }
         }
     }
 }

@@ -3,6 +3,7 @@
 use verdict::{Finding, TestKind};
 
 use crate::grade::TestResult;
+use crate::tasks::Tasks;
 
 /// The layer of the findings of unit tests.
 const UNIT: &str = "exact";
@@ -22,14 +23,16 @@ enum Reason<'a> {
 
 /// Returns the failed tests among `tests`, grouped by their reason. A group is never empty.
 ///
-/// Unit tests come before the others, and earlier parts before later ones. Within a part, failures that were
-/// traced back to a basic step come first, unless the student has yet to replace stubs, which may be all that
-/// the step lacks. Otherwise the order of `tests` is kept.
+/// Unit tests come before the others, and earlier parts and tasks before later ones. Within a task, failures
+/// that were traced back to a basic step come first, unless the student has yet to replace stubs, which may be
+/// all that the step lacks. Otherwise the order of `tests` is kept.
 pub(super) fn group_by_reason(tests: &[TestResult]) -> Vec<Vec<&TestResult>> {
     let mut failed = Vec::from_iter(tests.iter().filter(|test| test.has_failed()));
     failed.sort_by_cached_key(|test| {
         let part = tests.iter().position(|other| other.target() == test.target());
-        (test.info.kind != TestKind::Unit, part, !failed_in_basic_step(test) || !test.inert.is_empty())
+        let task =
+            test.info.name.split_once("::").and_then(|(id, name)| Tasks::listed(id).ok()?.of_test(name));
+        (test.info.kind != TestKind::Unit, part, task, !failed_in_basic_step(test) || !test.inert.is_empty())
     });
     let mut groups: Vec<Vec<&TestResult>> = Vec::new();
     for test in failed {
@@ -122,6 +125,13 @@ mod tests {
         assert_eq!(names(&tests), ["a::epoch", "a::detail", "b::size", "a::sim"]);
         let unfinished = tests.map(|test| TestResult { inert: vec!["stub".into()], ..test });
         assert_eq!(names(&unfinished), ["a::detail", "a::epoch", "b::size", "a::sim"]);
+    }
+
+    #[test]
+    fn an_earlier_task_comes_first() {
+        let tests =
+            [failed("2b::of_the_last_task", &[(UNIT, "a")]), failed("2b::vote_is_saved", &[(UNIT, "b")])];
+        assert_eq!(names(&tests), ["2b::vote_is_saved", "2b::of_the_last_task"]);
     }
 
     #[test]

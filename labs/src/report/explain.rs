@@ -132,7 +132,7 @@ fn write_finding(page: &mut Page, finding: &Finding, handout: &str) {
 /// `named` is the requirement's own list of references. Those that point into the Raft paper, the Raft
 /// thesis, the course book or a doc comment are kept. If none points into the course book, `handout` is
 /// added, which is the book section for the failed test.
-fn reading_list(named: &str, handout: &str) -> String {
+pub fn reading_list(named: &str, handout: &str) -> String {
     let is_place = |part: &&str| [".md", "§", "figure", "::"].iter().any(|mark| part.contains(mark));
     let mut read: Vec<&str> = named.split(", ").filter(is_place).collect();
     if !handout.is_empty() && !read.iter().any(|part| part.contains(".md")) {

@@ -7,6 +7,7 @@
 //! | [`text`] | checks that the text of each student tree states the tests' requirements, and names only code that the tree has |
 //! | [`switchable`], [`planted`] | one build that can switch on a deliberate ("planted") bug, an alternative correct solution ("variant"), or a `todo!` in place of a function that students write |
 //! | [`selftest`], [`levels`] | tests that bugs are caught, that variants pass, and that student trees work |
+//! | [`feedback`] | measures whether tasks catch their planted bugs, and whether reports lead to them |
 //! | [`sample`] | short forms of the self-tests |
 //! | [`shrinking`] | tests that the reference solution passes the shrunk failing runs of planted bugs |
 //! | [`matrix`] | the kill matrix: which check catches which planted bug |
@@ -16,6 +17,7 @@
 
 pub mod check;
 pub mod checks;
+pub mod feedback;
 pub mod levels;
 pub mod matrix;
 pub mod mutants;

@@ -24,6 +24,9 @@ enum Command {
     Sample(Sample),
     /// Run only the part of `check` that compares the book and the doc comments with the tests and the code.
     CheckText,
+    /// Measure how many planted bugs the command of their task catches, and how many of their first reports lead
+    /// to the faulty function. Also check that correct solutions pass each task without the later ones.
+    Feedback(staff::feedback::FeedbackOptions),
 }
 
 fn main() -> ExitCode {
@@ -32,5 +35,6 @@ fn main() -> ExitCode {
         Command::Staff(command) => staff::run(root, command),
         Command::Sample(what) => sample::run(root, what),
         Command::CheckText => staff::text::check(root),
+        Command::Feedback(options) => staff::feedback::run(root, &options),
     })
 }

@@ -31,6 +31,13 @@ pub fn active() -> u16 {
     *ACTIVE.get_or_init(|| std::env::var("TINYKV_PLANTED").ok().and_then(|n| n.parse().ok()).unwrap_or(0))
 }
 
+/// Returns whether `hole` is among the ascending, comma-separated numbers in `TINYKV_UNWRITTEN`.
+pub fn is_unwritten(hole: u16) -> bool {
+    static UNWRITTEN: OnceLock<Vec<u16>> = OnceLock::new();
+    let read = || std::env::var("TINYKV_UNWRITTEN").unwrap_or_default().split(',').flat_map(str::parse).collect();
+    UNWRITTEN.get_or_init(read).binary_search(&hole).is_ok()
+}
+
 /// Records that execution has reached the code coverage point with the number `place`. On the first call for
 /// each point, appends that number to the file named by the environment variable `TINYKV_ENTERED`.
 pub fn enter(place: usize) {

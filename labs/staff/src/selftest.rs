@@ -18,7 +18,6 @@ use labs::manifest::{Course, Part};
 use labs::parallel;
 use labs::report::scorecard::short;
 use labs::stamp::{Open, Stamper};
-use labs::tasks::Tasks;
 
 /// A summary of grading one part.
 pub struct Verdict {
@@ -201,7 +200,7 @@ pub(crate) fn can_affect(root: &Path, stamper: &Stamper, injection: &Injection, 
 
 /// Checks that each part's tests fail when any one of the functions that students write in it is left
 /// unimplemented. A separate check, [`parts`], makes sure that the tests of earlier parts pass without that
-/// function. Also checks that each task has exactly the unit tests that it makes pass.
+/// function.
 pub fn holes(root: &Path, only: Option<&str>) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let switchable = SwitchableBuild::open(root, &stamper)?;
@@ -224,33 +223,7 @@ pub fn holes(root: &Path, only: Option<&str>) -> Result<u8> {
         "the tests notice a missing implementation for {}/{tried} functions that students must write",
         tried - missed
     );
-    let mut misplaced = 0;
-    for part in stamper.course().parts.iter().filter(|part| only.is_none_or(|only| only == part.id)) {
-        misplaced += misplaced_tests(&stamper, &switchable, part)?;
-    }
-    Ok(u8::from(missed + misplaced > 0))
-}
-
-/// Prints and counts the unit tests of `part` that fail after their task, or pass before it.
-fn misplaced_tests(stamper: &Stamper, switchable: &SwitchableBuild, part: &Part) -> Result<usize> {
-    let (tasks, mut misplaced) = (Tasks::of(part)?, 0);
-    let options = Options { kinds: vec![TestKind::Unit], ..Options::bare() };
-    for (number, _) in tasks.numbered() {
-        let program = switchable.after_task(part, number);
-        for result in run_part(part, program, stamper.course(), &options, &Silent)?.1 {
-            let passed = result.status == Status::Passed;
-            if passed != (tasks.of_test(&result.info.name) <= Some(number)) {
-                let outcome = if passed { "already passes" } else { "does not pass" };
-                say(
-                    '✘',
-                    &result.info.name,
-                    &format!("{outcome} after task {number}: correct labs/tasks.toml"),
-                );
-                misplaced += 1;
-            }
-        }
-    }
-    Ok(misplaced)
+    Ok(u8::from(missed > 0))
 }
 
 /// The options that select which editions of the starter code a maintainer's check generates and grades.

@@ -35,12 +35,11 @@ use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
 
 use super::planted;
-use labs::grade::build::{self, Build};
+use labs::grade::build::{self, Build, Effort};
 use labs::grade::program;
 use labs::grade::worker::Program;
-use labs::manifest::{Hole, Part, read_folder};
+use labs::manifest::{Part, read_folder};
 use labs::stamp::{Stamper, hole_body};
-use labs::tasks::Tasks;
 
 /// A special value for the environment variable `TINYKV_PLANTED`, which normally selects a planted bug by
 /// number. This value makes a test process exit as soon as it enters a function that students write.
@@ -48,17 +47,6 @@ use labs::tasks::Tasks;
 /// It is used to prove that the grader can replay a recorded test without running student code. See
 /// [`SwitchableBuild::judges`].
 const JUDGE: u16 = u16::MAX;
-
-/// Returns the value of `TINYKV_PLANTED` that leaves the functions of `first` and of all later parts
-/// unimplemented, as in the student tree that starts at `first`.
-fn open_from(first: &Part) -> u16 {
-    JUDGE - 1 - first.order as u16
-}
-
-/// Returns the value of `TINYKV_PLANTED` that leaves everything after task `number` of `part` unimplemented.
-fn after_task(part: &Part, number: usize) -> u16 {
-    JUDGE / 2 + 16 * part.order as u16 + number as u16
-}
 
 /// A change to the reference solution that can be switched on at run time: a planted bug, an alternative
 /// correct solution (legal variant), or one function left unimplemented (an open hole).
@@ -168,6 +156,11 @@ impl SwitchableBuild {
     /// Copies the reference solution from the repository at `root` to the folder `target/zoo`, inserts all
     /// those changes into the copy, and compiles it. `stamper` supplies the course's parts and source files.
     pub fn open(root: &Path, stamper: &Stamper) -> Result<SwitchableBuild> {
+        SwitchableBuild::open_with(root, stamper, Effort::Usual)
+    }
+
+    /// Does what [`SwitchableBuild::open`] does, at the optimisation level `effort`.
+    pub(crate) fn open_with(root: &Path, stamper: &Stamper, effort: Effort) -> Result<SwitchableBuild> {
         let injections = injections(root, stamper)?;
         let folder = root.join("target/zoo");
         generate(root, stamper, &injections, &folder)?;
@@ -178,7 +171,7 @@ impl SwitchableBuild {
         );
         let mut programs = BTreeMap::new();
         for suite in stamper.course().suites() {
-            match build::build_copy(root, &folder, suite, "zoo")? {
+            match build::build_copy_with(root, &folder, suite, "zoo", effort)? {
                 Build::Done { worker, .. } => drop(programs.insert(suite.to_owned(), worker)),
                 Build::Broken(errors) => {
                     let all: Vec<_> = errors.errors.iter().map(|error| error.rendered.as_str()).collect();
@@ -202,13 +195,16 @@ impl SwitchableBuild {
     /// Returns the command that runs the tests of `part` with the functions of `first` and of all later parts
     /// unimplemented.
     pub(crate) fn open_from(&self, first: &Part, part: &Part) -> Program {
-        planted::alive(self.reference(part), open_from(first))
+        let holes = self.of(Kind::Hole).skip_while(|hole| hole.part != first.id);
+        self.without(self.reference(part), &Vec::from_iter(holes.map(|hole| hole.id.as_str())))
     }
 
-    /// Returns the command that runs the tests of `part` with everything after its task `number`
-    /// unimplemented. The stubs of `part` become `todo!`, so that no test passes by calling one.
-    pub(crate) fn after_task(&self, part: &Part, number: usize) -> Program {
-        planted::alive(self.reference(part), after_task(part, number))
+    /// Returns `program` with the functions at the paths `unwritten` as students receive them.
+    pub(crate) fn without(&self, mut program: Program, unwritten: &[&str]) -> Program {
+        let holes = self.of(Kind::Hole).filter(|hole| unwritten.contains(&hole.id.as_str()));
+        let numbers = Vec::from_iter(holes.map(|hole| hole.number.to_string()));
+        program.env.push(("TINYKV_UNWRITTEN".into(), numbers.join(",")));
+        program
     }
 
     /// Returns, for each test suite, a test program that exits with status 9 as soon as it enters a function
@@ -285,8 +281,7 @@ fn read(folder: &Path) -> Result<Vec<List>> {
 /// bugs, can be switched on at run time.
 pub fn generate(root: &Path, stamper: &Stamper, injections: &[Injection], folder: &Path) -> Result<()> {
     let mut arms: BTreeMap<String, Vec<(u16, String)>> = BTreeMap::new();
-    let tasks = stamper.course().parts.iter().map(|part| Ok((part, Tasks::of(part)?)));
-    let tasks = tasks.collect::<Result<Vec<_>>>()?;
+    let mut holes = BTreeMap::new();
     for injection in injections {
         for (path, body) in bodies(stamper, injection).with_context(|| format!("`{}`", injection.id))? {
             arms.entry(path).or_default().push((injection.number, body));
@@ -294,21 +289,16 @@ pub fn generate(root: &Path, stamper: &Stamper, injections: &[Injection], folder
         if let Some((part, hole)) =
             stamper.course().hole(&injection.id).filter(|_| injection.kind == Kind::Hole)
         {
-            let (arms, body) = (arms.entry(injection.id.clone()).or_default(), hole_body(part, hole)?);
+            let arms = arms.entry(injection.id.clone()).or_default();
             arms.push((JUDGE, "{ std::process::exit(9) }".to_owned()));
-            let firsts = stamper.course().parts.iter().filter(|first| first.order <= part.order);
-            arms.extend(firsts.map(|first| (open_from(first), format!("{{ {body} }}"))));
-            for (earlier, tasks) in tasks.iter().filter(|(earlier, _)| earlier.order < part.order) {
-                let numbers = tasks.numbered().map(|(number, _)| after_task(earlier, number));
-                arms.extend(numbers.map(|number| (number, format!("{{ {body} }}"))));
-            }
-            let todo = hole_body(part, &Hole { stub: None, ..hole.clone() })?;
-            let own_task = Tasks::of(part)?.of_hole(hole).unwrap_or_default();
-            arms.extend((1..own_task).map(|number| (after_task(part, number), format!("{{ {todo} }}"))));
+            holes.insert(&injection.id, (injection.number, hole_body(part, hole)?));
         }
     }
     let choice = |(path, arms): (String, Vec<_>)| {
-        let body = planted::choice(&planted::body(stamper, &path)?, &arms);
+        let mut body = planted::choice(&planted::body(stamper, &path)?, &arms);
+        if let Some((number, unwritten)) = holes.get(&path) {
+            body = format!("{{ if crate::planted::is_unwritten({number}) {{ {unwritten}\n}} else {body} }}");
+        }
         Ok((path, body))
     };
     planted::write(root, stamper, &arms.into_iter().map(choice).collect::<Result<_>>()?, "zoo", folder)

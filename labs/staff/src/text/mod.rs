@@ -2,7 +2,7 @@
 //! the unit tests (`promises`), and names no code that the tree lacks (`names`).
 
 mod names;
-mod promises;
+pub(crate) mod promises;
 mod stamped;
 
 use std::path::Path;

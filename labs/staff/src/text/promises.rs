@@ -100,7 +100,7 @@ fn text_of(place: &str, tree: &Stamped) -> Option<String> {
 }
 
 /// Returns the section of `page` whose heading has this anchor, with its subsections but without its hints.
-fn section(page: &str, anchor: &str) -> Option<String> {
+pub(crate) fn section(page: &str, anchor: &str) -> Option<String> {
     let depth = |line: &str| {
         line.split_once(' ').map(|(head, _)| head).filter(|head| head.starts_with("#")).map(str::len)
     };
