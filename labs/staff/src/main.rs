@@ -26,6 +26,9 @@ enum Command {
     CheckText,
     /// Run the checks of `make ci`.
     Ci,
+    /// Measure how many planted bugs the command of their task catches, and how many of their first reports lead
+    /// to the faulty function. Also check that correct solutions pass each task without the later ones.
+    Feedback(staff::feedback::FeedbackOptions),
 }
 
 fn main() -> ExitCode {
@@ -35,5 +38,6 @@ fn main() -> ExitCode {
         Command::Sample(what) => sample::run(root, what),
         Command::Ci => staff::checks::ci(root),
         Command::CheckText => staff::text::check(root),
+        Command::Feedback(options) => staff::feedback::run(root, &options),
     })
 }
