@@ -13,6 +13,11 @@ const CLOSE: &str = " -->";
 
 /// Returns `text` with every marker `<!-- generated: what -->` replaced by the generated content.
 pub fn expand_markers(root: &Path, text: &str) -> Result<String> {
+    let part = text.split_once(&format!("{OPEN}holes ")).and_then(|(_, rest)| rest.split_once(CLOSE));
+    let text = match part {
+        Some((id, _)) => &holes::expand(root, &Crates::find(root)?, Course::load(root)?.part(id)?, text)?,
+        None => text,
+    };
     let mut done = String::new();
     let mut rest = text;
     while let Some(at) = rest.find(OPEN) {
@@ -30,7 +35,6 @@ pub fn expand_markers(root: &Path, text: &str) -> Result<String> {
 
 fn generate(root: &Path, what: &str) -> Result<String> {
     match what.split_once(' ') {
-        Some(("holes", part)) => holes::table(root, &Crates::find(root)?, Course::load(root)?.part(part)?),
         Some(("file", path)) => Ok(generated_file(root, path)),
         Some(("summary", path)) => Ok(summary(&generated_file(root, path)).to_owned()),
         None if what == "rules" => rules::sections(root),

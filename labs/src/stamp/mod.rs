@@ -302,11 +302,8 @@ impl Stamper {
         for part in parts {
             let page = Path::new("docs/src").join(&part.handout);
             let Some(content) = files.get_mut(&page) else { continue };
-            let (text, mark) = (std::str::from_utf8(&content.bytes)?, holes::mark(&part.id));
-            if text.contains(&mark) {
-                let table = holes::table(&self.root, &self.crates, part)?;
-                content.bytes = text.replace(&mark, table.trim_end()).into_bytes();
-            }
+            let text = std::str::from_utf8(&content.bytes)?;
+            content.bytes = holes::expand(&self.root, &self.crates, part, text)?.into_bytes();
         }
         Ok(())
     }

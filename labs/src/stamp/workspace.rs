@@ -1,7 +1,7 @@
 //! Makes the Cargo workspace of a student tree small, so that editors and `cargo test` are quick in it.
 //!
 //! - The given crates lose their tests and development dependencies.
-//! - Cargo's commands select only the packages that have tests, unless they get `--workspace`.
+//! - Cargo's commands select only the students' crates and the graded tests by default.
 //! - The packages that grading does not need, such as the servers, move to a second workspace in
 //!   [`PROGRAMS`]. Their files stay where they are.
 
@@ -19,7 +19,7 @@ use crate::manifest::{Course, suite_manifest};
 const PROGRAMS: &str = "labs/programs";
 /// The folders of the packages that grade. With the test suites and their dependencies, they stay in the
 /// first workspace.
-const GRADERS: [&str; 3] = ["labs", "labs/grader", CARGO_TESTS];
+const GRADERS: [&str; 4] = ["labs", "labs/grader", CARGO_TESTS, "tests/scenarios"];
 /// The folder of the package that runs the graded tests under `cargo test`.
 const CARGO_TESTS: &str = "tests/graded";
 

@@ -92,6 +92,7 @@ fn run(root: &Path, course: &Course, name: &str, parts: &[&Part], options: &Opti
     }
     say(scorecard.failures(&graded, options).trim_end());
     say(total(&graded));
+    crate::progress::partial_run(root, course, parts, &graded)?.iter().for_each(say);
     graded.notes = home::check(root, &Part::suites(parts), true);
     notes::print_at_home(&graded.notes);
     graded.whole &= options.test.is_none() && options.seeds.is_none() && options.seed.is_none();

@@ -30,8 +30,18 @@ const GRADER: &[&str] = &[
     "guide",
 ];
 /// The steps that use the switchable build, or the list of its changes.
-const SWITCHABLE: &[&str] =
-    &["holes", "judges", "bugs", "checkpoints", "variants", "shrinking", "kill-matrix", "why"];
+const SWITCHABLE: &[&str] = &[
+    "holes",
+    "judges",
+    "bugs",
+    "checkpoints",
+    "variants",
+    "shrinking",
+    "kill-matrix",
+    "why",
+    "feedback",
+    "scenarios",
+];
 
 /// The first area that contains a file decides. Markdown files outside all areas are read by no step.
 const AREAS: &[Area] = &[

@@ -77,6 +77,11 @@ pub fn full(root: &Path) -> Result<Vec<Step>> {
     let mut steps = vec![make("course"), make("api"), make("check-macos")];
     steps.extend(["holes", "judges", "bugs"].map(|name| staff(name, &format!("selftest {name}"))));
     steps.extend([
+        staff("feedback", "feedback"),
+        Step::new(
+            "scenarios",
+            "cargo test --workspace --exclude book --test integration planted:: -- --ignored",
+        ),
         staff("checkpoints", "sample checkpoints"),
         staff("guided-trees", "sample trees"),
         staff("sealed-trees", "sample trees --sealed"),
