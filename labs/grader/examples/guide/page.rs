@@ -2,6 +2,7 @@
 //!
 //! A command is a line of an `sh` block, a line after `$ ` in a `console` block, or inline code that starts with a
 //! known program. The comment `<!-- not run: REASON -->` excuses the inline code or the block directly before it.
+//! A reason that starts with a command in backticks excuses only that command.
 
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
 
@@ -71,7 +72,7 @@ impl Page {
                 }
                 Event::Html(html) | Event::InlineHtml(html) => {
                     for command in &mut page.commands[first_excusable..] {
-                        command.not_run = command.not_run.take().or_else(|| reason(&html));
+                        command.not_run = command.not_run.take().or_else(|| reason(&html, &command.text));
                     }
                 }
                 _ => {}
@@ -117,10 +118,11 @@ fn is_file_name(code: &str) -> bool {
         && (has_extension || is_hidden || code.contains('/'))
 }
 
-/// Returns the reason in a comment `<!-- not run: REASON -->`.
-fn reason(html: &str) -> Option<String> {
+/// Returns the reason in a comment `<!-- not run: REASON -->`, unless it is about another command.
+fn reason(html: &str, command: &str) -> Option<String> {
     let reason = html.trim().strip_prefix("<!-- not run:")?.strip_suffix("-->")?.trim();
-    (!reason.is_empty()).then(|| reason.to_owned())
+    let applies = !reason.starts_with('`') || reason.starts_with(&format!("`{command}`"));
+    (applies && !reason.is_empty()).then(|| reason.to_owned())
 }
 
 #[cfg(test)]
@@ -141,7 +143,9 @@ See `.ci.yml`, `src/`, [`linked.rs`](x), `self.log` and `cargo: not found`.
 $ make f \\
 G=1   # a comment
 make output
+$ make j
 ```
+<!-- not run: `make j` is slow -->
 
 ```sh
 rsync h
@@ -158,7 +162,7 @@ rsync i
         let texts =
             |commands: Vec<&Command>| Vec::from_iter(commands.iter().map(|command| command.text.clone()));
         assert_eq!(texts(run), ["make a", "make c", "X=1 cargo d", "make z Z=3", "make e", "make f G=1"]);
-        assert_eq!(texts(excused), ["apt install b", "rsync h", "rsync i"]);
+        assert_eq!(texts(excused), ["apt install b", "make j", "rsync h", "rsync i"]);
         assert_eq!(page.files, [".ci.yml", "src/"]);
     }
 
