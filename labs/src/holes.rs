@@ -148,7 +148,8 @@ fn first_doc_sentence(item: &str) -> String {
     let text = first.join(" ").replace("[`", "`").replace("`]", "`").replace('|', "\\|");
     match text.split_once(". ") {
         Some((sentence, _)) => format!("{sentence}."),
-        None => text,
+        // A colon introduces a list, which the table leaves out.
+        None => text.strip_suffix(':').map_or(text.clone(), |sentence| format!("{sentence}.")),
     }
 }
 
