@@ -89,9 +89,9 @@ pub fn check_soft_and_hard_state(
     };
     ensure(settings, spoken, id, || {
         format!(
-            "The Ready's hard_state is {:?}, but the last reported hard state was {before:?} and the \
-             current one is {hard:?}",
-            ready.hard_state
+            "The Ready's hard_state is {:?}, but should be {:?}: the last reported one was {before:?}",
+            ready.hard_state,
+            changed.then_some(hard)
         )
     })?;
     handed.hard_state = hard;
@@ -102,9 +102,9 @@ pub fn check_soft_and_hard_state(
     };
     ensure(settings, spoken, id, || {
         format!(
-            "The Ready's soft_state is {:?}, but the last reported soft state was {known:?} and the current \
-             one is {soft:?}",
-            ready.soft_state
+            "The Ready's soft_state is {:?}, but should be {:?}: the last reported one was {known:?}",
+            ready.soft_state,
+            (soft != known).then_some(soft)
         )
     })?;
     handed.soft_state = Some(soft);

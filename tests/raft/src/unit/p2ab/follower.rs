@@ -224,7 +224,8 @@ pub fn conflicting_entries_are_replaced() -> Check {
         ensure!(
             REPLACES,
             peer.log() == ids(expected),
-            "a follower with the log {ours} received {sent}; its disk holds {seen}"
+            "a follower with the log {ours} received {sent}; its disk holds {seen}, but should hold {}",
+            describe_log(&ids(expected))
         );
         ensure!(
             REPLACES,
