@@ -34,7 +34,7 @@ pub fn expand(root: &Path, crates: &Crates, part: &Part, page: &str) -> Result<S
     if anchors.is_empty() || !sections.clone().take(anchors.len()).map(anchor).eq(anchors) {
         return Ok(format!("{before}{}{after}", table(root, crates, part)?.trim_end()));
     }
-    let mut text = format!("{before}Follow the sections in order.{rest}");
+    let mut text = format!("{before}Work in order.{rest}");
     for (number, task) in tasks.numbered() {
         let _ = write!(text, "\n## Task {number}: {}\n", task.title);
         for section in sections.by_ref().take(task.sections.len()) {
@@ -56,11 +56,8 @@ pub fn expand(root: &Path, crates: &Crates, part: &Part, page: &str) -> Result<S
             |hole: &&Hole| !task.sections.iter().any(|own| hole.handout.ends_with(&format!("#{own}")));
         let mut others = holes_of(part, task).filter(is_elsewhere).peekable();
         if others.peek().is_some() {
-            let _ = write!(
-                text,
-                "\nThis task includes functions of other sections:\n\n{}",
-                table_of(root, crates, part, others)?
-            );
+            let _ =
+                write!(text, "\nFrom other sections, write:\n\n{}", table_of(root, crates, part, others)?);
         }
         let _ = write!(text, "\n**Run** `{}`.\n", tasks::command(part, number));
     }
