@@ -256,13 +256,16 @@ fn parse_date(numbers: &[Token<'_>], month: Option<i8>, order: Option<DateOrder>
         ([first, second, year], None) if is_year(year) || is_short_year(year) => {
             let has_dots = second.separator.starts_with('.');
             match (small(first)?, small(second)?, order) {
+                // The other dates of the file would be misread.
+                (13.., _, Some(DateOrder::MonthDay)) | (_, 13.., Some(DateOrder::DayMonth)) if !has_dots => {
+                    bail!("its day and month contradict `date_order` in policy.toml")
+                }
                 (month, day, _) if day > 12 => (year, month, day),
                 (_, _, None) if !is_year(year) => bail!("it needs a year with four digits, or {SET_ORDER}"),
-                (day, month, _) if day > 12 || day == month => (year, month, day),
+                (day, month, _) if has_dots || day > 12 || day == month => (year, month, day),
                 (day, month, Some(DateOrder::DayMonth)) | (month, day, Some(DateOrder::MonthDay)) => {
                     (year, month, day)
                 }
-                (day, month, None) if has_dots => (year, month, day),
                 _ => bail!("either the day or the month may come first, so it needs {SET_ORDER}"),
             }
         }
@@ -366,6 +369,13 @@ mod tests {
             let error = format!("{:#}", Time::parse_deadline(text, None).unwrap_err());
             assert!(error.contains(cause) && error.contains(text), "{error}");
         }
+    }
+
+    #[test]
+    fn the_date_order_does_not_overrule_a_clear_date() {
+        let parse = |text| Time::parse_deadline(text, Some(DateOrder::MonthDay));
+        assert_eq!(parse("06.10.2026").unwrap(), parse("10/6/2026").unwrap());
+        assert!(format!("{:#}", parse("20/10/2026").unwrap_err()).contains("contradict"));
     }
 
     #[test]

@@ -44,11 +44,13 @@ impl Worksheet {
         let (header, rows) =
             table::split_header_and_rows(text, |row, _| usize::from(time_column(row).is_some()))?;
         let (column, mut sheet) = (time_column(&header)?, Worksheet::default());
+        let (identifier, full_name) =
+            (find_column(&header, "identifier").unwrap_or(0), find_column(&header, "fullname"));
         for row in &rows {
             let time = Time::parse(row.cell(column)).ok();
             // The group and the status are between the participant and the time.
             sheet.groups.extend((2..column).map(|n| (simplified(row.cell(n)), time)));
-            let Some(id) = participant_number(row.cell(0)).map(str::to_owned) else { continue };
+            let Some(id) = participant_number(row.cell(identifier)).map(str::to_owned) else { continue };
             sheet.people.insert(id.clone(), time);
             let mut columns = (1..column).chain(find_column(&header, "status"));
             let Some((status, date)) = columns.find_map(|n| Some((n, extension_date(row.cell(n))?))) else {
@@ -56,9 +58,12 @@ impl Worksheet {
             };
             let due = Time::parse(date).or_else(|_| Time::parse_deadline(date, None)).ok();
             // An anonymous worksheet has neither a name nor an address.
-            let name = if status > 1 { row.cell(1).to_owned() } else { String::new() };
-            let email =
-                row.cells[..status].iter().find(|cell| cell.contains('@')).cloned().unwrap_or_default();
+            let name = full_name.or((status > 1).then_some(1)).map_or("", |n| row.cell(n)).to_owned();
+            let email = row.cells[..status.max(identifier)]
+                .iter()
+                .find(|cell| cell.contains('@'))
+                .cloned()
+                .unwrap_or_default();
             let student = Submitter { name, id: id.clone(), email, ..Submitter::default() };
             sheet.grants.insert(id, Grant { due, is_certain: due.is_some(), student });
         }
