@@ -136,6 +136,8 @@ step_grades() {
   for file in grades.csv alice.json class.toml; do
     [ ! -e "$work/grades/$file" ] || cp "$work/grades/$file" "$out/grades"
   done
+  # This file is not signed, and names the folder of the submission on this machine.
+  [ ! -e "$work/grades/class.toml" ] || sed "s|$cache||" "$work/grades/class.toml" >"$out/grades/class.toml"
 }
 
 # command_names PROGRAM [SUBCOMMAND...]: prints the flags, variables and subcommands that the help lists.

@@ -175,3 +175,14 @@ fn clean_cell(cell: &str) -> String {
     let cell = cell.strip_prefix('\'').filter(|rest| rest.parse::<u64>().is_ok()).unwrap_or(cell);
     cell.split([' ', '\u{a0}']).filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
 }
+
+/// Returns the text of `file`, unless it cannot be a table.
+pub(crate) fn read_quietly(file: &Path) -> Option<String> {
+    file.metadata().ok().filter(|about| about.is_file() && about.len() <= BYTES_MAX)?;
+    Some(decode(&std::fs::read(file).ok()?).ok()?.0)
+}
+
+/// Returns the position of the column whose [`simplified`] title is `title`.
+pub(crate) fn find_column(header: &Row, title: &str) -> Option<usize> {
+    header.cells.iter().position(|cell| simplified(cell) == title)
+}

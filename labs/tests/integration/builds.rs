@@ -77,8 +77,10 @@ fn only_a_release_depends_on_the_repository() {
 fn compiler_commands(root: &TempDir, profile: &str) -> Vec<String> {
     let preferences =
         "CARGO_PROFILE_RELEASE_PANIC=abort CARGO_PROFILE_RELEASE_STRIP=true CARGO_PROFILE_RELEASE_LTO=true";
-    let output =
-        run(root, &format!("rm -rf target; {preferences} cargo build -v --lib --profile {profile} 2>&1"));
+    let output = run(
+        root,
+        &format!("rm -rf target; {preferences} cargo build -v -p show --lib --profile {profile} 2>&1"),
+    );
     output.lines().filter(|line| line.contains("Running `")).map(str::to_owned).collect()
 }
 
@@ -95,7 +97,7 @@ fn no_profile_strips_a_procedural_macro() {
     for profile in ["dev", "test", "quick", "soak", "release"] {
         let mut macros = compiler_commands(&root, profile);
         macros.retain(|line| line.contains("--crate-type proc-macro"));
-        assert!(macros.len() >= 2, "{macros:#?}");
+        assert_eq!(macros.len(), 2, "{macros:#?}");
         assert!(macros.iter().all(|line| !line.contains("strip=")), "{profile}: {macros:#?}");
     }
 }

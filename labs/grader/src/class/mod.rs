@@ -8,6 +8,7 @@
 //! | `policy` | reads the instructor's deadlines, extensions, overrides and corrections |
 //! | `attempts` | orders a student's submissions in time |
 //! | `owners` | assigns submissions to students |
+//! | `roster_change` | keeps those assignments when the roster is replaced |
 //! | `choice` | chooses the submission that counts |
 //! | `schedule` | finds each student's deadlines, and counts late days |
 //! | `cells` | computes the raw points, the penalty and the result of each part |
@@ -28,6 +29,7 @@ pub mod ledger;
 mod owners;
 pub mod page;
 mod policy;
+mod roster_change;
 mod schedule;
 pub mod scores;
 

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::worksheet::Worksheet;
 use super::{Download, Submitter};
-use crate::table::{self, Row, simplified};
+use crate::table::{self, Row, find_column, read_quietly};
 use crate::time::Time;
 
 impl Download {
@@ -65,16 +65,6 @@ impl Download {
             details.earlier_times = rows.iter().filter_map(time_of).filter(is_earlier).collect();
         }
     }
-}
-
-/// Returns the text of `file`, unless it cannot be a table.
-pub fn read_quietly(file: &Path) -> Option<String> {
-    file.metadata().ok().filter(|about| about.is_file() && about.len() <= table::BYTES_MAX)?;
-    Some(table::decode(&std::fs::read(file).ok()?).ok()?.0)
-}
-
-pub fn find_column(header: &Row, title: &str) -> Option<usize> {
-    header.cells.iter().position(|cell| simplified(cell) == title)
 }
 
 /// Returns the commit that is checked out in the clone at `folder`. Git itself is not run in a student's

@@ -6,9 +6,8 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::names::participant_number;
-use super::tables::{find_column, read_quietly};
 use super::{Origin, Platform, Submitter};
-use crate::table::{self, Row, simplified};
+use crate::table::{self, Row, find_column, read_quietly, simplified};
 use crate::time::Time;
 
 /// The grading worksheet of one assignment.
