@@ -7,7 +7,7 @@ use scenarios::*;
 /// Checks that `test` fails, and that its report contains `expected` and names the line of this call.
 #[track_caller]
 fn assert_fails(expected: &str, test: fn()) {
-    let report = harness::panics::catch(test).unwrap_err().message;
+    let report = harness::panics::catch(test).expect_err("the scenario must fail").message;
     let report = report.split_whitespace().collect::<Vec<_>>().join(" ");
     let place = format!("steps.rs:{}: ", std::panic::Location::caller().line());
     assert!(report.contains(expected) && report.contains(&place), "{report}");
