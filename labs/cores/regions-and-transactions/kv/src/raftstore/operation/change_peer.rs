@@ -1,0 +1,210 @@
+//! Membership changes: adding, promoting or removing one peer at a time.
+//!
+//! # Propose
+//! The leader wraps the command in a conf change entry ([`Peer::propose_change_peer`]). Raft allows only one
+//! such entry to be pending.
+//!
+//! # Apply
+//! The region gets its new members and the next `conf_ver` ([`Apply::exec_change_peer`]). A peer that applies
+//! its own removal applies no later entries.
+//!
+//! # After apply
+//! Raft switches to the new members ([`Peer::on_ready_change_peer`]). An added peer does not exist yet: its
+//! store creates it when the leader's first heartbeat arrives ([`super::create`]), and a snapshot follows. A
+//! removed peer destroys itself ([`super::destroy`]).
+
+use std::sync::Arc;
+
+use proto::eraftpb::{ConfChange, ConfChangeType};
+use proto::metapb::{self, Region};
+use proto::raft_cmdpb::{AdminCmdType, AdminResponse, ChangePeerResponse};
+
+use crate::raftstore::apply::{Apply, ApplyContext};
+use crate::raftstore::cmd_resp;
+use crate::raftstore::command::{ChangePeer, Command};
+use crate::raftstore::context::StoreContext;
+use crate::raftstore::error::{Error, Result};
+use crate::raftstore::meta::region::{describe_peers, find_peer, find_peer_by_id};
+use crate::raftstore::msg::{Callback, ExecResult, Proposal};
+use crate::raftstore::peer::Peer;
+
+/// Returns the region that results from applying `change` to `region`.
+///
+/// The result has the new members and the next `conf_ver`, and is otherwise unchanged. The type of the change
+/// determines whether the peer is a voter or a learner; the role in `change.peer` is ignored. The order of
+/// the peers must be the same on all replicas, because a split assigns the new peer ids by position.
+///
+/// # Errors
+/// The errors of [`check_change`].
+pub fn changed_region(region: &Region, change: ChangePeer) -> Result<Region> {
+    check_change(region, change)?;
+    let metapb::Peer { id, store_id, .. } = change.peer;
+    let mut region = region.clone();
+    match change.change_type {
+        ConfChangeType::RemoveNode => region.peers.retain(|peer| peer.id != id),
+        ConfChangeType::AddLearnerNode => region.peers.push(metapb::Peer::learner(id, store_id)),
+        ConfChangeType::AddNode => match region.peers.iter_mut().find(|peer| peer.id == id) {
+            Some(learner) => learner.set_role(metapb::PeerRole::Voter),
+            None => region.peers.push(metapb::Peer::voter(id, store_id)),
+        },
+    }
+    region.region_epoch.get_or_insert_default().conf_ver += 1;
+    Ok(region)
+}
+
+/// Checks that `change` is a valid membership change for `region`.
+///
+/// A valid change alters the membership, and preserves these rules:
+/// - A peer id always refers to the same store.
+/// - A store has at most one peer of the region.
+/// - A voter is never demoted to a learner.
+/// - The region has at least one voter.
+///
+/// # Errors
+/// `Invalid` if the change would have no effect or would break one of the rules.
+pub fn check_change(region: &Region, change: ChangePeer) -> Result<()> {
+    use ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
+    let metapb::Peer { id, store_id, .. } = change.peer;
+    let has_other_voter = region.peers.iter().any(|peer| peer.id != id && !peer.is_learner());
+    let problem = match (change.change_type, find_peer_by_id(region, id)) {
+        (_, Some(known)) if known.store_id != store_id => "the peer is on another store",
+        (RemoveNode, None) => "the peer is not a member",
+        (RemoveNode, Some(_)) if !has_other_voter => "no voter would remain",
+        (_, None) if find_peer(region, store_id).is_some() => "the store already has a peer of the region",
+        (AddNode, Some(known)) if !known.is_learner() => "the peer is already a voter",
+        (AddLearnerNode, Some(_)) => "the peer is already a member",
+        _ => return Ok(()),
+    };
+    Err(Error::Invalid(format!(
+        "{:?} of peer {id} on store {store_id} is invalid for region {} ({}): {problem}",
+        change.change_type,
+        region.id,
+        describe_peers(region)
+    )))
+}
+
+/// Converts `change` to Raft's form, with an empty context.
+fn to_conf_change(change: ChangePeer) -> ConfChange {
+    ConfChange { change_type: change.change_type.into(), node_id: change.peer.id, ..ConfChange::default() }
+}
+
+impl Peer {
+    /// Proposes a membership change to Raft, or rejects it.
+    ///
+    /// The entry must be a `ConfChange`, so that Raft recognizes it as a membership change. It carries the
+    /// type of the change, the peer's id, and the encoded `command` as its `context`.
+    ///
+    /// `callback` is called exactly once. If the change is invalid, would make the region unavailable at the
+    /// moment, or is rejected by Raft, the callback gets the error immediately and nothing is appended to the
+    /// log. Otherwise it is called when the outcome of the entry is known.
+    pub fn propose_change_peer(&mut self, command: &Command, change: ChangePeer, callback: Callback) {
+        if let Err(error) = self.check_goes_on(change) {
+            return self.refuse(callback, &error);
+        }
+        let conf_change = ConfChange { context: command.encode().into(), ..to_conf_change(change) };
+        if let Err(error) = self.raft_group.propose_conf_change(&conf_change) {
+            return self.refuse(callback, &self.proposal_refused(error));
+        }
+        let (index, term) = (self.raft_group.last_index(), self.term());
+        self.apply_proposals.push(Proposal { index, term, callback });
+    }
+
+    /// Checks that the membership change `change` is valid, and that the region would stay available after
+    /// it. May start a leader transfer.
+    ///
+    /// # Errors
+    /// Returns the errors of [`changed_region`] for an invalid change. Returns `ServerIsBusy` in three cases:
+    ///
+    /// - The change promotes a learner that lags far behind.
+    /// - So many of the new voters need a snapshot that the others are not a majority. This check is skipped
+    ///   if the region has a single voter now.
+    /// - The change removes this leader, and leaves only one voter. This function then starts a leader
+    ///   transfer to that voter.
+    ///
+    /// The last case prevents a deadlock. The leader could be gone before the other voter learns that the
+    /// removal is committed. That voter would then wait forever for the removed leader's vote.
+    fn check_goes_on(&mut self, change: ChangePeer) -> Result<()> {
+        let after = changed_region(self.region(), change)?;
+        let voters: Vec<u64> =
+            after.peers.iter().filter(|peer| !peer.is_learner()).map(|peer| peer.id).collect();
+        if change.change_type == ConfChangeType::RemoveNode
+            && change.peer.id == self.peer_id()
+            && let [heir] = voters[..]
+        {
+            self.raft_group.transfer_leader(heir);
+            return Err(Error::ServerIsBusy(format!(
+                "the leader cannot remove itself yet, and is first transferring leadership to peer {heir}: \
+                 retry at the new leader"
+            )));
+        }
+        let is_promoted = change.change_type == ConfChangeType::AddNode
+            && find_peer_by_id(self.region(), change.peer.id).is_some_and(metapb::Peer::is_learner);
+        let held = self.raft_group.progress(change.peer.id).map_or(0, |progress| progress.matched);
+        if is_promoted && self.catching_up.is_far_behind(held) {
+            return Err(Error::ServerIsBusy(format!(
+                "peer {} is too far behind to become a voter, and would delay commits: retry when it has \
+                 caught up",
+                change.peer.id
+            )));
+        }
+        let is_alone = self.raft_group.conf_state().voters.len() == 1;
+        let matched = |id: &u64| self.raft_group.progress(*id).map_or(0, |progress| progress.matched);
+        let truncated = self.get_store().truncated_index();
+        let keep_up = voters.iter().filter(|id| matched(id) >= truncated).count();
+        if is_alone || keep_up > voters.len() / 2 {
+            return Ok(());
+        }
+        Err(Error::ServerIsBusy(format!(
+            "only {keep_up} of {} voters would be up to date after the membership change, which is not a \
+             majority: retry when the others have caught up",
+            voters.len()
+        )))
+    }
+
+    /// Updates the state in memory after the apply FSM has persisted a membership change. `index` is the
+    /// index of its entry, and `region` is the result of the change.
+    ///
+    /// Afterwards:
+    /// - Raft uses the new members for elections and commits.
+    /// - This peer and the rest of the store see `region`.
+    /// - This peer no longer redirects clients to a removed peer.
+    /// - If this peer was removed, it will destroy itself once it has sent its remaining messages.
+    pub fn on_ready_change_peer(
+        &mut self,
+        ctx: &StoreContext,
+        index: u64,
+        change: ChangePeer,
+        region: Arc<Region>,
+    ) {
+        // Raft goes first: a removed leader steps down, and `set_region` publishes the leader.
+        self.raft_group.apply_conf_change(index, &to_conf_change(change));
+        self.set_region(ctx, region);
+        if change.change_type == ConfChangeType::RemoveNode {
+            self.peer_cache.remove(change.peer.id);
+            if change.peer.id == self.peer_id() {
+                self.mark_pending_remove();
+            }
+        }
+    }
+}
+
+impl Apply {
+    /// Applies a committed membership change to the region.
+    ///
+    /// The new region becomes durable together with the applied index. The peer FSM then receives the change,
+    /// the new region and the index of this entry. Returns a `ChangePeer` response that contains the new
+    /// region.
+    ///
+    /// # Errors
+    /// The errors of [`changed_region`]. Nothing changes in that case. All replicas have the same region at
+    /// this index, so they all reject the entry.
+    pub fn exec_change_peer(&mut self, ctx: &mut ApplyContext, change: ChangePeer) -> Result<AdminResponse> {
+        let region = Arc::new(changed_region(self.region(), change)?);
+        let change_peer = Some(ChangePeerResponse { region: Some(Region::clone(&region)) });
+        self.set_region(ctx, Arc::clone(&region));
+        // The applied index advances only after the entry has been executed.
+        let index = self.applied_index() + 1;
+        self.push_exec_result(ExecResult::ChangePeer { index, change, region });
+        Ok(AdminResponse { change_peer, ..cmd_resp::empty_admin(AdminCmdType::ChangePeer) })
+    }
+}
