@@ -3,6 +3,7 @@
 //! points.
 
 use std::path::Path;
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
@@ -15,6 +16,8 @@ use labs::stamp::{Open, Stamper, tree};
 const CORES: &str = "labs/cores";
 /// The name of the file that describes an alternative solution, in that implementation's folder.
 const ABOUT: &str = "core.toml";
+/// The name of the optional file with the solver's edits to the starter code.
+const PATCH: &str = "solution.patch";
 
 /// The name that selects the check of the open level with the reference solution's files in it.
 pub const REFERENCE: &str = "reference";
@@ -122,13 +125,19 @@ fn check_core(tree: &Examined<'_>, name: &str, parts: &[String], guided: &Stampe
     let solved = tested.iter().filter(|part| !about.parts.contains(part)).cloned().collect();
     stamper.stamp(&Open::AllBut(solved), out, true)?;
     copy_files_over(&folder, out)?;
+    if folder.join(PATCH).exists() {
+        // Inside a repository, git would resolve the patch's paths from that repository's top folder.
+        let mut git = Command::new("git");
+        git.arg("apply").arg(folder.join(PATCH)).current_dir(out).env("GIT_DIR", "/dev/null");
+        ensure!(git.status()?.success(), "the starter code has changed: update {CORES}/{name}/{PATCH}");
+    }
     let tree = Examined { name: &format!("core `{name}`"), stamper, ..*tree };
     examine_some(&tree, |part| tested.contains(&part.id).then_some(true))
 }
 
 /// Copies the files of the folder `from` into the folder `to`.
 fn copy_files_over(from: &Path, to: &Path) -> Result<()> {
-    for (name, content) in tree::files(from, &[ABOUT.into()])? {
+    for (name, content) in tree::files(from, &[ABOUT.into(), PATCH.into()])? {
         let path = to.join(name);
         std::fs::create_dir_all(path.parent().unwrap_or(to))?;
         std::fs::write(path, content.bytes)?;
