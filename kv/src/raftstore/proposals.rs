@@ -7,6 +7,7 @@
 //!
 //! | what is applied | a proposal at the same index | a proposal at a higher index |
 //! |---|---|---|
+//! | an entry of an earlier term | keeps waiting | keeps waiting |
 //! | an entry of the proposal's term | gets the entry's result | keeps waiting |
 //! | an entry of a later term | was overwritten: `StaleCommand` | was overwritten: `StaleCommand` |
 //! | a snapshot that replaces the log | has an unknown outcome | keeps waiting |
