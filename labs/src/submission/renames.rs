@@ -59,8 +59,8 @@ fn text_of<'a>(files: &'a Files, file: &Path) -> Option<&'a str> {
     std::str::from_utf8(&files.get(file)?.bytes).ok()
 }
 
-/// Returns the listed renames between two versions of `file`. A name that was already gone from the `old` version is
-/// the student's own.
+/// Returns the listed renames between two versions of `file`. A name that was already gone from the `old`
+/// version is the student's own.
 fn listed(file: &Path, old: &str, new: &str) -> Renames<'static> {
     let (old, new) = (names(old), names(new));
     let all = LIST.get(file).into_iter().flatten().map(|(from, to)| (from.as_str(), to.as_str()));
@@ -82,8 +82,8 @@ fn tokens(mut text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Returns the tokens in the code of `text`. The one after `as` does not count, because an old name may remain as an
-/// alias.
+/// Returns the tokens in the code of `text`. The one after `as` does not count, because an old name may
+/// remain as an alias.
 fn names(text: &str) -> BTreeSet<&str> {
     let lines = text.lines().map(|line| line.split_once("//").map_or(line, |(code, _)| code));
     let code = Vec::from_iter(lines.flat_map(tokens).filter(|token| !token.trim().is_empty()));
