@@ -9,6 +9,7 @@
 //! fjall also frees disk space only as a side effect of later writes. The [`Compactor`] frees it without
 //! them. Both use fjall's hidden API; the module `backpressure` lists the duties that come with it.
 
+mod arena;
 mod backpressure;
 mod compactor;
 mod files;
@@ -31,6 +32,7 @@ use bytes::Bytes;
 use fjall::config::PartitioningPolicy;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable, SeqNo};
 
+use self::arena::Arena;
 use self::backpressure::ENTRY_OVERHEAD_BYTES;
 use self::table_files::PinnedTables;
 use self::versions::Versions;
@@ -85,6 +87,7 @@ struct EngineInner {
     failure: OnceLock<String>,
     /// The size at which a memtable is sealed, from [`FjallOptions`].
     memtable_bytes: u64,
+    arenas: [Mutex<Arena>; Cf::ALL.len()],
     /// One lock per column family, taken in the order of [`Cf::ALL`]. A writer holds the locks of its batch's
     /// column families from its backpressure check (`throttle`) to the end of the commit.
     cf_locks: [Mutex<()>; Cf::ALL.len()],
@@ -153,6 +156,7 @@ impl EngineInner {
             db,
             failure: OnceLock::new(),
             memtable_bytes: options.memtable_bytes,
+            arenas: Default::default(),
             cf_locks: Default::default(),
             commit_lock: Mutex::default(),
             sync_lock: Mutex::default(),
@@ -290,13 +294,14 @@ impl Engine for FjallEngine {
         // Copy the keys and values. A `Bytes` may be a slice of a larger buffer, such as the block that a key
         // was read from, and would keep that buffer in memory until the memtable is flushed.
         for op in batch.ops() {
+            let mut arena = self.0.arenas[op.cf() as usize].lock().unwrap_or_else(PoisonError::into_inner);
             let bytes = match op {
                 Op::Put { cf, key, value } => {
-                    written.insert(self.0.keyspace(*cf)?, &key[..], &value[..]);
+                    written.insert(self.0.keyspace(*cf)?, arena.copy(key), arena.copy(value));
                     key.len() + value.len()
                 }
                 Op::Delete { cf, key } => {
-                    written.remove(self.0.keyspace(*cf)?, &key[..]);
+                    written.remove(self.0.keyspace(*cf)?, arena.copy(key));
                     key.len()
                 }
             };

@@ -9,6 +9,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::watchdog::watch;
 
+/// The number of bytes after which a growing file is synced.
+const SYNC_INTERVAL_BYTES: usize = 2 << 20;
+
 /// A directory of files, each of which is written once and sequentially.
 ///
 /// A power loss may undo:
@@ -78,7 +81,7 @@ impl RealFiles {
 impl SnapFiles for RealFiles {
     fn create(&self, name: &str) -> io::Result<Box<dyn SnapFile>> {
         let _watched = watch();
-        Ok(Box::new(File::create(self.dir.join(name))?))
+        Ok(Box::new(PacedFile { file: File::create(self.dir.join(name))?, unsynced_bytes: 0 }))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn Read + Send>> {
@@ -129,6 +132,32 @@ impl SnapFile for File {
     fn sync(&mut self) -> io::Result<()> {
         let _watched = watch();
         self.sync_all()
+    }
+}
+
+/// A file that is synced while it grows. One fsync of a whole snapshot could occupy a slow disk for so long
+/// that the [watchdog](crate::watchdog) takes it for a hang. This way, each [`SYNC_INTERVAL_BYTES`] count as
+/// progress.
+struct PacedFile {
+    file: File,
+    unsynced_bytes: usize,
+}
+
+impl SnapFile for PacedFile {
+    fn append(&mut self, data: &[u8]) -> io::Result<()> {
+        for chunk in data.chunks(SYNC_INTERVAL_BYTES) {
+            self.file.append(chunk)?;
+            self.unsynced_bytes += chunk.len();
+            if self.unsynced_bytes >= SYNC_INTERVAL_BYTES {
+                self.sync()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn sync(&mut self) -> io::Result<()> {
+        self.unsynced_bytes = 0;
+        self.file.sync()
     }
 }
 

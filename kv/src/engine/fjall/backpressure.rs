@@ -54,10 +54,7 @@ impl EngineInner {
     pub(super) fn throttle(&self, keyspace: &Keyspace, batch_bytes: u64) -> Result<()> {
         loop {
             let (runs, sealed) = (keyspace.tree.l0_run_count(), keyspace.sealed_memtable_count());
-            let memtable = keyspace.tree.active_memtable();
-            let bytes = memtable.size() + memtable.len() as u64 * ENTRY_OVERHEAD_BYTES + batch_bytes;
-            let is_full = !memtable.is_empty() && bytes >= self.memtable_bytes;
-            drop(memtable);
+            let is_full = self.would_overflow(keyspace, batch_bytes);
             // Allowing only one sealed memtable uses less memory and shortens stalls, but creates twice as
             // many files.
             let sealed_max = if runs < LEVEL_0_RUNS_MAX / 2 { 1 } else { SEALED_MEMTABLES_MAX };
@@ -79,6 +76,13 @@ impl EngineInner {
             self.prepare_flush(keyspace, batch_bytes, 0)?;
         }
         Ok(())
+    }
+
+    /// Returns whether the memtable of `keyspace` must be sealed before it takes a batch of `batch_bytes`.
+    pub(super) fn would_overflow(&self, keyspace: &Keyspace, batch_bytes: u64) -> bool {
+        let memtable = keyspace.tree.active_memtable();
+        let bytes = memtable.size() + memtable.len() as u64 * ENTRY_OVERHEAD_BYTES + batch_bytes;
+        !memtable.is_empty() && bytes >= self.memtable_bytes
     }
 
     /// Seals the memtable of `keyspace`, and hands it to fjall's thread. If the merge that this thread would

@@ -12,8 +12,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use fjall::{AbstractTree as _, Keyspace, SeqNo};
-use lsm_tree::{Table, TableId};
+use fjall::{AbstractTree as _, Keyspace, SeqNo, Slice};
+use lsm_tree::{KeyRange, Table, TableId};
 
 use super::files::{JOURNAL_ROTATION_BYTES, JournalSizes, PADDING_BYTES};
 use super::garbage::{Overlap, Samples, tables_of};
@@ -31,6 +31,8 @@ const IDLE_BYTES_MAX: u64 = 32 << 10;
 /// The number of bytes of new table files that one compaction pass reads per column family to estimate their
 /// garbage. A forced pass has no such limit.
 const SAMPLED_BYTES_MAX: u64 = 1 << 30;
+/// The bytes of live entries that are rewritten in one batch, for which the database's other writers wait.
+const BATCH_BYTES: u64 = 1 << 20;
 
 /// The settings for one run of a [`Compactor`]: which key ranges it compacts, and how much memory and disk
 /// space it may use.
@@ -39,8 +41,8 @@ const SAMPLED_BYTES_MAX: u64 = 1 << 30;
 pub struct CompactionPolicy {
     /// The percentage of deleted and overwritten data at or above which a key range is compacted.
     pub garbage_percent: u64,
-    /// The maximum size of the live entries that are rewritten to compact one key range, in bytes. They are
-    /// held in memory, and the column family's writers wait while they are written.
+    /// The maximum size of the live entries that are rewritten to compact one key range, in bytes. Their keys
+    /// are held in memory.
     pub step_bytes_max: u64,
     /// The disk space that must stay free while a key range is compacted, in bytes.
     pub free_bytes_min: u64,
@@ -379,7 +381,15 @@ impl Pass<'_> {
         };
         let ids: Vec<TableId> = overlap.inside.iter().map(Table::id).collect();
         let (deleted_bytes, rewritten_bytes) = (overlap.bytes(), live.bytes);
-        if !self.can_rewrite(keyspace, rewritten_bytes)? || !self.inner.delete_tables(cf, overlap, live)? {
+        let range = overlap.range.clone();
+        // These handles would keep the files that a merge replaces during the rewrite.
+        drop((overlap, tables));
+        // If the tables remain after the rewrite, the next pass finds only garbage in them.
+        if !(self.can_rewrite(keyspace, rewritten_bytes)?
+            && self.rewrite(cf, &range, &live.entries)?
+            && self.run_due_merges(keyspace)?
+            && self.inner.delete_tables(cf, &range, &ids)?)
+        {
             return Ok(());
         }
         cf_garbage.tables.retain(|id, _| !ids.contains(id));
@@ -391,6 +401,28 @@ impl Pass<'_> {
             self.flush(cf)?;
         }
         Ok(())
+    }
+
+    /// Calls [`EngineInner::rewrite`] for one batch of `entries` after another. Returns `false` if it has to
+    /// stop early.
+    fn rewrite(&mut self, cf: Cf, range: &KeyRange, entries: &[(Slice, u64)]) -> Result<bool> {
+        let (keyspace, bytes_max) =
+            (self.inner.keyspace(cf)?, BATCH_BYTES.min(self.inner.memtable_bytes / 8));
+        let mut total = 0;
+        let ends_batch = |(_, bytes): &(Slice, u64)| {
+            total = total % bytes_max.max(1) + bytes;
+            total >= bytes_max
+        };
+        for batch in entries.split_inclusive(ends_batch) {
+            // A flush by fjall's thread would be followed by a merge, to which this pass would have to give
+            // way.
+            let has_room = !self.inner.would_overflow(keyspace, 2 * bytes_max) || self.flush(cf)?;
+            if !has_room || !(self.should_continue)() {
+                return Ok(false);
+            }
+            self.inner.rewrite(cf, range, batch)?;
+        }
+        Ok(true)
     }
 
     /// Returns whether the disk has space to write `bytes` of live entries again, and to merge them later.

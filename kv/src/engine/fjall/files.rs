@@ -7,11 +7,11 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::MutexGuard;
 
-use fjall::{AbstractTree as _, Keyspace, OwnedWriteBatch, PersistMode, SeqNo, Slice};
-use lsm_tree::Table;
+use fjall::{AbstractTree as _, Keyspace, OwnedWriteBatch, PersistMode, Slice};
+use lsm_tree::{KeyRange, Table, TableId};
 
 use super::backpressure::LEVEL_0_RUNS_MAX;
-use super::garbage::{LiveEntries, Overlap, tables_of};
+use super::garbage::{Overlap, tables_of};
 use super::{EngineInner, convert_io_error, merges};
 use crate::engine::{Cf, Error, KEY_BYTES_MAX, Result};
 
@@ -135,12 +135,30 @@ impl EngineInner {
         self.delete_obsolete_tables()
     }
 
-    /// Frees disk space by deleting the table files that lie entirely within the key range of `overlap`.
-    /// `live` holds the entries of those files that reads still need. They are written to the database again
-    /// before the files are deleted.
+    /// Sets the keys of `entries` to their current values, which turns their older entries into garbage. The
+    /// keys are in `range`, and each comes with its size in bytes. The writers of `cf` wait for this, so the
+    /// list must be short.
+    pub(super) fn rewrite(&self, cf: Cf, range: &KeyRange, entries: &[(Slice, u64)]) -> Result<()> {
+        let keyspace = self.keyspace(cf)?;
+        let writers = self.lock_cf(cf)?;
+        self.throttle(keyspace, entries.iter().map(|(_, bytes)| bytes).sum())?;
+        let mut batch = self.db.batch().durability(Some(PersistMode::Buffer));
+        // With a key beyond `range`, the table that gets this batch is not among those that the range
+        // contains.
+        for key in entries.iter().map(|(key, _)| key.clone()).chain([key_after(range.max())]) {
+            let value = self.poison_if_failed(keyspace.get(&key))?;
+            set(&mut batch, keyspace, key, value);
+        }
+        self.commit(batch)?;
+        drop(writers);
+        // A sync blocks all writers too, so the journal must not collect many batches.
+        self.sync()
+    }
+
+    /// Deletes the table files `ids`, which hold only garbage.
     ///
-    /// Returns `false`, and changes nothing, if the set of table files has changed since `live` was
-    /// collected, or may be about to change.
+    /// Returns `false`, and changes nothing, unless these are exactly the tables that lie entirely within
+    /// `range`, and that is not about to change.
     ///
     /// # Concurrency
     /// Files are deleted by key range. A file that appeared in the range after the check would be deleted by
@@ -148,20 +166,11 @@ impl EngineInner {
     /// - A flush. This function holds the flush lock, so none can run.
     /// - A merge. This function checks that none is running or due. A merge becomes due only when the set of
     ///   files changes, so none can start later.
-    ///
-    /// The function also holds the column family's lock. Otherwise an old value from `live` could overwrite a
-    /// concurrent write of the same key.
-    ///
-    /// # Crash
-    /// The journal is synced before the tables are deleted, so the rewritten entries survive a crash. An
-    /// entry of `live` is not rewritten if the memtable has a newer write of its key. The same sync makes
-    /// that newer write durable.
-    pub(super) fn delete_tables(&self, cf: Cf, overlap: Overlap, live: LiveEntries) -> Result<bool> {
+    pub(super) fn delete_tables(&self, cf: Cf, range: &KeyRange, ids: &[TableId]) -> Result<bool> {
         let keyspace = self.keyspace(cf)?;
         let tree = &keyspace.tree;
         let _writers = self.lock_cf(cf)?;
         let _flushes = tree.get_flush_lock();
-        let memtable = tree.active_memtable();
         // With more sealed memtables or runs, fjall could stall the commit.
         if tree.sealed_memtable_count() > 1
             || tree.l0_run_count() >= LEVEL_0_RUNS_MAX
@@ -171,24 +180,12 @@ impl EngineInner {
         {
             return Ok(false);
         }
-        let now = Overlap::of(&overlap.range, &tables_of(tree));
-        let are_same = |a: &[Table], b: &[Table]| a.iter().map(Table::id).eq(b.iter().map(Table::id));
-        // Garbage stays garbage, but an entry that was needed may have been replaced since.
-        let is_current = are_same(&now.outside, &overlap.outside) && tree.sealed_memtable_count() == 0;
-        if !are_same(&now.inside, &overlap.inside) || !(is_current || live.entries.is_empty()) {
+        if !Overlap::of(range, &tables_of(tree)).inside.iter().map(Table::id).eq(ids.iter().copied()) {
             return Ok(false);
         }
-        let mut batch = self.marker(keyspace, 0)?;
-        for (key, value) in live.entries {
-            if memtable.get(&key, SeqNo::MAX).is_none() {
-                set(&mut batch, keyspace, key, value);
-            }
-        }
-        self.commit(batch)?;
+        self.commit(self.marker(keyspace, 0)?)?;
         self.sync()?;
-        self.poison_if_lsm_failed(
-            tree.drop_range(overlap.range.min().clone()..=overlap.range.max().clone()),
-        )?;
+        self.poison_if_lsm_failed(tree.drop_range(range.min().clone()..=range.max().clone()))?;
         Ok(true)
     }
 
@@ -232,17 +229,20 @@ impl EngineInner {
         // A key next to the newest table does not widen the range of the next merge.
         let version = keyspace.tree.current_version();
         let newest = version.iter_tables().next();
-        let mut key = newest.map_or(vec![], |table| table.metadata.key_range.min().to_vec());
-        key.push(0);
-        key.truncate(KEY_BYTES_MAX);
+        let key = key_after(newest.map_or(&[], |table| table.metadata.key_range.min()));
         let value = self.poison_if_failed(keyspace.get(&key))?;
         let mut batch = self.db.batch().durability(Some(PersistMode::Buffer));
         if padding_bytes > 0 {
             batch.insert(keyspace, &key[..], vec![0xff; padding_bytes as usize]);
         }
-        set(&mut batch, keyspace, key.into(), value);
+        set(&mut batch, keyspace, key, value);
         Ok(batch)
     }
+}
+
+/// Returns the key that directly follows `key`, or `key` itself if it has the maximum length.
+fn key_after(key: &[u8]) -> Slice {
+    Slice::from(&[key, &[0]].concat()[..KEY_BYTES_MAX.min(key.len() + 1)])
 }
 
 fn set(batch: &mut OwnedWriteBatch, keyspace: &Keyspace, key: Slice, value: Option<Slice>) {

@@ -109,8 +109,8 @@ pub(super) struct Overlap {
 /// data is lost.
 #[derive(Default)]
 pub(super) struct LiveEntries {
-    /// The keys with their values. `None` is a tombstone.
-    pub(super) entries: Vec<(Slice, Option<Slice>)>,
+    /// The keys in ascending order, each with the bytes that its entry takes in a memtable.
+    pub(super) entries: Vec<(Slice, u64)>,
     /// The size of `entries` on disk, in bytes.
     pub(super) bytes: u64,
     /// The size in bytes of all entries that were examined to find the live ones. This is the live data plus
@@ -169,8 +169,7 @@ impl Overlap {
                 None => !entry.key.is_tombstone(),
             };
             if is_needed {
-                let value = (!entry.key.is_tombstone()).then(|| Slice::from(&entry.value[..]));
-                live.entries.push((Slice::from(&key[..]), value));
+                live.entries.push((Slice::from(&key[..]), bytes_of(&entry) + MEMTABLE_ENTRY_BYTES));
                 live.bytes += bytes_of(&entry);
             }
             if live.bytes + live.entries.len() as u64 * MEMTABLE_ENTRY_BYTES > memory_bytes_max

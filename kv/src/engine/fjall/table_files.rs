@@ -20,6 +20,7 @@ use lsm_tree::{Memtable, Table, TableId};
 use super::merges::is_merging;
 use super::{EngineInner, FjallEngine};
 use crate::engine::{Cf, Result};
+use crate::watchdog::watch;
 
 /// The extra handles of one column family's tables and memtables.
 #[derive(Default)]
@@ -87,6 +88,7 @@ impl EngineInner {
             let is_new = id.is_some_and(|id| !self.pinned(cf).current.contains_key(&id));
             // The file may have been deleted since it was listed.
             if is_new && let Ok(file) = File::open(entry.path()) {
+                let _watched = watch();
                 self.poison_if_failed(file.sync_data().map_err(fjall::Error::from))?;
             }
         }

@@ -185,6 +185,32 @@ fn a_write_during_a_step_is_not_replaced_by_the_old_value() {
 }
 
 #[test]
+fn a_write_waits_for_only_a_small_part_of_a_rewritten_range() {
+    let root = super::directory();
+    let engine = FjallEngine::open(root.path(), &Cf::ALL).unwrap();
+    let (keyspace, mut model) = (engine.keyspace_of(Cf::Default), Model::new());
+    (0..1800).for_each(|number| set(&engine, &mut model, number, Some(1)));
+    keyspace.rotate_memtable_and_wait().unwrap();
+    (600..1800).for_each(|number| set(&engine, &mut model, number, None));
+    // Each time that the compactor has rewritten more, this deletes a key that it has yet to reach.
+    let state = RefCell::new((model, 0));
+    let write_meanwhile = || {
+        let (model, writes) = &mut *state.borrow_mut();
+        if keyspace.tree.active_memtable().size() > (*writes + 1) * 900_000 {
+            *writes += 1;
+            set(&engine, model, 600 - *writes, None);
+        }
+        true
+    };
+    let policy = CompactionPolicy { is_forced: true, ..CompactionPolicy::default() };
+    super::wait_until("fjall's thread is idle", || engine.database().compactions_completed() > 0);
+    let report = Compactor::new(engine.clone()).run_pass(policy, &write_meanwhile).unwrap();
+    let (model, writes) = state.into_inner();
+    assert!(report.rewritten_bytes > 4 << 20 && writes >= 4, "{writes} writes during {report:?}");
+    assert_holds(&engine, &model);
+}
+
+#[test]
 fn the_journals_of_an_idle_database_are_deleted() {
     let root = super::directory();
     let engine = FjallEngine::open(root.path(), &Cf::ALL).unwrap();
