@@ -10,26 +10,44 @@
 //!
 //! # The caller's loop
 //!
-//! ```text
-//! let mut node = RawNode::new(&config, storage)?;
-//! loop {
-//!     // 1. Inputs, whenever they come:
-//!     node.tick();                         // every 10 ms, say
-//!     node.step(message)?;                 // a message from a peer
-//!     node.propose(command)?;              // a client's command, on the leader
+//! Three nodes elect a leader, and apply one command:
 //!
-//!     // 2. The resulting work:
-//!     if node.has_ready() {
-//!         let mut ready = node.ready();
-//!         // a. Write in one batch: snapshot, entries, hard state. Sync if `must_sync`.
-//!         // b. Only then send: the state that a message depends on must be durable.
-//!         send(std::mem::take(&mut ready.messages));
-//!         // c. Apply `committed_entries`, now or on another thread.
-//!         // d. Report back.
-//!         node.advance(ready);
-//!         node.advance_apply(applied);
+//! ```
+//! use raft::{Config, MemStorage, RawNode};
+//!
+//! let ids = [1, 2, 3];
+//! let mut nodes = ids.map(|id| RawNode::new(&Config::new(id), MemStorage::new(&ids)).unwrap());
+//! let (mut is_proposed, mut applied) = (false, Vec::new());
+//! for turn in 0..300 {
+//!     // 1. Inputs, whenever they come: a tick every 10 ms, say, and commands, which only a leader accepts.
+//!     let node = &mut nodes[turn % 3];
+//!     node.tick();
+//!     is_proposed = is_proposed || node.propose(b"hello".to_vec()).is_ok();
+//!     if !node.has_ready() {
+//!         continue;
+//!     }
+//!
+//!     // 2. Write in one batch: any snapshot, the entries and the hard state. Sync if `must_sync`.
+//!     let mut ready = node.ready();
+//!     node.storage_mut().append(&ready.entries);
+//!     if let Some(hard_state) = ready.hard_state {
+//!         node.storage_mut().set_hard_state(hard_state);
+//!     }
+//!     let (messages, committed) = (std::mem::take(&mut ready.messages), ready.committed_entries.clone());
+//!     node.advance(ready);
+//!
+//!     // 3. Apply, now or on another thread. A new leader's first entry is empty.
+//!     for entry in committed {
+//!         node.advance_apply(entry.index);
+//!         applied.extend((!entry.data.is_empty()).then_some(entry.data));
+//!     }
+//!
+//!     // 4. Send, only after the write: the state that a message depends on must be durable.
+//!     for message in messages {
+//!         nodes[message.to as usize - 1].step(message).unwrap();
 //!     }
 //! }
+//! assert_eq!(applied, ["hello"; 3]);
 //! ```
 //!
 //! Inputs may arrive while the caller processes a `Ready`. The caller must finish one `Ready` before it takes

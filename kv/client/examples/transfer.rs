@@ -19,8 +19,9 @@ pub(crate) async fn run(scheduler: &str) -> Result<(), Error> {
     txn.commit().await?;
 
     // The closure runs again if another transaction gets in its way.
-    let transfer = client.transact(async |txn| {
-        for (account, change) in [("alice", -30), ("bob", 30)] {
+    let changes = &[("alice", -30), ("bob", 30)];
+    let transfer = client.in_transaction(|mut txn| async move {
+        for (account, change) in changes {
             let stored = txn.get(account).await?.ok_or("no such account")?;
             let balance: i64 = str::from_utf8(&stored)?.parse()?;
             txn.put(account, (balance + change).to_string());

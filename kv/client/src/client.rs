@@ -7,7 +7,7 @@
 //! |---|---|
 //! | a region error that names the leader or the new regions | caches them, and retries |
 //! | any other region error, or an unreachable store | evicts the region, and asks the scheduler again |
-//! | a leader that does not respond | looks for a new leader among the other peers, which also wakes them |
+//! | a leader that does not respond, or a peer that knows none | looks for a new leader among the other peers, which also wakes them |
 //! | a broken connection or a timeout *after* a write was sent | retries only with [`Options::repeat_unknown`] |
 //!
 //! A region error guarantees that the request had no effect. Only some gRPC errors give the same guarantee,
@@ -15,8 +15,11 @@
 //! retry would see its own write.
 
 mod connection;
+mod heartbeat;
+mod message;
 mod router;
 mod status;
+mod transact;
 mod transaction;
 
 use std::sync::Arc;
@@ -32,7 +35,8 @@ use tokio::sync::Semaphore;
 
 use crate::pd::{self, Pd};
 use router::{ATTEMPT_TIMEOUT_DEFAULT, Router};
-pub use transaction::{TransactError, Transaction, TransactionError};
+pub use transact::{TransactError, TransactionHandle};
+pub use transaction::{Transaction, TransactionError};
 
 /// Maximum number of requests that one transaction has in flight.
 const CONCURRENCY: usize = 32;
@@ -40,7 +44,8 @@ const CONCURRENCY: usize = 32;
 /// A client's timeouts and retry policy.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// The timeout for one operation, including all retries.
+    /// The timeout for one operation, including all retries. For an operation with many requests, such as a
+    /// large commit, it starts again whenever one of them succeeds.
     pub timeout: Duration,
     /// The timeout for a single attempt.
     pub attempt_timeout: Duration,
@@ -79,7 +84,7 @@ pub enum Error {
 }
 
 /// A gRPC client of a cluster. It runs any number of transactions at once, but only one raw operation.
-/// Clones are cheap, and share the region cache and the connections.
+/// Clones are cheap, and share the region cache. Those on the same Tokio runtime also share the connections.
 #[derive(Clone)]
 pub struct Client {
     pd: Pd,
@@ -135,11 +140,10 @@ impl Client {
         &mut self.pd
     }
 
-    /// Connects to the stores that can be reached, so that clones of this client share the connections.
+    /// Connects to the stores that can be reached, so that the first requests need not wait for that.
     pub async fn connect_to_stores(&mut self) {
         for store in self.pd.stores().await.unwrap_or_default() {
-            // A request that needs this store reports the error.
-            let _ = self.router.connection(store.id).await;
+            self.router.connect_early(store.id).await;
         }
     }
 

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`Client`] | the connection; it finds regions and leaders, and retries where that is safe |
 //! | [`Client::begin`], [`Transaction`] | a transaction |
-//! | [`Client::transact`] | a transaction that is retried after a conflict |
+//! | [`Client::in_transaction`] | a transaction that is retried after a conflict |
 //! | [`Client::get`], [`Client::put`], [`Client::scan`] | raw requests, for a cluster without transactions |
 //! | [`pd`] | requests to the scheduler, from clients and from stores |
 //! | [`Security`] | the certificates for a cluster that uses TLS |
@@ -19,10 +19,30 @@
 //! ```no_run
 #![doc = include_str!("../examples/transfer.rs")]
 //! ```
+//!
+//! `examples/job_queue.rs` uses the client in an HTTP handler and in background workers.
+//!
+//! # Cancellation, runtimes and exit
+//!
+//! Any future of this crate may be dropped, as by `tokio::time::timeout`, and the client stays usable.
+//!
+//! | what is dropped | outcome | its locks |
+//! |---|---|---|
+//! | a read | no effect | |
+//! | a raw write | unknown, and it may still take effect later | |
+//! | [`Transaction::get_for_update`] | the transaction may go on | the key may stay locked until it ends, and for one TTL |
+//! | a [`Transaction`] | rolled back | released in the background |
+//! | [`Transaction::commit`], [`Client::in_transaction`] | unknown: all writes take effect or none | expire after one TTL |
+//! | the runtime, or the process | as for each of its futures | expire after one TTL |
+//!
+//! A client may move between threads and runtimes, and outlive the runtime that created it. A task sends the
+//! heartbeats that keep locks alive. If you block its runtime for longer than [the
+//! TTL](Transaction::set_lock_ttl), the commit may fail with a conflict.
 
 mod client;
 mod compat;
 pub mod pd;
+mod per_runtime;
 
 pub use bytes::Bytes;
 pub use runtime::tls::Security;

@@ -21,7 +21,7 @@ const REQUEST_BYTES_MAX: usize = 1 << 20;
 pub(super) const REQUEST_KEYS_MAX: usize = 4096;
 /// The total length of keys and values, in bytes, after which no further batch is added to a round.
 const ROUND_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX;
-/// Maximum number of retries of the requests that release a finished transaction's locks.
+/// Maximum number of consecutive retries of the requests that release a finished transaction's locks.
 const CLEANUP_RETRIES_MAX: u32 = 5;
 
 /// The keys for which a request has yet to succeed.
@@ -85,6 +85,9 @@ pub(super) async fn release_locks<C: Call>(
     while !pending.is_empty() {
         let Ok(batches) = pending.next_round(link, |_| 0).await else { return };
         let results = link.send_all(requests_for(&batches, |batch| request(batch.to_vec()))).await;
+        if results.iter().any(std::result::Result::is_ok) {
+            retries = 0;
+        }
         // Retry after a routing error, but do not wait again for a store that has not responded.
         let is_misrouted = |rpc_error: &RpcError| !rpc_error.may_have_effect && !rpc_error.is_refused;
         let failed =

@@ -104,6 +104,7 @@ calls! {
     CommitRequest CommitResponse kv_commit "KvCommit" false true Commit;
     BatchRollbackRequest BatchRollbackResponse kv_batch_rollback "KvBatchRollback" false true BatchRollback;
     CheckTxnStatusRequest CheckTxnStatusResponse kv_check_txn_status "KvCheckTxnStatus" false true CheckTxnStatus;
+    TxnHeartBeatRequest TxnHeartBeatResponse kv_txn_heart_beat "KvTxnHeartBeat" false true;
     PessimisticLockRequest PessimisticLockResponse kv_pessimistic_lock "KvPessimisticLock" false true;
     PessimisticRollbackRequest PessimisticRollbackResponse kv_pessimistic_rollback "KVPessimisticRollback" false true;
     DeleteRangeRequest DeleteRangeResponse kv_delete_range "KvDeleteRange" false true;

@@ -300,7 +300,7 @@ pub async fn resolve_all(
                 resolve(link, &groups, caller_ts).await.into_iter().zip(std::mem::take(&mut groups))
             {
                 match result {
-                    Ok(true) => {}
+                    Ok(true) => backoff.on_progress(link),
                     Ok(false) => live.extend(locks),
                     Err(rpc_error) => {
                         failure = Some(rpc_error.why);

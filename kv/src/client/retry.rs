@@ -96,6 +96,14 @@ pub(super) struct Backoff {
 }
 
 impl Backoff {
+    /// Records that a request of the loop has succeeded. The timeout starts again, so that a large
+    /// transaction can outlast any number of short outages.
+    pub(super) fn on_progress(&mut self, link: &impl Link) {
+        if is_parallel(link) {
+            self.retries = 0;
+        }
+    }
+
     /// Backs off before the next attempt. Returns [`Error::Timeout`] if `link` says to give up.
     pub(super) async fn wait(&mut self, link: &mut impl Link, reason: impl Into<RetryReason>) -> Result<()> {
         let RetryReason { why, is_unblocked } = reason.into();

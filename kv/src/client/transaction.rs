@@ -187,6 +187,7 @@ impl<'a, L: Link> Transaction<'a, L> {
                 match attempt {
                     Ok(Ok(response)) => {
                         found.extend(response.pairs.into_iter().map(|pair| (pair.key, pair.value)));
+                        backoff.on_progress(link);
                         continue;
                     }
                     Ok(Err(reason)) => retry = Some(reason),

@@ -10,7 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use kv::client::{Call, Failure};
+use bytes::Bytes;
+use kv::client::Failure;
 use proto::tikvpb::batch_commands_request::{Request as Command, request::Cmd};
 use proto::tikvpb::batch_commands_response::Response as BatchedResponse;
 use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
@@ -21,9 +22,9 @@ use tokio_stream::Stream;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
-use tonic::{Code, Request, Status, Streaming};
-use tonic_prost::ProstCodec;
+use tonic::{Code, Status, Streaming};
 
+use super::message::{Body, BytesCodec, Request, Response};
 use super::status::classify;
 
 /// The timeout for connecting to a store.
@@ -32,16 +33,12 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// Maximum number of requests in one `BatchCommands` message.
 const BATCH_REQUESTS_MAX: usize = 128;
-/// Maximum size in bytes of a request on the shared stream. A larger one is sent as a unary RPC, so that it
-/// does not delay others.
-const BATCHED_BYTES_MAX: usize = 16 << 10;
 /// The time without traffic after which the client sends an HTTP/2 keepalive ping.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The time that the client waits for a response to a keepalive ping before it closes the connection.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A connection to a store. Cheap to clone.
-#[derive(Clone)]
+/// A connection to a store.
 pub(super) struct Connection {
     grpc: Grpc<Channel>,
     commands: mpsc::UnboundedSender<QueuedRequest>,
@@ -85,44 +82,44 @@ impl Connection {
     }
 
     /// Sends `request` to the store, and waits at most `timeout` for the response.
-    pub(super) async fn send<R: Call>(&self, request: R, timeout: Duration) -> Result<R::Answer, Failure> {
+    pub(super) async fn send(&self, request: Request, timeout: Duration) -> Result<Response, Failure> {
+        let Request { body, is_read } = request;
         let response = async {
-            if request.encoded_len() > BATCHED_BYTES_MAX {
-                return self.send_unary(request, timeout).await;
-            }
-            match request.into_command() {
-                Ok(command) => self.send_batched::<R>(command).await,
-                Err(request) => self.send_unary(request, timeout).await,
+            match body {
+                Body::Batched(command) => self.send_batched(command, is_read).await,
+                Body::Unary(path, message) => {
+                    let response = Box::pin(self.send_unary(path, message, timeout)).await;
+                    response.map(Response::Unary).map_err(|status| classify(&status, is_read))
+                }
             }
         };
         let in_time = tokio::time::timeout(timeout, response).await;
         in_time.unwrap_or_else(|_| Err(Failure::Unknown("the request timed out".to_owned())))
     }
 
-    async fn send_unary<R: Call>(&self, request: R, timeout: Duration) -> Result<R::Answer, Failure> {
-        let mut request = Request::new(request);
+    async fn send_unary(
+        &self,
+        path: &'static str,
+        message: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, Status> {
+        let (mut grpc, mut request) = (self.grpc.clone(), tonic::Request::new(message));
         request.set_timeout(timeout);
-        let (mut grpc, codec) = (self.grpc.clone(), ProstCodec::<R, R::Answer>::default());
-        let response = async {
-            grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
-            grpc.unary(request, PathAndQuery::from_static(R::PATH), codec).await
-        };
-        let response = response.await.map_err(|status| classify(&status, R::IS_READ))?;
-        Ok(response.into_inner())
+        grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
+        Ok(grpc.unary(request, PathAndQuery::from_static(path), BytesCodec).await?.into_inner())
     }
 
-    async fn send_batched<R: Call>(&self, command: Cmd) -> Result<R::Answer, Failure> {
+    async fn send_batched(&self, command: Cmd, is_read: bool) -> Result<Response, Failure> {
         let not_sent = || Failure::NoEffect("the connection to the store was closed".to_owned());
         let (response, receiver) = oneshot::channel();
         self.commands.send(QueuedRequest { command, response }).map_err(|_| not_sent())?;
         let response = receiver.await.map_err(|_| not_sent())?;
-        let response = response.map_err(|status| classify(&status, R::IS_READ))?;
+        let response = response.map_err(|status| classify(&status, is_read))?;
         if let Some(refusal) = response.refusal {
             let status = Status::new(Code::from_i32(refusal.code), refusal.message);
-            return Err(classify(&status, R::IS_READ));
+            return Err(classify(&status, is_read));
         }
-        let response = response.cmd.and_then(R::from_command);
-        response.ok_or_else(|| Failure::Unknown("the response does not match the request's type".to_owned()))
+        Ok(Response::Batched(response.cmd))
     }
 }
 
@@ -142,7 +139,7 @@ impl Stream for RequestStream {
         let taken = ready!(this.queue.poll_recv_many(context, &mut this.taken, BATCH_REQUESTS_MAX));
         let mut in_flight = this.in_flight.lock();
         if taken == 0 || in_flight.is_closed {
-            // All clones of the connection were dropped, or the response stream has ended.
+            // The connection was dropped, or the response stream has ended.
             return Poll::Ready(None);
         }
         let mut message = BatchCommandsRequest::default();

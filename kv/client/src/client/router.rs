@@ -1,31 +1,42 @@
 //! Sends a request once to the leader of its region, and keeps the region cache and the connections to the
 //! stores up to date.
 //!
-//! A leader may accept a connection and never respond, for example because its disk hangs. If its region is
-//! hibernating, the other peers notice that only when they get a request, and the scheduler keeps naming the
-//! old leader until then. So the router sends a small read to the other peers whenever a leader is slow or
-//! unreachable. That wakes them, and finds the new leader once they have elected one.
+//! If the leader of a hibernating region fails, the other peers notice that only when a request or the
+//! scheduler wakes them. So the router sends a small read to the other peers whenever a leader is slow,
+//! unreachable or unknown. That wakes them, and finds the new leader once they have elected one.
+//!
+//! An `async fn` is compiled again in each crate that awaits it. The large futures here are boxed to prevent
+//! that.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use kv::client::{Call, Failure, RegionCache, Route};
 use kv::engine::Cf;
+use proto::errorpb;
 use proto::kvrpcpb::RawGetRequest;
 use proto::metapb::Region;
+use tokio::sync::OnceCell;
 use tokio::time::{sleep, timeout};
 
 use super::connection::Connection;
+use super::message::{Request, Response};
 use crate::pd::{self, Pd};
+use crate::per_runtime::PerRuntime;
 
 /// The default timeout for a single attempt.
 pub(super) const ATTEMPT_TIMEOUT_DEFAULT: Duration = Duration::from_secs(2);
 /// The longest time for which a request waits for its response before the router looks for a new leader.
 const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(1);
+
+/// The outcome of one attempt to connect to a store. The first request makes the attempt, and the others wait
+/// for it.
+type SharedConnection = OnceCell<Result<Connection, Failure>>;
 
 /// The routing state that all clones of a client share.
 pub(super) struct Router {
@@ -34,7 +45,7 @@ pub(super) struct Router {
     /// The time between two searches for a new leader, and the timeout of each step of a search.
     probe_interval: Duration,
     regions: Mutex<RegionCache>,
-    connections: Mutex<BTreeMap<u64, Connection>>,
+    connections: PerRuntime<BTreeMap<u64, Arc<SharedConnection>>>,
 }
 
 impl Router {
@@ -46,7 +57,7 @@ impl Router {
             attempt_timeout: attempt_timeout.min(operation_timeout.max(ATTEMPT_TIMEOUT_DEFAULT)),
             probe_interval: (operation_timeout / 8).clamp(Duration::from_millis(50), PROBE_INTERVAL_MAX),
             regions: Mutex::default(),
-            connections: Mutex::default(),
+            connections: PerRuntime::default(),
         }
     }
 
@@ -59,32 +70,53 @@ impl Router {
         is_repeatable: bool,
     ) -> Result<(R::Answer, Region), Failure> {
         let route = self.route(key).await?;
-        let store_id = route.peer.store_id;
         request.set_context(route.context());
-        let sent = match self.connection(store_id).await {
-            Ok(store) => tokio::select! {
+        let mut response =
+            self.exchange(key, &route, Request::new(request), is_repeatable).await?.decode::<R>()?;
+        match R::take_region_error(&mut response) {
+            None => Ok((response, route.region)),
+            Some(error) => Err(self.on_region_error(key, &route, error).await),
+        }
+    }
+
+    /// Sends `request` to the peer of `route`, and looks for a new leader if that peer is slow or
+    /// unreachable.
+    fn exchange<'a>(
+        &'a self,
+        key: &'a [u8],
+        route: &'a Route,
+        request: Request,
+        is_repeatable: bool,
+    ) -> BoxFuture<'a, Result<Response, Failure>> {
+        Box::pin(async move {
+            let store_id = route.peer.store_id;
+            let sent = tokio::select! {
                 biased;
-                sent = store.send(request, self.attempt_timeout) => sent.map_err(|failure| failure.of_store(store_id)),
-                () = self.until_leader_is_replaced(key, &route, is_repeatable) => {
+                sent = self.send_to_store(store_id, request, self.attempt_timeout) => sent,
+                () = self.until_leader_is_replaced(key, route, is_repeatable) => {
                     let why = "the request got no response, and the region has a new leader";
                     return Err(Failure::Unknown(why.to_owned()).of_store(store_id));
                 }
-            },
-            Err(failure) => Err(failure),
-        };
-        let failure = match sent.map(|mut response| (R::take_region_error(&mut response), response)) {
-            Ok((None, response)) => return Ok((response, route.region)),
-            Ok((Some(error), _)) => Failure::of_region_error(error, store_id),
-            Err(failure @ Failure::Rejected(_)) => failure,
-            Err(failure) => {
-                lock(&self.connections).remove(&store_id);
-                lock(&self.regions).on_failure(&route, &failure);
-                Box::pin(self.find_new_leader(key, &route)).await;
-                return Err(failure);
+            };
+            if let Err(failure) = &sent {
+                lock(&self.regions).on_failure(route, failure);
+                if !matches!(failure, Failure::Rejected(_)) {
+                    self.find_leader(key, &route.region, Some(store_id)).await;
+                }
             }
-        };
-        lock(&self.regions).on_failure(&route, &failure);
-        Err(failure)
+            sent
+        })
+    }
+
+    /// Updates the cache after the peer of `route` has responded with `error`.
+    async fn on_region_error(&self, key: &[u8], route: &Route, error: errorpb::Error) -> Failure {
+        let knows_no_leader = error.not_leader.is_some_and(|error| error.leader.is_none());
+        let failure = Failure::of_region_error(error, route.peer.store_id);
+        lock(&self.regions).on_failure(route, &failure);
+        if knows_no_leader {
+            self.find_leader(key, &route.region, Some(route.peer.store_id)).await;
+        }
+        failure
     }
 
     /// Returns the region that holds `key`, from the cache or else from the scheduler.
@@ -96,17 +128,56 @@ impl Router {
         }
     }
 
-    /// Returns the cached connection to a store, or opens one. The caller's request has not been sent yet, so
-    /// it has had no effect if this fails.
-    pub(super) async fn connection(&self, store_id: u64) -> Result<Connection, Failure> {
-        if let Some(known) = lock(&self.connections).get(&store_id) {
-            return Ok(known.clone());
+    /// Connects to a store ahead of the first request, if it can be reached.
+    pub(super) async fn connect_early(&self, store_id: u64) {
+        let shared = self.shared_connection(store_id);
+        if shared.get_or_init(|| self.connect(store_id)).await.is_err() {
+            self.discard_connection(store_id, &shared);
         }
-        let store =
-            self.pd.clone().store(store_id).await.map_err(|error| Failure::NoEffect(error.to_string()))?;
-        let connected = Box::pin(Connection::connect(&store.address, self.pd.security())).await;
-        let connected = connected.map_err(|failure| failure.of_store(store_id))?;
-        Ok(lock(&self.connections).entry(store_id).or_insert(connected).clone())
+    }
+
+    async fn send_to_store(
+        &self,
+        store_id: u64,
+        request: Request,
+        timeout: Duration,
+    ) -> Result<Response, Failure> {
+        let shared = self.shared_connection(store_id);
+        let connection = shared.get_or_init(|| self.connect(store_id)).await;
+        let sent = match connection {
+            Ok(connection) => {
+                connection.send(request, timeout).await.map_err(|failure| failure.of_store(store_id))
+            }
+            Err(failure) => Err(failure.clone()),
+        };
+        if connection.is_err() || !matches!(sent, Ok(_) | Err(Failure::Rejected(_))) {
+            self.discard_connection(store_id, &shared);
+        }
+        sent
+    }
+
+    fn shared_connection(&self, store_id: u64) -> Arc<SharedConnection> {
+        self.connections.with(|connections| connections.entry(store_id).or_default().clone())
+    }
+
+    /// Makes the next request to a store connect again, unless another request has already replaced `failed`.
+    fn discard_connection(&self, store_id: u64, failed: &Arc<SharedConnection>) {
+        self.connections.with(|connections| {
+            if connections.get(&store_id).is_some_and(|current| Arc::ptr_eq(current, failed)) {
+                connections.remove(&store_id);
+            }
+        });
+    }
+
+    /// Opens a connection to a store. No request has been sent yet, so none has had an effect if this fails.
+    fn connect(&self, store_id: u64) -> BoxFuture<'_, Result<Connection, Failure>> {
+        Box::pin(async move {
+            let store = self.pd.clone().store(store_id).await;
+            let address = store.map_err(|error| Failure::NoEffect(error.to_string()))?.address;
+            Connection::connect(&address, self.pd.security())
+                .await
+                .map_err(|failure| failure.of_store(store_id))
+        })
     }
 
     /// Returns the route to the leader of the region that holds `key`.
@@ -115,46 +186,58 @@ impl Router {
             return Ok(route);
         }
         let pd::RegionInfo { region, leader } = self.look_up(key).await?;
-        let peer = leader.ok_or_else(|| Failure::NoEffect(format!("region {} has no leader", region.id)))?;
-        Ok(Route { region, peer })
+        if let Some(peer) = leader {
+            return Ok(Route { region, peer });
+        }
+        let found = self.find_leader(key, &region, None).await;
+        found.ok_or_else(|| Failure::NoEffect(format!("region {} has no leader", region.id)))
     }
 
     /// Asks the scheduler for the region that holds `key`, and caches it.
-    async fn look_up(&self, key: &[u8]) -> Result<pd::RegionInfo, Failure> {
-        let info = self.pd.clone().region_at(key).await.map_err(|error| match error {
-            pd::Error::Refused(why) => Failure::Rejected(why),
-            _ => Failure::NoEffect(error.to_string()),
-        })?;
-        lock(&self.regions).insert(info.region.clone(), info.leader);
-        Ok(info)
+    fn look_up<'a>(&'a self, key: &'a [u8]) -> BoxFuture<'a, Result<pd::RegionInfo, Failure>> {
+        Box::pin(async move {
+            let info = self.pd.clone().region_at(key).await.map_err(|error| match error {
+                pd::Error::Refused(why) => Failure::Rejected(why),
+                _ => Failure::NoEffect(error.to_string()),
+            })?;
+            lock(&self.regions).insert(info.region.clone(), info.leader);
+            Ok(info)
+        })
     }
 
     /// Waits until another peer than that of `route` leads the region that holds `key`.
     async fn until_leader_is_replaced(&self, key: &[u8], route: &Route, is_repeatable: bool) {
         sleep(self.probe_interval).await;
-        while !Box::pin(self.find_new_leader(key, route)).await {
+        while self.find_leader(key, &route.region, Some(route.peer.store_id)).await.is_none() {
             sleep(self.probe_interval).await;
         }
         // A former leader that is only slow still responds, which spares the caller an unknown outcome.
         sleep(if is_repeatable { self.probe_interval } else { self.attempt_timeout / 2 }).await;
     }
 
-    /// Sends a read to the peers of the region that holds `key`, except to the peer of `old`. The peers are
-    /// the newest that the scheduler knows. If one of them turns out to be the leader, caches it and returns
-    /// `true`.
-    async fn find_new_leader(&self, key: &[u8], old: &Route) -> bool {
-        let newest = timeout(self.probe_interval, self.pd.clone().region_at(key)).await;
-        let region = newest.ok().and_then(Result::ok).map_or_else(|| old.region.clone(), |info| info.region);
-        let others = region.peers.iter().filter(|peer| peer.store_id != old.peer.store_id);
-        let mut probes: FuturesUnordered<_> =
-            others.map(|peer| self.probe(key, Route { region: region.clone(), peer: *peer })).collect();
-        while let Some(probed) = probes.next().await {
-            if let Some(Route { region, peer }) = probed {
-                lock(&self.regions).insert(region, Some(peer));
-                return true;
+    /// Sends a read to the peers of the region that holds `key`, except on the store `tried`. The peers are
+    /// the newest that the scheduler knows, or else those of `known`. If one of them is the leader, caches
+    /// and returns its route.
+    fn find_leader<'a>(
+        &'a self,
+        key: &'a [u8],
+        known: &'a Region,
+        tried: Option<u64>,
+    ) -> BoxFuture<'a, Option<Route>> {
+        Box::pin(async move {
+            let newest = timeout(self.probe_interval, self.pd.clone().region_at(key)).await;
+            let region = newest.ok().and_then(Result::ok).map_or_else(|| known.clone(), |info| info.region);
+            let others = region.peers.iter().filter(|peer| Some(peer.store_id) != tried);
+            let mut probes: FuturesUnordered<_> =
+                others.map(|peer| self.probe(key, Route { region: region.clone(), peer: *peer })).collect();
+            while let Some(probed) = probes.next().await {
+                if let Some(route) = probed {
+                    lock(&self.regions).insert(route.region.clone(), Some(route.peer));
+                    return Some(route);
+                }
             }
-        }
-        false
+            None
+        })
     }
 
     /// Reads `key` from the peer of `route`, and returns `route` if that peer is the leader.
@@ -163,14 +246,9 @@ impl Router {
         // Values in this column family are short.
         let cf = Cf::Lock.name().to_owned();
         let request = RawGetRequest { context: Some(route.context()), key: Bytes::copy_from_slice(key), cf };
-        let read = async { self.connection(store_id).await?.send(request, self.probe_interval).await };
-        match timeout(self.probe_interval, read).await.ok()? {
-            Ok(response) => response.region_error.is_none().then_some(route),
-            Err(_) => {
-                lock(&self.connections).remove(&store_id);
-                None
-            }
-        }
+        let read = self.send_to_store(store_id, Request::new(request), self.probe_interval);
+        let response = timeout(self.probe_interval, read).await.ok()?.ok()?.decode::<RawGetRequest>().ok()?;
+        response.region_error.is_none().then_some(route)
     }
 }
 

@@ -1,34 +1,24 @@
-//! Transactions as applications use them: they own their connection, clean up their locks in the background,
-//! and can be retried after a conflict. The protocol is in [`kv::client`].
+//! Transactions as applications use them: they own their connection, and keep their locks alive and clean
+//! them up in the background. The protocol is in [`kv::client`].
 
-use std::hash::{BuildHasher, RandomState};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 pub use kv::client::Error as TransactionError;
-use kv::client::{Result, backoff};
+use kv::client::Result;
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::AbortHandle;
 
 use super::Client;
+use super::heartbeat::Heartbeat;
 
 /// Maximum number of background tasks that release locks for a client and its clones.
 pub(super) const CLEANUPS_MAX: u32 = 1024;
+/// The default time for which a transaction's locks outlive its last heartbeat.
+const LOCK_TTL: Duration = Duration::from_secs(3);
 
 type Inner = kv::client::Transaction<'static, Client>;
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
-
-/// The reason why [`Client::transact`] failed.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum TransactError {
-    /// The transaction failed. Only after [`TransactionError::Unknown`] may it have committed.
-    #[error(transparent)]
-    Failed(#[from] TransactionError),
-    /// The closure returned this error of its own, and the transaction was rolled back.
-    #[error("{0}")]
-    Aborted(BoxError),
-}
 
 impl Client {
     /// Starts a transaction.
@@ -36,40 +26,15 @@ impl Client {
     /// # Errors
     /// [`TransactionError::Timeout`] if the scheduler does not respond.
     pub async fn begin(&self) -> Result<Transaction> {
-        Ok(Transaction { inner: Some(Inner::begin_owned(self.clone()).await?), client: self.clone() })
-    }
-
-    /// Runs `body` in a transaction, commits it, and returns the result of `body`. After a conflict, starts
-    /// again with a new transaction, until [`Options::timeout`](super::Options::timeout) has passed. So
-    /// `body` may run several times, and should have no effect outside the transaction.
-    ///
-    /// # Errors
-    /// See [`TransactError`].
-    pub async fn transact<T>(
-        &self,
-        mut body: impl AsyncFnMut(&mut Transaction) -> std::result::Result<T, BoxError>,
-    ) -> std::result::Result<T, TransactError> {
-        let (start, mut retries) = (Instant::now(), 0);
-        loop {
-            let mut txn = self.begin().await?;
-            let error = match body(&mut txn).await {
-                Ok(value) => match txn.commit().await {
-                    Ok(_) => return Ok(value),
-                    Err(error) => error,
-                },
-                Err(error) => {
-                    txn.rollback().await;
-                    *error.downcast::<TransactionError>().map_err(TransactError::Aborted)?
-                }
-            };
-            if !matches!(error, TransactionError::Conflict(_)) || start.elapsed() >= self.options.timeout {
-                return Err(error.into());
-            }
-            // Jitter keeps transactions that have conflicted from retrying at the same time.
-            let percent = RandomState::new().hash_one(retries) % 100;
-            tokio::time::sleep(backoff(retries) * percent as u32 / 100).await;
-            retries += 1;
-        }
+        let (began, inner) = (Instant::now(), Some(Inner::begin_owned(self.clone()).await?));
+        Ok(Transaction {
+            inner,
+            client: self.clone(),
+            began,
+            lock_ttl: LOCK_TTL,
+            heartbeats: None,
+            conflict: None,
+        })
     }
 
     /// Waits until the background tasks of this client and its clones have released the locks of finished
@@ -92,6 +57,12 @@ pub struct Transaction {
     /// The transaction's state. It is `None` only while the transaction ends.
     inner: Option<Inner>,
     client: Client,
+    began: Instant,
+    lock_ttl: Duration,
+    /// The task that sends heartbeats from the first pessimistic lock on, and its runtime.
+    heartbeats: Option<(AbortHandle, Handle)>,
+    /// The conflict with which the latest lock request has failed, if it has.
+    pub(super) conflict: Option<TransactionError>,
 }
 
 impl Transaction {
@@ -134,7 +105,12 @@ impl Transaction {
     /// As [`Transaction::get`], and [`TransactionError::Conflict`] if waiting for the key would be a
     /// deadlock.
     pub async fn get_for_update(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
-        self.inner().get_for_update(key.as_ref()).await
+        let found = self.inner().get_for_update(key.as_ref()).await;
+        self.conflict = found.clone().err().filter(|error| matches!(error, TransactionError::Conflict(_)));
+        if found.is_ok() && self.heartbeats.as_ref().is_none_or(|(task, _)| task.is_finished()) {
+            self.spawn_heartbeats(Handle::current(), Heartbeat::interval);
+        }
+        found
     }
 
     /// Sets `key` to `value`. The write is buffered until the commit.
@@ -147,10 +123,20 @@ impl Transaction {
         self.inner().delete(to_bytes(key));
     }
 
-    /// Sets the time in milliseconds after which other clients may remove a lock of this transaction. The
-    /// default is 3,000.
+    /// Sets the time in milliseconds after which other clients may remove the transaction's locks, if its
+    /// heartbeats stop. The default is 3,000. Heartbeats need a running runtime, and end after an hour.
     pub fn set_lock_ttl(&mut self, lock_ttl_ms: u64) {
         self.inner().set_lock_ttl(lock_ttl_ms);
+        self.lock_ttl = Duration::from_millis(lock_ttl_ms);
+        if let Some(runtime) = self.stop_heartbeats() {
+            self.spawn_heartbeats(runtime, |_| Duration::ZERO);
+        }
+    }
+
+    /// Sets whether the transaction commits in one phase if all its keys are in one region. The default is
+    /// `true`.
+    pub fn set_one_phase_commit(&mut self, is_allowed: bool) {
+        self.inner().set_one_phase_commit(is_allowed);
     }
 
     /// Commits the transaction, and returns its commit timestamp, or 0 if there was nothing to commit. The
@@ -158,9 +144,14 @@ impl Transaction {
     ///
     /// # Errors
     /// [`TransactionError::Unknown`] if the transaction may or may not be committed. After any other error,
-    /// it had no effect.
+    /// it had no effect. The outcome is also unknown if the future is dropped before it completes.
     pub async fn commit(mut self) -> Result<u64> {
-        let committed = self.take_inner().commit().await?;
+        let (heartbeat, inner) = (self.heartbeat(), self.take_inner());
+        let committed = tokio::select! {
+            biased;
+            committed = inner.commit() => committed?,
+            never = heartbeat.run(&self.client.router, heartbeat.interval()) => match never {},
+        };
         let commit_ts = committed.commit_ts;
         if committed.has_secondaries() {
             let (permit, mut client) = (self.client.cleanup_permit(), self.client.clone());
@@ -182,6 +173,25 @@ impl Transaction {
         self.take_inner().rollback().await;
     }
 
+    fn heartbeat(&mut self) -> Heartbeat {
+        let (primary, start_ts) =
+            (self.inner().primary_key().cloned().unwrap_or_default(), self.inner().start_ts());
+        Heartbeat { primary, start_ts, began: self.began, ttl: self.lock_ttl }
+    }
+
+    fn spawn_heartbeats(&mut self, runtime: Handle, first_pause: fn(&Heartbeat) -> Duration) {
+        let (heartbeat, router) = (self.heartbeat(), self.client.router.clone());
+        let task = runtime.spawn(async move { heartbeat.run(&router, first_pause(&heartbeat)).await });
+        self.heartbeats = Some((task.abort_handle(), runtime));
+    }
+
+    /// Stops the task that sends heartbeats, if there is one, and returns its runtime.
+    fn stop_heartbeats(&mut self) -> Option<Handle> {
+        let (task, runtime) = self.heartbeats.take()?;
+        task.abort();
+        Some(runtime)
+    }
+
     fn inner(&mut self) -> &mut Inner {
         self.inner.as_mut().expect("the transaction has not ended")
     }
@@ -193,12 +203,13 @@ impl Transaction {
 
 impl Drop for Transaction {
     fn drop(&mut self) {
-        // Only a pessimistic transaction holds locks before its commit. Without a runtime, they expire.
-        if let Some(inner) = self.inner.take().filter(|inner| inner.for_update_ts() != 0)
-            && let Ok(runtime) = Handle::try_current()
+        // Only a pessimistic transaction holds locks before its commit. If the runtime has ended, they
+        // expire.
+        if let Some(runtime) = self.stop_heartbeats()
+            && let Some(inner) = self.inner.take()
         {
             let permit = self.client.cleanup_permit();
-            runtime.spawn(async move {
+            Handle::try_current().unwrap_or(runtime).spawn(async move {
                 inner.rollback().await;
                 drop(permit);
             });

@@ -3,14 +3,16 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use proto::pdpb::{GetMembersRequest, GetMembersResponse};
 use rpc::pdpb::pd_client::PdClient;
 use runtime::tls::Security;
 use tokio::task::JoinSet;
 use tonic::Status;
-use tonic::transport::Channel;
+use tonic::transport::{Channel, Endpoint};
 
 use super::error::{Error, Result};
+use crate::per_runtime::PerRuntime;
 
 /// The timeout for a response from the scheduler.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
@@ -28,18 +30,22 @@ const NOT_LEADER: &str = "not leader";
 #[derive(Clone)]
 pub(super) struct Leader {
     known: Arc<Mutex<Members>>,
+    connection: Arc<PerRuntime<Option<Connection>>>,
     /// A lock that lets only one task search for the leader at a time.
     search_lock: Arc<tokio::sync::Mutex<()>>,
     pub(super) security: Security,
 }
+
+/// A scheduler's address, and a channel to it that connects on first use and reconnects after a failure.
+type Connection = (Arc<str>, Channel);
 
 struct Members {
     /// The addresses of all schedulers, both configured and discovered.
     addresses: Vec<String>,
     /// The address of the last known leader.
     address: Arc<str>,
-    /// The connection to the last known leader.
-    channel: Channel,
+    /// The settings for connecting to the last known leader.
+    endpoint: Endpoint,
     /// Whether the leader may have changed, so that the next request must search for it first.
     needs_search: bool,
 }
@@ -52,13 +58,18 @@ impl Leader {
         for url in urls.split(',') {
             let address =
                 security.address_of(url.trim()).map_err(|error| Error::Refused(error.to_string()))?;
-            connect(address, &security)?;
+            endpoint(address, &security)?;
             addresses.push(address.to_owned());
         }
         let address = addresses.first().cloned().unwrap_or_default();
-        let (channel, needs_search) = (connect(&address, &security)?, addresses.len() > 1);
-        let known = Members { addresses, address: address.into(), channel, needs_search };
-        Ok(Leader { known: Arc::new(Mutex::new(known)), search_lock: Arc::default(), security })
+        let (endpoint, needs_search) = (endpoint(&address, &security)?, addresses.len() > 1);
+        let known = Members { addresses, address: address.into(), endpoint, needs_search };
+        Ok(Leader {
+            known: Arc::new(Mutex::new(known)),
+            connection: Arc::default(),
+            search_lock: Arc::default(),
+            security,
+        })
     }
 
     /// Returns the connection to the leader. If the leader may have changed, one task searches for it first,
@@ -74,23 +85,31 @@ impl Leader {
                 self.lock().needs_search = false;
             }
         }
-        self.lock().channel.clone()
+        let known = self.lock();
+        self.connection.with(|connection| {
+            connection.take_if(|(address, _)| *address != known.address);
+            let connect = || (known.address.clone(), self.security.connect_lazy(known.endpoint.clone()));
+            connection.get_or_insert_with(connect).1.clone()
+        })
     }
 
-    async fn search_among(&self, addresses: Vec<String>) {
+    fn search_among(&self, addresses: Vec<String>) -> BoxFuture<'_, ()> {
         let mut pending = JoinSet::new();
-        for channel in addresses.iter().filter_map(|address| connect(address, &self.security).ok()) {
+        for endpoint in addresses.iter().filter_map(|address| endpoint(address, &self.security).ok()) {
+            let channel = self.security.connect_lazy(endpoint);
             let response =
                 async move { PdClient::new(channel).get_members(GetMembersRequest { header: None }).await };
             pending.spawn(tokio::time::timeout(MEMBERS_TIMEOUT, response));
         }
-        while let Some(response) = pending.join_next().await {
-            if let Ok(Ok(Ok(members))) = response
-                && self.update_members(&members.into_inner())
-            {
-                return;
+        Box::pin(async move {
+            while let Some(response) = pending.join_next().await {
+                if let Ok(Ok(Ok(members))) = response
+                    && self.update_members(&members.into_inner())
+                {
+                    return;
+                }
             }
-        }
+        })
     }
 
     /// Returns the address of the last known leader.
@@ -125,10 +144,10 @@ impl Leader {
             }
         }
         if *known.address != *leader
-            && let Ok(channel) = connect(&leader, &self.security)
+            && let Ok(endpoint) = endpoint(&leader, &self.security)
         {
             log::info!("the scheduler at {leader} is the leader among the schedulers; switching to it");
-            (known.address, known.channel) = (leader.into(), channel);
+            (known.address, known.endpoint) = (leader.into(), endpoint);
         }
         true
     }
@@ -138,10 +157,10 @@ impl Leader {
     }
 }
 
-/// Returns a lazy channel to `address`, which connects on first use and reconnects after a failure.
-fn connect(address: &str, security: &Security) -> Result<Channel> {
+/// Returns the settings for connecting to the scheduler at `address`.
+fn endpoint(address: &str, security: &Security) -> Result<Endpoint> {
     let endpoint = security.endpoint(address).map_err(|error| Error::Refused(error.to_string()))?;
     let endpoint = endpoint.timeout(TIMEOUT).connect_timeout(CONNECT_TIMEOUT);
     let endpoint = endpoint.http2_keep_alive_interval(KEEPALIVE_INTERVAL).keep_alive_timeout(TIMEOUT);
-    Ok(security.connect_lazy(endpoint.keep_alive_while_idle(true)))
+    Ok(endpoint.keep_alive_while_idle(true))
 }

@@ -1,7 +1,7 @@
 //! The client of the timestamp oracle (TSO). All callers share one stream, and those that arrive while a
 //! request is in flight are batched into the next request.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use kv::txn::time::at_ms;
 use proto::pdpb::{RequestHeader, TsoRequest};
@@ -12,6 +12,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use super::leader::TIMEOUT;
+use crate::per_runtime::PerRuntime;
 
 /// Maximum number of timestamps in one request.
 const BATCH_MAX: usize = 4096;
@@ -22,7 +23,7 @@ type TimestampSender = oneshot::Sender<u64>;
 /// A handle to the background task that owns the TSO stream. The task starts on first use, and clones share
 /// it.
 #[derive(Clone, Default)]
-pub(super) struct Timestamps(Arc<Mutex<Option<mpsc::UnboundedSender<TimestampSender>>>>);
+pub(super) struct Timestamps(Arc<PerRuntime<Option<mpsc::UnboundedSender<TimestampSender>>>>);
 
 impl Timestamps {
     /// Gets a new timestamp, and opens the stream first if necessary.
@@ -30,27 +31,23 @@ impl Timestamps {
     /// # Errors
     /// `Unavailable` if the stream ends or times out before the timestamp arrives.
     pub async fn next(&self, client: PdClient<Channel>, header: RequestHeader) -> Result<u64, Status> {
-        let (sender, receiver) = oneshot::channel();
-        let refused = match self.queue() {
-            Some(queue) => queue.send(sender).err().map(|unsent| unsent.0),
-            None => Some(sender),
-        };
-        if let Some(sender) = refused {
-            // This is the first request, or the stream has broken: start a new task.
-            let (queue, pending) = mpsc::unbounded_channel();
-            let _ = queue.send(sender);
-            *self.lock() = Some(queue);
-            tokio::spawn(run_stream(client, header, pending));
-        }
+        let receiver = self.enqueue(client, header);
         receiver.await.map_err(|_| Status::unavailable("the timestamp stream to the scheduler was closed"))
     }
 
-    fn queue(&self) -> Option<mpsc::UnboundedSender<TimestampSender>> {
-        self.lock().clone()
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, Option<mpsc::UnboundedSender<TimestampSender>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn enqueue(&self, client: PdClient<Channel>, header: RequestHeader) -> oneshot::Receiver<u64> {
+        let (sender, receiver) = oneshot::channel();
+        self.0.with(|queue| {
+            queue.take_if(|queue| queue.is_closed());
+            let queue = queue.get_or_insert_with(|| {
+                let (queue, pending) = mpsc::unbounded_channel();
+                tokio::spawn(run_stream(client, header, pending));
+                queue
+            });
+            // If the stream has just broken, dropping the sender tells the caller.
+            drop(queue.send(sender));
+        });
+        receiver
     }
 }
 
@@ -122,7 +119,9 @@ mod tests {
 
     impl Wake for RetryingWaker {
         fn wake(self: Arc<Self>) {
-            let _ = self.opens_new_stream.send(self.timestamps.queue().is_none_or(|queue| queue.is_closed()));
+            let _ = self
+                .opens_new_stream
+                .send(self.timestamps.0.with(|queue| queue.clone()).is_none_or(|queue| queue.is_closed()));
         }
     }
 

@@ -14,7 +14,7 @@ use crate::support::cluster::Cluster;
 use crate::support::wait::TIMEOUT;
 
 /// Starts a cluster whose regions meet at the keys `b` and `m`, and returns it with a client.
-async fn three_regions() -> (Cluster, Client) {
+pub async fn three_regions() -> (Cluster, Client) {
     let cluster = Cluster::start(1).await;
     let options = Options { timeout: TIMEOUT, ..Options::default() };
     let mut client = Client::connect(&cluster.scheduler_addr(), options).await.unwrap();

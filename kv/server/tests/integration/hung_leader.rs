@@ -1,5 +1,5 @@
-//! Tests that the client gets past a leader that accepts requests and never responds, although the scheduler
-//! keeps naming that leader.
+//! Tests that the client gets past a leader that accepts requests and never responds, or that has stepped
+//! down, although the scheduler keeps naming that leader.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -74,14 +74,16 @@ impl Storage for Replica {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_put_finds_the_next_leader_with_any_attempt_timeout() {
-    for attempt_timeout in [Duration::from_millis(300), Options::default().attempt_timeout, HOUR] {
+    let hung = [Duration::from_millis(300), Options::default().attempt_timeout, HOUR]
+        .map(|attempt_timeout| (Replica::Hung(Mutex::default()), attempt_timeout));
+    for (old_leader, attempt_timeout) in hung.into_iter().chain([(Replica::follower(usize::MAX), HOUR)]) {
         let dir = tempfile::tempdir().unwrap();
         let scheduler = scheduler::start(support::scheduler_options(dir.path(), 3)).await.unwrap();
         let mut pd = Pd::connect(&scheduler.addr.to_string()).await.unwrap();
         let (_running, stopping) = server::stopping::channel();
         let mut ids = Vec::new();
-        let hung = Replica::Hung(Mutex::default());
-        for replica in [hung, Replica::follower(usize::MAX), Replica::follower(REQUESTS_UNTIL_ELECTED)] {
+        for replica in [old_leader, Replica::follower(usize::MAX), Replica::follower(REQUESTS_UNTIL_ELECTED)]
+        {
             let streams = CommandStreams { requests_max: 128, stopping: stopping.clone() };
             let (pools, metrics) = (support::read_pools(Arc::new(replica)), Arc::new(Metrics::default()));
             let address =

@@ -6,6 +6,7 @@ mod backup;
 mod broken_connections;
 mod client_library;
 mod client_numbers;
+mod client_programs;
 mod cluster;
 mod commands;
 mod configuration;

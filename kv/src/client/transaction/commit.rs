@@ -66,8 +66,11 @@ impl<L: Link> Transaction<'_, L> {
                 return Err(error);
             }
         };
-        let secondaries = self.commit_primary(&mut keys, commit_ts).await?;
-        Ok(Committed { commit_ts, secondaries, start_ts })
+        let committed = self.commit_primary(&mut keys, commit_ts).await;
+        if is_parallel(&*self.link) && matches!(committed, Err(Error::Conflict(_) | Error::Timeout(_))) {
+            self.abort(keys, &prewritten).await;
+        }
+        Ok(Committed { commit_ts, secondaries: committed?, start_ts })
     }
 
     /// Aborts the transaction and releases its pessimistic locks, best effort. Dropping the transaction also
@@ -92,9 +95,13 @@ impl<L: Link> Transaction<'_, L> {
     /// `prewritten`, even if this function fails.
     async fn prewrite(&mut self, keys: &[Bytes], prewritten: &mut BTreeSet<Bytes>) -> Result<()> {
         let (mut pending, mut backoff) = (PendingKeys::new(keys.to_vec()), Backoff::default());
-        let (start_ts, lock_ttl) = (self.start_ts, self.lock_ttl());
+        let (start_ts, mut lock_ttl) = (self.start_ts, self.lock_ttl());
         while !pending.is_empty() {
             let batches = self.next_prewrites(&mut pending).await?;
+            if is_parallel(&*self.link) {
+                // After a long wait, the primary lock must not be expired when it is written.
+                lock_ttl = self.lock_ttl();
+            }
             let requests = requests_for(&batches, |batch| self.prewrite_request(&keys[0], batch, lock_ttl));
             let link = &mut *self.link;
             let sent = link.send_all(requests).await;
@@ -119,6 +126,8 @@ impl<L: Link> Transaction<'_, L> {
                 if let Err(reason) = attempt? {
                     retry = Some(reason);
                     failed.push(batch);
+                } else {
+                    backoff.on_progress(link);
                 }
             }
             pending.put_back(failed);

@@ -40,6 +40,8 @@ pub struct LocalLink {
     pub waits: Vec<String>,
     /// The first bytes of the keys whose next requests fail without an effect. Each entry fails one request.
     pub failing: Vec<u8>,
+    /// The gRPC method whose requests all fail without an effect.
+    pub failing_method: &'static str,
 }
 
 impl LocalLink {
@@ -48,7 +50,14 @@ impl LocalLink {
         let (storage, oracle) =
             (StandaloneStorage::new(Arc::new(MemEngine::new())), Arc::new(Counter::default()));
         let service = KvService::new(Arc::new(storage)).with_oracle(oracle.clone());
-        LocalLink { service, oracle, concurrency: 16, waits: Vec::new(), failing: Vec::new() }
+        LocalLink {
+            service,
+            oracle,
+            concurrency: 16,
+            waits: Vec::new(),
+            failing: Vec::new(),
+            failing_method: "",
+        }
     }
 
     /// Executes `request` on the store.
@@ -78,10 +87,11 @@ impl Link for LocalLink {
         assert!(calls.len() <= self.concurrency);
         self.waits.push(format!("{} {}", calls.len(), C::PATH.trim_start_matches("/tikvpb.Tikv/Kv")));
         let send = |(key, request): (Bytes, C)| {
-            let Some(position) = self.failing.iter().position(|first| *first == key[0]) else {
+            if let Some(position) = self.failing.iter().position(|first| *first == key[0]) {
+                self.failing.remove(position);
+            } else if C::PATH != self.failing_method {
                 return Ok(self.serve(request));
-            };
-            self.failing.remove(position);
+            }
             Err(RpcError { may_have_effect: false, is_refused: false, why: "not the leader".to_owned() })
         };
         calls.into_iter().map(send).collect()

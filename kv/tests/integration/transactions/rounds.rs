@@ -97,3 +97,24 @@ fn a_prewrite_does_not_wait_for_a_younger_transaction() {
         ("timestamp, 2 Prewrite, 1 BatchRollback".to_owned(), 1)
     );
 }
+
+/// The link gives up at the fourth backoff of a retry loop.
+#[test]
+fn a_transaction_that_makes_progress_outlasts_any_number_of_failures() {
+    let (mut link, keys, failures) = (LocalLink::new(), keys(20), Vec::from_iter(b'b'..b'u'));
+    (link.concurrency, link.failing) = (2, failures.clone());
+    let committed = write(&mut link, &keys).unwrap();
+    link.failing.clone_from(&failures);
+    run(committed.commit_secondaries(&mut link));
+    assert_eq!(count_locks(&link), 0);
+    link.failing = failures;
+    assert_eq!(count_values(&mut link, &keys), keys.len());
+}
+
+#[test]
+fn a_failed_commit_of_the_primary_key_leaves_no_locks() {
+    let (mut link, keys) = (LocalLink::new(), keys(5));
+    link.failing_method = "/tikvpb.Tikv/KvCommit";
+    assert!(matches!(write(&mut link, &keys), Err(Error::Timeout(_))));
+    assert_eq!(count_locks(&link), 0);
+}

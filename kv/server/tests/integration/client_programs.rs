@@ -1,0 +1,214 @@
+//! Tests what async programs do to the client: they spawn, cancel, wait, change runtimes, and exit.
+
+#[allow(dead_code)]
+#[path = "../../../client/examples/job_queue.rs"]
+mod job_queue;
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::Poll;
+use std::time::Duration;
+
+use client::{Client, Options, TransactError};
+use futures_util::future::join_all;
+use tokio::io::{AsyncWriteExt, copy_bidirectional};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::Barrier;
+use tokio::time::{sleep, timeout};
+
+use crate::client_library::three_regions;
+use crate::support::cluster::Cluster;
+use crate::support::wait::{TIMEOUT, until};
+use crate::support::{ANY_PORT, free_address, http};
+
+/// More than the default TTL of a lock.
+const LONG: Duration = Duration::from_secs(5);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_job_queue_completes_a_job() {
+    let ((cluster, _), listener) = (three_regions().await, TcpListener::bind(ANY_PORT).await.unwrap());
+    let (scheduler, addr) = (cluster.scheduler_addr(), listener.local_addr().unwrap());
+    tokio::spawn(async move { job_queue::run(&scheduler, listener).await.unwrap() });
+    let mut socket = TcpStream::connect(addr).await.unwrap();
+    socket.write_all(b"POST /jobs/first HTTP/1.1\r\ncontent-length: 5\r\n\r\nhello").await.unwrap();
+    until("the job is done", async || http(addr, "/jobs/first").await == (200, "HELLO".to_owned())).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pessimistic_lock_lasts_as_long_as_its_transaction() {
+    let (cluster, client) = three_regions().await;
+    let (mut owner, mut rival) = (client.begin().await.unwrap(), client.begin().await.unwrap());
+    owner.get_for_update("job").await.unwrap();
+    assert!(timeout(LONG, rival.get_for_update("job")).await.is_err(), "the rival has taken the lock");
+    owner.put("job", "done");
+    owner.commit().await.unwrap();
+    assert_eq!(rival.get_for_update("job").await.unwrap().unwrap(), "done");
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reader_does_not_abort_a_slow_commit() {
+    let (cluster, mut client) = three_regions().await;
+    let (mut blocker, mut txn) = (client.begin().await.unwrap(), client.begin().await.unwrap());
+    blocker.set_lock_ttl(600_000);
+    blocker.get_for_update("z").await.unwrap();
+    ["a", "z"].into_iter().for_each(|key| txn.put(key, "value"));
+    let commit = tokio::spawn(txn.commit());
+    until("the primary is locked", async || client.scan("lock", b"", b"", 9).await.unwrap().len() == 2).await;
+    assert!(timeout(LONG, client.begin().await.unwrap().get("a")).await.is_err(), "the lock was removed");
+    blocker.rollback().await;
+    commit.await.unwrap().unwrap();
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_requests_share_one_connection_also_after_a_restart() {
+    let (proxy, store) = (TcpListener::bind(ANY_PORT).await.unwrap(), free_address());
+    let addresses = (store.clone(), Some(proxy.local_addr().unwrap().to_string()));
+    let behind_proxy = |config: &mut server::config::Config| {
+        (config.server.addr, config.server.advertise_addr) = addresses.clone();
+    };
+    let connections = Arc::new(AtomicUsize::new(0));
+    let accepted = connections.clone();
+    tokio::spawn(async move {
+        while let Ok((mut socket, _)) = proxy.accept().await {
+            accepted.fetch_add(1, Ordering::SeqCst);
+            let Ok(mut store) = TcpStream::connect(&store).await else { continue };
+            tokio::spawn(async move { copy_bidirectional(&mut socket, &mut store).await });
+        }
+    });
+    let mut cluster = Cluster::start_with(1, behind_proxy).await;
+    let client = cluster.client().await;
+    for _ in 0..2 {
+        let mut clients = vec![client.clone(); 40];
+        assert!(
+            join_all(clients.iter_mut().map(|client| client.get("", b"k"))).await.iter().all(Result::is_ok)
+        );
+        // On a busy machine, an attempt may time out.
+        let opened = connections.swap(0, Ordering::SeqCst);
+        assert!((1..=4).contains(&opened), "{opened} connections");
+        cluster.stop_store(0).await;
+        cluster.start_store_with(0, behind_proxy).await;
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_conflict_is_retried_in_whatever_error_the_closure_wraps_it() {
+    let ((cluster, client), barrier) = (three_regions().await, Barrier::new(2));
+    let lock_both = async |first: &str, second: &str| {
+        let mut runs = 0;
+        let locked = client.transact(async |txn| {
+            runs += 1;
+            txn.get_for_update(first).await?;
+            if runs == 1 {
+                barrier.wait().await;
+            }
+            Ok(txn.get_for_update(second).await.map_err(|error| format!("cannot lock: {error}"))?)
+        });
+        locked.await.unwrap();
+        runs
+    };
+    let (one, other) = tokio::join!(lock_both("a", "z"), lock_both("z", "a"));
+    assert!(one + other > 2, "there was no deadlock");
+    cluster.stop().await;
+}
+
+#[test]
+fn a_client_works_on_any_runtime_while_its_first_one_is_idle_or_gone() {
+    let servers = Runtime::new().unwrap();
+    let (cluster, _) = servers.block_on(three_regions());
+    let [first, second, third] =
+        [(); 3].map(|()| Builder::new_current_thread().enable_all().build().unwrap());
+    let options = Options { timeout: TIMEOUT, ..Options::default() };
+    let client = first.block_on(Client::connect(&cluster.scheduler_addr(), options)).unwrap();
+    let lock = |runtime: &Runtime, key: &str| {
+        let locked = async {
+            let mut txn = client.begin().await.unwrap();
+            txn.get_for_update(key).await.unwrap();
+            txn
+        };
+        runtime.block_on(async { timeout(TIMEOUT, locked).await.unwrap() })
+    };
+    let _abandoned = [lock(&first, "a"), lock(&second, "z")];
+    // This is what an exit does. The locks expire.
+    drop((first, second));
+    third.block_on(lock(&third, "a").commit()).unwrap();
+    servers.block_on(cluster.stop());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_handle_that_outlives_its_closure_commits_nothing() {
+    let (cluster, client) = three_regions().await;
+    let kept = client.in_transaction(|mut txn| async move {
+        txn.put("a", "value");
+        Ok(txn)
+    });
+    assert!(matches!(kept.await, Err(TransactError::Aborted(_))));
+    assert_eq!(client.begin().await.unwrap().get("a").await.unwrap(), None);
+    cluster.stop().await;
+}
+
+/// Runs `future`, but drops it when it has to wait for the `waits`-th time.
+async fn cancel_at<T>(mut waits: u8, future: impl Future<Output = T>) -> Option<T> {
+    let mut future = pin!(future);
+    let cancelling = poll_fn(|context| {
+        waits -= 1;
+        let polled = future.as_mut().poll(context).map(Some);
+        if polled.is_pending() && waits == 0 { Poll::Ready(None) } else { polled }
+    });
+    cancelling.await
+}
+
+/// Appends `byte` to the values of all `keys`.
+async fn append(client: &Client, keys: &[&str], byte: u8, (locks, one_phase): (bool, bool)) {
+    let appended = client.in_transaction(|mut txn| async move {
+        txn.set_lock_ttl(300);
+        txn.set_one_phase_commit(one_phase);
+        for key in keys {
+            let value = if locks { txn.get_for_update(key).await? } else { txn.get(key).await? };
+            txn.put(key, [&value.unwrap_or_default()[..], &[byte]].concat());
+        }
+        Ok(())
+    });
+    appended.await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_that_is_cancelled_at_any_await_takes_effect_once_or_not_at_all() {
+    let (cluster, mut client) = three_regions().await;
+    for (keys, mode) in [
+        (["a1", "c1", "z1"], (false, false)),
+        (["a2", "c2", "z2"], (true, false)),
+        (["a3", "a4", "a5"], (false, true)),
+        (["a6", "a7", "a8"], (true, true)),
+    ] {
+        let mut before = Vec::new();
+        for waits in 1.. {
+            // A new client also waits for its regions and connections.
+            let client = Client::new(client.pd().clone(), Options { timeout: TIMEOUT, ..Options::default() });
+            let has_finished = cancel_at(waits, append(&client, &keys, waits, mode)).await.is_some();
+            // A request in flight gets the time to take effect. The next writer then gets past the locks.
+            sleep(Duration::from_millis(20)).await;
+            append(&client, &keys, 0, mode).await;
+            let values = client.begin().await.unwrap().get_all(&keys).await.unwrap();
+            assert!(values.iter().all(|value| *value == values[0]), "{mode:?}, wait {waits}: {values:?}");
+            let value = values[0].clone().unwrap();
+            let added = value.strip_prefix(&before[..]).expect("no earlier update is lost");
+            assert!(
+                added == [waits, 0] || (added == [0] && !has_finished),
+                "{mode:?}, wait {waits}: {added:?}"
+            );
+            before = value.to_vec();
+            if has_finished {
+                assert!(waits > 5, "the transaction has waited only {waits} times");
+                break;
+            }
+        }
+    }
+    cluster.stop().await;
+}
