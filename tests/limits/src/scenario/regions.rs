@@ -35,8 +35,6 @@ const PREFIX: &str = "r/";
 /// The prefix of the keys that all stay in one region. They are the baseline for an equally large set of keys
 /// that is spread over many regions.
 const UNSPLIT: &str = "one/";
-/// The prefix of the keys that are spread over a tenth as many regions, for comparison.
-const FEW: &str = "few/";
 /// The numbers of regions at which request costs are measured.
 const COUNTS: [u64; 4] = [1, 10, 100, 1000];
 /// The number of concurrent clients.
@@ -45,11 +43,9 @@ const CLIENTS: usize = 64;
 const KEYS: u64 = 10_000;
 /// The duration of each measurement.
 const WORK: Duration = Duration::from_secs(6);
-/// How often the costs of a put in many and in few regions are compared. The median ratio counts.
-const TURNS: usize = 5;
-/// The maximum factor by which ten times as many regions may raise the CPU time of a put. See "Missed targets"
-/// in `docs/src/limits.md`.
-const COST_MAX: f64 = 2.5;
+/// The maximum number of Raft messages per put. A put that shares no message needs four, and heartbeats add
+/// about two. Sending each new commit index at once would add another four.
+const MESSAGES_PER_PUT_MAX: f64 = 7.0;
 /// The maximum factor by which idle regions may raise the CPU time of a request to another region.
 const COST_BESIDE_IDLE_MAX: f64 = 1.7;
 /// The measurements of idle clusters, each as (number of regions, maximum CPU usage of a store in percent of
@@ -86,13 +82,14 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         let measured = Costs::measure(&cluster, PREFIX).await?;
         let Costs { put, get } = measured;
         rows.check(format!("CPU cost of a put and a get in {count} regions"), format!("{put}; {get}"), true);
+        let what = format!("Raft messages per put in {count} regions");
+        rows.check_at_most(&what, MESSAGES_PER_PUT_MAX, put.messages, "messages");
         costs.push((count, measured));
     }
     draw_chart(&costs)?;
     wait_until_quiet(&cluster).await?;
     pause(&cluster.progress, "waiting for the compactions to end", COMPACTION).await;
     check_idle_cpu(&cluster, IDLE[0], rows).await?;
-    compare_put_costs(&cluster, rows).await?;
     rows.check_no_violations("no store has stopped", &cluster.describe_exited_stores()?);
     Ok(())
 }
@@ -121,25 +118,6 @@ pub async fn run_idle(bench: &Bench, rows: &mut Rows) -> Result<()> {
         "s",
     );
     rows.check_no_violations("no store has stopped", &cluster.describe_exited_stores()?);
-    Ok(())
-}
-
-/// Checks how much more a put costs in the many regions of [`PREFIX`] than in a tenth as many.
-async fn compare_put_costs(cluster: &Cluster, rows: &mut Rows) -> Result<()> {
-    let [.., few, many] = COUNTS;
-    split_into(cluster, FEW, few).await?;
-    let mut ratios = Vec::new();
-    for _ in 0..TURNS {
-        let baseline = measure_cost(cluster, FEW, true).await?;
-        wait_until_quiet(cluster).await?;
-        ratios.push(measure_cost(cluster, PREFIX, true).await?.cpu_micros / baseline.cpu_micros);
-        wait_until_quiet(cluster).await?;
-    }
-    ratios.sort_by(f64::total_cmp);
-    let (lowest, median, highest) = (ratios[0], ratios[TURNS / 2], ratios[TURNS - 1]);
-    let what =
-        format!("CPU cost of a put in {many} regions, relative to {few} ({lowest:.2} to {highest:.2})");
-    rows.check_at_most(&what, COST_MAX, median, "times");
     Ok(())
 }
 
