@@ -1,6 +1,6 @@
 # Targets for instructors and maintainers. Student trees do not have this file.
 
-.PHONY: help-staff ci test-full grader-tests init-course publish gradebook grade grade-all audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-kv bench-txn limits faults proof kill9 failover placement compat
+.PHONY: help-staff ci test-full grader-tests init-course publish gradebook grade grade-all audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-requests bench-kv bench-txn limits faults proof kill9 failover placement compat
 
 help-staff:
 	@echo ''
@@ -37,13 +37,14 @@ help-staff:
 	@echo ''
 	@echo 'Benchmarks and long runs:'
 	@echo '  make bench-raft           compares our Raft core with raft-rs'
+	@echo '  make bench-requests       counts the allocations and instructions of requests'
 	@echo '  make bench-kv             compares our store with etcd; FLAGS=--help'
 	@echo '  make bench-txn            compares our transactions with those of etcd'
 	@echo '  make bench-scheduler      the throughput and memory use of a scheduler'
 	@echo '  make bench-regions        the cost of 10,000 regions; QUICK=1: 1,000'
 	@echo '  make limits               tests memory limits, full disks and outages;'
 	@echo '                            ONLY=scan,sigterm SCALE=0.1 DATA=dir REGIONS=30'
-	@echo '  make faults               crosses five faults of a store with five features;'
+	@echo '  make faults               crosses faults of one server with five features;'
 	@echo '                            ONLY=hung,frozen/backup'
 	@echo '  make kill9                kills stores a hundred times under load;'
 	@echo '                            KILLS=n TXN=1; GONE=1 kills one permanently'
@@ -206,6 +207,9 @@ bench-raft:
 	$(RUN_CARGO) build $(BENCH_BUILD) -p protoc
 	PROTOC='$(CURDIR)/$(BENCH)/target/release/protoc' cargo run $(BENCH_BUILD) -p bench-raft
 
+bench-requests:
+	cargo run $(BENCH_BUILD) -p bench-requests
+
 # The benchmarks use release builds of the servers. DATA=dir chooses the disk.
 bench-kv:
 	$(RUN_CARGO) build --release -p tinykv-server -p tinyscheduler-server
@@ -226,9 +230,8 @@ limits:
 
 # Crosses faults with features on real processes, and prints the table. ONLY=hung,frozen/backup chooses cells.
 faults:
-	$(RUN_CARGO) build -p tinykv-server -p tinyscheduler-server --bins
-	$(RUN_CARGO) test --no-run -p tinykv-server --test integration
-	CELLS="$${ONLY:-all}" cargo test -q -p tinykv-server --test integration -- --nocapture faults::
+	$(RUN_CARGO) test --no-run $(TESTED) --test integration
+	CELLS="$${ONLY:-all}" cargo test -q $(TESTED) --test integration -- --nocapture faults::
 
 # Model checks the threads and locks of the store, under the interleavings that shuttle explores.
 PROOF := $(RUN_CARGO) test -p tinykv-kv --lib --features shuttle proof -- -q
@@ -237,8 +240,8 @@ proof:
 	$(PROOF)
 
 kill9:
-	$(RUN_CARGO) test --no-run -p tinykv-server --test kill9
-	KILLS="$${KILLS:-100}" CHANGES=20 RESTART_MS=3000 REPAIR_MS=60000 cargo test -q -p tinykv-server --test kill9 -- --nocapture $(if $(GONE),never_comes_back,$(if $(TXN),money,acknowledged))
+	$(RUN_CARGO) test --no-run $(TESTED) --test kill9
+	KILLS="$${KILLS:-100}" CHANGES=20 RESTART_MS=3000 REPAIR_MS=60000 cargo test -q $(TESTED) --test kill9 -- --nocapture $(if $(GONE),never_comes_back,$(if $(TXN),money,acknowledged))
 
 failover:
 	$(RUN_CARGO) test --no-run -p tinyscheduler-server --test failover

@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::quorum;
 use crate::types::{PeerId, Ticks};
 
 /// The promise on which leader leases depend: after hearing from a leader, a peer grants no vote until an
@@ -91,8 +90,9 @@ impl Lease {
             let stamp = if voter == id { Some(&self.now) } else { self.confirmed.get(&voter) };
             stamp.map_or(0, |stamp| u64::from(stamp.0) + 1)
         };
-        let mut stamps: Vec<u64> = voters.iter().map(answered).collect();
-        let newest = quorum::committed_index(&mut stamps);
+        let stamps = || voters.iter().map(answered);
+        let has_majority = |stamp: &u64| stamps().filter(|other| other >= stamp).count() > voters.len() / 2;
+        let newest = stamps().filter(has_majority).max()?;
         let age = (u64::from(self.now.0) + 1).checked_sub(newest)?;
         (newest > 0 && !self.over).then_some(Ticks(u32::try_from(age).ok()?))
     }

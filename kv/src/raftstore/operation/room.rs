@@ -16,7 +16,6 @@
 use prost::Message as _;
 use proto::disk_usage::DiskUsage;
 use proto::eraftpb::{Entry, EntryType, Message, MessageType};
-use proto::metapb;
 use proto::raft_cmdpb::RaftCmdRequest;
 
 use crate::modify::Modify;
@@ -40,13 +39,12 @@ impl Peer {
     /// `NotLeader` if leadership is about to move to a voter with free space. Otherwise `DiskFull`, with the
     /// stores that lack space.
     pub fn check_room(&self, ctx: &StoreContext) -> Result<()> {
-        let voters = self.region().peers.iter().filter(|peer| !peer.is_learner());
-        let peers: Vec<&metapb::Peer> = voters.collect();
-        if ctx.disk.has_room() && !peers.iter().any(|peer| self.mate_disks.is_almost_full(peer.id)) {
+        let voters = || self.region().peers.iter().filter(|peer| !peer.is_learner());
+        if ctx.disk.has_room() && !voters().any(|peer| self.mate_disks.is_almost_full(peer.id)) {
             return Ok(());
         }
-        let with_room = peers.iter().filter(|peer| self.peer_has_free_space(ctx, peer.id)).count();
-        if ctx.disk.has_room() && with_room > peers.len() / 2 {
+        let with_room = voters().filter(|peer| self.peer_has_free_space(ctx, peer.id)).count();
+        if ctx.disk.has_room() && with_room > voters().count() / 2 {
             return Ok(());
         }
         if self.target_with_free_space(ctx).is_some() {
@@ -54,7 +52,7 @@ impl Peer {
         }
         let is_short =
             |id| if id == self.peer_id() { !ctx.disk.has_room() } else { self.mate_disks.is_almost_full(id) };
-        let short = peers.iter().filter(|peer| is_short(peer.id));
+        let short = voters().filter(|peer| is_short(peer.id));
         Err(Error::DiskFull(short.map(|peer| peer.store_id).collect()))
     }
 

@@ -1,0 +1,129 @@
+//! Three stores with the default configuration and the production engine, which one thread runs.
+
+use std::collections::VecDeque;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
+
+use anyhow::{Context as _, Result, ensure};
+use kv::client::Call;
+use kv::clock::ManualClock;
+use kv::config::RaftStoreConfig;
+use kv::engine::{Cf, Engines, FjallEngine};
+use kv::raftstore::bootstrap::{bootstrap_store, clear_prepare_bootstrap, prepare_bootstrap};
+use kv::raftstore::context::{Mailboxes, NoPlacement, Observer, PeerStatus, StoreEvent, Transport};
+use kv::raftstore::msg::{CasualMsg, PeerMsg};
+use kv::raftstore::peer_message::PeerMessage;
+use kv::raftstore::system::{ManualStore, StoreBuilder};
+use kv::service::KvService;
+use kv::snap::MemFiles;
+use kv::storage::raft::RaftStorage;
+use proto::kvrpcpb::Context;
+use proto::metapb::{Peer, Region, RegionEpoch, Store};
+use proto::raft_serverpb::RaftMessage;
+
+/// The messages in flight.
+#[derive(Default)]
+struct Network(Mutex<VecDeque<RaftMessage>>);
+
+impl Network {
+    fn receive(&self) -> Option<RaftMessage> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).pop_front()
+    }
+}
+
+impl Transport for Network {
+    fn send(&self, message: RaftMessage) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).push_back(message);
+    }
+}
+
+struct NoObserver;
+
+impl Observer for NoObserver {
+    fn on_event(&self, _: StoreEvent) {}
+
+    fn on_peer(&self, _: PeerStatus) {}
+}
+
+/// A cluster of one region, whose leader holds a lease. Its time stands still.
+pub struct Cluster {
+    stores: Vec<ManualStore>,
+    network: Arc<Network>,
+    service: KvService,
+    context: Context,
+}
+
+impl Cluster {
+    /// Starts the stores with their data below `dir`.
+    pub fn start(dir: &Path) -> Result<Cluster> {
+        let region_epoch = Some(RegionEpoch { conf_ver: 1, version: 1 });
+        let peers = (1..=3).map(|id| Peer::voter(10 + id, id)).collect();
+        let region = Region { id: 10, region_epoch, peers, ..Region::default() };
+        let (network, mut stores) = (Arc::new(Network::default()), Vec::new());
+        for id in 1..=3 {
+            let open =
+                |name: &str, cfs| FjallEngine::open(dir.join(format!("{name}{id}")), cfs).map(Arc::new);
+            let engines = Engines { raft: open("raft", &[Cf::Raft])?, kv: open("kv", &Cf::ALL)? };
+            bootstrap_store(&engines, 1, id)?;
+            prepare_bootstrap(&engines, &region)?;
+            clear_prepare_bootstrap(&engines)?;
+            let builder = StoreBuilder {
+                config: RaftStoreConfig { seed: 1, ..RaftStoreConfig::default() },
+                store: Store { id, ..Store::default() },
+                engines,
+                snap_files: Arc::new(MemFiles::default()),
+                transport: network.clone(),
+                placement: Arc::new(NoPlacement),
+                clock: Arc::new(ManualClock::default()),
+                observer: Arc::new(NoObserver),
+            };
+            stores.push(builder.start_manual()?);
+        }
+        let service = KvService::new(Arc::new(RaftStorage::new(Arc::new(stores[0].local_reader()))));
+        let context =
+            Context { region_id: region.id, region_epoch, peer: Some(region.peers[0]), ..Context::default() };
+        let mut cluster = Cluster { stores, network, service, context };
+        // Store 1 campaigns until it leads. Its heartbeats then give it a lease.
+        for _ in 0..15 {
+            _ = cluster.stores[0].router().send_peer(region.id, PeerMsg::CasualMsg(CasualMsg::Campaign));
+            cluster.stores.iter().for_each(|store| store.router().tick());
+            cluster.run_until_idle()?;
+        }
+        Ok(cluster)
+    }
+
+    /// Sends `requests` to the leader, `in_flight` of them at a time, and returns the responses.
+    pub fn call<C: Call>(&mut self, requests: Vec<C>, in_flight: usize) -> Result<Vec<C::Answer>> {
+        let (count, (sender, receiver)) = (requests.len(), mpsc::sync_channel(requests.len()));
+        for (sent, mut request) in (1..).zip(requests) {
+            let sender = sender.clone();
+            request.set_context(self.context);
+            request.serve(&self.service, Box::new(move |response| drop(sender.send(response))));
+            if sent % in_flight == 0 || sent == count {
+                self.run_until_idle()?;
+            }
+        }
+        let receive = |_| {
+            let mut response = receiver.try_recv().context("a request has no response")??;
+            let error = C::take_region_error(&mut response);
+            ensure!(error.is_none(), "a request has failed: {error:?}");
+            Ok(response)
+        };
+        (0..count).map(receive).collect()
+    }
+
+    fn run_until_idle(&mut self) -> Result<()> {
+        while self.stores.iter_mut().any(|store| store.has_jobs().contains(&true)) {
+            for store in &mut self.stores {
+                store.jobs().iter().for_each(|job| store.run(job));
+            }
+            while let Some(message) = self.network.receive() {
+                let store_id = message.to_peer.unwrap_or_default().store_id;
+                self.stores[store_id as usize - 1]
+                    .router()
+                    .send_raft_message(PeerMessage::parse(message, store_id)?);
+            }
+        }
+        Ok(())
+    }
+}
