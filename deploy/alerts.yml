@@ -17,6 +17,18 @@ groups:
         annotations:
           summary: "Regions with too few working replicas: {{ $value }}. Run tinykv-ctl status."
 
+      - alert: TinyKVReplicasDisagree
+        expr: tinykv_scheduler_regions_inconsistent > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Regions whose replicas disagree, so that reads may return wrong data: {{ $value }}. Run tinykv-ctl status."
+
+      - alert: TinyKVReplicaHalted
+        expr: tinykv_scheduler_peers_halted > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Replicas whose data failed a consistency check: {{ $value }}. tinykv-ctl status says how to replace them."
+
       - alert: TinyKVStoreDown
         expr: tinykv_scheduler_store_condition{condition="down"} == 1
         labels: { severity: warning }
@@ -86,8 +98,16 @@ groups:
         annotations:
           summary: "The store {{ $labels.instance }} runs but does not serve. Its status page says why."
 
+      - alert: TinyKVSchedulerStalled
+        expr: tinykv_scheduler_write_seconds >= 5
+        labels: { severity: critical }
+        annotations:
+          summary: "The scheduler {{ $labels.instance }} cannot write its state, so transactions fail. Check its disk or etcd."
+
       - alert: TinyKVCertificateExpiresSoon
-        expr: tinykv_certificate_expiry_timestamp_seconds - time() < 30 * 86400 >= 0
+        expr: >-
+          tinykv_certificate_expiry_timestamp_seconds - time() >= 0
+          and tinykv_certificate_warning_timestamp_seconds < time()
         labels: { severity: warning }
         annotations:
           summary: "A certificate ({{ $labels.certificate }}) of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}. Renew it, and replace its file."
@@ -103,18 +123,20 @@ groups:
         expr: >-
           tinykv_disk_free_bytes < 2 * tinykv_disk_reserve_bytes
           or tinykv_disk_free_bytes < 0.05 * tinykv_disk_bytes
+          or tinykv_scheduler_disk_free_bytes < 128 * 2^20
         labels: { severity: warning }
         annotations:
-          summary: "The disk of the store {{ $labels.instance }} is nearly full."
+          summary: "The disk of the server {{ $labels.instance }} is nearly full."
 
       - alert: TinyKVDiskSlow
         expr: >-
           rate(tinykv_database_sync_seconds_sum{database="raft"}[5m])
           / rate(tinykv_database_sync_seconds_count{database="raft"}[5m]) > 0.1
+          or avg_over_time(tinykv_scheduler_write_seconds[5m]) > 0.1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "An fsync on the store {{ $labels.instance }} takes more than 100 ms on average."
+          summary: "An fsync on the server {{ $labels.instance }} takes more than 100 ms on average."
 
       # A follower does not know how far behind it is, so this compares it with the other stores. Using an earlier
       # commit index makes the rule independent of the write rate. The last line exempts new replicas.

@@ -206,6 +206,30 @@ tests:
           - { labels: '{alertname="TinyKVServerRestarting", instance="s1"}', value: 1 }
           - { labels: '{alertname="TinyKVFrequentElections"}', value: 1 }
 
+  - name: replicas are damaged, and the scheduler's disk is nearly full, slow and then stalled
+    interval: 1m
+    input_series:
+      - series: 'tinykv_scheduler_regions_inconsistent{job="tinykv-scheduler", instance="a"}'
+        values: 0 1x9
+      - series: 'tinykv_scheduler_peers_halted{job="tinykv-scheduler", instance="a"}'
+        values: 0 1x9
+      - series: 'tinykv_scheduler_disk_free_bytes{job="tinykv-scheduler", instance="a"}'
+        values: 1000000000 1000000x9
+      - series: 'tinykv_scheduler_write_seconds{job="tinykv-scheduler", instance="a"}'
+        values: 0 1x7 60
+    promql_expr_test:
+      - eval_time: 30s
+        expr: ALERTS
+        exp_samples: []
+      - eval_time: 9m
+        expr: count by (alertname) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="TinyKVReplicasDisagree"}', value: 1 }
+          - { labels: '{alertname="TinyKVReplicaHalted"}', value: 1 }
+          - { labels: '{alertname="TinyKVDiskNearlyFull"}', value: 1 }
+          - { labels: '{alertname="TinyKVDiskSlow"}', value: 1 }
+          - { labels: '{alertname="TinyKVSchedulerStalled"}', value: 1 }
+
   - name: a hold on the GC safe point passes six hours
     interval: 1m
     input_series:
@@ -226,7 +250,11 @@ tests:
       - series: 'tinykv_certificate_expiry_timestamp_seconds{job="tinykv-store", instance="s1", certificate="own"}'
         values: 150x2 stale _x9 31536000x2
       - series: 'tinykv_certificate_expiry_timestamp_seconds{job="tinykv-store", instance="s1", certificate="ca"}'
-        values: Inf Inf Inf stale
+        values: 2592000x2 stale
+      - series: 'tinykv_certificate_warning_timestamp_seconds{job="tinykv-store", instance="s1", certificate="own"}'
+        values: 30x2 stale _x9 28944000x2
+      - series: 'tinykv_certificate_warning_timestamp_seconds{job="tinykv-store", instance="s1", certificate="ca"}'
+        values: 2073600x2 stale
       - series: 'tinykv_scheduler_restore_unfinished{job="tinykv-scheduler", instance="a"}'
         values: 1 1 0x13
     promql_expr_test:

@@ -90,7 +90,7 @@ pub struct RaftStoreConfig {
     /// region that has a replica on this store hibernates.
     pub hibernate_ticks: u32,
     /// The ticks without a leader after which a peer asks the scheduler whether it is still a member.
-    /// Hibernating regions check their leader at the same interval.
+    /// Hibernating leaders ask at the same interval.
     pub leader_missing_ticks: u32,
     /// The ticks without a message from a peer after which the leader reports it to the scheduler as down.
     pub peer_down_ticks: u32,

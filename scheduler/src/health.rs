@@ -5,7 +5,7 @@
 //! | subject | is working if |
 //! |---|---|
 //! | a store | it has sent a heartbeat within the timeout, is not shutting down, and has free disk space |
-//! | a replica | its store is working, it responds to its leader, and it is not waiting for a snapshot |
+//! | a replica | its store is working, it responds to its leader, and it is neither halted nor waiting for a snapshot |
 //! | a region | its leader's heartbeat is not overdue, and it has the configured number of working voters |
 //!
 //! Normal operation is not reported as a problem:
@@ -17,6 +17,7 @@
 //!   passed.
 //! - An idle region that hibernates still counts as working, because its leader keeps sending heartbeats to
 //!   the scheduler.
+//! - A scheduler that was itself stalled has missed heartbeats. Its timeouts start again when the stall ends.
 
 mod assess;
 mod evidence;

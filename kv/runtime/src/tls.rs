@@ -148,6 +148,19 @@ mod tests {
     }
 
     #[test]
+    fn a_bare_port_is_not_an_address() {
+        for url in ["23400", ":23400", "23400:", "http://23400", "http://:23400/", "234000"] {
+            assert!(
+                Security::default().endpoint(url).unwrap_err().to_string().contains("host:port"),
+                "{url}"
+            );
+        }
+        for url in ["scheduler", "127.0.0.1:23400", "[::1]:23400", "1st:23400"] {
+            assert!(Security::default().endpoint(url).is_ok(), "{url}");
+        }
+    }
+
+    #[test]
     fn an_https_address_is_never_used_for_plain_text() {
         let plain = Security::default();
         for url in ["a:1", "http://a:1", "HTTP://a:1/"] {

@@ -23,7 +23,7 @@ use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::recovery::RecoveryService;
 use crate::service::{Admission, RaftStreams};
-use crate::space::{self, Guarded};
+use crate::space::Guarded;
 use crate::status::{Board, Identity};
 use crate::stopping::Stopping;
 
@@ -96,9 +96,8 @@ impl Backend {
                 stopping.clone(),
             )
             .await?;
-            // The raftstore itself rejects writes when disk space is low, so this only logs changes.
-            space::watch(&config.server, board, stopping);
-            (node.storage(), Kind::Node(Box::new(node)))
+            let storage = Guarded::new(node.storage(), &config.server, board, stopping).replicated();
+            (Arc::new(storage) as Arc<dyn Storage>, Kind::Node(Box::new(node)))
         };
         Ok(Backend { storage, kind })
     }

@@ -1,4 +1,5 @@
-//! Watches for two problems that heartbeats do not reveal: an expired certificate, and an unfinished restore.
+//! Watches the problems that heartbeats do not reveal: an expired certificate, an unfinished restore, and
+//! replicas that disagree.
 //!
 //! A store whose certificate has expired keeps its connections, but no new client can reach it. It therefore
 //! transfers its leaderships, and declines new ones. If the certificates of all stores have expired, every
@@ -19,6 +20,8 @@ use crate::status::Board;
 use crate::stopping::Stopping;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval between the consistency checks of a region whose replicas disagree, which notice its repair.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// The first pause between two attempts to transfer the leaderships. It doubles while no transfer succeeds.
 const TRANSFER_BACKOFF_MIN: Duration = Duration::from_secs(2);
 const TRANSFER_BACKOFF_MAX: Duration = Duration::from_secs(30);
@@ -38,6 +41,7 @@ impl Monitor {
             () = stopping.wait() => {}
             never = self.check_periodically() => match never {},
             never = self.transfer_leaders_while_expired() => match never {},
+            never = self.recheck_mismatches() => match never {},
         }
     }
 
@@ -50,6 +54,14 @@ impl Monitor {
                 self.board.set_has_restore_marker(marker.is_some());
             }
             sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    async fn recheck_mismatches(&self) -> Infallible {
+        loop {
+            sleep(RECHECK_INTERVAL).await;
+            let region_ids = self.board.mismatches().region_ids();
+            region_ids.into_iter().for_each(|region_id| self.control.check_consistency(region_id));
         }
     }
 

@@ -24,7 +24,7 @@ use kv::raftstore::system::RaftRouter;
 use proto::eraftpb::ConfChangeType;
 use proto::kvrpcpb::{SplitRegionRequest, SplitRegionResponse};
 use proto::metapb::{Peer, Region};
-use proto::pdpb::RegionHeartbeatResponse;
+use proto::pdpb::{KeyRange, RegionHeartbeatResponse};
 use proto::raft_cmdpb::{
     AdminCmdType, AdminRequest, ChangePeerRequest, RaftCmdRequest, RaftCmdResponse, RaftRequestHeader,
     TransferLeaderRequest,
@@ -203,6 +203,25 @@ impl Control {
                 log::warn!("the scheduler sent an invalid command for region {region_id}: {error}")
             }
             (_, Err(_)) => {}
+        }
+    }
+
+    /// Wakes this store's peers in the key ranges that the scheduler reports as `leaderless`.
+    pub(crate) fn wake_peers(&self, leaderless: Vec<KeyRange>) {
+        let Some(router) = self.router.get().filter(|_| !leaderless.is_empty()) else { return };
+        let ranges: Vec<_> = leaderless.into_iter().map(|range| (range.start_key, range.end_key)).collect();
+        self.board.peers().iter().for_each(|peer| router.wake_if_leaderless(&peer.region, &ranges));
+    }
+
+    /// Starts a consistency check of a region, if this store leads it.
+    pub(crate) fn check_consistency(&self, region_id: u64) {
+        let Some(status) = self.board.peer(region_id).filter(|it| it.raft.role == raft::Role::Leader) else {
+            return;
+        };
+        let header = RaftRequestHeader { region_id, peer: Some(status.peer), ..RaftRequestHeader::default() };
+        let command = Command::new(header, CommandBody::Admin(AdminCommand::ComputeHash));
+        if let (Ok(command), Some(router)) = (command, self.router.get()) {
+            router.send_command(RaftCommand { command, guard_term: 0, callback: Callback::none() });
         }
     }
 

@@ -206,19 +206,29 @@ impl Sources {
             disk_usage: usage_with_merges(available, reserve_bytes, merge_bytes).into(),
             reserve_bytes: reserve_with_merges(reserve_bytes, merge_bytes),
         };
-        let conditions = ReportConditionsRequest {
-            store_id: stats.store_id,
-            certificates: rpc::conditions::certificates(&self.board.security),
-            has_restore_marker: self.board.has_restore_marker(),
-            ..ReportConditionsRequest::default()
-        };
-        self.pd.report_conditions(conditions).await?;
+        self.exchange_conditions(stats.store_id).await?;
         let wanted = self.pd.store_heartbeat(stats).await?;
         let wanted = wanted.into_iter().filter_map(|region_id| self.board.peer(region_id)).collect();
         self.send_region_heartbeats(stream, config, wanted).await?;
         let stores = self.pd.stores().await?;
         self.check_identity(&stores);
         self.board.set_stores(stores);
+        Ok(())
+    }
+
+    /// Reports the problems that only this store can see, and acts on those that the scheduler knows.
+    async fn exchange_conditions(&mut self, store_id: u64) -> pd::Result<()> {
+        let conditions = ReportConditionsRequest {
+            store_id,
+            certificates: rpc::conditions::certificates(&self.board.security),
+            has_restore_marker: self.board.has_restore_marker(),
+            halted_peer_ids: self.board.halted_peer_ids(),
+            mismatches: self.board.mismatches().entries(),
+            ..ReportConditionsRequest::default()
+        };
+        let response = self.pd.exchange_conditions(conditions).await?;
+        self.board.mismatches().merge(response.mismatches);
+        self.control.wake_peers(response.leaderless);
         Ok(())
     }
 

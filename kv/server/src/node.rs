@@ -164,7 +164,7 @@ impl Node {
         tokio::spawn(heartbeat::run(sources, raftstore, stopping));
         Ok(Node {
             storage: Arc::new(RaftStorage::new(board.stall.fence(Arc::new(store.local_reader())))),
-            streams: Arc::new(streams.with_stall(board.stall.clone())),
+            streams: Arc::new(streams),
             control,
             reporter,
             recovery,
@@ -275,7 +275,10 @@ async fn open_databases(
     let mut kv = Database::open(&kv, &Cf::ALL, open_files, board.clone(), times.kv.clone()).await?;
     let engines = Engines { raft: raft.engine(), kv: kv.engine() };
     tokio::task::block_in_place(|| {
-        check_store_ident(&engines).with_context(|| directory_error_context(config))?;
+        if let Some(ident) = check_store_ident(&engines).with_context(|| directory_error_context(config))? {
+            // A scheduler's `--rebuild` may need the cluster id while this store waits for that scheduler.
+            log::info!("the directory belongs to store {} of cluster {}", ident.store_id, ident.cluster_id);
+        }
         directory::record(path, false)
     })?;
     raft.start_disk_probe()?;

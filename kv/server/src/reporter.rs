@@ -183,6 +183,14 @@ impl Observer for Reporter {
         self.board.on_peer(status);
     }
 
+    fn on_peer_halted(&self, peer_id: u64) {
+        self.board.on_peer_halted(peer_id);
+    }
+
+    fn on_replicas_compared(&self, region_id: u64, do_agree: bool) {
+        self.board.on_replicas_compared(region_id, do_agree);
+    }
+
     fn on_entries_lost(&self, evidence: &str) {
         if let Some(reason) = self.with_restore_guard(|guard| guard.mark_outdated(evidence)) {
             self.board.fail(reason);

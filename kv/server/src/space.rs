@@ -4,8 +4,8 @@
 //! rejected write only returns an error to its client.
 //!
 //! In a cluster, the raftstore rejects the writes, since it also knows the disk usage of the other peers.
-//! This module does so for a standalone store. For both kinds, it records an event when space runs low or
-//! recovers.
+//! This module does so for a standalone store. For both kinds, it tells the client the threshold, and
+//! records an event when space runs low or recovers.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,14 +27,14 @@ pub use runtime::disk::capacity;
 /// The interval between checks of free disk space.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// A storage that rejects writes while less than `reserve_bytes` of its disk is free. Reads are still served,
-/// and deletions are accepted while half of that amount is free.
+/// A storage that rejects writes while its disk has less free space than the store's reserve. Reads are still
+/// served, and deletions are accepted while half of `reserve_bytes` is free.
 pub struct Guarded {
     storage: Arc<dyn Storage>,
     is_low: Arc<AtomicBool>,
-    reason: String,
-    path: PathBuf,
-    reserve_bytes: u64,
+    reserve: Reserve,
+    /// Whether `storage` rejects the writes by itself, so that only the explanation is added here.
+    is_replicated: bool,
 }
 
 impl Guarded {
@@ -45,46 +45,84 @@ impl Guarded {
         board: Arc<Board>,
         stopping: Stopping,
     ) -> Guarded {
-        let (is_low, reason) = watch(config, board, stopping);
-        Guarded { storage, is_low, reason, path: config.path.clone(), reserve_bytes: config.reserve_bytes }
+        let (is_low, _) = watch(config, board.clone(), stopping);
+        Guarded { storage, is_low, reserve: Reserve::new(config, board), is_replicated: false }
+    }
+
+    /// Leaves the decision about each write to the raftstore.
+    pub(crate) fn replicated(self) -> Guarded {
+        Guarded { is_replicated: true, ..self }
+    }
+}
+
+/// The disk space that a store keeps free.
+struct Reserve {
+    path: PathBuf,
+    configured_bytes: u64,
+    board: Arc<Board>,
+}
+
+impl Reserve {
+    fn new(config: &ServerConfig, board: Arc<Board>) -> Reserve {
+        Reserve { path: config.path.clone(), configured_bytes: config.reserve_bytes, board }
+    }
+
+    fn bytes(&self) -> u64 {
+        self.board.merges.reserve(self.configured_bytes)
+    }
+
+    fn is_reached(&self) -> bool {
+        is_below(&self.path, self.bytes())
+    }
+
+    /// Returns the error message for a rejected write, with the current threshold.
+    fn explain(&self) -> String {
+        let (path, bytes) = (self.path.display(), self.bytes());
+        let raised =
+            if bytes > self.configured_bytes { ", raised for the next merge of table files" } else { "" };
+        format!(
+            "the disk of {path} has less than {bytes} bytes left (reserve_bytes{raised}): free some space, or \
+             stop the store and move its directory to a larger disk"
+        )
+    }
+
+    /// Updates `is_low`, and records an event if it changes.
+    fn check(&self, is_low: &AtomicBool) {
+        let is_reached = self.is_reached();
+        match (is_low.swap(is_reached, Ordering::Relaxed), is_reached) {
+            (false, true) => self.board.log_event(self.explain()),
+            (true, false) => self
+                .board
+                .log_event("the disk has enough free space again: the store accepts writes".to_owned()),
+            _ => {}
+        }
     }
 }
 
 /// Monitors free disk space until `stopping` fires, and records an event on `board` when space runs low or
-/// recovers. Returns a flag that is set while space is low, and the error message for rejected writes.
+/// recovers. Returns a flag that is set while space is low, and the error message for a write that is
+/// rejected now.
 pub fn watch(config: &ServerConfig, board: Arc<Board>, stopping: Stopping) -> (Arc<AtomicBool>, String) {
-    let (path, reserve) = (config.path.clone(), config.reserve_bytes);
-    let reason = format!(
-        "the disk of {} has less than {reserve} bytes left (reserve_bytes), or too little for the next \
-         merge of table files: free some space, or stop the store and move its directory to a larger disk",
-        path.display()
-    );
-    let is_low = Arc::new(AtomicBool::new(is_below(&path, board.merges.reserve(reserve))));
-    if is_low.load(Ordering::Relaxed) {
-        board.log_event(reason.clone());
-    }
-    tokio::spawn(poll_free_space(path, reserve, is_low.clone(), board, stopping, reason.clone()));
-    (is_low, reason)
+    let (reserve, is_low) = (Reserve::new(config, board), Arc::new(AtomicBool::new(false)));
+    reserve.check(&is_low);
+    let watched = (is_low.clone(), reserve.explain());
+    tokio::spawn(async move {
+        while tokio::time::timeout(INTERVAL, stopping.wait()).await.is_err() {
+            reserve.check(&is_low);
+        }
+    });
+    watched
 }
 
-async fn poll_free_space(
-    path: PathBuf,
-    reserve: u64,
-    is_low: Arc<AtomicBool>,
-    board: Arc<Board>,
-    stopping: Stopping,
-    reason: String,
-) {
-    while tokio::time::timeout(INTERVAL, stopping.wait()).await.is_err() {
-        let is_below = is_below(&path, board.merges.reserve(reserve));
-        match (is_low.swap(is_below, Ordering::Relaxed), is_below) {
-            (false, true) => board.log_event(reason.clone()),
-            (true, false) => {
-                board.log_event("the disk has enough free space again: the store accepts writes".to_owned())
-            }
-            _ => {}
-        }
+/// Adds `reason` to the message of `error`, if the raftstore has rejected a write for lack of disk space.
+fn with_reason(mut error: Error, reason: &str) -> Error {
+    if let Error::Region(error) = &mut error
+        && let Some(disk_full) = &mut error.disk_full
+    {
+        error.message += &format!(". On the leader's store, {reason}");
+        disk_full.reason.clone_from(&error.message);
     }
+    error
 }
 
 /// Returns whether fewer than `reserve` bytes are free. Returns `false` if the file system cannot be queried.
@@ -98,18 +136,23 @@ impl Storage for Guarded {
     }
 
     fn async_write(&self, context: &Context, guard_term: u64, modifies: Vec<Modify>, callback: Callback<()>) {
-        let may_delete = || Modify::add_no_data(&modifies) && !is_below(&self.path, self.reserve_bytes / 2);
+        let may_delete = || {
+            Modify::add_no_data(&modifies) && !is_below(&self.reserve.path, self.reserve.configured_bytes / 2)
+        };
         if !self.is_low.load(Ordering::Relaxed) || may_delete() {
             self.storage.async_write(context, guard_term, modifies, callback);
             return;
         }
+        let reason = self.reserve.explain();
+        if self.is_replicated {
+            let explained =
+                move |result: Result<()>| callback(result.map_err(|error| with_reason(error, &reason)));
+            return self.storage.async_write(context, guard_term, modifies, Box::new(explained));
+        }
         let store_id = context.peer.map(|peer| peer.store_id).into_iter().collect();
-        let disk_full = errorpb::DiskFull { store_id, reason: self.reason.clone() };
-        let error = errorpb::Error {
-            message: self.reason.clone(),
-            disk_full: Some(disk_full),
-            ..errorpb::Error::default()
-        };
+        let disk_full = errorpb::DiskFull { store_id, reason: reason.clone() };
+        let error =
+            errorpb::Error { message: reason, disk_full: Some(disk_full), ..errorpb::Error::default() };
         callback(Err(Error::Region(Box::new(error))));
     }
 

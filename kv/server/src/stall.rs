@@ -6,10 +6,9 @@
 //!
 //! | the store | so that |
 //! |---|---|
-//! | closes the Raft streams of other stores | their peers wake from hibernation |
-//! | sends no Raft messages | those peers elect other leaders |
+//! | sends no Raft messages | the other stores elect new leaders |
 //! | rejects commands with `NotLeader` | clients try other replicas at once |
-//! | sends the scheduler no heartbeats | the scheduler reports it, and eventually replaces its replicas |
+//! | sends the scheduler no heartbeats | the scheduler wakes its regions' other replicas, and reports the store |
 //! | fails its health checks | the administrator is alerted |
 //!
 //! To Raft, this is a network partition, so the store can simply rejoin when the thread continues.

@@ -236,6 +236,12 @@ pub trait Observer: Send + Sync {
     /// Called when a leader's heartbeat shows that this store has lost log entries which it had acknowledged.
     /// The argument describes the loss. The observer should stop the store.
     fn on_entries_lost(&self, _evidence: &str) {}
+    /// Called when a consistency check halts the peer `peer_id`, and when that peer starts again, still
+    /// halted.
+    fn on_peer_halted(&self, _peer_id: u64) {}
+    /// Called when a leader has found that the replicas of its region disagree, and cannot tell which is
+    /// wrong. Called with `do_agree` when it has compared them all, and any that differ are about to halt.
+    fn on_replicas_compared(&self, _region_id: RegionId, _do_agree: bool) {}
 }
 
 /// A flag that is set after a fatal error, and that stops the store until it is restarted. After a failed

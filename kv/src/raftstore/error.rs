@@ -53,8 +53,8 @@ pub enum Error {
     /// Too few voters have disk space for a write. Holds the ids of the stores that are almost full. Reads
     /// are still served, and writes succeed again once space is freed.
     #[error(
-        "the disks of stores {0:?} are almost full (less than the option reserve_bytes is free): delete \
-         data, or free some space on them"
+        "the disks of stores {0:?} are almost full: delete data, or free some space on them. \
+         `tinykv-ctl status` shows how much each needs"
     )]
     DiskFull(Vec<StoreId>),
     /// The command exceeds the maximum size of a log entry. The client should send several smaller commands.

@@ -96,7 +96,7 @@ fn on_command(peer: &mut Peer, ctx: &StoreContext, command: RaftCommand) {
 /// Dispatches a message from another peer of the region. It goes to Raft, unless it belongs to a probe, or
 /// the peer declines the leadership or the snapshot that it offers.
 fn on_peer_message(peer: &mut Peer, ctx: &StoreContext, message: PeerMessage) {
-    check_log_is_complete(ctx, peer, &message);
+    check_for_lost_state(ctx, peer, &message);
     peer.take_checksum_report(ctx, &message);
     let is_withheld = peer.take_probe_response(&message)
         || peer.declines_transfer(ctx, &message)
@@ -182,16 +182,21 @@ fn finish_round(peer: &mut Peer, ctx: &StoreContext) {
     peer.destroy_if_removed(ctx);
 }
 
-/// Detects that this peer has lost log entries, and reports that to the store's observer. The commit index in
-/// a leader's heartbeat never exceeds the last index that the follower has acknowledged. So if `message` is a
-/// heartbeat whose commit index is beyond the end of the peer's log, acknowledged entries are missing.
-fn check_log_is_complete(ctx: &StoreContext, peer: &Peer, message: &PeerMessage) {
+/// Tells the store's observer if `message` is a heartbeat that proves a loss of persistent state:
+///
+/// - This peer leads the same term, so some voter has forgotten its vote.
+/// - The commit index is beyond the end of this peer's log. It never exceeds the last index that the follower has
+///   acknowledged, so acknowledged entries are missing.
+fn check_for_lost_state(ctx: &StoreContext, peer: &Peer, message: &PeerMessage) {
     let PeerContent::Raft(heartbeat) = &message.content else { return };
     if heartbeat.msg_type() != MessageType::MsgHeartbeat
         || message.to.id != peer.peer_id()
         || !peer.is_alive()
     {
         return;
+    }
+    if peer.is_leader() && heartbeat.term == peer.term() {
+        ctx.observer.on_replicas_compared(message.region_id, false);
     }
     let (acknowledged, last) = (heartbeat.commit, peer.raft_group.last_index());
     if acknowledged > last && heartbeat.term >= peer.raft_group.term() {

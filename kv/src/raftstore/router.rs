@@ -1,5 +1,6 @@
 //! Routes messages and commands to the FSMs of a store.
 
+use bytes::Bytes;
 use proto::metapb;
 use proto::raft_cmdpb::RaftRequestHeader;
 use raft::SnapshotStatus;
@@ -72,6 +73,17 @@ impl RaftRouter {
                 "cannot notify the local peers that store {store_id} is unreachable: this store is \
                  overloaded or stopping. Raft resends the lost messages anyway"
             );
+        }
+    }
+
+    /// Wakes the local peer of `region` if the region overlaps any of `leaderless`. These are the key ranges
+    /// in which the scheduler knows no working leader, in key order. An empty end means unbounded.
+    pub fn wake_if_leaderless(&self, region: &metapb::Region, leaderless: &[(Bytes, Bytes)]) {
+        let next = leaderless.partition_point(|(_, end)| !end.is_empty() && *end <= region.start_key);
+        if leaderless.get(next).is_some_and(|(start, _)| region.end_key.is_empty() || *start < region.end_key)
+        {
+            // This fails only if the peer was destroyed, or has a full mailbox and so is awake.
+            _ = self.peers.send(region.id, PeerMsg::Noop);
         }
     }
 

@@ -1,8 +1,10 @@
 //! The parts of the service `controlpb.Conditions` that stores, schedulers and tools share.
 
+use std::collections::BTreeMap;
+
 use runtime::tls::Security;
 
-use crate::controlpb::CertificateExpiry;
+use crate::controlpb::{CertificateExpiry, Mismatch};
 
 /// The raw key that marks a restore as unfinished. It exists in the column family `default` of the target
 /// cluster until the restore is complete.
@@ -25,6 +27,46 @@ pub fn certificates(security: &Security) -> Vec<CertificateExpiry> {
             kind: expiry.kind.name().to_owned(),
             path: expiry.path,
             not_after: expiry.not_after,
+            not_before: expiry.not_before,
         })
         .collect()
+}
+
+/// The regions whose replicas disagree, with no majority to say which one is wrong.
+///
+/// Each store and the scheduler have a copy in memory, and merge their copies at each store heartbeat. So
+/// neither a restart nor a new leader hides a mismatch.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Mismatches {
+    /// [`Mismatch::changes`], by region id.
+    changes: BTreeMap<u64, u64>,
+}
+
+impl Mismatches {
+    /// Records whether the replicas of a region agree now.
+    pub fn record(&mut self, region_id: u64, do_agree: bool) {
+        let changes = self.changes.get(&region_id).copied().unwrap_or_default();
+        if changes.is_multiple_of(2) != do_agree {
+            self.changes.insert(region_id, changes.saturating_add(1));
+        }
+    }
+
+    /// Adopts the entries of another copy that are newer.
+    pub fn merge(&mut self, others: impl IntoIterator<Item = Mismatch>) {
+        for Mismatch { region_id, changes } in others {
+            let known = self.changes.entry(region_id).or_default();
+            *known = changes.max(*known);
+        }
+    }
+
+    /// Returns all entries, for [`Mismatches::merge`].
+    pub fn entries(&self) -> Vec<Mismatch> {
+        self.changes.iter().map(|(&region_id, &changes)| Mismatch { region_id, changes }).collect()
+    }
+
+    /// Returns the ids of the regions whose replicas disagree now.
+    pub fn region_ids(&self) -> Vec<u64> {
+        self.changes.iter().filter(|(_, changes)| !changes.is_multiple_of(2)).map(|(id, _)| *id).collect()
+    }
 }

@@ -1,15 +1,23 @@
-//! The problems that servers report beside their heartbeats: certificates that expire, and an unfinished
-//! restore. They are not persisted, because every server repeats its report.
+//! The problems that servers report beside their heartbeats: damaged replicas, certificates that expire, and
+//! an unfinished restore. They are not persisted, because every server repeats its report.
 
 use std::collections::BTreeMap;
 
-use rpc::conditions::{RESTORE_MARKER, unfinished_restore};
-use rpc::controlpb::ReportConditionsRequest;
+use proto::pdpb::KeyRange;
+use rpc::conditions::{Mismatches, RESTORE_MARKER, unfinished_restore};
+use rpc::controlpb::{ReportConditionsRequest, ReportConditionsResponse};
 use runtime::tls::Expiry;
 use scheduler::Cluster;
 use scheduler::health::{ClusterState, Health};
 
 use crate::health::{problems, shortened};
+use crate::storage_health::StorageHealth;
+
+/// The milliseconds for which a heartbeat must be missing before the stores wake the leader's followers. A
+/// needless wake-up does no harm, so this does not grow with the timeout of the health report.
+const WAKE_TIMEOUT_MS: u64 = 5000;
+/// The milliseconds for which one search for regions without a leader serves all stores.
+const SEARCH_INTERVAL_MS: u64 = 1000;
 
 /// The cluster's health, including the reported conditions.
 pub(crate) struct Assessment {
@@ -17,6 +25,8 @@ pub(crate) struct Assessment {
     /// One sentence for each problem.
     pub(crate) problems: Vec<String>,
     pub(crate) has_unfinished_restore: bool,
+    /// The number of regions whose replicas disagree.
+    pub(crate) mismatches: usize,
 }
 
 /// The latest report of each server. It is kept while the server is silent, because an expired certificate
@@ -25,12 +35,24 @@ pub(crate) struct Assessment {
 pub(crate) struct Reports {
     stores: BTreeMap<u64, ReportConditionsRequest>,
     standbys: BTreeMap<String, ReportConditionsRequest>,
+    mismatches: Mismatches,
+    /// The key ranges without a working leader, as of `searched_ms`.
+    leaderless: Vec<KeyRange>,
+    searched_ms: u64,
 }
 
 impl Reports {
     /// Records `report` if its sender is a store of `cluster`, or has one of the addresses `standbys`.
-    pub(crate) fn record(&mut self, report: ReportConditionsRequest, cluster: &Cluster, standbys: &[String]) {
+    pub(crate) fn record(
+        &mut self,
+        report: ReportConditionsRequest,
+        cluster: &mut Cluster,
+        standbys: &[String],
+    ) {
         if cluster.store(report.store_id).is_ok() {
+            cluster.record_halted_peers(report.store_id, report.halted_peer_ids.clone());
+            self.mismatches
+                .merge(report.mismatches.iter().copied().filter(|it| cluster.region(it.region_id).is_ok()));
             self.stores.insert(report.store_id, report);
         } else {
             self.standbys.insert(report.standby.clone(), report);
@@ -38,12 +60,28 @@ impl Reports {
         self.standbys.retain(|address, _| standbys.contains(address));
     }
 
-    /// Adds the reported conditions to `health`. `own` are the expiries of this scheduler's certificates.
+    /// Returns the response to a report.
+    pub(crate) fn response(&mut self, cluster: &Cluster, now_ms: u64) -> ReportConditionsResponse {
+        // The time starts again with each leadership.
+        if now_ms.abs_diff(self.searched_ms) >= SEARCH_INTERVAL_MS {
+            let ranges = cluster.leaderless_ranges(now_ms, WAKE_TIMEOUT_MS).into_iter();
+            self.leaderless = ranges.map(|(start_key, end_key)| KeyRange { start_key, end_key }).collect();
+            self.searched_ms = now_ms;
+        }
+        ReportConditionsResponse {
+            leaderless: self.leaderless.clone(),
+            mismatches: self.mismatches.entries(),
+        }
+    }
+
+    /// Adds the reported conditions to `health`, and those of this scheduler: the expiries of its `own`
+    /// certificates, and the state of its `storage`.
     pub(crate) fn assess(
         &self,
         mut health: Health,
         cluster: &Cluster,
         own: Vec<Expiry>,
+        storage: StorageHealth,
         standbys: &[String],
     ) -> Assessment {
         let mut is_locked_out = own.iter().any(Expiry::blocks_connections);
@@ -73,20 +111,36 @@ impl Reports {
         let report = leader.and_then(|leader| self.stores.get(&leader.store_id));
         let has_unfinished_restore = report.is_some_and(|report| report.has_restore_marker);
 
-        let mut problems = problems(&health);
+        let mut mismatched = self.mismatches.region_ids();
+        mismatched.retain(|region_id| cluster.region(*region_id).is_ok());
+        let mismatches =
+            shortened(mismatched.iter().map(mismatch).collect(), "regions have replicas that disagree");
+        let mut problems = [Vec::from_iter(storage.problem()), mismatches, problems(&health)].concat();
         problems.extend(has_unfinished_restore.then(unfinished_restore));
         let certificates = certificates.into_iter().map(|(_, problem)| problem).collect();
         problems.extend(shortened(certificates, "certificates need to be renewed"));
-        if is_locked_out {
+        if is_locked_out || storage.is_stalled() {
             health.state = ClusterState::Unavailable;
         } else if health.state == ClusterState::Healthy && !problems.is_empty() {
             health.state = ClusterState::Degraded;
         }
-        Assessment { health, problems, has_unfinished_restore }
+        Assessment { health, problems, has_unfinished_restore, mismatches: mismatched.len() }
     }
+}
+
+fn mismatch(region_id: &u64) -> String {
+    format!(
+        "The replicas of region {region_id} disagree, so reads may return wrong data. Find the correct one, and \
+         replace the others: see docs/src/consistency-check.md."
+    )
 }
 
 fn expiries(report: Option<&ReportConditionsRequest>) -> Vec<Expiry> {
     let certificates = report.into_iter().flat_map(|report| &report.certificates);
-    certificates.filter_map(|it| Expiry::from_report(&it.kind, it.path.clone(), it.not_after)).collect()
+    let expiries = certificates.filter_map(|it| {
+        let mut expiry = Expiry::from_report(&it.kind, it.path.clone(), it.not_after)?;
+        expiry.not_before = it.not_before;
+        Some(expiry)
+    });
+    expiries.collect()
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
-use runtime::disk::{deny_other_users, is_system_entry, replace_file};
+use runtime::disk::{capacity, deny_other_users, is_system_entry, replace_file};
 use scheduler::Change;
 use scheduler::change::{self, FORMAT_VERSION, Pair};
 
@@ -174,6 +174,13 @@ impl Durable for Disk {
             }
         }
         batch.commit().with_context(|| format!("cannot write to {}", self.path.display()))
+    }
+
+    fn probe(&mut self) -> Result<Option<u64>> {
+        // This also fails if the database's background thread has failed.
+        let synced = self.database.persist(PersistMode::SyncData);
+        synced.with_context(|| format!("cannot write to {}", self.path.display()))?;
+        Ok(capacity(&self.path).ok().map(|(_, free)| free))
     }
 }
 

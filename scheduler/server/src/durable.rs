@@ -20,6 +20,15 @@ pub trait Durable: Send {
     /// # Errors
     /// After an error the stored state is unknown. The caller must send no response and write nothing more.
     fn write(&mut self, changes: Vec<Change>) -> Result<()>;
+
+    /// Tests that the local disk still responds, and returns its free space in bytes. Returns `None` if there
+    /// is no such disk.
+    ///
+    /// # Errors
+    /// As [`Durable::write`].
+    fn probe(&mut self) -> Result<Option<u64>> {
+        Ok(None)
+    }
 }
 
 /// Loads the cluster from `storage`, or creates one with `config` if the storage is empty. `config` never

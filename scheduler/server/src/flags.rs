@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, bail};
 use clap::Parser;
 use runtime::address;
 use runtime::advice::RecommendedRange;
@@ -68,6 +68,12 @@ impl CommandLine {
     pub fn check(&self) -> Result<Security> {
         let flags = &self.flags;
         address::check_server(&flags.addr, flags.advertise_addr.as_deref()).map_err(|why| anyhow!(why))?;
+        // Cluster ids are random numbers of 63 bits.
+        if let Some(port) = flags.rebuild.as_ref().and_then(|source| source.parse::<u16>().ok()) {
+            bail!(
+                "invalid --rebuild {port}: give the cluster's id, or a store's host:port, such as 127.0.0.1:{port}"
+            );
+        }
         let [ca, cert, key] =
             [&self.cacert, &self.cert, &self.key].map(|path| path.clone().unwrap_or_default());
         let security = Security::from_options([("--cacert", &ca), ("--cert", &cert), ("--key", &key)])?;
@@ -151,6 +157,19 @@ impl Flags {
                 down_ms: 1000 * self.replace_after,
                 ..placement::Options::default()
             },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_flag_takes_a_bare_port() {
+        for flags in ["--path p --addr", "--path p --advertise-addr", "--path p --rebuild", "--etcd"] {
+            let command_line = CommandLine::parse_from(format!("{NAME} {flags} 23400").split(' '));
+            assert!(format!("{:#}", command_line.check().unwrap_err()).contains("host:port"), "{flags}");
         }
     }
 }

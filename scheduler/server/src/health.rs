@@ -1,6 +1,7 @@
 //! Describes the problems in the scheduler's assessment of the cluster's health as sentences, for the status
 //! page and for `tinykv-ctl status`.
 
+use proto::metapb::Peer;
 use runtime::page::{age_ms, size};
 use runtime::text::key_span;
 use scheduler::health::{ClusterState, Health, RegionState, StoreCondition, StoreHealth};
@@ -11,11 +12,15 @@ const LISTED_MAX: usize = 10;
 
 /// Returns one sentence for each problem, the worst first.
 pub(crate) fn problems(health: &Health) -> Vec<String> {
+    let first_step = match health.stores.len() {
+        0 => "",
+        _ => "stop it and the stores that have joined it since, move their directories away, and ",
+    };
     let foreign = health.foreign_stores.iter().map(|(cluster_id, store_ids)| {
         format!(
             "The scheduler rejects the stores {store_ids:?}, which belong to cluster {cluster_id}. If the \
-             scheduler has lost its state, restart it with `--rebuild {cluster_id}`. Otherwise, correct \
-             `--scheduler` on those stores."
+             scheduler has lost its state, {first_step}restart it with `--rebuild {cluster_id}`. \
+             Otherwise, correct `--scheduler` on those stores."
         )
     });
     let foreign = shortened(foreign.collect(), "clusters have stores that the scheduler rejects");
@@ -51,6 +56,13 @@ fn own_problems(health: &Health) -> Vec<String> {
         let count = health.count_regions(|other| other == state);
         problems.extend((count > 0).then(|| format!("{what}: {count} of {}.", health.regions)));
     }
+    let halted = health.halted_peers().map(|(region_id, Peer { store_id, .. })| {
+        format!(
+            "The replica of region {region_id} on store {store_id} is halted, because its data failed a \
+             consistency check. Replace it with `tinykv-ctl region remove-peer {region_id} {store_id}`."
+        )
+    });
+    problems.extend(shortened(halted.collect(), "replicas are halted"));
     problems
         .extend(shortened(health.stores.iter().filter_map(store_problem).collect(), "stores have problems"));
     if health.state == ClusterState::Unknown {
@@ -67,7 +79,9 @@ pub(crate) fn store_problem(store: &StoreHealth) -> Option<String> {
     let what = match store.condition {
         StoreCondition::Down => format!("is down: no heartbeat for {}", age_ms(store.silent_ms)),
         StoreCondition::Stopping => "is shutting down".to_owned(),
-        StoreCondition::Full => format!("is full: it has reached its disk reserve, with {free} free"),
+        StoreCondition::Full => {
+            format!("is full: it has {free} free, and needs {}", size(store.reserve_bytes))
+        }
         StoreCondition::LowSpace => {
             format!("is low on disk space, with {free} free, and receives no new replicas")
         }

@@ -28,6 +28,7 @@ use tokio::sync::watch;
 #[doc(hidden)]
 pub use self::DependsOn as RestsOn;
 use crate::durable::Durable;
+use crate::storage_health::{PROBE_INTERVAL, STALL_TIMEOUT, STALLED, StorageHealth};
 
 /// The deadline until which this process may respond as the leader. All clones share one deadline.
 #[derive(Clone, Debug)]
@@ -76,6 +77,9 @@ pub enum DependsOn {
 /// The maximum number of batches of state changes that are queued for the disk. Beyond it, even responses
 /// that do not depend on those changes wait, which applies backpressure.
 const BACKLOG_MAX: u64 = 10_000;
+/// The milliseconds without any access to the core that show that the process was paused. The event log
+/// accesses it every second.
+const PAUSE_MS: u64 = 2000;
 
 /// The scheduler's cluster state and the thread that persists it, for one term as the leading scheduler.
 pub struct Leadership {
@@ -101,17 +105,21 @@ struct Core {
     /// reserving ids, registering a store or setting an option. A response that depends on such decisions,
     /// rather than on timestamps, is held back until that write is on disk.
     last_decision_batch: u64,
+    /// The [age](Leadership::age_ms) of the leadership at the last access.
+    accessed_ms: u64,
 }
 
 /// The changes that one request caused, with their batch number.
 type Batch = (u64, Vec<Change>);
 
 /// The state that the writer thread shares with requests.
+#[derive(Default)]
 struct Shared {
     /// The sequence number of the latest batch of state changes that has been persisted.
     durable_batch: watch::Sender<u64>,
     /// The reason why the leadership ended, if it has.
     ended: watch::Sender<Option<String>>,
+    storage: Mutex<StorageHealth>,
 }
 
 /// A response that must not be sent until the state that it depends on is durable.
@@ -125,12 +133,15 @@ pub struct Decided<T> {
 impl Leadership {
     /// Starts this scheduler's term as the leader, with the state `cluster` and a thread that writes its
     /// changes to `storage`. The term ends when `lease` does, at the latest.
-    pub fn new(cluster: Cluster, storage: Box<dyn Durable>, lease: Lease) -> Arc<Leadership> {
+    pub fn new(cluster: Cluster, mut storage: Box<dyn Durable>, lease: Lease) -> Arc<Leadership> {
         let (queue, batches) = mpsc::channel();
-        let shared =
-            Arc::new(Shared { durable_batch: watch::Sender::new(0), ended: watch::Sender::new(None) });
+        let shared = Arc::new(Shared::default());
         let writer_shared = shared.clone();
-        let writer = thread::spawn(move || run_writer(storage, &batches, &writer_shared));
+        let writer = thread::spawn(move || {
+            if let Err(error) = run_writer(&mut *storage, &batches, &writer_shared) {
+                writer_shared.end(format!("{error:#}"));
+            }
+        });
         Arc::new(Leadership {
             core: Mutex::new(Core {
                 cluster,
@@ -138,6 +149,7 @@ impl Leadership {
                 last_batch: 0,
                 last_timestamp_batch: 0,
                 last_decision_batch: 0,
+                accessed_ms: 0,
             }),
             lease,
             started: Instant::now(),
@@ -159,6 +171,7 @@ impl Leadership {
     ) -> Result<Decided<T>, String> {
         let mut core = self.core();
         self.check_not_ended()?;
+        self.record_own_stall(&mut core);
         let result = action(&mut core.cluster);
         let changes = core.cluster.take_changes();
         if !changes.is_empty() {
@@ -184,6 +197,22 @@ impl Leadership {
         }
         self.check_not_ended()?;
         Ok(Decided { result, depends_on, leadership: self.clone() })
+    }
+
+    /// Tells the core if this process has been unable to receive heartbeats, because it was paused or its
+    /// disk hangs.
+    fn record_own_stall(&self, core: &mut Core) {
+        let now_ms = self.age_ms();
+        let accessed_ms = std::mem::replace(&mut core.accessed_ms, now_ms);
+        if now_ms - accessed_ms >= PAUSE_MS {
+            core.cluster.record_stall(accessed_ms..now_ms);
+        } else if let Some(delay) = self.storage_health().delay() {
+            core.cluster.record_stall(now_ms.saturating_sub(delay.as_millis() as u64)..now_ms);
+        }
+    }
+
+    pub(crate) fn storage_health(&self) -> StorageHealth {
+        *self.shared.storage()
     }
 
     /// Returns the milliseconds since the leadership began, by a monotonic clock.
@@ -243,25 +272,38 @@ impl<T> Decided<T> {
     /// depends on is on disk.
     ///
     /// # Errors
-    /// This scheduler is no longer the leader. The error text says why.
+    /// This scheduler is no longer the leader, or its storage is stalled. The error text says why.
     pub async fn wait_durable(self) -> Result<T, String> {
         let shared = &self.leadership.shared;
         let mut durable_batch = shared.durable_batch.subscribe();
-        // This cannot fail, because `shared` holds the sender. The next line checks whether the leadership
-        // has ended.
-        drop(
-            durable_batch
-                .wait_for(|durable_batch| {
-                    *durable_batch >= self.depends_on || shared.ended.borrow().is_some()
-                })
-                .await,
-        );
+        while *durable_batch.borrow_and_update() < self.depends_on {
+            self.leadership.check_not_ended()?;
+            if shared.storage().is_stalled() {
+                return Err(STALLED.to_owned());
+            }
+            // `changed` cannot fail, because `shared` holds the sender.
+            drop(tokio::time::timeout(STALL_TIMEOUT, durable_batch.changed()).await);
+        }
         self.leadership.check_not_ended()?;
         Ok(self.result)
     }
 }
 
 impl Shared {
+    fn storage(&self) -> MutexGuard<'_, StorageHealth> {
+        self.storage.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Runs `write`, and lets requests see for how long it runs.
+    fn timed<T>(&self, write: impl FnOnce() -> T) -> T {
+        let began = Instant::now();
+        self.storage().writing_since = Some(began);
+        let result = write();
+        let mut storage = self.storage();
+        (storage.writing_since, storage.last_write) = (None, began.elapsed());
+        result
+    }
+
     /// Ends the leadership. Only the first reason is kept.
     fn end(&self, why: String) {
         self.ended.send_if_modified(|ended| {
@@ -274,9 +316,24 @@ impl Shared {
     }
 }
 
-/// Persists incoming batches until a write fails or the queue is closed.
-fn run_writer(mut storage: Box<dyn Durable>, batches: &mpsc::Receiver<Batch>, shared: &Shared) {
-    while let Ok(first) = batches.recv() {
+/// Persists incoming batches, and tests the disk between them, until the storage fails or the queue is
+/// closed.
+fn run_writer(
+    storage: &mut dyn Durable,
+    batches: &mpsc::Receiver<Batch>,
+    shared: &Shared,
+) -> anyhow::Result<()> {
+    let mut next_probe = Instant::now();
+    loop {
+        if Instant::now() >= next_probe {
+            shared.storage().free_bytes = shared.timed(|| storage.probe())?;
+            next_probe = Instant::now() + PROBE_INTERVAL;
+        }
+        let first = match batches.recv_timeout(next_probe.saturating_duration_since(Instant::now())) {
+            Ok(first) => first,
+            Err(mpsc::RecvTimeoutError::Timeout) => continue,
+            Err(mpsc::RecvTimeoutError::Disconnected) => return Ok(()),
+        };
         let mut last = 0;
         // A write must not contain a key twice, so keep only the newest value.
         let mut gathered = BTreeMap::new();
@@ -285,9 +342,7 @@ fn run_writer(mut storage: Box<dyn Durable>, batches: &mpsc::Receiver<Batch>, sh
             gathered.extend(changes.into_iter().map(|change| (change.key, change.value)));
         }
         let changes = gathered.into_iter().map(|(key, value)| Change { key, value }).collect();
-        if let Err(error) = storage.write(changes) {
-            return shared.end(format!("{error:#}"));
-        }
+        shared.timed(|| storage.write(changes))?;
         shared.durable_batch.send_replace(last);
     }
 }

@@ -10,7 +10,8 @@
 //! | [`rebuild`] | starting again after the state was lost |
 //! | [`status`] | the status page, metrics and health check, on the gRPC port |
 //! | `health`, `events` | the cluster's problems in sentences; the log of changes to stores, and of ended operators |
-//! | `conditions` | certificates that expire, and an unfinished restore |
+//! | `conditions` | damaged replicas, certificates that expire, an unfinished restore, and the regions to wake |
+//! | `storage_health` | whether the scheduler's own storage is stalled, slow or nearly full |
 //! | [`flags`] | the command line |
 //! | [`server`] | start-up, connection limits and graceful shutdown |
 //!
@@ -38,3 +39,4 @@ pub mod rebuild;
 pub mod server;
 pub mod service;
 pub mod status;
+mod storage_health;

@@ -74,7 +74,8 @@ pub(crate) fn prepare(storage: &mut dyn Durable, config: ClusterConfig, may_be_o
     if let Some((cluster_id, stores @ 1..)) = other {
         bail!(
             "the scheduler's existing state belongs to cluster {cluster_id} with {stores} stores, and not \
-             to cluster {wanted}: rebuild into an empty directory or etcd"
+             to cluster {wanted}: rebuild into an empty directory or etcd. If those stores started \
+             empty too, stop them and move their directories away first"
         );
     }
     log::info!("rebuilding the state of cluster {wanted} from the reports of its stores");

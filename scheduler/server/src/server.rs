@@ -1,5 +1,6 @@
 //! Start-up and graceful shutdown of the scheduler's server.
 
+use std::convert::Infallible;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -26,8 +27,11 @@ use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tonic::codec::CompressionEncoding;
+use tonic::server::NamedService;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
+use tonic_health::ServingStatus;
+use tonic_health::server::HealthReporter;
 
 pub use scheduler::placement;
 
@@ -38,6 +42,7 @@ use crate::etcd::Etcd;
 use crate::guard::guard;
 use crate::leadership::Leadership;
 use crate::service::{Service, mark_connection_busy};
+use crate::storage_health::STALLED;
 use crate::{events, rebuild, status};
 
 /// The time that requests in flight get to finish during a shutdown.
@@ -232,6 +237,7 @@ async fn serve(
         _ = stopped.wait_for(|stopped| *stopped) => None,
         ended = &mut working => Some(ended?),
         served = &mut server => return Ok(served??),
+        never = report_stalls(&service, &health) => match never {},
         never = security.monitor_expiry() => match never {},
         never = service.report_as_standby(), if security.is_tls() => match never {},
     };
@@ -249,6 +255,27 @@ async fn serve(
         drop(server.await);
     }
     outcome
+}
+
+/// Shows each stall of the scheduler in the gRPC health service and in the log.
+async fn report_stalls(service: &Service, health: &HealthReporter) -> Infallible {
+    let mut was_stalled = false;
+    loop {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let is_stalled = service.storage_health().is_stalled();
+        if std::mem::replace(&mut was_stalled, is_stalled) == is_stalled {
+            continue;
+        }
+        let status = if is_stalled { ServingStatus::NotServing } else { ServingStatus::Serving };
+        for name in ["", PdServer::<Service>::NAME] {
+            health.set_service_status(name, status).await;
+        }
+        // The log may be on the disk that hangs.
+        tokio::task::spawn_blocking(move || match is_stalled {
+            true => log::error!("{STALLED}"),
+            false => log::info!("The scheduler is no longer stalled."),
+        });
+    }
 }
 
 /// Returns a random cluster id. It is not 0, and its top bit is clear so that it fits a signed integer.

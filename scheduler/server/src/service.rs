@@ -30,6 +30,7 @@ use crate::conditions::Reports;
 use crate::durable::Durable;
 use crate::etcd::{self, Members};
 use crate::leadership::{Decided, DependsOn, Leadership, Lease};
+use crate::storage_health::{STALLED, StorageHealth};
 
 /// The longest time that a client's request waits for a newly started scheduler to become ready. The
 /// scheduler is ready once enough stores have told it which ids and timestamps are already in use. This limit
@@ -160,6 +161,11 @@ impl Service {
         })
     }
 
+    /// Returns the state of this scheduler's storage. A standby has none, and so no problem.
+    pub(crate) fn storage_health(&self) -> StorageHealth {
+        self.role().leadership.as_deref().map(Leadership::storage_health).unwrap_or_default()
+    }
+
     /// Returns this scheduler's TLS settings.
     pub(crate) fn security(&self) -> &Security {
         &self.inner.security
@@ -214,16 +220,16 @@ impl Service {
         &self,
         action: impl FnOnce(&mut Cluster, u64) -> T,
     ) -> Result<T, Status> {
-        self.wait_for_reports().await?;
+        self.wait_for_reports(DependsOn::Decisions).await?;
         let result = self
             .with_cluster_and_time(|cluster, now| check_ready(cluster, now).map(|()| action(cluster, now)));
         result.await?
     }
 
-    async fn wait_for_reports(&self) -> Result<(), Status> {
+    async fn wait_for_reports(&self, depends_on: DependsOn) -> Result<(), Status> {
         let deadline = Instant::now() + WAIT_FOR_REPORTS;
         while let Err(why) =
-            self.decide(DependsOn::Time, check_ready)?.wait_durable().await.map_err(stopping_status)?
+            self.decide(depends_on, check_ready)?.wait_durable().await.map_err(stopping_status)?
         {
             if Instant::now() >= deadline {
                 return Err(why);
@@ -300,9 +306,9 @@ pub(crate) fn check_ready(cluster: &mut Cluster, now_ms: u64) -> Result<(), Stat
     })
 }
 
-/// Returns the status for requests that arrive after a leadership has ended.
+/// Returns the status for requests that arrive after a leadership has ended, or while it is stalled.
 fn stopping_status(why: String) -> Status {
-    Status::unavailable(format!("the scheduler is stopping: {why}"))
+    Status::unavailable(if why == STALLED { why } else { format!("the scheduler is stopping: {why}") })
 }
 
 /// Returns the gRPC status for a rejected request that a retry would not help.

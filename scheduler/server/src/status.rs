@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `/` | a self-refreshing page with the cluster's health, the stores, the regions and the operators |
 //! | `/metrics` | all metrics in Prometheus' text format |
-//! | `/healthz` | 200 while this process serves; 503 while it waits for the stores' reports, after a failure, or with an expired certificate |
+//! | `/healthz` | 200 while this process serves; 503 while it waits for the stores' reports, while it is stalled, after a failure, or with an expired certificate |
 //!
 //! `/healthz` describes the process and not the cluster, so that a supervisor does not restart a working
 //! scheduler when stores fail. A standby redirects `/` to the leader's page, exports only the metrics of its
@@ -28,6 +28,7 @@ use tonic::Status;
 use tonic::service::Routes;
 
 use crate::service::{Service, check_ready};
+use crate::storage_health::STALLED;
 use overview::Snapshot;
 
 /// Returns the HTTP routes.
@@ -50,12 +51,13 @@ async fn show_page(State(service): State<Service>) -> Response {
 }
 
 async fn show_metrics(State(service): State<Service>, started: Instant) -> Response {
-    let text = metrics::render(snapshot(&service).await.ok().as_ref(), service.security(), started.elapsed());
+    let text = metrics::render(snapshot(&service).await.ok().as_ref(), &service, started.elapsed());
     ([(header::CONTENT_TYPE, CONTENT_TYPE)], text).into_response()
 }
 
 async fn show_health(State(service): State<Service>) -> Response {
-    if let Some(problem) = service.security().blocking_expiry() {
+    let stall = service.storage_health().is_stalled().then(|| STALLED.to_owned());
+    if let Some(problem) = stall.or_else(|| service.security().blocking_expiry()) {
         return (StatusCode::SERVICE_UNAVAILABLE, problem + "\n").into_response();
     }
     let leader = service.members().leader.map(|leader| leader.address);

@@ -1,5 +1,8 @@
 //! The cluster's health and the progress of garbage collection, for monitoring. See [`crate::health`].
 
+use std::ops::Range;
+
+use bytes::Bytes;
 use proto::recoverypb::Replica;
 
 use super::Cluster;
@@ -14,6 +17,27 @@ impl Cluster {
         if let Some(info) = self.regions.get(region_id) {
             self.evidence.on_region_heartbeat(info, interval_ms, now_ms);
         }
+    }
+
+    /// Records that the scheduler itself was stalled during `period_ms`, so that no store is blamed for the
+    /// silence.
+    pub fn record_stall(&mut self, period_ms: Range<u64>) {
+        self.evidence.on_stall(period_ms);
+    }
+
+    /// Records the ids of all peers on the store `store_id` that a consistency check has halted.
+    pub fn record_halted_peers(&mut self, store_id: u64, peer_ids: Vec<u64>) {
+        self.evidence.halted_peers.insert(store_id, peer_ids);
+    }
+
+    /// Returns the key ranges that have no working leader, whether or not the scheduler knows their regions.
+    /// The ranges are in key order, and an empty end means unbounded. The arguments are as in
+    /// [`Cluster::health`].
+    ///
+    /// Stores wake their replicas in these ranges, because a hibernating follower starts no election by
+    /// itself.
+    pub fn leaderless_ranges(&self, now_ms: u64, timeout_ms: u64) -> Vec<(Bytes, Bytes)> {
+        self.assessor(now_ms, timeout_ms).leaderless_ranges()
     }
 
     /// Assesses the health of all stores and regions. A heartbeat that is missing for `timeout_ms`

@@ -58,6 +58,27 @@ impl Assessor<'_> {
         health
     }
 
+    /// Returns the key ranges outside the regions that have a working leader, in key order.
+    pub(crate) fn leaderless_ranges(&self) -> Vec<(Bytes, Bytes)> {
+        if self.is_starting() {
+            return Vec::new();
+        }
+        let conditions: Conditions = self.stores().iter().map(|store| (store.id, store.condition)).collect();
+        let regions = self.view.regions.scan(b"", b"", usize::MAX);
+        let (mut ranges, mut start) = (Vec::new(), &Bytes::new());
+        for RegionInfo { region, .. } in regions.filter(|info| self.has_leader(info, &conditions)) {
+            if *start < region.start_key {
+                ranges.push((start.clone(), region.start_key.clone()));
+            }
+            if region.end_key.is_empty() {
+                return ranges;
+            }
+            start = &region.end_key;
+        }
+        ranges.push((start.clone(), Bytes::new()));
+        ranges
+    }
+
     /// Returns the stores of other clusters that have reported recently, by cluster id. A starting store exits
     /// after one rejection, so a scheduler without a cluster of its own does not forget any.
     fn foreign_stores(&self) -> BTreeMap<u64, Vec<u64>> {
@@ -98,6 +119,7 @@ impl Assessor<'_> {
             silent_ms: self.view.now_ms.saturating_sub(heard_ms.unwrap_or_default()),
             disk_bytes: stats.capacity,
             free_bytes: stats.available,
+            reserve_bytes: stats.reserve_bytes,
         }
     }
 
@@ -143,6 +165,7 @@ impl Assessor<'_> {
             // A rebuilt scheduler learns of the stores only when they report.
             None if self.is_starting() && !self.view.stores.contains_key(&peer.store_id) => None,
             None | Some(StoreCondition::Down | StoreCondition::Stopping) => Some(Fault::Down),
+            _ if self.evidence.is_halted(peer) => Some(Fault::Halted),
             _ if info.down.contains(&peer.id) => Some(Fault::Unresponsive),
             Some(StoreCondition::Full) => Some(Fault::Full),
             _ => is_lagging().then_some(Fault::Lagging),
@@ -185,8 +208,12 @@ impl Assessor<'_> {
         !self.is_bootstrapped || !self.has_timed_out(self.evidence.since_ms)
     }
 
+    /// Returns whether the timeout has passed since `since_ms`, either before or after the scheduler's own
+    /// stall.
     fn has_timed_out(&self, since_ms: u64) -> bool {
-        self.view.now_ms.saturating_sub(since_ms) >= self.timeout_ms
+        let stall = &self.evidence.stall_ms;
+        stall.start.saturating_sub(since_ms) >= self.timeout_ms
+            || self.view.now_ms.saturating_sub(since_ms.max(stall.end)) >= self.timeout_ms
     }
 }
 

@@ -7,6 +7,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
+use proto::metapb::Peer;
+
 use crate::regions::RegionInfo;
 
 /// The interval between region heartbeats of a store that does not report its interval, in milliseconds.
@@ -31,6 +33,10 @@ pub(crate) struct Evidence {
     pub(super) regions: BTreeMap<u64, RegionEvidence>,
     /// The time of the last report of each store of another cluster, by cluster id and store id.
     pub(super) foreign_stores: BTreeMap<(u64, u64), u64>,
+    /// The latest period in which the scheduler itself was stalled, and may have missed heartbeats.
+    pub(super) stall_ms: Range<u64>,
+    /// The ids of the peers that a consistency check has halted, by store id.
+    pub(crate) halted_peers: BTreeMap<u64, Vec<u64>>,
 }
 
 /// The timing of one region's heartbeats: when the next is due, when the region last split, and since when
@@ -70,6 +76,19 @@ impl Evidence {
             self.record_outage(store_id, now_ms);
         }
         self.stores.insert(store_id, now_ms);
+    }
+
+    /// Records a stall of the scheduler. It continues the previous one unless the stores had time to report
+    /// in between.
+    pub(crate) fn on_stall(&mut self, period_ms: Range<u64>) {
+        if period_ms.start > self.stall_ms.end + 2 * STORE_INTERVAL_MS {
+            self.stall_ms.start = period_ms.start;
+        }
+        self.stall_ms.end = period_ms.end;
+    }
+
+    pub(super) fn is_halted(&self, peer: &Peer) -> bool {
+        self.halted_peers.get(&peer.store_id).is_some_and(|ids| ids.contains(&peer.id))
     }
 
     /// Records that the store was out of service from its last heartbeat until `now_ms`.

@@ -88,6 +88,8 @@ pub struct StoreHealth {
     pub disk_bytes: u64,
     /// The free space on the store's file system in bytes.
     pub free_bytes: u64,
+    /// The free space below which the store is full, in bytes.
+    pub reserve_bytes: u64,
 }
 
 /// A region that is not healthy.
@@ -160,13 +162,21 @@ impl Health {
     /// Returns the number of voters that are down or do not respond to their leader. The count covers all
     /// unhealthy regions.
     pub fn down_peers(&self) -> usize {
-        self.count_faults(|fault| matches!(fault, Fault::Down | Fault::Unresponsive))
+        self.count_faults(|fault| matches!(fault, Fault::Down | Fault::Unresponsive | Fault::Halted))
     }
 
     /// Returns the number of voters, across all unhealthy regions, that are running but need a snapshot to
     /// catch up.
     pub fn lagging_peers(&self) -> usize {
         self.count_faults(|fault| fault == Fault::Lagging)
+    }
+
+    /// Returns the voters that a consistency check has halted, each with its region's id.
+    pub fn halted_peers(&self) -> impl Iterator<Item = (u64, Peer)> {
+        self.unhealthy.iter().flat_map(|region| {
+            let halted = region.faults.iter().filter(|(_, fault)| *fault == Fault::Halted);
+            halted.map(|(peer, _)| (region.id, *peer))
+        })
     }
 
     fn count_faults(&self, matches: impl Fn(Fault) -> bool) -> usize {

@@ -121,6 +121,8 @@ pub enum Fault {
     Full,
     /// The voter lacks entries that the leader has compacted, and waits for a snapshot.
     Lagging,
+    /// The voter's data has failed a consistency check.
+    Halted,
 }
 
 impl Fault {
@@ -131,6 +133,7 @@ impl Fault {
             Self::Unresponsive => "unresponsive",
             Self::Full => "full",
             Self::Lagging => "lagging",
+            Self::Halted => "halted",
         }
     }
 }

@@ -257,3 +257,45 @@ fn a_survivor_is_stale_if_a_quorum_of_lost_stores_ran_without_it() {
         assert_eq!(rebuilt.staleness(&leader, &[2, 3]), Unknown);
     }
 }
+
+#[test]
+fn a_range_is_leaderless_whatever_the_cause() {
+    let leaderless = |fixture: &Fixture| fixture.cluster.leaderless_ranges(fixture.now_ms, TIMEOUT_MS);
+    let mut fixture = Fixture::new();
+    assert_eq!(leaderless(&fixture), []);
+    fixture.kill(1);
+    fixture.after(10);
+    assert_eq!(leaderless(&fixture), [("".into(), "m".into())], "the leader's store is down");
+
+    let mut fixture = Fixture::new();
+    fixture.regions.pop();
+    fixture.after(15);
+    assert_eq!(leaderless(&fixture), [("m".into(), "".into())], "the leader has stepped down");
+
+    let mut fixture = Fixture::new();
+    fixture.regions[0] = region(100, "", "c", 3, 1);
+    fixture.after(1);
+    assert_eq!(leaderless(&fixture), [("c".into(), "m".into())], "the region has never reported");
+    fixture.restart_scheduler();
+    assert_eq!(leaderless(&fixture), [], "no leader has had the time to report");
+}
+
+#[test]
+fn a_stalled_scheduler_blames_only_the_stores_that_were_silent_before_or_after() {
+    let down = |health: Health| {
+        Vec::from_iter(
+            health.stores.iter().filter(|store| !store.condition.is_running()).map(|store| store.id),
+        )
+    };
+    let mut fixture = Fixture::new();
+    fixture.kill(4);
+    fixture.after(10);
+    for _ in 0..50 {
+        fixture.cluster.record_stall(fixture.now_ms..fixture.now_ms + 1000);
+        fixture.now_ms += 1000;
+        assert_eq!((down(fixture.after(0)), unhealthy(&fixture.after(0))), (vec![4], vec![]));
+    }
+    fixture.kill(3);
+    assert_eq!(down(fixture.after(9)), [4]);
+    assert_eq!(down(fixture.after(1)), [3, 4]);
+}

@@ -10,6 +10,7 @@ mod given;
 mod layers;
 #[path = "../../../docs/builder/src/links.rs"]
 mod links;
+mod logged_errors;
 mod packages;
 mod security;
 mod speed;

@@ -27,5 +27,8 @@ fn describe_unavailable(address: &str, why: &str) -> String {
     if runtime::tls::is_tls_error(why) {
         return format!("cannot connect to the scheduler at {address}: {why}");
     }
+    if why.contains("is stalled") {
+        return format!("{address}: {why}");
+    }
     format!("the scheduler at {address} does not respond ({why}): is it running?")
 }

@@ -2,7 +2,9 @@
 
 use rpc::controlpb::conditions_client::ConditionsClient;
 use rpc::controlpb::monitoring_client::MonitoringClient;
-use rpc::controlpb::{GetHealthRequest, GetHealthResponse, ReportConditionsRequest};
+use rpc::controlpb::{
+    GetHealthRequest, GetHealthResponse, ReportConditionsRequest, ReportConditionsResponse,
+};
 use tonic::Code;
 
 use super::{Pd, Result};
@@ -16,9 +18,21 @@ impl Pd {
     /// # Errors
     /// See [`Error`](super::Error).
     pub async fn report_conditions(&mut self, report: ReportConditionsRequest) -> Result<()> {
-        match ConditionsClient::new(self.leader.channel().await).report_conditions(report).await {
-            Err(status) if status.code() == Code::Unimplemented => Ok(()),
-            response => self.received(response).map(drop),
+        self.exchange_conditions(report).await.map(drop)
+    }
+
+    /// Like [`Pd::report_conditions`], but also returns the problems that the store must act on.
+    ///
+    /// # Errors
+    /// See [`Error`](super::Error).
+    pub async fn exchange_conditions(
+        &mut self,
+        report: ReportConditionsRequest,
+    ) -> Result<ReportConditionsResponse> {
+        let client = ConditionsClient::new(self.leader.channel().await);
+        match client.max_decoding_message_size(RESPONSE_BYTES_MAX).report_conditions(report).await {
+            Err(status) if status.code() == Code::Unimplemented => Ok(ReportConditionsResponse::default()),
+            response => self.received(response),
         }
     }
 

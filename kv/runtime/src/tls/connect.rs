@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, ensure};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
@@ -38,6 +38,9 @@ impl Security {
             return Ok(Endpoint::from_shared(url.to_owned())?);
         }
         let address = self.address_of(url)?;
+        // The system's resolver would take a number for an IP address.
+        let is_bare_port = address.trim_matches([':', '/']).bytes().all(|byte| byte.is_ascii_digit());
+        ensure!(!is_bare_port, "{url:?} has no host: write the address as host:port, such as 127.0.0.1:2379");
         let uri = |scheme| {
             let uri = format!("{scheme}://{address}").parse::<Uri>();
             uri.map_err(|error| anyhow!("{url:?} is not a valid address ({error}): write it as host:port"))

@@ -237,7 +237,7 @@ impl Files {
     /// Returns the expiries of the certificates that lead from the first of `chain` to one of `authorities`.
     /// Unused certificates in either file are ignored.
     ///
-    /// rustls reveals a certificate's dates only in an error, so this validates at later times.
+    /// rustls reveals a certificate's dates only in an error, so this validates at other times.
     fn expiries(
         &self,
         chain: &[CertificateDer<'static>],
@@ -264,12 +264,21 @@ impl Files {
             authorities.chunks(1).filter(|ca| matches!(verify(chain, ca, UnixTime::now()), Some(Ok(_))));
         let ca = issuers.filter_map(|ca| expired_at(ca, end_of_time)).max();
         let found = [
-            (CertificateKind::Own, &self.cert, own),
-            (CertificateKind::Intermediate, &self.cert, intermediate),
-            (CertificateKind::Ca, &self.ca, ca),
+            (CertificateKind::Own, &self.cert, chain, own),
+            (CertificateKind::Intermediate, &self.cert, chain, intermediate),
+            (CertificateKind::Ca, &self.ca, authorities, ca),
         ];
-        let expiries = found.into_iter().filter_map(|(kind, path, time)| {
-            Some(Expiry { kind, path: path.display().to_string(), not_after: time?.as_secs() })
+        let expiries = found.into_iter().filter_map(|(kind, path, file, time)| {
+            let certificate = file.chunks(1).find(|one| expired_at(one, end_of_time) == time)?;
+            let not_before =
+                match verify(certificate, authorities, UnixTime::since_unix_epoch(Duration::ZERO))? {
+                    Err(Error::InvalidCertificate(CertificateError::NotValidYetContext {
+                        not_before,
+                        ..
+                    })) => not_before.as_secs(),
+                    _ => 0,
+                };
+            Some(Expiry { kind, path: path.display().to_string(), not_after: time?.as_secs(), not_before })
         });
         expiries.collect()
     }

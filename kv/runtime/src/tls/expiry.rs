@@ -8,8 +8,8 @@ use tokio_rustls::rustls::pki_types::UnixTime;
 
 use crate::page::age;
 
-/// A certificate is reported as a problem from this long before it expires.
-const WARNING_PERIOD: Duration = Duration::from_secs(30 * 86_400);
+/// The longest time for which a certificate is reported as a problem before it expires, in seconds.
+const WARNING_SECONDS_MAX: u64 = 30 * 86_400;
 
 /// The expiry of one certificate that a program uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +21,8 @@ pub struct Expiry {
     pub path: String,
     /// The last second in which the certificate is valid, in seconds since 1970.
     pub not_after: u64,
+    /// The first second in which the certificate is valid, or 0 if that is unknown.
+    pub not_before: u64,
 }
 
 /// A certificate's place in the chain of trust.
@@ -53,7 +55,13 @@ impl Expiry {
     /// Creates an expiry from another program's report. Returns `None` if `kind` is not the name of a kind.
     pub fn from_report(kind: &str, path: String, not_after: u64) -> Option<Expiry> {
         let kind = CertificateKind::ALL.into_iter().find(|known| known.name() == kind)?;
-        Some(Expiry { kind, path, not_after })
+        Some(Expiry { kind, path, not_after, not_before: 0 })
+    }
+
+    /// Returns the time after which the certificate is a problem, in seconds since 1970. That is the last
+    /// fifth of its lifetime, because automatic renewals commonly happen when a third is left.
+    pub(super) fn warning_time(&self) -> u64 {
+        self.not_after - (self.not_after.saturating_sub(self.not_before) / 5).min(WARNING_SECONDS_MAX)
     }
 
     pub(super) fn has_passed(&self) -> bool {
@@ -66,7 +74,7 @@ impl Expiry {
         self.has_passed() && self.kind != CertificateKind::Ca
     }
 
-    /// Returns the problem and its remedy, if the certificate has expired or expires within 30 days.
+    /// Returns the problem and its remedy, if the certificate has expired or expires soon.
     pub fn problem(&self) -> Option<String> {
         let left = Duration::from_secs(self.not_after.saturating_sub(UnixTime::now().as_secs()));
         let subject = match self.kind {
@@ -77,7 +85,7 @@ impl Expiry {
         let state = match self.has_passed() {
             true if self.blocks_connections() => "has expired, so new connections fail".to_owned(),
             true => "has expired, so many clients reject new connections".to_owned(),
-            false if left < WARNING_PERIOD => format!("expires in {}", age(left)),
+            false if UnixTime::now().as_secs() > self.warning_time() => format!("expires in {}", age(left)),
             false => return None,
         };
         let path = self.path.escape_debug();

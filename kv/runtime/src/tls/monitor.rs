@@ -54,6 +54,12 @@ impl Security {
                 &[("certificate", kind.name())],
                 expiry.map_or(f64::INFINITY, |expiry| expiry.not_after as f64),
             );
+            scrape.gauge(
+                "tinykv_certificate_warning_timestamp_seconds",
+                "Time from which a TLS certificate's renewal is overdue.",
+                &[("certificate", kind.name())],
+                expiry.map_or(f64::INFINITY, |expiry| expiry.warning_time() as f64),
+            );
         }
     }
 }

@@ -9,7 +9,6 @@ use rpc::streams::is_first_protocol;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::metrics::Metrics;
-use crate::stall::Stall;
 use crate::stopping::Stopping;
 use crate::transport::{
     ClusterGate, FirstReleaseGate, LeaseGate, RaftInbox, receive_snapshot_if, refusal, sender_of,
@@ -28,7 +27,6 @@ pub struct RaftStreams {
     snapshots: SnapManager,
     metrics: Arc<Metrics>,
     stopping: Stopping,
-    stall: Stall,
 }
 
 impl RaftStreams {
@@ -43,8 +41,7 @@ impl RaftStreams {
     ) -> RaftStreams {
         let StoreIdent { cluster_id, store_id } = ident;
         let (gate, leases) = (ClusterGate::new(cluster_id), LeaseGate::default());
-        let (first_release, stall) = (None, Stall::default());
-        RaftStreams { store_id, gate, first_release, leases, inbox, snapshots, metrics, stopping, stall }
+        RaftStreams { store_id, gate, first_release: None, leases, inbox, snapshots, metrics, stopping }
     }
 
     /// Makes this receiver also accept streams from stores of TinyKV's first release, which send no cluster
@@ -60,11 +57,6 @@ impl RaftStreams {
     /// responses do not extend the leases of this store's leaders.
     pub(crate) fn with_lease_gate(self, gate: LeaseGate) -> RaftStreams {
         RaftStreams { leases: gate, ..self }
-    }
-
-    /// Makes this receiver close all streams while the store is stalled.
-    pub(crate) fn with_stall(self, stall: Stall) -> RaftStreams {
-        RaftStreams { stall, ..self }
     }
 
     /// Receives Raft messages until the sender closes the stream. An invalid or misaddressed message closes
@@ -160,10 +152,7 @@ impl RaftStreams {
 
     /// Waits until the store accepts no more messages, and returns the reason for the sender.
     async fn closed(&self) -> Status {
-        let state = tokio::select! {
-            () = self.stopping.wait() => "stopping",
-            () = self.stall.wait_for_stall() => "stalled",
-        };
-        Status::unavailable(format!("store {} is {state}", self.store_id))
+        self.stopping.wait().await;
+        Status::unavailable(format!("store {} is stopping", self.store_id))
     }
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 use kv::raftstore::context::{Observer, PeerStatus, StoreEvent};
 use kv::raftstore::restore_guard::ID_MAX;
 use proto::metapb::{Region, Store};
+use rpc::conditions::Mismatches;
 use runtime::tls::Security;
 use tokio::sync::{Notify, watch};
 
@@ -104,6 +105,8 @@ pub struct Board {
     /// The store's certificates.
     pub(crate) security: Security,
     has_restore_marker: AtomicBool,
+    halted_peer_ids: Mutex<BTreeSet<u64>>,
+    mismatches: Mutex<Mismatches>,
     fatal: watch::Sender<Option<String>>,
     has_failed_permanently: AtomicBool,
 }
@@ -134,6 +137,16 @@ impl Board {
         if self.has_restore_marker.swap(has_marker, Ordering::Relaxed) != has_marker {
             self.request_store_heartbeat();
         }
+    }
+
+    /// Returns the ids of the store's peers that a consistency check has halted.
+    pub(crate) fn halted_peer_ids(&self) -> Vec<u64> {
+        lock(&self.halted_peer_ids).iter().copied().collect()
+    }
+
+    /// Locks and returns the cluster's regions whose replicas disagree.
+    pub(crate) fn mismatches(&self) -> MutexGuard<'_, Mismatches> {
+        lock(&self.mismatches)
     }
 
     /// Returns the store's identity.
@@ -295,7 +308,8 @@ impl Observer for Board {
             StoreEvent::Fatal { reason } => self.fail(reason),
             _ => {
                 match event {
-                    StoreEvent::PeerDestroyed { region_id, .. } => {
+                    StoreEvent::PeerDestroyed { region_id, peer_id } => {
+                        lock(&self.halted_peer_ids).remove(&peer_id);
                         self.replace_peer(region_id, None);
                         lock(&self.leaderless).remove(&region_id);
                     }
@@ -305,6 +319,14 @@ impl Observer for Board {
                 self.log_event(describe(&event));
             }
         }
+    }
+
+    fn on_peer_halted(&self, peer_id: u64) {
+        lock(&self.halted_peer_ids).insert(peer_id);
+    }
+
+    fn on_replicas_compared(&self, region_id: u64, do_agree: bool) {
+        self.mismatches().record(region_id, do_agree);
     }
 
     fn on_peer(&self, status: PeerStatus) {

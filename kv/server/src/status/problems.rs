@@ -18,7 +18,10 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Returns a sentence for each problem, the worst first, each with its severity.
 pub fn find(status: &Status) -> Vec<(Severity, String)> {
     let (board, mut problems) = (&status.board, Vec::new());
-    problems.extend(board.stall.reason().map(|reason| (Severity::Bad, format!("The store is {reason}."))));
+    if let Some(reason) = board.stall.reason() {
+        // The stall explains why the other servers seem silent.
+        return vec![(Severity::Bad, format!("The store is {reason}."))];
+    }
     let (peers, leaderless) = (board.peers(), board.leaderless_regions().len());
     if leaderless > 0 {
         problems.push((

@@ -5,6 +5,8 @@ use kv::engine::{Cf, Engine, FjallEngine, WriteBatch};
 use kv::raftstore::operation::halt::set_corruption_mark;
 
 use crate::support::processes::Processes;
+use crate::support::site::{Site, until};
+use crate::support::{assert_contains, http};
 
 const FREQUENT_CHECKS: &str =
     "consistency_check_ticks = 10\nconsistency_check_bytes_per_second = 100_000_000\npeer_down_ticks = 30";
@@ -89,4 +91,67 @@ async fn wrongly_marked_replicas_are_brought_back_and_outvote_the_corrupt_one() 
     processes.until("store 1 halts", |all| all.log(1).contains(HALTED));
     assert!(processes.ctl("get stray").unwrap_err().contains("there is no key"));
     assert!((2..=3).all(|id| !processes.log(id).contains(HALTED)));
+}
+
+/// Starts three stores, and gives each the value of `values` for one key, without Raft. Returns the region's
+/// id too.
+fn start_with_values(values: [&'static str; 3]) -> (Site, u64) {
+    let mut site = Site::start(3, "--manual");
+    (1..=3).for_each(|n| site.expect_log(&format!("store{n}"), "store listens on"));
+    site.ctl("put key right");
+    (1..=3).for_each(|n| site.stop(&format!("store{n}")));
+    site.run(&format!("cp store.toml rare-checks.toml; echo '{FREQUENT_CHECKS}' >>store.toml")).unwrap();
+    for (n, value) in (1..).zip(values) {
+        let (kvdb, mut batch) = (site.path(&format!("data/store{n}/kv")), WriteBatch::new());
+        batch.put(Cf::Default, "stray", value);
+        FjallEngine::open(kvdb, &Cf::ALL).unwrap().write(batch).unwrap();
+        site.spawn_store(n);
+    }
+    let region_id = until("the region is listed", || site.json("region list"))[0]["region"].as_u64().unwrap();
+    (site, region_id)
+}
+
+/// Waits until `status` fails with `problem`, and checks that the scheduler's metrics have the line `metric`.
+fn expect_problem(site: &Site, problem: &str, metric: &str) {
+    until(problem, || match site.run("tinykv-ctl status") {
+        Err(status) if status.contains(problem) => Ok(()),
+        Ok(status) | Err(status) => Err(status),
+    });
+    let metrics = http(site.address(2379).parse().unwrap(), "/metrics");
+    assert_contains(&tokio::runtime::Runtime::new().unwrap().block_on(metrics).1, &[metric]);
+}
+
+#[test]
+fn replicas_that_all_differ_are_reported_until_they_are_replaced() {
+    let (mut site, region) = start_with_values(["a", "b", "c"]);
+    let (problem, metric) = (format!("replicas of region {region} disagree"), "regions_inconsistent 1");
+    expect_problem(&site, &problem, metric);
+    // No periodic check finds the mismatch again, after every process has restarted.
+    site.run("mv rare-checks.toml store.toml").unwrap();
+    for n in 1..=3 {
+        site.stop(&format!("store{n}"));
+        site.start_store(n);
+    }
+    site.stop("scheduler");
+    site.start_scheduler("--manual");
+    expect_problem(&site, &problem, metric);
+    site.ctl(&format!("region transfer {region} 1"));
+    for store in [2, 3] {
+        site.ctl(&format!("region remove-peer {region} {store}"));
+        site.ctl(&format!("region add-peer {region} {store}"));
+    }
+    site.ctl("status");
+}
+
+#[test]
+fn a_halted_replica_is_reported_with_the_command_that_replaces_it() {
+    let (mut site, region) = start_with_values(["a", "a", "b"]);
+    let command = format!("region remove-peer {region} 3");
+    expect_problem(&site, &command, "peers_halted 1");
+    ["store3", "scheduler"].into_iter().for_each(|name| site.kill(name));
+    site.start_scheduler("");
+    site.start_store(3);
+    expect_problem(&site, "store 3 halted", "peers_halted 1");
+    site.ctl(&command);
+    site.ctl("status");
 }

@@ -57,7 +57,7 @@ fn the_units_restart_only_errors_that_time_may_cure() {
         (format!("{SCHEDULER} --path data/store1"), "belongs to a store"),
         (format!("{SCHEDULER} --path newer-scheduler"), "use a newer release"),
         (format!("{SCHEDULER} --path file"), "cannot use"),
-        (format!("{SCHEDULER} --path scheduler --rebuild 7"), "and not to cluster 7"),
+        (format!("{SCHEDULER} --path scheduler --rebuild 700000"), "and not to cluster 700000"),
         (format!("{SCHEDULER} --path new --rebuild nowhere"), "invalid --rebuild"),
     ] {
         assert!(!is_restarted(&mut site, &command, reason), "{command}");

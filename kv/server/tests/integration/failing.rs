@@ -12,7 +12,7 @@ use launcher::{Process, Signal};
 use proto::kvrpcpb::{RawPutRequest, RawPutResponse};
 use rpc::tikvpb::tikv_client::TikvClient;
 
-use crate::support::faulty_disk::FaultyDisk;
+use crate::support::preload::Preload;
 use crate::support::site::Site;
 use crate::support::{assert_contains, spawn_store};
 
@@ -124,7 +124,7 @@ fn a_start_that_waits_for_its_disk_hears_signals() {
 #[test]
 fn an_idle_store_notices_a_hung_disk_and_still_exits_on_sigterm() {
     let mut site = Site::new();
-    let disk = match FaultyDisk::new(&site.path("disk")) {
+    let disk = match Preload::disk(&site.path("disk")) {
         Ok(disk) => disk,
         Err(why) => return launcher::skip(why),
     };
@@ -144,4 +144,28 @@ fn an_idle_store_notices_a_hung_disk_and_still_exits_on_sigterm() {
 fn open_for_writing(pipe: &Path) -> Option<fs::File> {
     use rustix::fs::{Mode, OFlags, open};
     open(pipe, OFlags::WRONLY | OFlags::NONBLOCK, Mode::empty()).ok().map(fs::File::from)
+}
+
+/// The disk needs 24 s for the snapshot, and a store is stalled after 15 s without progress.
+#[test]
+fn a_large_snapshot_on_a_slow_disk_is_no_stall() {
+    let mut site = Site::start(1, "--manual");
+    let disk = match Preload::disk(&site.path("disk")) {
+        Ok(disk) => disk,
+        Err(why) => return launcher::skip(why),
+    };
+    for key in 0..6 {
+        let put = format!("head -c 4000000 /dev/zero | tr '\\0' v | tinykv-ctl put {key}");
+        crate::support::site::until("a large value is written", || site.run(&put));
+    }
+    site.stop("store1");
+    site.run("echo 'compaction_check_ms = 0' >>store.toml").unwrap();
+    site.spawn_store_with(1, &disk.variables(), "");
+    site.start_store(2);
+    site.ctl("put small 1");
+    disk.throttle(1_000_000);
+    let (regions, stores) = (site.json("region list").unwrap(), site.json("stores").unwrap());
+    site.ctl(&format!("region add-peer {} {} --learner", regions[0]["region"], stores[1]["store"]));
+    site.expect_log("store2", "snapshot installed");
+    assert!(disk.has_delayed() && !site.log("store1").contains("is stalled"));
 }

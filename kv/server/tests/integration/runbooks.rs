@@ -116,10 +116,31 @@ fn a_lost_scheduler_is_rebuilt() {
     site.expect_failure("store1", "--rebuild");
     expect_problem(&site, &format!("--rebuild {cluster_id}"), "tinykv_scheduler_foreign_stores 1");
     site.kill("scheduler");
+    site.run("rm store2.log").unwrap();
     (1..=3).for_each(|n| site.spawn_store(n));
+    site.expect_log("store2", &format!("of cluster {cluster_id}"));
     site.start_scheduler(&format!("--rebuild {cluster_id}"));
     expect_continuation(&site, before, "t");
     assert_eq!(site.json("config balance-leader").unwrap()[0]["value"], 0);
+}
+
+#[test]
+fn a_scheduler_and_a_store_that_both_started_empty_are_recovered() {
+    let mut site = filled();
+    ["store3", "scheduler"].into_iter().for_each(|name| site.kill(name));
+    site.run("rm -r data/scheduler data/store3").unwrap();
+    site.start_scheduler("");
+    site.spawn_store(3);
+    expect_problem(&site, "rejects the stores [1, 2]", "tinykv_scheduler_foreign_stores 2");
+    expect_problem(&site, "move their directories away", "tinykv_scheduler_foreign_stores 2");
+    ["store3", "scheduler"].into_iter().for_each(|name| site.kill(name));
+    site.follow("recover-scheduler.md", "A store has lost its disk too");
+    site.start_scheduler("--rebuild 127.0.0.1:20161");
+    expect_problem(&site, "tinykv-ctl confirm-missing 3`", "tinykv_scheduler_rebuilding 1");
+    site.follow("recover-scheduler.md", "Stores that are missing");
+    site.follow("recover-store.md", "Replace the disk");
+    expect_store_3_replaced(&site);
+    site.expect_letters("1");
 }
 
 #[test]

@@ -12,7 +12,7 @@
 //! Each replica reports its checksum to the leader ([`Peer::on_hash_computed`]). If a majority of the voters
 //! agrees and another replica differs, the leader proposes a *result entry* with the majority's checksum. A
 //! replica that applies it and has a different checksum halts, even if it is the leader
-//! ([`Peer::on_verify_hash`]). Without a majority, no replica halts and the leader logs an error.
+//! ([`Peer::on_verify_hash`]). Without a majority, no replica halts and the leader reports the mismatch.
 //!
 //! # Stores of older versions
 //! Older stores compute a checksum at a `ComputeHash` entry, and halt if a `VerifyHash` entry for that index
@@ -165,14 +165,17 @@ impl Peer {
             }
             if is_complete || self.ticker.now() >= deadline {
                 round.deadline = None;
-                self.log_check_result(ctx, &round, &tally);
+                self.report_check_result(ctx, &round, &tally);
             }
         }
         self.check_round = Some(round);
     }
 
-    fn log_check_result(&self, ctx: &StoreContext, round: &CheckRound, tally: &Tally) {
+    fn report_check_result(&self, ctx: &StoreContext, round: &CheckRound, tally: &Tally) {
         let (tag, index, checksums) = (self.tag(), round.index, round.describe(self.region()));
+        if tally.majority.is_some() && round.has_all_checksums(self.region()) {
+            ctx.observer.on_replicas_compared(self.region_id(), true);
+        }
         match (&tally.majority, tally.has_mismatch) {
             (Some(_), false) => log::debug!("{tag} consistency check at entry {index} passed: {checksums}"),
             (Some(_), true) => log::error!(
@@ -181,6 +184,7 @@ impl Peer {
             ),
             (None, true) => {
                 ctx.stats.on_unresolved_mismatch();
+                ctx.observer.on_replicas_compared(self.region_id(), false);
                 log::error!(
                     "{tag} consistency check at entry {index} failed, and no majority of the voters agrees: \
                      {checksums}. No replica halts, so reads may return wrong data. Start the missing \

@@ -52,14 +52,15 @@ impl Peer {
         if let Err(error) = set_corruption_mark(&*ctx.engines.kv, region_id, true) {
             return ctx.fatal.stop(format!("{} cannot be marked as corrupt: {error}", self.tag()));
         }
-        self.log_halted(ctx);
+        self.report_halted(ctx);
         self.report_changed_status(ctx);
         ctx.observer.on_event(StoreEvent::ReplicaDiffers { region_id, peer_id, index });
     }
 
-    /// Logs that this replica is out of service after a failed consistency check, and what the administrator
-    /// should do.
-    pub(super) fn log_halted(&self, ctx: &StoreContext) {
+    /// Reports that this replica is out of service after a failed consistency check, and what the
+    /// administrator should do.
+    pub(super) fn report_halted(&self, ctx: &StoreContext) {
+        ctx.observer.on_peer_halted(self.peer_id());
         log::error!(
             "replica {} is halted, because its data failed a consistency check. Replace it with `tinykv-ctl \
              region remove-peer {} {}` (the arguments are the region id and the store id); if the region has \

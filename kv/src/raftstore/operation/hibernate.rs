@@ -18,15 +18,14 @@
 //! hibernation therefore waits for a round of heartbeats (`Peer::waits_for_lease`).
 //!
 //! # Leader failure
-//! A broken connection to another store wakes every peer whose region has a replica there, and a command
-//! wakes the peer that receives it. If such a peer gets no message from a leader for an election timeout, it
-//! campaigns, which wakes the other peers, including the leader if it is alive. A learner cannot campaign. If
-//! it has started and knows no leader, it sends wake-up messages instead ([`Peer::maybe_wake_leader`]).
+//! A hibernating follower cannot notice that its leader has failed. So the scheduler tells the stores which
+//! keys have no working leader, whatever the cause, and they wake their peers
+//! ([`RaftRouter::wake_if_leaderless`](crate::raftstore::system::RaftRouter::wake_if_leaderless)). A client's
+//! request or a broken connection to the leader's store often wakes a peer sooner.
 //!
-//! A region needs a leader even if no command arrives, because lost replicas are only replaced through the
-//! leader. So each store runs a *liveness check* every `leader_missing_ticks`, at which its hibernating
-//! leaders repeat their hibernate request. A follower that misses several of these requests wakes up by
-//! itself.
+//! A peer that then gets no message from a leader for an election timeout campaigns, which wakes the others.
+//! A learner cannot campaign. If it knows no leader, it sends wake-up messages instead
+//! ([`Peer::maybe_wake_leader`]).
 
 use proto::raft_serverpb::{ExtraMessage, ExtraMessageType, RaftMessage};
 use raft::ProgressState;
@@ -137,13 +136,13 @@ impl Peer {
         self.lease.is_renewing
     }
 
-    /// Runs the periodic check of a hibernating peer, which detects that the peer was removed from its region
-    /// or that its leader has failed.
+    /// Runs the periodic check of a hibernating peer, which detects that the peer was removed from its
+    /// region.
     ///
     /// - A leader asks the scheduler whether it is still a member. It also repeats its hibernate request to
     ///   the followers, which shows them that it is alive.
     /// - A follower that has not received that request since the previous check asks the scheduler whether it
-    ///   is still a member. If no such request arrives for several checks, the follower wakes up.
+    ///   is still a member.
     pub fn on_hibernation_check(&mut self, ctx: &StoreContext) {
         if !self.hibernation.is_asleep() || !self.is_alive() {
             return;

@@ -17,7 +17,7 @@ impl Peer {
         let (region_id, peer_id) = (self.region_id(), self.peer_id());
         ctx.observer.on_event(StoreEvent::PeerStarted { region_id, peer_id });
         if self.life.is_halted() {
-            self.log_halted(ctx);
+            self.report_halted(ctx);
         }
         self.ticker.schedule(PeerTick::Raft, &ctx.config);
         let is_alone = self.region().peers.len() == 1 && self.region().peers[0].id == peer_id;

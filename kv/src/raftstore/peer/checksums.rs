@@ -121,6 +121,11 @@ impl CheckRound {
         }
     }
 
+    /// Returns whether every member of `region` has reported a checksum, rather than skipped the check.
+    pub(in crate::raftstore) fn has_all_checksums(&self, region: &Region) -> bool {
+        region.peers.iter().all(|peer| self.hash_of(peer).is_some())
+    }
+
     /// Formats the checksum of each member of `region` for the log.
     pub fn describe(&self, region: &Region) -> String {
         let describe = |peer: &Peer| {

@@ -2,14 +2,6 @@
 
 use std::collections::BTreeSet;
 
-/// How many liveness checks in a row a hibernating follower may go without a message from its leader. After
-/// one more, the follower wakes up.
-///
-/// Every store runs a periodic liveness check, in which each hibernating leader sends its followers one
-/// message. The stores' timers are not synchronized, and a message can be late. So a follower can see two
-/// checks without a message although its leader is healthy.
-const MISSED_CHECKS_MAX: u32 = 2;
-
 /// Whether a peer is awake or hibernating. A hibernating peer receives no ticks. Not persisted: peers start
 /// awake.
 ///
@@ -20,7 +12,7 @@ const MISSED_CHECKS_MAX: u32 = 2;
 ///     │  └────────────────────────────────┘                        │
 ///     │    a peer does not confirm, or there is new work           │
 ///     └────────────────────────────────────────────────────────────┘
-///         a message arrives, or the leader stays silent
+///                        a message arrives
 /// ```
 ///
 /// Only a leader enters *Asking*. Followers hibernate when the leader requests it, and the leader repeats the
@@ -85,18 +77,16 @@ impl Hibernation {
         true
     }
 
-    /// Puts the peer into hibernation, and restarts its count of missed messages from the leader. A
-    /// hibernating follower wakes up if that count gets too high.
+    /// Puts the peer into hibernation, and restarts its count of missed messages from the leader.
     pub fn sleep(&mut self) {
         *self = Hibernation::Asleep { roll_calls: 0 };
     }
 
     /// Counts one of the periodic checks in which a hibernating follower looks for a sign that its leader is
-    /// alive. Wakes the follower if too many checks in a row have found no message from the leader.
+    /// alive.
     pub fn on_liveness_check(&mut self) {
-        match self {
-            Hibernation::Asleep { roll_calls } if *roll_calls < MISSED_CHECKS_MAX => *roll_calls += 1,
-            _ => _ = self.wake(),
+        if let Hibernation::Asleep { roll_calls } = self {
+            *roll_calls = roll_calls.saturating_add(1);
         }
     }
 

@@ -66,7 +66,7 @@ fn writes_are_refused_while_most_followers_have_no_room_and_reads_go_on() {
         set_free(&mut cluster, others[1], ALMOST_FULL);
         cluster.ticks(5);
         let told = refusal(&mut cluster, leader);
-        assert!(told.message.contains("reserve_bytes"), "{told:?}");
+        assert!(told.message.contains("`tinykv-ctl status`"), "{told:?}");
         assert_eq!(told.disk_full.unwrap().store_id, others);
         assert_eq!(cluster.must_get(leader, "a").unwrap(), "1");
         cluster.ticks(50);

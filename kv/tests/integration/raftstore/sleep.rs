@@ -7,7 +7,7 @@ use kv::config::{RaftStoreConfig, ReadMode};
 use kv::engine::Cf;
 use kv::raftstore::meta::region::is_vote_msg;
 use proto::eraftpb::ConfChangeType::{AddLearnerNode, RemoveNode};
-use proto::metapb::Peer;
+use proto::metapb::{Peer, Region};
 use raft::Role;
 
 use crate::raftstore::common::{Asked, Cluster, REGION, config};
@@ -69,7 +69,7 @@ fn a_region_whose_leader_has_died_in_its_sleep_elects_another_when_it_is_needed(
 }
 
 #[test]
-fn a_region_sleeps_through_roll_calls_while_its_leader_lives_and_no_longer() {
+fn a_region_hibernates_until_the_scheduler_misses_its_leader() {
     let config = RaftStoreConfig { hibernate_ticks: 5, leader_missing_ticks: 30, ..config(ReadMode::Index) };
     let mut cluster = Cluster::new(3, config);
     let leader = cluster.elect();
@@ -79,7 +79,13 @@ fn a_region_sleeps_through_roll_calls_while_its_leader_lives_and_no_longer() {
     cluster.ticks(200);
     *cluster.wire.watch.lock().unwrap() = None;
     cluster.stop(leader);
-    cluster.until("another leads, unasked", |cluster| cluster.leader().is_some_and(|next| next != leader));
+    let follower = (1..4).find(|id| *id != leader).unwrap();
+    let router = cluster.nodes[&follower].store.as_ref().unwrap().router();
+    let region = Region { id: REGION, start_key: "c".into(), end_key: "m".into(), ..Region::default() };
+    router.wake_if_leaderless(&region, &[("".into(), "c".into()), ("m".into(), "".into())]);
+    assert!(sleeps(&mut cluster), "only its neighbours have no leader");
+    router.wake_if_leaderless(&region, &[("".into(), "b".into()), ("k".into(), "".into())]);
+    cluster.until("another leads", |cluster| cluster.leader().is_some_and(|next| next != leader));
 }
 
 #[test]

@@ -24,7 +24,8 @@ impl Service {
     /// Assesses the health of `cluster`.
     pub(crate) fn assess(&self, cluster: &Cluster, now_ms: u64) -> Assessment {
         let (health, standbys) = (cluster.health(now_ms, self.health_timeout_ms()), self.standbys());
-        self.reports().assess(health, cluster, self.security().expiries(), &standbys)
+        let storage = self.storage_health();
+        self.reports().assess(health, cluster, self.security().expiries(), storage, &standbys)
     }
 
     /// Reports this scheduler's certificates to the leader, whenever it is a standby.
@@ -63,8 +64,12 @@ impl Conditions for Service {
         request: Request<ReportConditionsRequest>,
     ) -> Reply<ReportConditionsResponse> {
         let standbys = self.standbys();
-        self.with_cluster(|cluster| self.reports().record(request.into_inner(), cluster, &standbys)).await?;
-        Ok(Response::new(ReportConditionsResponse {}))
+        let response = self.with_cluster_and_time(|cluster, now_ms| {
+            let mut reports = self.reports();
+            reports.record(request.into_inner(), cluster, &standbys);
+            reports.response(cluster, now_ms)
+        });
+        Ok(Response::new(response.await?))
     }
 }
 

@@ -171,7 +171,7 @@ impl Pd for Service {
 
     type TsoStream = ResponseStream<TsoResponse>;
     async fn tso(&self, request: Request<Streaming<TsoRequest>>) -> Reply<Self::TsoStream> {
-        self.wait_for_reports().await?;
+        self.wait_for_reports(DependsOn::Time).await?;
         self.stream(request, |service, request| service.handle_tso(&request))
     }
 

@@ -3,15 +3,16 @@
 use std::time::Duration;
 
 use runtime::metrics::Scrape;
-use runtime::tls::Security;
 use scheduler::health::{ClusterState, GcStatus, Health, StoreCondition};
 
 use super::overview::Snapshot;
+use crate::service::Service;
+use crate::storage_health::StorageHealth;
 
 /// Returns the scheduler's metrics in Prometheus' text format. `snapshot` is the current state of the
 /// cluster, or `None` if this scheduler is not the leader. With `None`, the output has no cluster metrics. It
 /// only says that this scheduler does not lead, and gives process metrics such as the uptime.
-pub fn render(snapshot: Option<&Snapshot>, security: &Security, uptime: Duration) -> String {
+pub fn render(snapshot: Option<&Snapshot>, service: &Service, uptime: Duration) -> String {
     let mut scrape = Scrape::default();
     let help = "1 if this scheduler is the leader, and 0 if it is a standby.";
     scrape.gauge("tinykv_scheduler_leader", help, &[], f64::from(snapshot.is_some()));
@@ -26,12 +27,28 @@ pub fn render(snapshot: Option<&Snapshot>, security: &Security, uptime: Duration
             &[],
             f64::from(snapshot.has_unfinished_restore),
         );
+        let help = "Regions whose replicas disagree, without a majority.";
+        scrape.gauge("tinykv_scheduler_regions_inconsistent", help, &[], snapshot.mismatches as f64);
         add_stores(&mut scrape, snapshot);
         add_gc(&mut scrape, &snapshot.gc);
     }
-    security.add_metrics(&mut scrape);
+    add_storage(&mut scrape, &service.storage_health());
+    service.security().add_metrics(&mut scrape);
     scrape.process(uptime);
     scrape.encode()
+}
+
+fn add_storage(scrape: &mut Scrape, storage: &StorageHealth) {
+    let help = "Duration of the latest write of the scheduler's state, finished or not.";
+    scrape.gauge("tinykv_scheduler_write_seconds", help, &[], storage.latency().as_secs_f64());
+    if let Some(free) = storage.free_bytes {
+        scrape.gauge(
+            "tinykv_scheduler_disk_free_bytes",
+            "Free space on the scheduler's disk.",
+            &[],
+            free as f64,
+        );
+    }
 }
 
 fn add_health(scrape: &mut Scrape, health: &Health) {
@@ -50,6 +67,7 @@ fn add_health(scrape: &mut Scrape, health: &Health) {
             health.under_replicated_regions(),
         ),
         ("peers_down", "Voters of unhealthy regions that do not run or do not respond.", health.down_peers()),
+        ("peers_halted", "Voters that have failed a consistency check.", health.halted_peers().count()),
         ("peers_lagging", "Voters of unhealthy regions that wait for a snapshot.", health.lagging_peers()),
         (
             "rebuilding",

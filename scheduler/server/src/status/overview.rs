@@ -22,6 +22,8 @@ pub(super) struct Snapshot {
     pub health: Health,
     pub problems: Vec<String>,
     pub has_unfinished_restore: bool,
+    /// The number of regions whose replicas disagree.
+    pub mismatches: usize,
     pub gc: GcStatus,
     /// The total number of running operators, which are plans that change a region's replicas or leader. The
     /// list of operators in the field `overview` may be cut short, so it cannot be used to count them.
@@ -30,7 +32,8 @@ pub(super) struct Snapshot {
 
 impl Snapshot {
     pub fn take(service: &Service, cluster: &mut Cluster, now_ms: u64) -> Snapshot {
-        let Assessment { health, problems, has_unfinished_restore } = service.assess(cluster, now_ms);
+        let Assessment { health, problems, has_unfinished_restore, mismatches } =
+            service.assess(cluster, now_ms);
         let time_ms = service.time_ms(cluster, now_ms);
         let overview = Overview {
             cluster_id: cluster.config().cluster_id,
@@ -52,6 +55,7 @@ impl Snapshot {
             health,
             problems,
             has_unfinished_restore,
+            mismatches,
             gc: cluster.gc_status(time_ms),
             running_operators,
         }

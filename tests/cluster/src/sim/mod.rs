@@ -290,10 +290,7 @@ impl<'a> World<'a> {
             Event::Demand { index } => self.check_liveness_demand(index),
             Event::Weigh => self.check_memory_usage(),
             Event::SchedulerMsg { slot } => self.on_scheduler_msg(slot),
-            Event::Heartbeat { store } => {
-                self.on_heartbeat(store);
-                Ok(())
-            }
+            Event::Heartbeat { store } => self.on_heartbeat(store),
             Event::Watch => self.on_phase_check(),
         }
     }

@@ -4,8 +4,8 @@ use harness::suite::{SOAK, Test, simulated};
 
 use crate::sim::scenarios::many::SWEEP as REGION_SWEEP;
 use crate::sim::scenarios::profile::{
-    AWAY, FLOOD, FULL_DISK, LEASES, PLACED, Profile, REGIONS, RESTORES, Regions, SLOW_STORE, StoreTest,
-    Story, TRANSACTIONS,
+    AWAY, FLOOD, FULL_DISK, LEASES, ONE_WAY, PLACED, Profile, REGIONS, RESTORES, Regions, SLOW_STORE,
+    StoreTest, Story, TRANSACTIONS,
 };
 use crate::sim::scenarios::script::{NAMED, SWEEP};
 
@@ -31,6 +31,7 @@ pub static TESTS: &[Test] = &[
     simulated(SOAK, "shipped_routing", 0, HANDOUT, "raw key-value clients that use the real client's region cache and retries are served correctly through splits, leader changes and crashes", &StoreTest::new("soak::shipped_routing", Profile::REGIONS), 200),
     simulated(SOAK, "shipped_transactions", 0, HANDOUT, "transactions that use the real client's region cache and retries stay isolated while regions move and a store is lost", &StoreTest::new("soak::shipped_transactions", Profile::REGIONS.regions(Regions::Placed).stores(&[4, 5]).clients(&[1, 3]).transactions().harsh()), 200),
     simulated(SOAK, "shipped_commits", 0, HANDOUT, "optimistic, pessimistic and one-phase transactions that send to all regions at once, as the real client does, stay isolated and atomic under all faults", &StoreTest::new("soak::shipped_commits", Profile::REGIONS.clients(&[1]).pessimistic().one_phase().server_defaults().harsh()), 200),
+    simulated(SOAK, "shipped_one_way", 0, HANDOUT, "a hibernating region elects a new leader when its leader's store can only send or only receive", &ONE_WAY, 200),
     simulated(SOAK, "leases", 0, HANDOUT, "lease reads are never stale under clock drift and leader changes", &LEASES, 200),
     simulated(SOAK, "hibernating_leases", 0, HANDOUT, "lease reads are never stale while regions hibernate, wake up, split and move", &StoreTest::new("soak::hibernating_leases", Profile::REGIONS.server_defaults()), 200),
     simulated(SOAK, "power_sweep", 0, HANDOUT, "a store recovers from a power loss between any two disk writes", &StoreTest::new("soak::power_sweep", SCRIPTED.story(Story::PowerSweep)), SWEEP),

@@ -81,7 +81,7 @@ fn scheduler_directories() {
     let mut site = site_of(latest());
     fs::write(site.path("data/scheduler/format"), "9\n").unwrap();
     let scheduler = "tinyscheduler-server --addr 127.0.0.1:2379 --path data/scheduler";
-    expect_rejected(&mut site, &[scheduler, &format!("{scheduler} --rebuild 7")], NEWER);
+    expect_rejected(&mut site, &[scheduler, &format!("{scheduler} --rebuild 700000")], NEWER);
 }
 
 #[test]

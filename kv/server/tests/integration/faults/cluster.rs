@@ -7,15 +7,18 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use launcher::SmallDisk;
+use serde_json::Value;
 
 use crate::support::certificates::{Authority, SERVER, connect, flags};
-use crate::support::faulty_disk::FaultyDisk;
+use crate::support::preload::Preload;
 use crate::support::site::{Site, until};
 
 /// The id of the store that gets the fault.
 pub const FAULTY: u64 = 3;
 /// The name of that store's process, and of its certificate.
 pub const FAULTY_NAME: &str = "store3";
+/// The name of the scheduler's process.
+pub const SCHEDULER: &str = "scheduler";
 /// A key prefix in each region.
 pub const PREFIXES: [&str; 3] = ["a", "m", "t"];
 /// The stores' `reserve_bytes`.
@@ -32,8 +35,10 @@ pub struct Cluster {
     pub site: Site,
     /// The CA, if the cluster uses TLS.
     pub authority: Option<Authority>,
-    /// The control of the faulty store's fsyncs.
-    pub faulty_disk: Option<FaultyDisk>,
+    /// The name of the process that gets the fault: [`FAULTY_NAME`] or [`SCHEDULER`].
+    pub victim: &'static str,
+    /// The control of that process's disk or network.
+    pub preload: Option<Preload>,
     /// The id of a fourth store, which begins without replicas.
     pub new_store_id: Option<u64>,
     /// The keys whose writes were acknowledged. Each key is its own value.
@@ -48,7 +53,8 @@ impl Cluster {
             small_disk: None,
             site,
             authority: None,
-            faulty_disk: None,
+            victim: FAULTY_NAME,
+            preload: None,
             new_store_id: None,
             acknowledged,
         }
@@ -74,7 +80,7 @@ impl Cluster {
 
     pub fn start_scheduler(&mut self, flags: &str) {
         let tls = if self.authority.is_some() { SERVER } else { "" };
-        self.site.start_scheduler(&format!("{tls} {flags}"));
+        self.site.start_scheduler_with(&self.variables_of(SCHEDULER), &format!("{tls} {flags}"));
     }
 
     pub fn start_store(&mut self, n: u16) {
@@ -83,12 +89,43 @@ impl Cluster {
             authority.issue(&self.site, &name, |_| ());
             flags("ca", &name)
         });
-        let variables = self.faulty_disk.as_ref().filter(|_| name == FAULTY_NAME).map(FaultyDisk::variables);
-        self.site.spawn_store_with(n, &variables.unwrap_or_default(), &tls.unwrap_or_default());
+        self.site.spawn_store_with(n, &self.variables_of(&name), &tls.unwrap_or_default());
+    }
+
+    fn variables_of(&self, name: &str) -> String {
+        self.preload.as_ref().filter(|_| name == self.victim).map(Preload::variables).unwrap_or_default()
+    }
+
+    /// Returns the output of `status`, after checking that neither it nor a log blames a healthy process.
+    pub fn status(&self) -> Value {
+        let (status, log) = (self.site.status(), self.site.log(SCHEDULER));
+        let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
+        let faults =
+            list(&status["unhealthy_regions"]).into_iter().flat_map(|region| list(&region["faults"]));
+        let down = list(&status["stores"]).into_iter().filter(|store| store["condition"] == "down");
+        for blamed in faults.chain(down) {
+            assert!(
+                format!("store{}", blamed["store"]) == self.victim,
+                "a healthy store is blamed: {status}"
+            );
+        }
+        for line in log.lines().filter(|line| line.contains("is down")) {
+            assert!(self.victim == FAULTY_NAME && line.contains(&format!("Store {FAULTY} ")), "{line}");
+        }
+        for name in ["store1", "store2", "store3", "store4"] {
+            assert!(
+                name == self.victim || !self.site.log(name).contains("is stalled: no"),
+                "{name} has stalled"
+            );
+        }
+        assert!(self.victim == SCHEDULER || !log.contains("is stalled"), "the scheduler has stalled");
+        status
     }
 
     pub fn wait_until_healthy(&self) {
-        self.site.ctl("status");
+        until("the cluster is healthy", || {
+            Some(self.status()).filter(|it| it["state"] != "healthy").map_or(Ok(()), |it| Err(it.to_string()))
+        });
     }
 
     /// Makes a store the leader of all regions of which it has a replica.
@@ -110,29 +147,29 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns whether the faulty store's `/healthz` responds with 200.
+    /// Returns whether the victim's `/healthz` responds with 200.
     pub fn healthz(&self) -> io::Result<bool> {
-        Ok(self.fetch("/healthz")?.starts_with("HTTP/1.1 200"))
+        let port = if self.victim == SCHEDULER { 2379 } else { STATUS_PORT };
+        Ok(self.fetch(port, "/healthz")?.starts_with("HTTP/1.1 200"))
     }
 
     /// Returns the value of one of the faulty store's metrics.
     pub fn metric(&self, name: &str) -> Result<u64, String> {
-        let metrics = self.fetch("/metrics").map_err(|error| error.to_string())?;
+        let metrics = self.fetch(STATUS_PORT, "/metrics").map_err(|error| error.to_string())?;
         let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
         value.ok_or(metrics)
     }
 
-    /// Returns the HTTP response of the faulty store to a request for `path`.
-    fn fetch(&self, path: &str) -> io::Result<String> {
+    /// Returns the HTTP response of the server at `port` to a request for `path`.
+    fn fetch(&self, port: u16, path: &str) -> io::Result<String> {
         fn exchange(mut stream: impl Read + Write, path: &str) -> io::Result<String> {
             write!(stream, "GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")?;
             io::read_to_string(stream)
         }
         if self.authority.is_some() {
-            return exchange(connect(&self.site, STATUS_PORT, Some("client")), path);
+            return exchange(connect(&self.site, port, Some("client")), path);
         }
-        let socket =
-            TcpStream::connect_timeout(&self.site.address(STATUS_PORT).parse().unwrap(), HTTP_TIMEOUT)?;
+        let socket = TcpStream::connect_timeout(&self.site.address(port).parse().unwrap(), HTTP_TIMEOUT)?;
         socket.set_read_timeout(Some(HTTP_TIMEOUT))?;
         exchange(socket, path)
     }

@@ -93,7 +93,8 @@ impl Feature {
         }
     }
 
-    /// Completes the activity while the fault lasts, and checks its result.
+    /// Completes the activity while a store's fault lasts, or after that of the scheduler, and checks its
+    /// result.
     pub fn finish(self, cluster: &mut Cluster) {
         match self {
             Feature::Hibernation => {}

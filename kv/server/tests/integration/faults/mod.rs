@@ -1,5 +1,6 @@
-//! Crosses faults of one store with features of the cluster, on real processes. In every cell of that table,
-//! the healthy majority serves, the health reports are true, and no acknowledged write is lost.
+//! Crosses faults of one process with features of the cluster, on real processes. In every cell of that
+//! table, the healthy majority serves, the health reports are true, no healthy process is blamed, and no
+//! acknowledged write is lost.
 //!
 //! `CELLS=all` runs the whole table, as `make faults` does. `CELLS=hung,frozen/backup` runs the cells whose
 //! names contain one of these texts.
@@ -9,20 +10,27 @@ mod fault;
 mod feature;
 mod writer;
 
+use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::support::wait::TIMEOUT;
-use cluster::FAULTY;
+use cluster::{FAULTY, PREFIXES, SCHEDULER};
 use fault::Fault;
 use feature::Feature;
 use writer::Writer;
 
 /// The cells that run without `CELLS`. They need no privileges.
-const DEFAULT_CELLS: &str = "hung/hibernation,frozen/backup,expired/hibernation";
+const DEFAULT_CELLS: &str =
+    "hung/hibernation,frozen/backup,expired/hibernation,one-way/hibernation,hung-scheduler/move";
 /// The time after a fault within which all regions must serve, and the health reports must show the fault.
 /// The default cells share the machine with other tests, and get [`TIMEOUT`] instead.
 const RECOVERY_MAX: Duration = Duration::from_secs(30);
+/// The duration of a fault of the scheduler. It exceeds the time after which a silent store counts as down.
+const SCHEDULER_OUTAGE: Duration = Duration::from_secs(15);
+/// The number of cells that run at once. A cell mostly waits.
+const CONCURRENT_CELLS: usize = 3;
 
 /// The outcome of one cell.
 enum Outcome {
@@ -39,19 +47,16 @@ fn the_majority_serves_and_health_is_true_under_each_fault() {
         Err(_) => (DEFAULT_CELLS.to_owned(), TIMEOUT),
     };
     let line = |head: &str, cells: &[String]| {
-        format!("{head:14}{}\n", cells.iter().map(|cell| format!("{cell:>14}")).collect::<String>())
+        format!("{head:18}{}\n", cells.iter().map(|cell| format!("{cell:>14}")).collect::<String>())
     };
     let mut table = line("", &Feature::ALL.map(|feature| feature.name().to_owned()));
-    let (mut selected, mut failures) = (0, Vec::new());
+    let (mut outcomes, mut failures) = (run_cells(&selection, limit), Vec::new());
+    let selected = outcomes.len();
     for fault in Fault::ALL {
         let row = Feature::ALL.map(|feature| {
-            let name = format!("{}/{}", fault.name(), feature.name());
-            if !selection.split(',').any(|text| text == "all" || name.contains(text)) {
-                return "-".to_owned();
-            }
-            selected += 1;
-            println!("running {name}");
-            match run_isolated(fault, feature, limit) {
+            let name = cell_name(fault, feature);
+            let Some(outcome) = outcomes.remove(&name) else { return "-".to_owned() };
+            match outcome {
                 Outcome::Passed(time) => format!("{:.1} s", time.as_secs_f64()),
                 Outcome::Skipped => "skipped".to_owned(),
                 Outcome::Failed(why) => {
@@ -62,9 +67,34 @@ fn the_majority_serves_and_health_is_true_under_each_fault() {
         });
         table += &line(fault.name(), &row);
     }
-    println!("\nThe time from the fault until every region served a new client:\n{table}");
+    println!("\nThe time from the fault until every region served:\n{table}");
     assert!(selected > 0, "{selection:?} selects no cell: the names are FAULT/FEATURE, as in the table");
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+fn cell_name(fault: Fault, feature: Feature) -> String {
+    format!("{}/{}", fault.name(), feature.name())
+}
+
+/// Runs the cells of `selection`, and returns their outcomes by name.
+fn run_cells(selection: &str, limit: Duration) -> BTreeMap<String, Outcome> {
+    let cells = Fault::ALL.into_iter().flat_map(|fault| Feature::ALL.map(|feature| (fault, feature)));
+    let cells = Mutex::new(cells.filter(|&(fault, feature)| {
+        let needs_scheduler = matches!(feature, Feature::Compaction | Feature::Rebuild);
+        !(needs_scheduler && fault.victim() == SCHEDULER)
+            && selection.split(',').any(|text| text == "all" || cell_name(fault, feature).contains(text))
+    }));
+    let run_some = || {
+        let outcomes = std::iter::from_fn(|| cells.lock().unwrap().next()).map(|(fault, feature)| {
+            println!("running {}", cell_name(fault, feature));
+            (cell_name(fault, feature), run_isolated(fault, feature, limit))
+        });
+        outcomes.collect::<Vec<_>>()
+    };
+    thread::scope(|scope| {
+        let workers = [(); CONCURRENT_CELLS].map(|()| scope.spawn(run_some));
+        workers.into_iter().flat_map(|worker| worker.join().unwrap()).collect()
+    })
 }
 
 /// Runs a cell on a thread of its own, so that a failure does not end the table.
@@ -85,17 +115,30 @@ fn run(fault: Fault, feature: Feature, limit: Duration) -> Outcome {
     cluster.start();
     // A write would wake the regions.
     let writer = (feature != Feature::Hibernation).then(|| Writer::start(&cluster));
+    // A new client needs the scheduler.
+    let mut old_client = (cluster.victim == SCHEDULER).then(|| writer::connect(&cluster));
     feature.prepare(&mut cluster);
 
     fault.inject(&mut cluster);
     let injected = Instant::now();
     feature.start(&mut cluster);
-    within(injected + limit, "every region serves", || cluster.write_to_every_region());
+    within(injected + limit, "every region serves", || match &mut old_client {
+        Some(put) => PREFIXES.into_iter().try_for_each(put),
+        None => cluster.write_to_every_region(),
+    });
     let recovery = injected.elapsed();
-    within(injected + limit, "the health reports are true", || fault.check_health(&mut cluster));
-    feature.finish(&mut cluster);
-
-    fault.repair(&mut cluster);
+    let deadline = injected + limit + fault.detection_time();
+    within(deadline, "the health reports are true", || fault.check_health(&mut cluster));
+    if let Some(put) = old_client {
+        thread::sleep(SCHEDULER_OUTAGE.saturating_sub(injected.elapsed()));
+        fault.check_health(&mut cluster).unwrap();
+        PREFIXES.into_iter().try_for_each(put).unwrap();
+        fault.repair(&mut cluster);
+        feature.finish(&mut cluster);
+    } else {
+        feature.finish(&mut cluster);
+        fault.repair(&mut cluster);
+    }
     cluster.wait_until_healthy();
     cluster.acknowledged.extend(writer.map(Writer::stop).unwrap_or_default());
     // Only a leader serves reads, so each replica in question must lead once.
@@ -112,4 +155,23 @@ fn within(deadline: Instant, what: &str, attempt: impl FnMut() -> Result<(), Str
     let result = launcher::retry(left, Duration::from_millis(250), attempt);
     result.unwrap_or_else(|why| panic!("timed out waiting until {what}: {why}"));
     assert!(Instant::now() <= deadline, "{what} only {:?} after the deadline", deadline.elapsed());
+}
+
+/// No client wakes the followers here, and the leaders step down only when their keep-alive pings fail.
+#[test]
+fn the_scheduler_alone_gets_hibernating_regions_a_new_leader() {
+    let mut cluster = match Fault::OneWay.new_cluster() {
+        Ok(cluster) => cluster,
+        Err(why) => return launcher::skip(why),
+    };
+    cluster.start();
+    Feature::Hibernation.prepare(&mut cluster);
+    Fault::OneWay.inject(&mut cluster);
+    let injected = Instant::now();
+    within(injected + TIMEOUT, "the healthy stores lead all regions", || {
+        let status = cluster.status();
+        let leaders: u64 = (0..2).filter_map(|index| status["stores"][index]["leads"].as_u64()).sum();
+        if leaders == PREFIXES.len() as u64 { Ok(()) } else { Err(status.to_string()) }
+    });
+    println!("Without any client, a one-way fault moved all leaders in {:.1?}.", injected.elapsed());
 }

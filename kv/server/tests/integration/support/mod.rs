@@ -4,9 +4,9 @@
 
 pub mod certificates;
 pub mod cluster;
-pub mod faulty_disk;
 pub mod killing;
 pub mod one_store;
+pub mod preload;
 pub mod processes;
 pub mod raw_codec;
 pub mod site;

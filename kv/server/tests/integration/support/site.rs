@@ -154,9 +154,14 @@ impl Site {
 
     /// Starts the scheduler, and waits until it listens.
     pub fn start_scheduler(&mut self, flags: &str) {
+        self.start_scheduler_with("", flags);
+    }
+
+    /// Like [`Site::start_scheduler`], with the shell's assignments `variables`.
+    pub fn start_scheduler_with(&mut self, variables: &str, flags: &str) {
         self.spawn(
             "scheduler",
-            &format!("tinyscheduler-server --addr 127.0.0.1:2379 --path data/scheduler {flags}"),
+            &format!("{variables} tinyscheduler-server --addr 127.0.0.1:2379 --path data/scheduler {flags}"),
         );
         until("the scheduler listens", || {
             std::net::TcpStream::connect(self.address(2379)).map_err(|e| e.to_string())

@@ -74,6 +74,20 @@ fn each_certificate_that_expires_soon_is_shown_until_it_is_renewed() {
 }
 
 #[test]
+fn a_short_lived_certificate_is_shown_only_near_its_end() {
+    let (site, authority) = start();
+    for (days_left, state) in [(5, "degraded"), (7, "healthy")] {
+        let thirty_days = |params: &mut rcgen::CertificateParams| {
+            expires_in(WEEK / 7 * days_left)(params);
+            params.not_before = params.not_after - WEEK / 7 * 30;
+        };
+        authority.issue(&site, "server", thirty_days);
+        authority.intermediate(thirty_days).issue(&site, "scheduler", |_| ());
+        expect_status(&site, state, if state == "healthy" { &[] } else { &["Store 1", "The scheduler"] });
+    }
+}
+
+#[test]
 fn a_ca_certificate_is_shown_only_while_it_is_in_use() {
     let (site, authority) = start();
     let expiring = Authority::root(expires_in(WEEK));

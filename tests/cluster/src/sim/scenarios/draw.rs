@@ -4,7 +4,7 @@
 use harness::rng::{self, Rng};
 use verdict::Plan;
 
-use super::profile::{Regions, StoreTest, Story};
+use super::profile::{ONE_WAY, Regions, StoreTest, Story};
 use super::{beyond, harsh, leases, load, many, modes, script, swarm, transactions};
 
 /// Generates the settings, faults and requests of the run of `test` with `seed`.
@@ -33,6 +33,9 @@ pub fn draw_plan(test: &StoreTest, seed: u64) -> Plan {
             &mut plan,
             &mut Rng::new(seed, rng::name(test.name) ^ rng::name("defaults")),
         );
+    }
+    if test.name == ONE_WAY.name {
+        load::script_one_way_faults(&mut plan, &mut Rng::new(seed, rng::name("one way")));
     }
     plan
 }

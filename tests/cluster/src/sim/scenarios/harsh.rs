@@ -66,7 +66,6 @@ fn replace_store(plan: &mut Plan, node: u64, at_us: u64) {
 fn prepare_replacement(plan: &mut Plan, at_us: u64) {
     let regions = &mut plan.knobs.store.beyond.regions;
     (regions.replicas, regions.places) = (3, true);
-    // Hibernating regions take three times this long to notice a missing leader.
     plan.knobs.store.beyond.limits.insert("leader_missing_ticks".to_owned(), 50);
     // Random membership changes could leave a region whose majority depends on the lost store.
     plan.operations.retain(|timed| {

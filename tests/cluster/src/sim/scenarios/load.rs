@@ -49,6 +49,39 @@ pub fn script_slow_store(plan: &mut Plan, rng: &mut Rng) {
     add_liveness_demand(plan, since_ms + for_ms, Demand::Running { since_ms: 0 });
 }
 
+/// Cuts the links of one store after another in one direction, each time after the regions have hibernated.
+/// The clients ask only the leader that the scheduler names, so they are served only if the scheduler wakes
+/// the followers.
+pub fn script_one_way_faults(plan: &mut Plan, rng: &mut Rng) {
+    const IDLE_MS: u64 = 800;
+    let (nodes, gap_ms) = (plan.knobs.nodes, gap_ms(plan));
+    let (first, for_ms) = (rng.below(nodes), gap_ms + 200);
+    plan.knobs.chaos_ms = nodes * (IDLE_MS + for_ms) + 100;
+    let knobs = &mut plan.knobs.store.beyond;
+    (knobs.regions.replicas, knobs.regions.scheduler_loss_ppm, knobs.impatient_ms) = (nodes, 0, 300);
+    plan.operations.retain(|timed| timed.at_us < IDLE_MS / 2 * 1_000);
+    for turn in 0..nodes {
+        let since_ms = IDLE_MS + turn * (IDLE_MS + for_ms);
+        let (node, can_send) = (1 + (first + turn) % nodes, rng.one_in(4));
+        for other in (1..=nodes).filter(|other| *other != node) {
+            let (from, to) = if can_send { (other, node) } else { (node, other) };
+            plan.faults.push(add_fault_at(since_ms, Fault::CutOneWay { from, to, for_ms }));
+        }
+        // All puts have one key, so that no other region can meet the demand.
+        let key = rng.below(plan.knobs.store.keys);
+        for mut timed in steady_workload(plan, (since_ms + 10, since_ms + for_ms), 150, |turn| turn % 3 > 0) {
+            if let Operation::Client(ClientRequest { request: Request::Put { key: put }, .. }) =
+                &mut timed.what
+            {
+                *put = key;
+            }
+            plan.operations.push(timed);
+        }
+        add_liveness_demand(plan, since_ms + for_ms, Demand::Served { since_ms, gap_ms, reads: false });
+    }
+    plan.operations.sort_by_key(|operation| operation.at_us);
+}
+
 /// Fills `plan` with a scenario in which one store is partitioned while clients keep writing, and then needs
 /// a large snapshot. Sending the snapshot takes so long that normal log compaction would meanwhile delete the
 /// entries that follow it. The store catches up only if the leader retains those entries.

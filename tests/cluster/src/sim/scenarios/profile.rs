@@ -270,6 +270,11 @@ pub static RESTORES: StoreTest = StoreTest::new(
 /// The soak test of lease reads under the maximum allowed clock drift.
 pub static LEASES: StoreTest =
     StoreTest::new("soak::leases", Profile::beyond(Story::Leases).stores(&[3, 3, 3, 5]));
+/// The soak test in which a store can only send or only receive, while its regions hibernate.
+pub(crate) static ONE_WAY: StoreTest = StoreTest::new(
+    "soak::shipped_one_way",
+    Profile::CALM.stores(&[3]).clients(&[2]).snapshots().regions(Regions::Splits).server_defaults(),
+);
 /// The soak test in which one store is slow for a long time.
 pub static SLOW_STORE: StoreTest = StoreTest::new("soak::slow_store", Profile::beyond(Story::SlowStore));
 /// The soak test in which a store returns from a partition under a steady write load.

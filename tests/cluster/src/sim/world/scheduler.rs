@@ -176,17 +176,30 @@ impl World<'_> {
     }
 
     /// Sends the periodic heartbeats of store `i`, and schedules the next ones.
-    pub fn on_heartbeat(&mut self, i: usize) {
-        let heartbeat_ms = self.plan.knobs.store.beyond.regions.heartbeat_ms;
-        self.queue.push(self.now + heartbeat_ms * 1_000, Event::Heartbeat { store: i });
+    pub fn on_heartbeat(&mut self, i: usize) -> Result<(), Wrong> {
+        let knobs = &self.plan.knobs.store.beyond;
+        self.queue.push(self.now + knobs.regions.heartbeat_ms * 1_000, Event::Heartbeat { store: i });
         self.send_report(i);
-        if self.plan.knobs.store.beyond.regions.places
-            && self.stores[i].is_up()
-            && self.stores[i].pause_count == 0
-        {
+        let is_running = self.stores[i].is_up() && self.stores[i].pause_count == 0;
+        let hibernates = knobs.limits.contains_key("hibernate_ticks");
+        if is_running && (knobs.regions.places || hibernates) {
             self.send_scheduler_msg(SchedulerMsg::Alive { store_id: i as u64 + 1 });
         }
         self.send_region_heartbeats(i);
+        if is_running && hibernates { self.wake_leaderless_peers(i) } else { Ok(()) }
+    }
+
+    /// Wakes the peers on store `i` whose regions have no working leader, according to the scheduler.
+    fn wake_leaderless_peers(&mut self, i: usize) -> Result<(), Wrong> {
+        let Some(scheduler) = &mut self.scheduler else { return Ok(()) };
+        let leaderless = scheduler.call(|core| core.leaderless_ranges(self.now / 1_000));
+        if leaderless.is_empty() {
+            return Ok(());
+        }
+        let peers = self.peer_statuses(i);
+        self.run_at_store(i, "wakes the peers that have no leader", |running| {
+            peers.iter().for_each(|peer| running.router.wake_if_leaderless(&peer.region, &leaderless));
+        })
     }
 
     /// Sends a region heartbeat for each leader on store `i`.

@@ -65,6 +65,8 @@ pub struct Core {
     restored_ms: Option<u64>,
     /// The options with which the scheduler starts and restarts.
     options: Options,
+    /// The interval between a store's heartbeats, in milliseconds.
+    heartbeat_ms: u64,
     /// An upper bound on how far the scheduler's timestamps are ahead of its clock, in milliseconds. The
     /// bound grows with each restart, because a restarted scheduler skips some timestamps to avoid issuing
     /// one twice.
@@ -91,6 +93,7 @@ impl Core {
             backup: None,
             restored_ms: None,
             options,
+            heartbeat_ms: knobs.heartbeat_ms,
             timestamp_lead_ms: 0,
             clock_offset_ms: 0,
         };
@@ -167,6 +170,11 @@ impl Core {
         self.cluster.scan_regions(b"", b"", usize::MAX).into_iter().flatten().cloned().collect()
     }
 
+    /// Returns the key ranges whose leaders have missed two heartbeats.
+    pub fn leaderless_ranges(&self, now_ms: u64) -> Vec<(Bytes, Bytes)> {
+        self.cluster.leaderless_ranges(now_ms, 2 * self.heartbeat_ms)
+    }
+
     /// Allocates an id.
     pub fn alloc_id(&mut self) -> u64 {
         self.cluster.alloc_id()
@@ -199,6 +207,7 @@ impl Core {
                 let (region, leader) = (info.region.clone(), info.leader?);
                 // An error means that the heartbeat is stale: a newer one has already been accepted.
                 self.cluster.region_heartbeat(info).ok()?;
+                self.cluster.record_region_heartbeat(region.id, self.heartbeat_ms, now_ms);
                 let instruction = self.cluster.instruct(region.id, now_ms)?;
                 Some(SchedulerMsg::Instruct { to, region, leader, instruction })
             }

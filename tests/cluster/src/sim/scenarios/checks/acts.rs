@@ -154,7 +154,9 @@ impl World<'_> {
                 {
                     self.queue_final_requests();
                     self.enter_phase(Phase::Serve);
-                } else if self.plan.knobs.store.beyond.limits.contains_key("hibernate_ticks") {
+                } else if self.scheduler.is_none()
+                    && self.plan.knobs.store.beyond.limits.contains_key("hibernate_ticks")
+                {
                     self.wake_regions_by_scan();
                 }
             }
@@ -208,8 +210,7 @@ impl World<'_> {
     }
 
     /// Makes a client scan all keys at regular intervals, while the clients are idle and the cluster has not
-    /// converged. The scan wakes hibernating regions, which do not notice on their own that their leader is
-    /// down.
+    /// converged. Without a scheduler, only a client wakes a hibernating region whose leader has failed.
     fn wake_regions_by_scan(&mut self) {
         let is_time = self.now.is_multiple_of(WAKE_US);
         if is_time && self.are_clients_idle() && !self.has_converged() {
