@@ -32,7 +32,10 @@ pub struct Desk<'a> {
 impl<'a> Desk<'a> {
     /// Creates a desk in `folder`, with a copy of the course at `root`.
     pub fn new(root: &Path, folder: PathBuf, trees: &'a BTreeMap<String, String>) -> Result<Desk<'a>> {
-        tree::write(&tree::of_course(root, &[])?, &folder.join(INSTRUCTOR), false)?;
+        let instructor = folder.join(INSTRUCTOR);
+        tree::write(&tree::of_course(root, &[])?, &instructor, false)?;
+        // The course does not need these files, but the instructor's book links to them.
+        tree::write(&tree::files(&root.join("deploy"), &[])?, &instructor.join("deploy"), false)?;
         let target = root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into()));
         let desk = Desk { folder, target, trees };
         desk.set_up(INSTRUCTOR)?;
