@@ -17,7 +17,7 @@ use kv::codec::encode_key;
 use kv::raftstore::cmd_resp;
 use kv::raftstore::command::{AdminCommand, Command, CommandBody, Cut, EpochParts, Split};
 use kv::raftstore::context::{Commands, Placement};
-use kv::raftstore::meta::region::{check_region_epoch, ranges_overlap};
+use kv::raftstore::meta::region::{check_region_epoch, is_epoch_stale, ranges_overlap};
 use kv::raftstore::msg::{Callback, RaftCommand};
 use kv::raftstore::restore_guard::ID_MAX;
 use kv::raftstore::system::RaftRouter;
@@ -101,7 +101,13 @@ impl Control {
     ) -> Result<RaftCmdResponse, Status> {
         let mut pd = self.pd.clone();
         let seen_before = self.reporter().map_or(0, |reporter| reporter.highest_id(region));
-        let ids = pd.ask_split(region.clone(), split_keys.len()).await.map_err(unavailable)?;
+        let ids = match pd.ask_split(region.clone(), split_keys.len()).await {
+            Ok(ids) => ids,
+            Err(error @ pd::Error::Refused(_)) => {
+                return self.stale_epoch_response(region).await.ok_or_else(|| unavailable(error));
+            }
+            Err(error) => return Err(unavailable(error)),
+        };
         let cut = |(key, ids): (Bytes, proto::pdpb::SplitId)| Cut {
             key,
             region_id: ids.new_region_id,
@@ -117,6 +123,14 @@ impl Control {
             .split_region(region, leader, split, callback)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         wait_for(answer).await
+    }
+
+    /// Returns a response with the region error `EpochNotMatch`, which clients retry, if the scheduler knows a
+    /// newer epoch of `region`. It can learn of a change before this store's status shows it.
+    async fn stale_epoch_response(&self, region: &Region) -> Option<RaftCmdResponse> {
+        let newest = self.pd.clone().region(region.id).await.ok()?.region;
+        is_epoch_stale(&region.region_epoch?, &newest.region_epoch?)
+            .then(|| cmd_resp::new_error(&kv::raftstore::Error::EpochNotMatch(vec![newest]), 0))
     }
 
     /// Splits a region for a client.

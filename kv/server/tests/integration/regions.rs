@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use kv::codec::encode_key;
 use proto::kvrpcpb::{Context, RawGetRequest, SplitRegionRequest};
+use proto::pdpb::RegionHeartbeatRequest;
 use tokio::net::{TcpListener, TcpStream};
 use tonic::Code;
 use tools::regions::{Error, Regions};
@@ -121,5 +122,27 @@ async fn a_split_that_makes_no_sense_says_so() {
     let stale = RawGetRequest { context: Some(context), key: "k".into(), ..RawGetRequest::default() };
     let told = client.raw_get(stale).await.unwrap().into_inner().region_error.unwrap();
     assert_eq!(told.epoch_not_match.unwrap().current_regions.len(), 3, "all that the old region has become");
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_split_gets_a_region_error_if_only_the_scheduler_knows_the_new_epoch() {
+    let cluster = Cluster::start(1).await;
+    let mut client = cluster.client().await;
+    client.put("", b"k", b"1").await.unwrap();
+    let (mut store, context) = cluster.connect(0).await;
+    let mut region = client.pd().region(context.region_id).await.unwrap().region;
+    region.region_epoch.as_mut().unwrap().version += 1;
+    let heartbeat = RegionHeartbeatRequest {
+        region: Some(region.clone()),
+        leader: context.peer,
+        term: 100,
+        ..Default::default()
+    };
+    client.pd().open_heartbeats().await.unwrap().exchange(vec![heartbeat]).await.unwrap();
+
+    let request = SplitRegionRequest { context: Some(context), split_key: "m".into(), ..Default::default() };
+    let error = store.split_region(request).await.unwrap().into_inner().region_error.unwrap();
+    assert_eq!(error.epoch_not_match.unwrap().current_regions, [region]);
     cluster.stop().await;
 }
