@@ -35,7 +35,7 @@ use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable, Se
 use self::arena::Arena;
 use self::backpressure::ENTRY_OVERHEAD_BYTES;
 use self::table_files::PinnedTables;
-use self::versions::Versions;
+use self::versions::First;
 use super::directory::{self, Directory};
 use super::{
     Cf, Engine, Error, Iter, KEY_BYTES_MAX, Op, Read, Result, Snapshot, WriteBatch, check_key, is_empty_range,
@@ -463,6 +463,25 @@ impl FjallSnapshot {
             Err(error) => inner.poison_if_failed(Err(error)),
         })))
     }
+
+    /// Returns the versions of one key in `start..end`. It opens an iterator only if more than the first is read.
+    fn versions(&self, start: &[u8], end: &[u8]) -> Result<Iter<'_>> {
+        let _watched = watch();
+        self.inner.check_usable()?;
+        let tree = &self.inner.keyspace(Cf::Write)?.tree;
+        let first = versions::seek(&self.inner.db, tree, self.snapshot.seqno(), start, end);
+        let (key, value) = match self.inner.poison_if_lsm_failed(first)? {
+            First::Pair(key, value) => (Bytes::from(key), Bytes::from(value)),
+            First::None => return Ok(Box::new(iter::empty())),
+            First::Unknown => return self.pairs(Cf::Write, Bound::Included(start), Bound::Excluded(end)),
+        };
+        let (after, end) = (key.clone(), end.to_vec());
+        let rest = iter::once_with(move || {
+            let rest = self.pairs(Cf::Write, Bound::Excluded(&after), Bound::Excluded(&end));
+            rest.unwrap_or_else(|error| Box::new(iter::once(Err(error))))
+        });
+        Ok(Box::new(iter::once(Ok((key, value))).chain(rest.flatten())))
+    }
 }
 
 /// Shortens a scan bound that is longer than any valid key, because fjall would panic on it. Returns its
@@ -486,19 +505,12 @@ impl Read for FjallSnapshot {
     }
 
     fn range(&self, cf: Cf, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> Result<Iter<'_>> {
-        let seqno = self.snapshot.seqno();
-        // The sentinel does not stop the search from stepping over writes that are newer than the snapshot.
-        if let (Cf::Write, Bound::Included(start), Bound::Excluded(end)) = (cf, lower, upper)
-            && versions::is_one_key(start, end)
-            && self.inner.db.seqno() == seqno
-        {
-            self.inner.check_usable()?;
-            let pairs = Watched(Versions::new(&self.inner.keyspace(cf)?.tree, seqno, start, end));
-            return Ok(Box::new(pairs.map(|pair| {
-                self.inner.poison_if_lsm_failed(pair).map(|(key, value)| (key.into(), value.into()))
-            })));
+        match (cf, lower, upper) {
+            (Cf::Write, Bound::Included(start), Bound::Excluded(end)) if versions::is_one_key(start, end) => {
+                self.versions(start, end)
+            }
+            _ => self.pairs(cf, lower, upper),
         }
-        self.pairs(cf, lower, upper)
     }
 }
 

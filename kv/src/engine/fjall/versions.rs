@@ -1,22 +1,13 @@
-//! A faster iterator for the most frequent range: the MVCC versions of one key.
+//! A faster way to begin the most frequent range: the MVCC versions of one key.
 //!
-//! lsm-tree seeks *both* bounds of a range in every table that overlaps it, and the upper bound costs more than
-//! the lower one. A transactional read usually wants only the first pair, so this iterator gives the tables no
-//! upper bound.
-//!
-//! Without a bound, the search for the next live pair could step over any number of tombstones beyond the
-//! range. So the iterator merges in a *sentinel*, a live pair at the upper bound, at which that search ends.
+//! A transactional read usually wants only the first pair of that range. lsm-tree's iterators cannot seek, so
+//! each key would need a new one, which sets up a merge of all tables and finds both bounds in each of them.
+//! [`seek`] instead looks up the lower bound in the memtable and in the tables directly.
 
-use std::iter;
-use std::ops::Bound::{self, Excluded, Included, Unbounded};
-use std::sync::Arc;
-
-use fjall::{AbstractTree as _, AnyTree, SeqNo, Slice};
-use lsm_tree::{Guard as _, InternalValue, IterGuardImpl, KvPair, Memtable, Result, ValueType};
+use fjall::{AbstractTree as _, AnyTree, Database, SeqNo, Slice};
+use lsm_tree::{InternalValue, Result, ValueType};
 
 use crate::engine::KEY_BYTES_MAX;
-
-type Pairs = Box<dyn DoubleEndedIterator<Item = IterGuardImpl> + Send>;
 
 /// Returns whether `start..end` is a range of valid keys that differ only in a timestamp at their end.
 pub(super) fn is_one_key(start: &[u8], end: &[u8]) -> bool {
@@ -24,49 +15,42 @@ pub(super) fn is_one_key(start: &[u8], end: &[u8]) -> bool {
     start.len() == end.len() && end.len() <= KEY_BYTES_MAX && start[..length] == end[..length] && start < end
 }
 
-/// An iterator over a short range of a snapshot.
-pub(super) struct Versions<'a> {
-    tree: &'a AnyTree,
-    /// The sequence number of the snapshot, which must stay open.
-    seqno: SeqNo,
-    pairs: Pairs,
-    end: Slice,
-    /// The start of the unread range, as long as `pairs` has no upper bound.
-    open_start: Option<Bound<Slice>>,
+/// The result of a [`seek`].
+pub(super) enum First {
+    /// The first key of the range, and its value.
+    Pair(Slice, Slice),
+    /// The range has no pairs.
+    None,
+    /// Only an iterator can find the first pair.
+    Unknown,
 }
 
-impl<'a> Versions<'a> {
-    /// Returns the pairs from `start` (inclusive) to `end` (exclusive) in the snapshot at `seqno`.
-    pub(super) fn new(tree: &'a AnyTree, seqno: SeqNo, start: &[u8], end: &[u8]) -> Versions<'a> {
-        let (sentinel, end) = (Memtable::new(0), Slice::from(end));
-        sentinel.insert(InternalValue::from_components(end.clone(), Slice::empty(), seqno, ValueType::Value));
-        let sentinel = Some((Arc::new(sentinel), SeqNo::MAX));
-        let pairs = tree.range::<&[u8], _>((Included(start), Unbounded), seqno, sentinel);
-        Versions { tree, seqno, pairs, end, open_start: Some(Included(start.into())) }
+/// Finds the first pair from `start` (inclusive) to `end` (exclusive) in the snapshot of `tree` at `seqno`.
+pub(super) fn seek(db: &Database, tree: &AnyTree, seqno: SeqNo, start: &[u8], end: &[u8]) -> Result<First> {
+    // lsm-tree exposes only its latest tables and its active memtable. They hold the snapshot's data if no
+    // memtable awaits its flush, and no flush or compaction has taken a sequence number since the snapshot.
+    // Data moves from the active memtable through a sealed one to a table, so the checks must come last.
+    let (memtable, tables) = (tree.active_memtable(), tree.current_version());
+    if tree.sealed_memtable_count() > 0 || db.seqno() != seqno {
+        return Ok(First::Unknown);
     }
-}
-
-impl Iterator for Versions<'_> {
-    type Item = Result<KvPair>;
-
-    fn next(&mut self) -> Option<Result<KvPair>> {
-        let pair = self.pairs.next()?.into_inner();
-        if let (Ok((key, _)), Some(start)) = (&pair, &mut self.open_start) {
-            if *key >= self.end {
-                (self.pairs, self.open_start) = (Box::new(iter::empty()), None);
-                return None;
-            }
-            *start = Excluded(key.clone());
+    // Entries sort by their key, and then from the newest to the oldest.
+    let lower = InternalValue::from_components(start, Slice::empty(), SeqNo::MAX, ValueType::Value).key;
+    let mut in_range = memtable.items.range(&lower..).take_while(|entry| *entry.key().user_key < *end);
+    let visible = in_range.find(|entry| entry.key().seqno < seqno);
+    let mut first = visible.map(|entry| InternalValue::new(entry.key().clone(), entry.value().clone()));
+    for run in tables.iter_levels().flat_map(|level| level.iter()) {
+        if let Some((table, _)) = run.range_overlap_indexes::<&[u8], _>(&(start..end))
+            && let Some(entry) = run[table].range(lower.user_key.clone()..).next().transpose()?
+            && *entry.key.user_key < *end
+            && first.as_ref().is_none_or(|first| entry.key < first.key)
+        {
+            first = Some(entry);
         }
-        Some(pair)
     }
-}
-
-impl DoubleEndedIterator for Versions<'_> {
-    fn next_back(&mut self) -> Option<Result<KvPair>> {
-        if let Some(start) = self.open_start.take() {
-            self.pairs = self.tree.range::<Slice, _>((start, Excluded(self.end.clone())), self.seqno, None);
-        }
-        Some(self.pairs.next_back()?.into_inner())
-    }
+    Ok(match first {
+        Some(entry) if entry.key.is_tombstone() => First::Unknown,
+        Some(entry) => First::Pair(entry.key.user_key, entry.value),
+        None => First::None,
+    })
 }

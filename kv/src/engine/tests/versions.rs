@@ -1,4 +1,4 @@
-//! Tests the iterator over the versions of one key, which [`FjallEngine`] reads without an upper bound.
+//! Tests the iterator over the versions of one key, whose first pair [`FjallEngine`] finds with a seek.
 
 use std::io::{Seek, SeekFrom, Write};
 use std::ops::Bound::{Excluded, Included};
@@ -67,4 +67,27 @@ fn a_read_does_not_step_over_the_tombstones_after_its_key() {
     let read = |name| snapshot.range(Cf::Write, Included(&key(name, 0)), Excluded(&key(name, u64::MAX)));
     assert!(read(1).unwrap().next().is_none());
     assert!(read(2).unwrap().next().unwrap().is_err(), "the damage is not among the tombstones");
+}
+
+#[test]
+fn a_snapshot_keeps_its_version_while_the_data_moves_to_tables_and_is_replaced() {
+    let root = super::directory();
+    let engine = FjallEngine::open(root.path(), &Cf::ALL).unwrap();
+    let put = |value: &'static str| {
+        let mut batch = WriteBatch::new();
+        batch.put(Cf::Write, key(1, 5), value);
+        engine.write(batch).unwrap();
+    };
+    put("old");
+    let snapshot = engine.snapshot();
+    let read = || {
+        let mut pairs = snapshot.range(Cf::Write, Included(&key(1, 0)), Excluded(&key(1, 9))).unwrap();
+        pairs.next().map(|pair| pair.unwrap().1)
+    };
+    assert_eq!(read(), Some("old".into()), "in the active memtable");
+    engine.keyspace_of(Cf::Write).tree.rotate_memtable();
+    assert_eq!(read(), Some("old".into()), "in a sealed memtable");
+    put("new");
+    flush(&engine);
+    assert_eq!(read(), Some("old".into()), "in a table with a newer value");
 }
