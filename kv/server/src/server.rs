@@ -13,6 +13,7 @@
 use std::convert::Infallible;
 use std::future::Future;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -105,7 +106,12 @@ pub async fn start(config: Config) -> Result<Running> {
 ///
 /// # Errors
 /// As for [`start`]. The certificate must also be valid for the store's advertised address.
-pub async fn start_with(config: Config, security: Security) -> Result<Running> {
+pub fn start_with(config: Config, security: Security) -> impl Future<Output = Result<Running>> {
+    // Without the box, each crate that awaits this future would compile the whole server again.
+    Box::pin(launch(config, security)) as Pin<Box<dyn Future<Output = _> + Send>>
+}
+
+async fn launch(config: Config, security: Security) -> Result<Running> {
     config.validate()?;
     let listener = bind(&config.server.addr, "addr", &security).await?;
     let addr = listener.local_addr()?;

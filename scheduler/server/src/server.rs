@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -124,7 +125,16 @@ pub async fn start_rebuilt(options: Options, cluster_id: u64) -> Result<Running>
 ///
 /// # Errors
 /// As for those functions. The certificate must also be valid for the scheduler's advertised address.
-pub async fn start_with(options: Options, security: Security, rebuilt: Option<u64>) -> Result<Running> {
+pub fn start_with(
+    options: Options,
+    security: Security,
+    rebuilt: Option<u64>,
+) -> impl Future<Output = Result<Running>> {
+    // Without the box, each crate that awaits this future would compile the whole server again.
+    Box::pin(launch(options, security, rebuilt)) as Pin<Box<dyn Future<Output = _> + Send>>
+}
+
+async fn launch(options: Options, security: Security, rebuilt: Option<u64>) -> Result<Running> {
     let config =
         ClusterConfig { cluster_id: rebuilt.unwrap_or_else(new_cluster_id), replicas: options.replicas };
     // Bind first, so that an unusable address does not leave a new directory behind.

@@ -13,6 +13,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+use tonic::codegen::BoxFuture;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::util::BoxService;
 
@@ -57,15 +58,15 @@ impl Security {
     /// The server is unreachable, or the handshake fails. The error's message is the root cause, so callers
     /// need not print a chain of causes.
     pub async fn connect(&self, endpoint: Endpoint) -> Result<Channel> {
-        let connected = match &self.0 {
-            None => endpoint.connect().await,
-            Some(credentials) => {
-                let (endpoint, connector) = with_tls(endpoint, credentials.clone());
-                endpoint.connect_with_connector(connector).await
-            }
-        };
         // tonic's own message is only "transport error".
-        connected.map_err(|error| anyhow!("{}", anyhow!(error).root_cause()))
+        self.connect_boxed(endpoint).await.map_err(|error| anyhow!("{}", anyhow!(error).root_cause()))
+    }
+
+    /// Boxes the future, so that the HTTP/2 client is not compiled again in each crate that awaits it.
+    fn connect_boxed(&self, endpoint: Endpoint) -> BoxFuture<Channel, tonic::transport::Error> {
+        let Some(credentials) = &self.0 else { return Box::pin(async move { endpoint.connect().await }) };
+        let (endpoint, connector) = with_tls(endpoint, credentials.clone());
+        Box::pin(async move { endpoint.connect_with_connector(connector).await })
     }
 
     /// Returns a channel to `endpoint` that connects on first use, and reconnects after a failure.
