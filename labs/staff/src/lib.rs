@@ -17,6 +17,7 @@
 
 pub mod check;
 pub mod checks;
+mod checksum;
 pub mod feedback;
 pub mod levels;
 pub mod matrix;
@@ -84,7 +85,7 @@ pub enum Staff {
         /// Test only the planted bugs whose ids contain this text, and do not write labs/bugs/matrix.md.
         #[arg(long)]
         only: Option<String>,
-        /// Test only the planted bugs that labs/bugs/matrix.md lacks, and add their rows to it.
+        /// Test only the planted bugs that have no current row in labs/bugs/matrix.md, and update their rows.
         #[arg(long, conflicts_with = "only")]
         missing: bool,
         /// Skip the slow measurement of how reliably simulations catch planted bugs. It takes 100 gradings

@@ -13,6 +13,7 @@ use progress::Progress;
 use serde::{Deserialize, Serialize};
 use verdict::{Layers, TestKind};
 
+use super::checksum;
 use super::selftest::{cause, judge, patience};
 use super::switchable::{self, Injection, Kind, SwitchableBuild};
 use labs::grade::{Options, Silent, TestResult, run_part};
@@ -129,26 +130,26 @@ pub fn run(root: &Path, only: Option<&str>, sure: bool) -> Result<u8> {
     let table = render(&bugs.iter().zip(&rows).map(|(bug, row)| format_row(bug, row)).collect::<Vec<_>>());
     print!("{table}");
     if only.is_none() {
-        std::fs::write(root.join(FILE), &table).with_context(|| format!("cannot write {FILE}"))?;
+        write(root, &table)?;
     }
     Ok(summarize(&rows))
 }
 
-/// Tests only the planted bugs that have no row in [`FILE`], prints their rows, and adds them to the file.
+/// Tests only the planted bugs whose hash is not in [`FILE`], prints their rows, and puts them into the file.
 /// Also removes the rows of bugs that no longer exist. `sure` and the exit status are as for [`run`].
 pub fn add_missing(root: &Path, sure: bool) -> Result<u8> {
     let stamper = Stamper::new(root)?;
-    let switchable = SwitchableBuild::open(root, &stamper)?;
     let mut lines = stored_lines(root)?;
+    let switchable = SwitchableBuild::open(root, &stamper)?;
     let missing: Vec<&Injection> =
-        switchable.of(Kind::Bug).filter(|bug| !lines.contains_key(&bug.id)).collect();
+        switchable.of(Kind::Bug).filter(|bug| !has_current_row(&lines, bug)).collect();
     let rows = all_rows(root, &stamper, &switchable, &missing, sure)?;
     for (bug, row) in missing.iter().zip(&rows) {
         println!("{}", format_row(bug, row));
         lines.insert(bug.id.clone(), format_row(bug, row));
     }
     let lines: Vec<String> = switchable.of(Kind::Bug).filter_map(|bug| lines.remove(&bug.id)).collect();
-    std::fs::write(root.join(FILE), render(&lines)).with_context(|| format!("cannot write {FILE}"))?;
+    write(root, &render(&lines))?;
     Ok(summarize(&rows))
 }
 
@@ -159,9 +160,20 @@ fn summarize(rows: &[Row]) -> u8 {
     u8::from(good < rows.len())
 }
 
-/// Returns the rows of the table in [`FILE`], by the bug's id.
+fn write(root: &Path, table: &str) -> Result<()> {
+    std::fs::write(root.join(FILE), checksum::prepend(table)).with_context(|| format!("cannot write {FILE}"))
+}
+
+/// Returns whether `lines` has a row that was measured with the current entry of `bug`.
+fn has_current_row(lines: &BTreeMap<String, String>, bug: &Injection) -> bool {
+    lines.get(&bug.id).is_some_and(|line| line.ends_with(&format!("| {} |", bug.entry_hash())))
+}
+
+/// Returns the rows of the table in [`FILE`], by the bug's id. Fails if the file was edited by hand.
 fn stored_lines(root: &Path) -> Result<BTreeMap<String, String>> {
-    let table = std::fs::read_to_string(root.join(FILE)).with_context(|| format!("cannot read {FILE}"))?;
+    let file = std::fs::read_to_string(root.join(FILE)).with_context(|| format!("cannot read {FILE}"))?;
+    let table = checksum::verify(&file)
+        .with_context(|| format!("{FILE} was edited by hand: restore it, or run `make bugs`"))?;
     let with_id =
         |line: &str| Some((line.strip_prefix("| `")?.split('`').next()?.to_owned(), line.to_owned()));
     Ok(table.lines().filter_map(with_id).collect())
@@ -176,15 +188,19 @@ pub(crate) fn caught_by_simulations(root: &Path) -> Result<BTreeSet<String>> {
     Ok(stored_lines(root)?.into_iter().filter(|(_, line)| is_caught(line)).map(|(id, _)| id).collect())
 }
 
-/// Checks that the table in `labs/bugs/matrix.md` has a row for each planted bug, and no other rows. Returns
+/// Checks that the table in [`FILE`] has a row for each planted bug as it is now, and no other rows. Returns
 /// an error message for each mismatch.
 pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
     let lines = stored_lines(root)?;
-    let listed: BTreeSet<&str> = lines.keys().map(String::as_str).collect();
-    let all = switchable::injections(root, stamper)?;
-    let planted = all.iter().filter(|bug| bug.kind == Kind::Bug).map(|bug| bug.id.as_str()).collect();
+    let mut bugs = switchable::injections(root, stamper)?;
+    bugs.retain(|bug| bug.kind == Kind::Bug);
+    // A row that an earlier release measured has no hash.
+    let has_older_row = |bug: &Injection| lines.get(&bug.id).is_some_and(|line| line.ends_with("|  |"));
+    let unmeasured =
+        bugs.iter().filter(|bug| !has_current_row(&lines, bug) && !has_older_row(bug)).map(|bug| &bug.id);
+    let removed = lines.keys().filter(|id| bugs.iter().all(|bug| bug.id != **id));
     let complain = |id| format!("{FILE} is out of date for the bug `{id}`: run `lab-staff bugs --missing`");
-    Ok(listed.symmetric_difference(&planted).map(complain).collect())
+    Ok(unmeasured.chain(removed).map(complain).collect())
 }
 
 /// Returns the test results for each of the planted `bugs`, in order. Reuses saved results, and computes the
@@ -252,7 +268,7 @@ fn test_bug(stamper: &Stamper, switchable: &SwitchableBuild, bug: &Injection, su
 const MISSED: &str = "–";
 /// The cell "caught by" of a bug that no test catches.
 const NOTHING: &str = "**nothing**";
-const COLUMNS: [&str; 12] = [
+const COLUMNS: [&str; 13] = [
     "bug",
     "part",
     "the fault, and the misconception behind it",
@@ -265,6 +281,7 @@ const COLUMNS: [&str; 12] = [
     "determinism",
     "search",
     "base seeds",
+    "hash of the bug's entry",
 ];
 
 /// Returns the text of [`FILE`]: a summary, and the table with the rows `lines`.
@@ -301,11 +318,12 @@ fn format_row(bug: &Injection, row: &Row) -> String {
     let bases = row.bases.map_or(String::new(), |caught| format!("{caught} of {BASES}"));
     let what = format!("{}. *{}*", bug.title, bug.misconception).replace('|', "\\|");
     format!(
-        "| `{}` | {} | {what} | {by} | {runs} | {} | {} | {} | {bases} |",
+        "| `{}` | {} | {what} | {by} | {runs} | {} | {} | {} | {bases} | {} |",
         bug.id,
         bug.part,
         row.exact.len(),
         alone.join(" | "),
-        cell(&row.search)
+        cell(&row.search),
+        bug.entry_hash()
     )
 }

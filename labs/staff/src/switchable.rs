@@ -34,7 +34,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
 
-use super::planted;
+use super::{checksum, planted};
 use labs::grade::build::{self, Build, Effort};
 use labs::grade::program;
 use labs::grade::worker::Program;
@@ -91,6 +91,19 @@ pub struct Injection {
     /// meant to be correct, and is ignored for deliberate bugs and unimplemented functions.
     #[serde(default)]
     pub only: Only,
+}
+
+impl Injection {
+    /// Returns a hash of this entry of `labs/bugs` or `labs/variants`, which does not depend on the others.
+    pub(crate) fn entry_hash(&self) -> String {
+        let mut texts =
+            vec![&self.part, &self.title, &self.misconception, &self.path, &self.find, &self.replace];
+        texts.extend(&self.body);
+        for edit in &self.edits {
+            texts.extend([&edit.path, &edit.find, &edit.replace].into_iter().chain(&edit.body));
+        }
+        checksum::hash(texts.into_iter().flat_map(|text| text.lines()))
+    }
 }
 
 /// The kinds of change to the reference solution that can be switched on at run time.

@@ -75,15 +75,15 @@ fn deleted_range_survives() -> Check {
     let log = [
         put_entry(6, 6, "k", "1"),
         put_entry(7, 6, "l", "1"),
-        entry(8, 6, &command(&[delete_range_cf("", "k", "m")])),
+        entry(8, 6, &command(&[put("j", "1"), delete_range_cf("", "k", "m")])),
         put_entry(9, 6, "n", "1"),
     ];
     let held = [
         pairs(&[]),
         pairs(&[("k", "1")]),
         pairs(&[("k", "1"), ("l", "1")]),
-        pairs(&[]),
-        pairs(&[("n", "1")]),
+        pairs(&[("j", "1")]),
+        pairs(&[("j", "1"), ("n", "1")]),
     ];
     store.deliver_append(6, (INIT, 5), &log, INIT);
     store.run_until_idle()?;
@@ -93,8 +93,8 @@ fn deleted_range_survives() -> Check {
         ensure!(
             TOGETHER,
             held.get((applied - INIT) as usize) == Some(&found),
-            "entries 6, 7 and 9 put k, l and n, 8 deletes k to m; a power loss kept {kept}, and left applied \
-             index {applied} with the data {found:?}, which do not match"
+            "entries 6, 7 and 9 put k, l and n, and 8 puts j and deletes k to m; a power loss kept {kept}, \
+             and left applied index {applied} with the data {found:?}, which do not match"
         );
     }
     Ok(())

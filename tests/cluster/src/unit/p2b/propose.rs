@@ -7,7 +7,7 @@ use super::answers::TERM;
 use crate::unit::fixture::ask::Ask;
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{REGION, TWO, command, describe, error_of, get, log, put, region, text};
-use crate::unit::{Check, Promise, ensure};
+use crate::unit::{Check, Promise, ensure, story};
 
 /// Submits a command, and checks that the store rejects it immediately, without appending it to the Raft log.
 /// Returns the error response.
@@ -267,7 +267,7 @@ const TOO_LARGE: Promise = Promise::new(
 );
 
 /// Tests that a command is rejected if it exceeds the entry size limit by even one byte, and accepted at or
-/// just below the limit.
+/// just below the limit. The limit applies to reads too.
 pub fn too_large_is_refused() -> Check {
     let value = "v".repeat(500);
     let limit = command(&[put("a", &value)]).encoded_len() as u64;
@@ -298,7 +298,11 @@ pub fn too_large_is_refused() -> Check {
             );
         }
     }
-    Ok(())
+    let mut setup = Setup::new(3);
+    setup.config.raft_entry_bytes_max = 100;
+    let mut store = setup.start_as_leader()?;
+    story::note("reads go through the log, whose entries are limited to 100 bytes".to_owned());
+    check_rejected_at_once(&mut store, &TOO_LARGE, command(&[get(&"k".repeat(100))])).map(drop)
 }
 
 /// > The entry contains the whole command, including its header

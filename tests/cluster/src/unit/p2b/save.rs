@@ -134,6 +134,14 @@ pub fn sync_is_asked_for() -> Check {
             "a Ready has must_sync set, with the entries and hard state {what:?}, but sync_raft is false"
         );
     }
+    let mut fixture = StorageFixture::new()?;
+    fixture.save_ready(&ready(Some(hard(8, 0, 5)), entries(6, &[6])))?;
+    let (_, writes) = fixture.collect_writes(&ready(None, entries(6, &[8])))?;
+    ensure!(
+        SYNC,
+        writes.sync_raft,
+        "a Ready has must_sync set, and replaces the last entry 6@6 with 6@8, but sync_raft is false"
+    );
     Ok(())
 }
 

@@ -432,50 +432,54 @@ impl Engine for RacingEngine {
     }
 }
 
-fn put_truncated(batch: &mut WriteBatch, index: u64) {
+fn put_truncated(batch: &mut WriteBatch, region_id: u64, index: u64) {
     let truncated_state = Some(RaftTruncatedState { index, term: 6 });
     batch.put_msg(
         Cf::Raft,
-        keys::apply_state_key(REGION),
+        keys::apply_state_key(region_id),
         &RaftApplyState { applied_index: 20, truncated_state },
     );
 }
 
-/// Runs a log GC worker with one task for each index in `ends`, which asks it to delete the log up to that
-/// index. Returns whether the worker stopped the store with a fatal error.
-fn run_log_gc(engines: Engines, ends: &[u64]) -> bool {
+/// Runs a log GC worker with one task for each of `regions` and each index in `ends`, which asks it to delete
+/// the region's log up to that index. Returns whether the worker stopped the store with a fatal error.
+fn run_log_gc(engines: Engines, regions: &[u64], ends: &[u64]) -> bool {
+    let tasks_of =
+        |&region_id: &u64| ends.iter().map(move |&end_index| RaftLogGcTask { region_id, end_index });
     call(|| {
         let fatal = Arc::new(Fatal::new(Arc::new(NoopObserver)));
         let mut worker = RaftLogGcRunner::new(engines, Arc::new(NoopObserver), fatal.clone());
-        worker.run(ends.iter().map(|&end_index| RaftLogGcTask { region_id: REGION, end_index }).collect());
+        worker.run(regions.iter().flat_map(tasks_of).collect());
         fatal.is_stopped()
     })
 }
 
 /// Tests that the log GC worker deletes only entries that the durable truncated index covers. The test
-/// advances the truncated index while the worker runs, and then injects a power loss.
-fn log_is_truncated_meanwhile() -> Check {
+/// advances the truncated index of one of `regions` while the worker runs, and then injects a power loss.
+fn log_is_truncated_meanwhile(regions: &[u64]) -> Check {
     let disks = Disks::new();
     let (mut raft, mut kv, mut next) = (WriteBatch::new(), WriteBatch::new(), WriteBatch::new());
-    for entry in entries(6, &[6; 15]) {
-        raft.put(Cf::Raft, keys::raft_log_key(REGION, entry.index), states::encode_entry(&entry));
+    for &region_id in regions {
+        for entry in entries(6, &[6; 15]) {
+            raft.put(Cf::Raft, keys::raft_log_key(region_id, entry.index), states::encode_entry(&entry));
+        }
+        put_truncated(&mut kv, region_id, 10);
     }
-    put_truncated(&mut kv, 10);
-    put_truncated(&mut next, 15);
+    put_truncated(&mut next, REGION, 15);
     let written = disks.raft.write(raft).and_then(|()| disks.kv.write(kv));
     written.expect("this test injects no power loss here");
     let busy = RacingEngine { kv: disks.kv.clone(), pending_batch: Mutex::new(Some(next)) };
     let engines = Engines { kv: Arc::new(busy), ..disks.engines() };
-    run_log_gc(engines, &[16]);
+    run_log_gc(engines, regions, &[16]);
     let after = disks.after_power_cut(Tail::Kept, Tail::Lost);
     let first = log(&after.raft.image()).first().map_or(0, |entry| entry.index);
     let (covered, _) = truncated(&apply_state(&after.kv.image()));
     ensure!(
         SYNCED,
         first <= covered + 1,
-        "the log was truncated at index 10, and then at 15 while the log GC worker was running. After a \
-         power loss the log begins at index {first}, but the truncated index is {covered}, so entries are \
-         missing"
+        "the log of region {REGION} was truncated at index 10, and then at 15 while the log GC worker was \
+         running for the regions {regions:?}. After a power loss the log begins at index {first}, but the \
+         truncated index is {covered}, so entries are missing"
     );
     Ok(())
 }
@@ -491,11 +495,11 @@ const UNREADABLE: Promise = Promise::new(
 fn unreadable_states_stop_the_store() -> Check {
     let disks = Disks::new();
     let mut kv = WriteBatch::new();
-    put_truncated(&mut kv, 10);
+    put_truncated(&mut kv, REGION, 10);
     disks.kv.write(kv).expect("this test injects no power loss here");
     disks.power.fail_after(Db::Kv, 0);
     disks.kv.sync().expect_err("this disk fails");
-    let is_stopped = run_log_gc(disks.engines(), &[11]);
+    let is_stopped = run_log_gc(disks.engines(), &[REGION], &[11]);
     ensure!(UNREADABLE, is_stopped, "the log GC worker could not read kvdb, but did not stop the store");
     Ok(())
 }
@@ -503,7 +507,8 @@ fn unreadable_states_stop_the_store() -> Check {
 /// Tests that the log GC worker deletes only entries that are both below its task's end index and covered by
 /// the truncated index in kvdb. The test uses tasks that end before, at and after the truncated index.
 pub fn worker_deletes_no_more_than_it_may() -> Check {
-    log_is_truncated_meanwhile()?;
+    log_is_truncated_meanwhile(&[REGION])?;
+    log_is_truncated_meanwhile(&[REGION - 1, REGION, REGION + 1])?;
     unreadable_states_stop_the_store()?;
     let log_of = |last: u64| -> Vec<Entry> { entries(6, &vec![6; last as usize - 5]) };
     for (last, covered, ends, kept_from) in [
@@ -525,7 +530,7 @@ pub fn worker_deletes_no_more_than_it_may() -> Check {
         kv.put_msg(Cf::Raft, keys::apply_state_key(REGION), &state);
         let written = disks.raft.write(raft).and_then(|()| disks.kv.write(kv));
         written.expect("this test injects no power loss here");
-        run_log_gc(disks.engines(), &ends);
+        run_log_gc(disks.engines(), &[REGION], &ends);
         let left = log(&disks.raft.image());
         let right = left.first().is_some_and(|entry| entry.index == kept_from)
             && left.last().is_some_and(|entry| entry.index == last)

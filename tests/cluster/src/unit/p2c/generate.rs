@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kv::engine::Cf;
 use prost::Message as _;
 use proto::eraftpb::{Message, MessageType, Snapshot};
 use proto::raft_serverpb::{RaftApplyState, RaftSnapshotData, RaftTruncatedState};
@@ -10,11 +11,12 @@ use raft_tests::unit::msg;
 
 use crate::check::words::describe_regions;
 use crate::unit::fixture::peer_storage::StorageFixture;
-use crate::unit::fixture::power::Tail;
+use crate::unit::fixture::power::{Db, DiskOp, Tail};
 use crate::unit::fixture::snap::{Data, described, file_of};
 use crate::unit::fixture::store::{Setup, Store, answer_of};
 use crate::unit::fixture::words::{
-    INIT, ME, REGION, THREE, TWO, command, compact_log, delete_cf, entries, hard, put, put_cf, ready, region,
+    INIT, ME, REGION, THREE, TWO, command, compact_log, delete_cf, entries, hard, put, put_apply_state,
+    put_cf, ready, region,
 };
 use crate::unit::{Check, Promise, ensure, story};
 
@@ -380,7 +382,28 @@ pub fn snapshot_is_of_one_moment() -> Check {
         .for_each(|answer| lagging.store.deliver(answer));
     lagging.store.run_except(|job| matches!(job, kv::raftstore::system::Job::Snapshot))?;
     let message = lagging.tick_until_snapshot()?;
-    lagging.check_snapshot_is_consistent(&message)
+    lagging.check_snapshot_is_consistent(&message)?;
+    check_data_is_written_with_apply_state(&lagging.store)
+}
+
+/// > The changes of an entry and the applied index that covers it are written to kvdb in one atomic batch.
+const TOGETHER: Promise = Promise::new(
+    "2b-store.md#invariants-to-keep-in-mind, kv::raftstore::operation::snapshot::Apply::handle_snapshot",
+    "data that is written early for a snapshot is in one batch with its applied index",
+    "a power loss between two separate batches would cause entries to be applied twice",
+);
+
+fn check_data_is_written_with_apply_state(store: &Store) -> Check {
+    for disk_op in store.disks.power.disk_ops() {
+        let DiskOp::Wrote(Db::Kv, batch) = disk_op else { continue };
+        let changes = batch.ops().iter().filter(|op| op.cf() != Cf::Raft).count();
+        ensure!(
+            TOGETHER,
+            changes == 0 || put_apply_state(&batch).is_some(),
+            "a batch of kvdb changes {changes} of the region's keys, but has no apply state"
+        );
+    }
+    Ok(())
 }
 
 /// Tests that a snapshot carries the term of the entry at its index. The test requests a snapshot from a

@@ -135,6 +135,12 @@ pub fn nothing_is_left_behind() -> Check {
         copy.is_none(),
         "the data is installed; kvdb still holds the copy of the Raft state, {copy:?}"
     );
+    let copy = states::load_snapshot_raft_state(&store.disks.kv.safe_image(), REGION).ok().flatten();
+    ensure!(
+        CLEAN,
+        copy.is_none(),
+        "the data is installed; a power loss would bring back the copy of the Raft state, {copy:?}"
+    );
     let files = call(|| store.files.list().unwrap_or_default());
     ensure!(CLEAN, files.is_empty(), "the data is installed; the files {files:?} are still there");
     // A repeated installation task must find nothing to do.

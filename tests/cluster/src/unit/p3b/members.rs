@@ -582,6 +582,11 @@ fn check_tombstone_has_new_epoch() -> Check {
 
 /// Promotes a learner, and checks that its acknowledgements count only afterwards.
 pub fn learner_counts_once_it_votes() -> Check {
+    // The type of the change determines the new role, whatever the role of the command's peer is.
+    [Peer::voter(THREE, 3), Peer::learner(THREE, 3)].into_iter().try_for_each(check_promotion)
+}
+
+fn check_promotion(named: Peer) -> Check {
     let mut setup = Setup::new(3);
     setup.region.peers[2] = Peer::learner(THREE, 3);
     let mut store = setup.start_as_leader()?;
@@ -593,7 +598,8 @@ pub fn learner_counts_once_it_votes() -> Check {
         "only one of two voters holds the entry, but the client got {}",
         before.describe()
     );
-    let promotion = store.submit(change_peer(AddNode, Peer::voter(THREE, 3)));
+    story::note(format!("the command AddNode promotes the learner, and names it as {named:?}"));
+    let promotion = store.submit(change_peer(AddNode, named));
     store.run_ticks(3)?;
     store.replicate()?;
     ensure!(

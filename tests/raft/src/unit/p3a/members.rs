@@ -322,7 +322,7 @@ pub fn removed_member_counts_for_nothing() -> Check {
 }
 
 /// > The quorum may now be smaller, so the leader must check whether it can commit more.
-const SMALLER: Promise = Promise::new(
+pub(super) const SMALLER: Promise = Promise::new(
     "thesis §4.2, 3a-membership.md#conf-change",
     "when a member leaves, entries that a majority of the smaller group holds already are committed at once",
     "the entries would stay uncommitted until the next write",

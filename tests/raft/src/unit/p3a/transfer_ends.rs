@@ -3,6 +3,7 @@
 use raft::{Config, NONE, Role};
 
 use super::leader;
+use super::members::SMALLER;
 use crate::unit::fixture::{ELECTION, Mode, Setup};
 use crate::unit::model_follower::ModelFollower;
 use crate::unit::net::Net;
@@ -87,6 +88,26 @@ pub fn hand_over_has_its_full_time() -> Check {
         peer.propose("b")?;
         ensure!(FULL_TIME, peer.answer.is_err(), "{name}, a proposal returned {:?}", peer.answer);
     }
+    replacing_transfer_has_its_full_time()
+}
+
+/// Replaces a transfer shortly before it times out.
+fn replacing_transfer_has_its_full_time() -> Check {
+    let (first_ticks, second_ticks) = (ELECTION - 2, ELECTION / 2);
+    let mut peer = leader(3)?;
+    peer.propose("a")?;
+    for (target, ticks) in [(2, first_ticks), (3, second_ticks)] {
+        peer.call().transfer_leader(target);
+        peer.handle_readys()?;
+        peer.tick(ticks)?;
+    }
+    let transferee = peer.status().transferee;
+    ensure!(
+        FULL_TIME,
+        transferee == 3,
+        "a transfer to follower 3 replaced one that was {first_ticks} ticks old; {second_ticks} ticks later, \
+         the transfer target is {transferee} (0: none) instead of 3"
+    );
     Ok(())
 }
 
@@ -158,6 +179,24 @@ pub fn transfer_ends_when_the_target_is_removed() -> Check {
         peer.answer.is_ok(),
         "the transfer target 3 was removed; a proposal returned {:?}",
         peer.answer
+    );
+    removal_of_the_target_commits()
+}
+
+/// Removes the transfer target from a group of two, while only the leader has the last entry.
+fn removal_of_the_target_commits() -> Check {
+    let mut peer = leader(2)?;
+    peer.propose_conf_change(&msg::remove(2))?;
+    peer.propose("a")?;
+    peer.call().transfer_leader(2);
+    peer.handle_readys()?;
+    peer.receive(msg::append_ok(2, 1, 1, 2))?;
+    let commit = peer.commit();
+    ensure!(
+        SMALLER,
+        commit == 3,
+        "the transfer target 2 was removed, so leader 1 is the only voter, and it has entry 3; the commit \
+         index is {commit} instead of 3"
     );
     Ok(())
 }
