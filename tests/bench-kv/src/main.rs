@@ -3,7 +3,8 @@
 //! `make bench-kv` prints a table, and then one line for each of six cases. `ratio put-64 1.8` means that
 //! with 64 clients, TinyKV has 1.8 times the put throughput of etcd. Operations that read are measured twice:
 //! under a lease, which is the default (`ours`), and with ReadIndex, as etcd reads (`ours-index`). The lines
-//! `ratio-index` compare the latter with etcd.
+//! `ratio-index` compare the latter with etcd. A line `spread` has the lowest and the highest `ratio` of a
+//! single turn.
 //!
 //! # What is measured
 //!

@@ -53,8 +53,7 @@ pub struct Report {
 impl Report {
     /// Prints the table of results and, if both TinyKV and etcd ran, the ratios of their throughputs.
     pub fn print(&self) {
-        let lowest = self.disk.iter().copied().fold(f64::INFINITY, f64::min);
-        let highest = self.disk.iter().copied().fold(0.0, f64::max);
+        let (lowest, highest) = extremes(self.disk.iter().copied());
         println!(
             "raw disk: {:.0} fdatasync/s (median; {lowest:.0} to {highest:.0})",
             median(self.disk.clone())
@@ -88,6 +87,12 @@ impl Report {
             for (case, ratio) in self.ratios(system) {
                 println!("{label} {case} {ratio:.2}");
             }
+        }
+        for (case, _) in self.ratios(System::Ours) {
+            let rates = |system| self.samples[&(case, system)].iter().map(Sample::ops_per_second);
+            let ratios = rates(System::Ours).zip(rates(System::Etcd)).map(|(ours, etcd)| ours / etcd);
+            let (lowest, highest) = extremes(ratios);
+            println!("spread {case} {lowest:.2} to {highest:.2}");
         }
     }
 
@@ -123,6 +128,11 @@ impl Report {
         let cases = self.samples.keys().filter(|(_, system)| *system == ours).map(|(case, _)| *case);
         cases.filter_map(|case| Some((case, rate(case, ours)? / rate(case, System::Etcd)?))).collect()
     }
+}
+
+/// Returns the lowest and the highest of some positive `values`.
+fn extremes(values: impl Iterator<Item = f64>) -> (f64, f64) {
+    values.fold((f64::INFINITY, 0.0), |(lowest, highest), value| (lowest.min(value), highest.max(value)))
 }
 
 /// Returns the median. For an even count, that is the mean of the two middle values.
