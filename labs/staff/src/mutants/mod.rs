@@ -70,6 +70,9 @@ pub struct Wanted {
     /// correct. With 0, all mutants are checked by unit tests only.
     #[arg(long)]
     seeds: Option<u64>,
+    /// Run all tests only on shard `i` of `n` of the harmless mutants. The others get their part's unit tests.
+    #[arg(long, value_name = "I/N", default_value = "0/1")]
+    legal_shard: Shard,
 }
 
 impl Wanted {
@@ -138,9 +141,11 @@ pub fn run(root: &Path, wanted: &Wanted) -> Result<u8> {
     Ok(u8::from(open > 0 || !complaints.is_empty()))
 }
 
-/// Reports entries in `labs/mutants` that match no mutant of the reference.
+/// Reports entries in `labs/mutants` that match no mutant of the reference, and a table that is not current.
 pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
-    Ok(read_legal_mutants(root, stamper, &mutant::all(root, stamper)?)?.1)
+    let (_, mut complaints) = read_legal_mutants(root, stamper, &mutant::all(root, stamper)?)?;
+    complaints.extend(table::complaint(root)?);
+    Ok(complaints)
 }
 
 /// Reads `labs/mutants`, which lists the mutants whose change is harmless, so that no test should catch them.
@@ -261,9 +266,11 @@ impl<'a> MutationRun<'a> {
     }
 
     fn runner_for(&self, mutant: &Mutant) -> Result<MutantRunner<'_>> {
-        // A legal mutant passes every test, which takes long. In a shard, only the unit tests check it.
+        // A legal mutant passes every test, which takes long. Outside the sample, only the unit tests check it.
         let is_listed = self.legal_mutants.contains_key(&mutant.key());
-        let exact = self.options.seeds == Some(0) || (is_listed && !self.options.shard.is_all());
+        let is_sampled =
+            self.options.shard.is_all() && self.options.legal_shard.contains(mutant.number.into());
+        let exact = self.options.seeds == Some(0) || (is_listed && !is_sampled);
         Ok(MutantRunner {
             stamper: self.stamper,
             part: self.stamper.course().part(&mutant.part)?,

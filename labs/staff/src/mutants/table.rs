@@ -9,6 +9,8 @@ use verdict::TestKind;
 
 use super::fate::Fates;
 use super::mutant::Mutant;
+use crate::checksum;
+use labs::manifest::Course;
 use labs::stamp::Stamper;
 
 /// The Markdown file with the table of mutation testing results. The book includes it.
@@ -105,5 +107,59 @@ pub fn render(rows: &[Row]) -> String {
 /// Writes the summary of the mutation testing results to [`FILE`], as a Markdown table with these `rows`.
 pub fn write(root: &Path, rows: &[Row]) -> Result<()> {
     let file = root.join(FILE);
-    std::fs::write(&file, render(rows)).with_context(|| format!("cannot write {}", file.display()))
+    let table = format!("{}\n\n{}", lists_comment(root)?, render(rows));
+    std::fs::write(&file, checksum::prepend(&table))
+        .with_context(|| format!("cannot write {}", file.display()))
+}
+
+/// Returns an error message if [`FILE`] was edited by hand, or was made from other lists than the current ones.
+pub(super) fn complaint(root: &Path) -> Result<Option<String>> {
+    let problem = match checksum::verify(&labs::read_text(root.join(FILE))?) {
+        None => "was edited by hand: restore it, or",
+        Some(table) if table.starts_with(&lists_comment(root)?) => return Ok(None),
+        Some(_) => "is out of date, because the holes or the lists in labs/mutants have changed:",
+    };
+    Ok(Some(format!("{FILE} {problem} run `make test-full ONLY=mutants`")))
+}
+
+/// Returns a Markdown comment with a hash of each part's holes and of its list in `labs/mutants`. The lists'
+/// comments and reasons are left out, because they do not affect the table.
+fn lists_comment(root: &Path) -> Result<String> {
+    let is_prose = |line: &str| line.is_empty() || line.starts_with('#') || line.starts_with("why = ");
+    let mut lines = Vec::new();
+    for part in Course::load(root)?.parts {
+        lines.extend(part.holes.iter().map(|hole| format!("{} {}", part.id, hole.path)));
+        let list = root.join(format!("labs/mutants/{}.toml", part.id));
+        if list.exists() {
+            lines.extend(labs::read_text(list)?.lines().filter(|line| !is_prose(line)).map(String::from));
+        }
+    }
+    Ok(format!("<!-- Hash of the lists: {} -->", checksum::hash(lines.iter().map(String::as_str))))
+}
+
+#[cfg(test)]
+mod tests {
+    use labs::stamp::tree;
+
+    use super::*;
+
+    #[test]
+    fn an_edited_cell_or_list_is_reported_but_a_reworded_reason_is_not() {
+        let course = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
+        let folder = tempfile::tempdir().unwrap();
+        let root = &folder.path().join("course");
+        tree::write(&tree::of_course(course, &[]).unwrap(), root, false).unwrap();
+        let complaint_after = |file: &str, old: &str, new: &str| {
+            write(root, &[Row { part: "2b".into(), mutants: 7, ..Row::default() }]).unwrap();
+            let text = labs::read_text(root.join(file)).unwrap();
+            assert!(text.contains(old), "{file}");
+            std::fs::write(root.join(file), text.replacen(old, new, 1)).unwrap();
+            complaint(root).unwrap().unwrap_or_default()
+        };
+        assert!(complaint_after(FILE, "| 7 |", "| 8 |").contains("edited by hand"));
+        for list in ["labs/mutants/2b.toml", "labs/parts/2b.toml"] {
+            assert!(complaint_after(list, "path = \"kv::", "path = \"kv::other::").contains("out of date"));
+        }
+        assert_eq!(complaint_after("labs/mutants/2b.toml", "why = \"", "why = \"Reworded: "), "");
+    }
 }
