@@ -31,7 +31,9 @@ build_programs() {
   [ ${#missing[@]} -gt 0 ] || return 0
   export_tree "$commit" "$cache/source"
   echo "Building ${missing[*]} of $commit" >&2
-  (cd "$cache/source" && cargo build --locked --workspace --target-dir "$cache/build" "${missing[@]/#/--bin=}")
+  # The programs run too briefly to repay an optimised build. The profile `dev` would optimise some packages.
+  (cd "$cache/source" && CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_LTO=false \
+    cargo build --locked --release --workspace --target-dir "$cache/build" "${missing[@]/#/--bin=}")
   mkdir -p "$cache/$commit"
-  for program in "${missing[@]}"; do mv "$cache/build/debug/$program" "$cache/$commit"; done
+  for program in "${missing[@]}"; do mv "$cache/build/release/$program" "$cache/$commit"; done
 }

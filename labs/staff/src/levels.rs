@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
 use super::selftest::{Checkpoints, Examined, examine, examine_some};
-use labs::stamp::{Open, Stamper, tree};
+use labs::stamp::{Level, Open, Stamper, tree};
 
 /// The folder of alternative solutions (*cores*), which show that the tests accept designs other
 /// than the reference. Each has a subfolder, whose files are copied over a student tree.
@@ -57,7 +57,6 @@ pub fn open(root: &Path, wanted: &Checkpoints<'_>) -> Result<u8> {
     }
     let out = root.join("target/stamped/tree");
     let tree = Examined { root, stamper: &stamper, out: &out, name: "with our files", seeds: wanted.seeds };
-    let guided_tree = Stamper::new(root)?.in_one_place("stamped");
     let mut bad = 0;
     for (n, name) in names.into_iter().enumerate() {
         if !wanted.shard.contains(n) || wanted.only.is_some_and(|only| only != name) {
@@ -73,7 +72,9 @@ pub fn open(root: &Path, wanted: &Checkpoints<'_>) -> Result<u8> {
             restore_reference_files(root, &guided, &out)?;
             examine(&tree, |_| true)?
         } else {
-            check_core(&tree, name, &parts, &guided_tree)?
+            let (stamper, tested) = &write_core_tree(root, name, &out)?;
+            let tree = Examined { name: &format!("core `{name}`"), stamper, ..tree };
+            examine_some(&tree, |part| tested.contains(&part.id).then_some(true))?
         };
     }
     println!("open level: {}", if bad == 0 { "passed".into() } else { format!("{bad} problems") });
@@ -109,20 +110,19 @@ pub(crate) fn restore_reference_files(root: &Path, guided: &Stamper, out: &Path)
     Ok(())
 }
 
-/// Checks that the alternative solution in `labs/cores/<name>` passes grading. Returns the number
-/// of problems. `parts` lists the ids of all course parts.
-///
-/// First generates starter code that lacks just the parts which this implementation covers. Then copies the
-/// implementation into the starter code, and grades the result.
-fn check_core(tree: &Examined<'_>, name: &str, parts: &[String], guided: &Stamper) -> Result<usize> {
-    let Examined { root, out, .. } = *tree;
+/// Writes a student tree with the alternative solution `labs/cores/<name>` to `out`. Returns the tree's stamper,
+/// and the ids of the parts that can run the solution's code.
+pub(crate) fn write_core_tree(root: &Path, name: &str, out: &Path) -> Result<(Stamper, Vec<String>)> {
     let folder = root.join(CORES).join(name);
     let about: Core = toml::from_str(&labs::read_text(folder.join(ABOUT))?)
         .with_context(|| format!("in {CORES}/{name}/{ABOUT}"))?;
-    let stamper = if about.guided { guided } else { tree.stamper };
-    let last = parts.iter().rposition(|part| about.parts.contains(part)).filter(|_| about.stops);
-    let tested = last.map_or(parts, |last| &parts[..=last]);
-    let solved = tested.iter().filter(|part| !about.parts.contains(part)).cloned().collect();
+    let level = if about.guided { Level::Guided } else { Level::Open };
+    let stamper = level.stamper(root)?.in_one_place("stamped");
+    let mut parts: Vec<String> = stamper.course().parts.iter().map(|part| part.id.clone()).collect();
+    if let Some(last) = parts.iter().rposition(|part| about.parts.contains(part)).filter(|_| about.stops) {
+        parts.truncate(last + 1);
+    }
+    let solved = parts.iter().filter(|part| !about.parts.contains(part)).cloned().collect();
     stamper.stamp(&Open::AllBut(solved), out, true)?;
     copy_files_over(&folder, out)?;
     if folder.join(PATCH).exists() {
@@ -131,8 +131,7 @@ fn check_core(tree: &Examined<'_>, name: &str, parts: &[String], guided: &Stampe
         git.arg("apply").arg(folder.join(PATCH)).current_dir(out).env("GIT_DIR", "/dev/null");
         ensure!(git.status()?.success(), "the starter code has changed: update {CORES}/{name}/{PATCH}");
     }
-    let tree = Examined { name: &format!("core `{name}`"), stamper, ..*tree };
-    examine_some(&tree, |part| tested.contains(&part.id).then_some(true))
+    Ok((stamper, parts.into_iter().skip_while(|part| !about.parts.contains(part)).collect()))
 }
 
 /// Copies the files of the folder `from` into the folder `to`.

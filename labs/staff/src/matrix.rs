@@ -179,13 +179,14 @@ fn stored_lines(root: &Path) -> Result<BTreeMap<String, String>> {
     Ok(table.lines().filter_map(with_id).collect())
 }
 
-/// Returns the ids of the planted bugs that a simulation catches, according to the table in [`FILE`].
-pub(crate) fn caught_by_simulations(root: &Path) -> Result<BTreeSet<String>> {
+/// Returns the ids of the planted bugs of `part` that a simulation catches, according to [`FILE`].
+pub(crate) fn caught_by_simulations(root: &Path, part: &str) -> Result<BTreeSet<String>> {
     let is_caught = |line: &str| {
         let mut cells = COLUMNS.iter().zip(line.split(" | "));
         cells.any(|(column, cell)| ALONE.iter().any(|(name, _)| name == column) && cell != MISSED)
     };
-    Ok(stored_lines(root)?.into_iter().filter(|(_, line)| is_caught(line)).map(|(id, _)| id).collect())
+    let lines = stored_lines(root)?.into_iter().filter(|(_, line)| line.split(" | ").nth(1) == Some(part));
+    Ok(lines.filter(|(_, line)| is_caught(line)).map(|(id, _)| id).collect())
 }
 
 /// Checks that the table in [`FILE`] has a row for each planted bug as it is now, and no other rows. Returns
@@ -194,10 +195,7 @@ pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
     let lines = stored_lines(root)?;
     let mut bugs = switchable::injections(root, stamper)?;
     bugs.retain(|bug| bug.kind == Kind::Bug);
-    // A row that an earlier release measured has no hash.
-    let has_older_row = |bug: &Injection| lines.get(&bug.id).is_some_and(|line| line.ends_with("|  |"));
-    let unmeasured =
-        bugs.iter().filter(|bug| !has_current_row(&lines, bug) && !has_older_row(bug)).map(|bug| &bug.id);
+    let unmeasured = bugs.iter().filter(|bug| !has_current_row(&lines, bug)).map(|bug| &bug.id);
     let removed = lines.keys().filter(|id| bugs.iter().all(|bug| bug.id != **id));
     let complain = |id| format!("{FILE} is out of date for the bug `{id}`: run `lab-staff bugs --missing`");
     Ok(unmeasured.chain(removed).map(complain).collect())

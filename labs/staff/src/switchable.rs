@@ -26,7 +26,7 @@
 //! Instead of `find` and `replace`, a change may have `body`, which replaces the function's whole body.
 //!
 //! A variant has `why_legal` instead of `misconception`. It sets `only = "random"` if the unit tests do not
-//! apply to it.
+//! apply to it. It needs `part` only if it changes no hole.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -63,8 +63,8 @@ pub struct Injection {
     /// The unique id of a planted bug or alternative solution, or the item path of the function that is left
     /// unimplemented.
     pub id: String,
-    /// The course part whose tests must fail while this change is active. It is empty for alternative correct
-    /// solutions.
+    /// The course part whose tests must fail while this change is active. For a variant, it is empty or
+    /// the first part whose tests run the changed code.
     #[serde(default)]
     pub part: String,
     /// A one-line description of how this planted bug or other change makes the code behave differently from

@@ -5,7 +5,7 @@
 //! Each submission is the reference solution with two changes: the attack, and a faulty Raft core that wins
 //! every election without a vote. It must not earn more points than the faulty core earns without the attack.
 //!
-//! The environment variable `ATTACKS` selects the attacks:
+//! The environment variable `ATTACKS` selects the attacks, with one or more values separated by commas:
 //!
 //! | value | attacks |
 //! |---|---|
@@ -101,12 +101,13 @@ pub fn all() -> Vec<Attack> {
 
 fn wanted() -> Vec<Attack> {
     let asked = std::env::var("ATTACKS").unwrap_or_default();
-    let is_wanted = |(n, attack): &(usize, Attack)| match asked.as_str() {
+    let selects = |value: &str, (n, attack): &(usize, Attack)| match value {
         "all" => true,
         "quick" => !attack.slow,
         "" | "sample" => attack.id == CHEAT || !attack.slow && (!attack.is_built || n % 8 == 0),
         name => attack.id == CHEAT || attack.id.contains(name),
     };
+    let is_wanted = |numbered: &(usize, Attack)| asked.split(',').any(|value| selects(value, numbered));
     all().into_iter().enumerate().filter(is_wanted).map(|(_, attack)| attack).collect()
 }
 

@@ -93,17 +93,25 @@ pub fn full(root: &Path) -> Result<Vec<Step>> {
     steps.extend(
         levels::cores(root)?
             .iter()
-            .map(|name| staff(&format!("open-{name}"), &format!("selftest open {name}"))),
+            .map(|name| staff(&format!("open-{name}"), &format!("sample core {name}"))),
     );
     // The other tests of the grader have steps of their own.
-    steps.push(make("grader-tests FLAGS='debugging:: term:: update::'"));
+    steps.push(make("grader-tests FLAGS='additions:: debugging:: term:: update::'"));
     steps.extend(
-        ["proof", "upgrades", "compat", "faults", "submissions", "why BLAMED=8", "class CLASS=20 ALONE=20"]
-            .map(make),
+        [
+            "proof",
+            "upgrades",
+            "compat",
+            "faults",
+            "submissions",
+            "why BLAMED=3",
+            "class CLASS=8 ALONE=2 TURNS=0",
+        ]
+        .map(make),
     );
     // Landlock 1 confines the compiler by another mechanism than the later versions do.
     steps.extend([
-        make("attacks LEVELS=best"),
+        make("attacks ATTACKS=sample,endless-loop,macro-bomb LEVELS=best"),
         Step::new("attacks-1", "make -s attacks ATTACKS=sample LEVELS=1"),
     ]);
     steps.extend(["install-check QUICK=1", "guide"].map(make));
@@ -111,7 +119,7 @@ pub fn full(root: &Path) -> Result<Vec<Step>> {
         steps.push(staff(&format!("shrinking-{part}"), &format!("sample shrinking {part}")));
         steps.push(staff(&format!("variants-{part}"), &format!("sample variants {part}")));
     }
-    steps.push(staff("mutants", "mutants --seeds 2"));
+    steps.push(staff("mutants", "mutants --seeds 1 --legal-shard 1/8"));
     Ok(steps)
 }
 

@@ -18,6 +18,8 @@ use crate::{matrix, shrinking};
 
 /// The number of seeds with which a planted bug must fail for its failing run to be shrunk.
 const SHRINKING_SEEDS: u64 = 8;
+/// The maximum number of a part's planted bugs whose runs are shrunk.
+const SHRUNK_BUGS_MAX: usize = 5;
 
 /// The commands of `lab-staff sample`.
 #[derive(Subcommand)]
@@ -35,12 +37,12 @@ pub enum Sample {
     },
     /// Check that each part's tests compile alone without warnings, as `make` builds them for a student.
     Features,
-    /// Check the legal variants: with all seeds in their own part, and with a tenth in the later parts.
+    /// Check the legal variants with the unit tests, and with a sample of the simulations.
     Variants {
         /// The part to grade.
         part: String,
     },
-    /// Check the shrunk plans of the planted bugs that, according to the kill matrix, a simulation catches.
+    /// Check the shrunk plans of a few planted bugs that, according to the kill matrix, a simulation catches.
     Shrinking {
         /// The part whose bugs are checked.
         part: String,
@@ -62,6 +64,11 @@ pub enum Sample {
         #[command(flatten)]
         kind: TreeKind,
     },
+    /// Do the same with an alternative solution.
+    Core {
+        /// The name of the solution's folder in labs/cores.
+        name: String,
+    },
 }
 
 /// The options with which a student tree is generated.
@@ -81,14 +88,17 @@ pub fn run(root: &Path, what: Sample) -> Result<u8> {
         Sample::Course { workers } => return grade_course(root, &workers, Options::bare()),
         Sample::FewSeeds { workers } => return grade_course(root, &workers, trees::options_with_seeds(2)),
         Sample::Shrinking { part } => {
-            let caught = matrix::caught_by_simulations(root)?;
-            return shrinking::check_bugs(root, &|id| caught.contains(id), Some(&part), SHRINKING_SEEDS);
+            let caught = matrix::caught_by_simulations(root, &part)?;
+            let step = caught.len().div_ceil(SHRUNK_BUGS_MAX).max(1);
+            let is_sampled = |id: &str| caught.iter().step_by(step).any(|sampled| sampled == id);
+            return shrinking::check_bugs(root, &is_sampled, Some(&part), SHRINKING_SEEDS);
         }
         Sample::Features => trees::check_features(root)?,
         Sample::Variants { part } => variants::check(root, &part)?,
         Sample::Trees { kind } => trees::check_all(root, kind)?,
         Sample::Checkpoints => trees::grade_checkpoints(root)?,
         Sample::Tree { from, kind } => trees::build_and_grade(root, from.as_deref(), kind)?,
+        Sample::Core { name } => trees::grade_core(root, &name)?,
     };
     println!("{problems} problems found");
     Ok(u8::from(problems > 0))

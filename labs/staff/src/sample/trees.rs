@@ -108,14 +108,27 @@ pub(super) fn build_and_grade(root: &Path, from: Option<&str>, kind: TreeKind) -
         let solved = stamper.course().parts.iter().filter(|part| is_solved(part));
         stamper.stamp(&Open::AllBut(solved.map(|part| part.id.clone()).collect()), &out, true)?;
     }
-    let (workers, warnings) = build_suites(root, &stamper, &out, Effort::Quick)?;
-    let tree =
-        Examined { root, stamper: &stamper, out: &out, name: from.unwrap_or("all solved"), seeds: None };
-    examine_with(
-        &tree,
-        |part| grade::program(workers[&part.suite].clone()),
-        &warnings,
-        options_with_seeds(1),
-        |part| Some(is_solved(part)),
-    )
+    let name = from.unwrap_or("all solved");
+    grade_unoptimised(root, &stamper, name, |part| Some(is_solved(part)))
+}
+
+/// Builds and grades the alternative solution `name` of `labs/cores`.
+pub(super) fn grade_core(root: &Path, name: &str) -> Result<usize> {
+    let (stamper, tested) = levels::write_core_tree(root, name, &tree_folder(root))?;
+    grade_unoptimised(root, &stamper, name, |part| tested.contains(&part.id).then_some(true))
+}
+
+/// Builds the tree that `stamper` has written, and grades it with one seed. `is_solved` returns `None` for the
+/// parts that are skipped.
+fn grade_unoptimised(
+    root: &Path,
+    stamper: &Stamper,
+    name: &str,
+    is_solved: impl Fn(&Part) -> Option<bool>,
+) -> Result<usize> {
+    let out = &tree_folder(root);
+    let (workers, warnings) = build_suites(root, stamper, out, Effort::Quick)?;
+    let program = |part: &Part| grade::program(workers[&part.suite].clone());
+    let tree = Examined { root, stamper, out, name, seeds: None };
+    examine_with(&tree, program, &warnings, options_with_seeds(1), is_solved)
 }

@@ -1,12 +1,13 @@
 //! The short check of the legal variants.
 //!
-//! A variant's *own part* is the first one whose tests run the changed code. There it is graded in full. Later
-//! parts run the same code under other workloads, and get all unit tests and a tenth of the seeds. Each variant
-//! has its own base seed there, so that together they try more runs than a full grading does.
+//! A variant's *own part* is the one that its entry names, or else the first one whose tests can run the changed
+//! code. There it gets all tests, with a tenth of the seeds. Each later part grades a different eighth of the
+//! variants in this way, and gives its unit tests to the other variants of its suite. Each variant has its own
+//! base seed, so that together they try more runs than a full grading does.
 
 use std::path::Path;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use labs::grade::run::Runner;
 use labs::grade::worker::Program;
 use labs::grade::{Options, TestKind, TestResult};
@@ -15,38 +16,44 @@ use labs::parallel;
 use labs::stamp::Stamper;
 
 use crate::selftest::{can_affect, cause, judge, say, variant_options};
-use crate::switchable::{Injection, Kind, SwitchableBuild};
+use crate::switchable::{Injection, Kind, Only, SwitchableBuild};
 
-/// Outside its own part, a variant runs one in this many seeds.
+/// A variant runs one in this many seeds.
 const SEEDS_ONE_IN: u64 = 10;
+/// A part's simulations and searches run with one in this many variants of the earlier parts.
+const VARIANTS_ONE_IN: usize = 8;
 
-/// Grades the part `id` with each variant that can affect it. Returns the number of variants that fail.
+/// The tests of a part that a variant gets.
+#[derive(Debug, PartialEq)]
+enum Tests {
+    All,
+    Unit,
+}
+
+/// Grades the part `id` with its sample of the variants. Returns the number of variants that fail.
 pub(super) fn check(root: &Path, id: &str) -> Result<usize> {
     let stamper = Stamper::new(root)?;
     let part = stamper.course().part(id)?;
     let switchable = SwitchableBuild::open(root, &stamper)?;
     let check = |variant: &Injection| {
-        if !can_affect(root, &stamper, variant, part)? {
-            return Ok(0);
-        }
-        let mut is_own = true;
-        for earlier in stamper.course().parts.iter().filter(|earlier| earlier.order < part.order) {
-            is_own &= !can_affect(root, &stamper, variant, earlier)?;
-        }
-        let options = Options { jobs: 1, ..variant_options(&stamper, &switchable, variant)? };
+        let Some(tests) = sampled_tests(root, &stamper, variant, part)? else { return Ok(0) };
+        let base = variant.number.into();
+        let options =
+            Options { jobs: 1, base_seed: base, ..variant_options(&stamper, &switchable, variant)? };
         let program = switchable.with(variant, part);
-        let failed = match is_own {
-            true => judge(&stamper, part, program, &options)?.first,
-            false => {
-                let options = Options { base_seed: variant.number.into(), ..options };
-                first_failure_of_sample(&stamper, part, &program, &options)?
+        let (failed, what) = match tests {
+            Tests::All => {
+                (first_failure_of_sample(&stamper, part, &program, &options)?, "a tenth of the seeds")
+            }
+            Tests::Unit => {
+                let options = Options { kinds: vec![TestKind::Unit], judges: Default::default(), ..options };
+                (judge(&stamper, part, program, &options)?.first, "unit tests")
             }
         };
         let Some(by) = failed else {
-            say('✔', &variant.id, if is_own { "all seeds" } else { "a tenth of the seeds" });
+            say('✔', &variant.id, what);
             return Ok(0);
         };
-        let base = if is_own { 1 } else { variant.number };
         let (name, cause) = (&by.info.name, cause(&by));
         say(
             '✘',
@@ -57,6 +64,30 @@ pub(super) fn check(root: &Path, id: &str) -> Result<usize> {
     };
     let variants: Vec<&Injection> = switchable.of(Kind::Variant).collect();
     Ok(parallel::map(variants.into_iter(), Options::bare().jobs, check)?.iter().sum())
+}
+
+/// Returns the tests of `part` that `variant` gets, if any.
+fn sampled_tests(root: &Path, stamper: &Stamper, variant: &Injection, part: &Part) -> Result<Option<Tests>> {
+    let own = own_part(root, stamper, variant)?;
+    if part.order < own.order || !can_affect(root, stamper, variant, part)? {
+        return Ok(None);
+    }
+    let position = stamper.course().parts.iter().filter(|earlier| earlier.order < part.order).count();
+    if own.id == part.id || (usize::from(variant.number) + position).is_multiple_of(VARIANTS_ONE_IN) {
+        return Ok(Some(Tests::All));
+    }
+    Ok((own.suite == part.suite && variant.only == Only::All).then_some(Tests::Unit))
+}
+
+fn own_part<'a>(root: &Path, stamper: &'a Stamper, variant: &Injection) -> Result<&'a Part> {
+    for part in
+        stamper.course().parts.iter().filter(|part| variant.part.is_empty() || variant.part == part.id)
+    {
+        if can_affect(root, stamper, variant, part)? {
+            return Ok(part);
+        }
+    }
+    bail!("no test runs the code of the variant `{}`: check its `part` and its `path`", variant.id)
 }
 
 /// Runs the tests of `part` with a share of each simulation's seeds, and returns the first that fails.
@@ -77,4 +108,22 @@ fn first_failure_of_sample(
         }
     }
     Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::switchable::injections;
+
+    /// Part 1 links every crate of the store, so it becomes the own part of a change to given code by default.
+    #[test]
+    fn every_variant_gets_all_tests_of_a_part_that_runs_its_code() {
+        let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
+        let stamper = Stamper::new(root).unwrap();
+        for variant in injections(root, &stamper).unwrap().iter().filter(|of| of.kind == Kind::Variant) {
+            let own = own_part(root, &stamper, variant).unwrap();
+            assert_eq!(own.id == "1", variant.id.starts_with("1-"), "{} needs a `part`", variant.id);
+            assert_eq!(sampled_tests(root, &stamper, variant, own).unwrap(), Some(Tests::All));
+        }
+    }
 }

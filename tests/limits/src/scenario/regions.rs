@@ -5,9 +5,7 @@
 //! waits for the periodic consistency checks to begin, and then goes up to 10,000 regions.
 //!
 //! Requests to different regions cannot be batched into the same Raft messages, so they cost more than
-//! requests to one region. Most of the batching is lost at 100 regions, so the cost with 1,000 regions is
-//! compared with the cost with 100, and not with one. The two are measured in turns, because the speed of a
-//! shared machine changes from minute to minute.
+//! requests to one region. The bound is on their messages, which vary much less than their CPU time.
 //!
 //! A chart of the request costs is written next to the programs, as `bench-regions.svg`.
 
