@@ -142,7 +142,7 @@ const LATE_REPORT: Promise = Promise::new(
 #[derive(Clone, Default)]
 pub struct Link {
     acknowledged: Index,
-    /// The highest index that an append has covered.
+    /// The highest index that an append or a delivered snapshot has covered.
     highest_sent_index: Index,
     /// The previous index of the latest append, while the leader must be waiting for its response.
     probe_index: Option<Index>,
@@ -250,6 +250,8 @@ impl Group {
         let link = &mut self.member(id).link;
         let (snapshot, is_late) = (link.snapshot.take(), link.has_installed_snapshot);
         link.has_snapshot_failed = snapshot.is_some() && status == SnapshotStatus::Failure;
+        let delivered = snapshot.filter(|_| status == SnapshotStatus::Finish);
+        link.highest_sent_index = link.highest_sent_index.max(delivered.unwrap_or(0));
         let what = format!("is told that the snapshot for member {id} ended with {status:?}");
         drop(self.leader.call(&what, Input::ReportSnapshot(id, status))?);
         self.handle_readys()?;
@@ -259,10 +261,7 @@ impl Group {
             !is_late || after == before,
             "the progress was {before:?}, and is now {after:?}"
         );
-        match snapshot {
-            Some(index) if status == SnapshotStatus::Finish => self.check_replication_continues(id, index),
-            _ => Ok(()),
-        }
+        delivered.map_or(Ok(()), |index| self.check_replication_continues(id, index))
     }
 
     /// Delivers a member's response, which may be late or duplicated.
@@ -360,7 +359,10 @@ impl Group {
             after.next == before.next && (after.state == before.state || before.state == ProgressState::Probe)
         } else if self.is_pipelining && before.state == ProgressState::Probe && response.index >= before.next
         {
-            after == before && !(before.paused && replicates_to(response.from, sent))
+            // Any response may prompt the leader to retry a snapshot that was not ready.
+            let is_snapshot_due = !before.paused && before.next < self.leader.status().first_index;
+            (is_snapshot_due && after.state == ProgressState::Snapshot)
+                || (after == before && !(before.paused && replicates_to(response.from, sent)))
         } else if old.probe_index == Some(response.index) {
             let may_match = |index: &Index| {
                 self.leader.core().log_term(*index).is_none_or(|term| term <= response.log_term)
