@@ -145,9 +145,7 @@ impl MutantRunner<'_> {
             }
         }
         let parts = &self.stamper.course().parts;
-        let others = parts
-            .iter()
-            .filter(|of| !self.exact && of.suite == self.part.suite && of.order > self.part.order);
+        let others = parts.iter().filter(|of| of.suite == self.part.suite && of.order > self.part.order);
         for other in others {
             if fate.killed.is_none() {
                 fate.killed = self.first_failure(other, program, TestKind::Unit, None)?;

@@ -70,7 +70,7 @@ pub struct Wanted {
     /// correct. With 0, all mutants are checked by unit tests only.
     #[arg(long)]
     seeds: Option<u64>,
-    /// Run all tests only on shard `i` of `n` of the harmless mutants. The others get their part's unit tests.
+    /// Run all tests only on shard `i` of `n` of the harmless mutants. The others get only unit tests.
     #[arg(long, value_name = "I/N", default_value = "0/1")]
     legal_shard: Shard,
 }
