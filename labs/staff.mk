@@ -126,7 +126,7 @@ why:
 # Runs the commands of the manual, and the files for each grading platform. QUICK=1 leaves out the slow ones.
 guide:
 	$(RUN_CARGO) build --profile test $(TESTED) --example guide
-	$(BUILT)/examples/guide $(if $(filter-out 0,$(QUICK)),--quick) $(if $(ONLY),--only="$$ONLY")
+	$(BUILT)/examples/guide $(if $(filter-out 0,$(QUICK)),--quick) $(if $(ONLY),--only="$$ONLY") $(if $(SHARD),--shard="$$SHARD")
 
 # On a new machine, git has no name to commit with.
 GIT_AS_COURSE := git -c user.name=course -c user.email=course@example.invalid

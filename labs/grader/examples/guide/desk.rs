@@ -63,6 +63,9 @@ impl<'a> Desk<'a> {
             command.is_runnable(),
             "the test does not start this program: add `<!-- not run: REASON -->`"
         );
+        for needed in &rule.needs {
+            self.tree(needed)?;
+        }
         let folder = self.tree(tree)?;
         let (status, output) = self.run(&folder, &format!("{}\n{}", rule.before, command.text), rule)?;
         // A sentence such as "`make watch` grades on each save" only names the target, which asks for its variables.

@@ -20,11 +20,15 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use clap::Parser;
+use staff::shard::Shard;
 
 use desk::Desk;
 use machine::Machine;
 use manual::{Manual, Reading};
 use page::Page;
+
+/// The page whose commands write the files and the result that the grading platforms need.
+const GRADING_PAGE: &str = "docs/src/grading.md";
 
 /// Runs the commands of the manual of the course in the current folder.
 #[derive(Parser)]
@@ -35,6 +39,9 @@ struct Options {
     /// Check only the commands and file names that contain one of these texts, or whose page's name does.
     #[arg(long, value_name = "TEXTS", value_delimiter = ',')]
     only: Vec<String>,
+    /// Check only a share of the readings in manual.toml, which are numbered from 1.
+    #[arg(long, value_name = "I/N", default_value = "1/1")]
+    shard: Shard,
 }
 
 impl Options {
@@ -59,18 +66,20 @@ fn main() -> Result<()> {
     let desk = Desk::new(&std::env::current_dir()?, instructor.disk.join("desk"), &manual.trees)?;
     let mut check =
         Check { options: &options, manual: &manual, desk, done: BTreeSet::new(), problems: Vec::new() };
-    for reading in &manual.readings {
+    let mut has_graded = false;
+    for (_, reading) in (1..).zip(&manual.readings).filter(|(number, _)| options.shard.contains(*number)) {
         let tree = check.desk.tree(&reading.tree)?;
         for name in reading.pages_in(&tree)? {
             let page = Page::parse(&labs::read_text(tree.join(&name))?, reading.variables_of.as_deref());
             check.run_commands(reading, &name, &page);
             check.find_files(reading, &name, &page)?;
+            has_graded |= name == GRADING_PAGE && !options.quick && options.selects(&name, "");
         }
     }
     println!("{} commands have run", check.done.len());
-    ensure!(!check.done.is_empty(), "ONLY selects no command");
+    ensure!(!check.done.is_empty(), "ONLY and SHARD select no command");
     ensure!(check.problems.is_empty(), "the manual is wrong in these places:\n{}", check.problems.join("\n"));
-    if options.quick || !options.selects("grading.md", "") {
+    if !has_graded {
         return Ok(());
     }
     platforms::check(place.path(), &instructor)

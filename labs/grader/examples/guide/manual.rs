@@ -45,6 +45,8 @@ pub struct Rule {
     page: String,
     /// The tree in which the command runs, if not that of its page.
     pub tree: Option<String>,
+    /// Other trees that the command or its scripts read.
+    pub needs: Vec<String>,
     /// Whether only `make test-full` runs the command.
     pub slow: bool,
     /// A script that does what the page assumes to have happened. The command runs in the same shell.

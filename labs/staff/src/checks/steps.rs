@@ -114,7 +114,9 @@ pub fn full(root: &Path) -> Result<Vec<Step>> {
         make("attacks ATTACKS=sample,endless-loop,macro-bomb LEVELS=best"),
         Step::new("attacks-1", "make -s attacks ATTACKS=sample LEVELS=1"),
     ]);
-    steps.extend(["install-check QUICK=1", "guide"].map(make));
+    steps.push(make("install-check QUICK=1"));
+    // The manual is the longest check. In shards, one wrong command does not repeat all of it.
+    steps.extend((1..=4).map(|i| Step::new(format!("guide-{i}"), format!("make -s guide SHARD={i}/4"))));
     for part in &parts {
         steps.push(staff(&format!("shrinking-{part}"), &format!("sample shrinking {part}")));
         steps.push(staff(&format!("variants-{part}"), &format!("sample variants {part}")));

@@ -99,8 +99,9 @@ fn an_edit_repeats_only_the_steps_that_read_the_file() {
         steps.iter().filter(|step| !passed.contains(step)).map(|step| step.name.as_str()).collect::<Vec<_>>()
     };
     assert_eq!(repeated_after_editing("CONTRIBUTING.md"), [""; 0]);
-    assert_eq!(repeated_after_editing("README.md"), ["guide"]);
-    assert_eq!(repeated_after_editing("docs/src/grading.md"), ["guide"]);
+    for page in ["README.md", "docs/src/grading.md"] {
+        assert_eq!(repeated_after_editing(page), ["guide-1", "guide-2", "guide-3", "guide-4"]);
+    }
     assert_eq!(repeated_after_editing("labs/mutants/2b.toml"), ["mutants"]);
     assert!(repeated_after_editing("labs/grader/src/main.rs").contains(&"attacks-1"));
     assert_eq!(repeated_after_editing("labs/src/lib.rs").len(), steps.len());
