@@ -7,7 +7,7 @@ use anyhow::Result;
 use labs::manifest::Course;
 
 use super::runner::Step;
-use crate::levels;
+use crate::{levels, matrix};
 
 /// The shell command that builds and runs `lab-staff`, the command-line tool for the course's maintainers.
 const STAFF: &str = "sh labs/run --profile=quick staff lab-staff";
@@ -97,17 +97,9 @@ pub fn full(root: &Path) -> Result<Vec<Step>> {
     );
     // The other tests of the grader have steps of their own.
     steps.push(make("grader-tests FLAGS='additions:: debugging:: term:: update::'"));
+    steps.push(Step::new("submissions", "make -s grader-tests FLAGS=ordinary::"));
     steps.extend(
-        [
-            "proof",
-            "upgrades",
-            "compat",
-            "faults",
-            "submissions",
-            "why BLAMED=3",
-            "class CLASS=8 ALONE=2 TURNS=0",
-        ]
-        .map(make),
+        ["proof", "upgrades", "compat", "faults", "why BLAMED=3", "class CLASS=8 ALONE=2 TURNS=0"].map(make),
     );
     // Landlock 1 confines the compiler by another mechanism than the later versions do.
     steps.extend([
@@ -118,7 +110,10 @@ pub fn full(root: &Path) -> Result<Vec<Step>> {
     // The manual is the longest check. In shards, one wrong command does not repeat all of it.
     steps.extend((1..=4).map(|i| Step::new(format!("guide-{i}"), format!("make -s guide SHARD={i}/4"))));
     for part in &parts {
-        steps.push(staff(&format!("shrinking-{part}"), &format!("sample shrinking {part}")));
+        // A part without simulations has no plans to shrink.
+        if !matrix::caught_by_simulations(root, part)?.is_empty() {
+            steps.push(staff(&format!("shrinking-{part}"), &format!("sample shrinking {part}")));
+        }
         steps.push(staff(&format!("variants-{part}"), &format!("sample variants {part}")));
     }
     steps.push(staff("mutants", "mutants --seeds 1 --legal-shard 1/8"));
