@@ -229,9 +229,10 @@ limits:
 		$(if $(REGIONS),--regions "$$REGIONS")
 
 # Crosses faults with features on real processes, and prints the table. ONLY=hung,frozen/backup chooses cells.
+# The tests of tinykv-kv are slow to build, and enable no feature that the others lack.
 faults:
-	$(RUN_CARGO) test --no-run $(TESTED) --test integration
-	CELLS="$${ONLY:-all}" cargo test -q $(TESTED) --test integration -- --nocapture faults::
+	$(RUN_CARGO) test --no-run $(TESTED) --exclude tinykv-kv --test integration
+	CELLS="$${ONLY:-all}" cargo test -q $(TESTED) --exclude tinykv-kv --test integration -- --nocapture faults::
 
 # Model checks the threads and locks of the store, under the interleavings that shuttle explores.
 PROOF := $(RUN_CARGO) test -p tinykv-kv --lib --features shuttle proof -- -q
