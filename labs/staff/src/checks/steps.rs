@@ -80,7 +80,8 @@ pub fn full(root: &Path) -> Result<Vec<Step>> {
         staff("feedback", "feedback"),
         Step::new(
             "scenarios",
-            "cargo test --workspace --exclude book --exclude tinykv-kv --test integration planted:: -- --ignored",
+            "cargo test --workspace --exclude book --exclude tinykv-kv --test integration \
+             planted:: -- --ignored",
         ),
         staff("checkpoints", "sample checkpoints"),
         staff("guided-trees", "sample trees"),
