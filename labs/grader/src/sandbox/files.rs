@@ -17,6 +17,8 @@ const TOOLS: [&str; 7] = ["/usr", "/bin", "/sbin", "/opt", "/nix", "/etc/ld.so.c
 const CARGO_FILES: [&str; 6] =
     ["bin", "registry", "git", ".global-cache", ".package-cache", ".package-cache-mutate"];
 const CARGO_CONFIGS: [&str; 2] = ["config.toml", "config"];
+/// The programs that a build starts by name. Rustup's proxies stay where they are when `CARGO_HOME` is moved.
+const PROGRAMS: [&str; 3] = ["cargo", "rustc", "rustup"];
 const DEVICES: [&str; 3] = ["/dev/null", "/dev/zero", "/dev/urandom"];
 
 /// Returns whether the kernel enforces everything in Landlock ABI `abi`.
@@ -42,6 +44,9 @@ pub fn restrict_compiler(abi: u8, scratch: &Path, tree: &Path, toolchain: &Path)
     let mut readable: Vec<PathBuf> = LIBRARIES.iter().chain(&TOOLS).map(PathBuf::from).collect();
     readable.extend([tree, toolchain].map(Path::to_owned));
     readable.extend(home_directory("RUSTUP_HOME", ".rustup"));
+    for folder in std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()) {
+        readable.extend(PROGRAMS.map(|name| folder.join(name)).into_iter().filter(|path| path.is_file()));
+    }
     if let Some(cargo) = home_directory("CARGO_HOME", ".cargo") {
         readable.extend(CARGO_FILES.iter().chain(&CARGO_CONFIGS).map(|name| cargo.join(name)));
     }

@@ -57,9 +57,12 @@ pub fn exec_compiler(level: Level, mut arguments: impl Iterator<Item = OsString>
             .context("cannot set the compiler's resource limits")?;
     }
     let mut build = command(&program, scratch);
-    // Only the tree's own target directory is writable. Consecutive submissions share most of their code, so
-    // incremental compilation pays. A wrapper such as sccache would compile outside the sandbox.
-    build.env_remove("CARGO_TARGET_DIR").env("CARGO_INCREMENTAL", "1").env("RUSTC_WRAPPER", "");
+    // Only the tree's own target directory is writable. These variables overrule the user's cargo configuration.
+    let target = std::path::absolute(tree.join("target"))?;
+    build.envs(["CARGO_TARGET_DIR", "CARGO_BUILD_BUILD_DIR"].map(|name| (name, &target)));
+    // Consecutive submissions share most of their code, so incremental compilation pays. A wrapper such as sccache
+    // would compile outside the sandbox.
+    build.env("CARGO_INCREMENTAL", "1").env("RUSTC_WRAPPER", "").env("RUSTC_WORKSPACE_WRAPPER", "");
     match level {
         Level::Landlock(1) => rustc_wrapper::install(&mut build, tree, &toolchain_directory(tree)?)?,
         Level::Landlock(abi) => files::restrict_compiler(abi, scratch, tree, &toolchain_directory(tree)?)?,

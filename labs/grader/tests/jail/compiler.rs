@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use grader::sandbox;
 use tempfile::TempDir;
@@ -34,7 +35,10 @@ fn place() -> TempDir {
 /// Runs the command line `words` in the folder `place/tree`, inside the compiler's sandbox of the strength
 /// `level`. Returns whether it succeeded, and what it printed.
 fn run(place: &Path, level: &str, words: &[&str]) -> (bool, String) {
-    let mut command = sandboxed(sandbox::BUILD_ARGUMENT, level);
+    run_with(sandboxed(sandbox::BUILD_ARGUMENT, level), place, words)
+}
+
+fn run_with(mut command: Command, place: &Path, words: &[&str]) -> (bool, String) {
     command.arg(place.join("scratch")).arg(place.join("tree")).args(words).current_dir(place.join("tree"));
     let output = command.env("CARGO_TERM_COLOR", "never").output().unwrap();
     (output.status.success(), text(&output))
@@ -56,6 +60,24 @@ fn a_crate_builds_at_every_level_and_stays_fresh_at_the_others() {
             let (built, said) = run(place.path(), other, &BUILD);
             assert!(built && !said.contains("Compiling"), "{other} after {level}: {said}");
         }
+    }
+}
+
+#[test]
+fn a_crate_builds_with_a_moved_cargo_home_whose_configuration_names_other_folders() {
+    for level in levels() {
+        let (place, mut command) = (place(), sandboxed(sandbox::BUILD_ARGUMENT, &level));
+        let (home, elsewhere) = (place.path().join("cargo"), place.path().join("elsewhere"));
+        let config = format!(
+            "[build]\ntarget-dir = {elsewhere:?}\nbuild-dir = {elsewhere:?}\nrustc-workspace-wrapper = 'none'"
+        );
+        fs::create_dir(&home).unwrap();
+        fs::write(home.join("config.toml"), config).unwrap();
+        fs::write(place.path().join("tree/src/lib.rs"), "pub const TEXT: u8 = 1;").unwrap();
+        command.env("CARGO_HOME", home);
+        let (built, said) = run_with(command, place.path(), &BUILD);
+        assert!(built && place.path().join("tree/target/debug/tiny").exists(), "{level}: {said}");
+        assert!(!elsewhere.exists(), "{level}");
     }
 }
 
