@@ -1,5 +1,5 @@
 //! The instructor's choices, read from `course.toml`: the graded parts, their weights, and the tests that are
-//! not run.
+//! dropped or added.
 //!
 //! Student trees and the grader read the same file, so both apply the same choices. The comments in
 //! `course.toml`, at the root of the repository, document each key.
@@ -11,7 +11,9 @@ use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use verdict::TestInfo;
 
+use crate::added_tests::{self, AddedTest};
 use crate::manifest::{Course, Part};
+use crate::test_names;
 
 /// The path of the instructor's course configuration file, relative to the root of the repository.
 pub const FILE: &str = "course.toml";
@@ -51,6 +53,56 @@ pub struct CourseConfig {
     pub require_current_tests: bool,
 }
 
+/// The keys of `course.toml`. [`CourseConfig`] lacks the added tests, because programs construct it by its fields.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Keys {
+    parts: Option<Vec<String>>,
+    dropped_tests: Vec<String>,
+    weights: BTreeMap<String, f64>,
+    upstream: Option<String>,
+    require_current_tests: bool,
+    test: Vec<AddedTest>,
+}
+
+/// Returns the text of `course.toml` in the folder `root`, which is empty if the file does not exist.
+fn read(root: &Path) -> Result<String> {
+    let bytes = match std::fs::read(root.join(FILE)) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
+        read => read.with_context(|| format!("cannot read {FILE}"))?,
+    };
+    String::from_utf8(bytes).ok().with_context(|| format!("{FILE} is not UTF-8: save it with that encoding"))
+}
+
+/// Returns the added tests that `course.toml` in the folder `root` lists, whether or not the tree has their files.
+///
+/// # Errors
+/// The file is invalid.
+pub fn added_tests(root: &Path) -> Result<Vec<AddedTest>> {
+    let parse = |text: &str| {
+        let Keys { test, .. } = toml::from_str(text)?;
+        added_tests::check(&test).map(|()| test)
+    };
+    parse(&read(root)?).with_context(|| format!("in {FILE}"))
+}
+
+/// Returns the names of the tests of `part` in the tree at `root`, with the added ones and without the part's id.
+pub(crate) fn test_names(root: &Path, part: &Part) -> Result<Vec<String>> {
+    let added = added_tests(root)?.into_iter().filter(|test| test.part == part.id && test.is_in(root));
+    Ok(test_names::of_part(root, part)?.into_iter().chain(added.map(|test| test.name_in_part())).collect())
+}
+
+/// Reads the course at `root` as it is graded there: the points of each part include those of the added tests that
+/// the tree has.
+///
+/// # Errors
+/// `course.toml` or the description of a part is invalid.
+pub fn graded_course(root: &Path) -> Result<Course> {
+    let mut course = Course::load(root)?;
+    added_tests::add_points(&mut course, &added_tests(root)?, root);
+    Ok(course)
+}
+
 impl CourseConfig {
     /// Reads the course configuration from `course.toml` in the folder `root`. Returns the default
     /// configuration if that file does not exist.
@@ -58,17 +110,13 @@ impl CourseConfig {
     /// # Errors
     /// The file is not valid TOML, names an unknown part, or has a negative weight.
     pub fn load(root: &Path, course: &Course) -> Result<CourseConfig> {
-        let bytes = match std::fs::read(root.join(FILE)) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(CourseConfig::default()),
-            read => read.with_context(|| format!("cannot read {FILE}"))?,
-        };
-        let text = String::from_utf8(bytes).ok();
-        let text = text.with_context(|| format!("{FILE} is not UTF-8: save it with that encoding"))?;
-        CourseConfig::parse(&text, course).with_context(|| format!("in {FILE}"))
+        CourseConfig::parse(&read(root)?, course).with_context(|| format!("in {FILE}"))
     }
 
     fn parse(text: &str, course: &Course) -> Result<CourseConfig> {
-        let config: CourseConfig = toml::from_str(text)?;
+        let Keys { parts, dropped_tests, weights, upstream, require_current_tests, test } =
+            toml::from_str(text)?;
+        let config = CourseConfig { parts, dropped_tests, weights, upstream, require_current_tests };
         for name in config.parts.iter().flatten() {
             course.target(name)?;
         }
@@ -89,8 +137,45 @@ impl CourseConfig {
                 )
             })?;
             course.part(id).context("in `dropped_tests`")?;
+            ensure!(
+                !added_tests::is_added(test),
+                "`{test}` is an added test: to drop it, remove its `[[test]]` table"
+            );
+        }
+        added_tests::check(&test)?;
+        for AddedTest { name, part, .. } in &test {
+            ensure!(
+                config.is_graded(course, course.part(part)?),
+                "the test `{name}` belongs to part {part}, which is not listed in `parts`: add the part there, or \
+                 remove the test"
+            );
         }
         Ok(config)
+    }
+
+    /// Checks, without a build, that the course at `root` has each dropped test.
+    pub(crate) fn check_dropped_tests(&self, root: &Path, course: &Course) -> Result<()> {
+        for part in course.parts.iter().filter(|_| !self.dropped_tests.is_empty()) {
+            let names = test_names::of_part(root, part)?;
+            self.check_dropped_among(
+                part,
+                &Vec::from_iter(names.iter().map(|name| format!("{}::{name}", part.id))),
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Checks that each dropped test of `part` has one of the full `names`.
+    fn check_dropped_among(&self, part: &Part, names: &[String]) -> Result<()> {
+        let prefix = format!("{}::", part.id);
+        for name in self.dropped_tests.iter().filter(|name| name.starts_with(&prefix)) {
+            ensure!(
+                names.contains(name) || EXTENSION_TESTS.contains(&name.as_str()),
+                "{FILE} drops `{name}`, but there is no such test: `make {}` lists the names",
+                part.target()
+            );
+        }
+        Ok(())
     }
 
     /// Returns whether this course grades `part`.
@@ -129,32 +214,27 @@ impl CourseConfig {
 
     /// Returns the tests that count for `part`: all of `tests`, except those that the instructor has excluded
     /// in `course.toml` ("dropped" tests). Their points are scaled to add up to the part's fixed total. That
-    /// total does not depend on the list of tests, so it is known even when the tests do not compile.
+    /// total does not depend on the list of tests, so it is known even when the tests do not compile. Added
+    /// tests keep their points.
     ///
     /// # Errors
     /// A dropped test does not exist, no test remains, or the part has fewer points than tests.
     pub fn select_tests(&self, part: &Part, mut tests: Vec<TestInfo>) -> Result<Vec<TestInfo>> {
-        let prefix = format!("{}::", part.id);
-        for name in self.dropped_tests.iter().filter(|name| name.starts_with(&prefix)) {
-            ensure!(
-                tests.iter().any(|test| test.name == *name) || EXTENSION_TESTS.contains(&name.as_str()),
-                "{FILE} drops `{name}`, but there is no such test: `make {}` lists the names",
-                part.target()
-            );
-        }
+        self.check_dropped_among(part, &Vec::from_iter(tests.iter().map(|test| test.name.clone())))?;
         tests.retain(|test| !self.dropped_tests.contains(&test.name));
+        let added: Vec<TestInfo> = tests.extract_if(.., |test| added_tests::is_added(&test.name)).collect();
+        let total = part.points.saturating_sub(added.iter().map(|test| test.points).sum());
         let points: Vec<u32> = tests.iter().map(|test| test.points).collect();
-        let scaled = scale(&points, part.points).with_context(|| {
+        let scaled = scale(&points, total).with_context(|| {
             format!(
-                "part {} cannot divide {} points among {} tests: keep at least one test and one point per test. \
+                "part {} cannot divide {total} points among {} tests: keep at least one test and one point per test. \
                  To change what a part is worth, use `weights` in {FILE}",
                 part.id,
-                part.points,
                 tests.len()
             )
         })?;
         tests.iter_mut().zip(scaled).for_each(|(test, points)| test.points = points);
-        Ok(tests)
+        Ok([tests, added].concat())
     }
 }
 
@@ -203,10 +283,33 @@ mod tests {
             ("[weights]\n2aa = -1", "use 0 or more"),
             ("parts = ['1']\n[weights]\n2aa = 1", "not listed in `parts`"),
             ("dropped_tests = ['one_vote']", "2aa::one_vote"),
+            ("dropped_tests = ['2aa::added::a']", "remove its `[[test]]` table"),
+            ("test = [{ name = '../a', part = '2aa', points = 1 }]", "cannot name a test"),
+            ("test = [{ name = 'a', part = '2a', points = 1 }]", "choose one of 2aa, 2ab"),
+            ("test = [{ name = 'a', part = '2aa', points = 0 }]", "use 1 to 1000"),
+            ("test = [{ name = 'a', part = '2aa', points = 1, hiden = true }]", "unknown field `hiden`"),
+            ("parts = ['1']\ntest = [{ name = 'a', part = '2aa', points = 1 }]", "not listed in `parts`"),
         ] {
             let error = format!("{:#}", CourseConfig::parse(text, &course()).unwrap_err());
             assert!(error.contains(expected), "{text}: {error}");
         }
+    }
+
+    #[test]
+    fn an_added_test_keeps_its_points_when_another_is_dropped() {
+        let test = |name: &str, points| TestInfo {
+            name: format!("2aa::{name}"),
+            points,
+            about: String::new(),
+            handout: String::new(),
+            kind: verdict::TestKind::Unit,
+            seeds: 0,
+            limit_ms: 0,
+        };
+        let part = Part { points: 97, ..course().part("2aa").unwrap().clone() };
+        let config = CourseConfig { dropped_tests: vec!["2aa::b".into()], ..CourseConfig::default() };
+        let tests = config.select_tests(&part, vec![test("a", 60), test("b", 30), test("hidden::c", 7)]);
+        assert_eq!(Vec::from_iter(tests.unwrap().iter().map(|test| test.points)), [90, 7]);
     }
 
     #[test]

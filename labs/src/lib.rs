@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`manifest`] | `labs/parts/*.toml`: which functions students write, part by part |
 //! | [`config`] | `course.toml`: the graded parts, their weights and the dropped tests |
+//! | [`added_tests`] | the tests that an instructor adds |
 //! | [`tasks`] | `labs/tasks.toml`: the numbered tasks of a part |
 //! | [`holes`] | the table of each part's functions, for the chapters |
 //! | [`rules`] | the list of the checkers' rules, for the book |
@@ -43,6 +44,7 @@
 //! A test's result comes only from a record that the worker sends to its supervisor ([`grade::worker`]). A
 //! process that ends without such a record has failed its test, regardless of its output and exit status.
 
+pub mod added_tests;
 pub mod config;
 mod files;
 pub mod grade;

@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Parser, Subcommand};
 
-use labs::config::CourseConfig;
+use labs::config::{self, CourseConfig};
 use labs::grade::build::CompileErrors;
 use labs::grade::{self, Options, Rarity, Selection};
 use labs::manifest::{Course, Part};
@@ -181,7 +181,7 @@ impl Grade {
 }
 
 fn grade(root: &Path, asked: &Grade) -> Result<u8> {
-    let course = Course::load(root)?;
+    let course = config::graded_course(root)?;
     let options = asked.options(root, &course)?;
     // Report an unwritable file now, and not after all tests have run.
     let unwritable = |file: &Path| format!("cannot write {}", file.display());
@@ -228,7 +228,7 @@ fn grade(root: &Path, asked: &Grade) -> Result<u8> {
 }
 
 fn watch(root: &Path, asked: &Grade) -> Result<u8> {
-    let course = Course::load(root)?;
+    let course = config::graded_course(root)?;
     labs::watch::watch(root, &course, &asked.target, &asked.options(root, &course)?)?;
     Ok(0)
 }
@@ -245,7 +245,7 @@ fn read_plan(file: &Path, test: Option<&str>) -> Result<verdict::Plan> {
 }
 
 fn fixcheck(root: &Path, file: &Path, runs: Option<u64>, jobs: usize) -> Result<u8> {
-    let course = Course::load(root)?;
+    let course = config::graded_course(root)?;
     let plan = read_plan(file, None)?;
     let options = Options { plan_path: Some(file.into()), width: width(), jobs, ..Options::bare() };
     let part = course.part(plan.test.split("::").next().unwrap_or_default())?;
@@ -285,7 +285,7 @@ fn fixcheck(root: &Path, file: &Path, runs: Option<u64>, jobs: usize) -> Result<
 }
 
 fn debug(root: &Path, asked: Debug) -> Result<u8> {
-    let course = Course::load(root)?;
+    let course = config::graded_course(root)?;
     let is_installed = |name: &&str| std::process::Command::new(name).arg("--version").output().is_ok();
     let preferred = if cfg!(target_os = "macos") { ["lldb", "gdb"] } else { ["gdb", "lldb"] };
     let debugger = match asked.debugger.as_deref() {
@@ -322,7 +322,7 @@ fn debug(root: &Path, asked: Debug) -> Result<u8> {
 }
 
 fn print_parts(root: &Path) -> Result<u8> {
-    let course = Course::load(root)?;
+    let course = config::graded_course(root)?;
     for part in CourseConfig::load(root, &course)?.graded_parts(&course) {
         println!(
             "{:16} {:4} points  {:40} docs/src/{}",

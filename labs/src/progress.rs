@@ -6,13 +6,12 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::config::CourseConfig;
+use crate::config::{self, CourseConfig};
 use crate::grade::{Graded, Status, TestResult, hash_student_sources};
 use crate::manifest::{Course, Part};
 use crate::report::text::{count, say};
 use crate::submission::Note;
 use crate::tasks::{self, Tasks};
-use crate::test_names;
 
 /// The file that stores the last result of each part. It is only a cache: if it cannot be read, the parts
 /// count as not run.
@@ -77,7 +76,7 @@ fn tests_of<'a>(
     graded: &'a Graded,
 ) -> Result<BTreeMap<String, Option<&'a TestResult>>> {
     let dropped = CourseConfig::load(root, course)?.dropped_tests;
-    let names = test_names::of_part(root, part)?.into_iter().map(|name| format!("{}::{name}", part.id));
+    let names = config::test_names(root, part)?.into_iter().map(|name| format!("{}::{name}", part.id));
     let with_result = |name: String| (name.clone(), graded.tests.iter().find(|test| test.info.name == name));
     Ok(names.filter(|name| !dropped.contains(name)).map(with_result).collect())
 }
@@ -181,7 +180,7 @@ pub fn record(root: &Path, course: &Course, parts: &[&Part], graded: &Graded) ->
 /// # Errors
 /// The tree cannot be read.
 pub fn show(root: &Path) -> Result<()> {
-    let course = Course::load(root)?;
+    let course = config::graded_course(root)?;
     let (config, results, sources) =
         (CourseConfig::load(root, &course)?, load(root), hash_student_sources(root, &course)?);
     let (mut points, mut max, mut weighted, mut weights) = (0, 0, 0.0, 0.0);
@@ -245,7 +244,7 @@ mod tests {
 
     /// Returns a run in which each test of task `number` has passed and earned one point.
     fn run_of(part: &Part, number: usize) -> Graded {
-        let mut names = test_names::of_part(root(), part).unwrap();
+        let mut names = config::test_names(root(), part).unwrap();
         names.retain(|name| Tasks::of(part).unwrap().of_test(name) == Some(number));
         let passed = |name| {
             let (name, (about, handout)) = (format!("{}::{name}", part.id), Default::default());

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 pub use super::selection::Effort;
 use super::selection::Selection;
+use crate::added_tests;
 use crate::files::copy_program;
 pub use crate::manifest::suite_manifest;
 
@@ -333,7 +334,12 @@ pub(super) fn run_build(root: &Path, order: &BuildRequest<'_>) -> Result<Build> 
     // Sandboxed builds belong to the grader, which has a lock of its own.
     let _lock =
         starter.is_empty().then(|| lock_profile(&target_folder(copy_of.unwrap_or(root)), profile, order));
-    let (built, lines) = run_cargo(&mut build_command(root, order, profile), cancelled)?;
+    let (mut cargo, added) = (build_command(root, order, profile), order.selection.added_tests(root)?);
+    if !added.is_empty() {
+        added_tests::write_index(root, &order.selection.suite, &added)?;
+        cargo.arg("--features=added");
+    }
+    let (built, lines) = run_cargo(&mut cargo, cancelled)?;
     if built {
         let warning = |line: &CargoMessage| {
             Some(line.message.as_ref()?).filter(|m| m.level == "warning").map(|m| m.message.clone())

@@ -13,9 +13,9 @@ use verdict::{Run, TestKind};
 use super::build::{self, Build, BuildRequest, CompileErrors};
 use super::run::Runner;
 use super::{Options, Selection, program};
+use crate::config;
 use crate::files::copy_program;
 use crate::manifest::{Course, Part};
-use crate::test_names;
 
 const FOLDER: &str = "target/debugger";
 const WORKER: &str = "target/debugger/worker";
@@ -92,7 +92,7 @@ pub fn prepare_debugging(
 fn find_test<'a>(root: &Path, course: &'a Course, name: &str) -> Result<(&'a Part, String)> {
     let mut found = Vec::new();
     for part in &course.parts {
-        let names = test_names::of_part(root, part)?.into_iter();
+        let names = config::test_names(root, part)?.into_iter();
         found.extend(
             names
                 .map(|short| (part, format!("{}::{short}", part.id)))

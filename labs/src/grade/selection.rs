@@ -6,14 +6,18 @@
 //! |---|---|
 //! | `part-<id>` | all tests of one part. It lists `simulations` if the part has a simulation or a search |
 //! | `simulations` | the simulations and searches of all parts, and no unit test |
+//! | `added` | the instructor's [`added_tests`](crate::added_tests), which count as simulations |
 //!
 //! A suite without features is always compiled whole.
 
 use std::path::Path;
 
+use anyhow::Result;
 use verdict::TestKind;
 
-use crate::manifest::{Part, suite_manifest};
+use crate::added_tests::AddedTest;
+use crate::config;
+use crate::manifest::{Course, Part, suite_manifest};
 
 const SIMULATIONS: &str = "simulations";
 
@@ -67,6 +71,22 @@ impl Selection {
         Selection { features, ..Selection::whole(suite) }
     }
 
+    /// Returns the added tests of the tree at `root` that this selection compiles.
+    pub(super) fn added_tests(&self, root: &Path) -> Result<Vec<AddedTest>> {
+        let mut tests = config::added_tests(root)?;
+        tests.retain(|test| test.is_in(root));
+        if tests.is_empty() {
+            return Ok(tests);
+        }
+        let course = Course::load(root)?;
+        let is_selected = |part: &Part| {
+            let selects = |feature: &String| feature == SIMULATIONS || *feature == feature_of_part(part);
+            part.suite == self.suite && self.features.as_ref().is_none_or(|all| all.iter().any(selects))
+        };
+        tests.retain(|test| course.part(&test.part).is_ok_and(is_selected));
+        Ok(tests)
+    }
+
     /// Returns a short text that identifies this selection within its suite, for use in a file name.
     pub fn id(&self) -> String {
         blake3::hash(format!("{:?} {:?}", self.features, self.effort).as_bytes()).to_hex()[..8].to_owned()
@@ -94,7 +114,6 @@ fn suite_features(root: &Path, suite: &str) -> toml::Table {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::Course;
 
     const ALL: [TestKind; 3] = [TestKind::Unit, TestKind::Simulation, TestKind::Search];
 

@@ -7,9 +7,9 @@ use std::path::Path;
 use anyhow::Result;
 
 use super::tree::{Content, Files};
-use crate::config::{CourseConfig, EXTENSION_TESTS};
+use crate::added_tests;
+use crate::config::{self, CourseConfig, EXTENSION_TESTS};
 use crate::manifest::Part;
-use crate::test_names;
 
 /// The generated file of a student tree that has a `#[test]` function for each graded test.
 pub const CARGO_TESTS: &str = "tests/graded/tests/graded.rs";
@@ -29,16 +29,17 @@ pub fn add_cargo_tests(
     let mut text = String::from("//! The graded tests, for `cargo test`. This file is generated.\n");
     for part in parts {
         write!(text, "\nmod {} {{\n    use graded_tests::run;\n", part.target().replace('-', "_"))?;
-        for name in test_names::of_part(root, part)? {
+        for name in config::test_names(root, part)? {
             let full_name = format!("{}::{name}", part.id);
-            if config.dropped_tests.contains(&full_name) {
+            if config.dropped_tests.contains(&full_name) || added_tests::is_hidden(&full_name) {
                 continue;
             }
             text.push_str("\n    #[test]\n");
             if is_open_level && EXTENSION_TESTS.contains(&full_name.as_str()) {
                 text.push_str("    #[ignore = \"optional exercise\"]\n");
             }
-            writeln!(text, "    fn {name}() {{\n        run({:?}, {name:?});\n    }}", part.id)?;
+            let function = name.replace("::", "_");
+            writeln!(text, "    fn {function}() {{\n        run({:?}, {name:?});\n    }}", part.id)?;
         }
         text.push_str("}\n");
     }

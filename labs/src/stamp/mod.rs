@@ -9,11 +9,13 @@
 //! ones instead.
 //!
 //! A harder difficulty [`level`] removes more code. Parts that are handed out solved can be obfuscated
-//! ([`seal`]).
+//! ([`seal`]). A tree that students will get also passes the two guards of `guards`.
 
 mod cargo_tests;
 pub mod edit;
+mod guards;
 pub mod handout;
+mod leaks;
 pub mod level;
 pub mod links;
 mod lints;
@@ -23,19 +25,20 @@ pub mod seal;
 pub mod tree;
 mod workspace;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
-use crate::config::CourseConfig;
+use crate::config::{self, CourseConfig};
 pub use crate::manifest::hole_body;
 use crate::manifest::{Course, Hole, Part};
 use crate::syntax::{Crates, is_rust, submodule_folder};
-use crate::{holes, rules};
+use crate::{added_tests, holes, rules};
 pub use cargo_tests::CARGO_TESTS;
 use edit::Edit;
+pub use leaks::Secrets;
 use level::OpenLevel;
 pub use tree::MARK;
 
@@ -101,6 +104,8 @@ pub struct Stamper {
     /// different editions of that code apart. If `None`, the suffix is made from the difficulty level and the
     /// first course part that students must solve.
     version_suffix: Option<String>,
+    /// The only files of the course that are copied. `None` allows all.
+    tracked: Option<BTreeSet<PathBuf>>,
 }
 
 impl Stamper {
@@ -128,6 +133,7 @@ impl Stamper {
             level: None,
             is_sealed: false,
             version_suffix: None,
+            tracked: None,
         })
     }
 
@@ -197,20 +203,16 @@ impl Stamper {
     /// Returns the files of a student tree, and the number of function bodies that the student must write.
     /// The files do not yet include `labs/handout.zip`, the archive of their original state.
     pub fn files(&self, open: &Open) -> Result<(tree::Files, usize)> {
-        let mut parts = self.open_parts(open)?;
-        // The course omits these parts, but later parts are built on them.
-        let last = self.config.graded_parts(&self.course).map(|part| part.order).max();
-        let is_skipped = |part: &Part| !self.config.is_graded(&self.course, part) && Some(part.order) < last;
-        parts.retain(|part| !is_skipped(part));
+        let parts = self.unsolved_parts(open)?;
         let is_open = |part: &Part| parts.iter().any(|open| open.id == part.id);
         let solved: Vec<&Part> = self.course.parts.iter().filter(|part| !is_open(part)).collect();
         let mut edits = self.edits(&parts)?;
-        for part in solved.iter().filter(|part| self.is_sealed || is_skipped(part)) {
+        for part in solved.iter().filter(|part| self.is_sealed || self.is_skipped(part)) {
             for (file, edit) in self.seals(part)? {
                 edits.entry(file).or_default().push(edit);
             }
         }
-        let mut files = tree::of_course(&self.root, &self.settings.leave_out)?;
+        let mut files = self.course_files()?;
         for (file, edits) in &edits {
             let content = files.get_mut(file).with_context(|| {
                 format!(
@@ -250,6 +252,34 @@ impl Stamper {
         Ok((files, open.iter().map(|part| part.holes.len()).sum()))
     }
 
+    /// Returns the parts that `open` selects, except those that are skipped.
+    fn unsolved_parts(&self, open: &Open) -> Result<Vec<&Part>> {
+        Ok(self.open_parts(open)?.into_iter().filter(|part| !self.is_skipped(part)).collect())
+    }
+
+    /// Returns whether the course omits `part`, although a later part is built on it.
+    fn is_skipped(&self, part: &Part) -> bool {
+        let last = self.config.graded_parts(&self.course).map(|part| part.order).max();
+        !self.config.is_graded(&self.course, part) && Some(part.order) < last
+    }
+
+    /// Reads the files that students get in some form. Of the folder of added tests, those are only the tests that
+    /// `course.toml` lists as visible.
+    fn course_files(&self) -> Result<tree::Files> {
+        let visible = config::added_tests(&self.root)?.into_iter().filter(|test| !test.hidden);
+        let visible = Vec::from_iter(visible.map(|test| test.file()));
+        let mut files = tree::of_course(&self.root, &self.settings.leave_out)?;
+        files.retain(|file, _| !file.starts_with(added_tests::FOLDER) || visible.contains(file));
+        Ok(files)
+    }
+
+    /// Adds the files below the course's `folder` to `files`, as [`tree::overlay`] does.
+    pub fn overlay(&self, folder: &Path, part: &str, files: &mut tree::Files) -> Result<()> {
+        let is_tracked =
+            |file: &Path| self.tracked.as_ref().is_none_or(|all| all.contains(&folder.join(file)));
+        tree::overlay_selected(&self.root.join(folder), part, &is_tracked, files)
+    }
+
     /// Removes from the Markdown pages the passages that apply only to the other level.
     fn select_passages(&self, files: &mut tree::Files) -> Result<()> {
         for (file, content) in
@@ -274,9 +304,9 @@ impl Stamper {
         let label = self.version_suffix.clone().unwrap_or_else(|| format!("from-{first}-{level}{sealed}"));
         tree::relabel(files, &label)?;
         workspace::split_workspace(files, &self.course)?;
-        tree::overlay(&self.root.join("labs/overlay"), first, files)?;
+        self.overlay(Path::new("labs/overlay"), first, files)?;
         if self.level.is_some() {
-            tree::overlay(&self.root.join(level::OVERLAY), first, files)?;
+            self.overlay(Path::new(level::OVERLAY), first, files)?;
         }
         let ids: Vec<_> = parts.iter().map(|part| format!("{:?}", part.id)).collect();
         let mark = format!(

@@ -64,7 +64,7 @@ impl Content {
 /// folders with a trailing slash.
 pub fn names(root: &Path, leave_out: &[String]) -> Result<Vec<PathBuf>> {
     let names = if root.join(".git").exists() {
-        git_tracked_files(root)?
+        list_with_git(root, &["--cached", "--others", "--exclude-standard"])?
     } else {
         let mut names = Vec::new();
         walk(root, Path::new(""), &mut names)?;
@@ -85,9 +85,11 @@ pub fn names(root: &Path, leave_out: &[String]) -> Result<Vec<PathBuf>> {
     Ok(kept)
 }
 
-fn git_tracked_files(root: &Path) -> Result<Vec<PathBuf>> {
+/// Returns the files below `root` that `git ls-files` lists with `options`.
+pub(super) fn list_with_git(root: &Path, options: &[&str]) -> Result<Vec<PathBuf>> {
     let output = Command::new("git")
-        .args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"])
+        .args(["ls-files", "-z"])
+        .args(options)
         .current_dir(root)
         .output()
         .context("cannot run git, which is needed to list the repository's files")?;
@@ -156,13 +158,18 @@ pub fn files(root: &Path, leave_out: &[String]) -> Result<Files> {
 /// Unknown files and folders directly in `root` are skipped. An instructor may keep submissions, grades or a
 /// secret grading key there, and these must not reach students.
 pub fn of_course(root: &Path, leave_out: &[String]) -> Result<Files> {
+    read(root, names_of_course(root, leave_out)?)
+}
+
+/// Lists the files that [`of_course`] reads.
+pub(super) fn names_of_course(root: &Path, leave_out: &[String]) -> Result<Vec<PathBuf>> {
     let crates = Crates::find(root)?;
     let is_own = |top: &OsStr| {
         TOP.iter().any(|known| top == *known) || crates.folders().any(|folder| folder.starts_with(top))
     };
     let mut names = names(root, leave_out)?;
     names.retain(|name| name.iter().next().is_some_and(is_own));
-    read(root, names)
+    Ok(names)
 }
 
 fn read(root: &Path, names: Vec<PathBuf>) -> Result<Files> {
@@ -178,11 +185,21 @@ fn read(root: &Path, names: Vec<PathBuf>) -> Result<Files> {
 /// Reads the files below `folder` and adds them to `files`. The placeholder `{{part}}` in their text is
 /// replaced with `part`, the id of a course part.
 pub fn overlay(folder: &Path, part: &str, files: &mut Files) -> Result<()> {
+    overlay_selected(folder, part, &|_| true, files)
+}
+
+/// Does what [`overlay`] does, for the files whose paths below `folder` are selected.
+pub(super) fn overlay_selected(
+    folder: &Path,
+    part: &str,
+    is_selected: &dyn Fn(&Path) -> bool,
+    files: &mut Files,
+) -> Result<()> {
     let mut names = Vec::new();
     if folder.is_dir() {
         walk(folder, Path::new(""), &mut names)?;
     }
-    for name in names.into_iter().filter(|name| !is_editor_file(name)) {
+    for name in names.into_iter().filter(|name| !is_editor_file(name) && is_selected(name)) {
         let text = read_text(folder.join(&name))?;
         files.insert(name, Content::new(text.replace("{{part}}", part)));
     }

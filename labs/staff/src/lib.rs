@@ -209,7 +209,7 @@ pub fn run(root: &Path, command: Staff) -> Result<u8> {
                 "cannot write the student tree over the reference solution that it is generated from. \
                  Choose another folder"
             );
-            let holes = stamper.stamp(&open, &out, again)?;
+            let holes = stamper.for_students()?.hand_out(&open, &out, again)?;
             println!("{}: {holes} functions are yours to write", out.display());
             Ok(0)
         }

@@ -11,6 +11,8 @@
 //!          └── disk, files   simulated storage that separates synced from unsynced writes
 //! ```
 
+#[cfg(feature = "scripted")]
+pub mod added;
 #[cfg(feature = "simulations")]
 pub mod check;
 #[cfg(feature = "simulations")]

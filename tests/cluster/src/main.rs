@@ -3,6 +3,9 @@
 
 use std::process::ExitCode;
 
+#[cfg(feature = "added")]
+include!("../../../target/added-tests/cluster.rs");
+
 fn main() -> ExitCode {
     #[cfg(feature = "simulations")]
     let bench = cluster_tests::sim::scenarios::profile::bench;
@@ -11,5 +14,8 @@ fn main() -> ExitCode {
     // The store's errors advise an administrator to replace it. In a test, the student's code is the cause.
     let cause = "unless the test has damaged the disk, an earlier write was wrong, missing or not synced";
     harness::rewording::replace(kv::engine::AFTER_DAMAGE, cause);
-    harness::worker::main(&cluster_tests::suite::SUITES, bench)
+    let suites = &cluster_tests::suite::SUITES;
+    #[cfg(feature = "added")]
+    let suites = raft_tests::added::extend(suites, ADDED);
+    harness::worker::main(suites, bench)
 }

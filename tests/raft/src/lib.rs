@@ -37,6 +37,8 @@
 //! | reads | thesis §6.4 | R41 | `check::invariant::read` |
 //! | progress | §5.2, §5.3 | L1 to L5 | `sim` |
 
+#[cfg(feature = "scripted")]
+pub mod added;
 pub mod check;
 mod compat;
 pub mod core;

@@ -2,6 +2,12 @@
 
 use std::process::ExitCode;
 
+#[cfg(feature = "added")]
+include!("../../../target/added-tests/raft.rs");
+
 fn main() -> ExitCode {
-    harness::worker::main(&raft_tests::suite::SUITES, raft_tests::sim::bench)
+    let suites = &raft_tests::suite::SUITES;
+    #[cfg(feature = "added")]
+    let suites = raft_tests::added::extend(suites, ADDED);
+    harness::worker::main(suites, raft_tests::sim::bench)
 }

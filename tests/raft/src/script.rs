@@ -13,6 +13,8 @@ use proto::eraftpb::{Message, MessageType};
 const TIMEOUT_MS: u64 = 10_000;
 /// The virtual time after which a request without effect is first repeated, in milliseconds. It then doubles.
 const RETRY_MS: u64 = 100;
+/// The maximum number of nodes at the start of a test.
+const NODES_MAX: u64 = 9;
 
 /// The rule that a script violates if it panics.
 const EXPECTATION: Rule = Rule {
@@ -210,6 +212,13 @@ pub trait Control: Backend {
         self.note_step("wait for a condition");
         self.wait_for("the condition", |this| condition(this).then_some(()));
     }
+}
+
+/// Returns `nodes`, and fails the test if a simulation cannot start with that many.
+#[track_caller]
+pub fn checked_size(nodes: u64) -> u64 {
+    assert!((1..=NODES_MAX).contains(&nodes), "cannot simulate {nodes} nodes: use 1 to {NODES_MAX}");
+    nodes
 }
 
 /// Calls into the code under test. If it violates a rule or panics, unwinds the script with that failure.

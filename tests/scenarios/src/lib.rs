@@ -9,6 +9,7 @@ mod runner;
 use cluster_tests::sim::scripted as stores;
 use harness::plan::calm_knobs;
 use raft_tests::core::CoreApi;
+use raft_tests::script::checked_size;
 use raft_tests::sim::scripted as peers;
 
 pub use cluster_tests::sim::scripted::{Cluster, Request, Response};
@@ -16,9 +17,6 @@ pub use proto::eraftpb::MessageType;
 pub use raft::Role;
 pub use raft_tests::script::{Control, Packet};
 pub use raft_tests::sim::scripted::{Group, Proposal};
-
-/// The maximum number of nodes at the start of a test.
-const NODES_MAX: u64 = 9;
 
 /// Runs `test` on a group of `size` peers that call `Raft` directly. Needs part 2aa, and 2ab for proposals.
 #[track_caller]
@@ -47,10 +45,4 @@ pub fn cluster(size: u64, test: impl Fn(&mut Cluster<'_>) + Sync) {
 pub fn cluster_with_spares(size: u64, spares: u64, test: impl Fn(&mut Cluster<'_>) + Sync) {
     let knobs = stores::knobs(checked_size(size.saturating_add(spares)), checked_size(size));
     runner::run(knobs, &|plan, record| stores::play(plan, record, &test));
-}
-
-#[track_caller]
-fn checked_size(nodes: u64) -> u64 {
-    assert!((1..=NODES_MAX).contains(&nodes), "cannot simulate {nodes} nodes: use 1 to {NODES_MAX}");
-    nodes
 }

@@ -12,6 +12,7 @@ use anyhow::{Context, Result};
 use verdict::{Failure, Job, Plan, Run, TestKind};
 
 use super::{Runner, Verdict, file_stem};
+use crate::added_tests;
 use crate::grade::{Size, Status, TestResult, Watch};
 use crate::parallel::{self, lock};
 
@@ -22,7 +23,8 @@ impl Runner<'_> {
     pub fn show(&self, results: &mut [TestResult], watch: &dyn Watch) -> Result<()> {
         for result in results.iter_mut().filter(|result| !result.saved && !self.options.is_one_run()) {
             let Some(plan) = plan_of(result).cloned() else { continue };
-            result.found = Some(Size::of(&plan));
+            // The steps of an added test are in its code, so its plan has nothing to shrink.
+            result.found = (!added_tests::is_added(&result.info.name)).then(|| Size::of(&plan));
             self.save_plan(result, &plan)?;
         }
         if self.options.shrink_events > 0 {

@@ -1,0 +1,117 @@
+//! The two guards of everything that is written for students: it has no file that git does not track, and no file
+//! that holds a solution or a hidden test.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, ensure};
+
+use super::leaks::{self, Secrets};
+use super::tree::{self, Files};
+use super::{Open, Stamper, handout};
+use crate::manifest::Part;
+use crate::report::text::{say, tame};
+use crate::syntax::Place;
+use crate::{added_tests, config};
+
+impl Stamper {
+    /// Prepares to generate trees that students will get. Checks the tests that `course.toml` names, and leaves out
+    /// the files that git does not track. Prints the names of those files.
+    ///
+    /// # Errors
+    /// A dropped or added test does not exist, or students would lack a visible test.
+    pub fn for_students(mut self) -> Result<Stamper> {
+        self.config.check_dropped_tests(&self.root, &self.course)?;
+        self.tracked = tracked_files(&self.root)?;
+        let (tests, mut files) = (config::added_tests(&self.root)?, tree::names_of_course(&self.root, &[])?);
+        let is_untracked = |file: &Path| self.tracked.as_ref().is_some_and(|all| !all.contains(file));
+        for test in &tests {
+            test.description(&self.root)?;
+            let file = test.file();
+            ensure!(
+                test.hidden || !is_untracked(&file),
+                "git does not track the visible test {0}: run `git add {0}`",
+                file.display()
+            );
+            files.retain(|other| *other != file);
+        }
+        for file in files {
+            let why = if file.starts_with(added_tests::FOLDER) {
+                "course.toml does not list it as a test"
+            } else if is_untracked(&file) {
+                "git does not track it"
+            } else {
+                continue;
+            };
+            say(format!("Left out {}, because {why}.", tame(&file.display().to_string())));
+            self.settings.leave_out.push(file.display().to_string());
+        }
+        Ok(self)
+    }
+
+    /// Does what [`Stamper::stamp`] does, unless a file of the tree holds one of its [`Stamper::secrets`].
+    ///
+    /// # Errors
+    /// A file holds a secret, or the tree cannot be generated or written.
+    pub fn hand_out(&self, open: &Open, out: &Path, again: bool) -> Result<usize> {
+        let (files, holes) = self.files(open)?;
+        self.secrets(open, &files)?.check(Path::new(""), &files)?;
+        tree::write(&handout::add_to(files)?, out, again)?;
+        Ok(holes)
+    }
+
+    /// Returns the code that the students of the tree `files` must not get: the hidden tests, and the solutions of
+    /// the parts that `open` leaves unsolved or that are obfuscated.
+    ///
+    /// # Errors
+    /// A file of the course cannot be read.
+    pub fn secrets(&self, open: &Open, files: &Files) -> Result<Secrets> {
+        let (unsolved, mut secrets) = (self.unsolved_parts(open)?, Secrets::default());
+        let is_secret = |part: &&Part| {
+            self.is_sealed || self.is_skipped(part) || unsolved.iter().any(|open| open.id == part.id)
+        };
+        let given_in = |file: &Path| -> HashSet<u64> {
+            files.get(file).into_iter().flat_map(|given| leaks::trigrams(&given.bytes)).collect()
+        };
+        // The withheld code of each file, and the trigrams of its given code.
+        let mut withheld = BTreeMap::<PathBuf, (String, HashSet<u64>)>::new();
+        for part in self.course.parts.iter().filter(is_secret) {
+            for path in
+                part.holes.iter().map(|hole| &hole.path).chain(part.drops.iter().map(|gone| &gone.path))
+            {
+                let Place { file, body: Some(body), .. } = self.crates.locate(path)? else { continue };
+                let solution = &self.read(&file)?[body];
+                let (code, given) =
+                    withheld.entry(file).or_insert_with_key(|file| (String::new(), given_in(file)));
+                secrets.add_solution(path, solution, given);
+                code.push_str(solution);
+            }
+        }
+        // The open level and a dropped module also withhold code that no part lists.
+        for (file, text) in
+            self.sources()?.into_iter().filter(|(file, _)| self.level.is_some() || !files.contains_key(file))
+        {
+            let code = text.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+            withheld.insert(file.clone(), (code.to_owned(), given_in(&file)));
+        }
+        withheld.iter().for_each(|(file, (code, given))| secrets.add_withheld_code(file, code, given));
+        for test in config::added_tests(&self.root)?.iter().filter(|test| test.hidden) {
+            secrets.add_hidden_test(&test.file(), &self.read(&test.file())?);
+        }
+        Ok(secrets)
+    }
+}
+
+/// Returns the files below `root` that git tracks, or `None` if no repository has the course.
+fn tracked_files(root: &Path) -> Result<Option<BTreeSet<PathBuf>>> {
+    let (listed, is_repository) = (tree::list_with_git(root, &["--cached"]), root.join(".git").exists());
+    // The course may also be a folder of a larger repository.
+    let tracked = BTreeSet::from_iter(if is_repository { listed? } else { listed.unwrap_or_default() });
+    let has_course = tracked.contains(Path::new("Cargo.toml"));
+    ensure!(
+        has_course || !is_repository,
+        "the repository {} does not track the course: add its files with `git add`, and commit them",
+        root.display()
+    );
+    Ok(has_course.then_some(tracked))
+}
