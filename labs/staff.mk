@@ -1,6 +1,6 @@
 # Targets for instructors and maintainers. Student trees do not have this file.
 
-.PHONY: help-staff ci test-full grader-tests init-course publish gradebook grade grade-all audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-requests bench-kv bench-txn limits faults proof kill9 failover placement compat
+.PHONY: help-staff ci test-full grader-tests init-course publish collect gradebook grade grade-all audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-requests bench-kv bench-txn limits faults proof kill9 failover placement compat
 
 help-staff:
 	@echo ''
@@ -10,9 +10,13 @@ help-staff:
 	@echo '                            that grade it on GitHub, GitLab, Gradescope and'
 	@echo '                            Docker; LEVEL=open FLAGS=--no-book'
 	@echo '  make publish OUT=dir      commits and pushes the corrected course; PART=2ab'
-	@echo '                            also changes the part that the platforms grade'
+	@echo '                            also changes the part that the platforms grade;'
+	@echo '                            FLAGS=--dry-run only checks the release'
 	@echo '  make grade PART=2b SUBMISSION=file.zip JSON=result.json'
 	@echo '                            grades one submission with our tests'
+	@echo '  make collect ROSTER=roster.csv SUBMISSIONS=repos'
+	@echo '                            fetches the git repositories of a class;'
+	@echo '                            REPOSITORY=address-with-{login}'
 	@echo '  make grade-all PART=2b SUBMISSIONS=folder OUT=grades ROSTER=roster.csv'
 	@echo '                            grades a folder or a bulk download, and writes the'
 	@echo '                            class page, the gradebook and feedback; resumable;'
@@ -78,6 +82,10 @@ grade:
 grade-all:
 	@$(GRADER) grade-all $(call need,PART,make grade-all needs PART=2b) $(CLASS_FLAGS) $(ROSTER_FLAG) $(GRADER_FLAGS) \
 		$(if $(COMPARE),--compare="$$COMPARE")
+
+collect:
+	@$(GRADER) collect --roster=$(call need,ROSTER,make collect needs ROSTER=roster.csv) \
+		--into=$(call need,SUBMISSIONS,make collect needs SUBMISSIONS=folder) $(if $(REPOSITORY),--repository="$$REPOSITORY")
 
 gradebook:
 	@$(GRADER) gradebook --out="$${OUT:-grades}" $(ROSTER_FLAG) $(COURSE_FLAG) $(if $(PART),--part="$$PART")

@@ -9,7 +9,7 @@ use labs::report::text::say;
 use labs::stamp::tree::{self, Files};
 
 /// The folder of the built book in a student tree.
-const FOLDER: &str = "book";
+pub const FOLDER: &str = "book";
 
 /// Adds the built book to the student tree `files`, which comes from the course at `root`. If the book cannot
 /// be built, prints the cause and leaves it out, because a correction to the code must still reach the

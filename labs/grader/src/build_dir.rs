@@ -71,6 +71,11 @@ impl BuildDir {
         })
     }
 
+    /// Returns the folder of the course.
+    pub(crate) fn root(&self) -> &Path {
+        &self.root
+    }
+
     /// Returns the content hashes of a submission, covering its code for all parts of the course.
     ///
     /// # Errors
@@ -243,7 +248,8 @@ impl BuildDir {
         ensure!(
             is_done(&built),
             "the course does not compile in the sandbox even without a submission: read cargo's errors \
-             above, and check whether the disk is full"
+             above. If they say \"Permission denied\", your cargo configuration names a program or a folder that \
+             the compiler may not read: docs/src/sandbox.md lists what it may"
         );
         Ok(())
     }
@@ -319,7 +325,7 @@ fn lock(folder: &Path) -> Result<File> {
 }
 
 /// Returns a hash of the course tree `files`. It leaves out the book and other Markdown files, the file that
-/// names the release, and `course.toml`. A new chapter or a changed weight therefore does not cause all
+/// names the release, and all of `course.toml` but its added tests. A new chapter or a changed weight therefore does not cause all
 /// submissions to be graded again.
 pub(crate) fn hash_course_files(files: &Files) -> String {
     let is_text = |file: &Path| {
@@ -328,6 +334,11 @@ pub(crate) fn hash_course_files(files: &Files) -> String {
             || [MARK, labs::config::FILE].map(Path::new).contains(&file)
     };
     let mut hasher = blake3::Hasher::new();
+    let config = files.get(Path::new(labs::config::FILE));
+    let config = config.and_then(|config| toml::from_slice::<toml::Table>(&config.bytes).ok());
+    if let Some(tests) = config.as_ref().and_then(|config| config.get("test")) {
+        hasher.update(tests.to_string().as_bytes());
+    }
     for (file, content) in files.iter().filter(|(file, _)| !is_text(file)) {
         for part in [file.as_os_str().as_encoded_bytes(), &content.bytes] {
             hasher.update(&(part.len() as u64).to_le_bytes()).update(part);

@@ -3,34 +3,59 @@
 //! ```text
 //!   students/         the student tree, with the built book and the files for GitHub and GitLab
 //!   grader/           the tree that grades on a server: the course without its solutions, and this program
-//!   gradescope.zip    the same tree for Gradescope
+//!   gradescope.zip    the same tree for Gradescope, with the hidden tests
 //!   course.key        the instructor's secret for `--key`
 //! ```
 //!
 //! The files for each platform come from `labs/grader/platforms`.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use labs::config::CourseConfig;
 use labs::manifest::Course;
 use labs::report::text::say;
 use labs::stamp::tree::{self, Content, Files};
-use labs::stamp::{Level, MARK, Open};
+use labs::stamp::{Level, MARK, Open, Secrets};
 use labs::submission::handout::{self, Mark};
 
-use crate::book;
 use crate::key::Key;
 use crate::prepare::{self, OPEN_LEVEL_FILE};
 use crate::publish::Repository;
+use crate::{book, preflight};
 
 const PLATFORMS: &str = "labs/grader/platforms";
+/// The unsolved trees of the first two releases.
+const FROZEN_TREES: [&str; 2] = ["labs/grader/releases/03cb27d.zip", "labs/grader/releases/50af263.zip"];
+
+/// A function that receives the course's root and the student tree, and adds files to the tree.
+type Finish = fn(&Path, &mut Files);
+
+/// The trees that are about to be handed out.
+struct Release {
+    students: Files,
+    /// The tree that grades on a server, unless the release is only a student tree.
+    grader: Option<Files>,
+    secrets: Secrets,
+}
+
+impl Release {
+    /// Returns the files of each tree, with its folder if the release is written to `out`. The grader comes first,
+    /// because it accepts older student trees but not newer ones.
+    fn trees(&self, out: &Path) -> Vec<(PathBuf, &Files)> {
+        match &self.grader {
+            Some(grader) => vec![(out.join("grader"), grader), (out.join("students"), &self.students)],
+            None => vec![(out.to_owned(), &self.students)],
+        }
+    }
+}
 
 /// Creates the instructor's course folder `out` from the course at `root`. The autograders in it are set to
 /// grade `part`. `level` is the difficulty level, which determines how much code students are given.
 ///
 /// # Errors
-/// The tree has no solutions, the part does not exist, or the folder is not empty.
+/// The tree has no solutions, the part or a test does not exist, a file for students holds a solution, or the
+/// folder is not empty.
 pub fn init(root: &Path, part: &str, level: Level, out: &Path) -> Result<()> {
     create(root, part, level, out, |_, _| {})
 }
@@ -43,13 +68,13 @@ pub fn init_with_book(root: &Path, part: &str, level: Level, out: &Path) -> Resu
     create(root, part, level, out, book::add_book_to)
 }
 
-/// `finish` receives `root` and the student tree before it is written.
-fn create(root: &Path, part: &str, level: Level, out: &Path, finish: fn(&Path, &mut Files)) -> Result<()> {
-    let (mut students, grader) = student_and_grader_trees(root, part, level)?;
-    finish(root, &mut students);
-    tree::write(&students, &out.join("students"), false)?;
-    tree::write(&grader, &out.join("grader"), false)?;
-    pack_for_gradescope(out)?;
+fn create(root: &Path, part: &str, level: Level, out: &Path, finish: Finish) -> Result<()> {
+    let mut release = student_and_grader_trees(root, part, level)?;
+    finish(root, &mut release.students);
+    for (folder, files) in release.trees(out).into_iter().rev() {
+        tree::write(files, &folder, false)?;
+    }
+    pack_for_gradescope(root, out)?;
     Key::make(&out.join("course.key"))?;
     let guide = root.join("docs/src/grading.md");
     say(format!("{} is ready. {} describes the next steps.", out.display(), guide.display()));
@@ -60,8 +85,8 @@ fn create(root: &Path, part: &str, level: Level, out: &Path, finish: fn(&Path, &
 /// one student tree. If `part` is given, the autograders grade that part from now on.
 ///
 /// # Errors
-/// `out` is neither a course folder nor a student tree, one of its repositories has uncommitted changes, or
-/// git fails.
+/// `out` is neither a course folder nor a student tree, one of its repositories has uncommitted changes, students
+/// would get a solution, or the course cannot be graded. Nothing is changed in these cases. Or git fails.
 pub fn publish(root: &Path, part: Option<&str>, out: &Path) -> Result<()> {
     update(root, part, out, |_, _| {})
 }
@@ -75,8 +100,47 @@ pub fn publish_with_book(root: &Path, part: Option<&str>, out: &Path) -> Result<
     update(root, part, out, book::add_book_to)
 }
 
-/// `finish` receives `root` and the student tree before it is committed.
-fn update(root: &Path, part: Option<&str>, out: &Path, finish: fn(&Path, &mut Files)) -> Result<()> {
+/// Makes the checks of [`publish`], and changes nothing. Also searches the commits that are already pushed.
+///
+/// # Errors
+/// [`publish`] would refuse the release, or students already have a solution.
+pub fn check_release(root: &Path, part: Option<&str>, out: &Path) -> Result<()> {
+    let (mut release, _) = prepare_release(root, part, out)?;
+    for folder in Vec::from_iter(release.trees(out).into_iter().map(|(folder, _)| folder)) {
+        Repository::at(&folder).check_pushed_commits(&mut release.secrets)?;
+    }
+    preflight::check(root, &release.students)?;
+    say("The release can be published. Nothing was changed.");
+    Ok(())
+}
+
+fn update(root: &Path, part: Option<&str>, out: &Path, finish: Finish) -> Result<()> {
+    let (mut release, mark) = prepare_release(root, part, out)?;
+    if release.trees(out).iter().any(|(folder, files)| Repository::at(folder).would_send(files)) {
+        preflight::check(root, &release.students)?;
+    }
+    finish(root, &mut release.students);
+    for (folder, files) in release.trees(out) {
+        Repository::open(&folder)?.publish(files)?;
+        if folder == out.join("grader") {
+            pack_for_gradescope(root, out)?;
+        }
+    }
+    if release.grader.is_none() {
+        return Ok(());
+    }
+    say("Students get the new release with `make update`. On Gradescope, upload gradescope.zip again.");
+    if mark.format == 0 {
+        say("The trees that you handed out have no `make update` yet. To get it, each student runs this \
+             once, with the address of the course's repository as URL:\n  git fetch URL && git show \
+             FETCH_HEAD:labs/update | sh -s URL");
+    }
+    Ok(())
+}
+
+/// Generates the next release for `out`, checks that it can be committed there without a secret, and lists the
+/// files that students will gain and lose. Also returns the mark of the present student tree.
+fn prepare_release(root: &Path, part: Option<&str>, out: &Path) -> Result<(Release, Mark)> {
     ensure!(
         prepare::has_solutions(root),
         "{} is not the course's own tree: use the instructor's copy, which has the solutions",
@@ -99,34 +163,24 @@ fn update(root: &Path, part: Option<&str>, out: &Path, finish: fn(&Path, &mut Fi
         out.display()
     );
     let level = if mark.is_open_level() { Level::Open } else { Level::Guided };
-    if !is_course_folder {
-        let (repository, mut files) =
-            (Repository::open(out)?, regenerate_student_tree(root, level, &mark, out)?);
-        finish(root, &mut files);
-        return repository.publish(&files);
+    let mut release = if is_course_folder {
+        let part = part.map_or_else(|| graded_part(&grader), |part| Ok(part.to_owned()))?;
+        student_and_grader_trees(root, &part, level)?
+    } else {
+        regenerate_student_tree(root, level, &mark, out)?
+    };
+    for folder in Vec::from_iter(release.trees(out).into_iter().map(|(folder, _)| folder)) {
+        Repository::at(&folder).check_before_release(&mut release.secrets)?;
     }
-    let part = part.map_or_else(|| graded_part(&grader), |part| Ok(part.to_owned()))?;
-    let mut files = student_and_grader_trees(root, &part, level)?;
-    let repositories = (Repository::open(&students)?, Repository::open(&grader)?);
-    finish(root, &mut files.0);
-    // Publish the grader's tree first, because a grader accepts older student trees but not newer ones.
-    repositories.1.publish(&files.1)?;
-    pack_for_gradescope(out)?;
-    repositories.0.publish(&files.0)?;
-    say("Students get the new release with `make update`. On Gradescope, upload gradescope.zip again.");
-    if mark.format == 0 {
-        say("The trees that you handed out have no `make update` yet. To get it, each student runs this \
-             once, with the address of the course's repository as URL:\n  git fetch URL && git show \
-             FETCH_HEAD:labs/update | sh -s URL");
-    }
-    Ok(())
+    Repository::at(if is_course_folder { &students } else { out }).list_changes(&release.students)?;
+    Ok((release, mark))
 }
 
-/// Generates an up-to-date version of the student tree in `folder`, and returns its files. It uses the
+/// Generates an up-to-date version of the student tree in `folder`. It uses the
 /// current course at `root`, with the options that `make lab` originally used: the difficulty level, the
 /// parts whose solutions are included, and whether those solutions are obfuscated.
-fn regenerate_student_tree(root: &Path, level: Level, mark: &Mark, folder: &Path) -> Result<Files> {
-    let stamper = level.stamper(root)?;
+fn regenerate_student_tree(root: &Path, level: Level, mark: &Mark, folder: &Path) -> Result<Release> {
+    let stamper = level.stamper(root)?.for_students()?;
     // A `labs/stamped.toml` without a format version does not record whether solved parts are obfuscated.
     let has_seals = || anyhow::Ok(!labs::stamp::seal::parts(folder, stamper.course())?.is_empty());
     let is_sealed = mark.sealed || mark.format == 0 && has_seals()?;
@@ -134,32 +188,49 @@ fn regenerate_student_tree(root: &Path, level: Level, mark: &Mark, folder: &Path
     let old = Course::load(folder)?;
     let solved = old.parts.iter().map(|part| part.id.clone()).filter(|id| !mark.open.contains(id)).collect();
     let stamper = if is_sealed { stamper.sealed() } else { stamper };
-    handout::add_to(stamper.files(&Open::AllBut(solved))?.0)
+    let open = Open::AllBut(solved);
+    let files = stamper.files(&open)?.0;
+    let mut secrets = stamper.secrets(&open, &files)?;
+    secrets.check(Path::new(""), &files)?;
+    Ok(Release { students: handout::add_to(files)?, grader: None, secrets })
 }
 
-/// Returns the files of two copies of the course: the one that students receive, and the one that grades
+/// Generates two copies of the course: the one that students receive, and the one that grades
 /// submissions on a server.
-fn student_and_grader_trees(root: &Path, part: &str, level: Level) -> Result<(Files, Files)> {
+fn student_and_grader_trees(root: &Path, part: &str, level: Level) -> Result<Release> {
     ensure!(
         root.join(PLATFORMS).is_dir(),
         "{} is not the course's own tree: use the instructor's copy, which has labs/grader/platforms",
         root.display()
     );
-    let (stamper, all) = (level.stamper(root)?, Open::AllBut(Vec::new()));
+    let (stamper, all) = (level.stamper(root)?.for_students()?, Open::AllBut(Vec::new()));
     CourseConfig::load(root, stamper.course())?.target(stamper.course(), part)?;
-    let mut students = handout::add_to(stamper.files(&all)?.0)?;
-    let staff_only = ["labs/grader/examples/", "labs/grader/platforms/", "labs/grader/tests/"];
-    let mut grader = stamper.with("labs/grader/", &staff_only).files(&all)?.0;
-    if level == Level::Guided {
-        // The reverse would publish the helpers that the open level leaves out.
-        let open_level = prepare::unsolved(root, Level::Open)?;
-        grader.insert(OPEN_LEVEL_FILE.into(), Content::new(handout::pack(&open_level)?));
+    let mut students = stamper.files(&all)?.0;
+    let mut secrets = stamper.secrets(&all, &students)?;
+    // The grader contains these guided trees, whose helpers the open level withholds.
+    for file in FROZEN_TREES.iter().filter(|_| level == Level::Open) {
+        secrets.allow(&std::fs::read(root.join(file)).unwrap_or_default());
     }
+    // This comes before the handout is added, so that an error names only the course's own files.
+    secrets.check(Path::new(""), &students)?;
+    students = handout::add_to(students)?;
+    let staff_only = ["labs/grader/examples/", "labs/grader/platforms/", "labs/grader/tests/"];
+    let stamper = stamper.with("labs/grader/", &staff_only);
+    let mut grader = stamper.files(&all)?.0;
     for (folder, files) in [("students", &mut students), ("grader", &mut grader)] {
-        tree::overlay(&root.join(PLATFORMS).join(folder), part, files)?;
+        stamper.overlay(&Path::new(PLATFORMS).join(folder), part, files)?;
         files.values_mut().for_each(|content| content.executable |= content.bytes.starts_with(b"#!/"));
     }
-    Ok((students, grader))
+    if level == Level::Guided {
+        // The reverse would publish the helpers that the open level leaves out.
+        let mut open_level = prepare::unsolved(root, Level::Open)?;
+        // That tree is cached for grading, and may have files that git does not track.
+        open_level.retain(|file, _| students.contains_key(file) || !root.join(file).exists());
+        grader.insert(OPEN_LEVEL_FILE.into(), Content::new(handout::pack(&open_level)?));
+    }
+    secrets.check(Path::new(""), &grader)?;
+    secrets.check(Path::new(""), &students)?;
+    Ok(Release { students, grader: Some(grader), secrets })
 }
 
 /// Returns the part that the autograders in the instructor's course folder are currently set to grade.
@@ -169,8 +240,10 @@ fn graded_part(grader: &Path) -> Result<String> {
     Ok(part.context("cannot determine which part to grade: name it, as in PART=2aa")?.to_owned())
 }
 
-fn pack_for_gradescope(out: &Path) -> Result<()> {
-    let (archive, files) = (out.join("gradescope.zip"), tree::files(&out.join("grader"), &[])?);
+/// Packs the grader's tree in `out`, with the hidden tests of the course at `root`.
+fn pack_for_gradescope(root: &Path, out: &Path) -> Result<()> {
+    let (archive, mut files) = (out.join("gradescope.zip"), tree::files(&out.join("grader"), &[])?);
+    files.extend(prepare::added_test_files(root)?);
     std::fs::write(&archive, handout::zip(&files)?)
         .with_context(|| format!("cannot write {}", archive.display()))
 }

@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use labs::report::text::{count, say};
 use labs::submission::scan::check_text;
 
-use crate::class::{self, scores::Scores};
+use crate::class::{self, ledger::Ledger, scores::Scores};
+use crate::collection::Collection;
 #[doc(hidden)]
 pub use crate::download::by_name as names;
 use crate::download::{Download, Submission};
@@ -53,43 +55,102 @@ pub fn grade_and_compare(
     others: &[PathBuf],
     out: &Path,
 ) -> Result<u8> {
-    let target = grader.blank()?.target;
-    let mut prints = Fingerprints::open(out, &target)?;
-    for other in others {
-        let found =
-            other_class_fingerprints(grader, other, &target).context("in the class to compare with")?;
-        prints
-            .others
-            .extend(found.into_iter().map(|(name, prints)| (format!("{}: {name}", other.display()), prints)));
-    }
-    download.skipped.iter().for_each(|(name, why)| say(format!("skipped {}: {why}", plain(name))));
-    let (progress, mut failed) = (Progress::new(download.with_code().count()), 0);
-    let (book, mut ledger) = class::record_run(out, &target, download, roster, |book, submission, path| {
-        progress.begin(&submission.name);
-        let outcome = grade(grader, book, submission, path, &progress).map_err(|error| format!("{error:#}"));
-        match &outcome {
-            Ok(None) => progress.end("already graded", false),
-            Ok(Some(points)) => progress.end(points, true),
-            Err(error) => progress.end(&format!("not graded: {}", plain(error)), false),
+    let mut run = Run::new(grader, others, out)?;
+    run.grade(download, roster)?;
+    run.finish()
+}
+
+/// Does what [`grade_and_compare`] does, for the commits of `collection` that the deadlines in `out` select.
+///
+/// # Errors
+/// Those of [`grade_and_compare`], or one of the instructor's files in `out` is invalid.
+pub fn grade_collection(
+    grader: &mut Grader,
+    collection: &Collection,
+    mut roster: Option<Roster>,
+    others: &[PathBuf],
+    out: &Path,
+) -> Result<u8> {
+    let (course, config) = (grader.course.clone(), grader.config.clone());
+    let mut run = Run::new(grader, others, out)?;
+    let target = run.target.clone();
+    collection
+        .grade_in_rounds(out, &target, (&course, &config), |commits| run.grade(commits, roster.take()))?;
+    run.finish()
+}
+
+/// One run of `grade-all`, which grades one or more downloads.
+struct Run<'a> {
+    grader: &'a mut Grader,
+    out: &'a Path,
+    target: String,
+    prints: Fingerprints,
+    started_at: Instant,
+    graded_count: usize,
+    failed_count: usize,
+}
+
+impl<'a> Run<'a> {
+    fn new(grader: &'a mut Grader, others: &[PathBuf], out: &'a Path) -> Result<Run<'a>> {
+        ensure!(
+            grader.absent_points() == 0,
+            "this copy of the course lacks the hidden tests: grade the class with the course's own tree"
+        );
+        let target = grader.blank()?.target;
+        let mut prints = Fingerprints::open(out, &target)?;
+        for other in others {
+            let found =
+                other_class_fingerprints(grader, other, &target).context("in the class to compare with")?;
+            let found =
+                found.into_iter().map(|(name, prints)| (format!("{}: {name}", other.display()), prints));
+            prints.others.extend(found);
         }
-        failed += usize::from(outcome.is_err());
-        let is_accepted =
-            book.grade_for(&submission.name, &target).is_some_and(|grade| grade.status != Standing::Refused);
-        let own = (outcome.is_ok() && is_accepted).then(|| fingerprints_of(grader, path));
-        prints.own.insert(submission.name.clone(), own.unwrap_or_default());
-        outcome.map(|points| points.is_some())
-    })?;
-    let (graded, rate) = progress.rate();
-    drop(progress);
-    let pairs = &mut ledger.targets.entry(target.clone()).or_default().similar;
-    prints.compare(solution_fingerprints(grader)?, &similar::prints(&grader.build_dir.handed_out()), pairs);
-    prints.save(out, &target)?;
-    ledger.save(out)?;
-    let scores = class::write(out, &book, &ledger, &grader.course, &grader.config)?;
-    let graded = count(graded as usize, "submission", "submissions");
-    say(format!("graded {graded} ({rate:.0} per hour); {failed} could not be graded"));
-    summarize(&scores, out);
-    Ok(if failed == 0 { 0 } else { 3 })
+        Ok(Run { grader, out, target, prints, started_at: Instant::now(), graded_count: 0, failed_count: 0 })
+    }
+
+    fn grade(&mut self, download: &Download, roster: Option<Roster>) -> Result<()> {
+        download.skipped.iter().for_each(|(name, why)| say(format!("skipped {}: {why}", plain(name))));
+        let progress = Progress::new(download.with_code().count());
+        class::record_run(self.out, &self.target, download, roster, |book, submission, path| {
+            progress.begin(&submission.name);
+            let outcome =
+                grade(self.grader, book, submission, path, &progress).map_err(|error| format!("{error:#}"));
+            match &outcome {
+                Ok(None) => progress.end("already graded", false),
+                Ok(Some(points)) => progress.end(points, true),
+                Err(error) => progress.end(&format!("not graded: {}", plain(error)), false),
+            }
+            self.failed_count += usize::from(outcome.is_err());
+            let grade = book.grade_for(&submission.name, &self.target);
+            let is_accepted = grade.is_some_and(|grade| grade.status != Standing::Refused);
+            let own = (outcome.is_ok() && is_accepted).then(|| fingerprints_of(self.grader, path));
+            self.prints.own.insert(submission.name.clone(), own.unwrap_or_default());
+            outcome.map(|points| points.is_some())
+        })?;
+        self.graded_count += progress.rate().0 as usize;
+        Ok(())
+    }
+
+    /// Looks for similar submissions, writes the gradebook, and returns the exit status.
+    fn finish(self) -> Result<u8> {
+        let Run { grader, out, target, prints, graded_count, failed_count, .. } = self;
+        let rate = graded_count as f64 / self.started_at.elapsed().as_secs_f64().max(0.001) * 3600.0;
+        let mut ledger = Ledger::open(out, &Gradebook::open(out)?)?;
+        let pairs = &mut ledger.targets.entry(target.clone()).or_default().similar;
+        prints.compare(
+            solution_fingerprints(grader)?,
+            &similar::prints(&grader.build_dir.handed_out()),
+            pairs,
+        );
+        prints.save(out, &target)?;
+        ledger.save(out)?;
+        class::record_current_tests(out, grader.build_dir.root(), &grader.course, &grader.config)?;
+        let scores = class::rewrite(out, None, &grader.course, &grader.config)?;
+        let graded = count(graded_count, "submission", "submissions");
+        say(format!("graded {graded} ({rate:.0} per hour); {failed_count} could not be graded"));
+        summarize(&scores, out);
+        Ok(if failed_count == 0 { 0 } else { 3 })
+    }
 }
 
 /// Prints how many problems of each kind need the instructor's attention, and the paths of the gradebook and

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
-use labs::config::CourseConfig;
+use anyhow::{Result, bail, ensure};
+use labs::config::{self, CourseConfig};
 use labs::grade::build::{self, CompileError, CompileErrors};
 use labs::grade::run::Runner;
 use labs::grade::{self, Graded, Options, Selection, TestKind, Watch};
@@ -18,9 +18,10 @@ use tempfile::TempDir;
 
 use crate::build_dir::{BuildDir, Digests};
 use crate::key::Seeds;
-use crate::prepare::{HOW_TO_UPDATE, Prepared};
+use crate::prepare::{self, HOW_TO_UPDATE, Prepared};
 use crate::releases;
 use crate::sandbox::Sandbox;
+use crate::test_version::TestVersion;
 
 /// The text that a result shows in place of a crate name when the grader has rejected the whole submission. A
 /// result stores rejections in the same format as compile errors, and that format requires a crate name.
@@ -45,6 +46,9 @@ pub struct Grader {
     target: String,
     /// The tests that are compiled, for each suite.
     selections: Vec<Selection>,
+    test_version: TestVersion,
+    /// The points of the assignment's hidden tests that this copy of the course lacks.
+    absent_points: u32,
     options: Options,
     sandbox: Sandbox,
     /// The submission that [`Grader::turn_to`] read last: its path, and the source tree to compile for it.
@@ -79,9 +83,11 @@ impl Grader {
         jailed: bool,
         kinds: Vec<TestKind>,
     ) -> Result<Grader> {
-        let course = Course::load(root)?;
+        let course = config::graded_course(root)?;
         let config = CourseConfig::load(root, &course)?;
         let (_, parts) = config.target(&course, target)?;
+        let absent_points = absent_points(root, &parts)?;
+        let test_version = TestVersion::of(root, &config, &parts, &course.parts)?;
         let (sandbox, scratch) = (Sandbox::detect(jailed)?, tempfile::tempdir()?);
         let build_dir = BuildDir::open(root, &course)?;
         let suites = Part::suites(&parts);
@@ -117,6 +123,8 @@ impl Grader {
             build_dir,
             target,
             selections,
+            test_version,
+            absent_points,
             options,
             sandbox,
             current_submission: None,
@@ -132,6 +140,10 @@ impl Grader {
     /// Returns the options of each grading run.
     pub fn options(&self) -> &Options {
         &self.options
+    }
+
+    pub(crate) fn absent_points(&self) -> u32 {
+        self.absent_points
     }
 
     /// Runs at most `jobs` processes at a time.
@@ -163,7 +175,7 @@ impl Grader {
             format!("{all}{ids:?}{:?}{}", self.config.dropped_tests, self.config.require_current_tests);
         let digest = &blake3::hash(choices.as_bytes()).to_hex()[..16];
         let jail = if self.sandbox.has_landlock() { "" } else { "-no-jail" };
-        Ok(format!("{digest}-{}-{}{jail}", self.target, self.options.base_seed))
+        Ok(self.test_version.append_to(&format!("{digest}-{}-{}{jail}", self.target, self.options.base_seed)))
     }
 
     /// Builds and tests `submission`, and returns its result. Call [`Grader::turn_to`] with the submission
@@ -173,7 +185,17 @@ impl Grader {
     /// The grader itself has failed, and there is no result.
     pub fn grade(&self, submission: &Path, watch: &dyn Watch) -> Result<Graded> {
         let graded = |prepared: &Prepared| {
-            Ok(Graded { release: prepared.release.clone(), ..self.grade_prepared(prepared, watch)? })
+            let mut graded =
+                Graded { release: prepared.release.clone(), ..self.grade_prepared(prepared, watch)? };
+            if self.absent_points > 0 {
+                let message = format!(
+                    "The course also has hidden tests for {} more points, which only your instructor can run.",
+                    self.absent_points
+                );
+                graded.notes.push(Note::general(Effect::Assumed, message));
+                graded.whole = false;
+            }
+            Ok(graded)
         };
         match &self.current_submission {
             Some((path, prepared)) if path == submission => graded(prepared),
@@ -238,6 +260,7 @@ impl Grader {
         }
         if let Some(broken) = graded.broken.as_mut().filter(|broken| broken.has_place()) {
             explain_compile_errors(prepared, &mut graded.notes, broken);
+            withhold_hidden_tests(self.build_dir.root(), broken)?;
         }
         Ok(graded)
     }
@@ -272,7 +295,7 @@ impl Grader {
         let (tree, notes) = (self.build_dir.tree(), assembly.notes.clone());
         tree::write(&assembly.files, &tree, true)?;
         // The holes depend on the level of the tree.
-        let course = Course::load(&tree)?;
+        let course = config::graded_course(&tree)?;
         let (sealed, parts) = (seal::parts(&tree, &course)?, self.parts()?);
         if parts.iter().all(|part| sealed.contains(&part.id)) {
             let sealed = parts.iter().map(|part| (part.id.clone(), part.points)).collect();
@@ -351,6 +374,38 @@ impl Grader {
             ..self.blank()?
         })
     }
+}
+
+/// Returns the points of the added tests of `parts` whose files the tree at `root` lacks.
+///
+/// # Errors
+/// It is the course's own tree, which must have them all.
+fn absent_points(root: &Path, parts: &[&Part]) -> Result<u32> {
+    let mut points = 0;
+    for test in config::added_tests(root)? {
+        if !test.is_in(root) && parts.iter().any(|part| part.id == test.part) {
+            ensure!(
+                !prepare::has_solutions(root),
+                "course.toml lists the test `{}`, but there is no {}: restore the file, or remove its `[[test]]` table",
+                test.name,
+                test.file().display()
+            );
+            points += test.points;
+        }
+    }
+    Ok(points)
+}
+
+/// Removes the source of the hidden tests of the course at `root` from the compiler's messages.
+fn withhold_hidden_tests(root: &Path, broken: &mut CompileErrors) -> Result<()> {
+    for test in config::added_tests(root)?.iter().filter(|test| test.hidden) {
+        let file = test.file().display().to_string();
+        for error in broken.errors.iter_mut().filter(|error| error.rendered.contains(&file)) {
+            let message = format!("The hidden test `{}` does not compile with this code.", test.name);
+            *error = compile_error(String::new(), message);
+        }
+    }
+    Ok(())
 }
 
 fn compile_error(at: String, message: String) -> CompileError {

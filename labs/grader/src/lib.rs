@@ -25,6 +25,7 @@
 //! | [`gradebook`] | stores the results of a class |
 //! | [`grade_all`] | grades a class, with [`progress`] |
 //! | [`download`] | finds the submissions and their submitters in a bulk download |
+//! | [`collection`] | fetches the repositories of a class on git |
 //! | [`roster`] | reads the list of students |
 //! | [`class`] | applies deadlines and overrides, and writes the gradebook, its exports and feedback |
 //! | [`report`] | renders the class page |
@@ -39,6 +40,7 @@ mod book;
 pub mod build_dir;
 pub mod builtin;
 pub mod class;
+pub mod collection;
 mod compat;
 pub mod course;
 pub mod download;
@@ -49,6 +51,7 @@ pub mod gradebook;
 pub mod grading;
 pub mod intake;
 pub mod key;
+mod preflight;
 pub mod prepare;
 pub mod progress;
 pub mod publish;
@@ -61,6 +64,7 @@ pub mod seals;
 pub mod shapes;
 mod similarity;
 mod table;
+mod test_version;
 mod time;
 
 #[doc(hidden)]

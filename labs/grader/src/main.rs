@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use clap::{Args, Parser, Subcommand};
 use grader::builtin::Builtin;
 use grader::class::{self, ledger::Ledger};
+use grader::collection::{self, Collection};
 use grader::download::Download;
 use grader::formats::Output;
 use grader::formats::result::Report;
@@ -15,7 +16,7 @@ use grader::gradebook::Gradebook;
 use grader::grading::Grader;
 use grader::key::{Key, Seeds};
 use grader::{audit, blame, course, grade, grade_all, sandbox};
-use labs::config::CourseConfig;
+use labs::config::{self, CourseConfig};
 use labs::manifest::Course;
 use labs::stamp::Level;
 
@@ -67,6 +68,20 @@ enum Command {
         /// submissions. May be repeated. The output folder remembers it.
         #[arg(long, value_name = "FOLDER_OR_ZIP")]
         compare: Vec<PathBuf>,
+    },
+    /// Clone or fetch the git repositories of a class, and record which commits they have now. Status 0: all
+    /// were fetched; 3: some were not.
+    Collect {
+        /// A CSV file that lists the students. Its column `repository` has their addresses.
+        #[arg(long, value_name = "FILE")]
+        roster: PathBuf,
+        /// The address for students who have none in the roster. {login}, {github}, {id} and {team} stand for their
+        /// cells.
+        #[arg(long, value_name = "PATTERN")]
+        repository: Option<String>,
+        /// The folder of the repositories, for `grade-all --from`. Use the same one for the whole term.
+        #[arg(long, value_name = "FOLDER")]
+        into: PathBuf,
     },
     /// Rewrite the gradebook, the import files, the feedback and the HTML reports from stored results,
     /// without grading. This applies changed deadlines, extensions and overrides.
@@ -151,6 +166,9 @@ enum Command {
         /// Do not build the students' book.
         #[arg(long)]
         no_book: bool,
+        /// Only check the release and list its new files. Also search what is already published for solutions.
+        #[arg(long)]
+        dry_run: bool,
         #[command(flatten)]
         course: CourseFlag,
     },
@@ -175,12 +193,17 @@ struct Input {
     #[arg(required_unless_present = "from", conflicts_with = "from")]
     submissions: Vec<PathBuf>,
     /// A folder or zip archive with all submissions, such as a bulk download from Canvas, Moodle, Blackboard,
-    /// Brightspace, Gradescope, GitHub Classroom or Classroom 50.
+    /// Brightspace, Gradescope, GitHub Classroom or Classroom 50, or the folder that `collect` wrote.
     #[arg(long, value_name = "FOLDER_OR_ZIP")]
     from: Option<PathBuf>,
 }
 
 impl Input {
+    /// Returns the collected repositories, if the input is a folder of them.
+    fn collection(&self) -> Result<Option<Collection>> {
+        self.from.as_deref().map_or(Ok(None), Collection::open)
+    }
+
     /// Finds the submissions. The instructor's own files are left out if they are in the same folder.
     fn open(&self, how: &GraderFlags, out: &Path, roster: Option<&Path>) -> Result<Download> {
         let Some(from) = &self.from else {
@@ -293,32 +316,22 @@ fn run(command: Command) -> Result<u8> {
             grade::grade(&mut grader, &submission, json.as_deref(), &format)
         }
         Command::GradeAll { how, input, out, roster, compare } => {
-            // All input is checked first, because creating the grader builds the course.
-            let students = roster.as_ref().map(|file| class::read_roster(file, &out)).transpose()?;
-            let mut download = input.open(&how, &out, roster.as_deref())?;
-            roster.iter().for_each(|file| download.read_times(file));
-            if out.exists() {
-                Ledger::open(&out, &Gradebook::open(&out)?)?;
-                class::check_policy(&out, &Course::load(&how.course.root()?)?)?;
-            }
-            grade_all::grade_and_compare(&mut how.grader()?, &download, students, &compare, &out)
+            grade_class(&how, &input, roster.as_deref(), &compare, &out)
+        }
+        Command::Collect { roster, repository, into } => {
+            collection::collect(&roster, repository.as_deref(), &into)
         }
         Command::Gradebook { out, roster, part, course } => {
             let root = course.root()?;
-            let course = Course::load(&root)?;
+            let course = config::graded_course(&root)?;
             let config = CourseConfig::load(&root, &course)?;
+            class::record_current_tests(&out, &root, &course, &config)?;
             let scores =
                 class::rewrite_for_import(&out, roster.as_deref(), part.as_deref(), &course, &config)?;
             grade_all::summarize(&scores, &out);
             Ok(0)
         }
-        Command::Audit { how, input, out, sample } => {
-            ensure!(out.is_dir(), "the folder {} holds no results: run `grade-all` first", out.display());
-            // Creating the grader builds the course, so a folder that cannot be read is reported first.
-            Gradebook::open(&out)?;
-            let download = input.open(&how, &out, None)?;
-            audit::audit_download(&mut how.grader()?, &download, &out, sample)
-        }
+        Command::Audit { how, input, out, sample } => audit_class(&how, &input, &out, sample),
         Command::Convert { result, outputs } => {
             let json = read(&result)?;
             outputs.iter().try_for_each(|output| output.write(&json))?;
@@ -335,12 +348,55 @@ fn run(command: Command) -> Result<u8> {
             let init = if no_book { course::init } else { course::init_with_book };
             init(&course.root()?, &part, level, &out).map(|()| 0)
         }
-        Command::Publish { out, part, no_book, course } => {
-            let publish = if no_book { course::publish } else { course::publish_with_book };
+        Command::Publish { out, part, no_book, dry_run, course } => {
+            let publish = match (dry_run, no_book) {
+                (true, _) => course::check_release,
+                (false, true) => course::publish,
+                (false, false) => course::publish_with_book,
+            };
             publish(&course.root()?, part.as_deref(), &out).map(|()| 0)
         }
         Command::ExportCourse { out } => Builtin::OWN.export(&out).map(|()| 0),
         Command::Jail => sandbox::check().map(|()| 0),
         Command::Key { file } => Key::make(&file).map(|()| 0),
     }
+}
+
+fn grade_class(
+    how: &GraderFlags,
+    input: &Input,
+    roster: Option<&Path>,
+    compare: &[PathBuf],
+    out: &Path,
+) -> Result<u8> {
+    // All input is checked first, because creating the grader builds the course.
+    let students = roster.map(|file| class::read_roster(file, out)).transpose()?;
+    let collection = input.collection()?;
+    let mut download =
+        if collection.is_some() { Download::default() } else { input.open(how, out, roster)? };
+    roster.iter().for_each(|file| download.read_times(file));
+    if out.exists() {
+        Ledger::open(out, &Gradebook::open(out)?)?;
+        let check = if collection.is_some() { class::check_time_zone } else { class::check_policy };
+        check(out, &Course::load(&how.course.root()?)?)?;
+    }
+    match collection {
+        Some(collection) => {
+            grade_all::grade_collection(&mut how.grader()?, &collection, students, compare, out)
+        }
+        None => grade_all::grade_and_compare(&mut how.grader()?, &download, students, compare, out),
+    }
+}
+
+fn audit_class(how: &GraderFlags, input: &Input, out: &Path, sample: u8) -> Result<u8> {
+    ensure!(out.is_dir(), "the folder {} holds no results: run `grade-all` first", out.display());
+    // Creating the grader builds the course, so a folder that cannot be read is reported first.
+    Gradebook::open(out)?;
+    let Some(collection) = input.collection()? else {
+        let download = input.open(how, out, None)?;
+        return audit::audit_download(&mut how.grader()?, &download, out, sample);
+    };
+    let mut grader = how.grader()?;
+    let commits = collection.used_commits(out, &grader.blank()?.target, (&grader.course, &grader.config))?;
+    audit::audit_download(&mut grader, &commits, out, sample)
 }

@@ -97,6 +97,12 @@ pub fn unsolved(root: &Path, level: Level) -> Result<Files> {
     Ok(files)
 }
 
+/// Returns the files of the added tests that the tree at `root` has, including the hidden ones.
+pub(crate) fn added_test_files(root: &Path) -> Result<Files> {
+    let tests = labs::config::added_tests(root)?.into_iter().filter(|test| test.is_in(root));
+    tests.map(|test| Ok((test.file(), Content::new(labs::read_text(root.join(test.file()))?)))).collect()
+}
+
 impl Preparer {
     /// Loads the submission rules of the course at `root`. That folder is either the course's own tree, which
     /// has the solutions, or a student tree that nobody has edited.
@@ -104,8 +110,9 @@ impl Preparer {
     /// # Errors
     /// `root` is neither the course's own tree nor an untouched student tree.
     pub fn new(root: &Path) -> Result<Preparer> {
-        let files =
+        let mut files =
             if has_solutions(root) { unsolved(root, Level::Guided)? } else { tree::of_course(root, &[])? };
+        files.extend(added_test_files(root)?);
         let (rules, releases) = (Rules::new(files)?, Releases::load()?);
         Ok(Preparer { root: root.to_owned(), rules, open_level: OnceLock::new(), releases })
     }
@@ -215,7 +222,7 @@ impl Preparer {
         if let Some(rules) = self.open_level.get() {
             return Ok(rules);
         }
-        let files = match self.rules.files().get(Path::new(OPEN_LEVEL_FILE)) {
+        let mut files = match self.rules.files().get(Path::new(OPEN_LEVEL_FILE)) {
             _ if has_solutions(&self.root) => unsolved(&self.root, Level::Open)?,
             Some(packed) => handout::unpack(&packed.bytes).context(OPEN_LEVEL_FILE)?,
             None => bail!(
@@ -224,6 +231,7 @@ impl Preparer {
                  repository, which has the solutions"
             ),
         };
+        files.extend(added_test_files(&self.root)?);
         let rules = Rules::new(files)?.with_seals_of(&Course::load(&self.root)?).trimmed_from(&self.rules);
         Ok(self.open_level.get_or_init(|| rules))
     }

@@ -78,6 +78,11 @@ impl Time {
         Time::at(Timestamp::now(), &TimeZone::UTC)
     }
 
+    /// Returns the time that is `seconds` after the start of 1970, if its year has four digits.
+    pub fn from_unix_seconds(seconds: i64) -> Option<Time> {
+        Some(Time::at(Timestamp::from_second(seconds).ok()?, &TimeZone::UTC))
+    }
+
     /// Returns the modification time of `file`.
     pub fn of_file(file: &Path) -> Option<Time> {
         let modified = Timestamp::try_from(file.metadata().ok()?.modified().ok()?).ok()?;

@@ -4,9 +4,11 @@ use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 
+use super::download_times::{dated, key, rows_for};
 use super::ledger::{Ledger, Record};
 use super::policy::{Correction, Policy, SUBMISSIONS};
 use crate::download::names::split_copy_number;
+use crate::download::timeline::Timeline;
 use crate::download::{Details, Platform, Submitter};
 use crate::time::Time;
 
@@ -19,6 +21,10 @@ pub struct Attempt<'a> {
     pub details: Option<&'a Details>,
     /// The time of submission, if it is known.
     pub time: Option<Time>,
+    /// The time in the submission's own row of `submissions.csv`.
+    pub given_time: Option<Time>,
+    /// The history of the collected repository that this submission stands for. Its commits are other submissions.
+    pub timeline: Option<&'a Timeline>,
     /// The last time at which the same files were submitted or collected.
     last_time: Option<Time>,
     /// The row of `submissions.csv` that names the submission's students.
@@ -38,24 +44,29 @@ impl<'a> Attempt<'a> {
         let mut corrections = HashMap::<String, Vec<&Correction>>::new();
         let own = || policy.corrections.iter().filter(|row| row.scope.target == target);
         own().for_each(|row| corrections.entry(key(&row.submission)).or_default().push(row));
-        let (mut attempts, mut used) = (Vec::new(), BTreeSet::new());
+        let (mut attempts, mut used, mut downloads) = (Vec::new(), BTreeSet::new(), HashMap::new());
         for (name, record) in &ledger.targets[target].submissions {
             let details = ledger.details(target, name);
             let rows = |name: &str| corrections.get(&key(name)).into_iter().flatten().copied();
-            let sources = details.into_iter().flat_map(|details| &details.sources).chain([&record.source]);
-            let of_folder: Vec<&Correction> = sources
-                .flat_map(|path| folder_names(path))
-                .flat_map(rows)
-                .filter(|row| row.students.is_empty())
-                .collect();
-            used.extend(rows(name).chain(of_folder.iter().copied()).map(|row| &row.at));
-            if details.is_some_and(|details| details.is_withdrawn) || rows(name).any(Correction::is_ignored) {
+            let mut collected = Vec::new();
+            for source in details.into_iter().flat_map(|details| &details.sources).chain([&record.source]) {
+                let versions = downloads.entry(source).or_insert_with(|| {
+                    let rows = rows_for(policy, target, source);
+                    used.extend(rows.iter().map(|row| &row.at));
+                    dated(ledger.versions(target, source), &rows)
+                });
+                let version = versions.get(details.map_or(0, |details| details.version_in(source)));
+                collected.extend(version.and_then(|version| version.time));
+            }
+            used.extend(rows(name).map(|row| &row.at));
+            let mut names = details.and_then(|details| details.repository.as_ref()).into_iter().chain([name]);
+            if details.is_some_and(|details| details.is_withdrawn)
+                || names.any(|name| rows(name).any(Correction::is_ignored))
+            {
                 continue;
             }
             // Canvas knows that a submission without its marker was on time, whenever it was downloaded.
-            let is_on_time = details.is_some_and(|details| details.is_late == Some(false));
-            let mut collected: Vec<Time> =
-                of_folder.iter().filter_map(|row| row.time).filter(|_| !is_on_time).collect();
+            collected.retain(|_| details.is_none_or(|details| details.is_late != Some(false)));
             collected.sort_by_key(|time| time.seconds());
             let given = rows(name)
                 .find_map(|row| row.time)
@@ -67,6 +78,8 @@ impl<'a> Attempt<'a> {
                 record,
                 details,
                 time: given.or(first).or(collected.first().copied()),
+                given_time: given,
+                timeline: ledger.timeline(target, name),
                 last_time: given.or(last).or(first).or(collected.last().copied()),
                 correction: rows(name).find(|row| !row.students.is_empty()),
                 is_ordered_by_run: ledger.is_ordered_by_run(record),
@@ -92,13 +105,24 @@ impl<'a> Attempt<'a> {
         self.details?.is_late
     }
 
+    /// Returns the name of the submission that stands for the repository of this commit, if it is a collected one.
+    pub fn repository(&self) -> Option<&'a str> {
+        self.details?.repository.as_deref()
+    }
+
+    /// Returns the name of the folder or archive in which the submission was found.
+    pub fn download_name(&self) -> String {
+        let source = self.details.and_then(|details| details.sources.first()).unwrap_or(&self.record.source);
+        Path::new(source).file_name().unwrap_or_default().to_string_lossy().into_owned()
+    }
+
     /// Returns the advice for a submission whose time is needed.
     pub fn missing_time_advice(&self) -> String {
         let part = self.target.trim_start_matches("project");
-        let source = self.details.and_then(|details| details.sources.first()).unwrap_or(&self.record.source);
-        let folder = Path::new(source).file_name().unwrap_or_default().to_string_lossy();
+        let folder = self.download_name();
         let worksheet = match self.record.origin.platform {
             Platform::Moodle => "run `grade-all` with this assignment's grading worksheet as the roster, or ",
+            _ if self.details.is_some_and(|details| details.is_clone) => "use `make collect`, or ",
             _ => "",
         };
         let name = if self.is_late().is_some() || folder.is_empty() { self.name } else { &folder };
@@ -116,6 +140,15 @@ impl<'a> Attempt<'a> {
                 && compare(self.last_time, other.last_time) != Some(Ordering::Less);
         }
         let is_same_target = self.target == other.target;
+        let namesakes = self.details.zip(other.details).filter(|(a, b)| is_same_target && a.name == b.name);
+        if let Some((one, two)) = namesakes
+            && let Some(source) = one.sources.iter().find(|source| two.sources.contains(*source))
+            && one.version_in(source) != two.version_in(source)
+            && one.time.is_none()
+        {
+            // The files have replaced the others in their folder.
+            return one.version_in(source) > two.version_in(source);
+        }
         if self.is_ordered_by_run && other.is_ordered_by_run {
             return if is_same_target {
                 self.record.is_later_than(other.record)
@@ -146,25 +179,15 @@ pub fn download_times(ledger: &Ledger, target: &str, attempts: &[Attempt<'_>], p
     let from_platform =
         details.filter(|(platform, details)| *platform != Platform::Plain || details.time.is_some());
     let from_platform: BTreeSet<&String> = from_platform.flat_map(|(_, details)| &details.sources).collect();
-    let time = |(source, modified): (&String, &Time)| {
-        let rows = policy.corrections.iter().filter(|row| row.scope.target == target);
-        let rows = rows.filter(|row| folder_names(source).any(|name| key(name) == key(&row.submission)));
+    // Beside a platform's downloads, a plain folder holds only exceptions.
+    let is_complete = |source: &&String| from_platform.is_empty() || from_platform.contains(source);
+    let time = |source: &String| {
         // A row includes its whole minute, as a deadline does.
-        let given = rows.filter_map(|row| row.time).map(Time::next_minute).max_by_key(|time| time.seconds());
-        // Beside a platform's downloads, a plain folder holds only exceptions.
-        (from_platform.is_empty() || from_platform.contains(source)).then_some(given.unwrap_or(*modified))
+        let given =
+            rows_for(policy, target, source).into_iter().filter_map(|row| row.time).map(Time::next_minute);
+        given.max_by_key(|time| time.seconds()).or(ledger.estimated_download_time(target, source))
     };
-    ledger.downloads(target).filter_map(time).collect()
-}
-
-/// Returns the names by which the instructor may refer to the folder `path`: each end of the path.
-fn folder_names(path: &str) -> impl Iterator<Item = &str> {
-    path.match_indices('/').map(|(at, _)| &path[at + 1..]).chain([path])
-}
-
-/// Returns `name` as a table cell gives it.
-fn key(name: &str) -> String {
-    name.trim_start_matches('\'').split_whitespace().collect::<Vec<_>>().join(" ")
+    ledger.downloads(target).filter(is_complete).filter_map(time).collect()
 }
 
 /// Returns those of `items` that are not known to be older than another. If the information about their order

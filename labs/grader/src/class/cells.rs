@@ -1,7 +1,10 @@
 //! Computes the gradebook cells of one student: the raw points of each part, the late penalty and the result.
 
+use std::collections::BTreeSet;
+
 use super::attempts::{Attempt, latest};
 use super::choice::{Choice, Submissions};
+use super::commits::Selector;
 use super::policy::{OVERRIDES, Override, Points, SUBMISSIONS};
 use super::schedule::{Exceptions, Schedule};
 use crate::report::Problem;
@@ -32,13 +35,16 @@ pub struct Cell {
     pub is_overridden: bool,
     /// Whether the part does not count for the student. It then adds 0 to the total.
     pub is_excused: bool,
+    /// The index of each assignment that includes the part, with the choice among its submissions.
+    pub choices: Vec<(usize, Choice)>,
+    /// The collected commits whose results the cell needs, each with the index of its assignment.
+    pub needed_commits: Vec<(usize, String)>,
 }
 
 /// An assignment, as one student's cells need it.
 pub struct Target<'a> {
     pub name: &'a str,
     pub submissions: &'a Submissions<'a>,
-    pub choice: &'a Choice,
     pub download_times: &'a [Time],
 }
 
@@ -59,6 +65,18 @@ struct Version<'a> {
     earned: Option<f64>,
     schedule: Schedule<'a>,
     late_days: Result<u32, String>,
+    /// Whether the submission counts in its own assignment.
+    is_chosen: bool,
+}
+
+/// The submissions that may count for one part. Of each collected repository, that is at most one commit.
+#[derive(Default)]
+struct Candidates<'a> {
+    versions: Vec<Version<'a>>,
+    choices: Vec<(usize, Choice)>,
+    needed_commits: Vec<(usize, String)>,
+    /// The entries for "Needs action" about the repositories.
+    notes: Vec<String>,
 }
 
 /// The student's work on one part.
@@ -93,17 +111,19 @@ impl StudentContext<'_> {
     /// Returns the student's cell in each of `columns`. The free late days are used in the order of the
     /// deadlines, once for all parts that are due together.
     pub fn cells(&self, columns: &[Column]) -> Vec<Cell> {
-        let versions: Vec<_> = columns.iter().map(|column| self.versions(column)).collect();
-        let work: Vec<_> =
-            columns.iter().zip(&versions).map(|(column, all)| self.work(column, all)).collect();
-        let mut order: Vec<_> = (0..columns.len()).map(|n| (self.due(&columns[n], &work[n]), n)).collect();
+        let due = |column| self.due(column, &self.work(column, &self.candidates(column, 0)));
+        let mut order: Vec<_> = columns.iter().map(due).zip(0..).collect();
         order.sort_unstable();
         let mut cells: Vec<Cell> = columns.iter().map(|_| Cell::default()).collect();
         let (mut free, mut unsettled) = (Days::exactly(self.exceptions.policy.free_late_days), Vec::new());
         for together in order.chunk_by(|one, other| one.0 == other.0) {
             let (mut used, earlier) = (Days::exactly(0), unsettled.join(", "));
             for (_, n) in together {
-                let (mut cell, days) = self.cell(&columns[*n], &work[*n], &versions[*n], free, &earlier);
+                let found = self.candidates(&columns[*n], free.most);
+                let work = self.work(&columns[*n], &found);
+                let (mut cell, days) = self.cell(&columns[*n], &work, &found.versions, free, &earlier);
+                cell.remarks.extend(found.notes.into_iter().map(|note| (Some(Problem::Review), note)));
+                (cell.choices, cell.needed_commits) = (found.choices, found.needed_commits);
                 if let Some(row) = self.exceptions.overrides.get(&(self.student, &*columns[*n].part)) {
                     cell.apply_override(row, columns[*n].weight);
                 }
@@ -140,30 +160,52 @@ impl StudentContext<'_> {
         }
     }
 
-    fn versions(&self, column: &Column) -> Vec<Version<'_>> {
-        let mut versions = Vec::new();
+    /// Returns the candidates for `column` of a student who has at most `free_days` free late days left.
+    fn candidates(&self, column: &Column, free_days: u32) -> Candidates<'_> {
+        let (mut found, part) = (Candidates::default(), &*column.part);
         for target in column.targets.iter().copied() {
             let Target { name, submissions, .. } = self.targets[target];
-            for index in submissions.shared_with(self.student) {
-                let (attempt, earned) =
-                    (&submissions.attempts[index], submissions.earned_fraction(index, &column.part));
-                let schedule = self.exceptions.schedule(self.student, &column.part, name);
-                versions.push(Version {
+            let (own, schedule) = (submissions.shared_with(self.student), || {
+                self.exceptions.schedule(self.student, part, name)
+            });
+            let (mut eligible, mut doubt) = (BTreeSet::new(), None);
+            for (index, attempt) in own.into_iter().map(|index| (index, &submissions.attempts[index])) {
+                let Some(timeline) = attempt.timeline else {
+                    eligible.extend(attempt.repository().is_none().then_some(index));
+                    continue;
+                };
+                let schedule = &schedule();
+                let selection =
+                    Selector { submissions, repository: attempt, timeline, part, schedule, free_days }
+                        .select();
+                eligible.extend(selection.counted);
+                doubt = doubt.or(selection.doubt);
+                found.notes.extend(selection.notes);
+                found.needed_commits.extend(selection.needed.into_iter().map(|commit| (target, commit)));
+            }
+            let choice = match doubt {
+                Some(doubt) => {
+                    // Another commit may count, so the late days are unknown too.
+                    eligible.clear();
+                    doubt
+                }
+                None => submissions.choose(self.student, &eligible, self.exceptions.policy),
+            };
+            for index in eligible {
+                let (attempt, schedule) = (&submissions.attempts[index], schedule());
+                found.versions.push(Version {
                     target,
                     index,
                     attempt,
-                    earned,
+                    earned: submissions.earned_fraction(index, part),
                     late_days: schedule.late_days(attempt),
                     schedule,
+                    is_chosen: choice.counted_submissions.iter().flatten().any(|n| *n == index),
                 });
             }
+            found.choices.push((target, choice));
         }
-        versions
-    }
-
-    /// Returns whether `version` counts in its own assignment.
-    fn is_chosen(&self, version: &Version<'_>) -> bool {
-        self.targets[version.target].choice.counted_submissions.iter().flatten().any(|n| *n == version.index)
+        found
     }
 
     fn precedes(&self, version: &Version<'_>, latest: &Version<'_>) -> bool {
@@ -180,13 +222,13 @@ impl StudentContext<'_> {
     }
 
     /// Finds the version that counts. Several assignments can include one part, such as `2a` and `2aa`.
-    fn work<'a>(&self, column: &Column, versions: &'a [Version<'a>]) -> Work<'a> {
-        if column.targets.is_empty()
-            || column.targets.iter().any(|n| self.targets[*n].choice.counted_submissions.is_none())
+    fn work<'a>(&self, column: &Column, found: &'a Candidates<'a>) -> Work<'a> {
+        let Candidates { versions, choices, .. } = found;
+        if column.targets.is_empty() || choices.iter().any(|(_, choice)| choice.counted_submissions.is_none())
         {
             return Work::Unknown(None);
         }
-        let chosen: Vec<_> = versions.iter().filter(|version| self.is_chosen(version)).collect();
+        let chosen: Vec<_> = versions.iter().filter(|version| version.is_chosen).collect();
         let last = latest(&chosen, |version| version.attempt, self.exceptions.policy);
         let Some(latest) = last.first().copied() else { return Work::Missing };
         if last.iter().any(|other| other.earned != latest.earned) {
@@ -203,7 +245,7 @@ impl StudentContext<'_> {
             return Work::Unknown(result.map(|_| (Problem::NotGraded, remark.to_owned())));
         };
         let equals = versions.iter().filter(|other| {
-            other.earned == latest.earned && (self.is_chosen(other) || self.precedes(other, latest))
+            other.earned == latest.earned && (other.is_chosen || self.precedes(other, latest))
         });
         let dated = equals.min_by_key(|other| (other.late_days != Ok(0), other.late_days.clone().ok()));
         Work::Graded { latest, dated: dated.unwrap_or(latest), earned }
@@ -228,7 +270,10 @@ impl StudentContext<'_> {
             Work::Graded { latest, dated, earned } => (*latest, *dated, *earned),
         };
         let mut cell = Cell { target: Some(latest.target), ..Cell::of(round(earned * column.weight)) };
-        if versions.iter().any(|other| self.is_chosen(other) && other.earned != latest.earned) {
+        if let Some(why) = self.why_unfinished(column, latest, earned, free) {
+            return (cell.emptied(why), Days::UNKNOWN);
+        }
+        if versions.iter().any(|other| other.is_chosen && other.earned != latest.earned) {
             cell.remarks.push((
                 None,
                 format!("the later result from {} is used for the grade", latest.attempt.target),
@@ -283,9 +328,50 @@ impl StudentContext<'_> {
         (cell, Days::exactly(days))
     }
 
+    /// Returns why the student may still be working on `version`. An unsolved tree is like a missing submission, and
+    /// a repository is not handed in before the deadline.
+    fn why_unfinished(
+        &self,
+        column: &Column,
+        version: &Version<'_>,
+        earned: f64,
+        free: Days,
+    ) -> Option<String> {
+        let is_clone = version.attempt.details.is_some_and(|details| details.is_clone);
+        let is_untouched = self.targets[version.target].submissions.is_untouched(version.index, &column.part);
+        let (mut times, advice) = self.download_times(version.target);
+        if is_untouched || is_clone && earned == 0.0 {
+            return version.schedule.why_still_open(free.most, &times, &advice);
+        }
+        // Like an upload, a solution in a download without a time stands once the deadline has passed.
+        times.extend(times.is_empty().then(Time::now).into_iter().chain(version.attempt.time));
+        version.schedule.why_still_open(0, &times, &advice).filter(|_| is_clone && earned < 1.0)
+    }
+
+    /// Returns the times up to which the downloads for the assignment `target` have all work of the student, and the
+    /// advice for the case that they are too early.
+    fn download_times(&self, target: usize) -> (Vec<Time>, String) {
+        let Target { name, submissions, download_times } = self.targets[target];
+        let own = submissions.shared_with(self.student).into_iter();
+        let timelines =
+            own.filter_map(|n| submissions.attempts[n].timeline).filter(|timeline| !timeline.is_retired);
+        if let Some(oldest) =
+            timelines.map(|timeline| timeline.collected).min_by_key(|time| time.map(Time::seconds))
+        {
+            return (Vec::from_iter(oldest), "collect and grade again after that".to_owned());
+        }
+        let advice = format!(
+            "grade a download from after that, and add a row to {SUBMISSIONS} with the part {}, the download's name \
+             and its time",
+            name.trim_start_matches("project")
+        );
+        (download_times.to_vec(), advice)
+    }
+
     fn cell_without_submission(&self, column: &Column, free: Days) -> (Cell, Days) {
-        let mut schedules = self.schedules(column).zip(&column.targets);
-        match schedules.find_map(|(own, n)| own.why_still_open(free.most, self.targets[*n].download_times)) {
+        let mut schedules =
+            self.schedules(column).zip(column.targets.iter().map(|n| self.download_times(*n)));
+        match schedules.find_map(|(own, (times, advice))| own.why_still_open(free.most, &times, &advice)) {
             Some(why) => {
                 (Cell { remarks: vec![(Some(Problem::Missing), why)], ..Cell::default() }, Days::UNKNOWN)
             }

@@ -5,15 +5,19 @@ use std::collections::{BTreeSet, HashSet};
 use anyhow::Context;
 
 use super::attempts::{Attempt, latest};
-use super::owners::Assignment;
+use super::download_times::key;
+use super::owners::{Assignment, Owners};
 use super::policy::{OVERRIDES, Policy, SETTINGS, SUBMISSIONS};
-use crate::formats::result::Report;
-use crate::gradebook::{Gradebook, Standing};
+use crate::formats::result::{Report, Status};
+use crate::gradebook::{Grade, Gradebook, Standing};
 use crate::intake::UNUSED_CODE;
 use crate::prepare::UNREADABLE;
 use crate::report::actions::{blocking_problem, review_notes};
 use crate::report::{Action, Entry, Problem};
 use crate::roster::Student;
+
+/// The start of the error of a submission whose result comes from other tests than the current ones.
+const OUTDATED: &str = "its result comes from older tests";
 
 /// The submissions for one assignment with their results and owners. A submission is identified by its index.
 pub struct Submissions<'a> {
@@ -31,6 +35,8 @@ pub struct Submissions<'a> {
     teams_with_code: HashSet<String>,
     /// Whether a submission that may have code has an unknown submitter.
     has_unmatched: bool,
+    /// The names that `submissions.csv` ignores.
+    ignored: HashSet<String>,
 }
 
 /// The submission that counts for one student.
@@ -46,7 +52,8 @@ pub struct Choice {
 }
 
 impl Choice {
-    fn unknown(problem: Problem, remark: impl Into<String>) -> Choice {
+    /// Returns the choice for a student whose points are unknown.
+    pub fn unknown(problem: Problem, remark: impl Into<String>) -> Choice {
         Choice { counted_submissions: None, remark: remark.into(), problem: Some(problem) }
     }
 }
@@ -55,9 +62,22 @@ impl<'a> Submissions<'a> {
     pub fn new(
         book: &Gradebook,
         attempts: Vec<Attempt<'a>>,
-        assignment: Assignment,
+        mut assignment: Assignment,
         students: Vec<Student>,
+        policy: &Policy,
     ) -> Self {
+        // A commit belongs to the students of its repository, which also has the problems in matching them.
+        for (n, name) in
+            attempts.iter().enumerate().filter_map(|(n, attempt)| Some((n, attempt.repository()?)))
+        {
+            let repository = attempts.binary_search_by_key(&name, |attempt| attempt.name);
+            let students = repository.map(|m| assignment.owners[m].students.clone()).unwrap_or_default();
+            assignment.owners[n] = Owners { students, ..Owners::default() };
+        }
+        let target = attempts.first().map(|attempt| attempt.target);
+        let ignored =
+            policy.corrections.iter().filter(|row| Some(&*row.scope.target) == target && row.is_ignored());
+        let ignored = ignored.map(|row| key(&row.submission)).collect();
         let (mut own, mut teams_with_code, mut has_unmatched) =
             (vec![Vec::new(); students.len()], HashSet::new(), false);
         let mut possible = own.clone();
@@ -82,7 +102,27 @@ impl<'a> Submissions<'a> {
             possible_submissions: possible,
             teams_with_code,
             has_unmatched,
+            ignored,
         }
+    }
+
+    /// Replaces each result that `is_outdated` with an error.
+    pub fn discard_outdated(&mut self, is_outdated: impl Fn(&Grade, &Report) -> bool) {
+        for (entry, attempt) in self.entries.iter_mut().zip(&self.attempts) {
+            if entry.grade().is_some_and(|(grade, report)| is_outdated(grade, report)) {
+                entry.graded =
+                    Err(format!("{OUTDATED}: run `grade-all` on {} again", attempt.download_name()));
+            }
+        }
+    }
+
+    /// Returns the index of the submission `name`.
+    pub fn index_of(&self, name: &str) -> Option<usize> {
+        self.attempts.binary_search_by_key(&name, |attempt| attempt.name).ok()
+    }
+
+    pub fn is_ignored(&self, name: &str) -> bool {
+        self.ignored.contains(name)
     }
 
     /// Returns the students who get credit for the submission `n`, with their partners.
@@ -100,9 +140,8 @@ impl<'a> Submissions<'a> {
         members.flat_map(|member| &self.own_submissions[*member]).copied().collect()
     }
 
-    /// Chooses the submission that determines the grade of `student`.
-    pub fn choose(&self, student: usize, policy: &Policy) -> Choice {
-        let shared = self.shared_with(student);
+    /// Chooses the submission among `shared` that determines the grade of `student`.
+    pub fn choose(&self, student: usize, shared: &BTreeSet<usize>, policy: &Policy) -> Choice {
         let with_code: Vec<usize> =
             shared.iter().copied().filter(|n| self.attempts[*n].record.has_code).collect();
         let latest = latest(&with_code, |n| &self.attempts[n], policy);
@@ -110,7 +149,7 @@ impl<'a> Submissions<'a> {
             latest.iter().copied().filter(|n| self.own_submissions[student].contains(n)).collect();
         let counted = if own.is_empty() { &latest } else { &own };
         let Some(first) = counted.first().copied() else {
-            return self.choose_without_code(student, &shared, policy);
+            return self.choose_without_code(student, shared, policy);
         };
         let differ = |all: &[usize]| {
             all.iter().any(|n| points_by_part(&self.entries[*n]) != points_by_part(&self.entries[all[0]]))
@@ -229,11 +268,20 @@ impl<'a> Submissions<'a> {
                 })
             };
             let matters = owners.students.is_empty() || !owners.students.iter().all(is_superseded);
-            if attempt.record.has_code {
+            let is_counted = |student: &usize| {
+                choices
+                    .get(*student)
+                    .is_some_and(|choice| choice.counted_submissions.iter().flatten().any(|m| *m == n))
+            };
+            // The entry of a student whose points are unknown names the commit.
+            if attempt.record.has_code
+                && (attempt.repository().is_none() || self.team_of(n).iter().any(is_counted))
+            {
                 let entry = &self.entries[n];
-                problems.extend(
-                    blocking_problem(entry).filter(|(problem, _)| matters || *problem == Problem::NotGraded),
-                );
+                let has_failed = |(problem, why): &(Problem, String)| {
+                    *problem == Problem::NotGraded && !why.starts_with(OUTDATED)
+                };
+                problems.extend(blocking_problem(entry).filter(|problem| matters || has_failed(problem)));
                 problems.extend(review_notes(entry).filter(|_| matters));
             }
             let notes = owners.notes.iter().chain([&attempt.record.remark]).filter(|note| !note.is_empty());
@@ -254,6 +302,13 @@ impl<'a> Submissions<'a> {
         before.is_some_and(|before| *before > now.map_or(0, |(_, points)| points))
     }
 
+    /// Returns whether all tests of `part` have found the submission `n` unsolved.
+    pub fn is_untouched(&self, n: usize, part: &str) -> bool {
+        let tests = self.entries[n].grade().into_iter().flat_map(|(_, report)| &report.tests);
+        let mut tests = tests.filter(|test| test.part() == part).peekable();
+        tests.peek().is_some() && tests.all(|test| test.status == Status::NotImplemented)
+    }
+
     /// Returns the fraction of the points of `part` that the submission `n` has earned, if it is known.
     pub fn earned_fraction(&self, n: usize, part: &str) -> Option<f64> {
         let (grade, report) = self.entries[n].grade()?;
@@ -266,7 +321,7 @@ impl<'a> Submissions<'a> {
 
 /// Returns whether the submission has code, or a link to it.
 fn may_have_code(attempt: &Attempt<'_>) -> bool {
-    attempt.record.has_code || !attempt.record.remark.is_empty()
+    attempt.record.has_code || !attempt.record.remark.is_empty() || attempt.timeline.is_some()
 }
 
 fn entry(book: &Gradebook, attempt: &Attempt<'_>) -> Entry {

@@ -5,13 +5,15 @@
 //! compatible with earlier releases.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 
+use super::download_times::DownloadVersion;
 use super::enrolment::{Enrolment, History};
 use crate::download::names::{shorten, split_copy_number};
+use crate::download::timeline::Timeline;
 use crate::download::worksheet::{Grant, Grants, Worksheet};
 use crate::download::{Details, Download, Origin, Platform, SUPERSEDED, Submission};
 use crate::formats::put;
@@ -19,11 +21,14 @@ use crate::formats::result::Report;
 use crate::gradebook::{Gradebook, VERSION, VERSION_FILE, check_version, plain};
 use crate::report::similar::Alike;
 use crate::roster::Roster;
+use crate::test_version::TestVersion;
 use crate::time::Time;
 
 /// The name of `class.toml`, a file in the grader's output folder. The file stores the roster, the origin of
 /// each submission, and the version of the folder's format.
 pub const FILE: &str = VERSION_FILE;
+/// The folder with the [`Timeline`]s of each assignment. They are too long to be saved after each submission.
+const TIMELINES: &str = "commits";
 
 /// The contents of `class.toml`: the roster, and the origin of each graded submission.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -41,13 +46,22 @@ pub struct Ledger {
     /// The submission records of each graded assignment, by its name, such as `project2aa`.
     pub targets: BTreeMap<String, Target>,
     /// The details of the submissions, by assignment and name. Format 1 had none.
-    details: BTreeMap<String, BTreeMap<String, Details>>,
+    pub(super) details: BTreeMap<String, BTreeMap<String, Details>>,
     /// The roster that an assignment was graded with, if a later roster has other teams.
     pub(super) former_teams: BTreeMap<String, Roster>,
     /// The students of all rosters. Formats 1 and 2 had only the last roster.
     pub(super) enrolment: Enrolment,
-    /// The time of each download, by assignment and path.
+    /// The times that formats 1 to 3 took from the downloads' files, by assignment and path.
     downloads: BTreeMap<String, BTreeMap<String, Time>>,
+    /// The versions of each download, by assignment and path. Formats 1 to 3 had none.
+    pub(super) versions: BTreeMap<String, BTreeMap<String, Vec<DownloadVersion>>>,
+    /// The tests that `grade-all` last ran, by assignment. Formats 1 to 3 had none.
+    pub(super) graded_tests: BTreeMap<String, TestVersion>,
+    /// The tests that the course had at the last command, by assignment.
+    pub(super) current_tests: BTreeMap<String, TestVersion>,
+    /// The collected repositories, by assignment and name.
+    #[serde(skip)]
+    timelines: BTreeMap<String, BTreeMap<String, Timeline>>,
     /// The extensions from Moodle's worksheets, by assignment.
     grants: BTreeMap<String, Grants>,
     /// Whether the roster was replaced after the file was read.
@@ -150,6 +164,20 @@ impl Ledger {
         if ledger.version < 3 {
             ledger.estimate_download_times(out);
         }
+        for (target, sources) in &ledger.downloads {
+            for source in sources.keys() {
+                let versions = ledger.versions.entry(target.clone()).or_default();
+                versions.entry(source.clone()).or_insert_with(|| vec![DownloadVersion::default()]);
+            }
+        }
+        for target in ledger.targets.keys() {
+            let file = timelines_file(out, target);
+            if file.exists() {
+                let timelines = serde_json::from_str(&labs::read_text(&file)?);
+                let damaged = || format!("cannot read {}: delete it and grade again", file.display());
+                ledger.timelines.insert(target.clone(), timelines.with_context(damaged)?);
+            }
+        }
         ledger.version = VERSION;
         Ok(ledger)
     }
@@ -195,9 +223,33 @@ impl Ledger {
         self.grants.get(target).into_iter().flat_map(Grants::values)
     }
 
-    /// Returns the path and the time of each download for `target`.
-    pub(super) fn downloads(&self, target: &str) -> impl Iterator<Item = (&String, &Time)> {
-        self.downloads.get(target).into_iter().flatten()
+    /// Returns the path of each download for `target`.
+    pub(super) fn downloads(&self, target: &str) -> impl Iterator<Item = &String> {
+        self.versions.get(target).into_iter().flat_map(BTreeMap::keys)
+    }
+
+    pub(super) fn versions(&self, target: &str, source: &str) -> &[DownloadVersion] {
+        self.versions.get(target).and_then(|all| all.get(source)).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the time by which an earlier release has dated the download `source`.
+    pub(super) fn estimated_download_time(&self, target: &str, source: &str) -> Option<Time> {
+        self.downloads.get(target)?.get(source).copied()
+    }
+
+    pub(super) fn timeline(&self, target: &str, name: &str) -> Option<&Timeline> {
+        self.timelines.get(target)?.get(name)
+    }
+
+    /// Stores the timelines of the collected repositories in `download` for `target`, in the folder `out`.
+    pub(super) fn save_timelines(&mut self, out: &Path, target: &str, download: &Download) -> Result<()> {
+        if download.timelines.is_empty() {
+            return Ok(());
+        }
+        let timelines = self.timelines.entry(target.to_owned()).or_default();
+        timelines.extend(download.timelines.clone());
+        std::fs::create_dir_all(out.join(TIMELINES))?;
+        put(&timelines_file(out, target), &serde_json::to_string(timelines)?)
     }
 
     /// Records the points of the results in `book` that the changed files of `download` will replace.
@@ -254,8 +306,9 @@ impl Ledger {
             .chain(suffixed)
             .filter_map(|name| Some((name, self.details(target, name)?)));
         let known: Vec<_> = known.filter(|(_, old)| old.name == found.name).collect();
-        let is_edited =
-            |old: &Details| old.sources == new.sources && old.time.zip(new.time).is_none_or(|(a, b)| a == b);
+        let is_edited = |old: &Details| {
+            !old.is_dated && old.sources == new.sources && old.time.zip(new.time).is_none_or(|(a, b)| a == b)
+        };
         let same = known.iter().find(|(_, old)| old.content == new.content);
         if let Some((name, _)) = same.or_else(|| known.iter().find(|(_, old)| is_edited(old))) {
             return (*name).clone();
@@ -281,7 +334,12 @@ impl Ledger {
         self.latest = target.to_owned();
         self.use_new_teams();
         self.withdraw(target, download);
+        let arrivals = self.start_versions(target, download);
         download.submissions.iter().for_each(|found| self.update_details(target, found, download));
+        for (name, source, version) in arrivals {
+            let details = self.details.get_mut(target).and_then(|all| all.get_mut(name));
+            details.into_iter().for_each(|details| _ = details.versions.insert(source.clone(), version));
+        }
         let Target { skipped, submissions, .. } = self.targets.entry(target.to_owned()).or_default();
         skipped.clone_from(&download.skipped);
         for found in &download.submissions {
@@ -295,15 +353,43 @@ impl Ledger {
             record.origin = found.origin.clone();
             record.remark.clone_from(&found.remark);
         }
-        let sources = download.details.values().flat_map(|details| &details.sources);
-        let times = sources.filter_map(|source| Some((source.clone(), download.time?)));
-        self.downloads.entry(target.to_owned()).or_default().extend(times);
         download.worksheets.iter().for_each(|worksheet| self.add_worksheet(worksheet));
+    }
+
+    /// Starts a version of each folder or archive of `download` that is new, or has new files. Returns the name, the
+    /// source and the version of each submission that has arrived after the first version.
+    fn start_versions<'a>(
+        &mut self,
+        target: &str,
+        download: &'a Download,
+    ) -> Vec<(&'a String, &'a String, usize)> {
+        let mut new_files = BTreeMap::<&String, Vec<&String>>::new();
+        // Collected repositories have times of their own.
+        for (name, new) in download.details.iter().filter(|_| download.timelines.is_empty()) {
+            let old = self.details(target, name).filter(|old| old.content == new.content);
+            for source in &new.sources {
+                let is_new = !new.content.is_empty() && old.is_none_or(|old| !old.sources.contains(source));
+                new_files.entry(source).or_default().extend(is_new.then_some(name));
+            }
+        }
+        let mut arrivals = Vec::new();
+        for (source, names) in new_files {
+            let versions =
+                self.versions.entry(target.to_owned()).or_default().entry(source.clone()).or_default();
+            if versions.is_empty() {
+                versions.push(DownloadVersion::default());
+            } else if !names.is_empty() {
+                arrivals.extend(names.into_iter().map(|name| (name, source, versions.len())));
+                versions.push(DownloadVersion::default());
+            }
+        }
+        arrivals
     }
 
     /// Marks the earlier submissions that `download` shows to be renamed, superseded, or not code at all.
     fn withdraw(&mut self, target: &str, download: &Download) {
         let Some(Target { submissions: records, .. }) = self.targets.get(target) else { return };
+        let names = BTreeSet::from_iter(download.details.values().map(|details| &details.name));
         let new = || download.submissions.iter().filter(|found| !records.contains_key(&found.name));
         let mut by_content = BTreeMap::<&String, Vec<&Details>>::new();
         for details in new().filter_map(|found| download.details.get(&found.name)) {
@@ -323,6 +409,8 @@ impl Ledger {
                 };
                 old.sources.iter().eq([&download.source])
                     && record.has_code
+                    && old.repository.is_none()
+                    && !names.contains(&old.name)
                     && by_content.get(&old.content).is_some_and(|all| all.iter().any(is_same_attempt))
             });
             let is_revealed = is_anonymous(&record.origin)
@@ -379,4 +467,8 @@ impl Ledger {
     pub fn save(&self, out: &Path) -> Result<()> {
         put(&out.join(FILE), &toml::to_string(self)?)
     }
+}
+
+fn timelines_file(out: &Path, target: &str) -> PathBuf {
+    out.join(TIMELINES).join(format!("{}.json", target.replace(['/', '.'], "_")))
 }

@@ -6,9 +6,11 @@
 //! | [`ledger`] | remembers the roster, the submitters and the times of attempts |
 //! | `enrolment` | remembers dropped students, and the first match of each submission |
 //! | `policy` | reads the instructor's deadlines, extensions, overrides and corrections |
+//! | `download_times` | dates each version of a download |
 //! | `attempts` | orders a student's submissions in time |
 //! | `owners` | assigns submissions to students |
 //! | `roster_change` | keeps those assignments when the roster is replaced |
+//! | `commits` | chooses the commit of a collected repository |
 //! | `choice` | chooses the submission that counts |
 //! | `schedule` | finds each student's deadlines, and counts late days |
 //! | `cells` | computes the raw points, the penalty and the result of each part |
@@ -22,6 +24,8 @@
 mod attempts;
 mod cells;
 mod choice;
+mod commits;
+mod download_times;
 mod enrolment;
 mod export;
 mod feedback;
@@ -33,6 +37,7 @@ mod roster_change;
 mod schedule;
 pub mod scores;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
@@ -44,6 +49,9 @@ use crate::download::{Download, Submission};
 use crate::formats::put;
 use crate::gradebook::Gradebook;
 use crate::roster::Roster;
+use crate::test_version::TestVersion;
+use crate::time::Time;
+use attempts::Attempt;
 use ledger::Ledger;
 use policy::Policy;
 use scores::{Class, Scores};
@@ -89,6 +97,50 @@ pub fn check_policy(out: &Path, course: &Course) -> Result<()> {
     Policy::read(out, course).map(drop)
 }
 
+/// Checks that the deadlines in the output folder `out` can be compared with the dates of commits.
+///
+/// # Errors
+/// A file is invalid, or the time zone of a deadline is unknown.
+pub fn check_time_zone(out: &Path, course: &Course) -> Result<()> {
+    let policy = Policy::read(out, course)?;
+    ensure!(
+        policy.deadlines.iter().all(|row| Time::now().compare(row.due, policy.zone.as_ref()).is_some()),
+        "commits cannot be compared with the deadlines: write the course's time zone into {}, as in \
+         `time_zone = \"Europe/Berlin\"`",
+        out.join(policy::SETTINGS).display()
+    );
+    Ok(())
+}
+
+/// Records the tests that the course at `root` now has for each assignment in the output folder `out`. The next
+/// gradebook then reports the results of other tests.
+///
+/// # Errors
+/// The course or the folder cannot be read.
+pub fn record_current_tests(out: &Path, root: &Path, course: &Course, config: &CourseConfig) -> Result<()> {
+    let (_, mut ledger) = reopen(out, None, None)?;
+    for target in ledger.targets.keys() {
+        let Ok((_, parts)) = config.target(course, target) else { continue };
+        ledger.current_tests.insert(target.clone(), TestVersion::of(root, config, &parts, &course.parts)?);
+    }
+    ledger.save(out)
+}
+
+/// Returns the names of the collected commits whose results the gradebook in `out` needs for `target`.
+pub(crate) fn needed_commits(
+    out: &Path,
+    target: &str,
+    course: &Course,
+    config: &CourseConfig,
+) -> Result<BTreeSet<String>> {
+    let book = Gradebook::open(out)?;
+    let ledger = Ledger::open(out, &book)?;
+    let class = Class::compute(&book, &ledger, course, config, &Policy::read(out, course)?)?;
+    let index = ledger.targets.keys().position(|name| name == target);
+    let needed = class.cells.into_iter().flatten().flat_map(|cell| cell.needed_commits);
+    Ok(needed.filter(|(n, _)| Some(*n) == index).map(|(_, name)| name).collect())
+}
+
 /// Records a run of `grade-all` on `download` for the assignment `target` in the folder `out`. If `roster` is
 /// given, it replaces the stored roster.
 ///
@@ -110,6 +162,7 @@ pub fn record_run(
     ledger.update_roster(roster);
     ledger.remember_replaced_points(target, &download, &book);
     ledger.begin(target, &download);
+    ledger.save_timelines(out, target, &download)?;
     // If the run is interrupted, a result for other files of the same name must not count.
     for (submission, _) in download.with_code() {
         ledger.finish(&submission.name, &download.source, Err(INTERRUPTED.to_owned()));
@@ -118,6 +171,11 @@ pub fn record_run(
     for (submission, path) in download.with_code() {
         let outcome = grade(&mut book, submission, path);
         let is_new = outcome != Ok(false);
+        let grade = book.grade_for(&submission.name, target).filter(|_| outcome.is_ok());
+        if let Some(tests) = grade.and_then(|grade| TestVersion::in_digest(&grade.digest)) {
+            ledger.current_tests.insert(target.to_owned(), tests.clone());
+            ledger.graded_tests.insert(target.to_owned(), tests);
+        }
         ledger.finish(&submission.name, &download.source, outcome);
         if is_new {
             ledger.save(out)?;
@@ -133,7 +191,8 @@ pub fn record_run(
 /// # Errors
 /// `out` contains no results, or it cannot be read or written.
 pub fn rewrite(out: &Path, roster: Option<Roster>, course: &Course, config: &CourseConfig) -> Result<Scores> {
-    let (book, ledger) = reopen(out, roster, None)?;
+    let (book, mut ledger) = reopen(out, roster, None)?;
+    remember_times(out, &mut ledger, course)?;
     write(out, &book, &ledger, course, config)
 }
 
@@ -151,7 +210,8 @@ pub fn rewrite_for_import(
 ) -> Result<Scores> {
     let target = target.map(|name| config.target(course, name)).transpose()?;
     let students = roster.map(|file| read_roster(file, out)).transpose()?;
-    let (book, ledger) = reopen(out, students, roster.and_then(Worksheet::read))?;
+    let (book, mut ledger) = reopen(out, students, roster.and_then(Worksheet::read))?;
+    remember_times(out, &mut ledger, course)?;
     let class = compute(out, &book, &ledger, course, config)?;
     let Some((target, parts)) = target else { return write_files(out, class, &ledger, None) };
     let parts: Vec<String> = parts.iter().map(|part| part.id.clone()).collect();
@@ -177,6 +237,26 @@ fn reopen(out: &Path, roster: Option<Roster>, worksheet: Option<Worksheet>) -> R
     worksheet.iter().for_each(|worksheet| ledger.add_worksheet(worksheet));
     ledger.save(out)?;
     Ok((book, ledger))
+}
+
+/// Stores in `ledger` which files the times in `submissions.csv` now apply to, so that they do not pass to other files
+/// that later take their place.
+fn remember_times(out: &Path, ledger: &mut Ledger, course: &Course) -> Result<()> {
+    // Writing the gradebook reports a mistake in these files.
+    let Ok(policy) = Policy::read(out, course) else { return Ok(()) };
+    for target in Vec::from_iter(ledger.targets.keys().cloned()) {
+        for (source, versions) in ledger.versions.get_mut(&target).into_iter().flatten() {
+            *versions = download_times::dated(versions, &download_times::rows_for(&policy, &target, source));
+        }
+        let attempts = Attempt::attempts_for(ledger, &target, &policy).0.into_iter();
+        let dated =
+            attempts.filter(|attempt| attempt.time != attempt.details.and_then(|details| details.time));
+        let dated = BTreeSet::from_iter(dated.map(|attempt| attempt.name.to_owned()));
+        for (name, details) in ledger.details.get_mut(&target).into_iter().flatten() {
+            details.is_dated = dated.contains(name);
+        }
+    }
+    ledger.save(out)
 }
 
 /// Applies the instructor's files in `out`, and writes the gradebook, the import files, the feedback, an HTML

@@ -7,12 +7,14 @@ use anyhow::{Context, Result, ensure};
 use super::attempts::Attempt;
 use super::ledger::Ledger;
 use super::owners::students_named_in;
-use super::policy::{Deadline, Due, EXTENSIONS, Extension, Override, Policy, SETTINGS, SUBMISSIONS};
+use super::policy::{Deadline, Due, EXTENSIONS, Extension, Override, Policy, SETTINGS};
 use crate::download::Platform;
 use crate::roster::Student;
 use crate::roster::index::Index;
 use crate::roster::matching::Matcher;
 use crate::time::Time;
+
+type Grant = (Option<Time>, bool);
 
 /// The overrides and extensions of all students.
 pub struct Exceptions<'a> {
@@ -21,8 +23,8 @@ pub struct Exceptions<'a> {
     pub overrides: HashMap<(usize, &'a str), &'a Override>,
     /// The rows of `extensions.csv`, by student and part.
     extensions: HashMap<(usize, &'a str), &'a Extension>,
-    /// Moodle's extensions, by student and assignment. An uncertain one is `None`.
-    grants: HashMap<(usize, &'a str), Option<Time>>,
+    /// Moodle's deadlines, by student and assignment, each with whether it is certain. An unreadable one is `None`.
+    grants: HashMap<(usize, &'a str), Vec<Grant>>,
 }
 
 impl<'a> Exceptions<'a> {
@@ -44,13 +46,15 @@ impl<'a> Exceptions<'a> {
                 }
             }
         }
-        let (mut matcher, mut grants) = (None, HashMap::new());
+        let (mut matcher, mut grants) = (None, HashMap::<_, Vec<Grant>>::new());
         for target in ledger.targets.keys() {
             for grant in ledger.grants(target) {
                 let matcher = matcher.get_or_insert_with(|| Matcher::new(students, []));
                 let found = matcher.match_person(Platform::Moodle, &grant.student);
-                let due = grant.due.filter(|_| grant.is_certain && found.problem.is_none());
-                grants.extend(found.students.iter().chain(&found.candidates).map(|n| ((*n, &**target), due)));
+                let is_certain = grant.is_certain && found.problem.is_none();
+                for n in found.students.iter().chain(&found.candidates) {
+                    grants.entry((*n, &**target)).or_default().push((grant.due, is_certain));
+                }
             }
         }
         Ok(Exceptions { policy, overrides, extensions, grants })
@@ -68,25 +72,28 @@ impl<'a> Exceptions<'a> {
     pub fn schedule(&self, student: usize, part: &str, target: &str) -> Schedule<'a> {
         let covering = self.policy.deadlines.iter().filter(|row| row.scope.includes_part(part));
         let deadline = covering.min_by_key(|row| (row.scope.target != target, row.scope.parts.len()));
-        let (extension, grant) = (self.extensions.get(&(student, part)), self.grants.get(&(student, target)));
+        let extension = self.extensions.get(&(student, part));
+        let grants = || self.grants.get(&(student, target)).into_iter().flatten();
         let (time, days) = match extension.map(|row| &row.due) {
             Some(Due::At(time)) => (Some(*time), 0),
             Some(Due::DaysLater(days)) => (None, u32::from(*days)),
             None => (None, 0),
         };
-        let extended = time.into_iter().chain(grant.copied().flatten()).map(|time| (time, 0));
-        Schedule {
-            policy: self.policy,
-            deadline,
-            limits: extended.chain(deadline.map(|row| (row.due, days))).collect(),
-            has_uncertain_grant: extension.is_none() && grant == Some(&None),
-        }
+        let certain = grants().filter_map(|(due, is_certain)| due.filter(|_| *is_certain));
+        let extended = time.into_iter().chain(certain).map(|time| (time, 0));
+        let limits = extended.chain(deadline.map(|row| (row.due, days))).collect();
+        let schedule = Schedule { policy: self.policy, deadline, limits, has_uncertain_grant: false };
+        // Moodle also lists the due date of the whole class, which extends nothing.
+        let may_extend = |(due, is_certain): &Grant| {
+            !is_certain && due.is_none_or(|due| schedule.late_days_at(due) != Ok(0))
+        };
+        Schedule { has_uncertain_grant: extension.is_none() && grants().any(may_extend), ..schedule }
     }
 }
 
 /// One student's deadline and extensions for one part.
 pub struct Schedule<'a> {
-    policy: &'a Policy,
+    pub policy: &'a Policy,
     pub deadline: Option<&'a Deadline>,
     /// The deadline and the extensions, each as a time and a number of further days. The latest applies.
     limits: Vec<(Time, u32)>,
@@ -96,6 +103,19 @@ pub struct Schedule<'a> {
 impl Schedule<'_> {
     pub fn percent_per_day(&self) -> f64 {
         self.deadline.map_or(0.0, |deadline| deadline.percent_per_day)
+    }
+
+    /// Returns `time` in the course's time zone.
+    pub fn local(&self, time: Time) -> Time {
+        time.in_zone(self.policy.zone.as_ref())
+    }
+
+    /// Returns whether `time` is after the deadlines of all parts that are due before this one.
+    pub fn is_after_earlier_deadlines(&self, time: Time) -> bool {
+        let own = self.deadline.map_or(i64::MAX, |row| row.due.minutes());
+        let mut earlier = self.policy.deadlines.iter().filter(|row| row.due.minutes() < own);
+        // A collection at a deadline is made shortly after it, and belongs to that part.
+        earlier.all(|row| time.is_past(row.due, 1, self.policy.zone.as_ref()))
     }
 
     /// Returns the percentage of the points that `days` late days cost if `free` days are left.
@@ -134,8 +154,8 @@ impl Schedule<'_> {
     }
 
     /// Returns the reason why a student with `free` days left may submit without a penalty after the last of
-    /// `downloads`, if that is possible.
-    pub fn why_still_open(&self, free: u32, downloads: &[Time]) -> Option<String> {
+    /// `downloads`, if that is possible. `advice` says how to settle that.
+    pub fn why_still_open(&self, free: u32, downloads: &[Time], advice: &str) -> Option<String> {
         if self.has_uncertain_grant {
             return Some(uncertain_grant_advice());
         }
@@ -144,10 +164,7 @@ impl Schedule<'_> {
         let open = limits.filter(|(due, days)| !downloads.iter().any(|time| time.is_past(*due, *days, zone)));
         let last = open.map(|(due, days)| due.plus_days(days, zone)).max_by_key(|time| time.seconds())?;
         let anywhere = if zone.is_none() { " (in any time zone, unless you set `time_zone`)" } else { "" };
-        Some(format!(
-            "the student has time until {last}{anywhere}: grade a later download, or give the download's \
-             time in {SUBMISSIONS}"
-        ))
+        Some(format!("the student has time until {last}{anywhere}: {advice}"))
     }
 }
 

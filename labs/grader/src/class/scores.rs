@@ -21,6 +21,7 @@ pub use crate::report::actions_of;
 use crate::report::similar::{self, Alike};
 use crate::report::{Action, Entry, Problem};
 use crate::roster::Student;
+use crate::test_version::TestVersion;
 
 /// The gradebook of a class.
 pub struct Scores {
@@ -109,9 +110,10 @@ impl Class {
         let exceptions = Exceptions::new(policy, ledger, &students)?;
         // Dropped students get no row.
         students.truncate(ledger.roster.as_ref().map_or(usize::MAX, |roster| roster.students.len()));
-        let (targets, notes): (Vec<Submissions<'_>>, Vec<Vec<Action>>) = targets.into_iter().unzip();
-        let choose = |all: &Submissions<'_>| (0..students.len()).map(|n| all.choose(n, policy)).collect();
-        let choices: Vec<Vec<Choice>> = targets.iter().map(choose).collect();
+        let (mut targets, mut notes): (Vec<Submissions<'_>>, Vec<Vec<Action>>) = targets.into_iter().unzip();
+        for ((name, submissions), notes) in ledger.targets.keys().zip(&mut targets).zip(&mut notes) {
+            notes.extend(discard_outdated(ledger, name, config, submissions));
+        }
         let mut columns = graded_columns(ledger, course, config, policy);
         let named = || ledger.targets.keys().zip(&targets);
         let times: Vec<_> =
@@ -120,14 +122,14 @@ impl Class {
             let targets = named().enumerate().map(|(n, (name, submissions))| Target {
                 name,
                 submissions,
-                choice: &choices[n][student],
                 download_times: &times[n],
             });
             let context = StudentContext { student, exceptions: &exceptions, targets: targets.collect() };
             let cells = context.cells(&columns).into_iter().zip(&columns);
             cells.filter(|(_, column)| !column.targets.is_empty()).map(|(cell, _)| cell).collect()
         };
-        let cells: Vec<Vec<Cell>> = (0..students.len()).map(cells_of).collect();
+        let mut cells: Vec<Vec<Cell>> = (0..students.len()).map(cells_of).collect();
+        let choices = take_choices(&mut cells, &targets, policy);
         columns.retain(|column| !column.targets.is_empty());
         let row = |(student, cells): (Student, &Vec<Cell>)| Row {
             student,
@@ -222,6 +224,54 @@ impl Class {
     }
 }
 
+/// Returns each student's choice in each of the assignments `targets`, which combines those of the student's `cells`.
+/// They differ only if other commits count for the parts of one assignment.
+fn take_choices(cells: &mut [Vec<Cell>], targets: &[Submissions<'_>], policy: &Policy) -> Vec<Vec<Choice>> {
+    let mut choices: Vec<Vec<Choice>> = targets.iter().map(|_| Vec::new()).collect();
+    for (student, cells) in cells.iter_mut().enumerate() {
+        let mut own = HashMap::<usize, Choice>::new();
+        for (target, choice) in cells.iter_mut().rev().flat_map(|cell| std::mem::take(&mut cell.choices)) {
+            match (
+                own.get_mut(&target).map(|later| &mut later.counted_submissions),
+                &choice.counted_submissions,
+            ) {
+                (Some(None), _) => {}
+                (Some(Some(counted)), Some(more)) => counted.extend(more),
+                (None, _) | (_, None) => _ = own.insert(target, choice),
+            }
+        }
+        for (target, all) in targets.iter().enumerate() {
+            // The course may no longer have the assignment's parts.
+            let without_cell = || all.choose(student, &all.shared_with(student), policy);
+            choices[target].push(own.remove(&target).unwrap_or_else(without_cell));
+        }
+    }
+    choices
+}
+
+/// Discards the results for `target` that the course's tests may no longer give. Returns an entry if the tests have
+/// changed since all of them, in a way that may concern only other parts.
+fn discard_outdated(
+    ledger: &Ledger,
+    target: &str,
+    config: &CourseConfig,
+    submissions: &mut Submissions<'_>,
+) -> Option<Action> {
+    let (graded, current) = (ledger.graded_tests.get(target), ledger.current_tests.get(target));
+    submissions.discard_outdated(|grade, report| {
+        let own = TestVersion::in_digest(&grade.digest);
+        own.as_ref() != graded
+            || own.zip(current).is_some_and(|(own, current)| own.selection != current.selection)
+            || report.tests.iter().any(|test| config.dropped_tests.contains(&test.name))
+    });
+    let what = "the tests or the given code have changed since this assignment was graded, and its cells hold the \
+                results of the older tests: run `grade-all` on each of its downloads again";
+    let has_changed = current.is_some_and(|now| {
+        graded.is_none_or(|then| then.selection == now.selection && then.code != now.code)
+    });
+    has_changed.then(|| review("the course", what.to_owned()))
+}
+
 fn review(who: &str, what: String) -> Action {
     Action { problem: Problem::Review, who: who.to_owned(), what }
 }
@@ -256,8 +306,9 @@ fn assign_owners<'a>(
     let Some(history) = ledger.history() else {
         let (students, assignments) = owners::match_by_submitters(&attempts, policy)?;
         let targets = attempts.into_iter().zip(assignments);
-        let targets = targets
-            .map(|(attempts, assignment)| Submissions::new(book, attempts, assignment, students.clone()));
+        let targets = targets.map(|(attempts, assignment)| {
+            Submissions::new(book, attempts, assignment, students.clone(), policy)
+        });
         let targets = targets.zip(notes).collect();
         return Ok((students, targets));
     };
@@ -283,7 +334,7 @@ fn assign_owners<'a>(
             );
             notes.push(review("the roster", what));
         }
-        targets.push((Submissions::new(book, attempts, assignment, students), notes));
+        targets.push((Submissions::new(book, attempts, assignment, students, policy), notes));
     }
     Ok((history.everyone.students, targets))
 }

@@ -6,7 +6,9 @@ mod group;
 mod layout;
 pub(crate) mod names;
 mod origin;
+mod repositories;
 mod tables;
+pub(crate) mod timeline;
 mod unpack;
 pub(crate) mod worksheet;
 
@@ -18,15 +20,17 @@ use labs::report::text::say;
 use tempfile::TempDir;
 
 use crate::gradebook::plain;
-use crate::time::Time;
 use content::Content;
 pub(crate) use group::SUPERSEDED;
 use layout::Item;
 pub use names::Platform;
 pub(crate) use origin::Details;
 pub use origin::{Origin, Submitter};
+use timeline::Timeline;
 use worksheet::Worksheet;
 
+/// The file that marks a folder which `make collect` has written.
+pub(crate) const COLLECTION_FILE: &str = "collection.toml";
 /// Maximum number of nested folders and archives that are opened to reach the folder with the submissions.
 const WRAPPERS_MAX: usize = 4;
 
@@ -65,8 +69,8 @@ pub struct Download {
     pub source: String,
     /// The details of each submission, by its name.
     pub(crate) details: BTreeMap<String, Details>,
-    /// The modification time of the archive, or of the folder's newest entry.
-    pub(crate) time: Option<Time>,
+    /// The history of each collected repository, by the name of the submission that stands for it.
+    pub(crate) timelines: BTreeMap<String, Timeline>,
     pub(crate) worksheets: Vec<Worksheet>,
     unpack_failures: Vec<(PathBuf, String)>,
     temp_dirs: Vec<TempDir>,
@@ -78,7 +82,7 @@ impl Download {
     /// # Errors
     /// Two paths have the same file name.
     pub fn of_paths(paths: &[PathBuf]) -> Result<Download> {
-        let mut download = Download { time: newest_time(paths), ..Download::default() };
+        let mut download = Download::default();
         for (name, path) in by_name(paths)? {
             let folder = std::path::absolute(path)?.parent().and_then(|folder| folder.canonicalize().ok());
             let sources = folder.map(|folder| folder.display().to_string()).into_iter().collect();
@@ -101,12 +105,12 @@ impl Download {
         ensure!(!ignored.contains(&source), "{shown} is also the output folder: choose another for --out");
         let mut download = Download { source: source.display().to_string(), ..Download::default() };
         let top = if source.is_dir() {
-            let mut items = layout::list(&source, &ignored)?;
-            items.retain(|item| !names::is_hidden(&item.name));
-            download.time = newest_time(items.iter().map(|item| &item.path));
+            ensure!(
+                !source.join(COLLECTION_FILE).exists(),
+                "{shown} holds collected repositories: grade them with `grade-all`, and give its output folder here"
+            );
             source.clone()
         } else {
-            download.time = Time::of_file(&source);
             ensure!(layout::is_zip(&source), "{shown} is not a folder or a zip archive: unpack it first");
             let unpacked = download.unpack(&source);
             unpacked.with_context(|| {
@@ -154,7 +158,7 @@ impl Download {
         let mut copy = Download {
             skipped,
             source,
-            time: self.time,
+            timelines: self.timelines.clone(),
             worksheets: self.worksheets.clone(),
             ..Download::default()
         };
@@ -216,6 +220,7 @@ impl Download {
                 || content::classify_upload(&item.path, &item.name, true) == Content::Code
             {
                 let login = prefix.as_ref().and_then(|prefix| item.name.strip_prefix(prefix));
+                let is_clone = login.is_some();
                 let plain = || (Origin::plain(login.unwrap_or(&item.name)), None);
                 let (origin, time) = metadata.remove(&item.name).unwrap_or_else(plain);
                 let (error, content) = (
@@ -224,7 +229,7 @@ impl Download {
                 );
                 let path = (content >= Content::TooDeep || error.is_some()).then_some(item.path);
                 let submission = Submission { error, ..Submission::new(origin, item.name, path) };
-                self.add(submission, content, Details { time, ..Details::default() });
+                self.add(submission, content, Details { time, is_clone, ..Details::default() });
             } else {
                 self.skip(&item.name, "a document or metadata");
                 tables.extend(item.name.to_lowercase().ends_with(".csv").then_some(item.path));
@@ -266,6 +271,7 @@ impl Download {
             Content::NoCode | Content::Code => {}
         }
         details.content = submission.path.as_deref().map(content::hash).unwrap_or_default();
+        details.is_clone |= submission.path.as_ref().is_some_and(|path| path.join(".git").exists());
         details.sources.extend((!self.source.is_empty()).then(|| self.source.clone()));
         self.details.insert(name.clone(), Details { name: name.clone(), ..details });
         self.submissions.push(Submission { name, ..submission });
@@ -280,7 +286,7 @@ impl Download {
         self.unpack_failures.iter().find(|(file, _)| file.starts_with(path)).map(|(_, why)| why.clone())
     }
 
-    fn temporary_folder(&mut self) -> Result<PathBuf> {
+    pub(crate) fn temporary_folder(&mut self) -> Result<PathBuf> {
         let folder = tempfile::tempdir().context("cannot create a temporary folder")?;
         let path = folder.path().to_owned();
         self.temp_dirs.push(folder);
@@ -299,10 +305,6 @@ impl Download {
         self.unpack_failures.extend(losses.failed);
         Ok(folder)
     }
-}
-
-fn newest_time<'a>(files: impl IntoIterator<Item = &'a PathBuf>) -> Option<Time> {
-    files.into_iter().filter_map(|file| Time::of_file(file)).max_by_key(|time| time.seconds())
 }
 
 fn only_candidate(items: &[Item]) -> Option<&Item> {

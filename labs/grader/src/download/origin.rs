@@ -63,12 +63,27 @@ pub struct Details {
     pub feedback: Option<(Site, String)>,
     /// Whether the submission no longer counts, because a later run has found it renamed or superseded.
     pub is_withdrawn: bool,
+    /// For each of `sources`, the number of the download's first version with these files, unless that is 0.
+    pub versions: BTreeMap<String, usize>,
+    /// Whether `submissions.csv` has given these files a time. Other files that replace them are then another attempt.
+    pub is_dated: bool,
+    /// Whether the files are the state of a repository, which the student has not declared to be finished.
+    pub is_clone: bool,
+    /// For a collected commit, the name of the submission that stands for its repository.
+    pub repository: Option<String>,
 }
 
 impl Details {
+    /// Returns the number of the first version of the download `source` that had these files.
+    pub fn version_in(&self, source: &str) -> usize {
+        self.versions.get(source).copied().unwrap_or(0)
+    }
+
     /// Adds `old`, which another download has said about the same files.
     pub fn merge(&mut self, old: &Details) {
         self.sources.extend(old.sources.iter().cloned());
+        self.versions.extend(old.versions.clone());
+        self.is_dated = old.is_dated;
         let times = [old.time, old.last_time, self.time].into_iter().flatten();
         self.time = times.clone().min_by_key(|time| time.seconds());
         self.last_time = times.max_by_key(|time| time.seconds());

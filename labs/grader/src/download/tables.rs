@@ -59,6 +59,7 @@ impl Download {
             };
             let time_of = |row: &&Row| Time::parse(row.cell(time)).ok();
             let Some(details) = self.details.get_mut(&found.name) else { continue };
+            details.is_clone = true;
             details.time =
                 rows.iter().filter(is_graded).filter_map(time_of).max_by_key(|time| time.seconds());
             let is_earlier = |time: &Time| details.time.is_none_or(|own| time.seconds() < own.seconds());

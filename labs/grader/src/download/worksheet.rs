@@ -1,4 +1,4 @@
-//! Reads the times of submission and the extensions in Moodle's grading worksheet.
+//! Reads the times of submission, the extensions and the due dates in Moodle's grading worksheet.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
@@ -23,7 +23,7 @@ pub struct Worksheet {
 /// The extensions for one assignment, by participant number.
 pub type Grants = BTreeMap<String, Grant>;
 
-/// An extension that was granted on Moodle.
+/// A student's own deadline on Moodle: an extension, or the due date of the assignment or of an override.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Grant {
     /// The latest deadline that any worksheet has given.
@@ -45,6 +45,7 @@ impl Worksheet {
         let (column, mut sheet) = (time_column(&header)?, Worksheet::default());
         let (identifier, full_name) =
             (find_column(&header, "identifier").unwrap_or(0), find_column(&header, "fullname"));
+        let due_dates = DueDates::find(&header, &rows, column);
         for row in &rows {
             let time = Time::parse(row.cell(column)).ok();
             // The group and the status are between the participant and the time.
@@ -52,18 +53,21 @@ impl Worksheet {
             let Some(id) = participant_number(row.cell(identifier)).map(str::to_owned) else { continue };
             sheet.people.insert(id.clone(), time);
             let mut columns = (1..column).chain(find_column(&header, "status"));
-            let Some((status, date)) = columns.find_map(|n| Some((n, extension_date(row.cell(n))?))) else {
-                continue;
-            };
-            let due = Time::parse(date).or_else(|_| Time::parse_deadline(date, None)).ok();
+            let extension = columns.find_map(|n| Some((n, parse_due(extension_date(row.cell(n))?))));
+            let dates = Vec::from_iter(extension.into_iter().chain(due_dates.of(row)));
+            let Some((first, _)) = dates.first().copied() else { continue };
+            let due = dates.iter().filter_map(|(_, due)| *due).max_by_key(|due| due.seconds());
+            let due = due.filter(|_| dates.iter().all(|(_, due)| due.is_some()));
             // An anonymous worksheet has neither a name nor an address.
-            let name = full_name.or((status > 1).then_some(1)).map_or("", |n| row.cell(n)).to_owned();
-            let email = row.cells[..status.max(identifier)]
-                .iter()
-                .find(|cell| cell.contains('@'))
-                .cloned()
-                .unwrap_or_default();
-            let student = Submitter { name, id: id.clone(), email, ..Submitter::default() };
+            let has_name = first > if extension.is_some() { 1 } else { 3 };
+            let name = full_name.or(has_name.then_some(1)).map_or("", |n| row.cell(n)).to_owned();
+            let email = row.cells[..first.max(identifier)].iter().find(|cell| cell.contains('@'));
+            let student = Submitter {
+                name,
+                id: id.clone(),
+                email: email.cloned().unwrap_or_default(),
+                ..Submitter::default()
+            };
             sheet.grants.insert(id, Grant { due, is_certain: due.is_some(), student });
         }
         sheet.groups.remove("");
@@ -93,6 +97,48 @@ impl Worksheet {
             }
         }
     }
+}
+
+/// The columns of dates that a worksheet has if the assignment has an override: `Allow submissions from`, `Due date`
+/// and `Cut-off date`.
+enum DueDates {
+    Column(usize),
+    /// The titles are not understood. These are the columns with dates, each with its earliest.
+    Unclear(Vec<(usize, Time)>),
+}
+
+impl DueDates {
+    /// Looks for the due dates. `submitted` is the column of the times of submission.
+    fn find(header: &Row, rows: &[Row], submitted: usize) -> DueDates {
+        let known = ["duedate", "falligkeitsdatum"].iter().find_map(|title| find_column(header, title));
+        let earliest = |n: usize| {
+            let cells = rows.iter().map(|row| row.cell(n)).filter(|cell| extension_date(cell).is_none());
+            Some((n, cells.filter_map(|cell| Time::parse(cell).ok()).min_by_key(|time| time.seconds())?))
+        };
+        match (known, &Vec::from_iter((1..submitted).filter_map(earliest))[..]) {
+            (Some(column), _) | (None, &[_, (column, _), _]) => DueDates::Column(column),
+            (None, columns) => DueDates::Unclear(columns.to_vec()),
+        }
+    }
+
+    /// Returns the column with the due date of the student in `row`, and that date if it is clear.
+    fn of(&self, row: &Row) -> Option<(usize, Option<Time>)> {
+        match self {
+            DueDates::Column(n) => {
+                row.cell(*n).contains(char::is_numeric).then(|| (*n, parse_due(row.cell(*n))))
+            }
+            DueDates::Unclear(columns) => {
+                let is_later = |(n, earliest): &&(usize, Time)| {
+                    Time::parse(row.cell(*n)).is_ok_and(|time| time != *earliest)
+                };
+                columns.iter().find(is_later).map(|(n, _)| (*n, None))
+            }
+        }
+    }
+}
+
+fn parse_due(date: &str) -> Option<Time> {
+    Time::parse(date).or_else(|_| Time::parse_deadline(date, None)).ok()
 }
 
 fn moodle_submitter(origin: &Origin) -> Option<&Submitter> {

@@ -4,6 +4,7 @@
 use std::fmt::Write as _;
 
 use anyhow::{Context, Result};
+use labs::added_tests::is_hidden;
 use labs::report::json;
 use serde::Deserialize;
 use serde_json::Value;
@@ -222,8 +223,17 @@ impl Test {
         self.name.split_once("::").map_or(&self.name, |(_, name)| name)
     }
 
-    /// Returns a one-line reason for the missing points, or an empty string if the test passed.
+    /// Returns a one-line reason for the missing points, or an empty string if the test passed. That of a hidden
+    /// test has no details, because they would quote its source.
     pub fn reason(&self) -> String {
+        if is_hidden(&self.name) && matches!(self.status, Status::Failed | Status::Crashed) {
+            return "A hidden test failed. Your instructor has the details.".to_owned();
+        }
+        self.reason_for_instructor()
+    }
+
+    /// Returns what [`Test::reason`] does, with the details of a hidden test.
+    pub(crate) fn reason_for_instructor(&self) -> String {
         let finding = self.failure.as_ref().and_then(|failure| failure.findings.first());
         let reason = match (&self.missing, finding, &self.died) {
             _ if self.status == Status::Passed => String::new(),
@@ -240,6 +250,9 @@ impl Test {
     pub fn explanation(&self, base: u64) -> String {
         if self.status == Status::Passed {
             return String::new();
+        }
+        if is_hidden(&self.name) {
+            return self.reason();
         }
         let mut text = String::new();
         let mut say = |label: &str, what: &str| {

@@ -72,7 +72,7 @@ pub fn causes(entries: &[Entry]) -> Vec<Cause> {
             let Some(key) = key(test) else { continue };
             let cause = causes.entry(key).or_default();
             cause.tests.insert(test.name.clone());
-            cause.add_occurrence(&entry.name, &test.reason());
+            cause.add_occurrence(&entry.name, &test.reason_for_instructor());
             cause.describe(test);
         }
     }
@@ -92,7 +92,7 @@ impl Cause {
         self.section = finding.map_or(&test.handout, |finding| &finding.section).clone();
         match finding {
             Some(finding) => (self.title, self.promised) = (finding.title.clone(), finding.promised.clone()),
-            None => self.title = mask_numbers(&test.reason()),
+            None => self.title = mask_numbers(&test.reason_for_instructor()),
         }
     }
 }

@@ -86,7 +86,7 @@ fn render_cell(test: &Test, causes: &[Cause]) -> Markup {
     };
     let key = causes::key(test);
     let cause = causes.iter().position(|cause| Some(&cause.key) == key.as_ref());
-    let why = format!("{}: {}", test.name, test.reason());
+    let why = format!("{}: {}", test.name, test.reason_for_instructor());
     html! { a class=(class) title=(why) href=[cause.map(|n| format!("#{}", cause_id(n)))] { (sign) } }
 }
 

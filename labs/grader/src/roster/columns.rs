@@ -34,10 +34,12 @@ pub enum Column {
     /// A column whose title only starts with `Partner`. It may be an assignment in a gradebook export.
     PossiblePartner,
     Role,
+    /// The address of the student's git repository.
+    Repository,
 }
 
 /// The titles of each kind of column, as [`simplified`] returns them.
-const TITLES: [(Column, &str); 12] = [
+const TITLES: [(Column, &str); 13] = [
     (Column::Name, "name student studentname fullname vollstandigername nomcomplet nombrecompleto"),
     (Column::First, "firstname first givenname forename vorname prenom nombre voornaam"),
     (
@@ -57,6 +59,7 @@ const TITLES: [(Column, &str); 12] = [
     (Column::Section, "section sections sectionname"),
     (Column::Team, "team teamname group groupname gruppe groupe grupo gruppo groep grupa gruppa xiaozu"),
     (Column::Role, "role"),
+    (Column::Repository, "repository repo repositoryurl repourl studentrepositoryurl cloneurl giturl"),
 ];
 
 fn column_by_title(title: &str) -> Option<Column> {
@@ -107,7 +110,12 @@ impl Header {
         let identifies = |column: &Column| {
             !matches!(
                 column,
-                Column::Section | Column::Team | Column::Partner | Column::PossiblePartner | Column::Role
+                Column::Section
+                    | Column::Team
+                    | Column::Partner
+                    | Column::PossiblePartner
+                    | Column::Role
+                    | Column::Repository
             )
         };
         found.filter(|(header, _)| header.columns.iter().flatten().any(identifies)).context(

@@ -38,6 +38,11 @@ impl Roster {
     /// # Errors
     /// The file cannot be read, or [`Roster::parse`] rejects it.
     pub fn read(file: &Path) -> Result<Roster> {
+        Ok(Roster::read_with_addresses(file)?.0)
+    }
+
+    /// Does what [`Roster::read`] does. Also returns each student's cell in the column `repository`, which may be empty.
+    pub(crate) fn read_with_addresses(file: &Path) -> Result<(Roster, Vec<String>)> {
         let text = table::read(file).with_context(|| format!("cannot read the roster {}", file.display()))?;
         Roster::from_text(&text).with_context(|| format!("in the roster {}", file.display()))
     }
@@ -47,10 +52,10 @@ impl Roster {
     /// # Errors
     /// The header or the students are missing, a row is malformed or repeated, or a partner is unknown.
     pub fn parse(bytes: &[u8]) -> Result<Roster> {
-        Roster::from_text(&table::decode(bytes)?.0)
+        Ok(Roster::from_text(&table::decode(bytes)?.0)?.0)
     }
 
-    fn from_text(text: &str) -> Result<Roster> {
+    fn from_text(text: &str) -> Result<(Roster, Vec<String>)> {
         let (header, rows) = Header::find(text)?;
         let (mut roster, mut sources, mut lines) = (Roster::default(), Vec::<&Row>::new(), HashMap::new());
         for row in &rows {
@@ -78,8 +83,11 @@ impl Roster {
             !sources.is_empty(),
             "the roster lists no students: add one row per student below the header"
         );
+        let address =
+            |row: &&Row| header.cells(row, Column::Repository).next().unwrap_or_default().to_owned();
+        let addresses = sources.iter().map(address).collect();
         roster.link_partners(header, &sources)?;
-        Ok(roster)
+        Ok((roster, addresses))
     }
 
     /// Returns the students in the roster who match `submitter`. `platform` determines which kind of id the

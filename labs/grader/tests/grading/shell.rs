@@ -2,19 +2,21 @@
 //! students and instructors do.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Mutex, MutexGuard};
 
+use labs::stamp::tree;
 use tempfile::TempDir;
 
 use crate::root;
 
 /// Shell functions for the test scripts: `add FILE TEXT` appends to a file, and `change FILE OLD NEW`
-/// replaces the first occurrence of a text.
+/// replaces the first occurrence of a text. `commit` commits all files of a repository.
 const FUNCTIONS: &str = r#"
 add() { mkdir -p "$(dirname "$1")"; printf '\n%s\n' "$2" >>"$1"; }
+commit() { git add -A; git -c user.name=a -c user.email=a@example.invalid commit -qm work; }
 change() {
     text=$(cat "$1")
     case $text in *"$2"*) ;; *) echo "$1 has no $2" >&2; exit 9 ;; esac
@@ -83,6 +85,22 @@ impl Shell {
         let (succeeded, output) = self.try_run(folder, script, &[]);
         assert!(succeeded && output.contains(expected), "{script}\nshould print `{expected}`:\n{output}");
         output
+    }
+
+    /// Runs a script that must fail and print `expected`.
+    pub fn refuse(&self, folder: &str, script: &str, expected: &str) {
+        let (succeeded, output) = self.try_run(folder, script, &[]);
+        assert!(
+            !succeeded && output.contains(expected),
+            "{script}\nshould fail with `{expected}`:\n{output}"
+        );
+    }
+
+    /// Copies the course to the folder `instructor`, where the test can edit it as an instructor would. The copy
+    /// shares the original's `target` folder.
+    pub fn copy_course(&self) {
+        tree::write(&tree::of_course(&root(), &[]).unwrap(), &self.path("instructor"), false).unwrap();
+        symlink(root().join("target"), self.path("instructor/target")).unwrap();
     }
 
     /// Returns whether `program` is installed. If it is not, reports that a test was skipped.

@@ -5,30 +5,21 @@
 //! build each release's generator from the git history and run it.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use labs::manifest::Course;
-use labs::stamp::tree;
 use labs::submission::handout;
 use labs::syntax::Crates;
 use staff::planted::hand_written;
 
 use crate::shell::Shell;
-use crate::{can_grade, root, write};
+use crate::{can_grade, write};
 
 const ROSTER: &str = "\u{feff}Distributed systems;;;\r\n;;;\r\nFirst name;Last name;ID number;Partner\r\n\
                       Alice;Åberg;001;Bob O'Brien\r\nBob;O'Brien;002;\r\nCarol;Chen;003;\r\nDan;Diaz;004;\r\n";
 
 const VARIABLES: &str =
     "COURSE=$PLACE/instructor KEY=$PLACE/course/course.key OUT=$PLACE/grades ROSTER=$PLACE/roster.csv";
-
-/// Copies the course to the folder `instructor`, where the test can edit it as an instructor would. The copy
-/// shares the original's `target` folder.
-fn copy_course(shell: &Shell) {
-    tree::write(&tree::of_course(&root(), &[]).unwrap(), &shell.path("instructor"), false).unwrap();
-    symlink(root().join("target"), shell.path("instructor/target")).unwrap();
-}
 
 /// Packs the submissions `archives` into a bulk download as Moodle does, together with a grading worksheet
 /// that has their times. Grades the download, and returns the grader's output.
@@ -51,10 +42,11 @@ fn grade_download(shell: &Shell, part: &str, archives: &[(&str, &str, &str)]) ->
 }
 
 /// The instructor's files in the output folder.
-const POLICY: [(&str, &str); 4] = [
+const POLICY: [(&str, &str); 5] = [
     ("policy.toml", "free_late_days = 1"),
     ("deadlines.csv", "part,due,penalty_per_day\n2aa,2025-10-06 23:59,10%\n2ab,2025-10-20 23:59,10%"),
     ("extensions.csv", "student,part,due,reason\nAlice Åberg,2ab,2025-10-22,ill"),
+    ("submissions.csv", "part,submission,submitted\n2ab,DS-2ab (1).zip,2025-10-23 08:00"),
     ("overrides.csv", "student,part,points,reason\n004,2aa,12.5,oral exam"),
 ];
 
@@ -105,7 +97,7 @@ fn a_whole_term_ends_with_the_right_totals() {
     shell.run(".", "for student in alice carol; do cp -R course/students $student; cp solved-2aa/raft/src/* $student/raft/src; done", "");
     shell.run("alice", "add NOTES.md 'my notes'; add raft/src/election.rs '// My comment.'", "");
 
-    copy_course(&shell);
+    shell.copy_course();
     write(&shell.path("roster.csv"), ROSTER);
     POLICY.iter().for_each(|(file, text)| write(&shell.path("grades").join(file), text));
     write(
@@ -187,6 +179,11 @@ fn grade(shell: &Shell, part: &str, folder: &str, expected: &[&str]) {
         expected.iter().all(|text| output.contains(text)),
         "{folder} should give {expected:?}:\n{output}"
     );
+}
+
+#[test]
+fn a_tree_of_release_db97552a_keeps_its_points_and_can_be_updated() {
+    grade_and_update("db97552a");
 }
 
 #[test]

@@ -2,19 +2,15 @@
 //! `make update`, and that they lose none of their work. The students' trees include git clones, unpacked
 //! archives and folders inside another repository.
 
-use labs::stamp::tree;
-
-use crate::root;
 use crate::shell::Shell;
 
-const COMMIT: &str = "git add -A; git -c user.name=a -c user.email=a@example.invalid commit -qm work";
 const PUBLISH: &str = "staff publish FLAGS=--no-book COURSE=$PLACE/instructor OUT=$PLACE/course";
 const ELECTION: &str = "raft/src/election.rs";
 
 #[test]
 fn a_correction_reaches_every_kind_of_tree_and_no_work_is_lost() {
     let shell = Shell::new();
-    tree::write(&tree::of_course(&root(), &[]).unwrap(), &shell.path("instructor"), false).unwrap();
+    shell.copy_course();
     shell.run(".", "change instructor/course.toml '# upstream = ' \"upstream = '$PLACE/server' #\"", "");
     shell.run(
         ".",
@@ -22,8 +18,12 @@ fn a_correction_reaches_every_kind_of_tree_and_no_work_is_lost() {
          git init -q --bare server",
         "",
     );
-    shell.run("course/students", &format!("git init -qb main; {COMMIT}; git push -qu ../../server main"), "");
-    shell.run("course/students", &format!("git remote add origin ../../server; git push -qu origin main; add README.md 'Office hours'; {COMMIT}"), "");
+    shell.run("course/students", "git init -qb main; commit; git push -qu ../../server main", "");
+    shell.run(
+        "course/students",
+        "git remote add origin ../../server; git push -qu origin main; add README.md 'Office hours'; commit",
+        "",
+    );
     // Each entry is a folder, and a script that creates the student's tree in it.
     let copy = |folder: &str| format!("mkdir -p {folder}; git -C server archive main | tar -x -C {folder}");
     let students = [
@@ -33,10 +33,10 @@ fn a_correction_reaches_every_kind_of_tree_and_no_work_is_lost() {
             "git clone -qb main -c core.autocrlf=true server windows; sh -n windows/labs/run".to_owned(),
         ),
         ("archive", copy("archive")),
-        ("template", format!("{}; cd template; git init -q; {COMMIT}", copy("template"))),
+        ("template", format!("{}; cd template; git init -q; commit", copy("template"))),
         (
             "term/labs/tinykv",
-            format!("{}; cd term; add essay.md essay; git init -q; {COMMIT}", copy("term/labs/tinykv")),
+            format!("{}; cd term; add essay.md essay; git init -q; commit", copy("term/labs/tinykv")),
         ),
     ];
     for (folder, create) in &students {

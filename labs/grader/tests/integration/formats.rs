@@ -57,6 +57,23 @@ fn every_format_is_as_it_was() {
     }
 }
 
+#[test]
+fn no_format_quotes_a_hidden_test() {
+    let mut result = result();
+    let failed =
+        result["tests"].as_array_mut().unwrap().iter_mut().find(|test| test["failure"].is_object()).unwrap();
+    failed["failure"]["findings"][0]["seen"] = "assertion failed: secret".into();
+    failed["failure"]["story"] = json!(["line 7: secret"]);
+    let visible = result.to_string();
+    let name = result["tests"].as_array().unwrap().iter().find(|test| test["failure"].is_object()).unwrap();
+    let hidden = visible.replace(name["name"].as_str().unwrap(), "2aa::hidden::own");
+    for format in Format::value_variants() {
+        let [visible, hidden] =
+            [&visible, &hidden].map(|result| format.render(result, &environment).unwrap());
+        assert!(visible.contains("secret") && !hidden.contains("secret"), "{hidden}");
+    }
+}
+
 /// Tests that no output format contains terminal escapes or bidirectional control characters.
 #[test]
 fn nothing_can_steer_a_terminal_or_turn_text_around() {

@@ -5,5 +5,6 @@
 mod classes;
 mod course;
 mod formats;
+mod leaks;
 mod report;
 mod submissions;

@@ -97,7 +97,7 @@ pub fn full(root: &Path) -> Result<Vec<Step>> {
             .map(|name| staff(&format!("open-{name}"), &format!("sample core {name}"))),
     );
     // The other tests of the grader have steps of their own.
-    steps.push(make("grader-tests FLAGS='additions:: debugging:: term:: update::'"));
+    steps.push(make("grader-tests FLAGS='additions:: debugging:: git_class:: publishing:: term:: update::'"));
     steps.push(Step::new("submissions", "make -s grader-tests FLAGS=ordinary::"));
     steps.extend(
         ["proof", "upgrades", "compat", "faults", "why BLAMED=3", "class CLASS=8 ALONE=2 TURNS=0"].map(make),

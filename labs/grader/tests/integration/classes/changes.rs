@@ -3,13 +3,13 @@
 use std::process::Command;
 
 use crate::classes::root;
-use crate::classes::stub::{Term, handin, source};
+use crate::classes::stub::{TEMPLATE, Term, archive, handin, source};
 
 const CANVAS: &str = "Student,ID,SIS User ID\nAnn Ames,101,1";
 const WORKSHEET: &str = "Identifier,Full name,Email address,Status,Last modified (submission)";
 
 /// Returns a term in which 2aa is due on 6 October 2025, and 2ac and 2c-raft on the 20th.
-fn term(roster: &str, free_days: u32) -> Term {
+pub fn term(roster: &str, free_days: u32) -> Term {
     let term = Term::new(roster);
     term.put("out/policy.toml", format!("free_late_days = {free_days}\ntime_zone = 'UTC'"));
     let rows = "2aa,2025-10-06,10%\n2ac,2025-10-20,10%\n2c-raft,2025-10-20 23:59Z,10%";
@@ -88,6 +88,7 @@ fn a_new_roster_never_moves_a_submission_silently() {
 fn a_dropped_student_changes_no_other_cell_and_can_return() {
     let roster = "login,id,partner\nann,1,bo\nbo,2,\ncy,3,";
     let term = term(roster, 0);
+    term.date("2aa", "6", "2025-10-07 08:00");
     term.put("out/overrides.csv", "student,part,points,reason\nann,2aa,75,appeal");
     term.put("out/extensions.csv", "student,part,days\nann,2aa,1");
     for (roster, expected) in
@@ -101,7 +102,7 @@ fn a_dropped_student_changes_no_other_cell_and_can_return() {
 #[test]
 fn a_student_who_enrols_late_does_not_get_the_earlier_points_of_a_partner() {
     let term = term("login\nann", 0);
-    submit(&term, "2aa", 6, handin(70));
+    submit(term.date("2aa", "6", "2025-10-07 08:00"), "2aa", 6, handin(70));
     submit(term.put("roster.csv", "login,partner\nann,bo\nbo,"), "2ac", 20, handin(50));
     assert_eq!(term.cells(), "70 50, 0 50");
 }
@@ -162,6 +163,74 @@ fn an_extension_in_moodles_worksheet_is_used_or_listed() {
 }
 
 #[test]
+fn a_later_due_date_in_moodles_worksheet_is_used_or_listed() {
+    let (class, own) = ("\"Monday, 6 October 2025, 11:59 PM\"", "\"Sunday, 12 October 2025, 11:59 PM\"");
+    let (opens, submitted) = ("\"1 October 2025, 8:00 AM\"", "\"Sunday, 12 October 2025, 9:00 AM\"");
+    for (titles, first, last, expected) in [
+        ("Allow submissions from,Due date,Cut-off date", opens, "", "100, 40"),
+        ("Nuo,Iki,Galutinė data", opens, own, "100, 40"),
+        ("Nuo,Iki,Galutinė data", "-", "-", "?, 40"),
+    ] {
+        let row = |n, name, due| {
+            format!("\nParticipant {n},{name},{n}@x,Submitted,{first},{due},{last},{submitted}")
+        };
+        let header = format!("Identifier,Full name,Email address,Status,{titles},Last modified (submission)");
+        let term = term(&(header + &row(1, "Ann Ames", own) + &row(2, "Bo Li", class)), 0);
+        term.put("one/Ann Ames_1_assignsubmission_file/a.zip", handin(100));
+        term.put("one/Bo Li_2_assignsubmission_file/a.zip", handin(100)).grade("2aa", "one");
+        assert_eq!(term.cells(), expected, "{titles}");
+        // Without the override, the worksheet has no such columns. Bo's date was that of the class.
+        let rows = format!("Participant 1,Ann Ames,1@x,,{submitted}\nParticipant 2,Bo Li,2@x,,{submitted}");
+        term.put("roster.csv", format!("{WORKSHEET}\n{rows}")).grade("2aa", "one");
+        assert_eq!(term.cells(), "?, 40");
+    }
+}
+
+#[test]
+fn results_of_older_tests_are_not_mixed_with_new_ones() {
+    let term = Term::new("login\nann\nbo");
+    term.put("hand-ins/ann.zip", handin(50)).grade("2aa", "hand-ins");
+    term.put("late/bo.zip", handin(50)).grade("2aa", "late");
+    term.grade("2ab", "late");
+    term.correct_tests("2aa").grade("2aa", "hand-ins");
+    assert_eq!(term.cells(), "70 0, ? 50");
+    assert!(term.entries().iter().any(|entry| entry.contains("older tests: run `grade-all` on late again")));
+    term.grade("2aa", "late");
+    assert_eq!(term.cells(), "70 0, 70 50");
+}
+
+#[test]
+fn unfinished_work_has_no_points_while_the_student_has_time() {
+    let term = term("login\nann\nbo\ncy\ndi", 0);
+    term.put("out/extensions.csv", "student,part,days\nann,2aa,5\nbo,2aa,5\ncy,2aa,5");
+    term.put("all/ann.zip", archive("raft/src/election.rs", TEMPLATE)).put("all/cy.zip", handin(50));
+    term.put("all/bo/raft/src/election.rs", source(50)).put("all/bo/.git/HEAD", "");
+    term.put("all/di/raft/src/election.rs", TEMPLATE).put("all/di/.git/HEAD", "");
+    term.date("2aa", "all", "2025-10-06 23:59").grade("2aa", "all");
+    assert_eq!(term.cells(), "?, ?, 50, 0");
+    term.date("2aa", "all", "2025-10-11 23:59").grade("2aa", "all");
+    assert_eq!(term.cells(), "0, 50, 50, 0");
+}
+
+#[test]
+fn the_time_of_a_folder_does_not_pass_to_files_that_arrive_later() {
+    for is_row_moved in [false, true] {
+        let term = term("login\nann\nbo\ncy\ndi", 0);
+        let put = |who: &str, points| term.put(&format!("clones/{who}/raft/src/election.rs"), source(points));
+        [("ann", 0), ("bo", 100), ("di", 100)].into_iter().for_each(|(who, points)| _ = put(who, points));
+        term.date("2aa", "clones", "2025-10-06 23:59").grade("2aa", "clones");
+        assert_eq!(term.cells(), "0, 100, 0, 100");
+        put("ann", 100).put("clones/di/raft/src/log.rs", "// The next part.");
+        put("cy", 100).grade("2aa", "clones");
+        assert_eq!(term.cells(), "?, 100, ?, 100");
+        if is_row_moved {
+            std::fs::remove_file(term.path("out/submissions.csv")).unwrap();
+        }
+        assert_eq!(term.date("2aa", "clones", "2025-10-10 12:00").cells(), "60, 100, 60, 100");
+    }
+}
+
+#[test]
 fn an_override_returns_no_free_days_but_an_excuse_does() {
     let term = term("login\nann", 2);
     submit(&term, "2aa", 8, handin(100));
@@ -201,9 +270,11 @@ fn parts_that_are_due_together_use_free_days_once() {
 fn a_missing_submission_gets_0_only_from_a_download_after_the_last_moment() {
     let term = term("login\nann\nbo", 2);
     term.put("one/Lab_ann_attempt_2025-10-06-12-00-00_a.zip", handin(100));
-    for (time, expected) in [("07T08:00", "100, ?"), ("08T23:59", "100, ?"), ("09T00:00", "100, 0")] {
-        term.date("one", &format!("2025-10-{time}Z")).grade("2aa", "one");
-        assert_eq!(term.cells(), expected, "{time}");
+    // The files have just been written, but so would be a copy of an old download.
+    term.grade("2aa", "one");
+    assert_eq!(term.cells(), "100, ?");
+    for (time, expected) in [("07T08:00", "100, ?"), ("08T23:58", "100, ?"), ("08T23:59", "100, 0")] {
+        assert_eq!(term.date("2aa", "one", &format!("2025-10-{time}Z")).cells(), expected, "{time}");
     }
     term.put("out/extensions.csv", "student,part,due\nbo,2aa,2025-10-05");
     assert_eq!(
@@ -274,7 +345,7 @@ fn the_instructor_learns_what_moodle_cannot_import() {
     term.put("roster.csv", format!("{WORKSHEET}\nParticipant 1,Ann Ames,a@x"));
     assert!(gradebook(&term, "--roster=roster.csv").contains("Moodle rejects grades above 100"));
     assert!(term.read("out/moodle.csv").contains("Ann Ames,,,a@x,120"));
-    term.says("Nothing needs action");
+    assert!(!term.read("out/index.html").contains("reveal the identities"));
 }
 
 #[test]

@@ -3,10 +3,12 @@
 mod changes;
 mod downloads;
 mod generated;
+mod git;
 mod gradebooks;
 mod limits;
 mod platforms;
 mod policies;
+mod repositories;
 mod rosters;
 mod stub;
 mod terms;

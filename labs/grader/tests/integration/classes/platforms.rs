@@ -149,10 +149,10 @@ fn classroom_50_clones_are_matched_with_their_teams_and_times() {
     term.put("all/cs451-hello-mary-jo/.git/refs/heads/main", "fff0000000\n");
     term.put("out/deadlines.csv", "part,due,penalty_per_day\n2aa,2026-10-05 23:59 -04:00,10%")
         .grade("2aa", "all");
-    assert_eq!(term.cells(), "?, ?, 0, ?");
+    assert_eq!(term.cells(), "?, ?, ?, ?");
     term.says("the ungraded attempt of 2026-10-01");
     term.put("out/submissions.csv", "part,submission,student\n2aa,cs451-hello-ann,ann; cy");
-    assert_eq!(term.cells(), "63, ?, 0, 63");
+    assert_eq!(term.cells(), "63, ?, ?, 63");
 }
 
 #[test]
@@ -193,7 +193,8 @@ fn the_order_of_runs_is_not_the_order_of_submissions() {
         term.put("out/deadlines.csv", "part,due,penalty_per_day\n2aa,2026-10-05,10%");
         assert_eq!(term.cells(), "63, 30");
         term.put("late/ann.zip", handin(80)).grade("2aa", "late");
-        assert_eq!(term.cells(), "72, 30");
+        assert_eq!(term.cells(), "?, 30");
+        assert_eq!(term.date("2aa", "late", "2026-10-06 18:00").cells(), "72, 30");
     }
 }
 

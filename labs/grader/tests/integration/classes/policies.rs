@@ -17,7 +17,7 @@ fn term() -> Term {
     term.put("one/Lab_zoe_attempt_2026-11-04-12-00-00_handin.zip", handin(80));
     term.put("two/Lab_ann_attempt_2026-10-28-08-00-00_handin.zip", handin(80));
     term.put("two/Lab_bo_attempt_2026-10-25-23-59-59_handin.zip", handin(80));
-    term.grade("2ab", "two");
+    term.date("2ab", "two", "2026-11-05 12:00").grade("2ab", "two");
     term.grade("2aa", "one");
     term
 }
@@ -51,7 +51,7 @@ fn an_unknown_time_leaves_the_cells_empty_that_depend_on_it() {
         .put("one/libo_102_2_a.zip", handin(80))
         .grade("2aa", "one");
     term.put("two/amesann_LATE_101_3_a.zip", handin(80)).grade("2ab", "two");
-    let times = "part,submission,submitted\n2ab,amesann_LATE_101_3_a.zip,2026-10-26T23:30:00Z\n";
+    let times = "part,submission,submitted\n2ab,two,2026-10-30 12:00\n2ab,amesann_LATE_101_3_a.zip,2026-10-26T23:30:00Z\n";
     assert_eq!(term.put("out/submissions.csv", times).cells(), "? ?, 80 0");
     term.says("set `time_zone`");
     assert_eq!(term.put("out/policy.toml", "free_late_days = 1\ntime_zone = 'UTC'").cells(), "? ?, 80 0");

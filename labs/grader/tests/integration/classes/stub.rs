@@ -1,15 +1,19 @@
 //! A term whose grading is a stub: a submission earns the points that a comment in its code states.
 //! Everything else is real, including the way in which the grader finds the code in a submission.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use grader::class::{self, scores::Scores};
+use grader::collection::Collection;
 use grader::download::{Download, Submission};
 use grader::gradebook::Gradebook;
 use grader::intake;
 use grader::key::Seeds;
 use grader::releases::Releases;
+use grader::roster::Roster;
 use labs::config::CourseConfig;
 use labs::grade::Graded;
 use labs::grade::build::CompileErrors;
@@ -22,6 +26,8 @@ use tempfile::TempDir;
 use crate::classes::{root, write};
 
 pub static COURSE: LazyLock<Course> = LazyLock::new(|| Course::load(&root()).unwrap());
+/// A source file in which nothing is solved.
+pub const TEMPLATE: &str = "// the template";
 static RELEASES: LazyLock<Releases> = LazyLock::new(|| Releases::load().unwrap());
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -54,18 +60,27 @@ pub fn handin(percent: u32) -> Vec<u8> {
     archive("raft/src/election.rs", source(percent))
 }
 
+/// Returns the points of code that earned `percent` before the tests were corrected `corrections` times.
+pub fn corrected(percent: u32, corrections: u32) -> u32 {
+    if percent == 50 && corrections % 2 == 1 { 70 } else { percent }
+}
+
 /// A folder with downloads, `roster.csv` and the output folder `out`. Each part weighs 100.
-pub struct Term(TempDir);
+pub struct Term {
+    place: TempDir,
+    /// The number of times that the tests of each assignment have been corrected.
+    corrections: RefCell<BTreeMap<String, u32>>,
+}
 
 impl Term {
     pub fn new(roster: impl AsRef<[u8]>) -> Term {
-        let term = Term(tempfile::tempdir().unwrap());
+        let term = Term { place: tempfile::tempdir().unwrap(), corrections: RefCell::default() };
         term.put("roster.csv", roster);
         term
     }
 
     pub fn path(&self, relative: &str) -> PathBuf {
-        self.0.path().join(relative)
+        self.place.path().join(relative)
     }
 
     pub fn put(&self, file: &str, content: impl AsRef<[u8]>) -> &Term {
@@ -77,15 +92,16 @@ impl Term {
         std::fs::read_to_string(self.path(file)).expect(file)
     }
 
-    /// Sets the modification time of the entries of `folder`, as if it had been downloaded at `time`.
-    pub fn date(&self, folder: &str, time: &str) -> &Term {
-        let time: jiff::Timestamp = time.parse().unwrap();
-        for entry in std::fs::read_dir(self.path(folder)).unwrap() {
-            std::fs::File::open(entry.unwrap().path())
-                .unwrap()
-                .set_modified(time.try_into().unwrap())
-                .unwrap();
-        }
+    /// Adds a row to `submissions.csv` that gives `time` to the download or submission `name` for `part`.
+    pub fn date(&self, part: &str, name: &str, time: &str) -> &Term {
+        let rows = std::fs::read_to_string(self.path("out/submissions.csv"));
+        let rows = rows.unwrap_or_else(|_| "part,submission,submitted".to_owned());
+        self.put("out/submissions.csv", format!("{rows}\n{part},{name},{time}"))
+    }
+
+    /// Changes the tests of `target`, so that they give other points: see [`corrected`].
+    pub fn correct_tests(&self, target: &str) -> &Term {
+        *self.corrections.borrow_mut().entry(COURSE.target(target).unwrap().0).or_default() += 1;
         self
     }
 
@@ -101,17 +117,42 @@ impl Term {
         let roster = class::read_roster(&file, &out).unwrap();
         let mut download = Download::open(&self.path(from), &[]).unwrap();
         download.read_times(&file);
-        let target = COURSE.target(target).unwrap().0;
-        class::record_run(&out, &target, &download, Some(roster), |book, found, path| {
-            grade(book, &target, found, path)
-        })
-        .unwrap();
+        self.record_download(&COURSE.target(target).unwrap().0, &download, Some(roster)).unwrap();
+    }
+
+    fn record_download(
+        &self,
+        target: &str,
+        download: &Download,
+        roster: Option<Roster>,
+    ) -> anyhow::Result<()> {
+        let corrections = self.corrections.borrow().get(target).copied().unwrap_or(0);
+        let grade = |book: &mut _, found: &_, path: &_| grade(book, target, corrections, found, path);
+        class::record_run(&self.path("out"), target, download, roster, grade).map(drop)
+    }
+
+    /// Does what `grade-all` does for the collected repositories in `repos`. Returns the number of graded commits.
+    pub fn grade_commits(&self, target: &str) -> usize {
+        let (out, target) = (self.path("out"), COURSE.target(target).unwrap().0);
+        let (mut roster, mut graded) = (Some(class::read_roster(&self.path("roster.csv"), &out).unwrap()), 0);
+        let collection = Collection::open(&self.path("repos")).unwrap().unwrap();
+        let grade = |commits: &Download| {
+            graded += commits.with_code().count();
+            self.record_download(&target, commits, roster.take())
+        };
+        collection.grade_in_rounds(&out, &target, (&COURSE, &config()), grade).unwrap();
+        graded
     }
 
     /// Does what `make gradebook` does.
     pub fn rewrite(&self) -> anyhow::Result<Scores> {
-        let weights = COURSE.parts.iter().map(|part| (part.id.clone(), 100.0)).collect();
-        class::rewrite(&self.path("out"), None, &COURSE, &CourseConfig { weights, ..CourseConfig::default() })
+        class::rewrite(&self.path("out"), None, &COURSE, &config())
+    }
+
+    /// Rewrites the gradebook, and returns its entries under "Needs action", each as `who: what`.
+    pub fn entries(&self) -> Vec<String> {
+        let actions = self.rewrite().unwrap().targets.into_iter().flat_map(|sheet| sheet.actions);
+        actions.map(|action| format!("{}: {}", action.who, action.what)).collect()
     }
 
     /// Rewrites the gradebook, and returns [`Term::exported_cells`]. Asserts that "Needs action" lists each
@@ -145,7 +186,18 @@ impl Term {
     }
 }
 
-fn grade(book: &mut Gradebook, target: &str, found: &Submission, path: &Path) -> Result<bool, String> {
+fn config() -> CourseConfig {
+    let weights = COURSE.parts.iter().map(|part| (part.id.clone(), 100.0)).collect();
+    CourseConfig { weights, ..CourseConfig::default() }
+}
+
+fn grade(
+    book: &mut Gradebook,
+    target: &str,
+    corrections: u32,
+    found: &Submission,
+    path: &Path,
+) -> Result<bool, String> {
     found.error.clone().map_or(Ok(()), Err)?;
     let mut graded = Graded { max: 100, ..Graded::new(target) };
     let mut result = json!({ "schema": "tinykv/result/2", "target": target, "points": 0, "max": 100, "status": 1,
@@ -153,7 +205,12 @@ fn grade(book: &mut Gradebook, target: &str, found: &Submission, path: &Path) ->
     match intake::open(path, &RELEASES.first) {
         Ok((sources, notes)) => {
             let text = String::from_utf8_lossy(sources.get("raft/src/election.rs").unwrap_or_default());
-            let points: u32 = text.trim_start_matches("// earns ").parse().unwrap_or(0);
+            let points = corrected(text.trim_start_matches("// earns ").parse().unwrap_or(0), corrections);
+            if text == TEMPLATE {
+                let name = format!("{}::test", target.trim_start_matches("project"));
+                result["tests"] = json!([{ "name": name, "about": "", "handout": "", "status": "not-implemented",
+                    "points": 0, "max": 100, "seeds": 0 }]);
+            }
             let parts = COURSE.target(target).unwrap().1.into_iter();
             result["parts"] =
                 parts.map(|part| json!({ "part": part.id, "points": points, "max": 100 })).collect();
@@ -165,6 +222,8 @@ fn grade(book: &mut Gradebook, target: &str, found: &Submission, path: &Path) ->
             result["errors"] = json!([{ "at": "", "message": message, "rendered": message }]);
         }
     }
-    book.add(&found.name, target, &graded, &result.to_string(), &Seeds::Open(1)).unwrap();
+    // Until a correction, the results are like those of a release that recorded no version of the tests.
+    let digest = if corrections == 0 { target.to_owned() } else { format!("{target}-tests-0-{corrections}") };
+    book.add(&found.name, &digest, &graded, &result.to_string(), &Seeds::Open(1)).unwrap();
     Ok(true)
 }

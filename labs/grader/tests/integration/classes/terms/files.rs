@@ -132,10 +132,9 @@ impl Run {
         match self.platform {
             Gradescope => _ = self.term.put(&format!("{folder}/submission_metadata.yml"), metadata),
             Classroom50 => _ = self.term.put(&format!("{folder}/scores.csv"), scores),
-            Plain => self.times += &format!("{target},{folder},{now}\n"),
-            Canvas | Moodle | Blackboard | Brightspace => {}
+            Plain | Canvas | Moodle | Blackboard | Brightspace => {}
         }
-        self.term.date(&folder, &utc(now).to_string());
+        self.times += &format!("{target},{folder},{now}\n");
         folder
     }
 }

@@ -2,9 +2,10 @@
 //! must equal that of the [`model`], or be empty with an entry under "Needs action".
 
 mod files;
+mod git;
 mod model;
 
-use grader::report::Problem;
+use grader::report::{Action, Problem};
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::RngSeed;
@@ -49,13 +50,15 @@ enum Step {
     },
     /// Grades one of the earlier downloads again.
     Regrade(usize),
+    /// Corrects the tests of the part of an earlier download, and grades only that download again.
+    Correct(usize),
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let points = select(&[0, 50, 100, 100][..]);
     // Changes interact only if they concern one student, so the first student gets the most.
     let student = select(&[0, 0, 0, 1, 2, 3][..]);
-    let step = (0..32, student, 0..PARTS, points, 1..=4u32);
+    let step = (0..33, student, 0..PARTS, points, 1..=4u32);
     let step = step.prop_map(|(kind, student, part, points, days)| match kind {
         0..5 => Step::Wait(days),
         5..16 => Step::Submit { student, part, points },
@@ -64,6 +67,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         22 => Step::MoveDeadline { part, days },
         23..25 => Step::Override { student, part, points },
         25 => Step::Regrade(student * PARTS + part),
+        26 => Step::Correct(student * PARTS + part),
         _ => Step::Download { part },
     });
     proptest::collection::vec(step, 0..70)
@@ -83,6 +87,8 @@ struct Run {
     was_listed: [bool; STUDENTS],
     /// The part and the folder of each download.
     downloads: Vec<(usize, String)>,
+    /// The folders of the downloads that have not been graded since a correction.
+    outdated: Vec<String>,
     /// The rows of `submissions.csv`.
     times: String,
 }
@@ -92,12 +98,18 @@ impl Run {
         Run {
             platform,
             term: Term::new(""),
-            model: Model { free_days, due: [1, 2, 2], ..Model::default() },
+            model: Model {
+                free_days,
+                due: [1, 2, 2],
+                has_clones: platform == Classroom50,
+                ..Model::default()
+            },
             clock: vec![5],
             is_enrolled: [true, has_namesake, true, true],
             roster: Vec::new(),
             was_listed: [false; STUDENTS],
             downloads: Vec::new(),
+            outdated: Vec::new(),
             times: String::new(),
         }
     }
@@ -136,8 +148,15 @@ impl Run {
                 model.work[student][part].overridden = Some(points);
             }
             Step::Download { part } => self.download(part, day),
-            Step::Regrade(n) if !self.downloads.is_empty() => {
+            Step::Regrade(n) | Step::Correct(n) if !self.downloads.is_empty() => {
                 let (part, folder) = &self.downloads[n % self.downloads.len()];
+                if matches!(step, Step::Correct(_)) {
+                    model.corrections[*part] += 1;
+                    self.term.correct_tests(TARGETS[*part]);
+                    let of_part = self.downloads.iter().filter(|(other, _)| other == part);
+                    self.outdated.extend(of_part.map(|(_, folder)| folder.clone()));
+                }
+                self.outdated.retain(|other| other != folder);
                 self.term.record(TARGETS[*part], folder);
             }
             _ => return false,
@@ -203,7 +222,10 @@ impl Run {
                 let truth = self.model.cells(student)[part];
                 let mut entries = sheet.actions.iter().filter(|action| action.who == NAMES[student]);
                 let is_right = if cell == "?" {
-                    entries.count() > 0 && (truth.points.is_none() || self.may_ask_about(student))
+                    let is_outdated = |action: &Action| action.what.contains("older tests");
+                    let mut all = scores.targets.iter().flat_map(|sheet| &sheet.actions);
+                    !self.outdated.is_empty() && (all.any(is_outdated) || entries.clone().count() > 0)
+                        || entries.count() > 0 && (truth.points.is_none() || self.may_ask_about(student))
                 } else {
                     truth.points.is_some_and(|points| cell == points.to_string())
                         && (!truth.is_lowered || entries.any(|entry| entry.problem == Problem::Review))

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::classes::stub::corrected;
+
 pub const STUDENTS: usize = 4;
 pub const PARTS: usize = 3;
 
@@ -36,6 +38,10 @@ pub struct Model {
     pub due: [u32; PARTS],
     /// The day of each part's last download.
     pub downloaded: [Option<u32>; PARTS],
+    /// The number of times that each part's tests have been corrected.
+    pub corrections: [u32; PARTS],
+    /// Whether the submissions are clones, which may be unfinished before the deadline.
+    pub has_clones: bool,
     pub work: [[Work; PARTS]; STUDENTS],
 }
 
@@ -75,9 +81,18 @@ impl Model {
                 false => (Truth::default(), (0..=most).collect()),
             };
         };
+        let free = if latest.points == 0 { most } else { 0 };
+        if self.has_clones
+            && latest.points < 100
+            && self.downloaded[part] <= Some(self.last_day(student, part) + free)
+        {
+            return (Truth::default(), (0..=most).collect());
+        }
         let days = |attempt: &Attempt| self.late_days(student, part, attempt);
         let value = |attempt: &Attempt, free: u32| {
-            attempt.points * 10u32.saturating_sub(days(attempt).saturating_sub(free)) / 10
+            corrected(attempt.points, self.corrections[part])
+                * 10u32.saturating_sub(days(attempt).saturating_sub(free))
+                / 10
         };
         let counted = graded().filter(|other| other.points == latest.points).min_by_key(|a| days(a)).unwrap();
         let truth = Truth {

@@ -4,6 +4,8 @@
 //! the course, without the instructor's edits to them. That commit is then merged into the checked-out
 //! branch, so the instructor's own commits in the repository are kept.
 
+mod checks;
+
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::path::Path;
@@ -38,13 +40,23 @@ impl<'a> Repository<'a> {
             repository.git(&["add", "-A", "--", ".", ":!*.DS_Store", ":(exclude,glob)**/._*"])?;
             repository.git(&["commit", "-q", "-m", "Hand out the course"])?;
         }
-        let changes = repository.git(&["status", "--porcelain", "--untracked-files=no"])?;
+        repository.check_committed()?;
+        Ok(repository)
+    }
+
+    /// Returns the repository in `folder`, which need not exist yet, for checks that change nothing.
+    pub(crate) fn at(folder: &'a Path) -> Repository<'a> {
+        Repository(folder)
+    }
+
+    fn check_committed(&self) -> Result<()> {
+        let changes = self.git(&["status", "--porcelain", "--untracked-files=no"])?;
         ensure!(
             changes.is_empty(),
             "{} has uncommitted changes; commit or discard them first:\n{changes}",
-            folder.display()
+            self.0.display()
         );
-        Ok(repository)
+        Ok(())
     }
 
     /// Commits `files` as a new release, merges it, and pushes the branch if it tracks a remote one.

@@ -1,0 +1,159 @@
+//! Follows the instructor's guide through an assignment on git, with tests of the instructor's own.
+
+use std::path::Path;
+
+use labs::submission::handout;
+
+use crate::shell::Shell;
+use crate::{can_grade, root, write};
+
+const COURSE: &str = "COURSE=$PLACE/instructor";
+const CLASS: &str = "ROSTER=$PLACE/roster.csv SUBMISSIONS=$PLACE/repos";
+const STUDENTS: [&str; 6] = ["punctual", "late", "extended", "ahead", "backdated", "absent"];
+
+/// A hidden test. No other file has the name `secret_step`.
+const HIDDEN: &str = "//! A restarted leader keeps its term, and is no longer the leader.
+
+use scenarios::*;
+
+pub fn run() {
+    scenarios::group(5, |group| {
+        let old = group.leader();
+        let secret_step = group.status(old).term;
+        group.restart(old);
+        assert!(group.status(old).term >= secret_step);
+        assert!(group.status(old).role != Role::Leader);
+    });
+}
+";
+
+/// Returns the first block of code in `language` in the guide's section on added tests.
+fn example(language: &str) -> String {
+    let guide = labs::read_text(root().join("docs/src/grading.md")).unwrap();
+    let section = guide.split("### Adding tests").nth(1).unwrap();
+    section.split(&format!("```{language}\n")).nth(1).unwrap().split("```").next().unwrap().to_owned()
+}
+
+/// Returns the cells of 2aa in the gradebook, in the order of [`STUDENTS`].
+fn cells(shell: &Shell) -> String {
+    let mut book = csv::Reader::from_path(shell.path("grades/gradebook.csv")).unwrap();
+    let column = book.headers().unwrap().iter().position(|title| title == "2aa").unwrap();
+    Vec::from_iter(book.records().map(|row| row.unwrap()[column].to_owned())).join(",")
+}
+
+/// Commits the tree of `student` with a date that is `hours` from now, and pushes it.
+fn push(shell: &Shell, student: &str, script: &str, hours: i64) {
+    let date = format!("export GIT_COMMITTER_DATE=\"$(($(date +%s) + {hours} * 3600)) +0000\"");
+    shell.run(student, &format!("{date}; {script}; commit; git push -q ../server/{student}.git main"), "");
+}
+
+/// Creates and publishes a course with the guide's visible test and a hidden one.
+fn publish(shell: &Shell) {
+    shell.copy_course();
+    shell.run("instructor", "echo \"parts = ['2a']\" >course.toml; git init -q; commit", "");
+    shell.run(
+        ".",
+        &format!("staff init-course FLAGS=--no-book PART=2aa {COURSE} OUT=$PLACE/course"),
+        "is ready",
+    );
+    let hidden = "[[test]]\nname = \"restart\"\npart = \"2aa\"\npoints = 5\nhidden = true\n";
+    write(&shell.path("instructor/course.toml"), &format!("parts = ['2a']\n{}{hidden}", example("toml")));
+    write(&shell.path("instructor/tests/added/old_leader_steps_down.rs"), &example("rust,ignore"));
+    shell.run("instructor", "commit", "");
+    write(&shell.path("instructor/tests/added/restart.rs"), HIDDEN);
+    let output =
+        shell.run(".", &format!("staff publish FLAGS=--no-book {COURSE} OUT=$PLACE/course"), "make update");
+    assert!(output.contains("New to students: tests/added/old_leader_steps_down.rs"), "{output}");
+    assert!(output.contains("passes 2aa::hidden::restart"), "{output}");
+    let all = "(cat students/tests/added/* grader/tests/added/*; unzip -p students/labs/handout.zip; git -C grader log -p)";
+    assert!(!shell.run("course", all, "pub fn run()").contains("secret_step"));
+    let gradescope = handout::unpack(&std::fs::read(shell.path("course/gradescope.zip")).unwrap()).unwrap();
+    assert_eq!(gradescope[Path::new("tests/added/restart.rs")].bytes, HIDDEN.as_bytes());
+}
+
+#[test]
+fn an_assignment_on_git_ends_with_the_right_cells() {
+    let shell = Shell::new();
+    if !can_grade("no class on git was graded") || !shell.has("unzip") {
+        return;
+    }
+    publish(&shell);
+    // The deadline was 30 hours ago, so work from now is two days late.
+    let due = jiff::Timestamp::now() - jiff::SignedDuration::from_hours(30);
+    let due = due.strftime("%Y-%m-%d %H:%M:59Z");
+    write(&shell.path("grades/deadlines.csv"), &format!("part,due,penalty_per_day\n2aa,{due},10%"));
+    write(&shell.path("grades/extensions.csv"), "student,part,days\nextended,2aa,2");
+    write(&shell.path("roster.csv"), &format!("login\n{}", STUDENTS.join("\n")));
+    for student in STUDENTS {
+        let template = format!("mkdir {student}; git -C course/students archive main | tar -x -C {student}");
+        shell.run(".", &format!("git init -q --bare -b main server/{student}.git; {template}"), "");
+        push(&shell, student, "git init -qb main", -100);
+    }
+    let solve = "cp ../instructor/raft/src/*.rs raft/src";
+    ["punctual", "ahead"].iter().for_each(|student| push(&shell, student, solve, -40));
+    let collect = format!("staff collect {CLASS} REPOSITORY=\"$PLACE/server/{{login}}.git\"");
+    shell.run(".", &collect, "collected 6 repositories");
+    ["late", "extended"].iter().for_each(|student| push(&shell, student, solve, 0));
+    push(&shell, "ahead", "add raft/src/election.rs 'fn unfinished( {'", 0);
+    push(&shell, "backdated", solve, -40);
+    shell.run(".", &collect, "1 new commit");
+
+    let variables = format!("PART=2aa {CLASS} {COURSE} KEY=$PLACE/course/course.key OUT=$PLACE/grades");
+    shell.run(
+        ".",
+        &format!("staff grade-all {variables}"),
+        "needs action from the instructor (to review: 1)",
+    );
+    assert_eq!(cells(&shell), "100,80,100,100,,0");
+    let page = shell.read("grades/index.html");
+    let commit = page.split("2aa: backdated@").nth(1).unwrap().split(' ').next().unwrap();
+    let now = jiff::Timestamp::now().strftime("%Y-%m-%d %H:%M:%SZ");
+    write(
+        &shell.path("grades/submissions.csv"),
+        &format!("part,submission,submitted\n2aa,backdated@{commit},{now}"),
+    );
+
+    // The instructor corrects the hidden test, and gives it more points.
+    shell.run(
+        "instructor",
+        "change tests/added/restart.rs 'group(5' 'group(3'; change course.toml '5\nhidden' '15\nhidden'",
+        "",
+    );
+    shell.run(".", &format!("staff gradebook {COURSE} OUT=$PLACE/grades"), "not graded: 6");
+    assert_eq!(cells(&shell), ",,,,,");
+    let output = shell.run(".", &format!("staff grade-all {variables}"), "110/110");
+    assert_eq!(
+        (cells(&shell).as_str(), output.contains("needs action")),
+        ("110,88,110,110,88,0", false),
+        "{output}"
+    );
+    shell.run(".", &format!("staff audit {variables}"), ": 0 problems");
+}
+
+#[test]
+fn of_the_platforms_only_gradescope_runs_hidden_tests() {
+    let shell = Shell::new();
+    if !can_grade("no hidden test was run") || !shell.has("unzip") {
+        return;
+    }
+    publish(&shell);
+    let share_builds = "for tree in gradescope course/grader; do ln -s \"$ROOT/target\" $tree; done";
+    shell.run(".", &format!("unzip -q course/gradescope.zip -d gradescope; {share_builds}"), "");
+    let grade = "staff grade PART=2aa SUBMISSION=$PLACE/instructor/raft";
+    shell.run(
+        ".",
+        &format!("{grade} COURSE=$PLACE/gradescope FORMAT=gradescope=$PLACE/results.json"),
+        "100/100",
+    );
+    assert!(shell.read("results.json").contains("2aa::hidden::restart"));
+    shell.run(".", &format!("{grade} COURSE=$PLACE/course/grader FORMAT=summary=$PLACE/summary"), "95/95");
+    let summary = shell.read("summary");
+    assert!(
+        summary.contains("hidden tests for 5 more points") && summary.contains("not a grade"),
+        "{summary}"
+    );
+    shell.run(".", "mkdir class; cp -R instructor/raft class/alice", "");
+    let class =
+        "staff grade-all PART=2aa SUBMISSIONS=$PLACE/class OUT=$PLACE/grades COURSE=$PLACE/course/grader";
+    shell.refuse(".", class, "lacks the hidden tests");
+}

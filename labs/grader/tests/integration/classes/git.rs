@@ -1,0 +1,74 @@
+//! Students' repositories for the tests of a class on git. Git is real, but the tests set the time.
+
+use std::io::Write as _;
+use std::process::{Command, Stdio};
+
+use crate::classes::stub::Term;
+
+/// Returns the time `hours` after the start of 1 October 2025, in seconds since 1970.
+pub fn at(hours: i64) -> i64 {
+    1_759_276_800 + hours * 3600
+}
+
+/// Returns the noon of `day` in October 2025, in seconds since 1970.
+pub fn noon(day: i64) -> i64 {
+    at(day * 24 - 12)
+}
+
+/// Returns the first moment after `day` in October 2025, in seconds since 1970.
+pub fn after(day: i64) -> i64 {
+    at(day * 24)
+}
+
+impl Term {
+    /// Runs git in the bare repository of `student`, with `input`. Creates the repository if necessary.
+    pub fn git(&self, student: &str, arguments: &[&str], input: &str) {
+        let repository = self.path(&format!("server/{student}.git"));
+        if !repository.exists() && arguments[0] != "init" {
+            std::fs::create_dir_all(self.path("server")).unwrap();
+            self.git(student, &["init", "-q", "--bare", "--template=", "--initial-branch=main"], "");
+        }
+        let mut git = Command::new("git");
+        let mut git =
+            git.arg("--git-dir").arg(repository).args(arguments).stdin(Stdio::piped()).spawn().unwrap();
+        git.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+        assert!(git.wait().unwrap().success(), "git {arguments:?}");
+    }
+
+    /// Adds a commit to the branch `main` of `student`. It is dated `seconds`, and earns `percent` of the points.
+    pub fn push(&self, student: &str, seconds: i64, percent: u32) -> &Term {
+        self.push_files(student, "main", seconds, &[("raft/src/election.rs", &format!("// earns {percent}"))])
+    }
+
+    /// Adds a commit that is dated `seconds` and changes `files` to a `branch` of `student`.
+    pub fn push_files(&self, student: &str, branch: &str, seconds: i64, files: &[(&str, &str)]) -> &Term {
+        let mut script = format!("commit refs/heads/{branch}\ncommitter a <a@x> {seconds} +0000\ndata 0\n");
+        if self.path(&format!("server/{student}.git/refs/heads/{branch}")).exists() {
+            script += &format!("from refs/heads/{branch}^0\n");
+        }
+        for (file, text) in files {
+            script += &format!("M 644 inline {file}\ndata {}\n{text}\n", text.len());
+        }
+        self.git(student, &["fast-import", "--quiet"], &script);
+        self
+    }
+
+    /// Does what `make collect` does, as if the time were `seconds`. Returns its exit status.
+    pub fn collect(&self, seconds: i64) -> u8 {
+        let pattern = self.path("server/{login}.git").display().to_string();
+        let status =
+            grader::collection::collect(&self.path("roster.csv"), Some(&pattern), &self.path("repos"))
+                .unwrap();
+        let records = std::fs::read_dir(self.path("repos")).unwrap().map(|entry| entry.unwrap().path());
+        for file in records.filter(|file| file.is_file()) {
+            let mut record: toml::Table = std::fs::read_to_string(&file).unwrap().parse().unwrap();
+            let has_failed = record.contains_key("error") || record.get("is_retired") == Some(&true.into());
+            let last = record.get_mut("collections").and_then(|all| all.as_array_mut()?.last_mut());
+            if let Some(last) = last.filter(|_| !has_failed) {
+                last["time"] = jiff::Timestamp::from_second(seconds).unwrap().to_string().into();
+                std::fs::write(file, record.to_string()).unwrap();
+            }
+        }
+        status
+    }
+}

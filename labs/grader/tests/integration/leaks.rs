@@ -1,0 +1,84 @@
+//! Tests that a solution is recognised by its content, and that a course with one is not written.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+use grader::course;
+use labs::stamp::tree::{self, Content, Files};
+use labs::stamp::{Level, Open, Secrets, Stamper};
+use labs::submission::handout;
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()
+}
+
+/// Returns the secrets of the unsolved course, after checking that the student tree has none.
+fn secrets(stamper: &Stamper) -> Secrets {
+    let all = Open::AllBut(Vec::new());
+    let files = stamper.files(&all).unwrap().0;
+    let mut secrets = stamper.secrets(&all, &files).unwrap();
+    secrets.check(Path::new(""), &files).unwrap();
+    secrets
+}
+
+/// Returns `text` as editors and tools leave it behind.
+fn copies(text: &str) -> [(&'static str, Vec<u8>); 7] {
+    let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    gzip.write_all(text.as_bytes()).unwrap();
+    let zip = |bytes: Vec<u8>| handout::zip(&Files::from([("a".into(), Content::new(bytes))])).unwrap();
+    [
+        ("a backup", text.into()),
+        ("a swap file", Vec::from_iter(text.lines().rev()).join("\0").into()),
+        ("a diff", text.replace('\n', "\r\n+").into()),
+        ("UTF-16", text.encode_utf16().flat_map(u16::to_le_bytes).collect()),
+        ("reformatted", Vec::from_iter(text.split_whitespace()).join("\n").into()),
+        ("gzip", gzip.finish().unwrap()),
+        ("a zip in a zip", zip(zip(text.into()))),
+    ]
+}
+
+#[test]
+fn every_file_with_a_solution_is_recognised_in_every_form() {
+    let stamper = Stamper::new(&root()).unwrap();
+    let (mut secrets, mut files) = (secrets(&stamper), Vec::new());
+    for hole in stamper.course().parts.iter().flat_map(|part| &part.holes) {
+        let place = stamper.crates().locate(&hole.path).unwrap();
+        let function = &stamper.read(&place.file).unwrap()[place.item];
+        // A body of one short line has too few words of its own.
+        let is_short = place.body.unwrap().len() < 100;
+        assert!(
+            secrets.find_in(function.as_bytes()).is_some() || is_short,
+            "{} is not recognised",
+            hole.path
+        );
+        files.push(place.file);
+    }
+    files.sort();
+    files.dedup();
+    for file in files {
+        for (form, bytes) in copies(&stamper.read(&file).unwrap()) {
+            assert!(secrets.find_in(&bytes).is_some(), "{} is not recognised as {form}", file.display());
+        }
+    }
+    assert!(secrets.find_in(b"\xfd7zXZ\0").unwrap().contains("cannot be searched"));
+}
+
+#[test]
+fn the_open_level_also_withholds_the_helpers() {
+    let stamper = Level::Open.stamper(&root()).unwrap();
+    let progress = stamper.read(Path::new("raft/src/progress.rs")).unwrap();
+    assert!(secrets(&stamper).find_in(progress.as_bytes()).is_some());
+}
+
+#[test]
+fn a_course_without_git_is_not_written_with_a_solution_or_an_unknown_test() {
+    let place = tempfile::tempdir().unwrap();
+    let (instructor, out) = (place.path().join("instructor"), place.path().join("course"));
+    tree::write(&tree::of_course(&root(), &[]).unwrap(), &instructor, false).unwrap();
+    let refusal = || format!("{:#}", course::init(&instructor, "2aa", Level::Guided, &out).unwrap_err());
+    std::fs::copy(instructor.join("raft/src/election.rs"), instructor.join("docs/notes.txt")).unwrap();
+    assert!(refusal().contains("docs/notes.txt holds the solution of `raft::election::"));
+    std::fs::write(instructor.join("course.toml"), "dropped_tests = ['2aa::election_walk']").unwrap();
+    assert!(refusal().contains("there is no such test"));
+    assert!(!out.exists());
+}
