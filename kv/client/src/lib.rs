@@ -24,7 +24,9 @@
 //!
 //! # Cancellation, runtimes and exit
 //!
-//! Any future of this crate may be dropped, as by `tokio::time::timeout`, and the client stays usable.
+//! Any future of this crate may be dropped, as by `tokio::time::timeout`, and the client stays usable. A
+//! future that is no longer polled, as in a buffered stream, delays only requests for the keys that it has
+//! locked.
 //!
 //! | what is dropped | outcome | its locks |
 //! |---|---|---|

@@ -18,6 +18,7 @@ use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
 use rpc::tikvpb::tikv_client::TikvClient;
 use runtime::tls::Security;
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
 use tokio_stream::Stream;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -105,8 +106,15 @@ impl Connection {
     ) -> Result<Bytes, Status> {
         let (mut grpc, mut request) = (self.grpc.clone(), tonic::Request::new(message));
         request.set_timeout(timeout);
-        grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
-        Ok(grpc.unary(request, PathAndQuery::from_static(path), BytesCodec).await?.into_inner())
+        // A response that is not read would use up the connection's flow-control window, so a task reads it.
+        // Dropping the set cancels the request.
+        let mut task = JoinSet::new();
+        task.spawn(async move {
+            grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
+            Ok(grpc.unary(request, PathAndQuery::from_static(path), BytesCodec).await?.into_inner())
+        });
+        let joined = task.join_next().await.expect("the set holds one task");
+        joined.map_err(|error| Status::unavailable(error.to_string()))?
     }
 
     async fn send_batched(&self, command: Cmd, is_read: bool) -> Result<Response, Failure> {

@@ -13,15 +13,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::StreamExt;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, Shared};
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use kv::client::{Call, Failure, RegionCache, Route};
 use kv::engine::Cf;
 use proto::errorpb;
 use proto::kvrpcpb::RawGetRequest;
 use proto::metapb::Region;
-use tokio::sync::OnceCell;
 use tokio::time::{sleep, timeout};
 
 use super::connection::Connection;
@@ -34,9 +33,8 @@ pub(super) const ATTEMPT_TIMEOUT_DEFAULT: Duration = Duration::from_secs(2);
 /// The longest time for which a request waits for its response before the router looks for a new leader.
 const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
-/// The outcome of one attempt to connect to a store. The first request makes the attempt, and the others wait
-/// for it.
-type SharedConnection = OnceCell<Result<Connection, Failure>>;
+/// One attempt to connect to a store, whose outcome all requests to that store share.
+type SharedConnection = Shared<BoxFuture<'static, Result<Arc<Connection>, Failure>>>;
 
 /// The routing state that all clones of a client share.
 pub(super) struct Router {
@@ -45,7 +43,7 @@ pub(super) struct Router {
     /// The time between two searches for a new leader, and the timeout of each step of a search.
     probe_interval: Duration,
     regions: Mutex<RegionCache>,
-    connections: PerRuntime<BTreeMap<u64, Arc<SharedConnection>>>,
+    connections: PerRuntime<BTreeMap<u64, SharedConnection>>,
 }
 
 impl Router {
@@ -131,7 +129,7 @@ impl Router {
     /// Connects to a store ahead of the first request, if it can be reached.
     pub(super) async fn connect_early(&self, store_id: u64) {
         let shared = self.shared_connection(store_id);
-        if shared.get_or_init(|| self.connect(store_id)).await.is_err() {
+        if shared.clone().await.is_err() {
             self.discard_connection(store_id, &shared);
         }
     }
@@ -143,8 +141,8 @@ impl Router {
         timeout: Duration,
     ) -> Result<Response, Failure> {
         let shared = self.shared_connection(store_id);
-        let connection = shared.get_or_init(|| self.connect(store_id)).await;
-        let sent = match connection {
+        let connection = shared.clone().await;
+        let sent = match &connection {
             Ok(connection) => {
                 connection.send(request, timeout).await.map_err(|failure| failure.of_store(store_id))
             }
@@ -156,28 +154,33 @@ impl Router {
         sent
     }
 
-    fn shared_connection(&self, store_id: u64) -> Arc<SharedConnection> {
-        self.connections.with(|connections| connections.entry(store_id).or_default().clone())
+    fn shared_connection(&self, store_id: u64) -> SharedConnection {
+        self.connections
+            .with(|connections| connections.entry(store_id).or_insert_with(|| self.connect(store_id)).clone())
     }
 
     /// Makes the next request to a store connect again, unless another request has already replaced `failed`.
-    fn discard_connection(&self, store_id: u64, failed: &Arc<SharedConnection>) {
+    fn discard_connection(&self, store_id: u64, failed: &SharedConnection) {
         self.connections.with(|connections| {
-            if connections.get(&store_id).is_some_and(|current| Arc::ptr_eq(current, failed)) {
+            if connections.get(&store_id).is_some_and(|current| current.ptr_eq(failed)) {
                 connections.remove(&store_id);
             }
         });
     }
 
-    /// Opens a connection to a store. No request has been sent yet, so none has had an effect if this fails.
-    fn connect(&self, store_id: u64) -> BoxFuture<'_, Result<Connection, Failure>> {
-        Box::pin(async move {
-            let store = self.pd.clone().store(store_id).await;
+    /// Starts a task that connects to a store. No request has been sent yet, so none has had an effect if
+    /// this fails.
+    fn connect(&self, store_id: u64) -> SharedConnection {
+        let mut pd = self.pd.clone();
+        let connecting = async move {
+            let store = pd.store(store_id).await;
             let address = store.map_err(|error| Failure::NoEffect(error.to_string()))?.address;
-            Connection::connect(&address, self.pd.security())
-                .await
-                .map_err(|failure| failure.of_store(store_id))
-        })
+            let connection = Connection::connect(&address, pd.security()).await;
+            connection.map(Arc::new).map_err(|failure| failure.of_store(store_id))
+        };
+        let shared = connecting.boxed().shared();
+        tokio::spawn(shared.clone());
+        shared
     }
 
     /// Returns the route to the leader of the region that holds `key`.

@@ -38,9 +38,15 @@ impl Client {
     }
 
     /// Waits until the background tasks of this client and its clones have released the locks of finished
-    /// transactions. A program that exits without this loses nothing, but leaves that work to later readers.
+    /// transactions, or until [`Options::timeout`](super::Options::timeout). A program that exits without
+    /// this loses nothing, but leaves that work to later readers.
     pub async fn wait_for_cleanup(&self) {
-        drop(self.cleanups.acquire_many(CLEANUPS_MAX).await);
+        // The permits go to a task, because this future would keep them while it is not polled.
+        let all = tokio::time::timeout(
+            self.options.timeout,
+            self.cleanups.clone().acquire_many_owned(CLEANUPS_MAX),
+        );
+        drop(tokio::spawn(async { drop(all.await) }).await);
     }
 
     fn cleanup_permit(&self) -> Option<OwnedSemaphorePermit> {

@@ -3,10 +3,10 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use proto::pdpb::{GetMembersRequest, GetMembersResponse};
 use rpc::pdpb::pd_client::PdClient;
 use runtime::tls::Security;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
@@ -31,8 +31,8 @@ const NOT_LEADER: &str = "not leader";
 pub(super) struct Leader {
     known: Arc<Mutex<Members>>,
     connection: Arc<PerRuntime<Option<Connection>>>,
-    /// A lock that lets only one task search for the leader at a time.
-    search_lock: Arc<tokio::sync::Mutex<()>>,
+    /// A channel that closes when the latest search for the leader ends.
+    search: Arc<PerRuntime<Option<watch::Receiver<()>>>>,
     pub(super) security: Security,
 }
 
@@ -67,23 +67,21 @@ impl Leader {
         Ok(Leader {
             known: Arc::new(Mutex::new(known)),
             connection: Arc::default(),
-            search_lock: Arc::default(),
+            search: Arc::default(),
             security,
         })
     }
 
-    /// Returns the connection to the leader. If the leader may have changed, one task searches for it first,
-    /// and the others wait for the result.
+    /// Returns the connection to the leader. If the leader may have changed, first waits for a search, which
+    /// concurrent callers share.
     pub(super) async fn channel(&self) -> Channel {
         if self.lock().needs_search {
-            let _search = self.search_lock.lock().await;
-            // Another task may have found the leader while this one waited for the lock.
-            let candidates =
-                Some(self.lock()).filter(|known| known.needs_search).map(|known| known.addresses.clone());
-            if let Some(addresses) = candidates {
-                self.search_among(addresses).await;
-                self.lock().needs_search = false;
-            }
+            let addresses = self.lock().addresses.clone();
+            let mut search = self.search.with(|search| {
+                search.take_if(|search| search.has_changed().is_err());
+                search.get_or_insert_with(|| self.start_search(&addresses)).clone()
+            });
+            let _closed = search.changed().await;
         }
         let known = self.lock();
         self.connection.with(|connection| {
@@ -93,7 +91,9 @@ impl Leader {
         })
     }
 
-    fn search_among(&self, addresses: Vec<String>) -> BoxFuture<'_, ()> {
+    /// Starts a task that asks the schedulers at `addresses` for their leader. Returns a channel that closes
+    /// when the task ends.
+    fn start_search(&self, addresses: &[String]) -> watch::Receiver<()> {
         let mut pending = JoinSet::new();
         for endpoint in addresses.iter().filter_map(|address| endpoint(address, &self.security).ok()) {
             let channel = self.security.connect_lazy(endpoint);
@@ -101,15 +101,19 @@ impl Leader {
                 async move { PdClient::new(channel).get_members(GetMembersRequest { header: None }).await };
             pending.spawn(tokio::time::timeout(MEMBERS_TIMEOUT, response));
         }
-        Box::pin(async move {
+        let (leader, (running, search)) = (self.clone(), watch::channel(()));
+        tokio::spawn(async move {
             while let Some(response) = pending.join_next().await {
                 if let Ok(Ok(Ok(members))) = response
-                    && self.update_members(&members.into_inner())
+                    && leader.update_members(&members.into_inner())
                 {
-                    return;
+                    break;
                 }
             }
-        })
+            leader.lock().needs_search = false;
+            drop(running);
+        });
+        search
     }
 
     /// Returns the address of the last known leader.

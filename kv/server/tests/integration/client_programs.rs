@@ -1,16 +1,17 @@
-//! Tests what async programs do to the client: they spawn, cancel, wait, change runtimes, and exit.
+//! Tests what async programs do to the client: they spawn, cancel, suspend, wait, change runtimes, and exit.
 
 #[allow(dead_code)]
 #[path = "../../../client/examples/job_queue.rs"]
 mod job_queue;
 
 use std::future::poll_fn;
-use std::pin::pin;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
+use client::pd::Pd;
 use client::{Client, Options, TransactError};
 use futures_util::future::join_all;
 use tokio::io::{AsyncWriteExt, copy_bidirectional};
@@ -153,15 +154,46 @@ async fn a_handle_that_outlives_its_closure_commits_nothing() {
     cluster.stop().await;
 }
 
-/// Runs `future`, but drops it when it has to wait for the `waits`-th time.
-async fn cancel_at<T>(mut waits: u8, future: impl Future<Output = T>) -> Option<T> {
-    let mut future = pin!(future);
-    let cancelling = poll_fn(|context| {
+/// Polls `future` until it finishes, or has to wait for the `waits`-th time.
+async fn poll_until_wait<T>(mut waits: u8, mut future: Pin<&mut impl Future<Output = T>>) -> Option<T> {
+    let polling = poll_fn(|context| {
         waits -= 1;
         let polled = future.as_mut().poll(context).map(Some);
         if polled.is_pending() && waits == 0 { Poll::Ready(None) } else { polled }
     });
-    cancelling.await
+    polling.await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_search_for_the_leading_scheduler_does_not_need_its_first_caller() {
+    let mut cluster = Cluster::start(1).await;
+    let mut pd = Pd::connect(&format!("{},{}", cluster.scheduler_addr(), free_address())).await.unwrap();
+    cluster.stop_scheduler().await;
+    // After a failure, the next request searches first.
+    pd.stores().await.unwrap_err();
+    cluster.start_scheduler(1).await;
+    let mut first = pd.clone();
+    let mut suspended = Box::pin(first.stores());
+    poll_until_wait(1, suspended.as_mut()).await;
+    until("another request finishes", async || pd.stores().await.is_ok()).await;
+    cluster.stop().await;
+}
+
+/// Together, the responses are larger than the HTTP/2 flow-control window of a connection.
+#[tokio::test(flavor = "multi_thread")]
+async fn responses_that_are_not_polled_do_not_block_their_connection() {
+    let (cluster, mut client) = three_regions().await;
+    client.put("", b"large", &vec![7; 3 << 20]).await.unwrap();
+    let mut clients = vec![client.clone(); 4];
+    let mut scans = Box::pin(join_all(clients.iter_mut().map(|client| client.scan("", b"large", b"", 1))));
+    poll_until_wait(1, scans.as_mut()).await;
+    for _ in 0..10 {
+        sleep(Duration::from_millis(50)).await;
+        // Unlike other requests, this one is not retried on a new connection.
+        client.compare_and_swap("", b"lock", None, b"v").await.unwrap();
+    }
+    drop(scans);
+    cluster.stop().await;
 }
 
 /// Appends `byte` to the values of all `keys`.
@@ -179,7 +211,7 @@ async fn append(client: &Client, keys: &[&str], byte: u8, (locks, one_phase): (b
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_that_is_cancelled_at_any_await_takes_effect_once_or_not_at_all() {
+async fn a_transaction_that_stops_at_any_await_blocks_no_other_key_and_takes_effect_at_most_once() {
     let (cluster, mut client) = three_regions().await;
     for (keys, mode) in [
         (["a1", "c1", "z1"], (false, false)),
@@ -191,7 +223,11 @@ async fn a_transaction_that_is_cancelled_at_any_await_takes_effect_once_or_not_a
         for waits in 1.. {
             // A new client also waits for its regions and connections.
             let client = Client::new(client.pd().clone(), Options { timeout: TIMEOUT, ..Options::default() });
-            let has_finished = cancel_at(waits, append(&client, &keys, waits, mode)).await.is_some();
+            let mut suspended = Box::pin(append(&client, &keys, waits, mode));
+            let has_finished = poll_until_wait(waits, suspended.as_mut()).await.is_some();
+            let other = timeout(TIMEOUT, append(&client, &["other"], 0, mode)).await;
+            assert!(other.is_ok(), "{mode:?}, wait {waits}: a request for another key hangs");
+            drop(suspended);
             // A request in flight gets the time to take effect. The next writer then gets past the locks.
             sleep(Duration::from_millis(20)).await;
             append(&client, &keys, 0, mode).await;
