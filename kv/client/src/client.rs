@@ -34,7 +34,7 @@ use runtime::tls::Security;
 use tokio::sync::Semaphore;
 
 use crate::pd::{self, Pd};
-use router::{ATTEMPT_TIMEOUT_DEFAULT, Router};
+use router::{ATTEMPT_TIME_MAX, Router, deadline};
 pub use transact::{TransactError, TransactionHandle};
 pub use transaction::{Transaction, TransactionError};
 
@@ -45,9 +45,11 @@ const CONCURRENCY: usize = 32;
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     /// The timeout for one operation, including all retries. For an operation with many requests, such as a
-    /// large commit, it starts again whenever one of them succeeds.
+    /// large commit, it starts again whenever one of them succeeds. The last attempt gets at least two
+    /// seconds, even if it ends after the timeout.
     pub timeout: Duration,
-    /// The timeout for a single attempt.
+    /// The timeout for a single attempt. The default is an hour, so that a slow request can use all of
+    /// `timeout`. An attempt also ends when its connection fails, or its region has a new leader.
     pub attempt_timeout: Duration,
     /// Whether to retry a put or delete whose outcome is unknown. The write may then be applied twice, which
     /// is harmless if no other client writes the key.
@@ -56,11 +58,7 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Options {
-        Options {
-            timeout: Duration::from_secs(15),
-            attempt_timeout: ATTEMPT_TIMEOUT_DEFAULT,
-            repeat_unknown: true,
-        }
+        Options { timeout: Duration::from_secs(15), attempt_timeout: ATTEMPT_TIME_MAX, repeat_unknown: true }
     }
 }
 
@@ -89,9 +87,13 @@ pub enum Error {
 pub struct Client {
     pd: Pd,
     created: Instant,
-    /// The time at which the first attempt of the current retry loop failed. The operation's timeout is
+    /// The time at which the first attempt of the current retry loop began. The operation's timeout is
     /// measured from this time.
     first_attempt: Instant,
+    /// The time at which the latest attempt began.
+    last_attempt: Instant,
+    /// Whether the client has backed off, and no store has responded since.
+    is_retrying: bool,
     options: Options,
     router: Arc<Router>,
     /// The region that served the last request. A clone may have replaced it in the shared cache since.
@@ -129,6 +131,8 @@ impl Client {
             pd,
             created: Instant::now(),
             first_attempt: Instant::now(),
+            last_attempt: Instant::now(),
+            is_retrying: false,
             options,
             last_region: None,
             cleanups: Arc::new(Semaphore::new(transaction::CLEANUPS_MAX as usize)),
@@ -241,7 +245,8 @@ impl Client {
         let is_repeatable = R::IS_READ || (self.options.repeat_unknown && R::MAY_REPEAT);
         let mut retry = Retry::new(R::IS_READ, is_repeatable);
         let rpc_error = loop {
-            let rpc_error = match self.router.send(key, request.clone(), is_repeatable).await {
+            let deadline = deadline(self.options.timeout.saturating_sub(start.elapsed()));
+            let rpc_error = match self.router.send(key, request.clone(), is_repeatable, deadline).await {
                 Ok((response, region)) => {
                     self.last_region = Some(region);
                     return Ok(response);
@@ -261,11 +266,21 @@ impl Client {
             RpcError { why, .. } => Error::Timeout { seconds: start.elapsed().as_secs_f64(), last: why },
         })
     }
+
+    /// Records that an attempt of a [`Link`] method begins, and returns its deadline.
+    fn begin_attempt(&mut self) -> tokio::time::Instant {
+        self.last_attempt = Instant::now();
+        let spent = if self.is_retrying { self.first_attempt.elapsed() } else { Duration::ZERO };
+        deadline(self.options.timeout.saturating_sub(spent))
+    }
 }
 
 impl Link for Client {
     async fn timestamp(&mut self) -> Result<u64, RpcError> {
-        self.pd.timestamp().await.map_err(|error| Failure::NoEffect(error.to_string()).into())
+        let (deadline, pd) = (self.begin_attempt(), self.pd.clone());
+        pd.before(deadline, self.pd.timestamp())
+            .await
+            .map_err(|error| Failure::NoEffect(error.to_string()).into())
     }
 
     async fn region_end(&mut self, key: &[u8]) -> Result<Bytes, RpcError> {
@@ -273,24 +288,31 @@ impl Link for Client {
             |region: &Region| region.start_key <= key && (region.end_key.is_empty() || region.end_key > key);
         match self.last_region.take().filter(holds_key) {
             Some(region) => Ok(region.end_key),
-            None => Ok(self.router.region(key).await?.end_key),
+            None => {
+                let deadline = self.begin_attempt();
+                Ok(self.router.region(key, deadline).await?.end_key)
+            }
         }
     }
 
     async fn send<C: Call>(&mut self, key: &[u8], call: C) -> Result<C::Answer, RpcError> {
         self.last_region = None;
-        let (response, region) = self.router.send(key, call, C::MAY_REPEAT).await?;
-        self.last_region = Some(region);
+        let deadline = self.begin_attempt();
+        let (response, region) = self.router.send(key, call, C::MAY_REPEAT, deadline).await?;
+        (self.last_region, self.is_retrying) = (Some(region), false);
         Ok(response)
     }
 
     async fn send_all<C: Call>(&mut self, calls: Vec<(Bytes, C)>) -> Vec<Result<C::Answer, RpcError>> {
         self.last_region = None;
+        let deadline = self.begin_attempt();
         let (router, mut sends) = (&*self.router, Vec::with_capacity(calls.len()));
         for (key, call) in calls {
-            sends.push(async move { Ok(router.send(&key, call, C::MAY_REPEAT).await?.0) });
+            sends.push(async move { Ok(router.send(&key, call, C::MAY_REPEAT, deadline).await?.0) });
         }
-        join_all(sends).await
+        let results = join_all(sends).await;
+        self.is_retrying &= !results.iter().any(Result::is_ok);
+        results
     }
 
     fn concurrency(&self) -> usize {
@@ -303,8 +325,9 @@ impl Link for Client {
 
     async fn rest(&mut self, attempts: u32) -> bool {
         if attempts == 0 {
-            self.first_attempt = Instant::now();
+            self.first_attempt = self.last_attempt;
         }
+        self.is_retrying = true;
         tokio::time::sleep(backoff(attempts)).await;
         // A nested retry loop resets `first_attempt`, so the sum of the backoffs is a second bound.
         let waited: Duration = (0..=attempts).map(backoff).sum();

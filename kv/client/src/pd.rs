@@ -18,6 +18,7 @@ use rpc::controlpb::{
 use rpc::pdpb::pd_client::PdClient;
 use runtime::tls::Security;
 use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Response, Status, Streaming};
@@ -324,6 +325,17 @@ impl Pd {
         let responses = self.client().await.region_heartbeat(ReceiverStream::new(receiver)).await;
         let responses = self.received(responses)?;
         Ok(Heartbeats { pd: self.clone(), requests, responses })
+    }
+
+    /// Waits for `request` until `deadline`. After that, the scheduler counts as unavailable.
+    pub(crate) async fn before<T>(
+        &self,
+        deadline: Instant,
+        request: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        timeout_at(deadline, request)
+            .await
+            .unwrap_or_else(|_| Err(self.stream_error("the request timed out")))
     }
 
     /// Returns the message of a response, or the [`Error`] for the gRPC status of a failed call.

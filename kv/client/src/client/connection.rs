@@ -34,8 +34,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// Maximum number of requests in one `BatchCommands` message.
 const BATCH_REQUESTS_MAX: usize = 128;
-/// The time without traffic after which the client sends an HTTP/2 keepalive ping.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
+/// The time without traffic after which the client sends an HTTP/2 keepalive ping. Pings tell a
+/// dead connection from a slow request.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// The time that the client waits for a response to a keepalive ping before it closes the connection.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -11,7 +11,7 @@ use kv::codec::encode_key;
 use proto::kvrpcpb::TxnHeartBeatRequest;
 use tokio::time::sleep;
 
-use super::router::Router;
+use super::router::{Router, deadline};
 
 /// The age at which a transaction stops sending heartbeats, so that a forgotten one does not keep its locks
 /// forever.
@@ -47,7 +47,9 @@ impl Heartbeat {
                 context: None,
             };
             // The response does not matter: a missing lock is either not written yet, or fails the commit.
-            let sent = Box::pin(router.send(&encode_key(&self.primary), request, true)).await;
+            let sent =
+                Box::pin(router.send(&encode_key(&self.primary), request, true, deadline(Duration::ZERO)))
+                    .await;
             pause = if sent.is_ok() { self.interval() } else { INTERVAL_MIN };
         }
         std::future::pending().await

@@ -21,15 +21,18 @@ use kv::engine::Cf;
 use proto::errorpb;
 use proto::kvrpcpb::RawGetRequest;
 use proto::metapb::Region;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::connection::Connection;
 use super::message::{Request, Response};
 use crate::pd::{self, Pd};
 use crate::per_runtime::PerRuntime;
 
-/// The default timeout for a single attempt.
-pub(super) const ATTEMPT_TIMEOUT_DEFAULT: Duration = Duration::from_secs(2);
+/// The time that an attempt gets even if its operation has less left. Cutting a write short would make its
+/// outcome unknown.
+const ATTEMPT_TIME_MIN: Duration = Duration::from_secs(2);
+/// The longest time that an attempt gets.
+pub(super) const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(3600);
 /// The longest time for which a request waits for its response before the router looks for a new leader.
 const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
@@ -51,8 +54,7 @@ impl Router {
     pub(super) fn new(pd: Pd, operation_timeout: Duration, attempt_timeout: Duration) -> Router {
         Router {
             pd,
-            // An operation gets one attempt of ordinary length, however short its timeout is.
-            attempt_timeout: attempt_timeout.min(operation_timeout.max(ATTEMPT_TIMEOUT_DEFAULT)),
+            attempt_timeout: attempt_timeout.min(operation_timeout.max(ATTEMPT_TIME_MIN)),
             probe_interval: (operation_timeout / 8).clamp(Duration::from_millis(50), PROBE_INTERVAL_MAX),
             regions: Mutex::default(),
             connections: PerRuntime::default(),
@@ -66,11 +68,14 @@ impl Router {
         key: &[u8],
         mut request: R,
         is_repeatable: bool,
+        deadline: Instant,
     ) -> Result<(R::Answer, Region), Failure> {
-        let route = self.route(key).await?;
+        let route = self.route(key, deadline).await?;
         request.set_context(route.context());
-        let mut response =
-            self.exchange(key, &route, Request::new(request), is_repeatable).await?.decode::<R>()?;
+        let mut response = self
+            .exchange(key, &route, Request::new(request), is_repeatable, deadline)
+            .await?
+            .decode::<R>()?;
         match R::take_region_error(&mut response) {
             None => Ok((response, route.region)),
             Some(error) => Err(self.on_region_error(key, &route, error).await),
@@ -85,12 +90,13 @@ impl Router {
         route: &'a Route,
         request: Request,
         is_repeatable: bool,
+        deadline: Instant,
     ) -> BoxFuture<'a, Result<Response, Failure>> {
         Box::pin(async move {
             let store_id = route.peer.store_id;
             let sent = tokio::select! {
                 biased;
-                sent = self.send_to_store(store_id, request, self.attempt_timeout) => sent,
+                sent = self.send_to_store(store_id, request, deadline) => sent,
                 () = self.until_leader_is_replaced(key, route, is_repeatable) => {
                     let why = "the request got no response, and the region has a new leader";
                     return Err(Failure::Unknown(why.to_owned()).of_store(store_id));
@@ -98,7 +104,7 @@ impl Router {
             };
             if let Err(failure) = &sent {
                 lock(&self.regions).on_failure(route, failure);
-                if !matches!(failure, Failure::Rejected(_)) {
+                if !matches!(failure, Failure::Rejected(_)) && Instant::now() < deadline {
                     self.find_leader(key, &route.region, Some(store_id)).await;
                 }
             }
@@ -118,11 +124,11 @@ impl Router {
     }
 
     /// Returns the region that holds `key`, from the cache or else from the scheduler.
-    pub(super) async fn region(&self, key: &[u8]) -> Result<Region, Failure> {
+    pub(super) async fn region(&self, key: &[u8], deadline: Instant) -> Result<Region, Failure> {
         let cached = lock(&self.regions).route(key, 0);
         match cached {
             Some(route) => Ok(route.region),
-            None => Ok(self.look_up(key).await?.region),
+            None => Ok(self.look_up(key, deadline).await?.region),
         }
     }
 
@@ -138,12 +144,14 @@ impl Router {
         &self,
         store_id: u64,
         request: Request,
-        timeout: Duration,
+        deadline: Instant,
     ) -> Result<Response, Failure> {
         let shared = self.shared_connection(store_id);
-        let connection = shared.clone().await;
+        let too_late = |_| Failure::NoEffect("connecting timed out".to_owned()).of_store(store_id);
+        let connection = timeout_at(deadline, shared.clone()).await.map_err(too_late)?;
         let sent = match &connection {
             Ok(connection) => {
+                let timeout = self.attempt_timeout.min(deadline - Instant::now());
                 connection.send(request, timeout).await.map_err(|failure| failure.of_store(store_id))
             }
             Err(failure) => Err(failure.clone()),
@@ -184,11 +192,11 @@ impl Router {
     }
 
     /// Returns the route to the leader of the region that holds `key`.
-    async fn route(&self, key: &[u8]) -> Result<Route, Failure> {
+    async fn route(&self, key: &[u8], deadline: Instant) -> Result<Route, Failure> {
         if let Some(route) = lock(&self.regions).route(key, 0) {
             return Ok(route);
         }
-        let pd::RegionInfo { region, leader } = self.look_up(key).await?;
+        let pd::RegionInfo { region, leader } = self.look_up(key, deadline).await?;
         if let Some(peer) = leader {
             return Ok(Route { region, peer });
         }
@@ -197,9 +205,14 @@ impl Router {
     }
 
     /// Asks the scheduler for the region that holds `key`, and caches it.
-    fn look_up<'a>(&'a self, key: &'a [u8]) -> BoxFuture<'a, Result<pd::RegionInfo, Failure>> {
+    fn look_up<'a>(
+        &'a self,
+        key: &'a [u8],
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<pd::RegionInfo, Failure>> {
         Box::pin(async move {
-            let info = self.pd.clone().region_at(key).await.map_err(|error| match error {
+            let info = self.pd.before(deadline, self.pd.clone().region_at(key)).await;
+            let info = info.map_err(|error| match error {
                 pd::Error::Refused(why) => Failure::Rejected(why),
                 _ => Failure::NoEffect(error.to_string()),
             })?;
@@ -215,7 +228,8 @@ impl Router {
             sleep(self.probe_interval).await;
         }
         // A former leader that is only slow still responds, which spares the caller an unknown outcome.
-        sleep(if is_repeatable { self.probe_interval } else { self.attempt_timeout / 2 }).await;
+        let grace = if is_repeatable { Duration::ZERO } else { self.attempt_timeout / 8 };
+        sleep(grace.max(self.probe_interval)).await;
     }
 
     /// Sends a read to the peers of the region that holds `key`, except on the store `tried`. The peers are
@@ -249,10 +263,15 @@ impl Router {
         // Values in this column family are short.
         let cf = Cf::Lock.name().to_owned();
         let request = RawGetRequest { context: Some(route.context()), key: Bytes::copy_from_slice(key), cf };
-        let read = self.send_to_store(store_id, Request::new(request), self.probe_interval);
-        let response = timeout(self.probe_interval, read).await.ok()?.ok()?.decode::<RawGetRequest>().ok()?;
+        let read = self.send_to_store(store_id, Request::new(request), Instant::now() + self.probe_interval);
+        let response = read.await.ok()?.decode::<RawGetRequest>().ok()?;
         response.region_error.is_none().then_some(route)
     }
+}
+
+/// Returns the deadline for an attempt that starts now, if its operation times out after `time_left`.
+pub(super) fn deadline(time_left: Duration) -> Instant {
+    Instant::now() + time_left.clamp(ATTEMPT_TIME_MIN, ATTEMPT_TIME_MAX)
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

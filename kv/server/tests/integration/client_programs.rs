@@ -6,15 +6,13 @@ mod job_queue;
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
 use client::pd::Pd;
 use client::{Client, Options, TransactError};
 use futures_util::future::join_all;
-use tokio::io::{AsyncWriteExt, copy_bidirectional};
+use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Barrier;
@@ -22,6 +20,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::client_library::three_regions;
 use crate::support::cluster::Cluster;
+use crate::support::proxy::Proxy;
 use crate::support::wait::{TIMEOUT, until};
 use crate::support::{ANY_PORT, free_address, http};
 
@@ -68,29 +67,17 @@ async fn a_reader_does_not_abort_a_slow_commit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_requests_share_one_connection_also_after_a_restart() {
-    let (proxy, store) = (TcpListener::bind(ANY_PORT).await.unwrap(), free_address());
-    let addresses = (store.clone(), Some(proxy.local_addr().unwrap().to_string()));
-    let behind_proxy = |config: &mut server::config::Config| {
-        (config.server.addr, config.server.advertise_addr) = addresses.clone();
-    };
-    let connections = Arc::new(AtomicUsize::new(0));
-    let accepted = connections.clone();
-    tokio::spawn(async move {
-        while let Ok((mut socket, _)) = proxy.accept().await {
-            accepted.fetch_add(1, Ordering::SeqCst);
-            let Ok(mut store) = TcpStream::connect(&store).await else { continue };
-            tokio::spawn(async move { copy_bidirectional(&mut socket, &mut store).await });
-        }
-    });
+    let proxy = Proxy::start(None).await;
+    let behind_proxy = |config: &mut server::config::Config| proxy.configure(config);
     let mut cluster = Cluster::start_with(1, behind_proxy).await;
     let client = cluster.client().await;
     for _ in 0..2 {
-        let mut clients = vec![client.clone(); 40];
+        let (mut clients, before) = (vec![client.clone(); 40], proxy.accepted());
         assert!(
             join_all(clients.iter_mut().map(|client| client.get("", b"k"))).await.iter().all(Result::is_ok)
         );
         // On a busy machine, an attempt may time out.
-        let opened = connections.swap(0, Ordering::SeqCst);
+        let opened = proxy.accepted() - before;
         assert!((1..=4).contains(&opened), "{opened} connections");
         cluster.stop_store(0).await;
         cluster.start_store_with(0, behind_proxy).await;

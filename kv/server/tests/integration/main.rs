@@ -5,6 +5,7 @@
 mod backup;
 mod broken_connections;
 mod client_library;
+mod client_network;
 mod client_numbers;
 mod client_programs;
 mod cluster;

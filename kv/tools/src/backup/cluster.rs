@@ -15,8 +15,6 @@ use kv::engine::{Cf, KEY_BYTES_MAX};
 use proto::kvrpcpb::{KvPair, RawScanRequest};
 use tokio::time::Instant;
 
-/// The timeout for one attempt of a request. It allows for requests and responses of several megabytes.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 const BACKOFF_MIN: Duration = Duration::from_millis(5);
 const BACKOFF_MAX: Duration = Duration::from_millis(200);
 /// The target size of one response, in bytes. Stores reject a request whose response would exceed
@@ -49,8 +47,7 @@ impl Cluster {
         timeout: Duration,
         rate_limit: Option<NonZeroU64>,
     ) -> Result<Cluster> {
-        let options =
-            Options { timeout, attempt_timeout: timeout.min(ATTEMPT_TIMEOUT), repeat_unknown: true };
+        let options = Options { timeout, ..Options::default() };
         let client = Client::connect_with(scheduler, options, security).await?;
         let allowed_at = Arc::new(Mutex::new(Instant::now()));
         Ok(Cluster { client, timeout, waits_for_space: true, rate_limit, allowed_at })

@@ -8,6 +8,7 @@ pub mod killing;
 pub mod one_store;
 pub mod preload;
 pub mod processes;
+pub mod proxy;
 pub mod raw_codec;
 pub mod site;
 pub mod wait;

@@ -1,0 +1,41 @@
+//! Tests the client on a network that is slow or loses connections.
+
+use crate::support::cluster::Cluster;
+use crate::support::proxy::Proxy;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_may_take_most_of_its_timeout() {
+    // The value needs three seconds in each direction.
+    let (proxy, value) = (Proxy::start(Some(100_000)).await, vec![7; 300_000]);
+    let cluster = Cluster::start_with(1, |config| proxy.configure(config)).await;
+    let raw = async {
+        let mut client = cluster.client().await;
+        assert_eq!(client.compare_and_swap("", b"raw", None, &value).await.unwrap(), (true, None));
+        assert!(client.get("", b"raw").await.unwrap().unwrap() == value);
+    };
+    let transactional = async {
+        let client = cluster.client().await;
+        let mut txn = client.begin().await.unwrap();
+        txn.put("txn", &value);
+        txn.commit().await.unwrap();
+        assert!(client.begin().await.unwrap().get("txn").await.unwrap().unwrap() == value);
+    };
+    tokio::join!(raw, transactional);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_silent_connection_is_replaced_within_the_default_timeout() {
+    let proxy = Proxy::start(None).await;
+    let cluster = Cluster::start_with(1, |config| {
+        proxy.configure(config);
+        // The shutdown would wait for the silent connection.
+        config.server.shutdown_grace_ms = 500;
+    });
+    let cluster = cluster.await;
+    let mut client = cluster.client().await;
+    client.put("", b"k", b"v").await.unwrap();
+    proxy.silence();
+    assert_eq!(client.get("", b"k").await.unwrap().unwrap(), "v");
+    cluster.stop().await;
+}

@@ -1,0 +1,88 @@
+//! A TCP proxy between a store and its clients, which can slow down or silence their connections.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use server::config::Config;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+
+use super::{ANY_PORT, free_address};
+
+/// A proxy that runs until its runtime ends.
+#[derive(Default)]
+pub struct Proxy {
+    addr: String,
+    store_addr: String,
+    /// The bandwidth of each connection in each direction, if it is limited.
+    bytes_per_second: Option<u32>,
+    /// One task for each connection that was accepted.
+    connections: Mutex<JoinSet<std::io::Result<()>>>,
+    /// The number of connections, from the first on, that forward nothing.
+    silent: AtomicUsize,
+}
+
+impl Proxy {
+    /// Starts a proxy for the store that [`Proxy::configure`] sets up.
+    pub async fn start(bytes_per_second: Option<u32>) -> Arc<Proxy> {
+        let listener = TcpListener::bind(ANY_PORT).await.unwrap();
+        let (addr, store_addr) = (listener.local_addr().unwrap().to_string(), free_address());
+        let proxy = Arc::new(Proxy { addr, store_addr, bytes_per_second, ..Proxy::default() });
+        let accepting = proxy.clone();
+        tokio::spawn(async move {
+            while let Ok((socket, _)) = listener.accept().await {
+                let mut connections = accepting.connections.lock().unwrap();
+                let index = connections.len();
+                connections.spawn(accepting.clone().serve(socket, index));
+            }
+        });
+        proxy
+    }
+
+    /// Puts the store with `config` behind this proxy.
+    pub fn configure(&self, config: &mut Config) {
+        config.server.addr = self.store_addr.clone();
+        config.server.advertise_addr = Some(self.addr.clone());
+    }
+
+    /// Returns the number of connections that were accepted.
+    pub fn accepted(&self) -> usize {
+        self.connections.lock().unwrap().len()
+    }
+
+    /// Makes the open connections forward nothing more. New ones work.
+    pub fn silence(&self) {
+        self.silent.store(self.accepted(), Ordering::SeqCst);
+    }
+
+    async fn serve(self: Arc<Proxy>, mut client: TcpStream, index: usize) -> std::io::Result<()> {
+        let mut store = TcpStream::connect(&self.store_addr).await?;
+        let ((from_client, to_client), (from_store, to_store)) = (client.split(), store.split());
+        tokio::select! {
+            ended = self.forward(from_client, to_store, index) => ended,
+            ended = self.forward(from_store, to_client, index) => ended,
+        }
+    }
+
+    async fn forward(
+        &self,
+        mut from: ReadHalf<'_>,
+        mut to: WriteHalf<'_>,
+        index: usize,
+    ) -> std::io::Result<()> {
+        let mut buffer = vec![0; 64 << 10];
+        while let length @ 1.. = from.read(&mut buffer).await? {
+            if index < self.silent.load(Ordering::SeqCst) {
+                return std::future::pending().await;
+            }
+            if let Some(rate) = self.bytes_per_second {
+                tokio::time::sleep(Duration::from_secs(length as u64) / rate).await;
+            }
+            to.write_all(&buffer[..length]).await?;
+        }
+        Ok(())
+    }
+}
