@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kv::client::Failure;
@@ -39,11 +39,15 @@ const BATCH_REQUESTS_MAX: usize = 128;
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// The time that the client waits for a response to a keepalive ping before it closes the connection.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time without a response after which a connection may have been closed unnoticed. Its tasks do not run
+/// while their runtime is paused, as it is between two calls of `block_on`.
+const IDLE_AFTER: Duration = Duration::from_millis(100);
 
 /// A connection to a store.
 pub(super) struct Connection {
     grpc: Grpc<Channel>,
     commands: mpsc::UnboundedSender<QueuedRequest>,
+    in_flight: InFlight,
 }
 
 /// A queued request and the channel for its response. If the channel is dropped without a response, the store
@@ -79,8 +83,17 @@ impl Connection {
         let responses =
             responses.unwrap_or_else(|_| Err(Status::unavailable("opening the request stream timed out")));
         let responses = responses.map_err(|status| Failure::NoEffect(status.message().to_owned()))?;
-        tokio::spawn(in_flight.receive_responses(responses.into_inner()));
-        Ok(Connection { grpc: Grpc::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX), commands })
+        tokio::spawn(in_flight.clone().receive_responses(responses.into_inner()));
+        Ok(Connection {
+            grpc: Grpc::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX),
+            commands,
+            in_flight,
+        })
+    }
+
+    /// Returns whether no recent response shows that the connection is open.
+    pub(super) fn is_idle(&self) -> bool {
+        self.in_flight.lock().last_response.is_none_or(|time| time.elapsed() >= IDLE_AFTER)
     }
 
     /// Sends `request` to the store, and waits at most `timeout` for the response.
@@ -172,6 +185,7 @@ struct InFlightState {
     senders: BTreeMap<u64, ResponseSender>,
     next_id: u64,
     is_closed: bool,
+    last_response: Option<Instant>,
 }
 
 impl InFlight {
@@ -207,6 +221,7 @@ impl InFlight {
 
     fn deliver(&self, message: BatchCommandsResponse) {
         let mut in_flight = self.lock();
+        in_flight.last_response = Some(Instant::now());
         for (id, response) in message.request_ids.into_iter().zip(message.responses) {
             if let Some(sender) = in_flight.senders.remove(&id) {
                 let _ = sender.send(Ok(response));

@@ -94,6 +94,10 @@ impl Router {
     ) -> BoxFuture<'a, Result<Response, Failure>> {
         Box::pin(async move {
             let store_id = route.peer.store_id;
+            if !is_repeatable && self.has_idle_connection(store_id) {
+                // If the store has closed the connection, a read discards it without an unknown outcome.
+                self.probe(key, route.clone()).await;
+            }
             let sent = tokio::select! {
                 biased;
                 sent = self.send_to_store(store_id, request, deadline) => sent,
@@ -160,6 +164,11 @@ impl Router {
             self.discard_connection(store_id, &shared);
         }
         sent
+    }
+
+    fn has_idle_connection(&self, store_id: u64) -> bool {
+        let is_idle = |shared: &SharedConnection| matches!(shared.peek(), Some(Ok(open)) if open.is_idle());
+        self.connections.with(|connections| connections.get(&store_id).is_some_and(is_idle))
     }
 
     fn shared_connection(&self, store_id: u64) -> SharedConnection {

@@ -1,5 +1,9 @@
 //! Tests the client on a network that is slow or loses connections.
 
+use std::time::Duration;
+
+use tokio::runtime::{Builder, Runtime};
+
 use crate::support::cluster::Cluster;
 use crate::support::proxy::Proxy;
 
@@ -38,4 +42,19 @@ async fn a_silent_connection_is_replaced_within_the_default_timeout() {
     proxy.silence();
     assert_eq!(client.get("", b"k").await.unwrap().unwrap(), "v");
     cluster.stop().await;
+}
+
+#[test]
+fn a_connection_that_was_closed_between_two_calls_of_block_on_causes_no_unknown_outcome() {
+    let (servers, program) =
+        (Runtime::new().unwrap(), Builder::new_current_thread().enable_all().build().unwrap());
+    let proxy = servers.block_on(Proxy::start(None));
+    let cluster = servers.block_on(Cluster::start_with(1, |config| proxy.configure(config)));
+    let mut client = program.block_on(cluster.client());
+    for key in [b"a", b"b", b"c"] {
+        assert_eq!(program.block_on(client.compare_and_swap("", key, None, b"v")).unwrap(), (true, None));
+        servers.block_on(proxy.close());
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    servers.block_on(cluster.stop());
 }

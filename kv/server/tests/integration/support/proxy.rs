@@ -1,4 +1,4 @@
-//! A TCP proxy between a store and its clients, which can slow down or silence their connections.
+//! A TCP proxy between a store and its clients, which can slow down, silence or close their connections.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -56,6 +56,12 @@ impl Proxy {
     /// Makes the open connections forward nothing more. New ones work.
     pub fn silence(&self) {
         self.silent.store(self.accepted(), Ordering::SeqCst);
+    }
+
+    /// Closes all connections, and forgets them.
+    pub async fn close(&self) {
+        let mut connections = std::mem::take(&mut *self.connections.lock().unwrap());
+        connections.shutdown().await;
     }
 
     async fn serve(self: Arc<Proxy>, mut client: TcpStream, index: usize) -> std::io::Result<()> {
