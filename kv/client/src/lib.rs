@@ -41,6 +41,7 @@
 //! heartbeats that keep locks alive. If you block its runtime for longer than [the
 //! TTL](Transaction::set_lock_ttl), the commit may fail with a conflict.
 
+mod cause;
 mod client;
 mod compat;
 pub mod pd;

@@ -23,6 +23,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Response, Status, Streaming};
 
+use crate::cause::describe;
 pub use error::{Error, Result};
 use leader::{Leader, TIMEOUT};
 use timestamps::Timestamps;
@@ -101,10 +102,10 @@ impl Pd {
     pub async fn timestamp(&mut self) -> Result<u64> {
         let timestamps = self.timestamps.clone();
         // The stream may have ended while it was idle, for example after a leader change, so retry once.
-        if let Ok(timestamp) = timestamps.next(self.client().await, self.header).await {
-            return Ok(timestamp);
+        match timestamps.next(self.client().await, self.header).await {
+            Ok(timestamp) => return Ok(timestamp),
+            Err(status) => self.leader.on_failure(&status),
         }
-        self.leader.on_failure(&Status::unavailable(""));
         let again = timestamps.next(self.client().await, self.header).await;
         again.map_err(|status| self.unavailable(&status))
     }
@@ -348,7 +349,7 @@ impl Pd {
     }
 
     fn unavailable(&self, status: &Status) -> Error {
-        let why = status.message().to_owned();
+        let why = describe(status);
         match status.code() {
             tonic::Code::FailedPrecondition | tonic::Code::InvalidArgument => Error::Refused(why),
             tonic::Code::Aborted => Error::NotYet(why),

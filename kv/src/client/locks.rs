@@ -93,10 +93,15 @@ pub(super) async fn check_responses<A>(
             (response, errors)
         }));
     }
-    let mut is_unblocked = results.iter().all(std::result::Result::is_ok);
+    let (mut is_unblocked, mut cause) = (results.iter().all(std::result::Result::is_ok), String::new());
     for groups in group_by_transaction(link, locks).chunks(link.concurrency()) {
-        // A failure here does no harm, because the next attempt finds the locks again.
-        is_unblocked &= resolve(link, groups, start_ts).await.iter().all(|result| *result == Ok(true));
+        for result in resolve(link, groups, start_ts).await {
+            is_unblocked &= result == Ok(true);
+            // A failure here does no harm, because the next attempt finds the locks again.
+            if let Err(RpcError { why, .. }) = result {
+                cause = format!(", and resolving a lock failed: {why}");
+            }
+        }
     }
     let decide = |result: std::result::Result<(A, Vec<KeyError>), RpcError>| {
         let (response, errors) = match result {
@@ -110,7 +115,7 @@ pub(super) async fn check_responses<A>(
         }
         Ok(errors
             .last()
-            .map_or(Ok(response), |error| Err(RetryReason { why: describe(error), is_unblocked })))
+            .map_or(Ok(response), |error| Err(RetryReason { why: describe(error) + &cause, is_unblocked })))
     };
     results.into_iter().map(decide).collect()
 }

@@ -27,6 +27,7 @@ use tonic::{Code, Status, Streaming};
 
 use super::message::{Body, BytesCodec, Request, Response};
 use super::status::classify;
+use crate::cause::describe;
 
 /// The timeout for connecting to a store.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -82,7 +83,7 @@ impl Connection {
         let responses = tokio::time::timeout(CONNECT_TIMEOUT, client.batch_commands(request_stream)).await;
         let responses =
             responses.unwrap_or_else(|_| Err(Status::unavailable("opening the request stream timed out")));
-        let responses = responses.map_err(|status| Failure::NoEffect(status.message().to_owned()))?;
+        let responses = responses.map_err(|status| Failure::NoEffect(describe(&status)))?;
         tokio::spawn(in_flight.clone().receive_responses(responses.into_inner()));
         Ok(Connection {
             grpc: Grpc::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX),
@@ -205,7 +206,7 @@ impl InFlight {
                     Ok(Some(_)) => break None,
                     _ => break Some("the connection to the store was closed".to_owned()),
                 },
-                Err(status) => break Some(status.message().to_owned()),
+                Err(status) => break Some(describe(&status)),
             }
         };
         let mut in_flight = self.lock();

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, Shared};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use kv::client::{Call, Failure, RegionCache, Route};
+use kv::client::{Call, Failure, RegionCache, Route, RpcError};
 use kv::engine::Cf;
 use proto::errorpb;
 use proto::kvrpcpb::RawGetRequest;
@@ -96,7 +96,7 @@ impl Router {
             let store_id = route.peer.store_id;
             if !is_repeatable && self.has_idle_connection(store_id) {
                 // If the store has closed the connection, a read discards it without an unknown outcome.
-                self.probe(key, route.clone()).await;
+                let _ = self.probe(key, route.clone()).await;
             }
             let sent = tokio::select! {
                 biased;
@@ -109,7 +109,7 @@ impl Router {
             if let Err(failure) = &sent {
                 lock(&self.regions).on_failure(route, failure);
                 if !matches!(failure, Failure::Rejected(_)) && Instant::now() < deadline {
-                    self.find_leader(key, &route.region, Some(store_id)).await;
+                    let _ = self.find_leader(key, &route.region, Some(store_id)).await;
                 }
             }
             sent
@@ -122,7 +122,7 @@ impl Router {
         let failure = Failure::of_region_error(error, route.peer.store_id);
         lock(&self.regions).on_failure(route, &failure);
         if knows_no_leader {
-            self.find_leader(key, &route.region, Some(route.peer.store_id)).await;
+            let _ = self.find_leader(key, &route.region, Some(route.peer.store_id)).await;
         }
         failure
     }
@@ -210,7 +210,7 @@ impl Router {
             return Ok(Route { region, peer });
         }
         let found = self.find_leader(key, &region, None).await;
-        found.ok_or_else(|| Failure::NoEffect(format!("region {} has no leader", region.id)))
+        found.map_err(|why| Failure::NoEffect(format!("region {} has no leader: {why}", region.id)))
     }
 
     /// Asks the scheduler for the region that holds `key`, and caches it.
@@ -233,7 +233,7 @@ impl Router {
     /// Waits until another peer than that of `route` leads the region that holds `key`.
     async fn until_leader_is_replaced(&self, key: &[u8], route: &Route, is_repeatable: bool) {
         sleep(self.probe_interval).await;
-        while self.find_leader(key, &route.region, Some(route.peer.store_id)).await.is_none() {
+        while self.find_leader(key, &route.region, Some(route.peer.store_id)).await.is_err() {
             sleep(self.probe_interval).await;
         }
         // A former leader that is only slow still responds, which spares the caller an unknown outcome.
@@ -243,38 +243,42 @@ impl Router {
 
     /// Sends a read to the peers of the region that holds `key`, except on the store `tried`. The peers are
     /// the newest that the scheduler knows, or else those of `known`. If one of them is the leader, caches
-    /// and returns its route.
+    /// and returns its route. Otherwise returns why the last read failed.
     fn find_leader<'a>(
         &'a self,
         key: &'a [u8],
         known: &'a Region,
         tried: Option<u64>,
-    ) -> BoxFuture<'a, Option<Route>> {
+    ) -> BoxFuture<'a, Result<Route, String>> {
         Box::pin(async move {
             let newest = timeout(self.probe_interval, self.pd.clone().region_at(key)).await;
             let region = newest.ok().and_then(Result::ok).map_or_else(|| known.clone(), |info| info.region);
             let others = region.peers.iter().filter(|peer| Some(peer.store_id) != tried);
             let mut probes: FuturesUnordered<_> =
                 others.map(|peer| self.probe(key, Route { region: region.clone(), peer: *peer })).collect();
+            let mut last = "it has no other peer".to_owned();
             while let Some(probed) = probes.next().await {
-                if let Some(route) = probed {
-                    lock(&self.regions).insert(route.region.clone(), Some(route.peer));
-                    return Some(route);
+                match probed {
+                    Ok(route) => {
+                        lock(&self.regions).insert(route.region.clone(), Some(route.peer));
+                        return Ok(route);
+                    }
+                    Err(failure) => last = RpcError::from(failure).why,
                 }
             }
-            None
+            Err(last)
         })
     }
 
     /// Reads `key` from the peer of `route`, and returns `route` if that peer is the leader.
-    async fn probe(&self, key: &[u8], route: Route) -> Option<Route> {
+    async fn probe(&self, key: &[u8], route: Route) -> Result<Route, Failure> {
         let store_id = route.peer.store_id;
         // Values in this column family are short.
         let cf = Cf::Lock.name().to_owned();
         let request = RawGetRequest { context: Some(route.context()), key: Bytes::copy_from_slice(key), cf };
         let read = self.send_to_store(store_id, Request::new(request), Instant::now() + self.probe_interval);
-        let response = read.await.ok()?.decode::<RawGetRequest>().ok()?;
-        response.region_error.is_none().then_some(route)
+        let error = read.await?.decode::<RawGetRequest>()?.region_error;
+        error.map_or(Ok(route), |error| Err(Failure::of_region_error(error, store_id)))
     }
 }
 

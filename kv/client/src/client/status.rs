@@ -5,6 +5,8 @@ use std::error::Error as _;
 use kv::client::Failure;
 use tonic::{Code, Status};
 
+use crate::cause::describe;
+
 /// How far a failed request is known to have got on its way to the store.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Reached {
@@ -45,7 +47,7 @@ fn how_far_request_got(status: &Status) -> Reached {
 /// The code proves nothing after a broken connection, because tonic then makes it up from the HTTP/2 error.
 /// For example, a GOAWAY frame can become `ResourceExhausted`.
 pub(super) fn classify(status: &Status, is_read: bool) -> Failure {
-    let why = status.message().to_owned();
+    let why = describe(status);
     match (how_far_request_got(status), status.code()) {
         (Reached::Nothing, _) => Failure::NoEffect(why),
         (Reached::Wire, _) => Failure::Unknown(why),

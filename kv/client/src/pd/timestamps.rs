@@ -7,6 +7,7 @@ use kv::txn::time::at_ms;
 use proto::pdpb::{RequestHeader, TsoRequest};
 use rpc::pdpb::pd_client::PdClient;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tonic::transport::Channel;
@@ -17,8 +18,8 @@ use crate::per_runtime::PerRuntime;
 /// Maximum number of timestamps in one request.
 const BATCH_MAX: usize = 4096;
 
-/// The channel on which a caller receives its timestamp. It is dropped if the stream breaks.
-type TimestampSender = oneshot::Sender<u64>;
+/// The channel on which a caller receives its timestamp, or the error that has ended the stream.
+type TimestampSender = oneshot::Sender<Result<u64, Status>>;
 
 /// A handle to the background task that owns the TSO stream. The task starts on first use, and clones share
 /// it.
@@ -29,13 +30,17 @@ impl Timestamps {
     /// Gets a new timestamp, and opens the stream first if necessary.
     ///
     /// # Errors
-    /// `Unavailable` if the stream ends or times out before the timestamp arrives.
+    /// The stream fails, ends or times out before the timestamp arrives.
     pub async fn next(&self, client: PdClient<Channel>, header: RequestHeader) -> Result<u64, Status> {
         let receiver = self.enqueue(client, header);
-        receiver.await.map_err(|_| Status::unavailable("the timestamp stream to the scheduler was closed"))
+        receiver.await.map_err(|_| closed())?
     }
 
-    fn enqueue(&self, client: PdClient<Channel>, header: RequestHeader) -> oneshot::Receiver<u64> {
+    fn enqueue(
+        &self,
+        client: PdClient<Channel>,
+        header: RequestHeader,
+    ) -> oneshot::Receiver<Result<u64, Status>> {
         let (sender, receiver) = oneshot::channel();
         self.0.with(|queue| {
             queue.take_if(|queue| queue.is_closed());
@@ -52,18 +57,23 @@ impl Timestamps {
 }
 
 /// Fetches timestamps from the scheduler for the callers that queue up in `pending`, until the gRPC stream to
-/// the scheduler ends. Then fails the requests of all callers that still wait, by dropping their reply
-/// channels.
+/// the scheduler ends. Then fails the requests of all callers that still wait.
 async fn run_stream(
     client: PdClient<Channel>,
     header: RequestHeader,
     mut pending: mpsc::UnboundedReceiver<TimestampSender>,
 ) {
     let mut waiting = Vec::new();
-    stream(client, header, &mut pending, &mut waiting).await;
+    let Err(status) = stream(client, header, &mut pending, &mut waiting).await else { return };
     // Close the queue before waking the callers, so that an immediate retry starts a new stream.
-    drop(pending);
-    drop(waiting);
+    pending.close();
+    for sender in waiting.into_iter().chain(std::iter::from_fn(|| pending.try_recv().ok())) {
+        drop(sender.send(Err(status.clone())));
+    }
+}
+
+fn closed() -> Status {
+    Status::unavailable("the timestamp stream to the scheduler was closed")
 }
 
 /// Requests timestamps in batches and delivers them, until the stream breaks or times out, or all handles are
@@ -73,33 +83,29 @@ async fn stream(
     header: RequestHeader,
     pending: &mut mpsc::UnboundedReceiver<TimestampSender>,
     waiting: &mut Vec<TimestampSender>,
-) {
+) -> Result<(), Status> {
     let (requests, receiver) = mpsc::channel(1);
+    let timed_out = |_| Status::unavailable("the request for a timestamp timed out");
     if pending.recv_many(waiting, BATCH_MAX).await == 0 {
-        return;
+        return Ok(());
     }
     let first = TsoRequest { header: Some(header), count: waiting.len() as u32 };
-    if requests.send(first).await.is_err() {
-        return;
-    }
-    let responses = tokio::time::timeout(TIMEOUT, client.tso(ReceiverStream::new(receiver))).await;
-    let Ok(Ok(responses)) = responses else { return };
-    let mut responses = responses.into_inner();
+    requests.send(first).await.map_err(|_| closed())?;
+    let responses = timeout(TIMEOUT, client.tso(ReceiverStream::new(receiver))).await;
+    let mut responses = responses.map_err(timed_out)??.into_inner();
     loop {
-        let Ok(Ok(Some(response))) = tokio::time::timeout(TIMEOUT, responses.message()).await else { return };
-        let Some(last) = response.timestamp else { return };
+        let response = timeout(TIMEOUT, responses.message()).await.map_err(timed_out)??;
+        let last = response.and_then(|response| response.timestamp).ok_or_else(closed)?;
         // The response carries the highest timestamp of the batch. The others directly precede it.
         let first = at_ms(last.physical as u64) + last.logical as u64 + 1 - waiting.len() as u64;
         for (ts, sender) in (first..).zip(waiting.drain(..)) {
-            let _ = sender.send(ts);
+            drop(sender.send(Ok(ts)));
         }
         if pending.recv_many(waiting, BATCH_MAX).await == 0 {
-            return;
+            return Ok(());
         }
-        let next = TsoRequest { header: Some(header), count: waiting.len() as u32 };
-        if requests.send(next).await.is_err() {
-            return;
-        }
+        // If the stream has ended, reading the response reports why.
+        let _ = requests.send(TsoRequest { header: Some(header), count: waiting.len() as u32 }).await;
     }
 }
 

@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
+use client::{Client, Options, pd};
 use tokio::runtime::{Builder, Runtime};
 
+use crate::support::assert_contains;
 use crate::support::cluster::Cluster;
 use crate::support::proxy::Proxy;
+use crate::support::wait::{poll, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_may_take_most_of_its_timeout() {
@@ -57,4 +60,27 @@ fn a_connection_that_was_closed_between_two_calls_of_block_on_causes_no_unknown_
         std::thread::sleep(Duration::from_millis(200));
     }
     servers.block_on(cluster.stop());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_error_names_its_cause() {
+    let mut cluster = Cluster::start(1).await;
+    let mut patient = cluster.client().await;
+    let mut owner = patient.begin().await.unwrap();
+    owner.get_for_update("k").await.unwrap();
+    let mut client =
+        Client::new(patient.pd().clone(), Options { timeout: Duration::ZERO, ..Options::default() });
+    let mut blocked = poll("a transaction begins", async || client.begin().await.ok()).await;
+    // The writer gets its route and its connection while the scheduler runs.
+    until("a read succeeds", async || blocked.get("k").await.is_ok()).await;
+    cluster.stop_scheduler().await;
+    let is_refused = |error: pd::Error| error.to_string().contains("Connection refused");
+    until("the scheduler's port is closed", async || client.pd().stores().await.is_err_and(is_refused)).await;
+    blocked.put("k", "v");
+    blocked.set_one_phase_commit(false);
+    let errors =
+        [blocked.commit().await.unwrap_err().to_string(), client.begin().await.err().unwrap().to_string()];
+    errors.iter().for_each(|error| assert_contains(error, &["Connection refused"]));
+    cluster.start_scheduler(1).await;
+    cluster.stop().await;
 }

@@ -9,7 +9,7 @@ use crate::client::Transaction;
 use crate::client::batch::PendingKeys;
 use crate::client::call::PrewriteOrCommit;
 use crate::client::error::{Error, Result};
-use crate::client::link::{Link, is_parallel};
+use crate::client::link::{Link, RpcError, is_parallel};
 use crate::client::locks::{check_response, send_until_unlocked};
 use crate::client::retry::Backoff;
 use crate::codec::encode_key;
@@ -21,12 +21,12 @@ impl<L: Link> Transaction<'_, L> {
     /// # Errors
     /// As [`Transaction::commit`].
     pub(super) async fn commit_in_one_phase(&mut self, keys: &[Bytes]) -> Result<Option<u64>> {
-        let mut may_have_effect = false;
-        match self.send_one_phase(keys, &mut may_have_effect).await {
+        let mut unanswered = None;
+        match self.send_one_phase(keys, &mut unanswered).await {
             // The timestamp 0 means that the store has written locks, which also stop any delayed attempt.
             Ok(Some(commit_ts)) => Ok((commit_ts > 0).then_some(commit_ts)),
             // An attempt without a response may have committed, or may still do so.
-            _ if may_have_effect => self.resolve_own_outcome(&keys[0]).await.map(Some),
+            _ if let Some(why) = unanswered => self.resolve_own_outcome(&keys[0], &why).await.map(Some),
             // A store of an earlier release rejects the flag. An invalid request is rejected again.
             Err(Error::Refused(_)) => Ok(None),
             outcome => outcome,
@@ -40,14 +40,20 @@ impl<L: Link> Transaction<'_, L> {
     /// - `None` if the keys do not fit into one request, for example because their region was split between
     ///   two attempts.
     ///
-    /// Sets `may_have_effect` if an attempt got no response and may have been executed.
-    async fn send_one_phase(&mut self, keys: &[Bytes], may_have_effect: &mut bool) -> Result<Option<u64>> {
+    /// If an attempt got no response and may have been executed, sets `unanswered` to the cause.
+    async fn send_one_phase(
+        &mut self,
+        keys: &[Bytes],
+        unanswered: &mut Option<String>,
+    ) -> Result<Option<u64>> {
         let mut backoff = Backoff::default();
         while self.next_prewrites(&mut PendingKeys::new(keys.to_vec())).await?[0].len() == keys.len() {
             let request = self.prewrite_request(&keys[0], keys, self.lock_ttl());
             let request = PrewriteOrCommit(PrewriteRequest { try_one_pc: true, ..request });
             let sent = self.link.send(&encode_key(&keys[0]), request).await;
-            *may_have_effect |= sent.as_ref().is_err_and(|rpc_error| rpc_error.may_have_effect);
+            if let Err(RpcError { may_have_effect: true, why, .. }) = &sent {
+                *unanswered = Some(why.clone());
+            }
             if let Some(response) = sent.as_ref().ok().filter(|_| is_parallel(&*self.link)) {
                 check_no_younger_lock(&response.errors, self.start_ts)?;
             }
@@ -62,11 +68,11 @@ impl<L: Link> Transaction<'_, L> {
 
     /// Determines the outcome of a one-phase commit that got no response. Returns the commit timestamp if the
     /// transaction has committed. Otherwise rolls it back on its `primary` key, so that a delayed request
-    /// cannot commit it later.
+    /// cannot commit it later. `why` is the cause of the missing response.
     ///
     /// # Errors
     /// [`Error::Conflict`] if the transaction is rolled back, or [`Error::Unknown`].
-    async fn resolve_own_outcome(&mut self, primary: &Bytes) -> Result<u64> {
+    async fn resolve_own_outcome(&mut self, primary: &Bytes, why: &str) -> Result<u64> {
         let (start_ts, unknown) = (self.start_ts, |error: Error| Error::Unknown(error.to_string()));
         let request = CheckTxnStatusRequest {
             primary_key: primary.clone(),
@@ -88,6 +94,8 @@ impl<L: Link> Transaction<'_, L> {
             Vec::from_iter(response.error.take_if(|error| error.locked.is_none()))
         };
         send_until_unlocked(&mut *self.link, start_ts, primary, request, errors).await.map_err(unknown)?;
-        Err(Error::Conflict("the commit got no response, so the transaction was rolled back".to_owned()))
+        Err(Error::Conflict(format!(
+            "the commit got no response ({why}), so the transaction was rolled back"
+        )))
     }
 }
