@@ -5,18 +5,23 @@
 //! the wait times out, the response reports the blocking lock as an error. The client then checks whether
 //! that lock has expired, and retries.
 //!
+//! A lock whose own TTL has expired is reported without a wait, but only once to each waiter. Its transaction
+//! may still be alive, because heartbeats extend only the primary lock.
+//!
 //! A wait that lasts longer than `REPORT_AFTER` is reported to the deadlock detector. If the wait would close
 //! a cycle of waiting transactions, its request fails with a deadlock error.
 //!
 //! A blocked prewrite does not wait on the store: its client backs off and retries. That wait is reported
 //! too, when a retry meets a lock of the same transaction again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use client::pd::Pd;
 use kv::service::MemoryBudget;
+use kv::txn::time::physical_ms;
 use prost::Message as _;
 use proto::kvrpcpb::*;
 use runtime::deadlocks::WaitGraph;
@@ -38,8 +43,8 @@ const REPORT_TIMEOUT: Duration = Duration::from_millis(200);
 const WAITING_BYTES_MAX: u64 = 16 << 20;
 /// The memory that a waiting request needs in addition to its keys, in bytes.
 const REQUEST_BYTES: u64 = 4096;
-/// The maximum number of blocked prewrites that a store remembers.
-const BLOCKED_PREWRITES_MAX: usize = 4096;
+/// The maximum number of blocked prewrites, and of reported expired locks, that a store remembers.
+const REMEMBERED_MAX: usize = 4096;
 
 /// The requests that wait for locks on this store.
 pub(super) struct LockWaits {
@@ -49,6 +54,8 @@ pub(super) struct LockWaits {
     /// The time at which a prewrite was first blocked, by the start timestamps of its transaction and of the
     /// lock's transaction.
     blocked_prewrites: Mutex<BTreeMap<(u64, u64), Instant>>,
+    /// A hash for each expired lock and the waiter to which it was reported.
+    reported_expired: Mutex<BTreeSet<u64>>,
     detector: Detector,
     memory: MemoryBudget,
 }
@@ -107,7 +114,13 @@ impl LockWaits {
     pub(super) fn new(pd: Option<Pd>) -> LockWaits {
         let detector = pd.map_or_else(|| Detector::Local(Arc::default()), Detector::Scheduler);
         let memory = MemoryBudget::new(WAITING_BYTES_MAX);
-        LockWaits { holders: Mutex::default(), blocked_prewrites: Mutex::default(), detector, memory }
+        LockWaits {
+            holders: Mutex::default(),
+            blocked_prewrites: Mutex::default(),
+            reported_expired: Mutex::default(),
+            detector,
+            memory,
+        }
     }
 
     /// Wakes the requests that wait for a lock of the transaction `holder`.
@@ -136,6 +149,7 @@ impl LockWaits {
         loop {
             let response = attempt().await?;
             let lock = response.get_ref().errors.first().and_then(|error| error.locked.clone());
+            let lock = lock.filter(|lock| !self.is_newly_expired(request, lock));
             let Some(lock) = lock.filter(|_| Instant::now() < deadline && fits()) else {
                 return Ok(response);
             };
@@ -150,6 +164,19 @@ impl LockWaits {
                 return Ok(Response::new(PessimisticLockResponse { errors, ..Default::default() }));
             }
         }
+    }
+
+    /// Returns whether `lock` has expired, and blocks the transaction of `request` for the first time since.
+    fn is_newly_expired(&self, request: &PessimisticLockRequest, lock: &LockInfo) -> bool {
+        if physical_ms(request.for_update_ts.saturating_sub(lock.lock_version)) <= lock.lock_ttl {
+            return false;
+        }
+        let mut reported = self.reported_expired.lock().unwrap_or_else(PoisonError::into_inner);
+        if reported.len() >= REMEMBERED_MAX {
+            reported.clear();
+        }
+        let wait = (request.start_version, lock.lock_version, &lock.key);
+        reported.insert(BuildHasherDefault::<DefaultHasher>::new().hash_one(wait))
     }
 
     /// Examines the `errors` of a prewrite of the transaction `waiter`. If they report a lock, and waiting
@@ -172,7 +199,7 @@ impl LockWaits {
     /// Returns the time at which a lock of `holder` first blocked a prewrite of `waiter`.
     fn blocked_since(&self, waiter: u64, holder: u64) -> Instant {
         let mut blocked = self.blocked_prewrites.lock().unwrap_or_else(PoisonError::into_inner);
-        if blocked.len() >= BLOCKED_PREWRITES_MAX {
+        if blocked.len() >= REMEMBERED_MAX {
             // Most of these waits have ended. The others are reported one retry later.
             blocked.clear();
         }
@@ -249,5 +276,22 @@ mod tests {
             assert_eq!(waiting.now_or_never().expect("the request is woken").unwrap().get_ref().errors, []);
         }
         assert_eq!((waits.memory.used(), waits.holders.lock().unwrap().len()), (0, 0));
+    }
+
+    #[tokio::test]
+    async fn an_expired_lock_is_reported_at_once_and_waited_for_if_it_stays() {
+        let waits = LockWaits::new(None);
+        let for_update_ts = kv::txn::time::at_ms(4_000);
+        let request = PessimisticLockRequest { start_version: 9, for_update_ts, ..Default::default() };
+        let has_to_wait = |key: &'static str, lock_ttl| {
+            let lock = LockInfo { key: key.into(), lock_version: HOLDER, lock_ttl, ..Default::default() };
+            let errors = vec![KeyError { locked: Some(lock), ..Default::default() }];
+            let response = PessimisticLockResponse { errors, ..Default::default() };
+            waits.run(&request, || async { Ok(Response::new(response.clone())) }).now_or_never().is_none()
+        };
+        assert!(has_to_wait("live", 5_000));
+        for key in ["a", "b"] {
+            assert_eq!([has_to_wait(key, 3_000), has_to_wait(key, 3_000)], [false, true], "{key}");
+        }
     }
 }
