@@ -17,6 +17,7 @@ use super::link::Link;
 use super::locks::{check_responses, send_until_unlocked};
 use super::retry::{Backoff, region_end, timestamp};
 use crate::codec::{encode_key, first_key_from};
+use crate::txn::time::physical_ms;
 
 pub use commit::Committed;
 
@@ -295,9 +296,10 @@ impl<'a, L: Link> Transaction<'a, L> {
     }
 
     /// Returns the TTL for a lock that is taken now. A TTL counts from the start timestamp, so it includes
-    /// the transaction's age.
+    /// the transaction's age. That is more than the client's clock shows if timestamps have jumped forward.
     fn lock_ttl(&self) -> u64 {
-        self.lock_ttl_ms + self.link.now_ms().saturating_sub(self.began_ms)
+        let by_timestamps = physical_ms(self.for_update_ts.saturating_sub(self.start_ts));
+        self.lock_ttl_ms + self.link.now_ms().saturating_sub(self.began_ms).max(by_timestamps)
     }
 }
 

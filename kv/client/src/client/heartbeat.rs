@@ -2,14 +2,18 @@
 //!
 //! Other clients judge a transaction by the TTL of its primary lock. A short TTL frees the keys soon after a
 //! crash, so a live transaction extends it again and again.
+//!
+//! A TTL is measured in the scheduler's timestamps. Those jump forward when the scheduler restarts or its
+//! clock is set, so each heartbeat takes the transaction's age from a new timestamp.
 
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kv::codec::encode_key;
+use kv::txn::time::physical_ms;
 use proto::kvrpcpb::TxnHeartBeatRequest;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::router::{Router, deadline};
 
@@ -18,6 +22,8 @@ use super::router::{Router, deadline};
 const AGE_MAX: Duration = Duration::from_secs(3600);
 /// The pause after a failed heartbeat, and the shortest interval between two heartbeats.
 const INTERVAL_MIN: Duration = Duration::from_millis(50);
+/// The longest interval between two heartbeats. A jump of the timestamps may use up the rest of the TTL.
+const INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// The contents of one transaction's heartbeats.
 pub(super) struct Heartbeat {
@@ -32,18 +38,24 @@ pub(super) struct Heartbeat {
 impl Heartbeat {
     /// Returns the time between two heartbeats.
     pub(super) fn interval(&self) -> Duration {
-        (self.ttl / 3).max(INTERVAL_MIN)
+        (self.ttl / 3).clamp(INTERVAL_MIN, INTERVAL_MAX)
     }
 
     /// Sends heartbeats until the future is dropped, the first one after `pause`.
     pub(super) async fn run(&self, router: &Router, mut pause: Duration) -> Infallible {
+        let (mut pd, mut skipped) = (router.pd.clone(), Duration::ZERO);
         while self.began.elapsed() < AGE_MAX {
             sleep(pause).await;
+            // While the scheduler is down, the client's clock keeps the lock alive.
+            if let Ok(Ok(now)) = timeout(self.interval() / 2, Box::pin(pd.timestamp())).await {
+                let age = Duration::from_millis(physical_ms(now.saturating_sub(self.start_ts)));
+                skipped = age.saturating_sub(self.began.elapsed());
+            }
             let request = TxnHeartBeatRequest {
                 primary_lock: self.primary.clone(),
                 start_version: self.start_ts,
                 // A lock's TTL counts from the start timestamp.
-                advise_lock_ttl: (self.began.elapsed() + self.ttl.min(AGE_MAX)).as_millis() as u64,
+                advise_lock_ttl: (self.began.elapsed() + skipped + self.ttl.min(AGE_MAX)).as_millis() as u64,
                 context: None,
             };
             // The response does not matter: a missing lock is either not written yet, or fails the commit.

@@ -41,7 +41,7 @@ type SharedConnection = Shared<BoxFuture<'static, Result<Arc<Connection>, Failur
 
 /// The routing state that all clones of a client share.
 pub(super) struct Router {
-    pd: Pd,
+    pub(super) pd: Pd,
     attempt_timeout: Duration,
     /// The time between two searches for a new leader, and the timeout of each step of a search.
     probe_interval: Duration,

@@ -15,8 +15,9 @@ use super::heartbeat::Heartbeat;
 
 /// Maximum number of background tasks that release locks for a client and its clones.
 pub(super) const CLEANUPS_MAX: u32 = 1024;
-/// The default time for which a transaction's locks outlive its last heartbeat.
-const LOCK_TTL: Duration = Duration::from_secs(3);
+/// The default time for which a transaction's locks outlive its last heartbeat. It covers the second
+/// between two heartbeats, the three seconds of timestamps that a scheduler's restart can skip, and a margin.
+const LOCK_TTL: Duration = Duration::from_secs(7);
 
 type Inner = kv::client::Transaction<'static, Client>;
 
@@ -26,9 +27,10 @@ impl Client {
     /// # Errors
     /// [`TransactionError::Timeout`] if the scheduler does not respond.
     pub async fn begin(&self) -> Result<Transaction> {
-        let (began, inner) = (Instant::now(), Some(Inner::begin_owned(self.clone()).await?));
+        let (began, mut inner) = (Instant::now(), Inner::begin_owned(self.clone()).await?);
+        inner.set_lock_ttl(LOCK_TTL.as_millis() as u64);
         Ok(Transaction {
-            inner,
+            inner: Some(inner),
             client: self.clone(),
             began,
             lock_ttl: LOCK_TTL,
@@ -130,7 +132,10 @@ impl Transaction {
     }
 
     /// Sets the time in milliseconds after which other clients may remove the transaction's locks, if its
-    /// heartbeats stop. The default is 3,000. Heartbeats need a running runtime, and end after an hour.
+    /// heartbeats stop. The default is 7,000. Heartbeats need a running runtime, and end after an hour.
+    ///
+    /// The locks survive a forward jump of the scheduler's clock by two seconds less than the TTL. A
+    /// restart of the scheduler is a jump of up to three seconds.
     pub fn set_lock_ttl(&mut self, lock_ttl_ms: u64) {
         self.inner().set_lock_ttl(lock_ttl_ms);
         self.lock_ttl = Duration::from_millis(lock_ttl_ms);

@@ -12,6 +12,8 @@ use std::time::Duration;
 use client::pd::Pd;
 use client::{Client, Options, TransactError};
 use futures_util::future::join_all;
+use kv::client::scan_locks;
+use kv::txn::time::physical_ms;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Runtime};
@@ -21,10 +23,12 @@ use tokio::time::{sleep, timeout};
 use crate::client_library::three_regions;
 use crate::support::cluster::Cluster;
 use crate::support::proxy::Proxy;
-use crate::support::wait::{TIMEOUT, until};
+use crate::support::wait::{TIMEOUT, poll, until};
 use crate::support::{ANY_PORT, free_address, http};
 
-/// More than the default TTL of a lock.
+/// The TTL of the locks that a test lets age, in milliseconds.
+const TTL_MS: u64 = 3_000;
+/// More than [`TTL_MS`].
 const LONG: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread")]
@@ -42,11 +46,33 @@ async fn the_job_queue_completes_a_job() {
 async fn a_pessimistic_lock_lasts_as_long_as_its_transaction() {
     let (cluster, client) = three_regions().await;
     let (mut owner, mut rival) = (client.begin().await.unwrap(), client.begin().await.unwrap());
+    owner.set_lock_ttl(TTL_MS);
     owner.get_for_update("job").await.unwrap();
     assert!(timeout(LONG, rival.get_for_update("job")).await.is_err(), "the rival has taken the lock");
     owner.put("job", "done");
     owner.commit().await.unwrap();
     assert_eq!(rival.get_for_update("job").await.unwrap().unwrap(), "done");
+    cluster.stop().await;
+}
+
+/// Each restart moves the timestamps up to three seconds further ahead of the client's clock.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_live_lock_survives_restarts_of_the_scheduler() {
+    let (mut cluster, mut client) = three_regions().await;
+    let mut owner = client.begin().await.unwrap();
+    owner.get_for_update("job").await.unwrap();
+    let mut remaining_ms = async || {
+        let now = poll("a timestamp", async || client.pd().timestamp().await.ok()).await;
+        let lock = scan_locks(&mut client, &"job".into(), u64::MAX).await.unwrap().0.remove(0);
+        (physical_ms(lock.lock_version) + lock.lock_ttl).saturating_sub(physical_ms(now))
+    };
+    for restart in 1..=3 {
+        cluster.stop_scheduler().await;
+        cluster.start_scheduler(1).await;
+        assert!(remaining_ms().await > 0, "restart {restart} has made the lock expire");
+        until("a heartbeat makes up for the jump", async || remaining_ms().await > 6_500).await;
+    }
+    owner.commit().await.unwrap();
     cluster.stop().await;
 }
 
@@ -57,6 +83,7 @@ async fn a_reader_does_not_abort_a_slow_commit() {
     blocker.set_lock_ttl(600_000);
     blocker.get_for_update("z").await.unwrap();
     ["a", "z"].into_iter().for_each(|key| txn.put(key, "value"));
+    txn.set_lock_ttl(TTL_MS);
     let commit = tokio::spawn(txn.commit());
     until("the primary is locked", async || client.scan("lock", b"", b"", 9).await.unwrap().len() == 2).await;
     assert!(timeout(LONG, client.begin().await.unwrap().get("a")).await.is_err(), "the lock was removed");
@@ -117,6 +144,7 @@ fn a_client_works_on_any_runtime_while_its_first_one_is_idle_or_gone() {
     let lock = |runtime: &Runtime, key: &str| {
         let locked = async {
             let mut txn = client.begin().await.unwrap();
+            txn.set_lock_ttl(TTL_MS);
             txn.get_for_update(key).await.unwrap();
             txn
         };
