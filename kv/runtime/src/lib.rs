@@ -9,6 +9,7 @@
 //! | [`connections`], [`descriptors`] | limits on connections and file descriptors |
 //! | [`tls`] | opens and accepts connections, with or without mutual TLS |
 //! | [`disk`] | the subdirectories of a store, and disk usage |
+//! | [`open_directory`] | the check that a running server still has its directory |
 //! | [`deadlocks`] | the graph of the transactions that wait for locks |
 //! | [`metrics`] | the response to `/metrics`, and the metrics of the process |
 //! | [`page`] | the frame, style and formatting of status pages |
@@ -24,6 +25,7 @@ pub mod descriptors;
 pub mod disk;
 pub mod hosts;
 pub mod metrics;
+pub mod open_directory;
 pub mod page;
 pub mod program;
 pub mod text;

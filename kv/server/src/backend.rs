@@ -9,18 +9,20 @@ use kv::engine::Cf;
 use kv::storage::{self, Callback, Error, KeyRange, Modify, Reader, StandaloneStorage, Storage};
 use proto::kvrpcpb;
 use proto::metapb::Store;
+use runtime::disk::SNAP_DIR;
 use runtime::program::permanent;
 use runtime::tls::Security;
 
 use crate::compaction::MaintenanceService;
 use crate::config::{Addresses, Config};
 use crate::control::Control;
-use crate::databases::Database;
+use crate::databases::{Database, watch_directory};
 use crate::descriptors::Shares;
 use crate::directory;
 use crate::key_format::KeyFormats;
 use crate::metrics::Metrics;
 use crate::node::Node;
+use crate::periodic::Periodic;
 use crate::recovery::RecoveryService;
 use crate::service::{Admission, RaftStreams};
 use crate::space::Guarded;
@@ -35,6 +37,7 @@ pub use runtime::disk::KV_DIR;
 pub struct Backend {
     storage: Arc<dyn Storage>,
     kind: Kind,
+    _snapshots_watch: Option<Periodic>,
 }
 
 enum Kind {
@@ -70,6 +73,7 @@ impl Backend {
         stopping: Stopping,
     ) -> Result<Backend> {
         let files = Shares::of_this_process(config.server.connections_max).engine_files;
+        let mut snapshots_watch = None;
         let (storage, kind) = if config.server.standalone {
             let path = config.server.path.join(KV_DIR);
             let times = metrics.databases.kv.clone();
@@ -96,10 +100,11 @@ impl Backend {
                 stopping.clone(),
             )
             .await?;
+            snapshots_watch = Some(watch_directory(&config.server.path.join(SNAP_DIR), board.clone())?);
             let storage = Guarded::new(node.storage(), &config.server, board, stopping).replicated();
             (Arc::new(storage) as Arc<dyn Storage>, Kind::Node(Box::new(node)))
         };
-        Ok(Backend { storage, kind })
+        Ok(Backend { storage, kind, _snapshots_watch: snapshots_watch })
     }
 
     fn node(&self) -> Option<&Node> {

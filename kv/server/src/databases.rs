@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use kv::engine::{self, Cf, Compactor, Engine, FjallEngine, FjallOptions, Iter, Read, Snapshot, WriteBatch};
+use runtime::open_directory::OpenDirectory;
 
 use crate::compaction::CompactionThread;
 use crate::config::Config;
@@ -62,7 +63,7 @@ impl Database {
         let untimed_engine = opened.with_context(|| format!("cannot open {}", path.display()))?;
         let engine: Arc<dyn Engine> = Arc::new(TimedEngine { engine: untimed_engine.clone(), times });
         board.merges.add(&engine);
-        let watch = start_watchdog(engine.clone(), path.display().to_string(), board)?;
+        let watch = start_watchdog(engine.clone(), path, board)?;
         let files = untimed_engine.clone();
         // After an error, the health check stops the store.
         let maintain =
@@ -150,12 +151,29 @@ impl Engine for TimedEngine {
     }
 }
 
-/// Starts the watchdog thread that polls the health of the database in the directory `place`.
-fn start_watchdog(engine: Arc<dyn Engine>, place: String, board: Arc<Board>) -> Result<Periodic> {
+/// Starts the watchdog thread that polls the health of the database in the directory `path`.
+fn start_watchdog(engine: Arc<dyn Engine>, path: &Path, board: Arc<Board>) -> Result<Periodic> {
+    let (place, directory) = (path.display().to_string(), OpenDirectory::of_database(&path.join("data/db"))?);
     let check = move || {
+        check_directory(&directory, &board)?;
         let Err(error) = engine.check_health() else { return ControlFlow::Continue(()) };
         board.fail(format!("the database in {place} has failed: {error}"));
         ControlFlow::Break(())
     };
     Ok(Periodic::start("database-health", HEALTH_CHECK_INTERVAL, check)?)
+}
+
+/// Starts a thread that stops the store if the directory `path`, which holds no database, is lost.
+pub(crate) fn watch_directory(path: &Path, board: Arc<Board>) -> Result<Periodic> {
+    let directory = OpenDirectory::open(path.to_owned())?;
+    Ok(Periodic::start("directory-check", HEALTH_CHECK_INTERVAL, move || {
+        check_directory(&directory, &board)
+    })?)
+}
+
+/// Stops the store, and breaks, if `directory` is lost.
+fn check_directory(directory: &OpenDirectory, board: &Board) -> ControlFlow<()> {
+    let Err(error) = directory.check() else { return ControlFlow::Continue(()) };
+    board.fail_permanently(format!("{error:#}"));
+    ControlFlow::Break(())
 }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use runtime::disk::{capacity, deny_other_users, is_system_entry, replace_file};
+use runtime::open_directory::OpenDirectory;
 use scheduler::Change;
 use scheduler::change::{self, FORMAT_VERSION, Pair};
 
@@ -22,6 +23,7 @@ pub struct Disk {
     database: Database,
     state: Keyspace,
     path: PathBuf,
+    directory: OpenDirectory,
     /// The directory lock. It is the last field, so that it is released after the database has closed.
     _lock: File,
 }
@@ -74,7 +76,8 @@ impl Disk {
             database.persist(PersistMode::SyncAll)?;
             fs::remove_file(&making).and_then(|()| File::open(path)?.sync_all()).with_context(cannot)?;
         }
-        let mut disk = Disk { database, state, path: path.to_owned(), _lock: lock };
+        let directory = OpenDirectory::of_database(path)?;
+        let mut disk = Disk { database, state, path: path.to_owned(), directory, _lock: lock };
         if is_new || recorded < FORMAT_VERSION {
             check_format(change::format_of(&disk.read()?)?).with_context(cannot)?;
             replace_file(path, FORMAT_FILE, "format.tmp", format!("{FORMAT_VERSION}\n"))
@@ -177,6 +180,7 @@ impl Durable for Disk {
     }
 
     fn probe(&mut self) -> Result<Option<u64>> {
+        self.directory.check()?;
         // This also fails if the database's background thread has failed.
         let synced = self.database.persist(PersistMode::SyncData);
         synced.with_context(|| format!("cannot write to {}", self.path.display()))?;

@@ -1,4 +1,5 @@
-//! If a database fails in the background, or start-up cannot continue, the process must exit and say why.
+//! If a database fails in the background or loses its files, or start-up cannot continue, the process must
+//! exit and say why.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -102,6 +103,28 @@ async fn a_database_that_fails_in_the_background_ends_a_store_that_is_idle() {
     // This write fills the memtable. The background flush may fail before the response arrives.
     drop(client.raw_put(put).await);
     expect_database_failure(store);
+}
+
+#[test]
+fn a_server_that_loses_its_files_exits() {
+    let replace = "mv $d $d.old; cp -R $d.old $d";
+    let mut sites = [
+        ("rm -r $d", "store1"),
+        (replace, "store1"),
+        ("find $d/raft -name '*.jnl' -delete", "store1"),
+        ("rm -r $d/snap", "store1"),
+        ("rm -r $d/*", "scheduler"),
+        (replace, "scheduler"),
+    ]
+    .map(|(script, server)| {
+        let site = Site::start(1, "");
+        site.ctl("put key value");
+        site.run(&format!("d=data/{server}; {script}")).unwrap();
+        (site, server)
+    });
+    for (site, server) in &mut sites {
+        site.expect_failure(server, "was deleted, replaced or unmounted");
+    }
 }
 
 #[test]
