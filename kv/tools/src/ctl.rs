@@ -8,7 +8,7 @@ mod status;
 mod stores;
 mod tls;
 
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -27,9 +27,9 @@ use crate::tuning;
 
 /// Reads, writes and administers a cluster, and inspects stopped stores.
 ///
-/// Keys and values are text; write other bytes as escapes such as `\xff`. Exit status: 0 for success, 1 if a
-/// key is missing or has an unexpected value, 2 for an error. The help of `status` lists its own exit
-/// statuses.
+/// Keys and values are text, in which a backslash starts an escape: `\\`, `\n`, `\r`, `\t`, `\'`, `\"`, or a
+/// byte such as `\xff`. Exit status: 0 for success, 1 if a key is missing or has an unexpected value, 2 for
+/// an error. The help of `status` lists its own exit statuses.
 #[derive(Parser)]
 #[command(name = "tinykv-ctl", max_term_width = 108)]
 struct Flags {
@@ -74,7 +74,7 @@ enum Command {
     Status(status::Args),
     #[command(flatten)]
     Key(keys::Command),
-    /// Run transactions at an interactive prompt
+    /// Run transactions at a prompt, or from a script on standard input, which fails at its first error
     Txn,
     /// List and resolve the locks of transactions
     #[command(subcommand)]
@@ -123,18 +123,29 @@ enum Command {
 pub fn main() -> ExitCode {
     let flags = cli::parse::<Flags>();
     runtime::disk::create_files_privately();
+    // These commands may have work left when they print, or their exit status is their result.
+    let must_finish = matches!(
+        flags.command,
+        Command::Txn
+            | Command::Recover(_)
+            | Command::Compact(_)
+            | Command::Status(_)
+            | Command::Locks(locks::Command::Resolve { .. })
+    );
     let outcome = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(anyhow::Error::from)
-        .and_then(|runtime| runtime.block_on(run(flags)));
+        .and_then(|runtime| runtime.block_on(run(flags)))
+        .and_then(|code| Ok(io::stdout().flush().map(|()| code)?));
     match outcome {
         Ok(code) => code,
         // The reader of the output, such as `head`, has closed the pipe.
         Err(error)
-            if error
-                .downcast_ref::<io::Error>()
-                .is_some_and(|error| error.kind() == ErrorKind::BrokenPipe) =>
+            if !must_finish
+                && error
+                    .downcast_ref::<io::Error>()
+                    .is_some_and(|error| error.kind() == ErrorKind::BrokenPipe) =>
         {
             ExitCode::SUCCESS
         }
@@ -189,7 +200,8 @@ async fn run(flags: Flags) -> Result<ExitCode> {
             return keys::run(command, &mut connect().await?, &flags.cf, &mut printer).await;
         }
         Command::Txn => {
-            crate::prompt::run(&mut connect().await?, &mut io::stdin().lock(), printer.out()).await?
+            let (client, is_script) = (connect().await?, !io::stdin().is_terminal());
+            crate::prompt::run_lines(&client, &mut io::stdin().lock(), printer.out(), is_script).await?
         }
         Command::Store(command) => stores::run(command, connect().await?.pd(), &mut printer).await?,
         Command::Locks(command) => return locks::run(command, &mut connect().await?, &mut printer).await,

@@ -10,7 +10,7 @@
 //! | [`recovery`] | forced recovery after regions have lost a majority |
 //! | [`backup`] | backup, restore and verification of all data of a cluster |
 //! | [`inspect`] | describes the directory of a stopped store |
-//! | [`prompt`] | an interactive prompt for transactions |
+//! | [`prompt`] | transactions from a terminal or a script |
 //! | [`demo`], [`bank`] | the program `tinykv-demo`, and its transactional workload |
 //! | [`playground`] | `tinykv-ctl playground`, a persistent local cluster |
 //! | [`local`] | a cluster of processes on this machine |

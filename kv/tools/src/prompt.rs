@@ -1,113 +1,141 @@
-//! `tinykv-ctl txn`: an interactive prompt for transactions, which reads one command per line.
+//! `tinykv-ctl txn`: runs transactions from a terminal or a script, with one command per line.
+
+mod words;
 
 use std::io::{BufRead, Write};
+use std::ops::ControlFlow;
 
-use anyhow::Result;
-use client::Client;
-use kv::client::Transaction;
-use runtime::text::{parse, readable};
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use client::{Client, Transaction};
+use runtime::text::readable;
 
 /// The maximum number of pairs that one scan prints.
 const SCAN_LIMIT: usize = 100;
 
-const HELP: &str = "begin             starts a transaction, which reads a snapshot of this moment
+const HELP: &str = r#"begin             starts a transaction, which reads a snapshot of this moment
 get KEY           prints the value of a key
 put KEY VALUE     sets a key; other transactions see it only after the commit
 delete KEY        deletes a key
 scan START END    prints the pairs of a range in order; both bounds are optional
 commit            makes all writes visible atomically
 rollback          discards the transaction
-quit              exits";
+quit              exits
+Quote text with spaces. "a b\n" processes escapes, and 'a b\n' is taken as typed."#;
 
-/// Reads and runs commands until `quit` or the end of the input.
+/// Reads and runs a user's commands until `quit` or the end of the input.
 ///
 /// # Errors
-/// Reading `input` or writing `out` fails. Errors of a transaction are printed instead of returned.
+/// Reading `input` or writing `out` fails. The error of a command is printed instead of returned.
 pub async fn run(client: &mut Client, input: &mut impl BufRead, out: &mut impl Write) -> Result<()> {
+    run_lines(client, input, out, false).await
+}
+
+/// Works like [`run`]. If `is_script` is set, the first error rolls the transaction back, and is returned.
+pub(crate) async fn run_lines(
+    client: &Client,
+    input: &mut impl BufRead,
+    out: &mut impl Write,
+    is_script: bool,
+) -> Result<()> {
     writeln!(
         out,
         "commands: begin, get, put, delete, scan, commit, rollback, quit. Type `help` for details"
     )?;
-    while let Some(line) = read_command(input, out, "")? {
-        match line.as_str() {
-            "begin" => match Transaction::begin(client).await {
-                Ok(txn) => run_transaction(txn, input, out).await?,
-                Err(error) => writeln!(out, "{error}")?,
-            },
-            "quit" | "exit" => break,
-            "help" => writeln!(out, "{HELP}")?,
-            "" => {}
-            _ => writeln!(out, "no transaction is open: start one with `begin`")?,
+    let mut txn = None;
+    for number in 1u64.. {
+        write!(out, "{}> ", if txn.is_some() { "txn" } else { "" })?;
+        out.flush()?;
+        let mut line = String::new();
+        if input.read_line(&mut line).with_context(|| format!("cannot read line {number}"))? == 0 {
+            writeln!(out)?;
+            break;
         }
+        match run_command(client, &mut txn, line.trim_start_matches('\u{feff}'), out).await {
+            Ok(ControlFlow::Continue(())) => {}
+            Ok(ControlFlow::Break(())) => break,
+            Err(error) if is_script => {
+                bail!("line {number}: {error:#}{}", if txn.is_some() { "; rolled back" } else { "" })
+            }
+            Err(error) => writeln!(out, "{error:#}")?,
+        }
+    }
+    if txn.is_some() {
+        ensure!(!is_script, "the script ends without `commit` or `rollback`; rolled back");
+        writeln!(out, "rolled back")?;
     }
     Ok(())
 }
 
-async fn run_transaction(
-    mut txn: Transaction<'_, Client>,
-    input: &mut impl BufRead,
+/// Runs the command in `line`. `open` is the open transaction, if there is one. Breaks after `quit`.
+async fn run_command(
+    client: &Client,
+    open: &mut Option<Transaction>,
+    line: &str,
     out: &mut impl Write,
-) -> Result<()> {
-    writeln!(out, "started a transaction at timestamp {}", txn.start_ts())?;
-    while let Some(line) = read_command(input, out, "txn")? {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let args: Result<Vec<Vec<u8>>> = words.iter().skip(1).map(|word| parse(word)).collect();
-        let args = match args {
-            Ok(args) => args,
-            Err(error) => {
-                writeln!(out, "{error:#}")?;
-                continue;
-            }
-        };
-        match (words.first().copied().unwrap_or_default(), &args[..]) {
-            ("get", [key]) => match txn.get(key).await {
-                Ok(Some(value)) => writeln!(out, "{}", readable(&value))?,
-                Ok(None) => writeln!(out, "there is no such key")?,
-                Err(error) => writeln!(out, "{error}")?,
-            },
-            ("put", [key, value]) => txn.put(key.clone(), value.clone()),
-            ("delete", [key]) => txn.delete(key.clone()),
-            ("scan", bounds @ ([] | [_] | [_, _])) => {
-                let bound = |at: usize| bounds.get(at).map(Vec::as_slice).unwrap_or_default();
-                match txn.scan(bound(0), bound(1), SCAN_LIMIT + 1).await {
-                    Ok(pairs) => {
-                        let has_more = pairs.len() > SCAN_LIMIT;
-                        for (key, value) in pairs.into_iter().take(SCAN_LIMIT) {
-                            writeln!(out, "{}\t{}", readable(&key), readable(&value))?;
-                        }
-                        if has_more {
-                            writeln!(out, "… and more: `scan` from the last key to continue")?;
-                        }
-                    }
-                    Err(error) => writeln!(out, "{error}")?,
+) -> Result<ControlFlow<()>> {
+    let words = words::split(line)?;
+    let Some((command, args)) = words.split_first() else { return Ok(ControlFlow::Continue(())) };
+    let not_open = || anyhow!("no transaction is open: start one with `begin`");
+    match (readable(command).as_str(), args) {
+        ("begin", []) => {
+            ensure!(open.is_none(), "a transaction is already open: end it with `commit` or `rollback`");
+            let txn = open.insert(client.begin().await?);
+            writeln!(out, "started a transaction at timestamp {}", txn.start_ts())?;
+        }
+        ("get", [key]) => {
+            let value = open.as_mut().ok_or_else(not_open)?.get(key).await?;
+            writeln!(out, "{}", value.map_or("there is no such key".to_owned(), |value| readable(&value)))?;
+        }
+        ("put", [key, value]) => open.as_mut().ok_or_else(not_open)?.put(key, value),
+        ("delete", [key]) => open.as_mut().ok_or_else(not_open)?.delete(key),
+        ("scan", [] | [_] | [_, _]) => scan(open.as_mut().ok_or_else(not_open)?, args, out).await?,
+        ("commit", []) => {
+            let commit_ts = open.take().ok_or_else(not_open)?.commit().await?;
+            client.wait_for_cleanup().await;
+            let done = if commit_ts == 0 {
+                "committed, without writes".to_owned()
+            } else {
+                format!("committed at {commit_ts}")
+            };
+            writeln!(out, "{done}").context("committed, but cannot print that")?;
+        }
+        ("rollback", []) => {
+            open.take().ok_or_else(not_open)?.rollback().await;
+            writeln!(out, "rolled back")?;
+        }
+        ("quit" | "exit", []) => return Ok(ControlFlow::Break(())),
+        ("help", []) => writeln!(out, "{HELP}")?,
+        (command, _) => {
+            let mut usages = HELP.lines().filter_map(|line| Some(line.split_once("  ")?.0));
+            match usages.find(|usage| usage.split(' ').next() == Some(command)) {
+                Some(usage) => {
+                    bail!("wrong number of arguments: write `{usage}`, and quote text with spaces")
                 }
+                None => bail!("unknown command `{command}`: `help` lists the commands"),
             }
-            ("commit", []) => {
-                match txn.commit().await {
-                    Ok(committed) if committed.commit_ts == 0 => writeln!(out, "committed, without writes")?,
-                    Ok(committed) => writeln!(out, "committed at {}", committed.commit_ts)?,
-                    Err(error) => writeln!(out, "{error}")?,
-                }
-                return Ok(());
-            }
-            ("rollback", []) => return Ok(writeln!(out, "rolled back")?),
-            ("quit" | "exit", []) => return Ok(writeln!(out, "rolled back; type `quit` again to exit")?),
-            ("", []) => {}
-            ("help", []) => writeln!(out, "{HELP}")?,
-            _ => writeln!(out, "unknown command: type `help` for a list")?,
         }
     }
-    Ok(())
+    Ok(ControlFlow::Continue(()))
 }
 
-/// Prints the prompt, and returns the next line, trimmed. Returns `None` at the end of the input.
-fn read_command(input: &mut impl BufRead, out: &mut impl Write, prompt: &str) -> Result<Option<String>> {
-    write!(out, "{prompt}> ")?;
-    out.flush()?;
-    let mut line = String::new();
-    if input.read_line(&mut line)? == 0 {
-        writeln!(out)?;
-        return Ok(None);
+/// Prints the pairs between `bounds`, which are the optional start and end keys.
+async fn scan(txn: &mut Transaction, bounds: &[Vec<u8>], out: &mut impl Write) -> Result<()> {
+    let [start, end] = [0, 1].map(|at| bounds.get(at).map(Vec::as_slice).unwrap_or_default());
+    ensure!(
+        end.is_empty() || start < end,
+        "the start key \"{}\" must be before the end key \"{}\"",
+        readable(start),
+        readable(end)
+    );
+    let pairs = txn.scan(start, end, SCAN_LIMIT + 1).await?;
+    for (key, value) in pairs.iter().take(SCAN_LIMIT) {
+        writeln!(out, "{}\t{}", readable(key), readable(value))?;
     }
-    Ok(Some(line.trim().to_owned()))
+    if let Some((next, _)) = pairs.get(SCAN_LIMIT) {
+        eprintln!(
+            "tinykv-ctl: there are more than {SCAN_LIMIT} pairs: continue at the key {}",
+            readable(next)
+        );
+    }
+    Ok(())
 }

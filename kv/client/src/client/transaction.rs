@@ -74,6 +74,11 @@ pub struct Transaction {
 }
 
 impl Transaction {
+    /// Returns the transaction's start timestamp, by which `tinykv-ctl locks` names it.
+    pub fn start_ts(&self) -> u64 {
+        self.inner.as_ref().expect("the transaction has not ended").start_ts()
+    }
+
     /// Returns the value of `key`, or `None` if the key does not exist.
     ///
     /// # Errors

@@ -34,6 +34,7 @@ mod regions;
 mod restored;
 mod runbooks;
 mod scheduler;
+mod scripts;
 mod standalone;
 mod stopping;
 mod support;

@@ -1,0 +1,73 @@
+//! Tests `tinykv-ctl` as shell scripts use it: it stores what was typed, and reports every failure.
+
+use std::path::Path;
+
+use crate::support::assert_contains;
+use crate::support::site::Site;
+
+fn start() -> Site {
+    let site = Site::start(1, "");
+    site.ctl("put first 1");
+    site
+}
+
+#[test]
+fn the_first_error_of_a_script_rolls_back_and_fails() {
+    let mut site = start();
+    for (script, error) in [
+        ("begin\nput a 1\nput b Ada Lovelace\ncommit\n", "line 3: "),
+        ("begin\nput a 1\nput b \"Ada\ncommit\n", "closing quote"),
+        ("begin\nput a 1\nput \"b\"c\ncommit\n", "closing quote"),
+        ("begin\nput a 1\nput b \\q\ncommit\n", "not a valid escape"),
+        ("begin\nput a 1\nscan z a\ncommit\n", "must be before the end key"),
+        ("begin\nput a 1\nbegin\ncommit\n", "already open"),
+        ("begin\nput a 1\nput '' 1\ncommit\n", "line 4: "),
+        ("put a 1\nbegin\nput b 1\ncommit\n", "no transaction is open"),
+        ("begin\nput a 1\n", "without `commit`"),
+        ("begin\nput a 1\nquit\n", "without `commit`"),
+    ] {
+        assert_contains(&site.run_with_input("tinykv-ctl txn", script).expect_err(script), &[error]);
+    }
+    let left = site.run_with_input("tinykv-ctl txn", "begin\nscan\nrollback\n").unwrap();
+    assert!(!left.contains('\t'), "{left}");
+
+    let conflict = r"{
+        echo begin; until grep -qs started log; do sleep 0.05; done
+        printf 'begin\nput a 2\ncommit\n' | tinykv-ctl txn >/dev/null
+        printf 'put a 1\ncommit\n'
+    } | tinykv-ctl txn >log";
+    assert_contains(&site.run(conflict).unwrap_err(), &["line 3: conflict"]);
+
+    let closed_output = r"set -o pipefail
+        { until [ -e closed ]; do sleep 0.05; done; printf 'begin\nput a 3\ncommit\n'; } |
+        tinykv-ctl txn | { exec <&-; touch closed; }";
+    assert_contains(&site.run(closed_output).unwrap_err(), &["Broken pipe"]);
+}
+
+#[test]
+fn text_is_stored_as_it_is_quoted() {
+    let mut site = start();
+    let lines = [r#"put a "Ada \"L\"\x21""#, r"put b 'C:\temp\new'", r#"put c {"it's":1}"#, "put 'd e' ''"];
+    let script = format!("\u{feff}begin\r\n{}\r\ncommit", lines.join("\r\n"));
+    site.run_with_input("tinykv-ctl txn", &script).unwrap();
+    let stored = site.run_with_input("tinykv-ctl txn", "begin\nscan\ncommit\n").unwrap();
+    assert_contains(&stored, &["a\tAda \"L\"!\nb\tC:\\\\temp\\\\new\nc\t{\"it's\":1}\nd e\t\n"]);
+
+    site.ctl(r"put --literal 'p\q' 'C:\temp\new'");
+    assert_eq!(site.ctl(r"get --raw 'p\\q'"), r"C:\temp\new");
+}
+
+#[test]
+fn output_that_is_incomplete_is_reported() {
+    let mut site = start();
+    site.ctl("put second 2");
+    assert_contains(&site.ctl("scan --limit 1 2>&1 >/dev/null"), &["raise --limit"]);
+    assert_eq!(site.ctl("scan --limit 2 2>&1 >/dev/null"), "");
+    let puts: String = (0..101).map(|key| format!("put {key} v\n")).collect();
+    let warning = site.run_with_input("tinykv-ctl txn >/dev/null", &format!("begin\n{puts}scan\nrollback\n"));
+    assert_contains(&warning.unwrap(), &["more than 100 pairs"]);
+    if !Path::new("/dev/full").exists() {
+        return launcher::skip("this system has no /dev/full");
+    }
+    assert_contains(&site.run("tinykv-ctl get first --raw >/dev/full").unwrap_err(), &["No space left"]);
+}
