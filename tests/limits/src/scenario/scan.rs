@@ -8,13 +8,19 @@
 //! The official TiKV clients scan with fixed page sizes, so the scenario also reads ordinary data with these
 //! page sizes. It does so from one client and from several at once, by separate calls and on `BatchCommands`
 //! streams.
+//!
+//! By default, mimalloc keeps freed memory for a second, which is not memory that a store holds. So the
+//! budget is checked with that delay turned off. With the default, memory must only not grow with the data.
 
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use futures_util::future::try_join_all;
 use launcher::usage::MemoryGrowth;
 use proto::kvrpcpb::{KvPair, RawScanRequest};
+use tools::local::Programs;
 
 use crate::bench::{Bench, Cluster, max_growth_mb};
 use crate::direct::{CommandStream, Failure};
@@ -41,8 +47,10 @@ const FIXED_PAGES: [Data; 2] = [
 /// The most that a store's memory may grow while it holds responses, in MB. The configuration reference says
 /// that responses take up to twice the option `answers_bytes_max`. That option is 64 MiB by default.
 const MEMORY_MB: f64 = (2 * (64 << 20)) as f64 / 1e6;
-/// The same limit for clients that page through the data. It is the most that was measured, with a margin.
-const PAGING_MEMORY_MB: f64 = 200.0;
+/// The most that five times the data may add with the allocator's defaults, in MB. It is one response.
+const MORE_DATA_MB: f64 = MEMORY_MB / 2.0;
+/// A script that runs the program `store` in its own directory, without the allocator's delay.
+const WITHOUT_PURGE_DELAY: &str = "#!/bin/sh\nMIMALLOC_PURGE_DELAY=0 exec \"${0%/*}/store\" \"$@\"\n";
 
 /// The timeout of one request.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -84,16 +92,50 @@ enum Transport {
 }
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
-    let mut cluster = bench.start_cluster()?;
-    let keys = bench.scaled_count(KEYS);
-    let large = Data { prefix: PREFIX, count: keys, value_bytes: VALUE_BYTES, page_size: None };
-    for data in FIXED_PAGES.into_iter().chain([large]) {
-        load::fill(&cluster, data.prefix, data.count, data.value_bytes).await?;
+    let large =
+        Data { prefix: PREFIX, count: bench.scaled_count(KEYS), value_bytes: VALUE_BYTES, page_size: None };
+    check_budget(bench, large, rows).await?;
+    check_default_allocator(bench, large, rows).await
+}
+
+/// Writes `others` and `large`. Fills the engine's cache, so that its growth is not attributed to a response.
+async fn prepare(cluster: &Cluster, others: &[Data], large: Data) -> Result<()> {
+    for data in others.iter().chain([&large]) {
+        load::fill(cluster, data.prefix, data.count, data.value_bytes).await?;
     }
     cluster.wait_until_caught_up().await?;
-    // Fill the engine's cache first, so that its growth is not attributed to a response.
     cluster.progress.step("reading all data once, in small responses");
-    read_all(&cluster, Data { page_size: Some(WARM_UP_PAIRS), ..large }, Transport::Calls).await?;
+    read_all(cluster, Data { page_size: Some(WARM_UP_PAIRS), ..large }, Transport::Calls).await.map(drop)
+}
+
+/// Checks that paging through `large` needs about as much memory as paging through a fifth of it. That
+/// fifth is not scaled, because it must fill several responses.
+async fn check_default_allocator(bench: &Bench, large: Data, rows: &mut Rows) -> Result<()> {
+    let (cluster, fifth) =
+        (bench.start_cluster()?, Data { prefix: "fifth/", count: large.count.min(KEYS / 5), ..large });
+    prepare(&cluster, &[fifth], large).await?;
+    let growth = cluster.track_memory_growth()?;
+    cluster.progress.step("paging with the allocator's defaults");
+    read_all(&cluster, fifth, Transport::Calls).await?;
+    let before = max_growth_mb(&growth)?;
+    read_all(&cluster, large, Transport::Calls).await?;
+    let what = format!(
+        "default allocator, {} values after {}: memory growth beyond {before:.0} MB",
+        large.count, fifth.count
+    );
+    rows.check_at_most(&what, MORE_DATA_MB, max_growth_mb(&growth)? - before, "MB");
+    Ok(())
+}
+
+/// Checks that no way of reading `large` and [`FIXED_PAGES`] makes a store hold more than [`MEMORY_MB`].
+async fn check_budget(bench: &Bench, large: Data, rows: &mut Rows) -> Result<()> {
+    let directory = bench.create_temp_dir()?;
+    let store = directory.path().join("store.sh");
+    std::os::unix::fs::symlink(bench.programs.store.canonicalize()?, directory.path().join("store"))?;
+    fs::write(&store, WITHOUT_PURGE_DELAY)?;
+    fs::set_permissions(&store, Permissions::from_mode(0o700))?;
+    let mut cluster = Cluster::start(bench, Programs { store, ..bench.programs.clone() }, directory.path())?;
+    prepare(&cluster, &FIXED_PAGES, large).await?;
 
     // A trial could reuse memory that an earlier one left in the allocator, so all trials share this
     // baseline.
@@ -110,7 +152,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
 
     let mut direct = cluster.direct_to_leader().await?;
     cluster.progress.step("a batch get of all keys");
-    let named = (0..keys).map(|number| load::key(PREFIX, number)).collect();
+    let named = (0..large.count).map(|number| load::key(PREFIX, number)).collect();
     let answer = describe_response(&direct.batch_get(named, TIMEOUT).await);
     check_memory_growth(&format!("a batch get ({answer})"), MEMORY_MB, &growth, rows)?;
 
@@ -202,7 +244,7 @@ async fn check_paged_scans(
     let responses: u64 = read.iter().map(|read| read.responses).sum();
     let measured = format!("{found} pairs, {responses} responses");
     rows.check(format!("{what}: all are read"), measured, read.iter().all(|read| read.pairs == count));
-    check_memory_growth(&what, PAGING_MEMORY_MB, growth, rows)
+    check_memory_growth(&what, MEMORY_MB, growth, rows)
 }
 
 /// The numbers of key-value pairs and of responses that one client received while it scanned a whole data set
