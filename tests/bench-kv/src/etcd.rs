@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -25,6 +26,26 @@ use pb::{Compare, KeyValue, PutRequest, RangeRequest, RequestOp, StatusRequest, 
 const MEMBERS: usize = 3;
 /// etcd's default limit on the operations in one transaction.
 const OPERATIONS_MAX: usize = 128;
+
+/// Prints the version of the etcd `program`, and warns if that is too old for a fair comparison.
+pub fn print_version(program: &Path) -> Result<()> {
+    let output = Command::new(program).arg("--version").output().with_context(|| {
+        format!("cannot run {}: install etcd 3.5 or later, or give its path with --etcd", program.display())
+    })?;
+    let output = String::from_utf8_lossy(&output.stdout);
+    let version = output.lines().find_map(|line| line.strip_prefix("etcd Version: "));
+    let version =
+        version.with_context(|| format!("{} --version prints no version of etcd", program.display()))?;
+    println!("etcd {version}");
+    let numbers: Vec<u32> = version.split('.').map_while(|number| number.parse().ok()).collect();
+    if numbers < vec![3, 5] {
+        eprintln!(
+            "bench-kv: warning: etcd {version} copies its read buffer for each read, which inflates TinyKV's \
+             ratios: use 3.5 or later"
+        );
+    }
+    Ok(())
+}
 
 /// A running etcd cluster of three members.
 pub struct Etcd {

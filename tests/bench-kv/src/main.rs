@@ -132,10 +132,7 @@ async fn run(flags: &Flags) -> Result<()> {
     for system in &systems {
         match system {
             System::Ours | System::OursIndex => ours::check(&flags.bin)?,
-            System::Etcd => launcher::Etcd::check(&flags.etcd).context(
-                "cannot find etcd for the \
-                 comparison: give its path with --etcd",
-            )?,
+            System::Etcd => etcd::print_version(&flags.etcd)?,
         }
     }
     let data = flags.data.clone().unwrap_or_else(std::env::temp_dir);
