@@ -225,7 +225,9 @@ fn student_and_grader_trees(root: &Path, part: &str, level: Level) -> Result<Rel
         // The reverse would publish the helpers that the open level leaves out.
         let mut open_level = prepare::unsolved(root, Level::Open)?;
         // That tree is cached for grading, and may have files that git does not track.
-        open_level.retain(|file, _| students.contains_key(file) || !root.join(file).exists());
+        let mut own = Files::new();
+        stamper.overlay(Path::new(labs::stamp::level::OVERLAY), part, &mut own)?;
+        open_level.retain(|file, _| students.contains_key(file) || own.contains_key(file));
         grader.insert(OPEN_LEVEL_FILE.into(), Content::new(handout::pack(&open_level)?));
     }
     secrets.check(Path::new(""), &grader)?;

@@ -14,6 +14,8 @@ use crate::report::text::tame;
 
 /// A function with fewer trigrams is recognised only beside its name, because given code and hints may resemble it.
 const DISTINCTIVE_TRIGRAMS: usize = 30;
+/// A hidden test with fewer trigrams is almost empty, and unrelated files have them all.
+const TEST_TRIGRAMS_MIN: usize = 8;
 /// The percentage of a function's trigrams that a copy has.
 const FUNCTION_PERCENT: usize = 90;
 /// The percentage of the trigrams of a file's withheld code that a copy has. An outdated copy lacks some.
@@ -65,7 +67,9 @@ impl Secrets {
     /// Adds the hidden test in `file`. Only a whole copy counts, because the test may resemble a visible one.
     pub(super) fn add_hidden_test(&mut self, file: &Path, source: &str) {
         let own = BTreeSet::from_iter(source.lines().flat_map(|line| trigrams(line.as_bytes())));
-        self.add(format!("the hidden test {}", file.display()), own, 100, None);
+        if own.len() >= TEST_TRIGRAMS_MIN {
+            self.add(format!("the hidden test {}", file.display()), own, 100, None);
+        }
     }
 
     fn add(&mut self, description: String, trigrams: BTreeSet<u64>, percent: usize, name: Option<u64>) {

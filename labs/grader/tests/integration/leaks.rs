@@ -82,3 +82,22 @@ fn a_course_without_git_is_not_written_with_a_solution_or_an_unknown_test() {
     assert!(refusal().contains("there is no such test"));
     assert!(!out.exists());
 }
+
+#[test]
+fn a_copy_of_a_hidden_test_is_recognised_unless_the_test_is_almost_empty() {
+    let place = tempfile::tempdir().unwrap();
+    let instructor = place.path().join("instructor");
+    tree::write(&tree::of_course(&root(), &[]).unwrap(), &instructor, false).unwrap();
+    let empty = "//! A test.\npub fn run() {}";
+    let whole = "//! A test.\npub fn run() {\n    scenarios::group(5, |group| assert_ne!(group.leader(), 0, \"none\"));\n}";
+    std::fs::create_dir_all(instructor.join("tests/added")).unwrap();
+    std::fs::write(instructor.join("tests/added/empty.rs"), empty).unwrap();
+    std::fs::write(instructor.join("tests/added/whole.rs"), whole).unwrap();
+    let row = |name| format!("{{ name = '{name}', part = '2aa', points = 1, hidden = true }}");
+    std::fs::write(instructor.join("course.toml"), format!("test = [{}, {}]", row("empty"), row("whole")))
+        .unwrap();
+    let stamper = Level::Guided.stamper(&instructor).unwrap();
+    let mut secrets = stamper.secrets(&Open::AllBut(Vec::new()), &tree::Files::new()).unwrap();
+    assert_eq!(secrets.find_in(whole.as_bytes()).unwrap(), "holds the hidden test tests/added/whole.rs");
+    assert_eq!(secrets.find_in(empty.as_bytes()), None);
+}
