@@ -180,6 +180,10 @@ fn write_failing_run(page: &mut Page, result: &TestResult) {
             return format!("{} peers, {}", size.nodes, count(size.steps, "step", "steps"));
         }
         let faults = count(size.faults, "fault", "faults");
+        // A plan lists only scripted operations. Its clients may send requests all the time.
+        if size.operations == 0 {
+            return format!("{} peers, {faults}", size.nodes);
+        }
         let operations = count(size.operations, "operation", "operations");
         format!("{} peers, {faults}, {operations}", size.nodes)
     };

@@ -94,7 +94,7 @@ fn a_failure_says_what_was_promised_and_how_to_see_it_again() {
     0.010 s  n1  becomes leader of term 3
     0.020 s  n2  becomes leader of term 3
   run         seed 17, after 17 seeds passed
-  size        3 peers, 0 faults, 0 operations, 20 events (shrunk from: 3 peers, 1 fault, 0 operations)
+  size        3 peers, 0 faults, 20 events (shrunk from: 3 peers, 1 fault)
   replay      make projectt PLAN=failures/t-rare.json
   original    make projectt TEST=rare SEED=17
   after a fix make fixcheck PLAN=failures/t-rare.json
