@@ -44,7 +44,8 @@ fn assert_no_leak(shell: &Shell) {
         git -C $server cat-file --batch-all-objects --batch-check | while read -r id kind size; do \
         [ $kind != blob ] || git -C $server cat-file blob $id >blobs/$id; done; done";
     shell.run(".", blobs, "");
-    for folder in ["course", "blobs"] {
+    assert!(!has_tracer(&std::fs::read(shell.path("course/gradescope.zip")).unwrap()));
+    for folder in ["course/students", "course/grader", "blobs"] {
         let files = tree::files(&shell.path(folder), &[]).unwrap();
         let leaks =
             Vec::from_iter(files.iter().filter(|(_, file)| has_tracer(&file.bytes)).map(|(name, _)| name));
