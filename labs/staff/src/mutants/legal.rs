@@ -72,7 +72,7 @@ pub struct Later {
     /// The path of the function.
     pub path: String,
     #[serde(default)]
-    find: String,
+    pub(super) find: String,
     /// The id of the course part whose tests must catch mutations of these lines. It comes after the part in
     /// which students write the lines.
     pub part: String,

@@ -48,9 +48,9 @@ use table::Row;
 /// The options of `lab mutants`.
 #[derive(clap::Args)]
 pub struct Wanted {
-    /// Test only the mutants of this part, or of a group of parts such as `2a`.
-    #[arg(long)]
-    part: Option<String>,
+    /// Test only the mutants of these parts, or of groups of parts such as `2a`, separated by commas.
+    #[arg(long, value_delimiter = ',')]
+    part: Vec<String>,
     /// Test only the mutants of functions whose paths contain this text.
     #[arg(long, default_value = "")]
     only: String,
@@ -78,15 +78,11 @@ pub struct Wanted {
 impl Wanted {
     /// Returns the parts that `--part` selects. The default is every part, including the optional ones.
     fn parts<'a>(&self, stamper: &'a Stamper) -> Result<Vec<&'a Part>> {
-        match &self.part {
-            Some(name) => Ok(stamper.course().target(name)?.1),
-            None => Ok(stamper.course().parts.iter().collect()),
+        if self.part.is_empty() {
+            return Ok(stamper.course().parts.iter().collect());
         }
-    }
-
-    /// Returns whether the options select every mutant of every part.
-    fn selects_all(&self) -> bool {
-        self.covers_selected_parts() && self.part.is_none() && self.shard.is_all()
+        let groups = self.part.iter().map(|name| Ok(stamper.course().target(name)?.1));
+        Ok(groups.collect::<Result<Vec<_>>>()?.concat())
     }
 
     /// Returns whether this run tests every mutant of the selected course parts and shard. That is the case
@@ -96,8 +92,8 @@ impl Wanted {
     }
 }
 
-/// Runs mutation testing on the mutants that `wanted` selects, and prints those that no test catches. Writes
-/// the results table if all mutants were selected.
+/// Runs mutation testing on the mutants that `wanted` selects, and prints those that no test catches.
+/// Rewrites the table's row of each part whose mutants were all selected.
 ///
 /// The files in `labs/mutants` list the exceptions, such as mutants whose change is harmless. Returns exit
 /// status 1 in any of these cases:
@@ -134,7 +130,7 @@ pub fn run(root: &Path, wanted: &Wanted) -> Result<u8> {
     let open: usize = rows.iter().map(|row| row.open).sum();
     // With `--seeds 0`, a simulation might still kill the survivors, so the table would be wrong.
     let is_final = wanted.seeds != Some(0) || open == 0;
-    if wanted.selects_all() && is_final {
+    if wanted.covers_selected_parts() && wanted.shard.is_all() && is_final {
         table::write(root, &rows)?;
     }
     print!("{}", table::render(&rows));

@@ -8,16 +8,17 @@ use anyhow::{Context, Result};
 use verdict::TestKind;
 
 use super::fate::Fates;
+use super::legal::{FOLDER, List};
 use super::mutant::Mutant;
 use crate::checksum;
-use labs::manifest::Course;
+use labs::manifest::{Course, Part};
 use labs::stamp::Stamper;
 
 /// The Markdown file with the table of mutation testing results. The book includes it.
 pub const FILE: &str = "labs/mutants/table.md";
 
 /// The results for the mutants of one part.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Row {
     /// The id of the part.
     pub part: String,
@@ -104,37 +105,80 @@ pub fn render(rows: &[Row]) -> String {
     text
 }
 
-/// Writes the summary of the mutation testing results to [`FILE`], as a Markdown table with these `rows`.
+/// Puts `rows` into [`FILE`], in place of the earlier rows of their parts. The other parts keep theirs.
 pub fn write(root: &Path, rows: &[Row]) -> Result<()> {
     let file = root.join(FILE);
-    let table = format!("{}\n\n{}", lists_comment(root)?, render(rows));
-    std::fs::write(&file, checksum::prepend(&table))
+    let old = std::fs::read_to_string(&file).unwrap_or_default();
+    let old = checksum::verify(&old).unwrap_or_default();
+    let (mut comments, mut merged) = (String::new(), Vec::new());
+    for (part, comment) in hash_comments(root)? {
+        let measured = rows.iter().find(|row| row.part == part).map(|row| (row.clone(), comment.as_str()));
+        if let Some((row, comment)) = measured.or_else(|| stored_row(old, &part)) {
+            let _ = writeln!(comments, "{comment}");
+            merged.push(row);
+        }
+    }
+    std::fs::write(&file, checksum::prepend(&format!("{comments}\n{}", render(&merged))))
         .with_context(|| format!("cannot write {}", file.display()))
 }
 
-/// Returns an error message if [`FILE`] was edited by hand, or was made from other lists than the current ones.
-pub(super) fn complaint(root: &Path) -> Result<Option<String>> {
-    let problem = match checksum::verify(&labs::read_text(root.join(FILE))?) {
-        None => "was edited by hand: restore it, or",
-        Some(table) if table.starts_with(&lists_comment(root)?) => return Ok(None),
-        Some(_) => "is out of date, because the holes or the lists in labs/mutants have changed:",
+/// Returns the row of `part` in `table`, and the comment with the hash of the lists that it was made from.
+fn stored_row<'a>(table: &'a str, part: &str) -> Option<(Row, &'a str)> {
+    let comment = table.lines().find(|line| line.starts_with(&comment_prefix(part)))?;
+    let cells = table.lines().find_map(|line| line.strip_prefix(&format!("| {part} |")))?;
+    let numbers: Vec<usize> = cells.split_whitespace().flat_map(str::parse).collect();
+    let [mutants, _, unit, search, simulation, elsewhere, legal, open, ref entered @ ..] = numbers[..] else {
+        return None;
     };
-    Ok(Some(format!("{FILE} {problem} run `make test-full ONLY=mutants`")))
+    let (killed, entered) =
+        ([unit, search, simulation], entered.first().copied().zip(entered.last().copied()));
+    Some((Row { part: part.to_owned(), mutants, killed, elsewhere, legal, open, entered }, comment))
 }
 
-/// Returns a Markdown comment with a hash of each part's holes and of its list in `labs/mutants`. The lists'
-/// comments and reasons are left out, because they do not affect the table.
-fn lists_comment(root: &Path) -> Result<String> {
+/// Returns an error message if [`FILE`] was edited by hand, or has rows that were made from other lists than
+/// the current ones.
+pub(super) fn complaint(root: &Path) -> Result<Option<String>> {
+    let file = labs::read_text(root.join(FILE))?;
+    let Some(table) = checksum::verify(&file) else {
+        return Ok(Some(format!(
+            "{FILE} was edited by hand: restore it, or run `make test-full ONLY=mutants`"
+        )));
+    };
+    let mut outdated = hash_comments(root)?;
+    outdated.retain(|(_, comment)| !table.contains(comment));
+    let parts = Vec::from_iter(outdated.into_iter().map(|(part, _)| part)).join(",");
+    Ok((!parts.is_empty()).then(|| {
+        format!(
+            "{FILE} is out of date, because holes or lists in labs/mutants have changed: run `make mutants \
+             PART={parts} SEEDS=1`"
+        )
+    }))
+}
+
+/// Returns the id of each part, with a Markdown comment that holds a hash of what its row depends on: its
+/// holes, its list in `labs/mutants`, and the lines that other lists defer to it. The lists' comments and
+/// reasons are left out, because they do not affect the table.
+fn hash_comments(root: &Path) -> Result<Vec<(String, String)>> {
     let is_prose = |line: &str| line.is_empty() || line.starts_with('#') || line.starts_with("why = ");
-    let mut lines = Vec::new();
-    for part in Course::load(root)?.parts {
-        lines.extend(part.holes.iter().map(|hole| format!("{} {}", part.id, hole.path)));
-        let list = root.join(format!("labs/mutants/{}.toml", part.id));
-        if list.exists() {
-            lines.extend(labs::read_text(list)?.lines().filter(|line| !is_prose(line)).map(String::from));
-        }
+    let parts = Course::load(root)?.parts;
+    let mut deferred = Vec::new();
+    for part in &parts {
+        deferred.extend(List::read(root, &part.id)?.later);
     }
-    Ok(format!("<!-- Hash of the lists: {} -->", checksum::hash(lines.iter().map(String::as_str))))
+    let comment = |part: &Part| {
+        let list =
+            std::fs::read_to_string(root.join(format!("{FOLDER}/{}.toml", part.id))).unwrap_or_default();
+        let holes = part.holes.iter().map(|hole| hole.path.as_str());
+        let deferred = deferred.iter().filter(|later| later.part == part.id);
+        let deferred = deferred.flat_map(|later| later.path.lines().chain(later.find.lines()));
+        let hash = checksum::hash(holes.chain(list.lines().filter(|line| !is_prose(line))).chain(deferred));
+        (part.id.clone(), format!("{}{hash} -->", comment_prefix(&part.id)))
+    };
+    Ok(parts.iter().map(comment).collect())
+}
+
+fn comment_prefix(part: &str) -> String {
+    format!("<!-- Hash of the lists of {part}: ")
 }
 
 #[cfg(test)]
@@ -143,23 +187,58 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn an_edited_cell_or_list_is_reported_but_a_reworded_reason_is_not() {
+    fn copy_of_course() -> tempfile::TempDir {
         let course = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
         let folder = tempfile::tempdir().unwrap();
+        tree::write(&tree::of_course(course, &[]).unwrap(), &folder.path().join("course"), false).unwrap();
+        folder
+    }
+
+    fn row(part: &str) -> Row {
+        Row { part: part.into(), mutants: 7777, ..Row::default() }
+    }
+
+    fn complaint_after(root: &Path, file: &str, old: &str, new: &str) -> String {
+        let text = labs::read_text(root.join(file)).unwrap();
+        assert!(text.contains(old), "{file}");
+        std::fs::write(root.join(file), text.replacen(old, new, 1)).unwrap();
+        complaint(root).unwrap().unwrap_or_default()
+    }
+
+    #[test]
+    fn an_edited_cell_or_list_is_reported_but_a_reworded_reason_is_not() {
+        let folder = copy_of_course();
         let root = &folder.path().join("course");
-        tree::write(&tree::of_course(course, &[]).unwrap(), root, false).unwrap();
-        let complaint_after = |file: &str, old: &str, new: &str| {
-            write(root, &[Row { part: "2b".into(), mutants: 7, ..Row::default() }]).unwrap();
-            let text = labs::read_text(root.join(file)).unwrap();
-            assert!(text.contains(old), "{file}");
-            std::fs::write(root.join(file), text.replacen(old, new, 1)).unwrap();
-            complaint(root).unwrap().unwrap_or_default()
-        };
-        assert!(complaint_after(FILE, "| 7 |", "| 8 |").contains("edited by hand"));
+        assert_eq!(complaint_after(root, "labs/mutants/2b.toml", "why = \"", "why = \"Reworded: "), "");
         for list in ["labs/mutants/2b.toml", "labs/parts/2b.toml"] {
-            assert!(complaint_after(list, "path = \"kv::", "path = \"kv::other::").contains("out of date"));
+            assert!(
+                complaint_after(root, list, "path = \"kv::", "path = \"kv::other::").contains("PART=2b ")
+            );
+            write(root, &[row("2b")]).unwrap();
+            assert_eq!(complaint(root).unwrap(), None);
         }
-        assert_eq!(complaint_after("labs/mutants/2b.toml", "why = \"", "why = \"Reworded: "), "");
+        assert!(complaint_after(root, FILE, "| 7777 |", "| 8 |").contains("edited by hand"));
+    }
+
+    #[test]
+    fn a_run_of_one_part_leaves_the_other_rows_and_their_hashes() {
+        let folder = copy_of_course();
+        let root = &folder.path().join("course");
+        let before = labs::read_text(root.join(FILE)).unwrap();
+        complaint_after(root, "labs/mutants/3c.toml", "find = ", "find  = ");
+        write(root, &[row("2b")]).unwrap();
+        assert!(complaint(root).unwrap().unwrap().contains("PART=3c "));
+        let after = labs::read_text(root.join(FILE)).unwrap();
+        let changed = after.lines().skip(1).filter(|line| !before.contains(line));
+        assert_eq!(Vec::from_iter(changed.flat_map(|line| line.split(' ').nth(1))), ["2b", "all"]);
+    }
+
+    #[test]
+    fn a_deferred_line_outdates_the_rows_of_both_parts() {
+        let folder = copy_of_course();
+        let later = "[[later]]\npath = \"kv::a\"\npart = \"3b\"\n\n[[mutant]]";
+        let said =
+            complaint_after(&folder.path().join("course"), "labs/mutants/2b.toml", "[[mutant]]", later);
+        assert!(said.contains("PART=2b,3b "), "{said}");
     }
 }
