@@ -112,8 +112,8 @@ pub enum Staff {
         /// The part, such as `2b`.
         part: String,
     },
-    /// Run mutation tests on the functions that students write. Resumes after an interruption. A complete run
-    /// writes labs/mutants/table.md.
+    /// Run mutation tests on the functions that students write. Resumes after an interruption. A run over
+    /// whole parts rewrites their rows in labs/mutants/table.md.
     Mutants(mutants::Wanted),
     /// Build test executables with switchable changes to the reference solution, and list the changes. Each
     /// is a planted bug, an alternative solution, or a function body replaced by `todo!`. To switch one on at
@@ -139,7 +139,7 @@ pub enum Selftest {
         /// Check only the functions of this part.
         part: Option<String>,
     },
-    /// Check that each alternative correct solution (variant) gets full points in every part.
+    /// Check that each alternative correct solution (variant) loses no point, except for a convention.
     Variants {
         /// Check only the alternative correct solutions (variants) whose ids contain this text.
         #[arg(long, default_value = "")]

@@ -19,6 +19,11 @@ use labs::parallel;
 use labs::report::scorecard::short;
 use labs::stamp::{Open, Stamper};
 
+/// The most points that a departure from a convention may cost.
+const CONVENTION_POINTS_MAX: u32 = 2;
+/// The first words of a convention's requirement in a report.
+const CONVENTION: &str = "by convention, ";
+
 /// A summary of grading one part.
 pub struct Verdict {
     /// The first test that did not pass.
@@ -116,8 +121,8 @@ pub fn variants(root: &Path, only: &str, part: Option<&str>, seeds: Option<u64>)
                 continue;
             }
             is_tested = true;
-            let verdict = judge(&stamper, part, switchable.with(variant, part), &options)?;
-            accused.extend(verdict.first.map(|by| format!("{} ({})", by.info.name, cause(&by))));
+            let program = switchable.with(variant, part);
+            accused.extend(unfair_results(&stamper, part, variant, program, &options)?);
         }
         if !is_tested {
             skipped += 1;
@@ -129,7 +134,7 @@ pub fn variants(root: &Path, only: &str, part: Option<&str>, seeds: Option<u64>)
         let said = if accused.is_empty() {
             variant.title.clone()
         } else {
-            format!("FALSE POSITIVE: this correct solution fails {}", accused.join(", "))
+            format!("FALSE POSITIVE: this correct solution {}", accused.join("; "))
         };
         say(mark, &variant.id, &said);
     }
@@ -140,6 +145,34 @@ pub fn variants(root: &Path, only: &str, part: Option<&str>, seeds: Option<u64>)
         tried - failed
     );
     Ok(u8::from(failed > 0))
+}
+
+/// Runs the tests of `part` with `variant`, and describes each result that is unfair or contradicts its
+/// entry.
+pub(crate) fn unfair_results(
+    stamper: &Stamper,
+    part: &Part,
+    variant: &Injection,
+    program: Program,
+    options: &Options,
+) -> Result<Vec<String>> {
+    let (_, results) = run_part(part, program, stamper.course(), options, &Silent)?;
+    Ok(results.iter().filter_map(|result| unfairness(&variant.convention, result)).collect())
+}
+
+fn unfairness(convention: &str, result: &TestResult) -> Option<String> {
+    let (name, points) = (&result.info.name, result.info.points);
+    let finding = result.failure.as_ref().and_then(|failure| failure.findings.first());
+    if name != convention {
+        let loses = || format!("fails {name} ({}), which costs {points} points", cause(result));
+        (result.status != Status::Passed).then(loses)
+    } else if !finding.is_some_and(|finding| finding.promised.starts_with(CONVENTION)) {
+        Some(format!("gets no report from {name} whose requirement starts with \"{CONVENTION}\""))
+    } else if result.info.kind != TestKind::Unit || points > CONVENTION_POINTS_MAX {
+        Some(format!("fails {name}, which is not a unit test of at most {CONVENTION_POINTS_MAX} points"))
+    } else {
+        None
+    }
 }
 
 /// Returns the options with which `variant` is graded.

@@ -26,7 +26,8 @@
 //! Instead of `find` and `replace`, a change may have `body`, which replaces the function's whole body.
 //!
 //! A variant has `why_legal` instead of `misconception`. It sets `only = "random"` if the unit tests do not
-//! apply to it. It needs `part` only if it changes no hole.
+//! apply to it. It needs `part` only if it changes no hole. If it departs from a convention, `convention` is
+//! the full name of the one test that it fails.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -91,6 +92,9 @@ pub struct Injection {
     /// meant to be correct, and is ignored for deliberate bugs and unimplemented functions.
     #[serde(default)]
     pub only: Only,
+    /// For a variant that departs from a convention, the full name of the unit test of that convention.
+    #[serde(default)]
+    pub convention: String,
 }
 
 impl Injection {
@@ -111,7 +115,8 @@ impl Injection {
 pub enum Kind {
     /// A deliberately planted bug, which the tests of its part must catch.
     Bug,
-    /// An alternative correct solution (legal variant), which must pass every test.
+    /// An alternative correct solution (legal variant), which must pass every test except that of its
+    /// convention.
     Variant,
     /// One function left unimplemented, while everything else is solved.
     #[default]

@@ -14,7 +14,7 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use proto::eraftpb::{ConfChange, ConfState, Entry, EntryType, Message};
+use proto::eraftpb::{ConfChange, ConfState, Entry, EntryType, Message, MessageType};
 use raft::{Config, Index, LogId, Ready, Status};
 
 use crate::check::{Checker, Violation};
@@ -97,8 +97,10 @@ impl Host {
             checker.check_no_pending_work(self.id, &self.core)?;
             return Ok(None);
         }
-        let ready = self.core.ready();
+        let mut ready = self.core.ready();
         checker.on_ready(self.id, &ready, &self.core)?;
+        // A proposal that a follower forwards counts as lost.
+        ready.messages.retain(|message| message.msg_type() != MessageType::MsgPropose);
         Ok(Some(ready))
     }
 

@@ -81,8 +81,9 @@ fn class(solved: &Path, parts: &[&Part], count: usize) -> Vec<Student> {
     let rewritten = |bodies| Work::Solved(hand_written(solved, &crates, &bodies).unwrap());
     let written = |injection: &Injection| rewritten(switchable::bodies(&stamper, injection).unwrap());
     let is_asked = |part: &str| parts.iter().any(|asked| asked.id == part);
+    let loses_nothing = |variant: &&Injection| variant.only == Only::All && variant.convention.is_empty();
     let variants =
-        injections.iter().filter(|injection| injection.kind == Kind::Variant && injection.only == Only::All);
+        injections.iter().filter(|injection| injection.kind == Kind::Variant).filter(loses_nothing);
     let bugs = injections.iter().filter(|injection| injection.kind == Kind::Bug && is_asked(&injection.part));
     let last = parts.iter().map(|part| part.order).max().unwrap();
     let checkpoints = stamper.course().parts.iter().map(|part| {

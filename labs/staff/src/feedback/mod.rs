@@ -145,7 +145,7 @@ impl Trial<'_> {
         // After the last task, the part is complete, which `selftest variants` covers.
         let is_last = number == self.tasks.numbered().count();
         let is_relevant = |of: &&Injection| !is_last && of.only == Only::All && self.task_of(of).is_some();
-        let variants = self.build.of(Kind::Variant).filter(is_relevant);
+        let variants = self.build.of(Kind::Variant).filter(is_relevant).filter(|of| of.convention.is_empty());
         let variants = variants.map(|variant| (variant.id.as_str(), self.build.with(variant, self.part)));
         let solutions = variants.chain([("the reference solution", self.build.reference(self.part))]);
         let failed = parallel::map(solutions, Options::bare().jobs, |(name, program)| {

@@ -10,12 +10,12 @@ use std::path::Path;
 use anyhow::{Result, bail};
 use labs::grade::run::Runner;
 use labs::grade::worker::Program;
-use labs::grade::{Options, TestKind, TestResult};
+use labs::grade::{Options, TestKind};
 use labs::manifest::Part;
 use labs::parallel;
 use labs::stamp::Stamper;
 
-use crate::selftest::{can_affect, cause, judge, say, variant_options};
+use crate::selftest::{can_affect, say, unfair_results, variant_options};
 use crate::switchable::{Injection, Kind, Only, SwitchableBuild};
 
 /// A variant runs one in this many seeds.
@@ -41,26 +41,26 @@ pub(super) fn check(root: &Path, id: &str) -> Result<usize> {
         let options =
             Options { jobs: 1, base_seed: base, ..variant_options(&stamper, &switchable, variant)? };
         let program = switchable.with(variant, part);
-        let (failed, what) = match tests {
-            Tests::All => {
-                (first_failure_of_sample(&stamper, part, &program, &options)?, "a tenth of the seeds")
-            }
-            Tests::Unit => {
-                let options = Options { kinds: vec![TestKind::Unit], judges: Default::default(), ..options };
-                (judge(&stamper, part, program, &options)?.first, "unit tests")
-            }
+        let (runs, what) = match tests {
+            Tests::All => (sample_runs(&stamper, part, &program, &options)?, "a tenth of the seeds"),
+            Tests::Unit => (
+                vec![Options { kinds: vec![TestKind::Unit], judges: Default::default(), ..options }],
+                "unit tests",
+            ),
         };
-        let Some(by) = failed else {
-            say('✔', &variant.id, what);
-            return Ok(0);
-        };
-        let (name, cause) = (&by.info.name, cause(&by));
-        say(
-            '✘',
-            &variant.id,
-            &format!("FALSE POSITIVE: this correct solution fails {name} with BASE={base} ({cause})"),
-        );
-        Ok(1)
+        for options in runs {
+            let complaints = unfair_results(&stamper, part, variant, program.clone(), &options)?;
+            if let Some(first) = complaints.first() {
+                say(
+                    '✘',
+                    &variant.id,
+                    &format!("FALSE POSITIVE: with BASE={base}, this correct solution {first}"),
+                );
+                return Ok(1);
+            }
+        }
+        say('✔', &variant.id, what);
+        Ok(0)
     };
     let variants: Vec<&Injection> = switchable.of(Kind::Variant).collect();
     Ok(parallel::map(variants.into_iter(), Options::bare().jobs, check)?.iter().sum())
@@ -90,24 +90,15 @@ fn own_part<'a>(root: &Path, stamper: &'a Stamper, variant: &Injection) -> Resul
     bail!("no test runs the code of the variant `{}`: check its `part` and its `path`", variant.id)
 }
 
-/// Runs the tests of `part` with a share of each simulation's seeds, and returns the first that fails.
-fn first_failure_of_sample(
-    stamper: &Stamper,
-    part: &Part,
-    program: &Program,
-    options: &Options,
-) -> Result<Option<TestResult>> {
+/// Returns the options of runs that together cover the tests of `part`, with a share of each simulation's
+/// seeds.
+fn sample_runs(stamper: &Stamper, part: &Part, program: &Program, options: &Options) -> Result<Vec<Options>> {
     let tests = Runner::new(program.clone(), stamper.course(), options, &|_, _, _| {}).list(&part.id)?;
     let kinds = options.kinds.iter().copied().filter(|kind| *kind != TestKind::Simulation).collect();
     let simulations = tests.into_iter().filter(|test| test.kind == TestKind::Simulation).map(|test| {
         Options { seeds: Some(test.seeds.div_ceil(SEEDS_ONE_IN)), test: Some(test.name), ..options.clone() }
     });
-    for options in [Options { kinds, ..options.clone() }].into_iter().chain(simulations) {
-        if let Some(failed) = judge(stamper, part, program.clone(), &options)?.first {
-            return Ok(Some(failed));
-        }
-    }
-    Ok(None)
+    Ok([Options { kinds, ..options.clone() }].into_iter().chain(simulations).collect())
 }
 
 #[cfg(test)]

@@ -1,17 +1,22 @@
 //! The result of a check, and the assertion that produces it.
 
-use harness::rule::{Rule, Violation};
+use harness::rule::{Rule, Strength, Violation};
 use kv::raftstore::StoreId;
 
 /// The result of a check: `Ok`, or the rule violation that it found.
 pub(crate) type Verdict = Result<(), Violation>;
 
-/// Returns a violation of `rule` by `store` unless `holds` is true. `seen` describes what was observed.
+/// Returns a violation of `rule` by `store` unless `holds` is true or the rule is only a recommendation.
+/// `seen` describes what was observed.
 pub(crate) fn ensure(
     holds: bool,
     rule: &'static Rule,
     store: StoreId,
     seen: impl FnOnce() -> String,
 ) -> Verdict {
-    if holds { Ok(()) } else { Err(Violation { rule, node: store, seen: seen() }) }
+    if holds || rule.strength == Strength::Should {
+        Ok(())
+    } else {
+        Err(Violation { rule, node: store, seen: seen() })
+    }
 }

@@ -11,11 +11,11 @@
 use harness::rules;
 
 rules! {
-    APPLY_ATOMIC "S1" Safety "invariant" "2b-store.md#apply" "data and applied index change together"
-        promised "the changes made by committed entries and the applied index that covers those entries \
-            are written to kvdb in one batch"
-        why "a crash between two batches leaves either data that is ahead of the applied index, so entries \
-            are applied twice, or an applied index without its data, so writes are lost"
+    APPLY_ATOMIC "S1" Safety "invariant" "2b-store.md#apply" "the applied index moves with the changes of its entries"
+        promised "every committed entry is executed, and its changes are written to kvdb in one batch with \
+            the applied index that covers it"
+        why "a skipped entry is a lost write. A crash between two batches also loses writes, or leaves data \
+            that is ahead of the applied index, so entries are applied twice"
     SAME_DATA "S2" Safety "invariant" "§5.4.3, 2b-store.md#apply" "same applied index, same data"
         promised "on every store, and after every restart, a region's data is exactly the result of \
             applying the committed log up to its applied index"

@@ -13,7 +13,8 @@ const BALANCE: &str = "3c-scheduler.md#balance";
 pub static TESTS: &[Test] = &[
     exact(PART, "old_epochs_are_refused", 5, HEARTBEATS, "a heartbeat with a lower version or conf_ver is rejected", heartbeats::old_epochs_are_refused),
     exact(PART, "deposed_leaders_are_refused", 3, HEARTBEATS, "a heartbeat from a leader with a lower term is rejected", heartbeats::deposed_leaders_are_refused),
-    exact(PART, "keys_that_others_hold_are_not_taken", 7, HEARTBEATS, "a heartbeat that overlaps a region with an equal or higher version is rejected", heartbeats::keys_that_others_hold_are_not_taken),
+    exact(PART, "keys_that_others_hold_are_not_taken", 6, HEARTBEATS, "a heartbeat that overlaps a region with a higher version is rejected", heartbeats::keys_that_others_hold_are_not_taken),
+    exact(PART, "known_regions_are_checked_for_overlaps", 1, HEARTBEATS, "the heartbeat of a known region is checked for overlaps too", heartbeats::known_regions_are_checked_for_overlaps),
     long(PART, "news_in_any_order_end_in_the_newest", 5, HEARTBEATS, "the scheduler's region map ends up current, in whatever order the heartbeats arrive", heartbeats::news_in_any_order_end_in_the_newest),
     exact(PART, "from_the_fullest_to_the_emptiest", 4, BALANCE, "a region moves from the most loaded store to the least loaded one", balance::from_the_fullest_to_the_emptiest),
     exact(PART, "data_counts_and_not_regions", 3, BALANCE, "a store's load is the size of its regions, not their number", balance::data_counts_and_not_regions),

@@ -16,8 +16,9 @@ pub(crate) struct RuleSettings {
 }
 
 impl RuleSettings {
-    /// Returns a violation of `rule` by peer `node` if `holds` is false, unless the run has disabled checks
-    /// of this kind. `seen` builds the description of what went wrong.
+    /// Returns a violation of `rule` by peer `node` if `holds` is false, unless the rule is only a
+    /// recommendation or the run has disabled checks of this kind. `seen` builds the description of what went
+    /// wrong.
     pub(crate) fn ensure(
         &self,
         holds: bool,
@@ -25,7 +26,7 @@ impl RuleSettings {
         node: u64,
         seen: impl FnOnce() -> String,
     ) -> Result<(), Violation> {
-        if holds || !self.is_enabled(rule) {
+        if holds || rule.strength == Strength::Should || !self.is_enabled(rule) {
             return Ok(());
         }
         Err(Violation { rule, node, seen: seen() })

@@ -45,6 +45,8 @@ pub(crate) use describe::status_changes;
 pub use describe::{describe_contents, describe_entries, describe_message, describe_status, role_name};
 pub use harness::rule::{Rule, Violation};
 pub use peers::PEERS_MAX;
+#[cfg(feature = "fixtures")]
+pub(crate) use relation::timer::timeout_ticks_max;
 
 /// The group's configuration, as far as the checker needs it.
 #[derive(Clone, Debug)]
@@ -224,6 +226,7 @@ impl Checker {
     pub(crate) fn check_no_pending_work(&mut self, id: u64, core: &Core) -> Verdict {
         let (view, status) = (&self.views[id as usize], core.status());
         relation::ready::check_no_pending_work(&self.settings, view, id, &status)?;
+        relation::advice::check_responses(&self.settings, view, id, &mut self.findings);
         relation::leading::check_idle_leader(&self.settings, view, id, core, &status)
     }
 

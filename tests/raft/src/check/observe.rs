@@ -57,7 +57,16 @@ pub fn init_view(view: &mut PeerView, history: &mut GroupHistory, id: u64, disk:
 pub fn record_responses(view: &mut PeerView, history: &GroupHistory, input: Input<'_>) {
     let now = &view.now;
     if !matches!(input, Input::Ready | Input::Advance | Input::AdvanceApply(_)) {
-        view.ready_record.vote_and_heartbeat_hashes.clear();
+        let record = &mut view.ready_record;
+        record.vote_and_heartbeat_hashes.clear();
+        let is_persisted = !record.is_outstanding && record.unstable_from.1 == CLEAN;
+        view.leader_record.has_just_ticked = matches!(input, Input::Tick) && is_persisted;
+        if let Input::Step(message) = input
+            && message.term >= now.term
+        {
+            record.owes_vote_response |= message.msg_type() == MessageType::MsgRequestVote;
+            record.owes_append_response |= message.msg_type() == MessageType::MsgAppend;
+        }
     }
     match input {
         Input::Tick if now.role == Role::Leader => {
@@ -236,6 +245,8 @@ pub fn record_sent_messages(view: &mut PeerView, ready: &Ready) {
     view.ready_record.vote_and_heartbeat_hashes.clear();
     for message in &ready.messages {
         let kind = message.msg_type();
+        view.ready_record.owes_vote_response &= kind != MessageType::MsgRequestVoteResponse;
+        view.ready_record.owes_append_response &= kind != MessageType::MsgAppendResponse;
         if kind == MessageType::MsgAppendResponse && !message.reject {
             let term = view.log.term(message.index).unwrap_or_default();
             view.ready_record.acks.push((message.term, message.index, term));

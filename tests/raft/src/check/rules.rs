@@ -109,19 +109,21 @@ rules! {
         why "two concurrent changes allow two disjoint majorities, and therefore two leaders with diverging \
              logs"
     TRANSFER "R24" Contract "relation" "thesis §3.10, 3a-membership.md#transfer" "leadership is transferred to a voter that is up to date"
-        promised "a leader transfers leadership to the most recently requested voter, and rejects proposals \
-                  meanwhile. It sends TimeoutNow only to that voter, and only when the voter has the whole \
-                  log. Within the term, the transfer ends only after an election timeout, on the voter's \
-                  removal, or on a request to transfer to the leader itself"
-        why "the transfer target would lose the election, or the group would reject writes forever"
+        promised "a leader starts a transfer when it is asked to, only to the requested voter, and rejects \
+                  proposals meanwhile. It sends TimeoutNow only to that voter, and only when the voter has the \
+                  whole log. A transfer ends within two election timeouts, but not because of a proposal or a \
+                  response"
+        why "a target that lacks entries deposes the leader without winning; a transfer that ends too easily \
+             never completes in a busy group; one that never ends blocks all writes"
     READY "R25" Contract "relation" "2a-rawnode.md#ready" "Ready returns everything once, in order, without gaps"
-        promised "each state change, entry, committed entry, message and snapshot appears in exactly one \
-                  Ready, in order and without gaps; has_ready() returns whether any of them is pending"
+        promised "each entry, committed entry, message and snapshot appears in exactly one Ready, in order \
+                  and without gaps, and each state change in the next one; has_ready() returns whether any of \
+                  them is pending"
         why "an item that is returned twice is written, sent or applied twice; an item that is omitted is \
              lost or never applied"
     ELECTION_TIMER "R26" Contract "relation" "§5.2, 2a-election.md#timers" "the election timer fires within its range"
         promised "a follower campaigns once it has neither received a message from its leader nor granted a \
-                  vote for a random number of ticks, between election_ticks and 2 * election_ticks"
+                  vote for a random number of ticks: at least election_ticks, and at most four times as many"
         why "followers that campaign too early depose a healthy leader; followers that never campaign leave \
              the group without a leader; equal timeouts cause repeated split votes"
     MAJORITY "R27" Safety "relation" "§5.2, 2a-election.md#campaign" "a leader has a majority of votes"
@@ -156,7 +158,7 @@ rules! {
         why "an entry that a majority does not hold can be lost with the peers that hold it"
     MESSAGE_FORM "R34" Contract "relation" "2a-election.md#terms" "messages carry the correct sender, receiver and term"
         promised "a message carries its sender's id and current term, and is addressed to another peer; \
-                  local message types are never sent"
+                  local message types are never sent, except for a forwarded proposal"
         why "a message with the wrong term or sender is ignored by its receiver or, worse, trusted"
     LEADER_ONLY "R35" Safety "relation" "§5.2, 2a-election.md#heartbeats" "only the leader sends leader messages"
         promised "appends, heartbeats, snapshots and TimeoutNow are sent only by the leader of the term that they name"
@@ -174,7 +176,7 @@ rules! {
         why "the commit index is computed from the match indexes: a guess, or a value from an earlier term, \
              commits entries that are not replicated"
     PROPOSAL "R39" Contract "relation" "2a-replication.md#append" "a proposal is appended or rejected"
-        promised "propose returns Ok only if the entry was appended to the leader's log, and an error \
+        promised "a leader's propose returns Ok only if the entry was appended to its log, and an error \
                   changes nothing. A leader returns an error only during a leader transfer or while another \
                   membership change is pending"
         why "clients wait for a response that never comes, or retry a command that was accepted"
@@ -210,8 +212,8 @@ rules! {
                   whatever the state of that member's log"
         why "a member that receives nothing campaigns against a live leader, or never learns the commit \
              index"
-    COMMITS "R48" Contract "relation" "§5.3, 2a-replication.md#commit" "a leader commits as soon as it can"
-        promised "once a leader has no pending Ready, it has committed every entry of its term that it \
+    COMMITS "R48" Contract "relation" "§5.3, 2a-replication.md#commit" "a leader commits what a majority has stored"
+        promised "by its next tick at the latest, a leader commits every entry of its term that it \
                   knows to be stored by a majority of the voters. This also holds if a membership change, \
                   rather than a response, completed that majority"
         why "clients wait for a commit that only the next write would trigger"
@@ -219,9 +221,9 @@ rules! {
     GIVE_FREE_VOTE "W1" Should "relation" "§5.2, 2a-election.md#votes" "an unused vote is granted"
         promised "a peer that has not voted in the term votes for a candidate that is up to date"
         why "if votes are withheld, elections take more rounds than they need, or never end"
-    ANSWER_VOTE "W2" Should "relation" "§5.2, 2a-election.md#terms" "a stale candidate learns of the newer term"
-        promised "a vote request gets a response, even if it is rejected"
-        why "a candidate or leader of an older term never learns that its term is outdated"
+    ANSWER_VOTE "W2" Should "relation" "§5.2, 2a-election.md#terms" "a vote request gets a response"
+        promised "a vote request of the current term gets a response, even if it is rejected"
+        why "a candidate that gets no responses waits for its whole election timeout"
     CANDIDATE_YIELDS "W3" Should "relation" "§5.2, 2a-election.md#roles" "a candidate follows the leader of its term"
         promised "a candidate that receives a message from the leader of its term becomes a follower"
         why "the candidate campaigns again and deposes the leader"

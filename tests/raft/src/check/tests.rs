@@ -383,7 +383,34 @@ fn a_leader_that_does_not_commit() {
     let mut fixture = Fixture::leader();
     fixture.checker.check_no_pending_work(ME, &fixture.core).expect("nobody has answered");
     fixture.checker.views[ME as usize].group.voters = PeerSet::from_ids(&[ME]);
+    fixture.checker.check_no_pending_work(ME, &fixture.core).expect("it has until its next tick");
+    fixture.checker.views[ME as usize].leader_record.has_just_ticked = true;
     trips(fixture.checker.check_no_pending_work(ME, &fixture.core), &rules::COMMITS);
+}
+
+#[test]
+fn a_recommendation_fails_no_run() {
+    let settings = Fixture::leader().checker.settings;
+    settings.ensure(false, &rules::SYNC_NEEDED, ME, String::new).expect("the rule is only advice");
+    trips(settings.ensure(false, &rules::MUST_SYNC, ME, String::new), &rules::MUST_SYNC);
+}
+
+#[test]
+fn a_request_without_a_response_is_recorded() {
+    use MessageType::{MsgAppend, MsgRequestVote};
+    for (kind, rule) in [(MsgRequestVote, &rules::ANSWER_VOTE), (MsgAppend, &rules::NO_ANSWER_LOST)] {
+        let Fixture { mut checker, core, .. } = Fixture::leader();
+        let request = Message {
+            msg_type: kind.into(),
+            from: 2,
+            to: ME,
+            term: core.status().term,
+            ..Message::default()
+        };
+        checker.after_call(ME, Input::Step(&request), &Ok(()), &core).expect("the peer has not changed");
+        checker.check_no_pending_work(ME, &core).expect("the rule is only advice");
+        assert_eq!(Vec::from_iter(checker.findings.iter().map(|finding| finding.rule.id)), [rule.id]);
+    }
 }
 
 #[test]

@@ -154,6 +154,8 @@ pub struct LeaderRecord {
     /// For each peer, the number of ticks since the leader last sent it a message that only leaders send,
     /// such as a heartbeat or an append.
     pub ticks_since_sent: PerPeer,
+    /// Whether the leader's latest input was a tick, which came when it had nothing left to persist.
+    pub has_just_ticked: bool,
 }
 
 /// The checker's own copies of a peer's timers. They count the ticks on the peer's election timer and in its
@@ -197,6 +199,10 @@ pub struct ReadyRecord {
     pub vote_and_heartbeat_hashes: Vec<u64>,
     /// Whether the next `Ready` is the first since the peer started.
     pub is_first_ready: bool,
+    /// Whether the peer has yet to respond to a vote request that was not stale.
+    pub owes_vote_response: bool,
+    /// Whether the peer has yet to respond to an append that was not stale.
+    pub owes_append_response: bool,
 }
 
 /// Everything that the checker has recorded about one running peer.

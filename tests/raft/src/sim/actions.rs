@@ -4,7 +4,7 @@ use bytes::Bytes;
 use harness::links::{MOST_PEERS, Report, across};
 use harness::rng::Stream;
 use proto::eraftpb::{ConfChange, ConfChangeType, ConfState, MessageType};
-use raft::SnapshotStatus;
+use raft::{Role, SnapshotStatus};
 use verdict::{Fault, Operation, Step};
 
 use super::World;
@@ -312,9 +312,10 @@ impl World<'_> {
             for _ in 0..count {
                 let number = world.clients.new_command();
                 let before = world.status_if_recording(i);
-                let accepted = world.call_core(i, Input::Propose(&node::encode_command(number)))?.is_ok();
+                let result = world.call_core(i, Input::Propose(&node::encode_command(number)))?;
+                let status = world.nodes[i].status().expect("the peer is running");
+                let accepted = result.is_ok() && status.role == Role::Leader;
                 if accepted {
-                    let status = world.nodes[i].status().expect("the peer is running");
                     world.clients.record_accepted(number, status.id, status.last);
                     taken += 1;
                 }

@@ -45,7 +45,7 @@ pub static EXACT: &[Test] = &[
     exact(PART, "higher_term_makes_a_follower", 1, TERMS, "a message with a higher term makes its receiver a follower in that term", terms::higher_term_makes_a_follower),
     exact(PART, "leader_is_known_only_from_its_own_messages", 1, TERMS, "a peer learns who leads a term only from that leader's messages", terms::leader_is_known_only_from_its_own_messages),
     exact(PART, "older_terms_change_nothing", 1, TERMS, "a message with an older term does not change the receiver's state", terms::older_terms_change_nothing),
-    exact(PART, "deposed_leader_learns_of_its_end", 1, TERMS, "a leader of an older term gets a response with the current term", terms::deposed_leader_learns_of_its_end),
+    exact(PART, "deposed_leader_learns_of_its_end", 1, TERMS, "a response to a leader of an older term carries the current term", terms::deposed_leader_learns_of_its_end),
     exact(PART, "messages_carry_the_term", 1, TERMS, "every message carries its sender's term", terms::messages_carry_the_term),
     exact(PART, "candidate_follows_the_winner", points(1, 2), ROLES, "a candidate becomes a follower when it receives a heartbeat of its own term", roles::candidate_follows_the_winner),
     exact(PART, "late_votes_do_not_depose", 1, ROLES, "a leader ignores vote responses that arrive after it has won", roles::late_votes_do_not_depose),

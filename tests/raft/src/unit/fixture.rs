@@ -17,11 +17,15 @@ use super::logged::{self, LoggedCall};
 use super::model_follower::ModelFollower;
 use super::msg::{self, at};
 use super::{Check, Promise, ensure, story};
+use crate::check::timeout_ticks_max;
 use crate::core::{Core, CoreApi};
 use crate::disk::{Disk, chain};
 
 /// Default election timeout of peers in unit tests, in ticks. Equal to the default of `Config`.
 pub const ELECTION: u32 = 10;
+/// The longest election timeout that a test waits for, in ticks.
+#[cfg(any(feature = "part-2aa", feature = "part-2ab"))]
+pub(super) const TIMEOUT_MAX: u32 = timeout_ticks_max(ELECTION);
 /// Default heartbeat interval of peers in unit tests, in ticks.
 pub const HEARTBEAT: u32 = 3;
 /// The limit that stops endless loops in unit tests. A test fails if a peer returns this many `Ready`s in a
@@ -64,12 +68,13 @@ const WINS: Promise = Promise::new(
     "the group would have no leader",
 );
 /// > A follower that receives nothing from a leader for its election timeout starts an election, or
-/// > campaigns. The timeout is drawn at random from `election_ticks..2 * election_ticks`, which is 10 to 19
-/// > ticks by default.
+/// > campaigns.
+///
+/// > The other tests wait for up to `4 * election_ticks`.
 const TIMES_OUT: Promise = Promise::new(
     "§5.2, 2a-election.md#timers",
-    "a peer that receives no messages campaigns after election_ticks to 2 * election_ticks ticks",
-    "a group whose leader has failed would never elect another",
+    "a peer that receives no messages campaigns within 4 * election_ticks ticks",
+    "a group whose leader has failed would be unavailable for too long",
 );
 
 /// The Raft extensions that a unit test enables, out of those that a real store uses. Each variant also
@@ -356,7 +361,7 @@ impl Peer {
     /// Ticks the peer until it campaigns, and returns the number of ticks.
     pub fn tick_until_campaign(&mut self) -> Check<u32> {
         let term = self.term();
-        for ticks in 1..=2 * self.config.election_ticks {
+        for ticks in 1..=timeout_ticks_max(self.config.election_ticks) {
             self.tick(1)?;
             if self.term() > term {
                 return Ok(ticks);
@@ -364,7 +369,7 @@ impl Peer {
         }
         Err(TIMES_OUT.broken(format!(
             "{} ticks passed without any message, but peer {} is still in term {term}",
-            2 * self.config.election_ticks,
+            timeout_ticks_max(self.config.election_ticks),
             self.id()
         )))
     }

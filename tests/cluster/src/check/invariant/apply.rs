@@ -222,12 +222,13 @@ fn check_region_data(world: &World, case: &RegionWrite<'_>) -> Verdict {
     let refused = (from + 1..=to).find(|&index| {
         group.committed_entry(index).is_some_and(|entry| entry.request.is_some() && !entry.is_effective)
     });
+    let cause = "an entry was skipped, or its changes are in another batch";
     let (rule, seen): (&'static Rule, String) = if !writes_data {
-        (&APPLY_ATOMIC, format!("{head} without writing any of their changes"))
+        (&APPLY_ATOMIC, format!("{head} without writing any of their changes ({cause})"))
     } else if let Some(index) = (from..to).rev().find(|&index| is_at(index)) {
         (
             &APPLY_ATOMIC,
-            format!("{head}, but the data in the batch only reflects the log up to index {index}"),
+            format!("{head}, but the data in the batch only reflects the log up to index {index} ({cause})"),
         )
     } else if let Some(index) = (to + 1..=group.commit()).find(|&index| is_at(index)) {
         (

@@ -155,7 +155,37 @@ pub fn answers_match_their_entries() -> Check {
             data(&image, Cf::Lock)
         );
     }
-    any_entry_reveals_stale_commands()
+    any_entry_reveals_stale_commands()?;
+    entries_without_callbacks_are_applied()
+}
+
+/// > Every peer applies each entry once, in log order, with the same result. Applying must not depend on the
+/// > clock, on randomness, or on which peer is the leader.
+const EVERY_ENTRY: Promise = Promise::new(
+    "2b-store.md#invariants-to-keep-in-mind",
+    "a committed write is applied even if no callback waits for it, whichever other commands are waiting",
+    "a new leader would lose the writes that its predecessor has acknowledged",
+);
+
+/// Tests the writes of another leader, while this peer has a command waiting before them, after them, or not
+/// at all.
+fn entries_without_callbacks_are_applied() -> Check {
+    for waiting in [None, Some((6, 6)), Some((7, 6)), Some((8, NOW))] {
+        let mut side = Applying::of(bounded_region())?;
+        let _ask = waiting.map(|(index, term)| side.add_pending_command(index, term));
+        side.apply_entries(
+            NOW,
+            &[entry(6, 7, &command(&[put("d", "1")])), entry(7, 7, &command(&[put("e", "1")]))],
+        );
+        let found = data(&side.data(), Cf::Default);
+        ensure!(
+            EVERY_ENTRY,
+            found == pairs(&[("d", "1"), ("e", "1")]),
+            "the entries 6@7 and 7@7 put the keys d and e, and have no callbacks; the (index, term) of the waiting \
+             command is {waiting:?}; the data is {found:?}"
+        );
+    }
+    Ok(())
 }
 
 /// Checks that an overwritten command gets `StaleCommand`, whichever kind of entry has replaced its own.

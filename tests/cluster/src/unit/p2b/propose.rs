@@ -41,6 +41,14 @@ pub(in crate::unit) fn check_rejected_at_once(
     Ok(response)
 }
 
+/// > If a command has several defects, the error reports by convention the first
+pub(super) const PRECEDENCE: Promise = Promise::new(
+    "2b-store.md#propose",
+    "by convention, a command with several defects gets the error of the first one in the table of \
+     `pre_propose_raft_command`, and its size is checked last",
+    "the client would act on the opinion of a peer that may be out of date, and need another round trip",
+);
+
 /// > `NotLeader` | This peer is not the leader. The error names the leader if it is known.
 ///
 /// > A rejected command gets its error immediately.
@@ -78,7 +86,7 @@ pub fn follower_names_the_leader() -> Check {
     let response = check_rejected_at_once(&mut store, &NOT_LEADER, command(&[put("a", &"v".repeat(500))]))?;
     let is_told = error_of(&response).is_some_and(|error| error.not_leader.is_some());
     ensure!(
-        NOT_LEADER,
+        PRECEDENCE,
         is_told,
         "peer {TWO} is the leader; a put that is too long was sent to a follower, and got {}",
         describe(&response)
@@ -100,7 +108,7 @@ pub fn follower_names_the_leader() -> Check {
     store.run_ticks(20)?;
     let response = check_rejected_at_once(&mut store, &NOT_LEADER, command(&[put("a", &"v".repeat(500))]))?;
     ensure!(
-        NOT_LEADER,
+        PRECEDENCE,
         error_of(&response).is_some_and(|error| error.not_leader.is_some()),
         "the peer is campaigning; a put that is too long got {}",
         describe(&response)

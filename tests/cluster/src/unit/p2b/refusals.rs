@@ -6,15 +6,13 @@ use kv::engine::Cf;
 use proto::errorpb;
 use proto::metapb::Region;
 use proto::raft_cmdpb::{RaftCmdRequest, Request};
-use raft_tests::unit::msg;
 
-use super::propose::check_rejected_at_once;
+use super::propose::{PRECEDENCE, check_rejected_at_once};
 use crate::unit::fixture::ask::Ask;
-use crate::unit::fixture::halves::Halves;
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{
-    INIT, ME, REGION, TWO, command, data, delete_cf, delete_range_cf, error_of, get, pairs, put, region,
-    text, transfer_leader,
+    REGION, TWO, command, data, delete_cf, delete_range_cf, error_of, get, pairs, put, region, text,
+    transfer_leader,
 };
 use crate::unit::{Check, Promise, ensure, story};
 
@@ -93,8 +91,6 @@ fn expected_error(fault: Fault, region: &Region, key: &str) -> errorpb::Error {
     told
 }
 
-/// > If several are, the highest row wins.
-///
 /// > `EpochNotMatch` | The command is for another peer.
 ///
 /// > Each `EpochNotMatch` carries the current region.
@@ -102,8 +98,8 @@ fn expected_error(fault: Fault, region: &Region, key: &str) -> errorpb::Error {
 /// > `KeyNotInRegion` | The command reads or writes a key outside the region.
 const IN_ORDER: Promise = Promise::new(
     "kv::raftstore::operation::check::Peer::pre_propose_raft_command",
-    "an invalid command is rejected before it is proposed; the error has all its fields set, and reports the \
-     first defect in the order in which `pre_propose_raft_command` checks for them",
+    "an invalid command is rejected before it is proposed; the error names a defect, and has all its \
+     fields set",
     "a command for another peer would be executed, or the client would react to the wrong error",
 );
 
@@ -148,11 +144,11 @@ fn check_rejection(
     let response = check_rejected_at_once(store, &IN_ORDER, invalid_command(&faults, term, requests))?;
     let Some(error) = error_of(&response) else { return Ok(()) };
     let Some(first) = faults.iter().min() else { return Ok(()) };
-    let expected = expected_error(*first, &bounded_region_setup().region, key);
     let told = errorpb::Error { message: String::new(), ..error.clone() };
+    let is_told = |fault: &Fault| told == expected_error(*fault, &bounded_region_setup().region, key);
     ensure!(
-        IN_ORDER,
-        told == expected && !error.message.is_empty(),
+        if !is_told(first) && faults.iter().any(is_told) { PRECEDENCE } else { IN_ORDER },
+        is_told(first) && !error.message.is_empty(),
         "the command's defects are {faults:?}; the client got {error:?}"
     );
     let told = response.header.as_ref().map_or(0, |header| header.current_term);
@@ -184,27 +180,9 @@ fn check_not_dropped(store: &Store, last_before: u64, ask: &Ask, when: &str) -> 
     Ok(answered)
 }
 
-/// Tests that a command whose proposal Raft drops gets an error response. The test proposes on a follower, on
-/// a leader with too many uncommitted bytes, and during a leader transfer.
+/// Tests that a command whose proposal Raft drops gets an error response. The test proposes on a leader with
+/// too many uncommitted bytes, and during a leader transfer.
 pub fn refused_by_raft_is_answered() -> Check {
-    let mut peer = Halves::new()?;
-    for leader in [0, TWO] {
-        if leader != 0 {
-            peer.receive(msg::heartbeat(leader, ME, 6, INIT));
-            let writes = peer.collect_ready();
-            peer.finish_ready(writes);
-        }
-        let ask = peer.propose(command(&[put("a", "1")]));
-        let error = ask.response().and_then(|response| error_of(&response).cloned()).unwrap_or_default();
-        let told = error.not_leader.map(|told| told.leader.map_or(0, |peer| peer.id));
-        ensure!(
-            BY_RAFT,
-            told == Some(leader),
-            "this peer is not the leader, so its NotLeader error should name {leader} as the leader (0 \
-             means none); the client got {}, which names {told:?}",
-            ask.describe()
-        );
-    }
     let mut setup = Setup::new(3);
     setup.config.raft_uncommitted_bytes_max = 1_000;
     let mut store = setup.start_as_leader()?;

@@ -106,8 +106,17 @@ pub fn entries_and_hard_state_are_saved() -> Check {
         found == state,
         "{state:?} was saved with 4 entries, but after a power loss the hard state is {found:?}"
     );
+    let (_, writes) = fixture.collect_writes(&ready(Some(hard(7, TWO, 9)), entries(10, &[7])))?;
+    ensure!(NO_APPLY_STATE, writes.kv.is_empty(), "a Ready without a snapshot adds writes for kvdb");
     Ok(())
 }
+
+/// > Without one, the apply state is not written, because the apply FSM may have stored a newer one.
+const NO_APPLY_STATE: Promise = Promise::new(
+    "kv::raftstore::peer_storage::ready::PeerStorage::save_ready_state",
+    "a Ready without a snapshot writes nothing to kvdb",
+    "the applied index on disk would move back, and entries would be applied twice after a restart",
+);
 
 /// > The round syncs raftdb exactly if the `Ready` of at least one of its peers requires it.
 const SYNC: Promise = Promise::new(

@@ -26,27 +26,23 @@ use crate::unit::fixture::words::{
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::call;
 
-/// > The log is too large if `applied_index` is at least `raft_log_gc_count_limit` past `first_index`, or if
-/// > `bytes` is at least `raft_log_gc_bytes_limit`.
-///
-/// > A log that is not too large is compacted only if `replicated_index` is more than `raft_log_gc_threshold`
-/// > past `first_index`.
-///
-/// > A compaction removes at least one entry, and as many as these rules allow
-///
 /// > The entries from `last_free_index` on always stay.
 ///
-/// > The entries from `replicated_index` on stay for the slowest peer, except in the older half of a log that
-/// > is too large. The newer half starts midway between `first_index` and `applied_index`, rounded down.
-///
 /// > Any of the other indexes may be below `first_index`.
+///
+/// > A log that is far past its limits must be compacted, even if a follower lags.
 const WHEN: Promise = Promise::new(
-    "kv::raftstore::operation::compact_log::compact_index",
-    "a log that exceeds its count or size limit is compacted by at least half, even past lagging followers. \
-     A log that only exceeds the threshold is compacted as far as all peers hold it. Compaction never passes \
-     `last_free_index`, and never removes the whole log",
-    "the disk would fill, followers would need a snapshot after every pause, or unapplied entries would be \
-     deleted",
+    "kv::raftstore::operation::compact_log::compact_index, 2c-store.md#compact",
+    "a log that is far past its limits is compacted, even past lagging followers. A compaction removes at least \
+     one entry, and none from `last_free_index` on",
+    "the disk would fill, or entries would be deleted that the apply FSM or a snapshot needs",
+);
+
+/// > The exact thresholds and indexes in the doc comment of `compact_index` are a convention
+const HOW_FAR: Promise = Promise::new(
+    "2c-store.md#compact",
+    "by convention, the log is compacted exactly when and as far as the doc comment of `compact_index` says",
+    "the options for log GC would not have the effect that their documentation describes",
 );
 
 /// Tests that the leader proposes log compaction at the right time and up to the right index. The test calls
@@ -97,8 +93,12 @@ pub fn when_and_how_far_by_the_table() -> Check {
     for ((first_index, replicated_index, applied_index, last_free_index, bytes), expected) in table {
         let extent = LogExtent { first_index, replicated_index, applied_index, last_free_index, bytes };
         let told = call(|| compact_index(&extent, &config));
+        let is_sound = match told {
+            Some(index) => (first_index..last_free_index).contains(&index),
+            None => expected.is_none() || (applied_index < first_index + 150 && bytes < 7_500),
+        };
         ensure!(
-            WHEN,
+            if is_sound { HOW_FAR } else { WHEN },
             told == expected,
             "with a threshold of 10 entries and limits of 100 entries and 5000 bytes, the compaction index \
              for {extent:?} is {told:?} instead of {expected:?}"
@@ -108,7 +108,7 @@ pub fn when_and_how_far_by_the_table() -> Check {
         LogExtent { first_index: 6, replicated_index: 7, applied_index: 7, last_free_index: 7, bytes: 0 };
     let told = call(|| compact_index(&extent, &RaftStoreConfig { raft_log_gc_count_limit: 1, ..config }));
     ensure!(
-        WHEN,
+        if told.is_none() { HOW_FAR } else { WHEN },
         told == Some(6),
         "with a limit of 1 entry, the compaction index for {extent:?} is {told:?} instead of Some(6)"
     );

@@ -160,13 +160,18 @@ fn all_of_four_serve() -> Check {
     Ok(())
 }
 
-/// > `callback` is called exactly once. If the split is invalid or cannot be proposed, the callback gets the
-/// > error immediately and nothing is appended to the log.
+/// > `callback` is called exactly once.
 const REFUSED: Promise = Promise::new(
     "kv::raftstore::operation::split::Peer::propose_split",
-    "a split that is invalid or cannot be proposed is rejected immediately, with one response and no log \
-     entry",
-    "every peer would have to reject it when applying it, and the client could get two responses or none",
+    "a split that Raft rejects gets its error immediately",
+    "the scheduler would wait for a response that never comes",
+);
+
+/// > By convention the leader also rejects an invalid split before it proposes it
+const CHECKED_EARLY: Promise = Promise::new(
+    "3b-regions.md#split",
+    "by convention, an invalid split is rejected immediately, with one response and no log entry",
+    "every peer would have to persist the split, only to reject it when applying it",
 );
 
 /// Tests that a split at a key outside the region, or with too few peer ids, gets an error immediately and is
@@ -181,7 +186,7 @@ pub fn refused_splits_are_answered() -> Check {
         story::note(format!(
             "region {REGION} (keys b..y, 3 peers) is asked to split at {key}, with {peers} new peer ids"
         ));
-        check_rejected_at_once(&mut store, &REFUSED, split(&[(key, NEW)], peers, false))?;
+        check_rejected_at_once(&mut store, &CHECKED_EARLY, split(&[(key, NEW)], peers, false))?;
     }
     story::forget();
     let fine = store.submit(split(&[("m", NEW)], 3, false));

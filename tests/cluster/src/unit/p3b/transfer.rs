@@ -79,13 +79,15 @@ fn peer_that_lags_may_lead() -> Check {
     Ok(())
 }
 
-/// > Only a voter can lead. The leader rejects a transfer to a learner or to a peer that is not in the
-/// > region. The current region decides whether the peer is a voter, whatever role the command gives it.
+/// > By convention the leader rejects a transfer to a learner or to a peer that is not in the region
+///
+/// > The current region decides whether the peer is a voter, whatever role the command gives it.
 ///
 /// > Otherwise the callback gets the error `Invalid`, and no transfer starts.
 const VOTER: Promise = Promise::new(
     "3b-regions.md#transfer, kv::raftstore::operation::transfer_leader::Peer::propose_transfer_leader",
-    "a transfer to a peer that is not a voter of the region is rejected, and the leader keeps serving",
+    "by convention, a transfer to a peer that is not a voter of the region is rejected, and the leader keeps \
+     serving",
     "the client would wait for a transfer that never happens",
 );
 

@@ -8,31 +8,37 @@ use scheduler::operator::{Instruction, Operator, Progress};
 use scheduler::placement::Options;
 use scheduler::regions::RegionInfo;
 
-use super::test_cluster::{MIB, StoreProblem, TestCluster, region};
+use super::test_cluster::{MIB, StoreProblem, TOLERANCE, TestCluster, region};
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::call;
 
 /// > The balancer prefers the most loaded store as the source, and the least loaded eligible store as the
 /// > target.
 ///
-/// > If a legal move goes from a store above the mean load to a store below it, the balancer must propose a
-/// > move.
+/// > If a worthwhile move goes from a store above the mean load to a store below it, the balancer must
+/// > propose a move.
 const EVEN: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "a region moves from the most loaded store to the least loaded one",
     "the fullest store would stay the fullest, and be the first to run out of disk space",
 );
 
-/// > If a legal move goes from a store above the mean load to a store below it, the balancer must propose a
-/// > move.
+/// > If a worthwhile move goes from a store above the mean load to a store below it, the balancer must
+/// > propose a move.
 ///
-/// > After the move, the target's load must not exceed the source's load. Equal loads are allowed.
+/// > After the move, the target's load must not exceed the source's load.
 const MOVES: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "the balancer proposes a move if a legal one goes from a store above the mean load to a store below \
-     it",
+     it, and their loads differ by more than three times the region's size",
     "the stores would stay uneven",
 );
+
+/// Returns a cluster of `stores` stores with four regions of `mib` MiB each, all on the stores 1 and 2. Every
+/// balancer must find it worthwhile to move one of them to an empty store.
+fn four_regions(stores: u64, mib: u64) -> TestCluster {
+    (0..4).fold(TestCluster::new(stores), |cluster, _| cluster.with(&[1, 2], mib))
+}
 
 /// Tests that a region moves from the most loaded store to the least loaded one. The test uses clusters in
 /// which the fullest and emptiest stores are in varying positions, and other stores are overloaded too.
@@ -50,7 +56,7 @@ pub fn from_the_fullest_to_the_emptiest() -> Check {
         let found = cluster.next_move();
         let right = found.is_some_and(|(_, from, to)| (from, to) == (fullest, emptiest));
         ensure!(
-            EVEN,
+            if found.is_none() { MOVES } else { EVEN },
             right,
             "store {fullest} is the most loaded and store {emptiest} the least, but the move (region, \
              from, to) is {found:?}"
@@ -64,8 +70,8 @@ pub fn from_the_fullest_to_the_emptiest() -> Check {
 /// > The balancer prefers the most loaded store as the source, and the least loaded eligible store as the
 /// > target.
 ///
-/// > If a legal move goes from a store above the mean load to a store below it, the balancer must propose a
-/// > move.
+/// > If a worthwhile move goes from a store above the mean load to a store below it, the balancer must
+/// > propose a move.
 const BYTES: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "a store's load is the total size of its regions, not their number",
@@ -75,7 +81,7 @@ const BYTES: Promise = Promise::new(
 /// Tests that a store's load is the total size of its regions, not their number, by comparing stores with
 /// many small regions and stores with a few large ones.
 pub fn data_counts_and_not_regions() -> Check {
-    let mut cluster = TestCluster::new(3).with(&[1, 2], 60).with(&[1, 2], 60).with(&[1, 2], 60);
+    let mut cluster = four_regions(3, 60);
     for _ in 0..6 {
         cluster = cluster.with(&[3], 2);
     }
@@ -84,25 +90,25 @@ pub fn data_counts_and_not_regions() -> Check {
     ensure!(
         BYTES,
         right,
-        "store 3 holds 12 MiB in six regions, the others 180 MiB in three; the move (region, from, to) is \
+        "store 3 holds 12 MiB in six regions, the others 240 MiB in four; the move (region, from, to) is \
          {found:?}"
     );
-    let mut cluster = TestCluster::new(5).with(&[1, 2], 90).with(&[1, 2], 90);
+    let mut cluster = four_regions(5, 45);
     for _ in 0..14 {
         cluster = cluster.with(&[3, 4], 10);
     }
     let found = cluster.next_move();
-    let right = matches!(found, Some((1 | 2, 1 | 2, 5)));
+    let right = matches!(found, Some((1..=4, 1 | 2, 5)));
     ensure!(
         BYTES,
         right,
-        "stores 1 and 2 hold 180 MiB in two regions, stores 3 and 4 hold 140 MiB in 14; the move (region, \
+        "stores 1 and 2 hold 180 MiB in four regions, stores 3 and 4 hold 140 MiB in 14; the move (region, \
          from, to) is {found:?}"
     );
     Ok(())
 }
 
-/// > After the move, the target's load must not exceed the source's load. Equal loads are allowed.
+/// > After the move, the target's load must not exceed the source's load.
 ///
 /// > A region counts as at least 1 MiB, so that empty regions are spread out too.
 const HELPS: Promise = Promise::new(
@@ -112,16 +118,16 @@ const HELPS: Promise = Promise::new(
 );
 
 /// Tests that the balancer never moves a region if that would leave the target store more loaded than the
-/// source. The test tries load differences just above and below the threshold for a move.
+/// source. Near that limit, a balancer is free to move the region or not.
 pub fn nothing_moves_to_and_fro() -> Check {
-    for (own, moves) in [(0, true), (30, true), (31, false), (60, false)] {
-        let mut cluster = TestCluster::new(3).with(&[1, 2], 30).with(&[1, 2], 30).with(&[1, 2], 30);
+    for (own, moves) in [(0, true), (29, true), (61, false), (90, false)] {
+        let mut cluster = four_regions(3, 30);
         if own > 0 {
             cluster = cluster.with(&[3], own);
         }
         let found = cluster.next_move();
         let what =
-            format!("stores 1 and 2 each hold 90 MiB in regions of 30 MiB, and store 3 holds {own} MiB");
+            format!("stores 1 and 2 each hold 120 MiB in regions of 30 MiB, and store 3 holds {own} MiB");
         let promise = if moves { MOVES } else { HELPS };
         ensure!(promise, found.is_some() == moves, "{what}; the move is {found:?}");
     }
@@ -175,8 +181,8 @@ pub fn no_second_peer_on_a_store() -> Check {
 ///
 /// > The target must not already have a peer of the region.
 ///
-/// > If a legal move goes from a store above the mean load to a store below it, the balancer must propose a
-/// > move.
+/// > If a worthwhile move goes from a store above the mean load to a store below it, the balancer must
+/// > propose a move.
 const NEXT_TARGET: Promise = Promise::new(
     "3c-scheduler.md#balance, scheduler::balance::region",
     "a region's target is the least loaded eligible store that has no peer of that region",
@@ -196,14 +202,13 @@ const ABLE: Promise = Promise::new(
 /// store unhealthy, with and without a healthy alternative.
 pub fn stores_in_trouble_get_nothing() -> Check {
     for trouble in StoreProblem::ALL {
-        let cluster = |stores| TestCluster::new(stores).with(&[1, 2], 30).with(&[1, 2], 30).with(&[1, 2], 30);
-        let found = cluster(3).in_trouble(3, trouble).next_move();
+        let found = four_regions(3, 30).in_trouble(3, trouble).next_move();
         ensure!(
             ABLE,
             found.is_none(),
             "store 3 is unhealthy ({trouble:?}), but the move (region, from, to) is {found:?}"
         );
-        let found = cluster(4).in_trouble(3, trouble).next_move();
+        let found = four_regions(4, 30).in_trouble(3, trouble).next_move();
         let right = matches!(found, Some((_, _, 4)));
         let promise = if found.is_none() { MOVES } else { ABLE };
         ensure!(
@@ -227,8 +232,8 @@ pub fn stores_in_trouble_get_nothing() -> Check {
 
 /// > If none of that source's regions can move, it tries the next most loaded store, and so on.
 ///
-/// > If a legal move goes from a store above the mean load to a store below it, the balancer must propose a
-/// > move.
+/// > If a worthwhile move goes from a store above the mean load to a store below it, the balancer must
+/// > propose a move.
 const NEXT: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "if no region of the fullest store can move, the regions of the next fullest store are tried",
@@ -370,7 +375,7 @@ const FRESH: Promise = Promise::new(
 /// operator, which is a list of steps. The test checks the first step, and that the new operator has not
 /// already timed out.
 pub fn the_new_peer_comes_first() -> Check {
-    let mut cluster = TestCluster::new(3).with(&[1, 2], 30).with(&[1, 2], 30);
+    let mut cluster = four_regions(3, 30);
     let Some(mut operator) = cluster.propose() else {
         return Err(MOVES
             .broken("stores 1 and 2 hold all regions and store 3 is empty, but nothing moves".to_owned()));
@@ -396,42 +401,46 @@ pub fn the_new_peer_comes_first() -> Check {
     Ok(())
 }
 
-/// > Only a healthy region is moved: it has a leader and the configured number of peers, and none of them is
-/// > down or still waiting for its data.
+/// > A region must not move if it has no leader, or fewer than the configured number of peers.
 const SICK: Promise = Promise::new(
     "3c-scheduler.md#balance",
-    "a region moves only if it is healthy: it has a leader and all its replicas, and no peer is pending or \
-     down",
-    "adding or removing a peer could cost the region its majority",
+    "a region moves only if it has a leader and all its replicas",
+    "the move could not start, or would keep the scheduler from adding the missing replica",
+);
+/// > By convention it also stays while one of its peers is down
+const DOWN: Promise = Promise::new(
+    "3c-scheduler.md#balance",
+    "by convention, a region does not move while one of its peers is down",
+    "the scheduler could not replace that peer until the move has ended",
 );
 
-/// Tests that the balancer does not move an unhealthy region. The test uses four regions: one without a
-/// leader, one with a pending peer, one with a peer that is down, and one with too few peers.
+/// Tests that the balancer does not move a region without a leader, with too few peers, or with a peer that
+/// is down.
 pub fn regions_in_trouble_stay() -> Check {
-    let mut cluster = TestCluster::new(3);
-    for (number, change) in
-        [(1, "no leader"), (2, "a peer is pending"), (3, "a peer is down"), (4, "a peer is missing")]
-    {
-        let mut info = region(number, &[1, 2], 30);
-        match number {
-            1 => info.leader = None,
-            2 => info.pending = vec![info.region.peers[1].id],
-            3 => info.down = vec![info.region.peers[1].id],
-            _ => info.region.peers.truncate(1),
-        }
+    type Problem = (&'static str, fn(&mut RegionInfo), Promise);
+    let problems: [Problem; 3] = [
+        ("no leader", |info| info.leader = None, SICK),
+        ("a missing peer", |info| info.region.peers.truncate(1), SICK),
+        ("a peer that is down", |info| info.down = vec![info.region.peers[1].id], DOWN),
+    ];
+    for (problem, cause, promise) in problems {
+        let mut cluster = TestCluster::new(3);
         story::note(format!(
-            "region {number} has {} MiB on stores 1 and 2, and is unhealthy: {change}",
-            info.bytes / MIB
+            "regions 1 to 4 have 30 MiB each, and their first peer on store 1; each has {problem}"
         ));
-        cluster.learns(info);
+        for number in 1..=4 {
+            let mut info = region(number, &[1, 2], 30);
+            cause(&mut info);
+            cluster.learns(info);
+        }
+        let found = cluster.next_move();
+        ensure!(promise, found.is_none(), "every region has {problem}, but the move is {found:?}");
     }
-    let found = cluster.next_move();
-    ensure!(SICK, found.is_none(), "no region is healthy, but the move is {found:?}");
     Ok(())
 }
 
 /// > If the data does not change, rebalancing ends after a finite number of moves, with the stores about
-/// > evenly loaded. The test allows the loads to differ by twice the size of the largest region.
+/// > evenly loaded. The test allows the loads to differ by three times the size of the largest region.
 ///
 /// > Unhealthy stores or regions can leave a larger difference, but only between stores that have no legal
 /// > move from one to the other.
@@ -470,7 +479,7 @@ pub fn the_balance_comes_to_rest() -> Check {
             (all.iter().copied().max().unwrap_or(0), all.iter().copied().min().unwrap_or(0));
         ensure!(
             RESTS,
-            fullest - emptiest <= 2 * most,
+            fullest - emptiest <= TOLERANCE * most,
             "balancing has stopped, but the stores hold {all:?} MiB, in regions of at most {most} MiB"
         );
     }

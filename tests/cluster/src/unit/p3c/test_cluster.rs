@@ -17,6 +17,8 @@ use crate::witness::{Tested, call};
 
 /// One mebibyte, the unit of region sizes in these tests.
 pub const MIB: u64 = 1 << 20;
+/// A balancer may leave a region where it is if the loads differ by at most this many times its size.
+pub(super) const TOLERANCE: u64 = 3;
 /// The scheduler's current time, in milliseconds.
 const NOW_MS: u64 = 1_000_000;
 

@@ -2,7 +2,7 @@
 
 use kv::txn::commands;
 use kv::txn::mvcc::Kind;
-use proto::kvrpcpb::{CommitRequest, CommitResponse, KeyError};
+use proto::kvrpcpb::{CommitRequest, CommitResponse};
 
 use super::mvcc_rows::{MvccRows, Row, done, lock, long, long_value, refused, rollback, write};
 use crate::unit::p1::describe::Describe;
@@ -104,49 +104,21 @@ const NO_LOCK: Promise = Promise::new(
     "a client would be told that its write is committed although it does not exist",
 );
 
-/// > If the transaction was rolled back at the key, the failure is final (`Error::abort`).
-///
-/// > If the key has no record of the transaction, the client must restart the transaction (`Error::retry`).
-const WHICH_ERROR: Promise = Promise::new(
-    "4b-commit.md#commit",
-    "a commit fails with `abort` if the transaction was rolled back at the key, and with `retryable` if \
-     the key has no record of it",
-    "the client could not tell why its commit has failed",
-);
-
-fn check_commit_rejected(rows: &[Row]) -> Check<KeyError> {
-    let (what, answer, mvcc_rows) = commit(&MvccRows::of(rows), &["a", "b"]);
-    let told = refused(&NO_LOCK, &what, answer)?;
-    mvcc_rows.check(&NO_LOCK, &what, rows)?;
-    Ok(told)
-}
-
 /// Tests that a commit fails for a key that was rolled back, was never locked, or is locked or written by
 /// another transaction.
 pub fn commit_needs_a_lock() -> Check {
-    let a = lock("a", 5, Kind::Put, "new");
-    let told = check_commit_rejected(&[a.clone(), rollback("b", 5)])?;
-    ensure!(
-        WHICH_ERROR,
-        !told.abort.is_empty(),
-        "the transaction was rolled back on the key b, so the error should set `abort`; it is {}",
-        told.describe()
-    );
     for other in [
+        Some(rollback("b", 5)),
         None,
         Some(lock("b", 7, Kind::Put, "theirs")),
         Some(write("b", 8, 7, Kind::Put, "theirs")),
         // The other transaction's record is at this transaction's commit timestamp.
         Some(write("b", 9, 7, Kind::Put, "theirs")),
     ] {
-        let rows: Vec<Row> = other.into_iter().chain([a.clone()]).collect();
-        let told = check_commit_rejected(&rows)?;
-        ensure!(
-            WHICH_ERROR,
-            !told.retryable.is_empty(),
-            "the transaction has no lock on the key b, so the error should set `retryable`; it is {}",
-            told.describe()
-        );
+        let rows: Vec<Row> = other.into_iter().chain([lock("a", 5, Kind::Put, "new")]).collect();
+        let (what, answer, mvcc_rows) = commit(&MvccRows::of(&rows), &["a", "b"]);
+        refused(&NO_LOCK, &what, answer)?;
+        mvcc_rows.check(&NO_LOCK, &what, &rows)?;
     }
     Ok(())
 }

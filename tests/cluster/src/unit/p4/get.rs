@@ -49,13 +49,13 @@ pub fn get_sees_its_snapshot() -> Check {
     Ok(())
 }
 
-/// > If the lock's transaction started at or before the read's timestamp, it may already have a commit
+/// > If the lock's transaction started before the read's timestamp, it may already have a commit
 /// > timestamp that is not later than the read's.
 ///
 /// > In that case the read fails with an error that describes the lock.
 const WAITS: Promise = Promise::new(
     "4b-commit.md#get",
-    "a read is rejected while the key is locked by a transaction that started at or before the read's \
+    "a read is rejected while the key is locked by a transaction that started before the read's \
      timestamp, and the error describes the lock",
     "that transaction may still commit before the read's timestamp, so the read would miss its write",
 );
@@ -74,7 +74,7 @@ pub fn get_waits_for_earlier_locks() -> Check {
     let before = write("k", 12, 10, Kind::Put, "one");
     for (kind, value) in [(Kind::Put, "two"), (Kind::Delete, "")] {
         let mvcc_rows = MvccRows::of(&[before.clone(), lock("k", 20, kind, value)]);
-        for ts in [20, 21, u64::MAX] {
+        for ts in [21, u64::MAX] {
             let answer = mvcc_rows.read(|reader| commands::get(reader, b"k", ts));
             let what =
                 format!("the key k is locked by transaction 20, and is read at timestamp {}", show_ts(ts));

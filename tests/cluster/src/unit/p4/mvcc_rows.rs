@@ -199,10 +199,31 @@ impl MvccRows {
         }
     }
 
+    /// Returns this data with each short value that a lock keeps in `default` moved into that lock.
+    fn with_values_in_locks(&self) -> MvccRows {
+        let mut rows = self.0.clone();
+        for (place, stored) in self.0.iter().filter(|((cf, _), _)| *cf == Cf::Lock) {
+            let (Some(key), Ok(lock)) = (decode_key(&place.1), Lock::decode(stored.clone().into())) else {
+                continue;
+            };
+            let apart = (Cf::Default, encode_version(&key, lock.ts));
+            let refers = lock.kind == Kind::Put && lock.short_value.is_none();
+            if let Some(value) = self.0.get(&apart).filter(|value| refers && value.len() < LONG) {
+                rows.insert(
+                    place.clone(),
+                    Lock { short_value: Some(value.clone().into()), ..lock }.encode().into(),
+                );
+                rows.remove(&apart);
+            }
+        }
+        MvccRows(rows)
+    }
+
     /// Describes the rows in which this data, the result of a command, differs from `expected`. Returns
-    /// `None` if there are none.
+    /// `None` if there are none. It makes no difference whether a lock's short value is in the lock or in
+    /// `default`.
     pub fn difference(&self, expected: &MvccRows) -> Option<String> {
-        if self.0 == expected.0 {
+        if self.0 == expected.0 || self.with_values_in_locks().0 == expected.0 {
             return None;
         }
         let only_in = |one: &MvccRows, other: &MvccRows| {

@@ -44,11 +44,11 @@ pub fn prewrite(
 /// > When the request succeeds, each key has a lock that records the pending change, the primary key, the
 /// > start timestamp, and the lock's time to live (TTL).
 ///
-/// > A value of up to `SHORT_VALUE_BYTES_MAX` bytes is stored in the lock, and a longer one in `default`.
+/// > A value of more than `SHORT_VALUE_BYTES_MAX` bytes must be stored in `default`.
 const LOCKS: Promise = Promise::new(
     "4b-commit.md#prewrite",
-    "a prewrite locks every key and records its mutation: short values are inlined in the lock, and long \
-     ones are stored in `default`",
+    "a prewrite locks every key and records its mutation. A value is in the lock or in `default`, and a long \
+     one is always in `default`",
     "the commit would have nothing to write, or other transactions would write the same key meanwhile",
 );
 
@@ -230,34 +230,21 @@ pub fn prewrite_meets_what_was_written_since() -> Check {
     Ok(())
 }
 
-/// > If any mutation fails, the request writes nothing, and the response lists one error for each key that
-/// > failed.
+/// > If any mutation fails, the request must write nothing, and the response lists the errors.
 const WHOLE: Promise = Promise::new(
     "4b-commit.md#prewrite",
-    "if any key fails, no key is locked, and the response has an error for every failed key",
+    "if any key fails, no key is locked, and the response has the error of a failed key",
     "the client restarts with a new timestamp, and the locks left behind would block other transactions",
 );
 
-/// Tests that a prewrite of four keys, of which two conflict, locks no key and reports both conflicts.
+/// Tests that a prewrite of four keys, of which two conflict, locks no key.
 pub fn prewrite_locks_all_or_none() -> Check {
     let rows = [lock("b", 3, Kind::Put, "theirs"), write("d", 9, 7, Kind::Put, "theirs")];
     let long = long('c');
     let mutations = [(Op::Put, "a", "1"), (Op::Put, "b", "2"), (Op::Put, "c", &long), (Op::Put, "d", "4")];
     let (answer, after) = prewrite(&WHOLE, &MvccRows::of(&rows), 5, &mutations)?;
     after.check(&WHOLE, "two of four keys conflict", &rows)?;
-    let errors = &answer.errors;
-    let (locked, conflicts) = (
-        errors.iter().filter(|error| error.locked.is_some()).count(),
-        errors.iter().filter(|error| error.conflict.is_some()).count(),
-    );
-    let right = (errors.len(), locked, conflicts) == (2, 1, 1);
-    ensure!(
-        WHOLE,
-        right,
-        "the key b is locked, and d was written after the transaction started, so both should fail; the \
-         errors are {}",
-        errors.as_slice().describe()
-    );
+    ensure!(WHOLE, !answer.errors.is_empty(), "two of four keys conflict, but the response has no error");
     let request = request(5, &mutations);
     let (answer, _) = MvccRows::of(&[])
         .read_in(ReadFault::Region, |reader| commands::prewrite(&mut MvccTxn::new(reader, 5), &request));
@@ -266,6 +253,32 @@ pub fn prewrite_locks_all_or_none() -> Check {
         answer.is_err(),
         "the keys are in another region, but the response is {}",
         answer.describe()
+    );
+    Ok(())
+}
+
+/// > By convention it lists one error for each key that failed
+const EVERY_ERROR: Promise = Promise::new(
+    "4b-commit.md#prewrite",
+    "by convention, the response to a failed prewrite has one error for each key that failed",
+    "the client would need a round trip for each lock that it must resolve",
+);
+
+/// Tests that a prewrite goes on to check its other keys after each kind of failure.
+pub(crate) fn prewrite_reports_every_failed_key() -> Check {
+    let rows = [
+        lock("a", 3, Kind::Put, "theirs"),
+        write("b", 9, 7, Kind::Put, "theirs"),
+        write("c", 4, 3, Kind::Put, "old"),
+        lock("e", 3, Kind::Put, "theirs"),
+    ];
+    let mutations = ["a", "b", "c", "d", "e"].map(|key| (Op::Insert, key, "ours"));
+    let (answer, _) = prewrite(&WHOLE, &MvccRows::of(&rows), 5, &mutations)?;
+    ensure!(
+        EVERY_ERROR,
+        answer.errors.len() == 4,
+        "the keys a and e are locked, b has a write conflict, and c exists; the errors are {}",
+        answer.errors.as_slice().describe()
     );
     Ok(())
 }

@@ -221,7 +221,7 @@ pub fn scan_tells_of_locks() -> Check {
     let mut expected: Found =
         vec![good("a", "a1"), locked("b"), locked("c"), good("d", "d1"), good("e", "e1"), locked("f")];
     for direction in [Direction::Forward, Direction::Backward] {
-        for ts in [20, 30] {
+        for ts in [21, 30] {
             let found = scan(&LOCKED, &mvcc_rows, ("", ""), direction, ts)?;
             ensure!(
                 LOCKED,

@@ -5,8 +5,9 @@ use proto::eraftpb::{Message, MessageType};
 use raft::{NONE, Role};
 
 use super::super::{Violation, record_advisory, rules};
-use super::{Transition, first_conflict_index, had_entry, proven_match_index};
+use super::{RuleSettings, Transition, first_conflict_index, had_entry, proven_match_index};
 use crate::check::observe::Change;
+use crate::check::view::PeerView;
 use crate::core::Input;
 use raft::LogId;
 
@@ -26,6 +27,25 @@ pub fn check_recommendations(case: &Transition<'_>, findings: &mut Vec<Violation
     if campaigns && !case.view.group.voters.contains(case.id) {
         record_advisory(findings, &rules::VOTERS_CAMPAIGN, case.id, || {
             case.describe_failure("A peer that is not a voter campaigned")
+        });
+    }
+}
+
+/// Checks that peer `id`, which has no pending `Ready`, has responded to the requests that it has received.
+pub fn check_responses(settings: &RuleSettings, view: &PeerView, id: u64, findings: &mut Vec<Violation>) {
+    let record = &view.ready_record;
+    if record.is_outstanding {
+        return;
+    }
+    // With check-quorum, a peer ignores vote requests while it has a leader.
+    if record.owes_vote_response && !settings.check_quorum {
+        record_advisory(findings, &rules::ANSWER_VOTE, id, || {
+            format!("Peer {id} did not respond to a vote request")
+        });
+    }
+    if record.owes_append_response {
+        record_advisory(findings, &rules::NO_ANSWER_LOST, id, || {
+            format!("Peer {id} did not respond to an append")
         });
     }
 }

@@ -50,9 +50,9 @@ pub fn check_heartbeat_interval(
     check_contacts_members(settings, view, id)
 }
 
-/// Checks that a leader with no pending `Ready` has left no work undone. It must have committed every entry
-/// of its term that it knows to be stored on a majority. It must also have contacted every member within the
-/// last heartbeat interval.
+/// Checks that a leader with no pending `Ready` has left no work undone. It must have contacted every
+/// member within the last heartbeat interval. After a tick, it must also have committed every entry of its
+/// term that it knows to be stored on a majority.
 pub fn check_idle_leader(
     settings: &RuleSettings,
     view: &PeerView,
@@ -64,7 +64,7 @@ pub fn check_idle_leader(
         return Ok(());
     }
     check_contacts_members(settings, view, id)?;
-    if status.commit == status.last.index {
+    if status.commit == status.last.index || !view.leader_record.has_just_ticked {
         return Ok(());
     }
     let held = |voter: u64| match voter == id {
@@ -78,7 +78,7 @@ pub fn check_idle_leader(
     settings.ensure(!waits, &rules::COMMITS, id, || {
         format!(
             "Peer {id} knows that a majority of the voters {} holds entry {index}, which is of its term, \
-             but does not commit it: {}",
+             but has not committed it at its next tick: {}",
             view.group.voters,
             describe_status(status)
         )

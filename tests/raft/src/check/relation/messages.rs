@@ -22,7 +22,8 @@ pub fn check_messages(
     ready: &Ready,
     findings: &mut Vec<Violation>,
 ) -> Verdict {
-    for message in &ready.messages {
+    // A follower may forward proposals. The host drops them, as a network could.
+    for message in ready.messages.iter().filter(|message| message.msg_type() != MessageType::MsgPropose) {
         let mut says = SentMessage { settings, view, id, message };
         says.check_well_formed()?;
         match message.msg_type() {
@@ -87,8 +88,7 @@ impl SentMessage<'_> {
         use MessageType::*;
         let SentMessage { message, id, view, .. } = *self;
         let kind = message.msg_type();
-        let local =
-            matches!(kind, MsgHup | MsgBeat | MsgPropose | MsgUnreachable | MsgSnapStatus | MsgCheckQuorum);
+        let local = matches!(kind, MsgHup | MsgBeat | MsgUnreachable | MsgSnapStatus | MsgCheckQuorum);
         self.ensure(!local, &rules::MESSAGE_FORM, || "The peer sent a local message type".to_owned())?;
         let passed_on = matches!(kind, MsgTransferLeader | MsgReadIndex);
         let addressed = message.to != 0 && message.to != id && (message.from == id || passed_on);

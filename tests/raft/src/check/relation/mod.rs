@@ -136,7 +136,8 @@ fn check_proposal(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
             case.describe_failure("A leader rejected a proposal, although no leader transfer is in progress")
         });
     }
-    let appended = case.post.last.index > case.pre.last.index;
+    // Any other peer may have forwarded the proposal.
+    let appended = case.pre.role != Role::Leader || case.post.last.index > case.pre.last.index;
     settings.ensure(appended, &rules::PROPOSAL, case.id, || {
         case.describe_failure("The proposal returned Ok, but nothing was appended to the log")
     })

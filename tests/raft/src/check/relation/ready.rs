@@ -1,5 +1,5 @@
-//! Checks that a peer's `Ready`s return each entry, snapshot and state change once, in order and without
-//! gaps.
+//! Checks that a peer's `Ready`s return each entry and snapshot once, in order and without gaps, and
+//! every state change.
 
 use proto::eraftpb::{EntryType, HardState};
 use raft::{LogId, NONE, Ready, Role, SoftState, Status};
@@ -65,8 +65,8 @@ pub fn check_no_pending_work(settings: &RuleSettings, view: &PeerView, id: u64, 
 }
 
 /// Checks that a `Ready` of peer `id` reports the soft state and hard state when they have changed, sets
-/// `must_sync` if an fsync is needed, and is not empty. A needless `must_sync` is only added to `findings`,
-/// as advice.
+/// `must_sync` if an fsync is needed, and has something new. It may repeat an unchanged state. A needless
+/// `must_sync` is only added to `findings`, as advice.
 pub fn check_soft_and_hard_state(
     settings: &RuleSettings,
     view: &mut PeerView,
@@ -84,7 +84,7 @@ pub fn check_soft_and_hard_state(
     let changed = hard != before;
     // At the start, the commit index may be that of the snapshot rather than the one on disk.
     let spoken = match ready.hard_state {
-        Some(said) => said == hard && (changed || handed.is_first_ready),
+        Some(said) => said == hard,
         None => !changed || (handed.is_first_ready && !vote_changed),
     };
     ensure(settings, spoken, id, || {
@@ -97,7 +97,7 @@ pub fn check_soft_and_hard_state(
     handed.hard_state = hard;
     let known = handed.soft_state.unwrap_or(START);
     let spoken = match ready.soft_state {
-        Some(said) => said == soft && (soft != known || handed.is_first_ready),
+        Some(said) => said == soft,
         None => soft == known,
     };
     ensure(settings, spoken, id, || {
@@ -122,11 +122,12 @@ pub fn check_soft_and_hard_state(
             format!("Peer {id} sets must_sync, although at most the commit index has changed")
         });
     }
-    let idle = ready.soft_state.is_none() && ready.hard_state.is_none() && ready.snapshot.is_none();
+    let reports_start = handed.is_first_ready && (ready.hard_state.is_some() || ready.soft_state.is_some());
+    let idle = !changed && soft == known && !reports_start && ready.snapshot.is_none();
     let idle = idle && ready.entries.is_empty() && ready.messages.is_empty();
     let idle = idle && ready.committed_entries.is_empty() && ready.read_states.is_empty();
     ensure(settings, !idle, id, || {
-        "has_ready() is true, but the Ready is empty, so the caller would loop forever".to_owned()
+        "has_ready() is true, but the Ready has nothing new, so the caller would loop forever".to_owned()
     })
 }
 

@@ -25,11 +25,16 @@ pub fn check_transfer(settings: &RuleSettings, case: &Transition<'_>) -> Verdict
     ensure(post.role == Role::Leader, "is in progress on a peer that is not the leader")?;
     ensure(target != case.id, "has the leader itself as its target")?;
     let voters = case.view.group.voters;
-    settings.ensure(voters.contains(target), &rules::TRANSFER, case.id, || {
-        case.describe_failure(&format!(
-            "The target {target} of the leader transfer is not among the voters {voters}"
-        ))
-    })?;
+    settings.ensure(
+        pre.transferee == target || voters.contains(target),
+        &rules::TRANSFER,
+        case.id,
+        || {
+            case.describe_failure(&format!(
+                "The target {target} of the leader transfer is not among the voters {voters}"
+            ))
+        },
+    )?;
     let proposed =
         matches!(case.input, Input::Propose(_) | Input::ProposeConfChange(_)) && pre.transferee == target;
     ensure(!proposed || case.is_rejected, "is in progress, but a proposal was accepted")?;
@@ -41,33 +46,29 @@ pub fn check_transfer(settings: &RuleSettings, case: &Transition<'_>) -> Verdict
     )
 }
 
-/// Checks that a leader's transfer target changes only for a valid reason: a transfer request, a timeout, or
-/// a target that was removed or is unreachable.
+/// Checks that a leader starts a requested transfer unless another one is in progress, and starts no other.
+///
+/// A transfer may fail, so the leader may abort it on a tick, a further request, a membership change or a
+/// report that the target is unreachable. It must outlast the proposals and responses of a busy group.
 fn check_transferee_change(settings: &RuleSettings, case: &Transition<'_>) -> Verdict {
     let (before, after) = (case.pre.transferee, case.post.transferee);
     let voters = case.view.group.voters;
     if let Some(requested) = requested_transferee(case) {
-        let expected = match requested {
-            requested if requested == case.id => NONE,
-            requested if voters.contains(requested) => requested,
-            _ => before,
-        };
-        return settings.ensure(after == expected, &rules::TRANSFER, case.id, || {
+        let started = if requested != case.id && voters.contains(requested) { requested } else { NONE };
+        let holds = after == started || (before != NONE && after == before);
+        return settings.ensure(holds, &rules::TRANSFER, case.id, || {
             case.describe_failure(&format!(
                 "The transfer target was {before} (0: none). After a request to transfer to {requested}, it is \
-                 {after} instead of {expected}; the voters are {voters}"
+                 {after} instead of {started}; the voters are {voters}"
             ))
         });
     }
-    let ends = after == NONE
-        && match case.input {
-            Input::Tick => 2 * case.view.timers.since_transfer_start >= settings.election_ticks,
-            Input::ApplyConfChange(..) => !voters.contains(before),
-            // A leader may abort a transfer to an unreachable peer.
-            Input::ReportUnreachable(peer) => peer == before,
-            _ => false,
-        };
-    settings.ensure(before == after || ends, &rules::TRANSFER, case.id, || {
+    let may_end = match case.input {
+        Input::Tick | Input::ApplyConfChange(..) => true,
+        Input::ReportUnreachable(peer) => peer == before,
+        _ => false,
+    };
+    settings.ensure(before == after || (after == NONE && may_end), &rules::TRANSFER, case.id, || {
         case.describe_failure(&format!(
             "The transfer target changed from {before} (0: none) to {after} without a reason"
         ))

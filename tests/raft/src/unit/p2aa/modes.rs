@@ -7,7 +7,7 @@ use proto::eraftpb::MessageType::{MsgHeartbeat, MsgRequestPreVote, MsgRequestVot
 use proto::eraftpb::{Message, MessageType};
 use raft::{PeerId, Role};
 
-use crate::unit::fixture::{ELECTION, HEARTBEAT, Mode, Setup};
+use crate::unit::fixture::{ELECTION, HEARTBEAT, Mode, Setup, TIMEOUT_MAX};
 use crate::unit::situations::{self, Condition};
 use crate::unit::{Check, Promise, ensure, msg};
 
@@ -43,7 +43,7 @@ fn check_unanswered_pre_votes(seed: u64) -> Check {
             rounds += 1;
         }
     }
-    let right = (timeouts / 2 - 1..=timeouts).contains(&rounds) && peer.term() == 0;
+    let right = (timeouts * ELECTION / TIMEOUT_MAX..=timeouts).contains(&rounds) && peer.term() == 0;
     ensure!(
         ROUNDS,
         right,
@@ -70,9 +70,9 @@ const YIELDS: Promise = Promise::new(
 /// a follower time out and request pre-votes, then delivers a heartbeat from its leader.
 pub fn pre_candidate_follows_the_leader() -> Check {
     let mut peer = Setup::bare(1, 3).mode(Mode::PreVote).hard(1, 3, 0).start()?;
-    peer.tick(2 * ELECTION)?;
+    peer.tick(TIMEOUT_MAX)?;
     let asked = peer.role() == Role::PreCandidate && peer.term() == 1;
-    ensure!(YIELDS, asked, "{} ticks passed without a message; state now: {}", 2 * ELECTION, peer.describe());
+    ensure!(YIELDS, asked, "{} ticks passed without a message; state now: {}", TIMEOUT_MAX, peer.describe());
     peer.receive(msg::heartbeat(3, 1, 1, 0))?;
     peer.receive(msg::message(MessageType::MsgRequestPreVoteResponse, 2, 1, 2))?;
     let status = peer.status();

@@ -168,11 +168,11 @@ pub fn heartbeat_context_comes_back() -> Check {
     Ok(())
 }
 
-/// > A leader should never receive a message from another leader of the same term. If it does, it remains the
-/// > leader and ignores the message.
+/// > A leader should never receive a message from another leader of the same term. By convention it ignores
+/// > such a message
 const ONE_LEADER: Promise = Promise::new(
     "§5.2, 2a-election.md#roles",
-    "there is one leader in a term: a leader never follows another one of its own term",
+    "by convention, a leader never follows another leader of its own term",
     "two leaders in one term mean that a peer has voted twice, and following the other leader hides that \
      bug",
 );

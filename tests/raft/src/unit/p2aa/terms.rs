@@ -2,11 +2,11 @@
 
 use proto::eraftpb::Message;
 use proto::eraftpb::MessageType::{
-    MsgRequestPreVote, MsgRequestPreVoteResponse, MsgRequestVote, MsgRequestVoteResponse,
+    MsgHeartbeat, MsgRequestPreVote, MsgRequestPreVoteResponse, MsgRequestVote, MsgRequestVoteResponse,
 };
-use raft::{NONE, Role};
+use raft::{Config, NONE, Role};
 
-use crate::unit::fixture::{Peer, Setup};
+use crate::unit::fixture::{Mode, Peer, Setup};
 use crate::unit::kinds::{self, Since};
 use crate::unit::{Check, Promise, ensure, msg, situations};
 
@@ -157,24 +157,29 @@ pub fn older_terms_change_nothing() -> Check {
     Ok(())
 }
 
-/// > If it is a request, send a rejection, so that the sender learns the current term and steps down.
+/// > With `pre_vote` or `check_quorum`, a stale heartbeat must get a response
 ///
 /// > These rules hold for every type of message, including those of later parts, and whether or not the
 /// > sender and the receiver are members.
 const LATE_LEADER: Promise = Promise::new(
     "§5.1, figure 2, 2a-election.md#terms",
-    "a leader of an older term gets a response with the current term (in the Raft paper: reply false if \
-     term < currentTerm)",
-    "a deposed leader that receives no other messages would never step down, and would keep its clients \
-     waiting",
+    "with pre-vote or check-quorum, a heartbeat of an older term gets a response with the current term",
+    "the others ignore this peer's campaigns, and it ignores their leader, so it would never rejoin the group",
+);
+/// > A response to a stale message carries the current term.
+const CURRENT_TERM: Promise = Promise::new(
+    "§5.1, figure 2, 2a-election.md#terms",
+    "a response to a message of an older term carries the current term",
+    "the old leader would take the response for one of its own term",
 );
 
-/// Returns the responses to `message` from a peer in term 3 with the given role.
-fn responses_in_term_3(role: Role, message: Message) -> Check<Vec<Message>> {
-    let mut peer = Setup::bare(1, 3).hard(2, NONE, 0).start()?;
-    match role {
-        Role::Leader => peer.win_election()?,
-        _ => peer.receive(msg::heartbeat(3, 1, 3, 0))?,
+/// Returns what peer 1 sends when it receives `message` in term 3, as the leader if `leads` is set.
+fn responses_in_term_3(setup: Setup, leads: bool, message: Message) -> Check<Vec<Message>> {
+    let mut peer = setup.hard(2, NONE, 0).start()?;
+    if leads {
+        peer.win_election()?;
+    } else {
+        peer.receive(msg::heartbeat(3, 1, 3, 0))?;
     }
     peer.take_messages();
     peer.receive(message)?;
@@ -187,18 +192,26 @@ fn carries_term_3(message: &Message, to: u64) -> bool {
     message.to == to && message.term == 3 && kinds::network_types().any(|kind| msg::is(message, kind))
 }
 
-/// Tests that a leader of an older term gets a response with the current term. The test delivers each
-/// leader-only message type from two deposed leaders: member 2, and peer 9, which has since been removed.
+/// Tests the responses to a leader of an older term, which may or may not be a member. They are optional in
+/// basic Raft, where a peer with a higher term soon campaigns and thereby deposes that leader.
 pub fn deposed_leader_learns_of_its_end() -> Check {
-    for role in [Role::Follower, Role::Leader] {
+    let (voter, learner) = (Setup::bare(1, 3), Setup::bare(1, 3).voters(&[2, 3]).learners(&[1]));
+    let mut cases = vec![("follower", voter.clone(), false), ("leader", voter.clone(), true)];
+    if Config::EXTENSIONS {
+        cases.push(("leader with check-quorum", voter.clone().mode(Mode::CheckQuorum), true));
+        cases.push(("follower with pre-vote", voter.mode(Mode::PreVote), false));
+        cases.push(("learner with pre-vote", learner.mode(Mode::PreVote), false));
+    }
+    for (role, setup, leads) in cases {
         let kinds = kinds::network_types().filter(|&kind| kinds::is_from_leader(kind));
         for (kind, from) in kinds.flat_map(|kind| [(kind, 2), (kind, 9)]) {
             let message = kinds::sample(kind, from, 1, 2);
             let heard = msg::describe(&message);
-            let sent = responses_in_term_3(role, message)?;
-            let told = sent.iter().any(|message| carries_term_3(message, from));
-            let all = msg::describe_all(&sent);
-            ensure!(LATE_LEADER, told, "a {role:?} of term 3 received {heard}; it sent {all}");
+            let sent = responses_in_term_3(setup.clone(), leads, message)?;
+            let seen = format!("a {role} in term 3 received {heard}; it sent {}", msg::describe_all(&sent));
+            ensure!(CURRENT_TERM, sent.iter().all(|message| carries_term_3(message, from)), "{seen}");
+            let is_due = kind == MsgHeartbeat && setup.config.check_quorum;
+            ensure!(LATE_LEADER, !is_due || !sent.is_empty(), "{seen}");
         }
     }
     Ok(())
@@ -218,7 +231,11 @@ const LATE_PRE_CANDIDATE: Promise = Promise::new(
 /// pre-vote request from a peer that has missed a term.
 pub fn late_pre_candidate_is_told() -> Check {
     for role in [Role::Follower, Role::Leader] {
-        let sent = responses_in_term_3(role, kinds::sample(MsgRequestPreVote, 2, 1, 2))?;
+        let sent = responses_in_term_3(
+            Setup::bare(1, 3),
+            role == Role::Leader,
+            kinds::sample(MsgRequestPreVote, 2, 1, 2),
+        )?;
         let grants = |message: &Message| {
             let vote = matches!(message.msg_type(), MsgRequestVoteResponse | MsgRequestPreVoteResponse);
             vote && !message.reject

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use proto::eraftpb::MessageType::MsgHeartbeat;
 use raft::Role;
 
-use crate::unit::fixture::{ELECTION, HEARTBEAT, Peer, Setup};
+use crate::unit::fixture::{ELECTION, HEARTBEAT, Peer, Setup, TIMEOUT_MAX};
 use crate::unit::{Check, Promise, ensure, msg, situations};
 
 /// Number of seeds per test. Each draws different timeouts, so that no test passes by luck.
@@ -16,13 +16,17 @@ fn follower(seed: u64) -> Check<Peer> {
     Setup::bare(1, 3).hard(2, 0, 0).seed(seed).start()
 }
 
-/// > The timeout is drawn at random from `election_ticks..2 * election_ticks`, which is 10 to 19 ticks by
-/// > default.
+/// > The timeout is random, and must be at least `election_ticks`.
+const NOT_EARLY: Promise = Promise::new(
+    "§5.2, 2a-election.md#timers",
+    "a peer that receives no messages waits for at least election_ticks ticks before it campaigns",
+    "a shorter timeout deposes a live leader, or elects a second one during its lease",
+);
+/// > By convention it is at most `2 * election_ticks`
 const RANGE: Promise = Promise::new(
     "§5.2, 2a-election.md#timers",
-    "a peer that receives no messages campaigns after at least election_ticks and at most 2 * \
-     election_ticks ticks",
-    "a shorter timeout deposes a live leader; a longer one leaves the group without a leader for too long",
+    "by convention, an election timeout is at most 2 * election_ticks ticks",
+    "an administrator could not tell from election_ticks how long a failover takes",
 );
 
 /// Tests that a peer that receives no messages campaigns after one to two election timeouts. The test
@@ -34,19 +38,15 @@ pub fn timeout_is_in_range() -> Check {
             let ticks = peer.tick_until_campaign()?;
             let name =
                 format!("campaign {campaign} with seed {seed} began after {ticks} ticks without a message");
-            ensure!(
-                RANGE,
-                (ELECTION..=2 * ELECTION).contains(&ticks),
-                "{name}; election_ticks is {ELECTION}"
-            );
+            ensure!(NOT_EARLY, ticks >= ELECTION, "{name}; election_ticks is {ELECTION}");
+            ensure!(RANGE, ticks <= 2 * ELECTION, "{name}; election_ticks is {ELECTION}");
         }
     }
     Ok(())
 }
 
-/// > The timeout is drawn at random from `election_ticks..2 * election_ticks`, which is 10 to 19 ticks by
-/// > default. It is drawn again for each term, and differently by each peer, even if all peers have the same
-/// > seed.
+/// > The timeout is random, and must be at least `election_ticks`. It is drawn again for each term, and
+/// > differently by each peer, even if all peers have the same seed.
 ///
 /// > The seed for the random election timeouts.
 const RANDOM: Promise = Promise::new(
@@ -217,7 +217,7 @@ pub fn refused_vote_does_not_restart_the_wait() -> Check {
     for seed in 0..SEEDS {
         let mut peer = Setup::bare(1, 3).hard(2, 3, 0).seed(seed).start()?;
         let mut ticks = 0;
-        while peer.term() == 2 && ticks <= 2 * ELECTION {
+        while peer.term() == 2 && ticks <= TIMEOUT_MAX {
             peer.receive(msg::vote(2, 1, 2, msg::at(0, 0)))?;
             peer.tick(1)?;
             ticks += 1;
@@ -249,7 +249,7 @@ pub fn old_messages_do_not_restart_the_wait() -> Check {
         for message in [msg::heartbeat(2, 1, 1, 0), msg::vote(2, 1, 1, msg::at(0, 0)), msg::grant(2, 1, 1)] {
             let mut peer = follower(seed)?;
             let mut ticks = 0;
-            while peer.term() == 2 && ticks <= 2 * ELECTION {
+            while peer.term() == 2 && ticks <= TIMEOUT_MAX {
                 peer.receive(message.clone())?;
                 peer.tick(1)?;
                 ticks += 1;

@@ -5,7 +5,7 @@ use raft::Role;
 use crate::unit::fixture::{ELECTION, Setup};
 use crate::unit::msg::{describe_log, ids};
 use crate::unit::net::Net;
-use crate::unit::{Check, Promise, ensure, msg};
+use crate::unit::{Check, Promise, ensure, msg, story};
 
 /// Checks that all peers hold the same log and have committed all of it. A failure is reported as a violation
 /// of the requirement `promise`. `when` describes the test's situation, and begins the failure message.
@@ -21,7 +21,7 @@ fn ensure_equal_logs(promise: Promise, net: &Net, when: &str) -> Check {
             peer.id(),
             msg::compare_entries(&first, &peer.disk_entries())
         );
-        let whole = peer.commit() == first.len() as u64;
+        let whole = peer.commit() == first.last().map_or(0, |entry| entry.index);
         ensure!(
             promise,
             whole,
@@ -41,8 +41,10 @@ fn ensure_equal_logs(promise: Promise, net: &Net, when: &str) -> Check {
 ///
 /// > Every peer returns each committed entry once, in log order, and at most `max_ready_bytes` at a time,
 /// > even if the state machine has not finished the earlier ones.
+///
+/// > A log need not start at index 1
 const REPLICATES: Promise = Promise::new(
-    "§5.3, 2a-replication.md#append, 2a-replication.md#commit",
+    "§5.3, 2a-replication.md#log, 2a-replication.md#append, 2a-replication.md#commit",
     "every proposal that the leader accepts reaches every peer's log and state machine, in the same order",
     "replicas would differ",
 );
@@ -50,8 +52,10 @@ const REPLICATES: Promise = Promise::new(
 /// Tests that all peers apply the same entries across a change of leader. The test makes proposals under two
 /// successive leaders.
 pub fn proposals_reach_everybody() -> Check {
-    for n in [2, 3, 5] {
-        let mut net = Net::bare(n)?;
+    // The log of a store's peer starts after index 5.
+    for (n, base) in [2, 3, 5].into_iter().flat_map(|n| [(n, msg::at(0, 0)), (n, msg::at(5, 5))]) {
+        story::forget();
+        let mut net = Net::start((1..=n).map(|id| Setup::bare(id, n).compacted(base)))?;
         net.elect(1)?;
         for data in ["a", "b", "c"] {
             net.propose(1, data)?;

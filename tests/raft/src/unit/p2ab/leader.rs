@@ -2,7 +2,7 @@
 
 use proto::eraftpb::MessageType::{MsgAppend, MsgPropose};
 use proto::eraftpb::{Entry, EntryType, Message};
-use raft::Term;
+use raft::{Error, Term};
 
 use crate::unit::fixture::Setup;
 use crate::unit::model_follower::ModelFollower;
@@ -175,15 +175,21 @@ pub fn proposals_in_one_message_follow_each_other() -> Check {
     Ok(())
 }
 
-/// > Any other peer rejects proposals with `ProposalDropped`, and appends nothing.
+/// > Any other peer must not append a proposal.
 const LEADERS_ONLY: Promise = Promise::new(
     "§5.3, 2a-replication.md#append",
-    "only a leader accepts proposals; other peers return an error and append nothing",
-    "the entry would be in one log only, while the client believes that it is being replicated",
+    "only a leader appends proposals",
+    "two logs could have different entries with the same index and term",
+);
+/// > It may forward the proposal to its leader. Otherwise, by convention, it returns `ProposalDropped`
+const DROPPED: Promise = Promise::new(
+    "2a-replication.md#append",
+    "by convention, a peer that neither appends nor forwards a proposal returns ProposalDropped",
+    "the caller would wait for a timeout before it tries another peer",
 );
 
-/// Tests that a peer that is not the leader rejects proposals. The test proposes to a follower, a candidate
-/// and a deposed leader.
+/// Tests that a peer that is not the leader rejects or forwards proposals. The test proposes to a follower, a
+/// candidate and a deposed leader.
 pub fn only_a_leader_takes_proposals() -> Check {
     for role in ["follower", "follower without a leader", "candidate", "deposed leader"] {
         let mut peer = Setup::bare(1, 3).log(&[1]).start()?;
@@ -198,17 +204,18 @@ pub fn only_a_leader_takes_proposals() -> Check {
         }
         let before = peer.log();
         peer.propose("a")?;
-        ensure!(
-            LEADERS_ONLY,
-            peer.answer.is_err(),
-            "a {role} accepted a proposal; state now: {}",
-            peer.describe()
-        );
         let (was, is) = (msg::describe_log(&before), msg::describe_log(&peer.log()));
         ensure!(
             LEADERS_ONLY,
             peer.log() == before,
             "a {role} was asked to propose, and its log changed from {was} to {is}"
+        );
+        let forwards = !peer.take_messages_of_type(MsgPropose).is_empty();
+        ensure!(
+            DROPPED,
+            forwards || matches!(peer.answer, Err(Error::ProposalDropped)),
+            "a {role} was asked to propose, and returned {:?}",
+            peer.answer
         );
     }
     situations::check_campaigns_and_proposals()

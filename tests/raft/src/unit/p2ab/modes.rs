@@ -120,15 +120,19 @@ pub fn read_is_confirmed_by_heartbeats() -> Check {
     Ok(())
 }
 
-/// > With the option `lazy_commit`, the leader sends no extra message just to announce a commit index.
-///
 /// > Followers learn the commit index from the leader's appends and heartbeats, without waiting for another
 /// > proposal.
 const LAZY: Promise = Promise::new(
     "2a-replication.md#commit",
-    "with `lazy_commit`, the commit index is sent with the next append or heartbeat, not in a separate \
-     message",
-    "a busy store would send twice as many messages as it needs",
+    "with `lazy_commit`, the leader commits as usual, and the next append or heartbeat carries the commit index",
+    "followers would apply the last write only when a client writes again",
+);
+/// > By convention, a leader with the option `lazy_commit` sends no extra message just to announce a commit
+/// > index
+const NO_EXTRA_MESSAGE: Promise = Promise::new(
+    "2a-replication.md#commit",
+    "by convention, a leader with `lazy_commit` sends no message only to announce a commit index",
+    "a store could not save these messages, which are up to half of all that it sends",
 );
 
 /// Tests that with `Config::lazy_commit`, a leader announces a new commit index only in its next append or
@@ -151,7 +155,7 @@ pub fn lazy_commit_needs_no_messages() -> Check {
     let sent = peer.take_messages();
     let news = sent.iter().any(|message| msg::is(message, MsgAppend) && message.entries.is_empty());
     ensure!(
-        LAZY,
+        NO_EXTRA_MESSAGE,
         !news,
         "entry 3 was committed, and nothing else happened, but the leader sent {}",
         msg::describe_all(&sent)

@@ -132,9 +132,14 @@ pub fn committed_entry_alone_is_news() -> Check {
 /// > The term, vote and commit index, if any of them changed since the last `Ready`.
 const ON_CHANGE: Promise = Promise::new(
     "raft::ready::Ready",
-    "a Ready contains hard_state if, and only if, term, vote or commit index changed since the last Ready \
-     that had one",
-    "if it is missing, a crash loses votes and terms; if it is always present, each message costs an fsync",
+    "a Ready contains hard_state if the term, the vote or the commit index has changed since the last Ready",
+    "a crash would lose votes and terms",
+);
+/// > By convention it omits a state that has not changed
+const UNCHANGED: Promise = Promise::new(
+    "2a-rawnode.md#ready",
+    "by convention, a Ready omits a hard state or a soft state that has not changed",
+    "a caller that does not compare the states would write to disk for every heartbeat",
 );
 
 /// Tests that a `Ready` contains the hard state if and only if it has changed. The test checks `hard_state`
@@ -154,7 +159,7 @@ pub fn hard_state_comes_on_change_only() -> Check {
     peer.answer = peer.call().step(msg::grant(2, 1, 1));
     let ready = expect_ready(ON_CHANGE, &mut peer, "the peer was elected")?;
     ensure!(
-        ON_CHANGE,
+        UNCHANGED,
         ready.hard_state.is_none(),
         "the peer was elected, which changes neither term nor vote; the Ready's hard state is {:?}",
         ready.hard_state
@@ -164,7 +169,7 @@ pub fn hard_state_comes_on_change_only() -> Check {
     peer.answer = peer.call().propose("a");
     let ready = expect_ready(ON_CHANGE, &mut peer, "an entry was proposed")?;
     ensure!(
-        ON_CHANGE,
+        UNCHANGED,
         ready.hard_state.is_none(),
         "a command was proposed, which changes neither term, vote nor commit index; the Ready's hard state \
          is {:?}",
@@ -183,7 +188,7 @@ pub fn hard_state_comes_on_change_only() -> Check {
     persist_and_advance(&mut peer, ready);
     let left = pending_ready(&mut peer).hard_state;
     ensure!(
-        ON_CHANGE,
+        UNCHANGED,
         left.is_none(),
         "nothing has changed since the last Ready, but the next one has the hard state {left:?}"
     );
@@ -193,8 +198,7 @@ pub fn hard_state_comes_on_change_only() -> Check {
 /// > Leader and role, if either changed since the last `Ready`.
 const SOFT: Promise = Promise::new(
     "raft::ready::Ready",
-    "a Ready contains soft_state if, and only if, the role or the known leader changed since the last Ready \
-     that had one",
+    "a Ready contains soft_state if the role or the known leader has changed since the last Ready",
     "the store would not notice when its peer gains or loses leadership",
 );
 
@@ -222,8 +226,10 @@ pub fn soft_state_comes_on_change_only() -> Check {
     tell(&mut peer);
     let state = |leader_id, role| SoftState { leader_id, role };
     let expected = [state(NONE, Role::Candidate), state(1, Role::Leader), state(3, Role::Follower)];
+    let mut changes = told.clone();
+    changes.dedup();
     ensure!(
-        SOFT,
+        if changes == expected { UNCHANGED } else { SOFT },
         told == expected,
         "the peer became candidate, became leader, proposed, followed 3 and received a heartbeat from 3; \
          the soft states were {told:?}"

@@ -1,6 +1,6 @@
 //! Tests of the entries in a `Ready`: those to persist, and the committed ones to apply.
 
-use proto::eraftpb::{Message, MessageType::MsgPropose};
+use proto::eraftpb::Message;
 use raft::{Index, Role};
 
 use super::{expect_ready, pending_ready, persist_and_advance};
@@ -269,10 +269,12 @@ pub fn committed_entries_respect_the_limit() -> Check {
 }
 
 /// > It rejects local message types with an error, and changes nothing.
+///
+/// > Only a forwarded `MsgPropose` may be accepted.
 const NOT_FROM_OUTSIDE: Promise = Promise::new(
     "2a-rawnode.md#step",
-    "step() rejects local message types with an error, and changes no state",
-    "any peer could force elections, or propose at a follower",
+    "step() rejects local message types other than MsgPropose with an error, and changes no state",
+    "any peer could force elections",
 );
 
 /// > A message from an older term is not an error.
@@ -295,7 +297,7 @@ const IMPOSSIBLE: Promise = Promise::new(
 /// Tests that `step()` rejects local message types that arrive from the network. The test passes `step` local
 /// message types, with and without a term, and messages that no correct peer can send.
 pub fn local_messages_are_refused() -> Check {
-    for (kind, term) in kinds::local().flat_map(|kind| [(kind, 0), (kind, 1)]) {
+    for (kind, term) in kinds::never_sent().flat_map(|kind| [(kind, 0), (kind, 1)]) {
         for leads in [false, true] {
             let mut peer = Setup::raw(1, 3).hard(1, 0, 0).start()?;
             if leads {
@@ -303,9 +305,7 @@ pub fn local_messages_are_refused() -> Check {
                 peer.take_messages();
             }
             let before = (peer.status(), peer.log());
-            let entries = if kind == MsgPropose { msg::entries(1, &[1]) } else { Vec::new() };
-            let refused =
-                peer.call().step(Message { from: 2, term, entries, ..msg::local(kind, 1) }).is_err();
+            let refused = peer.call().step(Message { from: 2, term, ..msg::local(kind, 1) }).is_err();
             peer.handle_readys()?;
             let (name, sent) = (kind.as_str_name(), peer.take_messages());
             ensure!(
@@ -342,34 +342,34 @@ pub fn local_messages_are_refused() -> Check {
     situations::check_local_messages()
 }
 
-/// > `propose` returns an error if nothing was appended.
-///
-/// > Any other peer rejects proposals with `ProposalDropped`, and appends nothing.
+/// > `propose` returns the result of Raft's own handler.
 const REFUSAL: Promise = Promise::new(
-    "2a-rawnode.md#step, 2a-replication.md#append",
-    "propose() returns an error if nothing was appended, as on followers and candidates",
+    "2a-rawnode.md#step",
+    "propose() appends an entry on the leader, and returns the error if Raft rejects the proposal",
     "the client would wait for an entry that is in no log",
 );
 
-/// Tests that a rejected proposal returns an error. The test proposes to a follower and a candidate, which
-/// must reject, and to a leader, which must accept.
+/// Tests that `RawNode::propose` has the same result as a proposal to `Raft` itself, in each role.
 pub fn refused_proposal_is_an_error() -> Check {
-    let mut peer = Setup::raw(1, 3).hard(1, 0, 0).start()?;
-    for (name, accepts) in [("follower", false), ("candidate", false), ("leader", true)] {
-        match name {
+    let propose = |setup: Setup, role| -> Check<(bool, bool)> {
+        let mut peer = setup.hard(1, 0, 0).start()?;
+        match role {
             "candidate" => peer.campaign()?,
             "leader" => peer.win_election()?,
             _ => peer.receive(msg::heartbeat(2, 1, 1, 0))?,
         }
         let before = peer.status().last.index;
         peer.propose("a")?;
-        let (accepted, appended) = (peer.answer.is_ok(), peer.status().last.index > before);
-        let answer = &peer.answer;
+        Ok((peer.answer.is_ok(), peer.status().last.index > before))
+    };
+    for role in ["follower", "candidate", "leader"] {
+        let (is_ok, _) = propose(Setup::bare(1, 3), role)?;
+        let (expected, found) = ((is_ok, role == "leader"), propose(Setup::raw(1, 3), role)?);
         ensure!(
             REFUSAL,
-            (accepted, appended) == (accepts, accepts),
-            "a {name} was asked to propose, and propose() returned {answer:?}; whether an entry was \
-             appended: {appended}"
+            found == expected,
+            "a {role} was asked to propose; (whether propose() returned Ok, whether an entry was appended) is \
+             {found:?} instead of {expected:?}"
         );
     }
     Ok(())

@@ -59,7 +59,8 @@ pub fn restart_resumes_after_applied() -> Check {
             let ready = core.ready();
             given.extend(ready.committed_entries.iter().map(|entry| entry.index));
             let (entries, hard_state) = (describe_entries(&ready.entries), ready.hard_state);
-            let no_writes = ready.entries.is_empty() && hard_state.is_none() && ready.snapshot.is_none();
+            let is_unchanged = hard_state.is_none_or(|state| state == core.storage().durable().hard_state);
+            let no_writes = ready.entries.is_empty() && is_unchanged && ready.snapshot.is_none();
             ensure!(
                 RESUMES,
                 no_writes,

@@ -13,12 +13,12 @@ use crate::unit::{Check, Promise, ensure, msg};
 /// transfer. The pair holds the event's description and the function that triggers it.
 type Event = (&'static str, fn(&mut Peer) -> Check);
 
-/// Returns peer 1 as the leader of voters 1 to 4 and learner 5, transferring leadership to peer 3. The
+/// Returns peer 1 as the leader of voters 1 to 4, transferring leadership to peer 3. The
 /// leader's last entry has not reached peer 3, and no follower has acknowledged it. That entry is the
 /// membership change `change` if one is given, and otherwise a command.
 fn leader_in_transfer(promise: Promise, change: Option<&ConfChange>) -> Check<Peer> {
-    let mut peer = Setup::raw(1, 4).learners(&[5]).leader()?;
-    for follower in 2..=5 {
+    let mut peer = Setup::raw(1, 4).leader()?;
+    for follower in 2..=4 {
         peer.receive(msg::append_ok(follower, 1, 1, 1))?;
     }
     match change {
@@ -49,52 +49,42 @@ fn commit_and_apply(peer: &mut Peer) -> Check {
     peer.receive(msg::append_ok(4, 1, 1, 2))
 }
 
-/// > It ends with any of the following events, and with no others:
+/// > The leader sees a higher term.
 ///
-/// > The new transfer replaces the old one.
-///
-/// > A new request names the leader itself.
+/// > A full election timeout has passed since the request.
 ///
 /// > It stops accepting proposals, so that its log no longer grows.
 const ENDS: Promise = Promise::new(
     "thesis §3.10, 3a-membership.md#transfer",
-    "a leader transfer ends on a higher term, on its timeout, on the target's removal, on a request for \
-     another target, and on a request to transfer to the leader itself",
-    "the leader would reject writes because of a transfer that is no longer wanted",
+    "a leader transfer ends on a higher term and on its timeout, whatever has happened since it started",
+    "the leader would reject writes forever",
 );
 
-/// Tests that a leader transfer ends on each of five events: a higher term, its timeout, the target's
-/// removal, a request for another target, and a request to transfer to the leader itself.
+/// Tests that a leader transfer ends on a higher term and on its timeout. That must also hold after a further
+/// request or the target's removal, which may or may not have ended or replaced the transfer.
 pub fn hand_over_ends_with_each_of_its_events() -> Check {
-    let events: [(Event, PeerId); 6] = [
-        (("the application requests a transfer to leader 1 itself", |peer| request_transfer(peer, 1)), NONE),
-        (
-            ("a follower forwards a request to transfer to leader 1", |peer| {
-                peer.receive(msg::transfer(1, 1, 1))
-            }),
-            NONE,
-        ),
-        (("the application requests a transfer to follower 2", |peer| request_transfer(peer, 2)), 2),
-        (
-            ("a follower forwards a request to transfer to follower 2", |peer| {
-                peer.receive(msg::transfer(2, 1, 1))
-            }),
-            2,
-        ),
-        (("two election timeouts pass", |peer| peer.tick(2 * ELECTION)), NONE),
-        (
-            ("follower 2 becomes leader of the next term", |peer| peer.receive(msg::heartbeat(2, 1, 2, 1))),
-            NONE,
-        ),
+    let meanwhile: [Event; 5] = [
+        ("nothing else happens", |_| Ok(())),
+        ("the application requests a transfer to leader 1 itself", |peer| request_transfer(peer, 1)),
+        ("a follower forwards a request to transfer to leader 1", |peer| {
+            peer.receive(msg::transfer(1, 1, 1))
+        }),
+        ("the application requests a transfer to follower 2", |peer| request_transfer(peer, 2)),
+        ("follower 3 is removed", commit_and_apply),
     ];
-    for ((what, happens), expected) in events {
-        let mut peer = leader_in_transfer(ENDS, None)?;
-        happens(&mut peer)?;
-        ensure_transferee(ENDS, &mut peer, what, expected)?;
+    let ends: [Event; 2] = [
+        ("two election timeouts pass", |peer| peer.tick(2 * ELECTION)),
+        ("follower 2 becomes leader of the next term", |peer| peer.receive(msg::heartbeat(2, 1, 2, 1))),
+    ];
+    for (first, happens) in meanwhile {
+        for (then, ends_it) in ends {
+            let mut peer = leader_in_transfer(ENDS, Some(&msg::remove(3)))?;
+            happens(&mut peer)?;
+            ends_it(&mut peer)?;
+            ensure_transferee(ENDS, &mut peer, &format!("{first}, and {then}"), NONE)?;
+        }
     }
-    let mut peer = leader_in_transfer(ENDS, Some(&msg::remove(3)))?;
-    commit_and_apply(&mut peer)?;
-    ensure_transferee(ENDS, &mut peer, "follower 3 is removed", NONE)
+    Ok(())
 }
 
 fn ensure_transferee(promise: Promise, peer: &mut Peer, what: &str, expected: PeerId) -> Check {
@@ -107,38 +97,26 @@ fn ensure_transferee(promise: Promise, peer: &mut Peer, what: &str, expected: Pe
         status.transferee
     );
     peer.propose("b")?;
-    let accepts = expected == NONE && status.role == raft::Role::Leader;
     ensure!(
         promise,
-        peer.answer.is_ok() == accepts,
+        status.role != raft::Role::Leader || peer.answer.is_ok() == (expected == NONE),
         "{name}; the transfer target should be {expected} (0: none); a proposal returned {:?}",
         peer.answer
     );
     Ok(())
 }
 
-/// > It ends with any of the following events, and with no others:
-///
-/// > A repeated request for the same transferee is ignored, and does not extend the timeout.
-///
-/// > A request that names a learner, a non-member or the leader itself starts no transfer.
+/// > Proposals, responses and repeated requests must not end it
 const GOES_ON: Promise = Promise::new(
     "thesis §3.10, 3a-membership.md#transfer",
-    "a leader transfer is not ended by other responses, changes to other members, rejected proposals or \
-     invalid transfer requests",
+    "a leader transfer is not ended by responses, rejected proposals or a repeated request",
     "transfers would fail in a busy group, and the scheduler could not move leaders",
 );
 
-/// Tests that a leader transfer is not ended by unrelated events: other responses, changes to other members,
-/// rejected proposals or invalid transfer requests.
+/// Tests that a leader transfer outlasts the everyday events of a busy group.
 pub fn nothing_else_ends_a_hand_over() -> Check {
-    let events: [Event; 11] = [
+    let events: [Event; 8] = [
         ("the application repeats the transfer request", |peer| request_transfer(peer, 3)),
-        ("the application requests a transfer to the learner 5", |peer| request_transfer(peer, 5)),
-        ("the application requests a transfer to the non-member 9", |peer| request_transfer(peer, 9)),
-        ("a follower forwards a request to transfer to the learner 5", |peer| {
-            peer.receive(msg::transfer(5, 1, 1))
-        }),
         ("the other followers acknowledge the entry", commit_and_apply),
         ("follower 3 acknowledges an earlier append", |peer| peer.receive(msg::append_ok(3, 1, 1, 1))),
         ("follower 3 rejects an append", |peer| peer.receive(msg::append_reject(3, 1, 1, 1, at(0, 0)))),
@@ -151,14 +129,6 @@ pub fn nothing_else_ends_a_hand_over() -> Check {
         let mut peer = leader_in_transfer(GOES_ON, None)?;
         happens(&mut peer)?;
         ensure_transferee(GOES_ON, &mut peer, what, 3)?;
-    }
-    let changes =
-        [msg::remove(4), msg::remove(5), msg::remove(9), msg::add(6), msg::add(5), msg::add_learner(6)];
-    for change in changes {
-        let mut peer = leader_in_transfer(GOES_ON, Some(&change))?;
-        commit_and_apply(&mut peer)?;
-        let what = format!("the membership change {:?} {} is applied", change.change_type(), change.node_id);
-        ensure_transferee(GOES_ON, &mut peer, &what, 3)?;
     }
     Ok(())
 }

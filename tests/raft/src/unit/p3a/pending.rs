@@ -212,12 +212,10 @@ pub fn change_among_other_entries_is_pending() -> Check {
 }
 
 /// > Only the leader accepts a membership change.
-///
-/// > Any other peer rejects proposals with `ProposalDropped`, and appends nothing.
 const REFUSED: Promise = Promise::new(
-    "3a-membership.md#conf-change, 2a-replication.md#append",
-    "only a leader accepts membership changes; other peers return an error and append nothing",
-    "the change would be in one peer's log only",
+    "3a-membership.md#conf-change",
+    "only a leader appends a proposed membership change",
+    "two logs could have different entries with the same index and term",
 );
 
 /// Tests that only a leader accepts membership changes. The test proposes a membership change to a follower
@@ -231,10 +229,10 @@ pub fn only_a_leader_takes_changes() -> Check {
             peer.receive(msg::heartbeat(2, 1, 1, 0))?;
         }
         peer.propose_conf_change(&msg::add(4))?;
-        let (refused, last) = (peer.answer.is_err(), peer.status().last.index);
+        let last = peer.status().last.index;
         ensure!(
             REFUSED,
-            refused && last == 1,
+            last == 1,
             "proposing AddNode 4 returned {:?}; the last index is {last}; state now: {}",
             peer.answer,
             peer.describe()

@@ -144,11 +144,11 @@ pub fn no_proposals_during_a_transfer() -> Check {
     Ok(())
 }
 
-/// > The new transfer replaces the old one.
+/// > A request for another voter replaces the transfer
 const REPLACED: Promise = Promise::new(
     "3a-membership.md#transfer",
-    "a second transfer request with another target replaces the first",
-    "a scheduler that made a mistake could not correct it",
+    "by convention, a second transfer request with another target replaces the first",
+    "the scheduler would have to wait for an election timeout before it can correct its choice",
 );
 
 /// Tests that a transfer request with another target replaces the transfer in progress. The test requests a
@@ -218,20 +218,18 @@ pub fn transfer_to_self_or_stranger_does_nothing() -> Check {
     Ok(())
 }
 
-/// > A follower forwards the request to its leader, without changing `from`, or drops it if it knows no
-/// > leader.
+/// > A follower forwards the request to its leader, without changing `from`
 ///
 /// > Every message from a peer carries the sender's term, and comparing it with the receiver's term shows
 /// > which of the two is out of date.
 const FORWARDED: Promise = Promise::new(
     "3a-membership.md#transfer, 2a-election.md#terms",
-    "a follower forwards a transfer request to its leader, with the target's id in the message's `from` \
-     field",
-    "the request would be lost, or the wrong peer become leader",
+    "by convention, a follower forwards a transfer request to its leader, with the target's id in the \
+     message's `from` field",
+    "the application would have to find the leader before it can request a transfer",
 );
 
-/// > A follower forwards the request to its leader, without changing `from`, or drops it if it knows no
-/// > leader.
+/// > It drops the request if it knows no leader.
 const NO_LEADER: Promise = Promise::new(
     "3a-membership.md#transfer",
     "a follower that knows no leader drops a transfer request",

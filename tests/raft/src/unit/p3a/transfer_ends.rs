@@ -58,13 +58,11 @@ pub fn transfer_is_given_up_after_a_while() -> Check {
     Ok(())
 }
 
-/// > It ends with any of the following events, and with no others:
-///
-/// > A full election timeout has passed since the request.
+/// > Each transfer gets a full election timeout from its request
 const FULL_TIME: Promise = Promise::new(
     "thesis §3.10, 3a-membership.md#transfer",
-    "a transfer gets a full election timeout from its start, regardless of the leader's timer at that \
-     moment",
+    "by convention, a transfer gets a full election timeout from its start, regardless of the leader's timer \
+     at that moment",
     "a transfer that starts at the wrong moment would be aborted before the target could respond",
 );
 
@@ -99,6 +97,10 @@ fn replacing_transfer_has_its_full_time() -> Check {
     for (target, ticks) in [(2, first_ticks), (3, second_ticks)] {
         peer.call().transfer_leader(target);
         peer.handle_readys()?;
+        if peer.status().transferee != target {
+            // `second_target_replaces_the_first` checks that convention.
+            return Ok(());
+        }
         peer.tick(ticks)?;
     }
     let transferee = peer.status().transferee;
@@ -145,11 +147,11 @@ pub fn repeated_request_prolongs_nothing() -> Check {
     Ok(())
 }
 
-/// > If the removed peer is the transferee, the transfer ends.
+/// > The removal of the transferee aborts the transfer
 const TARGET_GONE: Promise = Promise::new(
-    "thesis §3.10, §4.2, 3a-membership.md#conf-change",
-    "a transfer is aborted if its target is removed from the group",
-    "the leader would reject writes for the sake of a peer that does not exist any more",
+    "thesis §3.10, §4.2, 3a-membership.md#transfer",
+    "by convention, a transfer is aborted if its target is removed from the group",
+    "the leader would reject writes for up to an election timeout, for a transfer that cannot succeed",
 );
 
 /// Tests that a leader aborts a transfer when the target is removed from the group. The test starts a
@@ -191,6 +193,7 @@ fn removal_of_the_target_commits() -> Check {
     peer.call().transfer_leader(2);
     peer.handle_readys()?;
     peer.receive(msg::append_ok(2, 1, 1, 2))?;
+    peer.tick(1)?;
     let commit = peer.commit();
     ensure!(
         SMALLER,
@@ -296,14 +299,14 @@ fn check_transfer_in_mode(mode: Mode) -> Check {
     net.isolate(3);
     net.propose(2, "c")?;
     net.heal();
-    net.peer(1).call().transfer_leader(3);
-    net.peer(1).handle_readys()?;
+    net.peer(2).call().transfer_leader(3);
+    net.peer(2).handle_readys()?;
     net.settle()?;
     net.run_heartbeats(2, 2)?;
     ensure!(
         promise,
         net.leaders() == [3],
-        "member 2 was the leader, and member 1 was asked for a transfer to member 3, which had missed an \
+        "member 2 was the leader, and was asked for a transfer to member 3, which had missed an \
          entry; state now: {}",
         net.describe()
     );

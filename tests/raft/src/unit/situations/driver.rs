@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use proto::eraftpb::MessageType::{MsgAppendResponse, MsgRequestVote, MsgRequestVoteResponse};
-use proto::eraftpb::{Entry, Message, MessageType};
+use proto::eraftpb::{Entry, Message};
 use raft::{Config, Index, NONE, PeerId, Ready, Role, Status, Term};
 use verdict::Layers;
 
@@ -351,11 +351,18 @@ impl Driver {
             let ready = self.core().clone().ready();
             ensure!(
                 HAS_READY,
-                is_empty(&ready),
+                self.has_nothing_new(&ready),
                 "has_ready() of peer {ID} is false, but ready() returns {ready:?}"
             );
         }
         Ok(())
+    }
+
+    /// Returns whether `ready` is empty, except for a soft state and for the hard state that is on disk
+    /// already. The checker verifies that every change of the soft state is reported.
+    fn has_nothing_new(&self, ready: &Ready) -> bool {
+        let hard_state = ready.hard_state.filter(|state| *state != self.host.disk().view().hard_state);
+        is_empty(&Ready { hard_state, soft_state: None, ..ready.clone() })
     }
 
     /// Stops the state machine, so that the applied index lags from now on.
@@ -383,7 +390,11 @@ impl Driver {
         self.check_vote(before.term, before.vote)?;
         if self.api == CoreApi::Raw && self.core().has_ready() {
             let rest = Ready { committed_entries: Vec::new(), ..self.core().clone().ready() };
-            ensure!(STARTS_QUIETLY, is_empty(&rest), "the first Ready of peer {ID} also contains {rest:?}");
+            ensure!(
+                STARTS_QUIETLY,
+                self.has_nothing_new(&rest),
+                "the first Ready of peer {ID} also contains {rest:?}"
+            );
         }
         self.handle_readys()
     }
@@ -391,11 +402,9 @@ impl Driver {
     /// Checks that `RawNode::step` rejects each local message type, with and without a term.
     pub fn rejects_local_types(&self) -> Check {
         let before = self.status();
-        let carried =
-            |kind| if kind == MessageType::MsgPropose { vec![Entry::default()] } else { Vec::new() };
-        for kind in kinds::local() {
+        for kind in kinds::never_sent() {
             for (from, term) in [(ID, 0), (2, 0), (2, before.term), (2, before.term + 1)] {
-                let message = Message { entries: carried(kind), ..msg::message(kind, from, ID, term) };
+                let message = msg::message(kind, from, ID, term);
                 let mut core = self.core().clone();
                 let result = core.step(message.clone());
                 let is_rejected = result.is_err() && core.status() == before && !core.has_ready();

@@ -7,6 +7,7 @@ use proto::eraftpb::{ConfState, Message};
 use raft::{Config, NONE, PeerId, Role, Status, Term};
 
 use super::driver::{Driver, ID};
+use crate::check::timeout_ticks_max;
 use crate::core::{CoreApi, Input};
 use crate::disk::Disk;
 use crate::unit::fixture::Setup;
@@ -21,15 +22,6 @@ const HIGHER: Promise = Promise::new(
     "a message with a higher term makes its receiver a follower in that term, of the sender if that is a \
      leader",
     "an outdated leader or candidate would carry on, or clients would be sent to the wrong peer",
-);
-/// > If it is a request, send a rejection, so that the sender learns the current term and steps down.
-///
-/// > These rules hold for every type of message, including those of later parts, and whether or not the
-/// > sender and the receiver are members.
-const LOWER: Promise = Promise::new(
-    "2a-election.md#terms",
-    "a leader of an older term gets a response with the current term, from a peer in any role",
-    "the old leader's clients would wait for commits that never happen",
 );
 /// > A candidate that receives a message from the leader of its term has lost, and becomes that leader's
 /// > follower
@@ -88,7 +80,7 @@ const CONTEXT: Promise = Promise::new(
 /// > The peer stops being the leader.
 const RESTARTS: Promise = Promise::new(
     "2a-election.md#timers",
-    "the election timer restarts on each message from the leader, on each granted vote, and when a leader \
+    "the election timer restarts on each message from the leader, on each new vote, and when a leader \
      steps down",
     "the peer would campaign against a leader or a candidate that has had no time",
 );
@@ -104,7 +96,7 @@ const RUNS_ON: Promise = Promise::new(
 /// > A peer that is not a voter of the group never campaigns, and its vote is not counted.
 const TIMES_OUT: Promise = Promise::new(
     "2a-election.md#timers, 2a-election.md#campaign",
-    "a voter that receives nothing campaigns within 2 * election_ticks ticks, and a learner never does",
+    "a voter that receives nothing campaigns within 4 * election_ticks ticks, and a learner never does",
     "a group would stay without a leader, or a learner would depose one",
 );
 /// > It is drawn again for each term, and differently by each peer, even if all peers have the same seed.
@@ -153,12 +145,6 @@ pub fn deliver_and_check(peer: &mut Driver, message: &Message) -> Check<Vec<Mess
     let seen = || format!("now {}; it sent {}", peer.describe(), msg::describe_all(&sent));
     let responses = || sent.iter().filter(|sent| sent.to == message.from && sent.term == after.term);
     if message.term < before.term {
-        ensure!(
-            LOWER,
-            !is_from_leader(kind) || responses().any(|sent| sent.reject || kind == MsgHeartbeat),
-            "{}",
-            seen()
-        );
         return Ok(sent);
     }
     // With check-quorum, a peer may ignore vote requests.
@@ -224,12 +210,17 @@ pub fn check_timer_resets(state: &Driver, messages: &[Message]) -> Check {
             let after = peer.status();
             let grants = sent.iter().any(|sent| msg::is(sent, MsgRequestVoteResponse) && !sent.reject);
             let is_deposed = before.role == Role::Leader && after.role != Role::Leader;
-            if grants || is_deposed || (is_from_leader(message.msg_type()) && message.term >= before.term) {
+            let is_new_vote = grants && (after.term, after.vote) != (before.term, before.vote);
+            if is_new_vote
+                || is_deposed
+                || (is_from_leader(message.msg_type()) && message.term >= before.term)
+            {
                 let ticks = ticks_until_campaign(peer, timeout - 1);
                 ensure!(RESTARTS, ticks.is_none(), "peer {ID} campaigns {} ticks later", ticks.unwrap_or(0));
-            } else if after == before && after.role != Role::Leader {
-                // The checker, too, allows two ticks more than the longest timeout.
-                let ticks = timeout + 2;
+            } else if !grants && after == before && after.role != Role::Leader {
+                let undisturbed = ticks_until_campaign(&state, timeout_ticks_max(timeout));
+                // A peer may draw its timeout again without restarting the timer.
+                let ticks = undisturbed.unwrap_or(0).max(timeout + 2);
                 ensure!(
                     RUNS_ON,
                     ticks_until_campaign(peer, ticks).is_some(),
@@ -248,7 +239,7 @@ pub fn check_timeout_varies() -> Check {
     let mut timeouts = BTreeSet::new();
     for term in 1..=TERMS {
         deliver_and_check(&mut peer, &msg::heartbeat(2, ID, term, 0))?;
-        timeouts.insert(ticks_until_campaign(&peer, 2 * peer.config.election_ticks + 1));
+        timeouts.insert(ticks_until_campaign(&peer, timeout_ticks_max(peer.config.election_ticks) + 1));
     }
     ensure!(DRAWN, timeouts.len() > 1, "peer {ID} had the same election timeout in all {TERMS} terms");
     Ok(())
@@ -272,7 +263,7 @@ pub fn check_ticks_and_local_messages(state: &Driver) -> Check {
             Ok(())
         })?;
     } else if state.is_settled {
-        let ticks = 2 * election_ticks + 1;
+        let ticks = timeout_ticks_max(election_ticks) + 1;
         let campaigns = ticks_until_campaign(state, ticks).is_some();
         let verb = if campaigns { "campaigns" } else { "does not campaign" };
         ensure!(TIMES_OUT, campaigns == is_voter, "peer {ID} {verb} within {ticks} ticks");

@@ -228,7 +228,7 @@ impl Group {
             |id| self.progress(id).is_some_and(|now| now.paused && now.state == ProgressState::Probe);
         let caught_up = self.members.iter().filter(|member| member.link.acknowledged == last);
         let due: Vec<PeerId> = caught_up.map(|member| member.model.id).filter(|&id| !is_probed(id)).collect();
-        if self.leader.propose()?.is_err() {
+        if self.leader.propose()?.is_err() || !self.leader.is_leader() {
             return Ok(());
         }
         let sent = self.handle_readys()?;

@@ -108,7 +108,7 @@ pub(super) fn check_votes_and_heartbeats() -> Check {
 /// Part 2ab: ticks, local messages and proposals for a peer that has entries.
 pub(super) fn check_campaigns_and_proposals() -> Check {
     states::for_each_state(Bare, Logs::Entries, &ALL, |state| {
-        state.check_on_copy(follower::rejects_proposals)?;
+        state.check_on_copy(follower::appends_no_proposal)?;
         election::check_ticks_and_local_messages(state)
     })
 }

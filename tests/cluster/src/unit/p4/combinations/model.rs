@@ -32,19 +32,31 @@ pub fn allowed_outcomes(command: &Command, keys: &[KeyState]) -> Vec<Outcome> {
         Command::GetValue { ts } => read(value_at(first, ts).map(|value| Reply::Value(value.into()))),
         Command::MostRecentWrite => read(first.records.first().map(record)),
         Command::CurrentWrite { start_ts } => read(first.record_of(start_ts).map(record)),
-        Command::Get { ts } => read(get(first, ts)),
-        Command::Scan { direction, ts } => vec![scan(keys, direction, ts)],
+        Command::Get { ts } => newest_blocking(ts).flat_map(|newest| read(get(first, ts, newest))).collect(),
+        Command::Scan { direction, ts } => {
+            newest_blocking(ts).map(|newest| scan(keys, direction, ts, newest)).collect()
+        }
         Command::Prewrite { start_ts, primary, ref mutations } => {
             let choices = |(state, &mutation)| prewrite(state, start_ts, primary, mutation);
-            with_all_errors(keys, keys.iter().zip(mutations).map(choices))
+            with_listed_errors(keys, keys.iter().zip(mutations).map(choices))
         }
-        Command::Commit { commit_ts } => all_or_one_error(keys, |state| commit(state, commit_ts)),
+        Command::Commit { commit_ts } => {
+            let outcomes = |error| all_or_one_error(keys, |state| commit(state, commit_ts, error));
+            [Error::retry, Error::abort].into_iter().flat_map(outcomes).collect()
+        }
         Command::Status { current_ts, rollback_if_not_exist } => {
             let (reply, after) = status(first, current_ts, rollback_if_not_exist);
             vec![Outcome { replies: vec![reply], keys: vec![after] }]
         }
         Command::Rollback { start_ts } => all_or_one_error(keys, |state| rollback(state, start_ts)),
-        Command::Resolve { commit_ts } => all_or_one_error(keys, |state| Ok(resolve(state, commit_ts))),
+        Command::Resolve { commit_ts } => {
+            let mut outcomes = all_or_one_error(keys, |state| Ok(resolve(state, commit_ts)));
+            if commit_ts == 0 {
+                // The keys that the transaction has not locked may be rolled back too.
+                outcomes.extend(all_or_one_error(keys, |state| rollback(state, START)));
+            }
+            outcomes
+        }
     }
 }
 
@@ -57,9 +69,9 @@ fn all_or_one_error(keys: &[KeyState], apply: impl Fn(&KeyState) -> Result<KeySt
     errors.map(|error| Outcome { replies: vec![Reply::Failed(error)], keys: keys.to_vec() }).collect()
 }
 
-/// Combines the choices of single keys for a request that lists one error for each failed key, and then
-/// writes nothing.
-fn with_all_errors(keys: &[KeyState], choices: impl Iterator<Item = Choices>) -> Vec<Outcome> {
+/// Combines the choices of single keys for a request that lists the errors of one or more failed keys,
+/// and then writes nothing.
+fn with_listed_errors(keys: &[KeyState], choices: impl Iterator<Item = Choices>) -> Vec<Outcome> {
     let mut outcomes = vec![Outcome { replies: Vec::new(), keys: Vec::new() }];
     for choices in choices {
         let extend = |outcome: &Outcome, choice: &Result<KeyState, Error>| {
@@ -78,7 +90,17 @@ fn with_all_errors(keys: &[KeyState], choices: impl Iterator<Item = Choices>) ->
     for failed in outcomes.iter_mut().filter(|outcome| !outcome.replies.is_empty()) {
         failed.keys = keys.to_vec();
     }
+    let partial: Vec<Outcome> = outcomes.iter().flat_map(with_fewer_errors).collect();
+    outcomes.extend(partial);
     outcomes
+}
+
+/// Returns `outcome` with each nonempty proper subset of its errors.
+fn with_fewer_errors(outcome: &Outcome) -> impl Iterator<Item = Outcome> {
+    (1..(1 << outcome.replies.len()) - 1).map(|subset: u32| {
+        let listed = outcome.replies.iter().enumerate().filter(|(index, _)| subset & (1 << index) != 0);
+        Outcome { replies: listed.map(|(_, reply)| reply.clone()).collect(), keys: outcome.keys.clone() }
+    })
 }
 
 fn value_at(state: &KeyState, ts: u64) -> Option<String> {
@@ -91,22 +113,28 @@ fn locked_error(state: &KeyState, lock: KeyLock) -> Error {
     Error::locked(state.key.as_bytes(), &lock.stored(state.key))
 }
 
-fn get(state: &KeyState, ts: u64) -> Option<Reply> {
+/// Returns the choices for the highest start timestamp of a lock that blocks a read at `ts`. A lock at `ts`
+/// itself may block it, but need not, because its transaction commits later.
+fn newest_blocking(ts: u64) -> impl Iterator<Item = u64> {
+    [ts, ts - 1].into_iter()
+}
+
+fn get(state: &KeyState, ts: u64, newest_blocking: u64) -> Option<Reply> {
     match state.lock {
-        Some(lock) if lock.start_ts <= ts && lock.change != Change::Lock => {
+        Some(lock) if lock.start_ts <= newest_blocking && lock.change != Change::Lock => {
             Some(Reply::Failed(locked_error(state, lock)))
         }
         _ => value_at(state, ts).map(|value| Reply::Value(value.into())),
     }
 }
 
-fn scan(keys: &[KeyState], direction: Direction, ts: u64) -> Outcome {
+fn scan(keys: &[KeyState], direction: Direction, ts: u64, newest_blocking: u64) -> Outcome {
     let mut in_order: Vec<&KeyState> = keys.iter().collect();
     in_order.sort_by_key(|state| state.key);
     if direction == Direction::Backward {
         in_order.reverse();
     }
-    let reply = |state: &KeyState| match get(state, ts)? {
+    let reply = |state: &KeyState| match get(state, ts, newest_blocking)? {
         Reply::Value(value) => Some(Reply::Pair(state.key.into(), value)),
         error => Some(error),
     };
@@ -157,12 +185,11 @@ fn state_after_rollback(state: &KeyState, start_ts: u64) -> KeyState {
     if is_occupied { state.clone() } else { state.finished_with(Record::rollback(start_ts)) }
 }
 
-fn commit(state: &KeyState, commit_ts: u64) -> Result<KeyState, Error> {
+fn commit(state: &KeyState, commit_ts: u64, error: fn(String) -> Error) -> Result<KeyState, Error> {
     match (state.lock_of(START), state.record_of(START)) {
         (Some(lock), _) => Ok(state_after_commit(state, lock, commit_ts)),
         (None, Some(record)) if record.is_commit() => Ok(state.clone()),
-        (None, Some(_)) => Err(Error::abort(ANY_TEXT.to_owned())),
-        (None, None) => Err(Error::retry(ANY_TEXT.to_owned())),
+        (None, _) => Err(error(ANY_TEXT.to_owned())),
     }
 }
 

@@ -5,7 +5,7 @@ use kv::txn::time::at_ms;
 use proto::kvrpcpb::Op;
 
 use super::command::Command;
-use super::model::allowed_outcomes;
+use super::model::{Outcome, allowed_outcomes};
 use super::region::{Region, data_of};
 use super::reply::{describe_response, is_same_response};
 use super::states::{
@@ -21,9 +21,9 @@ fn check_against_model(promise: &Promise, keys: &[KeyState], commands: &[Command
     for command in commands.iter().filter(|command| command.can_be_sent(keys)) {
         let actual = region.run(command, keys, None);
         let allowed = allowed_outcomes(command, keys);
-        let Some(expected) =
-            allowed.iter().find(|outcome| is_same_response(&outcome.replies, &actual.replies))
-        else {
+        let mut expected =
+            allowed.iter().filter(|outcome| is_same_response(&outcome.replies, &actual.replies));
+        let Some(first) = expected.next() else {
             let mut responses: Vec<String> =
                 allowed.iter().map(|outcome| describe_response(&outcome.replies)).collect();
             responses.dedup();
@@ -34,10 +34,13 @@ fn check_against_model(promise: &Promise, keys: &[KeyState], commands: &[Command
                 describe_response(&actual.replies)
             )));
         };
-        if actual.writes.is_empty() && expected.keys == keys {
+        if actual.writes.is_empty() && first.keys == keys {
             continue;
         }
-        if let Some(difference) = region.after(&actual.writes).difference(&data_of(&expected.keys)) {
+        let difference = |outcome: &Outcome| region.after(&actual.writes).difference(&data_of(&outcome.keys));
+        if let Some(difference) =
+            difference(first).filter(|_| expected.all(|other| difference(other).is_some()))
+        {
             return Err(promise.broken(format!("{}: {difference}", command.describe(keys))));
         }
     }
@@ -97,7 +100,7 @@ pub fn lookups_in_every_state() -> Check {
 
 /// > A read returns the value that the key had at the read's timestamp
 ///
-/// > If the lock's transaction started at or before the read's timestamp, it may already have a commit
+/// > If the lock's transaction started before the read's timestamp, it may already have a commit
 /// > timestamp that is not later than the read's.
 ///
 /// > In that case the read fails with an error that describes the lock.
@@ -119,7 +122,7 @@ pub fn get_in_every_state() -> Check {
 /// > When the request succeeds, each key has a lock that records the pending change, the primary key, the
 /// > start timestamp, and the lock's time to live (TTL).
 ///
-/// > A value of up to `SHORT_VALUE_BYTES_MAX` bytes is stored in the lock, and a longer one in `default`.
+/// > A value of more than `SHORT_VALUE_BYTES_MAX` bytes must be stored in `default`.
 ///
 /// > Another transaction's lock is never overwritten, whichever of the two transactions started first.
 ///
@@ -131,12 +134,11 @@ pub fn get_in_every_state() -> Check {
 /// > If this transaction has already locked a key, the request is a retry. That lock stays as it is, and the
 /// > mutation succeeds.
 ///
-/// > If any mutation fails, the request writes nothing, and the response lists one error for each key that
-/// > failed.
+/// > If any mutation fails, the request must write nothing, and the response lists the errors.
 const PREWRITE: Promise = Promise::new(
     "4b-commit.md#prewrite",
     "a mutation fails on another transaction's lock, on a write conflict, or on a value that must not exist. \
-     A prewrite locks all of its keys, or writes nothing and lists one error for each key that failed",
+     A prewrite locks all of its keys, or writes nothing and lists errors of the keys that failed",
     "an update would be lost, an aborted transaction would come back, or a valid one would be rejected",
 );
 
@@ -178,9 +180,7 @@ pub fn prewrite_in_every_state() -> Check {
 /// > The commit succeeds for such a key only if this transaction has already committed it. In that case the
 /// > request is a retry, and it goes on to commit its other keys.
 ///
-/// > If the transaction was rolled back at the key, the failure is final (`Error::abort`).
-///
-/// > If the key has no record of the transaction, the client must restart the transaction (`Error::retry`).
+/// > Otherwise the request fails, with `Error::retry` or `Error::abort`.
 const COMMITS: Promise = Promise::new(
     "4b-commit.md#commit",
     "a commit succeeds exactly if this transaction has locked or already committed each key. It replaces \
@@ -238,7 +238,7 @@ pub fn scan_in_every_state() -> Check {
 /// > While the lock's age is less than its TTL, the transaction counts as alive: nothing is written, and the
 /// > response describes the lock (`lock_ttl` and `lock_info`).
 ///
-/// > Once the age has reached the TTL, the transaction is rolled back at the primary key, and the response
+/// > Once the age exceeds the TTL, the transaction is rolled back at the primary key, and the response
 /// > says so with the action `TtlExpireRollback`.
 ///
 /// > If it is set, the transaction is rolled back at the primary key, and the action is
@@ -255,7 +255,7 @@ pub fn status_in_every_state() -> Check {
     let checks = |current_ts| {
         [false, true].map(|rollback_if_not_exist| Command::Status { current_ts, rollback_if_not_exist })
     };
-    check_single_keys(&STATUS, [checks(at_ms(TTL_MS - 1)), checks(at_ms(TTL_MS))].as_flattened())
+    check_single_keys(&STATUS, [checks(at_ms(TTL_MS - 1)), checks(at_ms(TTL_MS + 2))].as_flattened())
 }
 
 /// > Rolling back a key removes the transaction's lock and its long value, if it has them. It leaves a
@@ -283,10 +283,11 @@ pub fn rollback_in_every_state() -> Check {
 /// > `resolve_lock` applies the outcome to the transaction's locks on the requested keys: it commits them all
 /// > at the transaction's commit timestamp, or rolls them all back if that timestamp is 0.
 ///
-/// > A key on which the transaction holds no lock is left unchanged, and gets no rollback record.
+/// > A key on which the transaction holds no lock needs no change.
 const RESOLVE: Promise = Promise::new(
     "4c-recovery.md#resolve",
-    "lock resolution commits or rolls back each lock of the transaction, and leaves other keys unchanged",
+    "lock resolution commits or rolls back each lock of the transaction, and changes no data of other \
+     transactions",
     "a transaction would be committed at one key and rolled back at another",
 );
 
