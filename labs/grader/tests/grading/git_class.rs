@@ -139,7 +139,12 @@ fn of_the_platforms_only_gradescope_runs_hidden_tests() {
     publish(&shell);
     let share_builds = "for tree in gradescope course/grader; do ln -s \"$ROOT/target\" $tree; done";
     shell.run(".", &format!("unzip -q course/gradescope.zip -d gradescope; {share_builds}"), "");
-    let grade = "staff grade PART=2aa SUBMISSION=$PLACE/instructor/raft";
+    shell.run(
+        ".",
+        "git clone -q course/students class/alice; cp instructor/raft/src/*.rs class/alice/raft/src",
+        "",
+    );
+    let grade = "staff grade PART=2aa SUBMISSION=$PLACE/class/alice";
     shell.run(
         ".",
         &format!("{grade} COURSE=$PLACE/gradescope FORMAT=gradescope=$PLACE/results.json"),
@@ -152,7 +157,6 @@ fn of_the_platforms_only_gradescope_runs_hidden_tests() {
         summary.contains("hidden tests for 5 more points") && summary.contains("not a grade"),
         "{summary}"
     );
-    shell.run(".", "mkdir class; cp -R instructor/raft class/alice", "");
     let class =
         "staff grade-all PART=2aa SUBMISSIONS=$PLACE/class OUT=$PLACE/grades COURSE=$PLACE/course/grader";
     shell.refuse(".", class, "lacks the hidden tests");
